@@ -120,13 +120,15 @@ impl Anchoring {
     }
 
     async fn run(self) {
-        let (mut comparisons, mut compared) = (Comparisons::default(), None);
+        let mut comparisons = Comparisons::default();
+        let mut compared = None;
         loop {
             // The chain is read first, so its anchor is never ahead of an intact log.
             let inputs = self.on_chain().map(|log| (log, self.storage.audit_anchor()));
             if let Some((log, newest)) = inputs.filter(|_| inputs != compared) {
-                let (chain, dir, had_gap) =
-                    (self.chain, self.dir.clone(), comparisons.lost.is_some());
+                let chain = self.chain;
+                let dir = self.dir.clone();
+                let had_gap = comparisons.lost.is_some();
                 let task = tokio::task::spawn_blocking(move || {
                     let prove =
                         |older, reading| prove_prefix(&dir, chain, (older, newest), reading);
@@ -156,7 +158,8 @@ impl Anchoring {
     }
 
     fn report_gap(&self, lost: Anchor, newest: Anchor) {
-        let (anchored, records) = (lost.size, newest.size);
+        let anchored = lost.size;
+        let records = newest.size;
         let detail = "the audit log was cut, replaced or rewritten";
         tracing::error!(anchored, records, detail, next = "palisade node audit", "audit_gap");
         let subject = format!("{anchored} anchored records with root {}", lost.root);

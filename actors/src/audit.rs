@@ -106,7 +106,8 @@ impl AuditTrail {
         registry: &Registry,
     ) -> Result<Self, palisade_metrics::Error> {
         let (records, deleted) = Self::register_metrics(registry)?;
-        let (queue, deletions) = (Arc::default(), Arc::default());
+        let queue = Arc::default();
+        let deletions = Arc::default();
         Ok(Self { queue, deletions, storage, supervisor, records, deleted })
     }
 
@@ -266,7 +267,8 @@ mod tests {
 
     #[test]
     fn the_deletions_of_an_interval_share_one_record() {
-        let (mut deletions, start) = (Deletions::default(), palisade_clock::now());
+        let mut deletions = Deletions::default();
+        let start = palisade_clock::now();
         assert!(deletions.take_due(start).is_empty());
         deletions.names.push("first".to_owned());
         assert_eq!(deletions.take_due(start), ["first"]);

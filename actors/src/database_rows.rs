@@ -61,7 +61,8 @@ pub fn validator_set_rows(state: &State) -> IndexRows {
 /// Creates the rows of the chain index for a block.
 #[must_use]
 pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
-    let (state, height) = (&applied.state, applied.state.height());
+    let state = &applied.state;
+    let height = applied.state.height();
     let mut rows = IndexRows::default();
     for (index, outcome) in (0..).zip(&applied.outcomes) {
         let failure = outcome

@@ -354,7 +354,8 @@ impl MailboxFactory {
     }
 
     fn state(&self, actor: &'static str, capacity: MailboxCapacity) -> Arc<MailboxState> {
-        let (label, metrics) = (&[actor], &self.metrics);
+        let label = &[actor];
+        let metrics = &self.metrics;
         let MailboxCapacity { vital_messages, other_messages } = capacity;
         let total = i64::try_from(vital_messages.saturating_add(other_messages));
         let capacity_gauge = metrics.capacity.with_label_values(label);

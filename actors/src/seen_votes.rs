@@ -47,7 +47,8 @@ impl SeenVotes {
 
     /// Records a vote whose signature is verified.
     pub(crate) fn add(&self, vote: &Vote) {
-        let (mut votes, point) = (self.lock(), vote.point());
+        let mut votes = self.lock();
+        let point = vote.point();
         if votes.newest.get(&vote.signer).is_none_or(|newest| *newest < point) {
             votes.newest.insert(vote.signer, point);
             votes.heard_at.insert(vote.signer, palisade_clock::now());

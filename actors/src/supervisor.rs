@@ -133,7 +133,8 @@ pub(crate) fn check_release(state: &State) -> Result<(), Fatal> {
     if !state.needs_newer_release() {
         return Ok(());
     }
-    let (height, protocol) = (state.height(), state.protocol());
+    let height = state.height();
+    let protocol = state.protocol();
     let upgrade = state.governance().upgrade.filter(|upgrade| upgrade.protocol == protocol);
     let hashes: Vec<String> =
         upgrade.iter().flat_map(|it| &it.binary_hashes).map(ToString::to_string).collect();

@@ -230,8 +230,11 @@ impl ValidatorKeys {
         snapshot: &ChainSnapshot,
     ) -> Option<(ConsensusKey, Signable, impl FnOnce(Signature) -> Heartbeat + use<>)> {
         snapshot.header.as_ref()?;
-        let (state, height, block) = (&snapshot.state, snapshot.height, snapshot.block);
-        let (chain, key) = (state.chain_id(), self.consensus(state)?);
+        let state = &snapshot.state;
+        let height = snapshot.height;
+        let block = snapshot.block;
+        let chain = state.chain_id();
+        let key = self.consensus(state)?;
         let Builder { id, session } = self.builder(state)?;
         let message = Signable::Heartbeat { key: key.public(), validator: id, block };
         let complete =
@@ -328,7 +331,8 @@ mod tests {
         let from = palisade_ledger::staking::new_keys_valid_from(Height(1), state.params());
         while state.height() < from.plus(RETIRED_KEY_BLOCKS) {
             assert_eq!(held(), [true; 5], "{}", state.height());
-            let (body, builder) = (Body(std::mem::take(&mut txs)), keys.builder(&state).unwrap());
+            let body = Body(std::mem::take(&mut txs));
+            let builder = keys.builder(&state).unwrap();
             let header = state.header_for(&body, (builder.keys(), Round::ZERO), TimeMs(1));
             let verified = palisade_ledger::verify_body(&state, &body).unwrap();
             state = state.apply(&header, &verified).unwrap().state;

@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn a_full_report_goes_without_the_anchor() {
-        let (key, hash) = (SecretKey::from_bytes(&[1; 32]).unwrap(), Digest::ZERO);
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let hash = Digest::ZERO;
         let answer = Answer {
             outcome: Outcome::Ok,
             result_root: hash,
@@ -77,8 +78,8 @@ mod tests {
                 hosts: Some(1),
                 ..Report::default()
             });
-            let (anchor, proof) =
-                (Anchor { size: 1, root: hash }, vec![hash; ANCHOR_PROOF_HASHES_MAX]);
+            let anchor = Anchor { size: 1, root: hash };
+            let proof = vec![hash; ANCHOR_PROOF_HASHES_MAX];
             let update = AnchorUpdate { replaces: None, anchor, proof };
             let signed = sign_validator_tx(&key, &ChainId::ZERO, body, Height(2), Some(update));
             let decoded = Signed::<Tx>::from_bytes(&signed.to_bytes()).unwrap();

@@ -175,7 +175,8 @@ pub(crate) fn groups(root: &Command) -> impl Iterator<Item = (&'static str, Vec<
 
 /// What `palisade` prints without arguments. It fits on one screen, because most commands are only named.
 pub(crate) fn overview() -> Command {
-    let (root, mut text) = (command(), introduction());
+    let root = command();
+    let mut text = introduction();
     for (index, (title, commands)) in groups(&root).enumerate() {
         let names: Vec<&str> = commands.iter().map(|command| command.get_name()).collect();
         text += &match index {
@@ -192,7 +193,8 @@ fn introduction() -> String {
 
 fn section(title: &str, commands: &[&Command]) -> String {
     let rows = commands.iter().map(|command| {
-        let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
+        let name = command.get_name();
+        let about = command.get_about().unwrap_or_default();
         format!("  {COMMAND}{name:<12}{COMMAND:#}{about}\n")
     });
     format!("{GOOD}{title}:{GOOD:#}\n{}\n", rows.collect::<String>())

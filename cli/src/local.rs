@@ -75,7 +75,8 @@ pub(crate) fn measure(
     bundle: &[u8],
     limits: JobLimits,
 ) -> Result<(RunnerReport, Option<Usage>)> {
-    let (loaded, task) = (Loaded::new(context.output, model)?, run_task(model, bundle, limits));
+    let loaded = Loaded::new(context.output, model)?;
+    let task = run_task(model, bundle, limits);
     context.output.while_busy("running the model", || loaded.measure(&task, bundle))
 }
 
@@ -177,7 +178,8 @@ impl palisade_gateway::Engine for LocalEngine {
 
 /// Builds the error for a run that the runner declined, meaning that this host could not finish it.
 fn declined(reason: DeclineReason, remark: &str) -> Problem {
-    let (name, remark) = (reason.name(), printable(remark));
+    let name = reason.name();
+    let remark = printable(remark);
     let text = format!("this host could not finish the run ({name}): {remark}");
     match reason {
         DeclineReason::UnsupportedCpu => Problem::new(ErrorCode::CheckModels, text).hint(

@@ -118,7 +118,8 @@ fn configuration() {
     assert_eq!(structs["Config"].len(), count(&defaults));
     for section in &structs["Config"] {
         let type_name = section.type_name.trim_start_matches("Option<").trim_end_matches('>');
-        let (keys, defaults) = (&structs[type_name], &defaults[section.name]);
+        let keys = &structs[type_name];
+        let defaults = &defaults[section.name];
         assert_eq!(keys.len(), count(defaults), "{}", section.name);
         let rows = keys.iter().map(|key| {
             let default = match defaults.get(key.name).unwrap() {
@@ -145,7 +146,8 @@ fn documented_fields(source: &str) -> BTreeMap<&str, Vec<Field<'_>>> {
     let mut structs = BTreeMap::new();
     for item in source.split("\npub struct ").skip(1) {
         let (struct_name, body) = item.split_once("\n}").unwrap().0.split_once(" {").unwrap();
-        let (mut fields, mut doc) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut doc = Vec::new();
         for line in body.lines().map(str::trim) {
             if let Some(text) = line.strip_prefix("///") {
                 doc.push(text.trim());
@@ -176,7 +178,8 @@ fn errors() {
     page += "\n## Error codes\n";
     let rows = ErrorCode::DESCRIBED.iter().map(|code| {
         let info = code.info();
-        let (status, exit) = (info.status.to_string(), info.exit.code().to_string());
+        let status = info.status.to_string();
+        let exit = info.exit.code().to_string();
         [format!("`{code}`"), status, exit, sentence(info.title), info.hint.to_owned()]
     });
     page += &table(["code", "HTTP", "exit", "meaning", "what to do"], rows);
@@ -233,7 +236,8 @@ fn assert_current(name: &str, page: &str) {
 
 /// Escapes text in which backticks mark code, so that nothing is read as HTML or emphasis.
 fn escape(text: &str) -> String {
-    let (mut escaped, mut is_code) = (String::new(), false);
+    let mut escaped = String::new();
+    let mut is_code = false;
     for c in text.chars() {
         match c {
             '`' => {

@@ -8,12 +8,14 @@ fn main() {
     let mut add = |text: String| {
         let mut bytes = text.as_bytes();
         while let [byte, rest @ ..] = bytes {
-            (hash, bytes) = ((hash ^ *byte as u64).wrapping_mul(0x100_0000_01b3), rest);
+            hash = (hash ^ *byte as u64).wrapping_mul(0x100_0000_01b3);
+            bytes = rest;
         }
     };
     let all = String::from_iter('\0'..=char::MAX);
     add(all.to_uppercase());
-    let (mut classes, mut contexts) = (String::new(), String::new());
+    let mut classes = String::new();
+    let mut contexts = String::new();
     for one in all.chars() {
         let cases = one.is_lowercase() as u8 | (one.is_uppercase() as u8) << 1;
         let words = one.is_alphabetic() as u8 | (one.is_numeric() as u8) << 1;

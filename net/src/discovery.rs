@@ -130,7 +130,8 @@ impl Discovery {
         }
         let announced: Vec<Multiaddr> = addresses.iter().copied().map(Multiaddr::from).collect();
         tracing::info!(event = "addresses_announced", ?announced);
-        let (key, chain) = (&self.env.config.node_key, &self.env.config.chain);
+        let key = &self.env.config.node_key;
+        let chain = &self.env.config.chain;
         let record = PeerRecord::sign(key, chain, issued_ms, addresses);
         self.own_record = Some(record);
         for peer in connections.peers().mutual() {

@@ -756,7 +756,9 @@ impl EventLoop {
     fn on_peer_up(&mut self, peer: PeerId) {
         let entry = self.connections.peers().get(&peer);
         let Some(handshake) = entry.and_then(|entry| entry.handshake.as_ref()) else { return };
-        let (role, validator, tip) = (handshake.role(), handshake.validator, handshake.tip);
+        let role = handshake.role();
+        let validator = handshake.validator;
+        let tip = handshake.tip;
         if let Some(reason) = entry.and_then(|entry| entry.our_refusal) {
             tracing::info!(event = "peer_refused", %peer, %reason);
         } else {

@@ -110,7 +110,8 @@ pub(crate) struct Gossip {
 impl Gossip {
     /// Starts the threads that verify signatures.
     pub(crate) fn start(env: Arc<Environment>, connections: &Connections) -> io::Result<Self> {
-        let (limits, clock) = (&env.config.limits, &env.config.clock);
+        let limits = &env.config.limits;
+        let clock = &env.config.clock;
         let failed_checks = connections.behaviour().gossip_filter.failed_checks.clone();
         let (verify_pool, verify_results) =
             VerifyPool::start(env.config.chain, limits, failed_checks, clock)?;
@@ -258,7 +259,8 @@ impl Gossip {
         };
         let mut offences = Vec::new();
         for bytes in parts {
-            let (digest, length) = (sha256(&bytes), bytes.len());
+            let digest = sha256(&bytes);
+            let length = bytes.len();
             let filter = &mut connections.behaviour_mut().gossip_filter;
             if self.history.seen.contains(&digest)
                 && filter.record_copy(&peer, digest.as_ref(), length)
@@ -398,7 +400,8 @@ impl Gossip {
 
     /// Counts a new verified message against the limit of its signer; `false` if it exceeds it.
     fn charge_signer(&mut self, job: &VerifyJob) -> bool {
-        let (now, topic_index) = (self.env.now(), job.topic.index());
+        let now = self.env.now();
+        let topic_index = job.topic.index();
         let is_allowed = self.signer_limits[topic_index].charge(&job.header.signer);
         // Remember the message so that a duplicate is not charged again. Votes need no entry,
         // because `history.slots` records them. Proposals do, because `history.slots` omits those

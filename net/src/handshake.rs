@@ -142,7 +142,8 @@ impl Handshakes {
             validator,
             further_validators,
         });
-        (entry.has_new_proofs, entry.observed_ip) = (true, hello.observed_ip);
+        entry.has_new_proofs = true;
+        entry.observed_ip = hello.observed_ip;
         let dialled = entry.opened(Direction::Outbound).next().map(|it| it.address.clone());
         if let Some(address) = dialled {
             connections.dialer_mut().on_handshake(peer, &address);

@@ -110,7 +110,8 @@ impl Penalties {
             }
             return Penalty::NoNewBan;
         }
-        let (now, now_ms) = (self.env.now(), self.env.now_ms());
+        let now = self.env.now();
+        let now_ms = self.env.now_ms();
         if self.bans.is_banned(&peer, now_ms) {
             return Penalty::NoNewBan;
         }
@@ -249,7 +250,8 @@ impl Penalties {
 
     /// A blocking task that stores the bans as they are now.
     fn store_task(&self) -> impl FnOnce() + Send + use<> {
-        let (store, bans) = (Arc::clone(&self.env.node.peer_store), self.bans.all());
+        let store = Arc::clone(&self.env.node.peer_store);
+        let bans = self.bans.all();
         move || {
             if let Err(error) = store.store_bans(&bans) {
                 tracing::warn!(event = "bans_not_stored", %error);

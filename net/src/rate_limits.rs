@@ -274,7 +274,8 @@ impl RateLimits {
     /// The limit on the bytes of models and snapshots for a peer that belongs to a validator. It grows
     /// with the uplink, and leaves a third of [`public_files_share`] to the other validators.
     pub(crate) fn validator_file_bytes(&self, uplink_bytes_per_second: u32) -> Rate {
-        let (least, bytes) = (self.blob.response_bytes, uplink_bytes_per_second / 3);
+        let least = self.blob.response_bytes;
+        let bytes = uplink_bytes_per_second / 3;
         if bytes > least.count { Rate::per_second(bytes, bytes.max(least.burst)) } else { least }
     }
 

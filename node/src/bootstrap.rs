@@ -94,7 +94,8 @@ impl Contact {
 
     /// Downloads the genesis file, and checks its hash.
     pub fn genesis(&mut self) -> Result<Vec<u8>> {
-        let (chain, peer) = (self.chain, self.peer);
+        let chain = self.chain;
+        let peer = self.peer;
         let bytes = join_chunks(|offset| self.chunk(offset))?;
         if ChainId::of_genesis(&bytes) != chain {
             refuse!(ErrorCode::ConfigChain, "{peer} has sent a genesis whose hash is not {chain}");
@@ -103,8 +104,8 @@ impl Contact {
     }
 
     fn chunk(&mut self, offset: u64) -> Result<Chunk> {
-        let (request, deadline) =
-            (BlobRequest { key: self.chain.0, offset }, Deadline::after(PATIENCE));
+        let request = BlobRequest { key: self.chain.0, offset };
+        let deadline = Deadline::after(PATIENCE);
         while !deadline.passed() {
             self.net.fetch_chunk(self.peer, request)?;
             let response = async { timeout(deadline.remaining(), self.queues.bulk.recv()).await };
@@ -130,7 +131,8 @@ impl Drop for Contact {
 /// Puts a file together from the chunks at each offset. Memory grows only with the bytes that have arrived,
 /// and a sender cannot prolong the download with short chunks, or by changing the length of the file.
 fn join_chunks(mut chunk_at: impl FnMut(u64) -> Result<Chunk>) -> Result<Vec<u8>> {
-    let (mut file, mut announced) = (Vec::new(), None);
+    let mut file = Vec::new();
+    let mut announced = None;
     loop {
         let offset = file.len() as u64;
         let Chunk { size, bytes } = chunk_at(offset)?;

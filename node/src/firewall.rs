@@ -55,7 +55,8 @@ impl Firewall {
         kept_ports: Option<&Ports>,
         workers: &[Subnet],
     ) -> Result<Self, Problem> {
-        let (peer_ports, client_ports) = (peer_ports(config)?, client_ports(config)?);
+        let peer_ports = peer_ports(config)?;
+        let client_ports = client_ports(config)?;
         let input = input(config, &peer_ports, &client_ports, kept_ports, workers)?;
         let mut chains = vec![banned(&peer_ports), input];
         chains.push(peers(config));

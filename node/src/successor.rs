@@ -55,7 +55,8 @@ pub struct StoppedChain<'a> {
 impl<'a> StoppedChain<'a> {
     /// Locks the home, loads its state, and saves the statements that a crash has left only in its blocks.
     pub fn open(home: &'a Home, config: &Config) -> Result<Self> {
-        let (chain, lock) = (home.chain()?, home.lock()?);
+        let chain = home.chain()?;
+        let lock = home.lock()?;
         // An interrupted `adopt` may have moved the data already.
         let data = Some(old_data_dir(home, &chain)).filter(|dir| dir.exists());
         let data = data.unwrap_or_else(|| home.data_dir());
@@ -74,7 +75,8 @@ impl<'a> StoppedChain<'a> {
         if image.meta.is_none_or(|meta| meta.root != state.root()) {
             return Err(unusable(&"it does not match its root").into());
         }
-        let (index, heights) = (store.index(), (1..=state.height().0).rev().take(INDEXED_LEAVES));
+        let index = store.index();
+        let heights = (1..=state.height().0).rev().take(INDEXED_LEAVES);
         let indexed = heights.map_while(|height| index.block_results(Height(height)).ok()?);
         let mut last_leaves: Vec<_> = indexed.map(|results| results.leaf()).collect();
         last_leaves.reverse();
@@ -110,7 +112,8 @@ impl<'a> StoppedChain<'a> {
             return Ok(());
         };
         let identity = SignerIdentity { chain: self.chain.id, public_key: key.public()? };
-        let (data, height) = (self.home.data_dir(), self.state.height());
+        let data = self.home.data_dir();
+        let height = self.state.height();
         let signed =
             StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &self.lock).export();
         let reached = signed.map_or(height, |signed| signed.point.height.previous());
@@ -174,7 +177,8 @@ impl<'a> StoppedChain<'a> {
             .successor(&successor.genesis.chain_name, &without)
             .is_ok_and(|own| own.id == successor.id)
         {
-            let (name, height) = (&self.chain.genesis.chain_name, self.state.height());
+            let name = &self.chain.genesis.chain_name;
+            let height = self.state.height();
             let text = format!("the file is not the successor of {name} after height {height}");
             let hint = "Compare its first line. If chain and height are the same, the file was edited. If this node is behind, restore a backup of one that is not, and run it once.";
             return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
@@ -189,7 +193,8 @@ impl<'a> StoppedChain<'a> {
                 rotation::give_up(&keys, role, Height::MAX)?;
             }
         }
-        let (data, failed) = (self.home.data_dir(), |error| Problem::from_storage_error(&error));
+        let data = self.home.data_dir();
+        let failed = |error| Problem::from_storage_error(&error);
         let old_data = old_data_dir(self.home, &self.chain);
         if !old_data.exists() {
             std::fs::rename(&data, &old_data).map_err(failed)?;
@@ -202,8 +207,9 @@ impl<'a> StoppedChain<'a> {
             file::private_dir(&data.join(BLOBS))?;
             std::fs::rename(models, data.join(BLOBS).join(MODELS)).map_err(failed)?;
         }
-        let (from, to, frontier) =
-            (old_data.join(HISTORY), data.join(HISTORY), self.state.history());
+        let from = old_data.join(HISTORY);
+        let to = data.join(HISTORY);
+        let frontier = self.state.history();
         let missing_tiles =
             history::copy_verified(&from, &to, frontier, &self.last_leaves, progress)
                 .map_err(|error| Problem::from_storage_error(&error))?;

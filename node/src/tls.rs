@@ -77,7 +77,8 @@ impl Certificate {
         let (Some(chain), Some(key)) = (&config.certificate, &config.private_key) else {
             return Ok(None);
         };
-        let (chain, key) = (home.root().join(chain), home.root().join(key));
+        let chain = home.root().join(chain);
+        let key = home.root().join(key);
         check_access(home, [&chain, &key])?;
         let current = RwLock::new(load(&chain, &key)?);
         Ok(Some(Arc::new(Self { chain, key, current })))

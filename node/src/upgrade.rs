@@ -97,8 +97,8 @@ impl Installation {
         else {
             return Ok(None);
         };
-        let (next, approved) =
-            (self.next(), halt.upgrade.map(|it| it.binary_hashes).unwrap_or_default());
+        let next = self.next();
+        let approved = halt.upgrade.map(|it| it.binary_hashes).unwrap_or_default();
         let found = match self.next_hash() {
             Some(hash) if approved.contains(&hash) => {
                 self.keep_installed()?;

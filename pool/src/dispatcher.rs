@@ -81,7 +81,8 @@ impl Dispatcher {
     /// # Errors
     /// As [`register_metrics`].
     pub fn new(settings: Settings, registry: &Registry) -> Result<Self, palisade_metrics::Error> {
-        let (metrics, published) = (Metrics::new(registry)?, watch::Sender::default());
+        let metrics = Metrics::new(registry)?;
+        let published = watch::Sender::default();
         Ok(Self { settings, metrics, published, running: Arc::default() })
     }
 

@@ -42,7 +42,8 @@ pub(crate) fn order(number: u8) -> RunOrder {
 pub(crate) fn result(bytes: usize) -> SeatResult {
     let response =
         ResponseRecord { request_hash: Digest::ZERO, salt: Digest::ZERO, bytes: &vec![1; bytes] };
-    let (output, trace) = (encode_output(&[response]).unwrap(), Trace(Digest::ZERO));
+    let output = encode_output(&[response]).unwrap();
+    let trace = Trace(Digest::ZERO);
     let answer = Answer {
         outcome: Outcome::Ok,
         result_root: root_of_output(&output).unwrap(),

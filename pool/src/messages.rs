@@ -42,7 +42,8 @@ impl Release {
     /// The release of this program.
     #[must_use]
     pub fn own() -> Self {
-        let (major, minor) = (env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"));
+        let major = env!("CARGO_PKG_VERSION_MAJOR");
+        let minor = env!("CARGO_PKG_VERSION_MINOR");
         Self(format!("{major}.{minor}/{FORMAT}"))
     }
 }

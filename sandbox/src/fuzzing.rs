@@ -164,7 +164,8 @@ mod tests {
         let outside = tempfile::tempdir().unwrap();
         let scratch = outside.path().join("scratch");
         fs::create_dir(&scratch).unwrap();
-        let (file, link) = (0, 1);
+        let file = 0;
+        let link = 1;
         create_entry(&scratch, link, "a", "..", 0);
         create_entry(&scratch, link, "b", "../new", 0);
         for name in ["a/new", "b", "../new", "inside"] {

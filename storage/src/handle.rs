@@ -285,7 +285,8 @@ impl StorageHandle {
         state: StateCommit,
         reply: Reply<(), JournalError>,
     ) -> Result<(), QueueError> {
-        let (block, state) = (Box::new(block), Box::new(state));
+        let block = Box::new(block);
+        let state = Box::new(state);
         self.enqueue_journal(JournalRequest::Commit { block, state, reply })
     }
 

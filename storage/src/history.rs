@@ -162,7 +162,8 @@ pub fn checkpoint_in(dir: &Path) -> Option<Checkpoint> {
 /// Completes the copy of a running node's folder. That node may have replaced the partial tiles since
 /// its checkpoint, of the size `since`, was copied.
 pub(crate) fn copy_newest(from: &Path, to: &Path, since: u64) -> io::Result<()> {
-    let (from, to) = (Folder(from.to_owned()), Folder(to.to_owned()));
+    let from = Folder(from.to_owned());
+    let to = Folder(to.to_owned());
     let Some(checkpoint) = from.checkpoint() else {
         return Ok(());
     };
@@ -189,10 +190,12 @@ pub fn copy_verified(
     last_leaves: &[Digest],
     progress: &mut dyn FnMut(u64),
 ) -> Result<u64> {
-    let (from, to) = (Folder(from.to_owned()), Folder(to.to_owned()));
+    let from = Folder(from.to_owned());
+    let to = Folder(to.to_owned());
     let mut view = View::new(&from, None, frontier.clone());
     view.last_leaves = last_leaves;
-    let (mut copied, mut missing) = (0, 0);
+    let mut copied = 0;
+    let mut missing = 0;
     for tile in Tile::all(frontier.size()) {
         match view.assemble(tile) {
             Ok(bytes) => {

@@ -112,7 +112,8 @@ impl HomeLock {
         let holder = || {
             let path = home.join("run/lock");
             let pid: u32 = field(&fs::read_to_string(&path).ok()?, "pid")?.parse().ok()?;
-            let (lock, open) = (file_id(&path)?, fs::read_dir(format!("/proc/{pid}/fd")).ok()?);
+            let lock = file_id(&path)?;
+            let open = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
             open.flatten().find(|file| file_id(&file.path()).as_ref() == Some(&lock))
         };
         holder().is_some()

@@ -98,7 +98,8 @@ impl InputFiles {
             let (checksum, input) = record.split_first_chunk::<CHECKSUM_BYTES>()?;
             (sha256(input).0 == *checksum).then(|| decode_canonical(input).ok())?
         };
-        let (mut rest, mut records) = (file.as_slice(), Vec::new());
+        let mut rest = file.as_slice();
+        let mut records = Vec::new();
         while let Some(length) = take_array(&mut rest).map(u32::from_be_bytes) {
             let offset = file.len() - rest.len();
             // No record is shorter than its checksum, so the rest of the file is damaged.
@@ -119,7 +120,8 @@ impl InputFiles {
         number: u64,
         mut inputs: impl Iterator<Item = SavedInput>,
     ) -> io::Result<Vec<Extent>> {
-        let (mut file, mut extents) = (Vec::new(), Vec::new());
+        let mut file = Vec::new();
+        let mut extents = Vec::new();
         while file.len() < FULL_BYTES
             && let Some(input) = inputs.next()
         {

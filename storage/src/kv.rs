@@ -99,7 +99,8 @@ impl Batch {
     /// When key or value has a length that is not allowed.
     pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         check_key(&key)?;
-        let (found, limit) = (value.len(), STATE_VALUE_BYTES_MAX);
+        let found = value.len();
+        let limit = STATE_VALUE_BYTES_MAX;
         if found > limit {
             return Err(StoreError::ValueTooLong { found, limit });
         }

@@ -98,7 +98,8 @@ impl StoppedData<'_> {
     /// When a file cannot be moved or deleted.
     pub fn reset(&self, kept: &Path) -> Result<Option<Height>, HomeError> {
         let data = &self.dir;
-        let (tip, kept_tip) = (self.tip_in(data), self.tip_in(kept));
+        let tip = self.tip_in(data);
+        let kept_tip = self.tip_in(kept);
         if kept_tip.is_none() || tip > kept_tip {
             for name in CHAIN_DATA.into_iter().filter(|name| data.join(name).exists()) {
                 let to = kept.join(name);
@@ -197,7 +198,8 @@ impl Copier<'_> {
         entries.sort_by_key(fs::DirEntry::file_name);
         fs::create_dir_all(to).map_err(io_error("create", to))?;
         for entry in entries {
-            let (from, to) = (entry.path(), to.join(entry.file_name()));
+            let from = entry.path();
+            let to = to.join(entry.file_name());
             if from.is_dir() {
                 self.tree(&from, &to)?;
             } else if from.extension().is_none_or(|kind| kind != "tmp" && kind != "bad")

@@ -180,7 +180,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let presence = sign_state.as_ref().and_then(|sign_state| Presence::of(&lock, sign_state));
     // Only committed heights are deleted from the WAL, so it has all of the next one. If blocks were
     // lost, it may have only a part of a later height.
-    let (next, complete_from) = (committed.unwrap_or_default().next(), complete_from(&records));
+    let next = committed.unwrap_or_default().next();
+    let complete_from = complete_from(&records);
     records.retain(|record| {
         let height = record.entry.height();
         tip.is_none_or(|tip| height > tip.height) && (height <= next || height >= complete_from)
@@ -283,7 +284,8 @@ fn open_sign_state(
 /// delete its outputs.
 fn open_attestations(config: &StorageConfig) -> Result<Option<AttestationStore>, LogError> {
     let dir = config.data.join(ATTESTATIONS);
-    let (fs, segment_bytes) = (Arc::clone(&config.fs), config.segments.attestations);
+    let fs = Arc::clone(&config.fs);
+    let segment_bytes = config.segments.attestations;
     let open =
         || AttestationStore::open(fs, &dir, config.chain, segment_bytes, config.output_retention);
     (config.signer.is_some() || dir.exists()).then(open).transpose()

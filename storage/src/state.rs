@@ -146,7 +146,8 @@ impl StateStore {
         let kv = open_kv(dir, backend)?;
         let (job_leaves, leaves) = guarded(|| JobLeaves::open(dir, kv.as_ref()))??;
         let (image, header) = guarded(|| read_image(kv.as_ref(), leaves))??;
-        let (coverage, log) = (header.coverage, HistoryLog::open(dir, &header)?);
+        let coverage = header.coverage;
+        let log = HistoryLog::open(dir, &header)?;
         let store = Self {
             kv: SharedKv::new(kv),
             dir: dir.to_path_buf(),
@@ -176,7 +177,8 @@ impl StateStore {
         commits: Vec<StateCommit>,
         processed_heights: &BTreeMap<ActorId, Height>,
     ) -> Result<(), StoreError> {
-        let (mut batch, mut rows) = (Batch::new(), IndexRows::default());
+        let mut batch = Batch::new();
+        let mut rows = IndexRows::default();
         let mut coverage = self.progress.get();
         let mut changes = Vec::new();
         for commit in commits {
@@ -263,7 +265,8 @@ impl StateStore {
     /// # Errors
     /// When the database fails.
     pub fn prune_index(&mut self, first: Height) -> Result<bool, StoreError> {
-        let (mut header, mut batch) = (self.header.clone(), Batch::new());
+        let mut header = self.header.clone();
+        let mut batch = Batch::new();
         self.kv.with(|kv| header.prune(first, kv, &self.log, &mut batch))?;
         if batch.is_empty() {
             return Ok(false);

@@ -160,8 +160,10 @@ mod tests {
     #[test]
     fn two_nets_never_share_a_slot() {
         let folder = tempfile::tempdir().unwrap();
-        let (one, other) = (folder.path().join("one"), folder.path().join("other"));
-        let (one, other) = (NetDir::at(one), NetDir::at(other));
+        let one = folder.path().join("one");
+        let other = folder.path().join("other");
+        let one = NetDir::at(one);
+        let other = NetDir::at(other);
         let taken = AddressSlot::allocate(&one).unwrap();
         assert_ne!(taken.number(), AddressSlot::allocate(&other).unwrap().number());
         let error = AddressSlot::acquire(taken.number(), &other).unwrap_err();

@@ -13,7 +13,8 @@ pub(crate) fn percentile_ms(page: &str, name: &str, percent: u32) -> Option<u64>
         return None;
     }
     let rank = total * f64::from(percent) / 100.0;
-    let (mut lower_bound, mut count_below) = (0.0, 0.0);
+    let mut lower_bound = 0.0;
+    let mut count_below = 0.0;
     for bucket in buckets {
         if bucket.count >= rank {
             if bucket.bound.is_infinite() {
@@ -23,7 +24,8 @@ pub(crate) fn percentile_ms(page: &str, name: &str, percent: u32) -> Option<u64>
             let seconds = lower_bound + (bucket.bound - lower_bound) * share;
             return Some(integer_part((seconds * 1000.0).ceil()));
         }
-        (lower_bound, count_below) = (bucket.bound, bucket.count);
+        lower_bound = bucket.bound;
+        count_below = bucket.count;
     }
     None
 }

@@ -313,7 +313,8 @@ impl Manifest {
     /// Checks that byzantine and late nodes together have less than a third of the
     /// stake. Otherwise the nodes could commit different blocks, or none.
     fn check_faulty_stake(&self, params: &Params) -> Result<(), ManifestError> {
-        let (mut faulty, mut total) = (0_u128, 0_u128);
+        let mut faulty = 0_u128;
+        let mut total = 0_u128;
         for (name, node) in &self.node {
             let bond = self.stake(name)?;
             let stake = u128::from(params.eligible_stake(bond).0);

@@ -48,7 +48,8 @@ impl Model {
     /// If a file cannot be written.
     pub fn write(&self, dir: &Path) -> Result<(PathBuf, Vec<PathBuf>)> {
         let stem = self.name.trim_start_matches("demo/");
-        let (model, input) = (dir.join(format!("{stem}.onnx")), dir.join(format!("{stem}.npy")));
+        let model = dir.join(format!("{stem}.onnx"));
+        let input = dir.join(format!("{stem}.npy"));
         write_atomically(&model, self.onnx)?;
         write_atomically(&input, self.input)?;
         Ok((model, vec![input]))

@@ -162,7 +162,8 @@ impl PlannedNode {
     pub(crate) fn p2p_socket(&self) -> Result<SocketAddr> {
         // Protocol names and their values alternate in a multiaddress.
         let mut values = self.p2p.split('/').skip(2).step_by(2);
-        let (ip, port) = (values.next(), values.next());
+        let ip = values.next();
+        let port = values.next();
         let socket = ip.zip(port).map(|(ip, port)| format!("{ip}:{port}"));
         let parsed = socket.and_then(|text| text.parse().ok());
         parsed.with_context(|| format!("{}: {:?} has no UDP address", self.name, self.p2p))

@@ -238,8 +238,8 @@ impl<'a> Setup<'a> {
         }
         if matches!(self.keys, KeySource::Dev(_)) {
             for (index, node) in nodes.iter().enumerate() {
-                let (name, path) =
-                    (format!("operator-{}", node.name), format!("m/44'/1'/1'/0/{index}"));
+                let name = format!("operator-{}", node.name);
+                let path = format!("m/44'/1'/1'/0/{index}");
                 let balance = self.manifest.funded_balance(&name)?.unwrap_or(OPERATOR_BALANCE);
                 accounts.push(account(name, path, &node.keys.operator, balance));
             }
@@ -328,7 +328,8 @@ impl<'a> Setup<'a> {
 
     fn write_homes(&self, nodes: &[NodeSetup], genesis: &[u8]) -> Result<()> {
         for node in nodes {
-            let (pool, broker) = (self.manifest.pool(&node.name), broker_at(&node.ip)?);
+            let pool = self.manifest.pool(&node.name);
+            let broker = broker_at(&node.ip)?;
             let others = nodes.iter().filter(|other| other.name != node.name);
             let spec = HomeSpec {
                 dir: self.dir.home(&node.name),

@@ -529,8 +529,9 @@ mod tests {
     #[test]
     fn finality_is_that_of_the_slowest_honest_node() {
         use NodeState::{Killed, Running};
-        let (quick, slow, no_commits) =
-            (serve_metrics("0.5", 40), serve_metrics("2", 40), serve_metrics("2", 0));
+        let quick = serve_metrics("0.5", 40);
+        let slow = serve_metrics("2", 40);
+        let no_commits = serve_metrics("2", 0);
         let quick_alice_and = |other| [("alice", quick.as_str(), Running), other];
         let slow_bob = quick_alice_and(("bob", slow.as_str(), Running));
         assert_eq!(evaluate_on(&slow_bob, "finality_p95 < 2s"), Truth::True);

@@ -193,7 +193,8 @@ impl ConsensusActor {
     }
 
     fn commit(&mut self, block: &Arc<[u8]>, certificate: CommitCertificate) {
-        let (height, id) = (certificate.height, certificate.block);
+        let height = certificate.height;
+        let id = certificate.block;
         // This usually returns the cached result of the block's earlier validation.
         let executed = match self.executor.validate(id, block) {
             Ok(executed) => executed,
@@ -287,7 +288,8 @@ impl ConsensusActor {
             Some((byzantine, context)) => byzantine.block(built.block, context),
             None => built.block,
         };
-        let (id, block) = (block.id(), block.to_bytes().into());
+        let id = block.id();
+        let block = block.to_bytes().into();
         self.drive([Input::Built { height, round, id, block }]);
     }
 
@@ -387,7 +389,8 @@ impl Receive for ConsensusActor {
     }
 
     fn receive(&mut self, message: ConsensusMessage) {
-        let (name, started_at) = (message.name(), palisade_clock::now());
+        let name = message.name();
+        let started_at = palisade_clock::now();
         match message {
             ConsensusMessage::Timeout(id) => self.drive([Input::Timeout(id)]),
             ConsensusMessage::PendingTxs { height, round, txs } => {

@@ -140,7 +140,8 @@ pub(crate) fn restore(
         return Err(diverged(format!("block log and state differ at height {}", state.height())));
     }
     let head = state.head();
-    let (height, id) = (head.height, head.block);
+    let height = head.height;
+    let id = head.block;
     let missing_blocks = MissingBlocks::new(storage.blocks(), Tip { height, id });
     if missing_blocks.count() > 0 {
         tracing::warn!(blocks = missing_blocks.count(), tip = %state.height(), "blocks_missing");

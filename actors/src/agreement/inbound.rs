@@ -27,7 +27,8 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
             vec![Input::Message(to_peer(&peer), ReceivedMessage::Vote(vote))]
         }
         ConsensusEvent::Proposal { peer, proposal, block } => {
-            let (from, id) = (to_peer(&peer), proposal.message().block);
+            let from = to_peer(&peer);
+            let id = proposal.message().block;
             let message = Input::Message(from.clone(), ReceivedMessage::Proposal(proposal));
             // The block is absent if it is too large to inline, or if the proposal was requested
             // with the votes of its round. The network has checked an inlined block's id.

@@ -41,7 +41,8 @@ impl Journal {
         block: CommittedBlock,
         state: StateCommit,
     ) -> Result<(), QueueError> {
-        let (own, height) = (self.own.clone(), block.height);
+        let own = self.own.clone();
+        let height = block.height;
         let reply = Box::new(move |outcome: Result<(), JournalError>| {
             own.tell(ConsensusMessage::BlockDurable {
                 height,

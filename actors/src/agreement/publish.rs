@@ -44,7 +44,8 @@ impl Publisher {
         certificate: Arc<CommitCertificate>,
         mempool: &Outbox<MempoolMessage>,
     ) -> Arc<ChainSnapshot> {
-        let (header, state) = (executed.block.header, executed.applied.state.clone());
+        let header = executed.block.header;
+        let state = executed.applied.state.clone();
         let previous_state = Some(self.snapshots.borrow().state.clone());
         let snapshot = Arc::new(ChainSnapshot {
             previous_state,

@@ -46,7 +46,8 @@ impl SnapshotSchedule {
         if !is_due(chain.height, self.interval, busy_interval, has_elapsed) {
             return;
         }
-        let (meta, source) = (database_rows::meta_of(&chain.state), chain.clone());
+        let meta = database_rows::meta_of(&chain.state);
+        let source = chain.clone();
         let sent = self.storage.write_snapshot(meta, Box::new(CommittedState(source)));
         if let Err(error) = sent {
             tracing::info!(height = %chain.height, %error, "snapshot_left_out");

@@ -137,13 +137,16 @@ mod tests {
 
     #[test]
     fn only_current_validators_get_weights_where_only_members_have_access() {
-        let (stays, left, expelled, unknown) = (id(0), id(2), id(3), id(9));
+        let stays = id(0);
+        let left = id(2);
+        let expelled = id(3);
+        let unknown = id(9);
         let action = Action::Expel { name: "founder-3.example".parse().unwrap() };
         let propose = TxBody::Propose(Propose { action, text_hash: Digest::ZERO });
         let vote = TxBody::Vote(Vote { proposal: 1, yes: true });
         let unbond = TxBody::Unbond(Unbond { amount: BOND });
-        let (model, input) =
-            (BlobRequest { key: Digest::ZERO, offset: 0 }, BlobRequest::input(JobId::ZERO, 0));
+        let model = BlobRequest { key: Digest::ZERO, offset: 0 };
+        let input = BlobRequest::input(JobId::ZERO, 0);
         for access in [Access::Open, Access::Members] {
             let proposed = send(&genesis(access), &[0], &propose);
             let voted = send(&proposed, &[0, 1, 2], &vote);

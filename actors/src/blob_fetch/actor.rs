@@ -146,7 +146,8 @@ impl BlobFetchActor {
     /// Asks for small inputs. Those that do not come may have been uploaded, and be on a disk.
     fn ask_for_inputs(&mut self) {
         self.report_arrived();
-        let (snapshot, now) = (self.snapshot(), self.now());
+        let snapshot = self.snapshot();
+        let now = self.now();
         let late = self.own.map(|own| self.exchange.ask(&snapshot.state, own, now));
         self.step_with_peers(|fetcher| {
             late.into_iter().flatten().flat_map(|artifact| fetcher.fetch(artifact)).collect()
@@ -238,7 +239,8 @@ impl BlobFetchActor {
     fn tick(&mut self) {
         let mut intents = self.effects.take_deferred();
         self.ask_for_inputs();
-        let (snapshot, view) = (self.snapshot(), self.effects.routes.net.view());
+        let snapshot = self.snapshot();
+        let view = self.effects.routes.net.view();
         self.workflow.set_witnesses(witnesses(&snapshot, &view, self.own));
         self.step(|fetcher| {
             intents.extend(fetcher.take_turns(|root| holders_of(&snapshot.state, &view, root)));

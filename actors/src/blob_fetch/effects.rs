@@ -141,7 +141,8 @@ impl BlobFetchEffects {
                     .map_err(|_| (peer, request));
             }
             Intent::Store(artifact, key, ref bytes) => {
-                let (sender, bytes) = (Sender::Peers(artifact.root()), bytes.clone());
+                let sender = Sender::Peers(artifact.root());
+                let bytes = bytes.clone();
                 let put = move |blobs: &BlobStore| blobs.put_chunk(sender, key, &bytes);
                 let message = move |put: Option<()>| BlobFetchMessage::ChunkStored {
                     artifact,
@@ -150,7 +151,8 @@ impl BlobFetchEffects {
                 self.write(artifact, intent, put, message);
             }
             Intent::PutManifest(artifact, ref bytes) => {
-                let (sender, bytes) = (Sender::Peers(artifact.root()), bytes.clone());
+                let sender = Sender::Peers(artifact.root());
+                let bytes = bytes.clone();
                 let put = move |blobs: &BlobStore| Ok(blobs.put_manifest(sender, &bytes)?.1);
                 let message = move |missing| BlobFetchMessage::ManifestPut { artifact, missing };
                 self.write(artifact, intent, put, message);

@@ -48,7 +48,9 @@ impl Outgoing {
         tx: &[u8],
         input: &SmallInput,
     ) {
-        let (tx, manifest, bundle) = (tx.to_vec(), input.manifest.clone(), input.bundle.clone());
+        let tx = tx.to_vec();
+        let manifest = input.manifest.clone();
+        let bundle = input.bundle.clone();
         self.add(peer, InputMessage::Push(InputPush { job, validator, tx, manifest, bundle }));
     }
 
@@ -141,7 +143,8 @@ impl Exchange {
 
     /// Sends the requests that are due. Returns the inputs that did not come after the first one.
     pub(crate) fn ask(&mut self, state: &State, own: ValidatorId, now: Duration) -> Vec<Artifact> {
-        let (view, mut late) = (self.routes.net.view(), Vec::new());
+        let view = self.routes.net.view();
+        let mut late = Vec::new();
         for (job, wanted) in self.wanted.iter_mut().filter(|(_, wanted)| wanted.ask_at <= now) {
             let seats = state.jobs.get(job).map_or(&[][..], |head| &head.seats);
             let attesters = seats.iter().filter(|seat| seat.answer().is_some());
@@ -331,7 +334,8 @@ impl Exchange {
         }
         let message = Signed::<Tx>::from_bytes(tx).map_err(|_| Unproven::Forged)?.message;
         let TxBody::SubmitJob(submit) = &message.body else { return Err(Unproven::Forged) };
-        let (chain, client) = (state.chain_id(), message.signer.address());
+        let chain = state.chain_id();
+        let client = message.signer.address();
         if submit.spec.job_id(&chain, &client, message.nonce) != *job {
             return Err(Unproven::Forged);
         }
@@ -405,12 +409,14 @@ mod tests {
 
     #[test]
     fn a_sentry_passes_on_no_transaction_but_the_included_one() {
-        let (key, chain) = (SecretKey::from_bytes(&[1; 32]).unwrap(), ChainId::of_genesis(b"test"));
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let chain = ChainId::of_genesis(b"test");
         let sign = |nonce| {
             let body = TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(1) });
             Signed::sign(Tx::of_account(key.public(), nonce, Height(9), body), &key, &chain)
         };
-        let (id, genuine) = (sign(0).tx_id(&chain), sign(0).to_bytes());
+        let id = sign(0).tx_id(&chain);
+        let genuine = sign(0).to_bytes();
         let passed =
             |tx: &[u8]| included_tx(&VerifiedTxs::default(), &chain, id, tx).map(Vec::from);
         assert_eq!(passed(&genuine), Ok(genuine.clone()));

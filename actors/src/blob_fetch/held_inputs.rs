@@ -182,7 +182,8 @@ impl HeldInputs {
                 (JobStatus::Queued, _) => height < entry.until,
                 (JobStatus::Running { has_seat }, _) => {
                     if has_seat && let Some(rest) = free_for_seats.checked_sub(entry.bytes()) {
-                        (free_for_seats, entry.source) = (rest, InputSource::Seat);
+                        free_for_seats = rest;
+                        entry.source = InputSource::Seat;
                     }
                     has_seat
                 }
@@ -210,7 +211,8 @@ mod tests {
 
     /// Adds inputs of one source until it has no capacity, and returns their memory.
     fn fill(held: &mut HeldInputs, source: InputSource) -> usize {
-        let (before, input) = (held.entries.len(), input());
+        let before = held.entries.len();
+        let input = input();
         let next_job = |held: &HeldInputs| JobId(sha256(&held.entries.len().to_be_bytes()));
         while let Ok(is_new) = held.insert(next_job(held), input.clone(), source, Height(9)) {
             assert!(is_new);
@@ -234,8 +236,8 @@ mod tests {
     #[test]
     fn inputs_are_held_only_while_they_are_needed() {
         use JobStatus::{Decided, Queued, Running, Unknown};
-        let (client, peer) =
-            (InputSource::Client(Address([1; 20])), InputSource::Validator(PeerId::random()));
+        let client = InputSource::Client(Address([1; 20]));
+        let peer = InputSource::Validator(PeerId::random());
         for (status, height, by_client, by_peer) in [
             (Unknown, 8, true, true),
             (Unknown, 9, false, false),
@@ -256,10 +258,12 @@ mod tests {
 
     #[test]
     fn a_pushed_input_passes_to_its_client_only_within_the_budget() {
-        let (mut held, client) = (HeldInputs::default(), InputSource::Client(Address([1; 20])));
+        let mut held = HeldInputs::default();
+        let client = InputSource::Client(Address([1; 20]));
         let insert =
             |held: &mut HeldInputs, job, source| held.insert(job, input(), source, Height(9));
-        let (early, late) = (JobId::ZERO, JobId(sha256(b"late")));
+        let early = JobId::ZERO;
+        let late = JobId(sha256(b"late"));
         for job in [early, late] {
             assert_eq!(insert(&mut held, job, InputSource::Unstaked(PeerId::random())), Ok(true));
         }
@@ -272,7 +276,8 @@ mod tests {
 
     #[test]
     fn a_flood_does_not_take_the_input_of_an_accepted_job() {
-        let (mut held, honest) = (HeldInputs::default(), InputSource::Client(Address([0; 20])));
+        let mut held = HeldInputs::default();
+        let honest = InputSource::Client(Address([0; 20]));
         assert!(held.has_capacity(&JobId::ZERO, &honest, BYTES));
         let flood = (1..=200).map(|byte| fill(&mut held, InputSource::Client(Address([byte; 20]))));
         assert_eq!(flood.sum::<usize>(), 128 * MIB);
@@ -285,7 +290,8 @@ mod tests {
 
     #[test]
     fn a_seat_frees_the_budget_of_the_peer() {
-        let (mut held, peer) = (HeldInputs::default(), InputSource::Unstaked(PeerId::random()));
+        let mut held = HeldInputs::default();
+        let peer = InputSource::Unstaked(PeerId::random());
         fill(&mut held, peer);
         held.retain(Height(1), |_| JobStatus::Running { has_seat: true });
         assert_eq!(fill(&mut held, peer), 4 * MIB);

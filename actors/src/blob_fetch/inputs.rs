@@ -128,7 +128,8 @@ impl Inputs {
         if let Some(input) = self.small(job) {
             return Some((decode_canonical(&input.manifest).ok()?, input.bundle.clone()));
         }
-        let (blobs, root) = (storage.blobs(), spec.input_root());
+        let blobs = storage.blobs();
+        let root = spec.input_root();
         let manifest = decode_canonical(&blobs.manifest(BlobClass::Input, root).ok()?).ok()?;
         Some((manifest, blobs.file(BlobClass::Input, root).ok()?))
     }
@@ -184,7 +185,8 @@ impl Inputs {
                 _ => None,
             };
         }
-        let (client, spec) = (state.jobs.get(job)?.client, &state.requests.get(job)?.spec);
+        let client = state.jobs.get(job)?.client;
+        let spec = &state.requests.get(job)?.spec;
         let checked = lock(&self.proven).get(job).copied();
         let is_proven = checked.or_else(|| {
             let is_proven = spec.proves_input(&client, &self.load(storage, job, spec)?.1);
@@ -194,7 +196,8 @@ impl Inputs {
         if is_proven != Some(true) {
             return None;
         }
-        let (blobs, root) = (storage.blobs(), spec.input_root());
+        let blobs = storage.blobs();
+        let root = spec.input_root();
         let Some(chunk) = piece.checked_sub(1) else {
             return whole(blobs.manifest(BlobClass::Input, root).ok()?);
         };

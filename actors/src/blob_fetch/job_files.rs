@@ -124,7 +124,8 @@ impl JobFiles {
                 _ => {}
             }
         }
-        let (open, before) = (&self.open, self.submitted.len());
+        let open = &self.open;
+        let before = self.submitted.len();
         self.submitted.retain(|job, (_, until)| open.contains_key(job) || state.height() < *until);
         self.has_changed |= self.submitted.len() != before;
         let is_slash_held = own.is_some_and(|own| state.held_slashes_of(&own).next().is_some());

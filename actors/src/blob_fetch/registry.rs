@@ -31,8 +31,12 @@ pub(super) fn compare(
     blobs: &BlobStore,
     metrics: &RegistryMetrics,
 ) -> (Vec<MissingModel>, ModelSpace) {
-    let (stored, mut absent, mut held_bytes) = (blobs.held_models(), Vec::new(), 0);
-    let (mut held, mut missing, mut pending) = (0, 0, 0);
+    let stored = blobs.held_models();
+    let mut absent = Vec::new();
+    let mut held_bytes = 0;
+    let mut held = 0;
+    let mut missing = 0;
+    let mut pending = 0;
     for (&root, row) in state.models.iter() {
         let bytes = row.model.file_bytes;
         let is_stored = stored.contains(&root);

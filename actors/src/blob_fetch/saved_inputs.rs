@@ -112,8 +112,8 @@ impl Saved {
                     JobStatus::Unknown => state.height() < valid_until,
                     status => status != JobStatus::Decided,
                 };
-                let (input, source) =
-                    (Arc::new(SmallInput { manifest, bundle }), InputSource::Client(client));
+                let input = Arc::new(SmallInput { manifest, bundle });
+                let source = InputSource::Client(client);
                 if is_needed && input.check(&client, spec).is_ok() {
                     self.inputs.held().insert_promised(job, input, source, valid_until);
                     self.jobs.insert(job, Job { submission, file: Some(number) });
@@ -148,7 +148,8 @@ impl Saved {
     /// Removes the inputs that are no longer held, and the older copies of the others. Returns the
     /// jobs of the former.
     fn remove_obsolete(&mut self) -> Vec<String> {
-        let (jobs, mut deleted) = (&self.jobs, Vec::new());
+        let jobs = &self.jobs;
+        let mut deleted = Vec::new();
         self.files.retain(|number, file| {
             let is_needed = |(job, _): &(JobId, Extent)| {
                 jobs.get(job).is_some_and(|job| job.file.is_none_or(|newest| newest == *number))
@@ -180,12 +181,14 @@ impl Saved {
             .filter_map(|(id, job)| Some((*id, job, self.inputs.small(id)?)))
             .peekable();
         while due.peek().is_some() {
-            let (number, mut written) = (self.next_file, Vec::new());
+            let number = self.next_file;
+            let mut written = Vec::new();
             self.next_file = number.saturating_add(1);
             // Listed first, so that a partly written file is deleted.
             let file = self.files.entry(number).or_default();
             let inputs = due.by_ref().map(|(id, job, input)| {
-                let (manifest, bundle) = (input.manifest.clone(), input.bundle.clone());
+                let manifest = input.manifest.clone();
+                let bundle = input.bundle.clone();
                 let input = SavedInput { submission: job.submission.clone(), manifest, bundle };
                 written.push((id, job));
                 input
@@ -219,7 +222,8 @@ mod tests {
     /// Holds the inputs of jobs 1 to 5. Each consists of the number of its job.
     fn five_inputs(dir: &Path, reserve: ByteLen) -> Saved {
         let mut saved = Saved::new(InputFiles::new(dir.to_owned(), reserve), Inputs::default());
-        let (client, file) = (Address([0; 20]), ManifestRef::new(1, Digest::ZERO));
+        let client = Address([0; 20]);
+        let file = ManifestRef::new(1, Digest::ZERO);
         let spec = JobSpec {
             model: file,
             engine: 1,

@@ -96,12 +96,17 @@ mod tests {
 
     #[test]
     fn only_payments_of_the_own_operator_are_counted() {
-        let (job, amount, validator) = (job(), Amount(5), ValidatorId(sha256(b"validator")));
-        let (to, payer, tx) = (OPERATOR, OPERATOR, None);
+        let job = job();
+        let amount = Amount(5);
+        let validator = ValidatorId(sha256(b"validator"));
+        let to = OPERATOR;
+        let payer = OPERATOR;
+        let tx = None;
         let locked = Event::Locked { job, payer, amount };
         let released = Event::Released { job, to, amount, validator };
         let refunded = Event::Refunded { job, to, amount };
-        let (to, payer) = (OTHER_ACCOUNT, OTHER_ACCOUNT);
+        let to = OTHER_ACCOUNT;
+        let payer = OTHER_ACCOUNT;
         let cases = [
             (locked, vec![Intent::Locked(amount)]),
             (Event::Locked { job, payer, amount }, vec![]),

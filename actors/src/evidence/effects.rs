@@ -63,7 +63,8 @@ impl EvidenceEffects {
             return;
         };
         let (first, second) = pairs::envelopes(&proof.pair);
-        let (height, round) = (proof.pair.height(), proof.pair.round());
+        let height = proof.pair.height();
+        let round = proof.pair.round();
         let pair = RelayedPair { height, round, first, second, signer: session.public() };
         let signed = Signed::sign(pair, &session, &self.submitter.chain);
         self.network.send(|net| net.broadcast_evidence(&signed));

@@ -83,7 +83,8 @@ fn accepted_against(evidence: EvidenceId, validator: ValidatorId) -> Event {
 
 #[test]
 fn a_pair_is_durable_before_it_is_gossiped() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     let id = proof.id();
     let store = Intent::StorePair(id, proof.clone());
     let on_found = add_proof(&mut evidence, &proof, Consensus);
@@ -100,7 +101,8 @@ fn a_pair_is_durable_before_it_is_gossiped() {
 
 #[test]
 fn evidence_of_one_offence_is_stored_once() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     let received = add_proof(&mut evidence, &proof, Gossip);
     assert_eq!(received[0], Intent::Audit("evidence_received", proof.id()));
     assert_eq!(add_proof(&mut evidence, &proof, Consensus), []);
@@ -109,7 +111,8 @@ fn evidence_of_one_offence_is_stored_once() {
 
 #[test]
 fn a_pair_is_reported_until_the_chain_has_it() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     add_proof(&mut evidence, &proof, Consensus);
     evidence.step(Input::PairStored(proof.id()));
     let submit = Intent::Submit(proof.clone());
@@ -133,7 +136,8 @@ fn a_pair_is_reported_until_the_chain_has_it() {
 
 #[test]
 fn expired_evidence_is_removed() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     add_proof(&mut evidence, &proof, Consensus);
     evidence.step(Input::PairStored(proof.id()));
     commit_block_with_min(&mut evidence, 900, 9, vec![]);
@@ -144,7 +148,8 @@ fn expired_evidence_is_removed() {
 
 #[test]
 fn a_pair_from_disk_is_reported_at_once() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     assert_eq!(add_proof(&mut evidence, &proof, Disk), [Intent::Submit(proof.clone())]);
     let next = commit_block(&mut evidence, 10, vec![]);
     assert_eq!(next[..2], [Intent::Submit(proof.clone()), Intent::Gossip(proof)]);
@@ -152,7 +157,8 @@ fn a_pair_from_disk_is_reported_at_once() {
 
 #[test]
 fn evidence_against_the_own_key_means_a_doppelganger() {
-    let (mut evidence, proof) = (evidence(), proof(1, 9));
+    let mut evidence = evidence();
+    let proof = proof(1, 9);
     assert_eq!(add_proof(&mut evidence, &proof, Gossip), [Intent::OwnKey(proof)]);
     assert_eq!(evidence.pending(), 0);
 }
@@ -161,7 +167,8 @@ fn evidence_against_the_own_key_means_a_doppelganger() {
 /// height as processed.
 #[test]
 fn evidence_against_the_own_key_in_a_block_halts_the_node() {
-    let (mut evidence, own) = (evidence(), proof(1, 9));
+    let mut evidence = evidence();
+    let own = proof(1, 9);
     let events = vec![accepted_against(own.id(), own.validator)];
     let intents = commit_block(&mut evidence, 10, events);
     assert_eq!(intents[0], Intent::OwnKeyPunished(own.id()));
@@ -198,7 +205,8 @@ fn evidence_against_one_validator_does_not_displace_others() {
 /// start.
 #[test]
 fn a_redundant_pair_on_disk_is_removed() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     let redundant = |source| Input::Redundant(proof.id(), source);
     assert_eq!(evidence.step(redundant(Disk)), [Intent::RemovePair(proof.id())]);
     assert_eq!(evidence.step(redundant(Gossip)), []);
@@ -210,7 +218,9 @@ fn a_redundant_pair_on_disk_is_removed() {
 /// would reject it.
 #[test]
 fn a_tombstoned_validator_is_not_reported_again() {
-    let (mut evidence, first, second) = (evidence(), proof(2, 9), proof(2, 10));
+    let mut evidence = evidence();
+    let first = proof(2, 9);
+    let second = proof(2, 10);
     for proof in [&first, &second] {
         add_proof(&mut evidence, proof, Consensus);
         evidence.step(Input::PairStored(proof.id()));
@@ -225,7 +235,8 @@ fn a_tombstoned_validator_is_not_reported_again() {
 /// Goal: a pair is stored later if the queue of storage was full.
 #[test]
 fn a_pair_is_stored_again_after_a_full_queue() {
-    let (mut evidence, proof) = (evidence(), proof(2, 9));
+    let mut evidence = evidence();
+    let proof = proof(2, 9);
     add_proof(&mut evidence, &proof, Consensus);
     let store = Intent::StorePair(proof.id(), proof.clone());
     assert!(commit_block(&mut evidence, 10, vec![]).contains(&store));

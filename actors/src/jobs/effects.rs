@@ -65,8 +65,8 @@ impl JobsEffects {
         if ahead.is_empty() {
             return false;
         }
-        let (set, own) =
-            (snapshot.next_validator_set(), self.submitter.keys.validator(&snapshot.state));
+        let set = snapshot.next_validator_set();
+        let own = self.submitter.keys.validator(&snapshot.state);
         let stakes = ahead.iter().filter_map(|id| Some(Amount(set.get(id)?.power)));
         Support::of(stakes).exceeds(1, 3, Amount(set.total_power()))
             || own.is_some_and(|own| ahead.contains(&own))

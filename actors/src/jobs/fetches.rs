@@ -64,7 +64,8 @@ mod tests {
         let factory = MailboxFactory::new(metrics, Supervisor::new());
         let (outbox, mut queue) = factory.queue("blob_fetch", capacity);
         let mut fetches = FetchRequests::new(outbox);
-        let (first, second) = (Artifact::Model(Digest([1; 32])), Artifact::Model(Digest([2; 32])));
+        let first = Artifact::Model(Digest([1; 32]));
+        let second = Artifact::Model(Digest([2; 32]));
         let mut next = || match queue.take() {
             Some(BlobFetchMessage::FetchBlob(artifact)) => Some(artifact),
             _ => None,

@@ -82,8 +82,8 @@ impl JobsMetrics {
 
     /// Returns whether the value has changed.
     pub(super) fn set_model_bytes_max(&self, bytes: u64) -> bool {
-        let (before, bytes) =
-            (self.model_bytes_max.get(), i64::try_from(bytes).unwrap_or(i64::MAX));
+        let before = self.model_bytes_max.get();
+        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.model_bytes_max.set(bytes);
         before != bytes
     }

@@ -152,7 +152,8 @@ impl ModelChanges {
         if !state.may_hold_models(validator) {
             return Self::default();
         }
-        let (mut held, mut lost) = (Vec::new(), BTreeSet::new());
+        let mut held = Vec::new();
+        let mut lost = BTreeSet::new();
         for (&root, model) in state.models.iter() {
             match (holds(&root), model.is_held_by(validator)) {
                 (true, false) => held.push((state.is_ready(&root), root)),
@@ -174,7 +175,8 @@ impl ModelChanges {
 
 impl SeatView {
     fn of(state: &State, job: JobId, head: &JobHead, seat: &Seat) -> Option<Self> {
-        let (params, spec) = (state.params(), state.requests.get(&job)?.spec.clone());
+        let params = state.params();
+        let spec = state.requests.get(&job)?.spec.clone();
         let task = match (seat.state, head.decided) {
             (SeatState::Open, _) => SeatTask::Attest,
             (SeatState::Overdue, _) => SeatTask::SignOff,

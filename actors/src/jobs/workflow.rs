@@ -271,7 +271,8 @@ impl Jobs {
         }
         match end {
             Ok(result) => {
-                let (client, started) = (assignment.seat.order.client, assignment.seat.started);
+                let client = assignment.seat.order.client;
+                let started = assignment.seat.started;
                 assignment.stage = Stage::Storing;
                 self.intents.push(Intent::Store { job, client, started, result });
             }

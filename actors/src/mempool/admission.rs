@@ -156,7 +156,8 @@ impl TxAdmission {
     }
 
     fn offer_since(&mut self, state: &State, offer: DeferredTx) -> Offered {
-        let (tx, source) = (offer.tx.clone(), offer.source);
+        let tx = offer.tx.clone();
+        let source = offer.source;
         let id = tx.tx_id(&self.chain);
         let known = AdmissionResult::Known(id);
         let unchanged = Offered { admission: known, source, admitted_tx: None, is_deferred: false };

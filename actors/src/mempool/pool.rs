@@ -247,7 +247,8 @@ impl Pool {
         next: Height,
         view: impl Fn(&Address) -> AccountView,
     ) -> Vec<Address> {
-        let (mut obsolete, mut expired_gapped) = (Vec::new(), Vec::new());
+        let mut obsolete = Vec::new();
+        let mut expired_gapped = Vec::new();
         let mut nonce_changed = Vec::new();
         for (account, wallet) in &mut self.wallets {
             let on_chain = view(account);

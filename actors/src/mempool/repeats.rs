@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_backlog_is_spread_over_blocks_in_order_of_arrival() {
-        let (mut repeats, ids) = (Repeats::default(), (0..100).map(id).collect::<Vec<_>>());
+        let mut repeats = Repeats::default();
+        let ids = (0..100).map(id).collect::<Vec<_>>();
         ids.iter().for_each(|id| repeats.add(*id, Height(0)));
         assert_eq!(repeats.take_due(Height(4), |_| true), ids[..REPEATED_MAX]);
         assert_eq!(repeats.take_due(Height(5), |_| true), ids[REPEATED_MAX..]);

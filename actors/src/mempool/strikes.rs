@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn excuses_mute_only_an_account_that_sends_more_than_it_has_nonces() {
-        let (mut strikes, account) = (Strikes::default(), Address([1; 20]));
+        let mut strikes = Strikes::default();
+        let account = Address([1; 20]);
         for _ in 0..3 {
             strikes.next_block();
             (0..EXCUSES_MAX).for_each(|_| strikes.excuse(account));
@@ -101,8 +102,9 @@ mod tests {
 
     #[test]
     fn a_burst_of_strikes_mutes_one_account_for_five_blocks() {
-        let (mut strikes, flooder, other) =
-            (Strikes::default(), Address([1; 20]), Address([2; 20]));
+        let mut strikes = Strikes::default();
+        let flooder = Address([1; 20]);
+        let other = Address([2; 20]);
         (0..1_000).for_each(|_| strikes.add(flooder));
         (1..STRIKES_TO_MUTE).for_each(|_| strikes.add(other));
         for _ in 0..5 {

@@ -85,7 +85,8 @@ impl palisade_net::AdmissionPolicy for AdmissionPolicy {
     }
 
     fn precheck_tx(&self, tx: &Tx) -> TxPrecheck {
-        let (address, snapshot) = (tx.signer.address(), self.0.snapshots.borrow());
+        let address = tx.signer.address();
+        let snapshot = self.0.snapshots.borrow();
         let account = snapshot.state.account(&address);
         if tx.nonce < account.nonce || self.0.muted.borrow().contains(&address) {
             TxPrecheck::Ignore

@@ -62,7 +62,8 @@ mod tests {
             until_ms: 9,
             ip: None,
         };
-        let (stored, next) = ([ban(1)], [ban(2)]);
+        let stored = [ban(1)];
+        let next = [ban(2)];
         let mut logged = LoggedBans::from_bans(&stored);
         assert!(logged.update(&stored).is_empty());
         assert_eq!(logged.update(&next), [&next[0]]);

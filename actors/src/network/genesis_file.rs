@@ -39,7 +39,8 @@ mod tests {
     #[test]
     fn a_long_genesis_is_served_in_chunks() {
         let bytes = [vec![1; CHUNK_BYTES], vec![2; 3]].concat();
-        let (file, chain) = (tempfile::NamedTempFile::new().unwrap(), ChainId::of_genesis(&bytes));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let chain = ChainId::of_genesis(&bytes);
         std::fs::write(&file, &bytes).unwrap();
         let genesis = GenesisFile { chain, path: file.path().to_owned() };
         let at = |offset| genesis.chunk(BlobRequest { key: chain.0, offset });

@@ -155,13 +155,15 @@ impl Manifests {
     }
 
     fn get_or_search(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
-        let (mut table, now) = (self.table(), palisade_clock::now());
+        let mut table = self.table();
+        let now = palisade_clock::now();
         if let Some(bytes) = table.get(&root) {
             return Some(bytes);
         }
         match table.searches.get_mut(&root).filter(|search| now < search.ends_at) {
             Some(search) => {
-                (search.is_ready, search.ends_at) = (state.is_ready(&root), now + SEARCH_TIME);
+                search.is_ready = state.is_ready(&root);
+                search.ends_at = now + SEARCH_TIME;
             }
             None => _ = table.searches.insert(root, Search::new(state, &root, now)),
         }
@@ -171,7 +173,8 @@ impl Manifests {
 
     /// Returns the manifest of a registered model if it is here, and otherwise searches for that of a ready one.
     pub(crate) fn get_for_peer(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
-        let (mut table, now) = (self.table(), palisade_clock::now());
+        let mut table = self.table();
+        let now = palisade_clock::now();
         let kept = table.get(&root);
         if kept.is_none() && state.is_ready(&root) {
             table.searches.entry(root).or_insert_with(|| Search::new(state, &root, now));
@@ -211,7 +214,8 @@ impl Manifests {
         let mut table = self.table();
         let (root, search) = table.next_search(palisade_clock::now())?;
         rows.sort_by_cached_key(|row| search.peer_order.hash_one(row.peer));
-        let (mut of_validators, mut others) = (Vec::new(), Vec::new());
+        let mut of_validators = Vec::new();
+        let mut others = Vec::new();
         for row in rows {
             match row.validator.is_some() || row.is_own_sentry {
                 true => of_validators.push(row.peer),
@@ -277,8 +281,10 @@ mod tests {
 
     #[test]
     fn searches_for_ready_models_go_first_and_all_of_them_end() {
-        let (mut table, now) = (Table::default(), palisade_clock::now());
-        let (pending, ready) = (Digest([1; 32]), Digest([2; 32]));
+        let mut table = Table::default();
+        let now = palisade_clock::now();
+        let pending = Digest([1; 32]);
+        let ready = Digest([2; 32]);
         table.searches.insert(pending, search(now));
         table.searches.insert(ready, Search { is_ready: true, ..search(now) });
         let mut next = |time| table.next_search(time).map(|(root, _)| root);

@@ -117,7 +117,8 @@ impl OutputChannel {
 
     /// The nonce is random, because a peer can repeat a question and so get several replies for one key.
     fn encrypt(&self, direction: &str, message: &impl Canonical) -> Option<Vec<u8>> {
-        let (nonce, mut bytes) = (random::<NONCE_LEN>()?, encode(message));
+        let nonce = random::<NONCE_LEN>()?;
+        let mut bytes = encode(message);
         let unique = Nonce::assume_unique_for_key(nonce);
         self.0.seal_in_place_append_tag(unique, Aad::from(direction), &mut bytes).ok()?;
         Some([&nonce[..], &bytes].concat())

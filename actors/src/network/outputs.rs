@@ -267,7 +267,8 @@ impl Outputs {
 
     /// See [`crate::node::NodeHandle::find_output`].
     pub(crate) async fn find(&self, grant: OutputGrant) -> Result<FoundOutput<'_>, OutputError> {
-        let (job, signer) = (grant.job, self.verify(&grant)?);
+        let job = grant.job;
+        let signer = self.verify(&grant)?;
         let mut snapshots = self.snapshots.clone();
         let is_worth_waiting =
             |head: &JobHead| head.phase == Phase::Running && head.client == signer;
@@ -294,7 +295,8 @@ impl Outputs {
         let ask = |id, power| async move { (power, self.ask(job, id, Question::Holders).await) };
         let mut replies: FuturesUnordered<_> =
             set.members().iter().map(|member| ask(member.id, member.power)).collect();
-        let (mut votes, mut unknown) = (BTreeMap::<Holders, u64>::new(), 0);
+        let mut votes = BTreeMap::<Holders, u64>::new();
+        let mut unknown = 0;
         let third = set.total_power() / 3;
         let count = async {
             while let Some((power, reply)) = replies.next().await {
@@ -329,7 +331,8 @@ impl Outputs {
         let count = chunks(holders.output_bytes.into());
         let count = u16::try_from(count).map_err(|_| OutputError::Missing)?;
         let hedge_after = HEDGE_AFTER + HEDGE_PER_CHUNK * count.into();
-        let (mut attesters, mut downloads) = (attesters.into_iter(), FuturesUnordered::new());
+        let mut attesters = attesters.into_iter();
+        let mut downloads = FuturesUnordered::new();
         let mut failure = OutputError::Missing;
         loop {
             downloads.extend(attesters.next().map(|id| self.download(grant, id, holders, count)));
@@ -366,7 +369,8 @@ impl Outputs {
         holders: &Holders,
         count: u16,
     ) -> Result<Vec<u8>, FetchFailure> {
-        let (root, size) = (holders.result_root, holders.output_bytes as usize);
+        let root = holders.result_root;
+        let size = holders.output_bytes as usize;
         // An output of one chunk never waits behind long ones.
         let _memory = match count {
             0 | 1 => None,

@@ -48,7 +48,8 @@ impl ProofSigner {
     /// Signs the proof of this node, and those of its sentries. `None` without a [`Self::signer`].
     fn sign(&self, snapshot: &ChainSnapshot) -> Option<(PeerProof, Vec<PeerProof>)> {
         let (validator, key) = self.signer(snapshot)?;
-        let (chain, now) = (snapshot.state.chain_id(), wall().0);
+        let chain = snapshot.state.chain_id();
+        let now = wall().0;
         let sign = |role, peer| PeerProof::sign(&key, &chain, role, validator, peer, now);
         let sentries = self.sentries.iter().map(|peer| sign(Role::Sentry, *peer));
         Some((sign(self.role, self.peer), sentries.collect()))

@@ -29,7 +29,8 @@ pub(crate) struct Topology {
 
 impl Topology {
     pub(crate) fn of(config: &palisade_net::Config) -> Self {
-        let (sentries, private_peers) = (config.sentries.clone(), config.private_peers.clone());
+        let sentries = config.sentries.clone();
+        let private_peers = config.private_peers.clone();
         Self { sentries, private_peers, role: config.role }
     }
 }
@@ -72,7 +73,8 @@ impl Routes {
 
     /// The node of a validator, else one of its sentries, else one of this node's sentries.
     pub(crate) fn towards(&self, validator: &ValidatorId, job: &JobId) -> Option<PeerId> {
-        let (view, turn) = (self.net.view(), (job, validator));
+        let view = self.net.view();
+        let turn = (job, validator);
         choose(&view.peers, turn, |row| row.belongs_to(validator) && row.role == Role::Validator)
             .or_else(|| choose(&view.peers, turn, |row| row.belongs_to(validator)))
             .or_else(|| choose(&view.peers, turn, |row| self.is_own_sentry(&row.peer)))
@@ -130,7 +132,8 @@ impl Routes {
         job: &JobId,
         except: Option<PeerId>,
     ) -> Option<PeerId> {
-        let (view, turn) = (self.net.view(), (job, validator));
+        let view = self.net.view();
+        let turn = (job, validator);
         let is_other = |row: &PeerInfo| !self.is_in_mesh && Some(row.peer) != except;
         choose(&view.peers, turn, |row| is_other(row) && row.validator.is_some())
             .or_else(|| choose(&view.peers, turn, |row| is_other(row) && row.role == Role::Full))

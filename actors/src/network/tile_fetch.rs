@@ -74,10 +74,12 @@ impl TileFetch {
             connected.sort_by_key(|row| row.validator.is_none());
             peers.extend(connected.iter().map(|row| row.peer));
         }
-        let (peer, sent_at) = (peers.pop_front()?, palisade_clock::now());
+        let peer = peers.pop_front()?;
+        let sent_at = palisade_clock::now();
         self.net.request_snapshot(peer, id, &SnapshotRequest::Tiles(wanted.clone())).ok()?;
         let response = timeout(RESPONSE_WAIT_MAX, self.response(id)).await.ok()??;
-        let (history, is_prompt) = (self.history.clone(), sent_at.elapsed() <= PROMPT_MAX);
+        let history = self.history.clone();
+        let is_prompt = sent_at.elapsed() <= PROMPT_MAX;
         match spawn_blocking(move || store(&history, &wanted, &response)).await.ok()? {
             Supplied::All if is_prompt => peers.push_front(peer),
             Supplied::All | Supplied::NotAll => {}

@@ -131,7 +131,8 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let missing = restored.missing_blocks;
     let (consensus, views) = core_actors::boot(&mut parts, key, &snapshot, missing, restore_time)?;
 
-    let (registry, supervisor) = (&parts.registry, parts.supervisor);
+    let registry = &parts.registry;
+    let supervisor = parts.supervisor;
     let metrics = Metrics::new(registry)?;
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
     let (status_sender, validator_status) =
@@ -203,7 +204,8 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     logged_bans.start(&node.net, node.audit.clone());
     anchoring(&node, &startup, anchor_sender).start(&node.net);
     if let Some(trusted) = parts.checkpoint {
-        let (history, snapshots) = (node.storage.history().clone(), node.snapshots.clone());
+        let history = node.storage.history().clone();
+        let snapshots = node.snapshots.clone();
         node.net.spawn(boot::checkpoint::confirm(
             history,
             trusted,

@@ -93,7 +93,8 @@ pub(super) fn boot(
 }
 
 pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
-    let (inputs, routes) = (node.inputs.clone(), node.routes.clone());
+    let inputs = node.inputs.clone();
+    let routes = node.routes.clone();
     let verified = startup.verified.clone();
     let exchange = Exchange::new(inputs.clone(), routes.clone(), node.network.clone(), verified);
     let effects = BlobFetchEffects {

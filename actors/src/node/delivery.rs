@@ -56,17 +56,20 @@ impl NodeHandle {
         manifest: Vec<u8>,
         bundle: Vec<u8>,
     ) -> Result<AdmissionResult, SubmitJobError> {
-        let (node, tx) = (&self.node, &signed.message);
+        let node = &self.node;
+        let tx = &signed.message;
         let TxBody::SubmitJob(submit) = &tx.body else { return Err(SubmitJobError::NotAJob) };
-        let (client, input) = (tx.signer.address(), Arc::new(SmallInput { manifest, bundle }));
+        let client = tx.signer.address();
+        let input = Arc::new(SmallInput { manifest, bundle });
         input.check(&client, &submit.spec)?;
-        let (job, source) =
-            (submit.spec.job_id(&node.chain, &client, tx.nonce), InputSource::Client(client));
+        let job = submit.spec.job_id(&node.chain, &client, tx.nonce);
+        let source = InputSource::Client(client);
         if !node.inputs.held().has_capacity(&job, &source, input.bytes()) {
             return Err(SubmitJobError::NoCapacity);
         }
-        let (id, valid_until, bytes) =
-            (signed.tx_id(&node.chain), tx.valid_until, signed.to_bytes());
+        let id = signed.tx_id(&node.chain);
+        let valid_until = tx.valid_until;
+        let bytes = signed.to_bytes();
         let submission =
             Submission { client, nonce: tx.nonce, spec: submit.spec.clone(), valid_until };
         let mut result = self.submit(signed).await?;
@@ -88,7 +91,8 @@ impl NodeHandle {
     }
 
     fn push(&self, job: JobId, model: &Digest, tx: &[u8], input: &SmallInput) {
-        let (node, snapshot) = (&self.node, self.snapshot());
+        let node = &self.node;
+        let snapshot = self.snapshot();
         let state = &snapshot.state;
         let seats = match state.jobs.get(&job).filter(|head| head.phase != Phase::Queued) {
             Some(head) => {
@@ -96,7 +100,8 @@ impl NodeHandle {
             }
             None => state.likely_seats(&job, model),
         };
-        let (own, mut outgoing) = (node.keys.serving_validator(state), Outgoing::default());
+        let own = node.keys.serving_validator(state);
+        let mut outgoing = Outgoing::default();
         for validator in seats.into_iter().filter(|validator| Some(*validator) != own) {
             let direct = node.routes.reach(state, &validator, &job);
             if let Some(peer) = direct.or_else(|| node.routes.relay(state, &validator, &job)) {

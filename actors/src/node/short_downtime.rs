@@ -21,7 +21,8 @@ mod tests {
 
     #[test]
     fn the_time_to_fetch_a_state_counts_as_downtime() {
-        let (second, hour) = (Duration::from_secs(1), Duration::from_secs(3_600));
+        let second = Duration::from_secs(1);
+        let hour = Duration::from_secs(3_600);
         assert!(was_down_briefly(Some(second), second));
         assert!(!was_down_briefly(Some(second), hour));
         assert!(!was_down_briefly(None, second));

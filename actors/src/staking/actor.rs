@@ -54,7 +54,8 @@ impl Receive for StakingActor {
         }
         // Publishes the status even if the last height was processed before the restart.
         if let Some(snapshot) = self.startup_snapshot.take() {
-            let (height, events) = (snapshot.height, Vec::new());
+            let height = snapshot.height;
+            let events = Vec::new();
             self.on_committed(&DomainEvents { height, events, snapshot });
         }
     }

@@ -125,7 +125,8 @@ impl StakingEffects {
         let Some((key, message, complete)) = self.submitter.keys.heartbeat(snapshot) else {
             return;
         };
-        let (submitter, height) = (self.submitter.clone(), snapshot.height);
+        let submitter = self.submitter.clone();
+        let height = snapshot.height;
         // Without a signature, the workflow asks again at a later block.
         key.request(&self.submitter.chain, message, move |signed| {
             if let Ok(signature) = signed {

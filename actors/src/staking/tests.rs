@@ -96,7 +96,9 @@ fn a_problem_that_blocks_the_activation_is_reported_once() {
 
 #[test]
 fn only_the_own_held_slash_raises_an_alert() {
-    let (me, job, until) = (id(b"me"), JobId(sha256(b"job")), Height(9));
+    let me = id(b"me");
+    let job = JobId(sha256(b"job"));
+    let until = Height(9);
     let mut staking = Staking::new(Height(0));
     staking.set_validator(Some(me));
     for (height, validator) in [(1, id(b"other")), (2, me)] {

@@ -48,7 +48,8 @@ fn parse_page(page: &str) -> Vec<Row> {
 fn the_page_of_messages_equals_the_catalogue() {
     let source = include_str!("../../src/catalogue.rs");
     let page = include_str!("../../../docs/messages.md");
-    let (source, page) = (parse_source(source), parse_page(page));
+    let source = parse_source(source);
+    let page = parse_page(page);
     assert!(source.len() > 30, "too few messages were parsed");
     assert_eq!(source, page);
 }

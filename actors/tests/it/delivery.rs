@@ -84,7 +84,8 @@ impl Job {
     }
 
     fn post(&self, cluster: &Cluster, index: usize) -> Result<AdmissionResult, SubmitJobError> {
-        let (tx, manifest) = (self.tx.clone(), encode(&self.manifest));
+        let tx = self.tx.clone();
+        let manifest = encode(&self.manifest);
         cluster.runtime.block_on(cluster.node(index).submit_job(tx, manifest, self.bundle.clone()))
     }
 
@@ -147,7 +148,8 @@ fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest,
 
 /// Asks a validator for the first chunk of an output, without the checks of an honest node.
 fn ask_directly(cluster: &Cluster, index: usize, job: JobId, grant: OutputGrant) -> Reply {
-    let (session, question) = (session_key(index).public(), Question::Chunk { grant, index: 0 });
+    let session = session_key(index).public();
+    let question = Question::Chunk { grant, index: 0 };
     let (channel, question) = OutputChannel::ask(&job, &session, &question).unwrap();
     let request = OutputRequest { job, validator: cluster.validator(index), hops: 0, question };
     let attester = cluster.node(index).net().peer_id();
@@ -209,7 +211,8 @@ impl Intruder {
         host: usize,
         validator: Option<usize>,
     ) -> Self {
-        let (chain, peer) = (cluster.genesis.chain_id, node_key(seed).peer_id());
+        let chain = cluster.genesis.chain_id;
+        let peer = node_key(seed).peer_id();
         let mut config = palisade_net::Config::new(chain, node_key(seed), role);
         config.static_peers = vec![cluster.nodes[host].as_ref().unwrap().address()];
         config.proof = validator.map(|index| {
@@ -373,7 +376,8 @@ fn fetch_through_a_hostile_relay() -> u64 {
     job.post(&cluster, 0).unwrap();
     let [head, ..] = [0, 1, 2, 3].map(|index| job.wait_final(&cluster, index));
     let usual_blocks = job.blocks_to_settle(&cluster);
-    let (seats, answer) = (seats(&cluster, &head), head.answer.unwrap());
+    let seats = seats(&cluster, &head);
+    let answer = head.answer.unwrap();
     let impostor = (0..4).find(|index| !seats.contains(index)).unwrap();
     let false_claim = Reply::Holders(Holders {
         client: head.client,
@@ -388,7 +392,8 @@ fn fetch_through_a_hostile_relay() -> u64 {
     let exits: Vec<_> =
         (0..4).map(|index| Intruder::connect(&cluster, 51 + index, index.into(), None)).collect();
 
-    let (mut seen, mut granted) = (Vec::new(), HashSet::new());
+    let mut seen = Vec::new();
+    let mut granted = HashSet::new();
     let relay = async {
         while let Some(event) = unstaked.events.output.recv().await {
             let request = event.request;
@@ -609,7 +614,8 @@ fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
 fn behind_a_shared_sentry(index: usize, config: &mut palisade_net::Config) {
     let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
     if index == OBSERVER {
-        (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(0), peer(1)]));
+        config.role = Role::Sentry;
+        config.private_peers = HashSet::from([peer(0), peer(1)]);
     } else if index < 2 {
         config.sentries = HashSet::from([peer(OBSERVER)]);
         config
@@ -735,7 +741,8 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
     (0..4).for_each(|index| cluster.start_node(index));
     cluster.wait_height(2);
     push_model(&cluster, 0);
-    let (job, withheld) = (Job::new(&cluster, 1, &[1; 4]), Job::new(&cluster, 2, &[1; 4]));
+    let job = Job::new(&cluster, 1, &[1; 4]);
+    let withheld = Job::new(&cluster, 2, &[1; 4]);
     withheld.submit(&cluster, 0);
     job.post(&cluster, 0).unwrap();
     let is_final = |event: &Event| matches!(event, Event::Final { .. });

@@ -76,7 +76,8 @@ fn a_double_vote_is_tombstoned() {
 #[test]
 fn included_evidence_is_redundant_except_against_the_own_key() {
     let genesis = genesis(4);
-    let (chain, own) = (genesis.chain_id, key(4, "consensus"));
+    let chain = genesis.chain_id;
+    let own = key(4, "consensus");
     let vote = |block: &[u8]| {
         let vote = Vote {
             kind: VoteKind::Prevote,

@@ -82,7 +82,8 @@ impl RunSlot for FakeSlot {
     fn run(&mut self, work: &SeatWork, _: &CancelToken) -> RunEnd {
         self.0.wait_until_open();
         let (secret, data) = work.bundle.split_first_chunk().unwrap();
-        let (job, secret) = (work.order.job, JobSecret(*secret));
+        let job = work.order.job;
+        let secret = JobSecret(*secret);
         assert_ne!(data.first(), Some(&PANIC_BYTE), "the input requests a panic");
         let sum = data.iter().fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
         let count = if data.first() == Some(&LONG_OUTPUT_BYTE) { 300_000 } else { 1 };

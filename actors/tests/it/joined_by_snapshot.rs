@@ -37,8 +37,8 @@ fn a_node_joins_by_a_snapshot() {
     let first = first_height(&cluster);
     assert!(first.0.is_multiple_of(SNAPSHOT_INTERVAL), "{first}");
     let own = cluster.wait(OBSERVER, "a block", |it| it.height > first.max(tip.height));
-    let (storage, newest) =
-        (cluster.node(OBSERVER).storage().clone(), Checkpoint::of(own.state.history()));
+    let storage = cluster.node(OBSERVER).storage().clone();
+    let newest = Checkpoint::of(own.state.history());
     assert_eq!(storage.history().path(first.0, newest.size).unwrap().checkpoint(), Some(newest));
     assert_eq!(light_block(&storage, first.next()).unwrap().header.height, first.next());
     assert_eq!(checkpoint_block(&storage, own.height).unwrap().checkpoint(), newest);
@@ -69,7 +69,8 @@ fn a_node_joins_by_a_snapshot() {
 /// Returns the tip from before this change.
 fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
     let dir = cluster.home(index).join("data/blocks");
-    let (chain, bytes) = (cluster.genesis.chain_id, SegmentSizes::local().blocks);
+    let chain = cluster.genesis.chain_id;
+    let bytes = SegmentSizes::local().blocks;
     let (mut log, _) = BlockLog::open(Arc::new(OsFileSystem), &dir, chain, bytes).unwrap();
     let tip = log.reader().tip().unwrap().height;
     let other = log.reader().block(Height(1)).unwrap().unwrap();

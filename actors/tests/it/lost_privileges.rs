@@ -37,7 +37,8 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_is_outside_the_set() {
     cluster.configure = |index, config| {
         let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
         if index == OBSERVER {
-            (config.role, config.private_peers) = (Role::Sentry, HashSet::from([peer(3)]));
+            config.role = Role::Sentry;
+            config.private_peers = HashSet::from([peer(3)]);
         } else if index == 3 {
             config.sentries = HashSet::from([peer(OBSERVER)]);
             let sentry = peer(OBSERVER).to_string();
@@ -59,7 +60,8 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_is_outside_the_set() {
     cluster.wait_height(left.0 + 2);
     assert!(row(&cluster, 3, OBSERVER).unwrap().is_own_sentry);
 
-    let (to, amount) = (operator(4).public().address(), Amount::pal(500));
+    let to = operator(4).public().address();
+    let amount = Amount::pal(500);
     cluster.submit(0, &wallet(1), transfer(to, amount));
     cluster.wait(0, "the transfer", |snapshot| snapshot.state.balance(&to) > amount);
     cluster.submit(0, &operator(4), TxBody::Bond(Bond { amount }));

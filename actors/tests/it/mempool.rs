@@ -84,7 +84,8 @@ impl Chain {
     }
 
     fn report(&self, seen: u64, number: u8, status: HostStatus) -> Signed<Tx> {
-        let (seen, availability) = (Height(seen), Some(status));
+        let seen = Height(seen);
+        let availability = Some(status);
         let body = TxBody::Report(Report { seen, number, availability, ..Report::default() });
         sign_validator_tx(&key(1, "session"), &self.genesis.chain_id, body, Height(50), None)
     }
@@ -255,8 +256,8 @@ fn a_job_leaves_the_pool_when_its_deposit_is_removed() {
 #[test]
 fn jobs_that_meet_a_full_queue_leave_the_pool_and_mute_nobody() {
     let mut genesis = genesis(1);
-    (genesis.params.queue_jobs_max, genesis.params.short_capacity) =
-        (2, genesis.params.short_work_max);
+    genesis.params.queue_jobs_max = 2;
+    genesis.params.short_capacity = genesis.params.short_work_max;
     let mut chain = Chain::of(genesis);
     chain.make_ready(model(1));
     let jobs: Vec<_> = (0..50).map(|nonce| chain.job(nonce, model(1))).collect();
@@ -277,8 +278,8 @@ fn a_report_takes_as_many_new_models_as_fit_and_first_the_lost_one_with_seats() 
     (2..).take(REPORT_MODELS_MAX + 1).for_each(|number| chain.register(model(number)));
     chain.offer(&chain.job(0, lost[1]));
     chain.commit();
-    let (own, lost) =
-        (chain.genesis.validators[0].id(&chain.genesis.chain_id), lost.map(|it| it.model_root()));
+    let own = chain.genesis.validators[0].id(&chain.genesis.chain_id);
+    let lost = lost.map(|it| it.model_root());
     let models = ChainView::of(chain.state(), own, |root| !lost.contains(root)).models;
     assert_eq!((models.held.len(), models.lost), (REPORT_MODELS_MAX, Some(lost[1])));
 }

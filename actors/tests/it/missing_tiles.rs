@@ -54,7 +54,8 @@ fn false_tiles_are_refused_and_true_ones_are_fetched() {
 
     let dir = tempfile::tempdir().unwrap();
     let mut config = palisade_net::Config::new(cluster.genesis.chain_id, node_key(99), Role::Full);
-    (config.listen, config.static_peers) = (Vec::new(), cluster.addresses());
+    config.listen = Vec::new();
+    config.static_peers = cluster.addresses();
     let interface = NodeInterface {
         chain: Arc::new(Forger),
         ..NodeInterface::without_chain(Arc::new(JsonPeerStore::new(dir.path())))

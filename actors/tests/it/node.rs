@@ -59,7 +59,8 @@ pub(crate) struct Node {
 impl Node {
     /// The address of the node, with its peer id.
     pub(crate) fn address(&self) -> Multiaddr {
-        let (view, peer) = (self.handle.network(), self.handle.net().peer_id());
+        let view = self.handle.network();
+        let peer = self.handle.net().peer_id();
         view.listening[0].clone().with_p2p(peer).unwrap()
     }
 }
@@ -78,7 +79,8 @@ pub(crate) fn start_node(
     let seed = u8::try_from(index + 1).unwrap();
     let data = home.join("data");
     let consensus = key(seed, "consensus");
-    let (chain, public_key) = (genesis.chain_id, consensus.public());
+    let chain = genesis.chain_id;
+    let public_key = consensus.public();
     let lock = HomeLock::acquire(home).unwrap();
     if !data.exists() {
         std::fs::create_dir_all(&data).unwrap();
@@ -86,7 +88,8 @@ pub(crate) fn start_node(
         let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock);
         state.init(Height(0)).unwrap();
     }
-    let (registry, supervisor) = (Registry::new(), Supervisor::new());
+    let registry = Registry::new();
+    let supervisor = Supervisor::new();
     let keys = match index {
         OBSERVER => NodeKeys::default(),
         _ => NodeKeys {

@@ -42,8 +42,8 @@ pub(crate) fn model(file: &[u8]) -> ModelManifest {
 
 /// Uploads a file and its encoded manifest to a node.
 pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
-    let (blobs, sender) =
-        (cluster.node(index).storage().blobs().clone(), Sender::Client(Address([7; 20])));
+    let blobs = cluster.node(index).storage().blobs().clone();
+    let sender = Sender::Client(Address([7; 20]));
     for chunk in file.chunks(palisade_protocol::manifest::CHUNK_BYTES) {
         blobs.put_chunk(sender, palisade_protocol::digest::sha256(chunk), chunk).unwrap();
     }
@@ -60,7 +60,8 @@ pub(crate) fn registration(model: ManifestRef, member_seed: u8) -> TxBody {
 /// Uploads the dummy model to a node and registers it, unless it is registered. Waits until all running
 /// nodes see that the deposit counts, and all running founders as holders.
 pub(crate) fn push_model(cluster: &Cluster, index: usize) {
-    let (file, model) = (model_file(), model(&model_file()));
+    let file = model_file();
+    let model = model(&model_file());
     if cluster.node(index).snapshot().state.models.contains(&model.root()) {
         return;
     }
@@ -87,7 +88,8 @@ pub(crate) fn submit(cluster: &Cluster) -> Amount {
 pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amount {
     // The job secret.
     let bundle = [&[client; 32][..], &tensor].concat();
-    let (model, input) = (model(&model_file()), InputManifest::of(&bundle));
+    let model = model(&model_file());
+    let input = InputManifest::of(&bundle);
     push_model(cluster, 0);
     upload(cluster, 0, &bundle, encode(&input));
     let max_price = Amount::pal(2);

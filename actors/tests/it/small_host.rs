@@ -10,7 +10,8 @@ use crate::paid_job::{is_job_end, model_file, push_model, submit_with};
 
 /// Restarts the last node with this memory, and waits until the chain knows whether the model fits.
 fn resize(cluster: &mut Cluster, memory_bytes: u64) {
-    let (id, bytes) = (cluster.validator(3), model_file().len() as u64);
+    let id = cluster.validator(3);
+    let bytes = model_file().len() as u64;
     let before = cluster.node(0).snapshot().state.has_memory_for(&id, bytes);
     cluster.stop_node(3);
     cluster.memory_bytes = memory_bytes;

@@ -120,7 +120,8 @@ impl Host {
     /// Handles the effects that ask for the verification of signatures.
     fn verify_signatures(&mut self, effect: CoreEffect) -> CoreResume {
         use arc_malachitebft_core_consensus::ConsensusMsg;
-        let (verifier, ctx) = (&self.verifier, &Ctx);
+        let verifier = &self.verifier;
+        let ctx = &Ctx;
         let resume = match effect {
             CoreEffect::VerifySignature(signed, key, r) => {
                 let is_valid = match &signed.message {

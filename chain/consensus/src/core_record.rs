@@ -166,7 +166,9 @@ mod tests {
 
     fn inputs() -> Vec<CoreInput> {
         let signer = SecretKey::from_bytes(&[1; 32]).unwrap().public();
-        let (height, round, block) = (Height(3), units::Round(2), BlockId(sha256(b"block")));
+        let height = Height(3);
+        let round = units::Round(2);
+        let block = BlockId(sha256(b"block"));
         let signature = Signature([7; 64]);
         let vote = Vote { kind: VoteKind::Precommit, height, round, block: Some(block), signer };
         let proposal = Proposal {

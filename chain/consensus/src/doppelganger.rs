@@ -108,7 +108,8 @@ impl Machine {
 
     /// Halts if a message signed with our own key was not signed by this host.
     pub(crate) fn check_own_message(&mut self, message: &PoolMessage) {
-        let (point, digest) = (message.point(), self.digest_of(message));
+        let point = message.point();
+        let digest = self.digest_of(message);
         let is_foreign = self.host.last_signed.is_foreign(&SignMark { point, digest });
         if is_foreign || self.host.pool.would_contradict(message) {
             self.host.halt(Halt::OwnKeyElsewhere { key: message.signer(), found: point });
@@ -172,7 +173,8 @@ impl Host {
         let mut signers = certificate.signatures.iter().map(|part| part.signer);
         signers.find(|signer| *signer == key)?;
         let vote = certificate.vote(key);
-        let (found, digest) = (vote.point(), vote.signing_digest(&self.chain));
+        let found = vote.point();
+        let digest = vote.signing_digest(&self.chain);
         let is_foreign = self.last_signed.is_foreign(&SignMark { point: found, digest });
         is_foreign.then_some(Halt::OwnKeyElsewhere { key, found })
     }

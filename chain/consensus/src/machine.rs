@@ -231,7 +231,8 @@ impl Machine {
         host.restart_quiet_minute();
         // With `is_restart` the core would drop its queued messages; with a target time its effects would
         // depend on the clock.
-        let (is_restart, target_time) = (false, None);
+        let is_restart = false;
+        let target_time = None;
         let policy = VoteExtensionPolicy::Disabled;
         self.feed(CoreInput::StartHeight(CoreHeight(height), set, is_restart, target_time, policy));
         self.host.last_review = (height, self.round());

@@ -188,7 +188,8 @@ impl AdmissionRule<'_> {
             return MessageAdmission::NotAllowed;
         };
         let key = member.consensus_key;
-        let (height, round) = (header.height, header.round);
+        let height = header.height;
+        let round = header.round;
         let proposer = roster.proposer(round);
         if step == Step::Propose && proposer.is_none_or(|entry| entry.consensus_key != key) {
             return MessageAdmission::NotAllowed;

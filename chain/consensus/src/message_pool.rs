@@ -91,7 +91,8 @@ const _: () = assert!(RECENT_HEIGHTS < POOL_HEIGHTS);
 
 impl MessagePool {
     pub(crate) fn add(&mut self, message: PoolMessage) -> AddResult {
-        let (point, signer) = (message.point(), message.signer());
+        let point = message.point();
+        let signer = message.signer();
         let slots = Arc::make_mut(self.height_mut(point.height));
         let key = (signer, point.round, point.step);
         let Some(slot) = slots.get_mut(&key) else {

@@ -211,7 +211,8 @@ impl PendingBlocks {
 
     /// Returns the largest number of entries at any height, and the largest number with bytes.
     pub(crate) fn max_per_height(&self) -> (usize, usize) {
-        let (mut ids_max, mut blocks_max) = (0, 0);
+        let mut ids_max = 0;
+        let mut blocks_max = 0;
         let mut counted: Option<(Height, usize, usize)> = None;
         for ((height, _), pending) in &self.blocks {
             let (mut ids, mut blocks) = match counted {
@@ -221,7 +222,8 @@ impl PendingBlocks {
             ids = ids.saturating_add(1);
             blocks = blocks.saturating_add(usize::from(pending.block.is_some()));
             counted = Some((*height, ids, blocks));
-            (ids_max, blocks_max) = (ids.max(ids_max), blocks.max(blocks_max));
+            ids_max = ids.max(ids_max);
+            blocks_max = blocks.max(blocks_max);
         }
         (ids_max, blocks_max)
     }

@@ -289,7 +289,8 @@ impl Machine {
 
     /// Adds a logged block to the pending blocks, and marks it as logged.
     fn restore_block(&mut self, id: BlockId, block: Arc<[u8]>) {
-        let (height, blocks) = (self.host.height, &mut self.host.blocks);
+        let height = self.host.height;
+        let blocks = &mut self.host.blocks;
         if blocks.entry(height, id).is_some()
             && let Some(pending) = blocks.store_bytes(height, id, block)
         {
@@ -333,7 +334,8 @@ impl Machine {
                     if proposal.signature == UNSIGNED {
                         self.host.await_signature(ours.point(), Signable::Proposal(ours));
                     }
-                    let (round, pol_round) = (ours.round, ours.pol_round);
+                    let round = ours.round;
+                    let pol_round = ours.pol_round;
                     let info = ProposalInfo { round, pol_round, proposer: ours.signer };
                     self.record_proposal(height, ours.block, info);
                 }

@@ -121,7 +121,8 @@ impl Machine {
     /// Moves a message from those that wait into the pool, and returns what to send. `None` if it does not
     /// wait, as when a retry was answered too.
     pub(crate) fn take_signed(&mut self, signed: &Signed<Signable>) -> Option<Outgoing> {
-        let (point, signature) = (signed.message.point()?, signed.signature);
+        let point = signed.message.point()?;
+        let signature = signed.signature;
         self.host.unsigned.get(&point).filter(|it| it.message == signed.message)?;
         self.host.unsigned.remove(&point);
         match signed.message {

@@ -175,8 +175,10 @@ mod tests {
     /// not release the later block.
     #[test]
     fn two_early_blocks_of_one_round_share_no_timer() {
-        let (earlier, later) = ([1, 2].map(|byte| BlockId(Digest([byte; 32])))).into();
-        let (mut timers, mut out) = (Timers::new(7), Vec::new());
+        let earlier = BlockId(Digest([1; 32]));
+        let later = BlockId(Digest([2; 32]));
+        let mut timers = Timers::new(7);
+        let mut out = Vec::new();
         for (block, after) in [(earlier, 1), (later, 9)] {
             let after = Duration::from_millis(after);
             timers.set(TimerKind::Early(block), Round(0), after, &mut out);

@@ -50,7 +50,8 @@ pub(crate) fn submit(
     body: &SubmitEvidence,
 ) -> Result<(), TxError> {
     let pair = Equivocation::parse(body.kind, &body.a, &body.b)?;
-    let (height, key) = (pair.height(), pair.signer());
+    let height = pair.height();
+    let key = pair.signer();
     // Consensus keys are never reassigned, so the key identifies the validator at every height.
     let validator = ctx.state.key_holder(&key).ok_or(TxError::NotMember)?;
     let id = evidence_id(pair.kind(), &validator, height, pair.round());
@@ -60,7 +61,8 @@ pub(crate) fn submit(
     if height > ctx.block.height {
         return Err(TxError::EvidenceFuture { height });
     }
-    let (now, time) = (ctx.block.height, ctx.block.time_ms);
+    let now = ctx.block.height;
+    let time = ctx.block.time_ms;
     if ctx.state.evidence_expired(height, now, time) && !InjectedFault::ExpiredEvidence.is_active()
     {
         return Err(TxError::EvidenceExpired);
@@ -141,7 +143,8 @@ impl State {
 
 /// Deletes the records of expired evidence, at the end of a block.
 pub(crate) fn remove_expired(ctx: &mut Context) {
-    let (now, time) = (ctx.block.height, ctx.block.time_ms);
+    let now = ctx.block.height;
+    let time = ctx.block.time_ms;
     let expired: Vec<EvidenceId> = ctx
         .state
         .evidence

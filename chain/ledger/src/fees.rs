@@ -55,7 +55,8 @@ pub(crate) fn burn_storage_fee(
     tx: TxId,
 ) -> Result<(), TxError> {
     check_balance(ctx, payer, amount)?;
-    let (from, to) = (Compartment::Balance(payer), Compartment::Burned);
+    let from = Compartment::Balance(payer);
+    let to = Compartment::Burned;
     ctx.move_money(from, to, amount, Reason::StorageFee)?;
     ctx.emit(Event::Burned { amount, job: None, tx: Some(tx) });
     Ok(())

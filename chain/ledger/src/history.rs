@@ -62,7 +62,8 @@ pub(crate) fn statements(ctx: &Context, before: &State) -> Result<Vec<Statement>
 }
 
 fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement, InvariantBroken> {
-    let (head, spec) = (ctx.job(job)?, ctx.state.spec(job)?);
+    let head = ctx.job(job)?;
+    let spec = ctx.state.spec(job)?;
     let attester = |&Seat { validator, stake, .. }: &Seat| {
         let name = ctx.state.validators.get(&validator).and_then(|row| row.member.clone());
         Attester { validator, name, power: stake.0 }

@@ -54,13 +54,15 @@ impl State {
     /// # Errors
     /// [`InvariantBroken`] for the first one that is broken.
     pub fn check_invariants(&self) -> Result<(), InvariantBroken> {
-        let (total, supply) = (self.total_money()?, self.pools().supply);
+        let total = self.total_money()?;
+        let supply = self.pools().supply;
         if total != supply {
             return Err(InvariantBroken(format!(
                 "I1: compartments hold {total}, supply is {supply}"
             )));
         }
-        let (size, height) = (self.history().size(), self.height());
+        let size = self.history().size();
+        let height = self.height();
         if self.inherited_blocks.checked_add(height.0) != Some(size) {
             return Err(InvariantBroken(format!(
                 "I10: a history of {size} blocks at height {height}"

@@ -241,7 +241,8 @@ pub(crate) fn grant(
 /// admit sham members that join the set years later. For the same reason, registering a validator
 /// without activating it does not count as using the right.
 pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
-    let (before, block) = (ctx.state.clone(), ctx.block);
+    let before = ctx.state.clone();
+    let block = ctx.block;
     let params = before.params();
     // Without an active validator, no vote could restore a right, and the chain would be lost.
     let rights_can_end = params.access == Access::Members && !before.active_validators().is_empty();
@@ -257,7 +258,9 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
             if let Some(validator) = row.validator {
                 staking::remove_validator(ctx, validator)?;
             }
-            let (may_validate, right_ends, validator) = (false, None, None);
+            let may_validate = false;
+            let right_ends = None;
+            let validator = None;
             ctx.state
                 .put_member(name, Member { may_validate, right_ends, validator, ..row.clone() });
             ctx.emit(Event::RightEnded { member: name.clone() });

@@ -237,7 +237,8 @@ impl BlockDraft<'_> {
         let stale = senders.remove_stale(&self.ctx.state);
         self.selection.dropped.extend(stale);
         let mut queue = senders.next_of_all(&self.ctx.state, self.pool);
-        let (mut dropped, mut failed) = (0, Vec::new());
+        let mut dropped = 0;
+        let mut failed = Vec::new();
         while self.failed_effort <= FAILED_EFFORT_MAX
             && let Some((_, sender, index)) = queue.pop()
         {

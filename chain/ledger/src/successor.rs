@@ -57,7 +57,8 @@ impl State {
         chain_name: &str,
         without: &BTreeSet<ValidatorId>,
     ) -> Result<String, InvariantBroken> {
-        let (state, head) = (self.with_slashes_taken()?, self.head());
+        let state = self.with_slashes_taken()?;
+        let head = self.head();
         // The set is that before the slashes: a waiting validator may have no running node.
         let members = self.active_validators().into_iter().filter(|(id, _)| !without.contains(id));
         let founders: BTreeMap<ValidatorId, GenesisValidator> = members

@@ -44,8 +44,10 @@ fn encode_row<R: Record>(row: &R) -> Result<Vec<u8>, InvariantBroken> {
     const { assert!(R::BYTES_MAX <= STATE_VALUE_BYTES_MAX) };
     let bytes = encode(row);
     if bytes.is_empty() || bytes.len() > R::BYTES_MAX {
-        let (len, max) = (bytes.len(), R::BYTES_MAX);
-        let (module, kind) = (R::MODULE, R::KIND);
+        let len = bytes.len();
+        let max = R::BYTES_MAX;
+        let module = R::MODULE;
+        let kind = R::KIND;
         return Err(InvariantBroken(format!(
             "a leaf of table {module}.{kind} has {len} bytes, 1 to {max} allowed"
         )));

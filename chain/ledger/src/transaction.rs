@@ -56,7 +56,8 @@ pub(crate) fn check(
                 return Err(TxError::FeeTooLow { fee: message.fee, needed });
             }
             if account.balance < message.fee {
-                let (balance, needed) = (account.balance, message.fee);
+                let balance = account.balance;
+                let needed = message.fee;
                 return Err(TxError::InsufficientBalance { balance, needed });
             }
         }
@@ -132,7 +133,8 @@ pub(crate) fn execute(
     // After a savepoint, each change copies a path of its table. The transactions that fill blocks need none:
     // a report that fails is an error, and a submission makes all its checks before its first change.
     let needs_savepoint = !matches!(message.body, TxBody::Report(_) | TxBody::SubmitJob(_));
-    let (savepoint, move_count) = (needs_savepoint.then(|| ctx.savepoint()), ctx.moves.len());
+    let savepoint = needs_savepoint.then(|| ctx.savepoint());
+    let move_count = ctx.moves.len();
     let refused = match apply(ctx, sender, message, id) {
         Ok(()) => None,
         Err(TxError::InvariantBroken(broken)) => return Err(TxError::InvariantBroken(broken)),

@@ -158,7 +158,8 @@ impl StatementPath {
     pub fn history_path(&self, statement: &Statement) -> Option<HistoryPath> {
         let results =
             root_of_path(statement.leaf_hash(), self.position, self.count, &self.in_block)?;
-        let (leaf, siblings) = (block_leaf(&self.block, &results), self.in_history.clone());
+        let leaf = block_leaf(&self.block, &results);
+        let siblings = self.in_history.clone();
         Some(HistoryPath { index: self.index, size: self.size, leaf, siblings })
     }
 }

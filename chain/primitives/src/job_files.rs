@@ -204,7 +204,9 @@ pub fn encode_output(responses: &[ResponseRecord<'_>]) -> Result<Vec<u8>, JobFil
 pub fn decode_input(input: &[u8]) -> Result<Vec<RequestRecord<'_>>, JobFileError> {
     read(input, JobSecret::LEN, INPUT_BYTES_MAX, |rest| {
         let mut number = || take(rest).map(u64::from_be_bytes);
-        let (fuel, memory_bytes, response_bytes) = (Fuel(number()?), number()?, number()?);
+        let fuel = Fuel(number()?);
+        let memory_bytes = number()?;
+        let response_bytes = number()?;
         let limits = RequestLimits { fuel, memory_bytes, response_bytes };
         Some(RequestRecord { limits, bytes: take_bytes(rest)? })
     })
@@ -216,7 +218,8 @@ pub fn decode_input(input: &[u8]) -> Result<Vec<RequestRecord<'_>>, JobFileError
 /// For anything that [`encode_output`] and [`pad_to`] do not write.
 pub fn decode_output(output: &[u8]) -> Result<Vec<ResponseRecord<'_>>, JobFileError> {
     read(output, 0, OUTPUT_BYTES_MAX, |rest| {
-        let (request_hash, salt) = (Digest(take(rest)?), Digest(take(rest)?));
+        let request_hash = Digest(take(rest)?);
+        let salt = Digest(take(rest)?);
         Some(ResponseRecord { request_hash, salt, bytes: take_bytes(rest)? })
     })
 }

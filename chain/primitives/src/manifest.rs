@@ -354,7 +354,8 @@ impl ModelManifest {
     pub fn accepts(&self, tensors: &[Tensor]) -> Result<(), ManifestError> {
         let longest = self.inputs.len().max(tensors.len());
         for index in 0..longest {
-            let (spec, input) = (self.inputs.get(index), tensors.get(index));
+            let spec = self.inputs.get(index);
+            let input = tensors.get(index);
             match (spec, input) {
                 (Some(spec), Some(input)) if spec.name == input.name => spec.accepts(input)?,
                 _ => {
@@ -373,7 +374,8 @@ impl InputSpec {
     fn accepts(&self, input: &Tensor) -> Result<(), ManifestError> {
         let name = self.name.clone();
         if self.dtype != input.dtype {
-            let (expected, found) = (self.dtype, input.dtype);
+            let expected = self.dtype;
+            let found = input.dtype;
             return Err(ManifestError::InputDtype { name, expected, found });
         }
         let rank_fits = match self.dims.strip_suffix(&[DimSpec::Any]) {
@@ -470,7 +472,8 @@ mod tests {
 
     #[test]
     fn manifests_round_trip_and_have_distinct_roots() {
-        let (model, input) = (model(), input());
+        let model = model();
+        let input = input();
         assert_eq!(model.file.chunks.len(), 2);
         assert_eq!(decode_canonical(&encode(&model)), Ok(model.clone()));
         assert_eq!(decode_canonical(&encode(&input)), Ok(input.clone()));
@@ -486,7 +489,8 @@ mod tests {
     /// too little time to fetch the file.
     #[test]
     fn understated_file_length_does_not_verify() {
-        let (model, correct) = (model(), model().reference());
+        let model = model();
+        let correct = model.reference();
         let manifest = encode(&model);
         assert_eq!(verify_manifest(&correct.model_root(), &manifest), Some(model.file));
         let understated = ManifestRef::new(correct.file_bytes - 1, correct.manifest);
@@ -505,7 +509,8 @@ mod tests {
     #[test]
     fn the_largest_model_has_a_valid_manifest() {
         let mut model = model();
-        (model.file.size, model.file.chunks) = (16 << 30, vec![Digest::ZERO; 65_536]);
+        model.file.size = 16 << 30;
+        model.file.chunks = vec![Digest::ZERO; 65_536];
         model.card = vec![0; CARD_BYTES_MAX];
         assert_eq!(model.check(), Ok(()));
         assert_eq!(verify_manifest(&model.root(), &encode(&model)), Some(model.file));
@@ -572,14 +577,16 @@ mod tests {
     #[test]
     fn the_largest_input_has_a_valid_manifest() {
         let mut input = input();
-        (input.bundle.size, input.bundle.chunks) = (INPUT_BYTES_MAX, vec![Digest::ZERO; 256]);
+        input.bundle.size = INPUT_BYTES_MAX;
+        input.bundle.chunks = vec![Digest::ZERO; 256];
         assert_eq!(input.check(), Ok(()));
         assert_eq!(verify_manifest(&input.root(), &encode(&input)), Some(input.bundle));
     }
 
     #[test]
     fn inputs_must_fit_the_model() {
-        let (model, good) = (model(), || image(&[2, 8]));
+        let model = model();
+        let good = || image(&[2, 8]);
         assert_eq!(model.accepts(&[good()]), Ok(()));
         // An axis may be empty, like the key-value cache of a transformer before its first token.
         assert_eq!(model.accepts(&[image(&[0, 8])]), Ok(()));

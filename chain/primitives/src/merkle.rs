@@ -211,9 +211,11 @@ pub fn inclusion_path<E>(
     size: u64,
     mut read: impl FnMut(Subtree) -> Result<Digest, E>,
 ) -> Result<Vec<Digest>, E> {
-    let (mut node, mut path) = (0..size, Vec::new());
+    let mut node = 0..size;
+    let mut path = Vec::new();
     while let Some(middle) = split(&node) {
-        let (left, right) = (node.start..middle, middle..node.end);
+        let left = node.start..middle;
+        let right = middle..node.end;
         let (own, sibling) = if index < middle { (left, right) } else { (right, left) };
         let roots: Vec<_> = Subtree::covering(sibling).map(&mut read).collect::<Result<_, E>>()?;
         path.push(join(&roots));
@@ -290,7 +292,8 @@ pub struct PathRoots {
 #[must_use]
 pub fn climb(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<PathRoots> {
     // `at` and `last` (the RFC's `fn` and `sn`) index the current and the last node of a level.
-    let (mut at, mut last) = (index, size.checked_sub(1).filter(|last| index <= *last)?);
+    let mut at = index;
+    let mut last = size.checked_sub(1).filter(|last| index <= *last)?;
     let mut roots = PathRoots { up_to_leaf: leaf, whole: leaf };
     for sibling in path {
         if last == 0 {

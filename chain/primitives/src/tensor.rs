@@ -58,7 +58,8 @@ impl Dtype {
             return (fixed <= bytes.len()).then_some(fixed);
         }
         // `fixed` is the length of the prefixes, four bytes for each string.
-        let (mut missing, mut length) = (fixed / 4, fixed);
+        let mut missing = fixed / 4;
+        let mut length = fixed;
         for text in string_elements(bytes).take(missing) {
             missing = missing.saturating_sub(1);
             length = length.saturating_add(text.len());

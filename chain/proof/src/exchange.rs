@@ -32,7 +32,8 @@ impl Half {
     pub(crate) fn read(self, bytes: &[u8]) -> Option<(Json<'_>, Vec<Tensor>)> {
         let (line, mut rest) = self.split(bytes);
         Json(line).object()?;
-        let (headers, mut tensors) = (Json(line).get("tensors"), Vec::new());
+        let headers = Json(line).get("tensors");
+        let mut tensors = Vec::new();
         if !headers.is_empty() {
             rest = rest.strip_prefix(b"\n")?;
             for header in headers.list()? {
@@ -45,7 +46,8 @@ impl Half {
 
 fn take_tensor(header: Json<'_>, rest: &mut &[u8]) -> Option<Tensor> {
     header.object().filter(|members| members.len() == 3)?;
-    let (name, dtype) = (header.get("name").string()?, header.get("dtype").string()?);
+    let name = header.get("name").string()?;
+    let dtype = header.get("dtype").string()?;
     let dtype = *Dtype::ALL.iter().find(|known| known.name() == dtype)?;
     let shape = header.get("shape").list().filter(|shape| shape.len() <= TENSOR_RANK_MAX)?;
     let dims: Vec<u64> = shape.into_iter().map(Json::integer).collect::<Option<_>>()?;

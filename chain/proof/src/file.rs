@@ -37,9 +37,12 @@ impl Proof {
     pub fn parse(file: &[u8]) -> Result<Self, Failure> {
         let mut members = Members::parse(file)?;
         let named = members.0.remove("checkpoint").and_then(|text| text.parse::<Checkpoint>().ok());
-        let (statement, path) = (members.binary("statement")?, members.binary("path")?);
-        let (model, leaf) = (members.binary("model")?, members.binary("leaf")?);
-        let (request, response) = (members.half(Half::REQUEST)?, members.half(Half::RESPONSE)?);
+        let statement = members.binary("statement")?;
+        let path = members.binary("path")?;
+        let model = members.binary("model")?;
+        let leaf = members.binary("leaf")?;
+        let request = members.half(Half::REQUEST)?;
+        let response = members.half(Half::RESPONSE)?;
         let has_half = request.is_some() || response.is_some();
         let is_complete = members.0.is_empty() && (leaf.is_some() || !has_half);
         let (Some(named), Some(statement), Some(path), true) =
@@ -198,7 +201,8 @@ fn diagnose(text: &str) -> Failure {
         Some(b'<') => return Failure::WebPage,
         Some(_) => return other,
     }
-    let (mut in_string, mut is_escaped) = (false, false);
+    let mut in_string = false;
+    let mut is_escaped = false;
     for byte in text.bytes() {
         match byte {
             b'\r' | b'\n' if in_string => return Failure::Wrapped,

@@ -98,7 +98,8 @@ impl JobProofs {
     #[must_use]
     pub fn proof(&self, index: u32) -> Option<Proof> {
         let position = usize::try_from(index).ok()?;
-        let (request, response) = (self.requests.get(position), self.responses.get(position)?);
+        let request = self.requests.get(position);
+        let response = self.responses.get(position)?;
         Some(self.job.clone().disclosing(Some(Disclosure {
             leaf: Leaf {
                 index,

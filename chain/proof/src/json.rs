@@ -83,7 +83,8 @@ impl<'a> Visitor<'a> for Members {
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (mut members, mut names) = (Self::Value::new(), BTreeSet::new());
+        let mut members = Self::Value::new();
+        let mut names = BTreeSet::new();
         while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
             if members.len() == MEMBERS_MAX || !names.insert(name.clone()) {
                 return Err(A::Error::custom("too many members, or a repeated one"));

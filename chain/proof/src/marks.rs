@@ -74,7 +74,8 @@ impl Marker {
     pub(crate) fn pieces(&mut self, text: &str, unread: &[Span]) -> Vec<Piece> {
         let mut spans = BTreeSet::from_iter(unread).into_iter().peekable();
         let mut ends = BTreeMap::<Mark, u64>::new();
-        let (mut pieces, mut marks) = (Vec::<Piece>::new(), Vec::new());
+        let mut pieces = Vec::<Piece>::new();
+        let mut marks = Vec::new();
         for (position, character) in (0..).zip(examine(text)) {
             while let Some(span) = spans.next_if(|span| span.start <= position) {
                 let end = ends.entry(span.mark).or_default();

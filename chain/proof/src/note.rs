@@ -25,7 +25,8 @@ pub fn text(origin: &str, Checkpoint { size, root }: Checkpoint) -> String {
 pub fn parse(file: &str) -> Option<Checkpoint> {
     let Some((text, _)) = file.trim().split_once("\n\n") else { return file.trim().parse().ok() };
     let mut lines = text.split('\n').skip(1);
-    let (size, root) = (lines.next()?, BASE64_STANDARD.decode(lines.next()?).ok()?);
+    let size = lines.next()?;
+    let root = BASE64_STANDARD.decode(lines.next()?).ok()?;
     format!("{size}:{}", Digest(root.try_into().ok()?)).parse().ok()
 }
 

@@ -109,7 +109,9 @@ impl Proof {
     #[must_use]
     pub fn without_request(mut self) -> Self {
         if let Some(own) = &mut self.disclosure {
-            (own.leaf.request, own.leaf.limits, own.request) = (own.request_hash(), None, None);
+            own.leaf.request = own.request_hash();
+            own.leaf.limits = None;
+            own.request = None;
         }
         self
     }
@@ -119,7 +121,8 @@ impl Proof {
     #[must_use]
     pub fn without_response(mut self) -> Self {
         if let Some(own) = &mut self.disclosure {
-            (own.leaf.response, own.response) = (own.response_hash(), None);
+            own.leaf.response = own.response_hash();
+            own.response = None;
         }
         self
     }
@@ -133,11 +136,13 @@ impl Proof {
         match (&mut self.disclosure, other.disclosure) {
             (Some(own), Some(Disclosure { leaf, request, response })) => {
                 if request.is_some() {
-                    (own.leaf.request, own.leaf.limits, own.request) =
-                        (leaf.request, leaf.limits, request);
+                    own.leaf.request = leaf.request;
+                    own.leaf.limits = leaf.limits;
+                    own.request = request;
                 }
                 if response.is_some() {
-                    (own.leaf.response, own.response) = (leaf.response, response);
+                    own.leaf.response = leaf.response;
+                    own.response = response;
                 }
             }
             (own, other) => *own = own.take().or(other),

@@ -31,7 +31,8 @@ pub(crate) fn has_only_senders_sources(statement: &Statement, trusted: &[Trusted
 /// The sentences that follow the headline.
 pub(crate) fn sentences(statement: &Statement, model: &Model, trusted: &[Trusted]) -> Vec<String> {
     let listed = statement.listing.as_ref().map(|listing| {
-        let (lister, date) = (listing.name.member(), date(listing.time_ms.0));
+        let lister = listing.name.member();
+        let date = date(listing.time_ms.0);
         match (&statement.client_name, model.confirmed) {
             (Some(_), false) => {
                 format!("Only the sender, {lister}, vouches for the model, since {date}.")

@@ -275,10 +275,12 @@ impl Serialize for Report {
             Self::Proven(proven) => (Some(&**proven), None),
             Self::NotProven(failure) => (None, Some(failure)),
         };
-        let (verdict, headline, reason) =
-            (self.verdict(), self.headline(), failure.map(Failure::code));
+        let verdict = self.verdict();
+        let headline = self.headline();
+        let reason = failure.map(Failure::code);
         let needed_size = failure.and_then(Failure::needed_size).map(Integer::from);
-        let (conclusive, advice) = (self.is_conclusive(), failure.map(Failure::advice));
+        let conclusive = self.is_conclusive();
+        let advice = failure.map(Failure::advice);
         Json { verdict, conclusive, headline, reason, advice, needed_size, proven }.serialize(to)
     }
 }

@@ -208,7 +208,8 @@ impl Builder<'_> {
     }
 
     fn raw(&mut self, section: Section, label: &str, bytes: &[u8]) {
-        let (mut row, start) = (row("", label), bytes.get(..RAW_BYTES_MAX).unwrap_or(bytes));
+        let mut row = row("", label);
+        let start = bytes.get(..RAW_BYTES_MAX).unwrap_or(bytes);
         if start.len() < bytes.len() {
             row.label = format!("{label} (the first {RAW_BYTES_MAX} of {} bytes)", bytes.len());
         }
@@ -222,7 +223,8 @@ impl Builder<'_> {
     fn tensors(&mut self, section: Section, label: &str, tensors: &[Tensor], own: &[Tensor]) {
         for (index, tensor) in tensors.iter().enumerate() {
             let mut row = row(&format!("/tensors/{index}"), label);
-            (row.tensor, row.compared) = (Some(ShownTensor::of(tensor)), own.contains(tensor));
+            row.tensor = Some(ShownTensor::of(tensor));
+            row.compared = own.contains(tensor);
             self.push(section, row, &tensor.name, &[]);
         }
     }
@@ -303,7 +305,8 @@ impl Builder<'_> {
         let wording: BTreeMap<&str, Vec<u64>> =
             texts.map(|(member, text)| (member.as_str(), wording_positions(text))).collect();
         let has_no_wording = |member: &str, span: Json<'_>| {
-            let ([start, end], positions) = (span_of(span)?, wording.get(member)?);
+            let [start, end] = span_of(span)?;
+            let positions = wording.get(member)?;
             let first = positions.get(positions.partition_point(|at| *at < start));
             Some(first.is_none_or(|at| *at >= end))
         };
@@ -405,7 +408,8 @@ fn item_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, Strin
         match name {
             "labels" => push("Label", text("label")?, Some(score)),
             "entities" => {
-                let (word, label) = (text("word")?, text("label")?);
+                let word = text("word")?;
+                let label = text("label")?;
                 if label != "O" {
                     push("Words", word, None);
                     push("Label", label, Some(score));
@@ -416,7 +420,8 @@ fn item_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, Strin
                 push(&format!("Rank {rank}"), document, Some(score));
             }
             _ => {
-                let (place, mut allowed) = (text("member")?, item.get("allowed").array()?);
+                let place = text("member")?;
+                let mut allowed = item.get("allowed").array()?;
                 let chosen = usize::try_from(item.get("chosen").integer()?).ok()?;
                 let chosen = (chosen < allowed.len()).then(|| allowed.remove(chosen).text())?;
                 if !place.is_empty() {
@@ -505,7 +510,8 @@ impl<'a> Unread<'a> {
             unread.unplaced.insert(position, entry.0);
             let Some(member) = entry.get("member").string() else { continue };
             let member = unread.members.entry(member).or_default();
-            let (reason, span) = (entry.get("reason").text(), entry.get("span"));
+            let reason = entry.get("reason").text();
+            let span = entry.get("span");
             let Some(mark) = Mark::UNREAD.into_iter().find(|mark| mark.code() == reason) else {
                 continue;
             };
@@ -520,7 +526,8 @@ impl<'a> Unread<'a> {
 
     /// The spans to mark in the row of a value.
     fn place(&mut self, member: &str, value: Json<'_>) -> Vec<Span> {
-        let (mut spans, mut placed) = (Vec::new(), Vec::new());
+        let mut spans = Vec::new();
+        let mut placed = Vec::new();
         for pointer in with_ancestors(member) {
             let Some(entries) = self.members.get_mut(pointer) else { continue };
             for (&mark, positions) in &mut entries.whole {

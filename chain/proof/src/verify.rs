@@ -75,7 +75,8 @@ impl ExpectedModel {
                 };
             }
             (Self::Manifest(own), Some(theirs)) => {
-                let (name, licence) = (theirs.name.clone(), theirs.licence.clone());
+                let name = theirs.name.clone();
+                let licence = theirs.licence.clone();
                 Some(ModelManifest { name, licence, ..(**own).clone() }.root())
             }
             _ => self.root(),
@@ -138,7 +139,8 @@ fn check_history(
     trusted: &[Checkpoint],
     mut find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
 ) -> Result<(), Failure> {
-    let (own, index) = (proof.checkpoint(), proof.path().index);
+    let own = proof.checkpoint();
+    let index = proof.path().index;
     let size = own.size;
     let mut older: BTreeSet<Checkpoint> = trusted.iter().copied().collect();
     let newest = older.pop_last().ok_or(Failure::NoCheckpoint { size })?;

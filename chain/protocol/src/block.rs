@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn builders_sign_all_but_their_signature() {
-        let (header, chain) = (block().header, ChainId::of_genesis(b"one"));
+        let header = block().header;
+        let chain = ChainId::of_genesis(b"one");
         let digest = header.signing_digest(&chain);
         let mut signed = header;
         signed.signature = Signature([1; Signature::LEN]);

@@ -106,7 +106,8 @@ mod tests {
     #[test]
     fn the_first_place_follows_stake() {
         let stakes = [100, 200, 300, 3_400];
-        let (set, jobs) = (set(stakes), 20_000_u32);
+        let set = set(stakes);
+        let jobs = 20_000_u32;
         let mut counts = [0_u32; 4];
         for job in 0..jobs {
             let job = JobId(sha256(&job.to_be_bytes()));

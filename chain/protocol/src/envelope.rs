@@ -367,7 +367,9 @@ impl Preimage {
             || vec![0; VOTE_PAYLOAD_BYTES],
             |block| [&[1], block.as_bytes().as_slice()].concat(),
         );
-        let (height, round, signer) = (vote.height, vote.round, vote.signer);
+        let height = vote.height;
+        let round = vote.round;
+        let signer = vote.signer;
         Self { kind, flags: 0, signer, height, round, payload }
     }
 

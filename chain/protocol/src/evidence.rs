@@ -75,7 +75,8 @@ pub fn evidence_id(
     height: Height,
     round: Round,
 ) -> EvidenceId {
-    let (height, round) = (height.0.to_be_bytes(), round.0.to_be_bytes());
+    let height = height.0.to_be_bytes();
+    let round = round.0.to_be_bytes();
     EvidenceId(tagged_hash(Tag::Evidence, &[&[kind.code()], validator.as_ref(), &height, &round]))
 }
 
@@ -117,7 +118,8 @@ impl Equivocation {
     /// # Errors
     /// [`EquivocationError`] if a message is malformed, or the two do not conflict.
     pub fn parse(kind: EvidenceKind, a: &[u8], b: &[u8]) -> Result<Self, EquivocationError> {
-        let (a, b) = (parse_envelope(a)?, parse_envelope(b)?);
+        let a = parse_envelope(a)?;
+        let b = parse_envelope(b)?;
         match kind {
             EvidenceKind::DoubleVote => Self::votes(a.to_vote()?, b.to_vote()?),
             EvidenceKind::DoubleProposal => Self::proposals(a.to_proposal()?, b.to_proposal()?),
@@ -129,7 +131,8 @@ impl Equivocation {
     /// # Errors
     /// As [`Self::parse`].
     pub fn votes(a: Signed<Vote>, b: Signed<Vote>) -> Result<Self, EquivocationError> {
-        let (x, y) = (&a.message, &b.message);
+        let x = &a.message;
+        let y = &b.message;
         check_same_signer(x.signer, y.signer)?;
         check_same_round((x.height, x.round, x.kind), (y.height, y.round, y.kind))?;
         check_different_value(x.block, y.block)?;
@@ -142,7 +145,8 @@ impl Equivocation {
     /// # Errors
     /// As [`Self::parse`].
     pub fn proposals(a: Signed<Proposal>, b: Signed<Proposal>) -> Result<Self, EquivocationError> {
-        let (x, y) = (&a.message, &b.message);
+        let x = &a.message;
+        let y = &b.message;
         check_same_signer(x.signer, y.signer)?;
         check_same_round((x.height, x.round), (y.height, y.round))?;
         check_different_value(Some(x.block), Some(y.block))?;

@@ -614,12 +614,14 @@ mod tests {
             wallets: vec![Address([byte; 20])],
         };
         closed.members = vec![member("a.example", 1), member("b.example", 2)];
-        let (name, model) = ("gone.example/m".parse().unwrap(), Digest([3; 32]));
+        let name = "gone.example/m".parse().unwrap();
+        let model = Digest([3; 32]);
         closed.listings.push(GenesisListing { name, model, time_ms: TimeMs(5) });
         let text = closed.to_toml();
         assert_eq!(Genesis { chain_id: ChainId::ZERO, ..parse(&text).unwrap() }, closed);
         assert_eq!(closed.validators[0].power(&closed.params), closed.params.self_bond_min);
-        let (wallet, account) = (Address([2; 20]).to_string(), public(1).address().to_string());
+        let wallet = Address([2; 20]).to_string();
+        let account = public(1).address().to_string();
         for (from, to, key) in [
             ("may_validate = true", "may_validate = false", "member"),
             ("b.example", "a.example", "member a.example appears twice"),

@@ -344,7 +344,8 @@ mod tests {
         };
         let mut good = 0;
         for digest in [sha256(b"message"), Digest::ZERO, Digest(ORDER), Digest([0xff; 32])] {
-            let (public, signature) = (key().public().0, key().sign(&digest));
+            let public = key().public().0;
+            let signature = key().sign(&digest);
             good += usize::from(check(public, digest, signature));
             check(public, digest, with_high_s(&signature));
             for at in 0..33 {

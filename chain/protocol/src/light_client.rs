@@ -278,9 +278,12 @@ mod tests {
     }
 
     fn block(height: u64, signers: Range<u64>, next: Range<u64>) -> LightBlock {
-        let (height, next_set) = (Height(height), set(next));
+        let height = Height(height);
+        let next_set = set(next);
         let header = Header { height, next_set: next_set.digest(), ..Header::ZERO };
-        let (round, block, signatures) = (Round::ZERO, header.id(), Vec::new());
+        let round = Round::ZERO;
+        let block = header.id();
+        let signatures = Vec::new();
         let mut certificate = CommitCertificate { height, round, block, signatures };
         for key in signers.map(key) {
             let vote = Signed::sign(certificate.vote(key.public()), &key, &ChainId::ZERO);
@@ -303,7 +306,8 @@ mod tests {
         target: LightBlock,
         node: impl Fn(u64) -> Option<LightBlock>,
     ) -> (Result<(), TrustError>, usize) {
-        let (mut search, mut requests) = (CatchUp::to(target), 0);
+        let mut search = CatchUp::to(target);
+        let mut requests = 0;
         loop {
             match search.step(trusted) {
                 Ok(Some(height)) => search.supply(height, node(height.0)),
@@ -324,7 +328,8 @@ mod tests {
 
     #[test]
     fn the_parts_of_a_light_block_must_belong_together() {
-        let (mut trusted, good) = (trusted(0..3), block(5, 0..3, 0..3));
+        let mut trusted = trusted(0..3);
+        let good = block(5, 0..3, 0..3);
         let other_set = LightBlock { next_set: set(3..6), ..good.clone() };
         assert_eq!(trusted.follow(&other_set), Err(TrustError::NextSet));
         let other_header = LightBlock { certificate: good.certificate, ..block(5, 0..0, 3..6) };

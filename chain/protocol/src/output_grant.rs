@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn a_grant_holds_for_one_job_on_one_chain_for_a_time() {
-        let (chain, job) = (ChainId(Digest([2; 32])), JobId(Digest([1; 32])));
+        let chain = ChainId(Digest([2; 32]));
+        let job = JobId(Digest([1; 32]));
         let client = SecretKey::from_bytes(&[1; 32]).unwrap();
         let grant = OutputGrant::sign(&chain, job, TimeMs(1_000_000), &client);
         assert_eq!(

@@ -386,7 +386,8 @@ impl Params {
     /// milliseconds hold on a busy one.
     #[must_use]
     pub fn with_block_interval(mut self, interval: TimeMs) -> Self {
-        let (from, to) = (self.block_interval_ms.0, interval.0.max(1));
+        let from = self.block_interval_ms.0;
+        let to = interval.0.max(1);
         self.block_interval_ms = interval;
         self.idle_block_interval_ms = self.idle_block_interval_ms.max(interval);
         if to >= from {

@@ -157,7 +157,8 @@ mod tests {
     }
 
     fn turns(powers: &[u64], heights: usize) -> Vec<u8> {
-        let (mut priorities, set) = (Priorities::default(), set(powers));
+        let mut priorities = Priorities::default();
+        let set = set(powers);
         (0..heights).map(|_| priorities.advance(&set).as_bytes()[0]).collect()
     }
 
@@ -208,7 +209,8 @@ mod tests {
     /// The tolerance is four standard deviations.
     #[test]
     fn the_turns_of_an_absent_validator_are_shared_by_power() {
-        let (set, mut counts) = (set(&[25, 10, 20, 30, 40]), [0_u32; 4]);
+        let set = set(&[25, 10, 20, 30, 40]);
+        let mut counts = [0_u32; 4];
         for turn in 0..10_000 {
             counts[usize::from(rounds(&set, 5 * turn)[1] - 2)] += 1;
         }

@@ -94,7 +94,9 @@ impl Proposal {
 
 impl fmt::Display for SignPoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (height, round, step) = (self.height, self.round, self.step);
+        let height = self.height;
+        let round = self.round;
+        let step = self.step;
         write!(f, "height {height}, round {round}, {step:?}")
     }
 }
@@ -229,7 +231,8 @@ mod tests {
 
     #[test]
     fn two_signatures_at_one_point_allow_neither() {
-        let (one, other) = (mark(1, 0, Step::Prevote, b"a"), mark(1, 0, Step::Prevote, b"b"));
+        let one = mark(1, 0, Step::Prevote, b"a");
+        let other = mark(1, 0, Step::Prevote, b"b");
         let mut last = LastSigned::from(one).max(other.into());
         assert_eq!((last.point, last.digest), (one.point, None));
         assert!(last.advance(&one).is_err());

@@ -133,7 +133,8 @@ pub fn split_into_chunks(
 ) -> impl Iterator<Item = SnapshotChunk> {
     let mut leaves = leaves.peekable();
     std::iter::from_fn(move || {
-        let (mut chunk, mut free) = (Vec::new(), CHUNK_LEAVES_BYTES_MAX);
+        let mut chunk = Vec::new();
+        let mut free = CHUNK_LEAVES_BYTES_MAX;
         while let Some(leaf) = leaves.next_if(|leaf| leaf_bytes(leaf) <= free) {
             free = free.saturating_sub(leaf_bytes(&leaf));
             chunk.push(leaf);
@@ -235,7 +236,8 @@ mod tests {
     /// Reads `chunks` against a manifest that lists their hashes and declares this number of leaves.
     fn read(chunks: &[Vec<u8>], leaves: u64) -> Result<Vec<Leaf>, SnapshotError> {
         let manifest = manifest(chunks, leaves);
-        let (mut reader, mut found) = (ChunkReader::new(&manifest), Vec::new());
+        let mut reader = ChunkReader::new(&manifest);
+        let mut found = Vec::new();
         for chunk in chunks {
             found.append(&mut reader.read(chunk)?);
         }
@@ -289,7 +291,8 @@ mod tests {
         assert_eq!(read(&[good[0].clone(), good[0].clone()], 4), order(1));
         let empty_key = encode(&SnapshotChunk(vec![(Vec::new(), vec![1])]));
         assert_eq!(read(&[empty_key], 1), order(0));
-        let (index, found) = (0, STATE_VALUE_BYTES_MAX + 1);
+        let index = 0;
+        let found = STATE_VALUE_BYTES_MAX + 1;
         let too_long = Err(SnapshotError::ValueTooLong { index, found });
         assert_eq!(read(&[chunk(&[(1, found)])], 1), too_long);
         let trailing = [good[0].clone(), vec![0]].concat();
@@ -297,7 +300,8 @@ mod tests {
         assert_eq!(read(&[trailing], 2), Err(SnapshotError::Codec { index, error }));
         let oversized = vec![0; SNAPSHOT_CHUNK_BYTES_MAX + 1];
         assert!(matches!(read(&[oversized], 0), Err(SnapshotError::Codec { .. })));
-        let (found, expected) = (3, 4);
+        let found = 3;
+        let expected = 4;
         let what = "leaves";
         let count = Err(SnapshotError::Count { what, found, expected });
         assert_eq!(read(&good, 4), count);
@@ -314,7 +318,9 @@ mod tests {
             assert_eq!(reader.read(&damaged), Err(SnapshotError::Hash { index: 0 }));
         }
         reader.read(&chunks[0]).unwrap();
-        let (what, found, expected) = ("chunks", 1, 2);
+        let what = "chunks";
+        let found = 1;
+        let expected = 2;
         let missing = SnapshotError::Count { what, found, expected };
         assert_eq!(reader.finish(), Err(missing));
         let mut reader = ChunkReader::new(&manifest);

@@ -375,7 +375,8 @@ mod tests {
         };
         let signers: Vec<PublicKey> = (0..crate::limits::VALIDATORS_MAX).map(key).collect();
         let block = BlockId(sha256(b"block"));
-        let (height, round) = (Height(u64::MAX), Round(u32::MAX));
+        let height = Height(u64::MAX);
+        let round = Round(u32::MAX);
         let votes = signers.iter().map(|signer| RoundSignature {
             kind: VoteKind::Precommit,
             block: Some(block),

@@ -75,7 +75,8 @@ fn missing_operator_key_hint_points_to_another_home() {
 #[test]
 fn a_home_trusts_its_own_node_or_else_its_configured_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
-    let (home, global) = (Home::at(dir.path()), Cli::parse_from(["palisade", "status"]).global);
+    let home = Home::at(dir.path());
+    let global = Cli::parse_from(["palisade", "status"]).global;
     let trusted = || default_source(&global, &home).map(|source| source.to_string());
     std::fs::write(home.genesis_file(), GENESIS).unwrap();
     assert_eq!(trusted(), None);

@@ -184,7 +184,8 @@ pub(crate) struct IncludedTx {
 
 impl IncludedTx {
     pub(crate) fn new(schema: &'static str, tx: &SignedTx, included: &Inclusion) -> Self {
-        let (height, result) = (included.height.0, included.result.clone());
+        let height = included.height.0;
+        let result = included.result.clone();
         Self { schema, tx: tx.id, nonce: tx.nonce, fee: tx.fee, height, result }
     }
 }
@@ -217,7 +218,9 @@ mod tests {
 
     #[test]
     fn failed_transfers_say_why() {
-        let (id, from, to) = (TxId::ZERO, Address([1; 20]), Address([2; 20]));
+        let id = TxId::ZERO;
+        let from = Address([1; 20]);
+        let to = Address([2; 20]);
         let mut row = AccountTransaction {
             id,
             height: Height(7),
@@ -231,7 +234,10 @@ mod tests {
         let transfer = format!("7  {id}  transfer  1.5 PAL from {from} to {to}");
         let failed = format!("{transfer}  failed: tx.insufficient_balance");
         assert_eq!(format_tx(&row).trim_start(), failed);
-        (row.kind, row.to, row.amount, row.error) = (TxKind::Bond, None, None, None);
+        row.kind = TxKind::Bond;
+        row.to = None;
+        row.amount = None;
+        row.error = None;
         assert_eq!(format_tx(&row).trim_start(), format!("7  {id}  bond"));
     }
 }

@@ -251,6 +251,7 @@ fn validator_lines(row: &Validator) -> String {
 }
 
 fn slash_line(row: &Slash) -> String {
-    let (amount, validator) = (format_pal(row.amount.0), row.validator.to_text());
+    let amount = format_pal(row.amount.0);
+    let validator = row.validator.to_text();
     format!("{:>8} {:<16} {amount:>14} {validator}", row.height.0, row.offence)
 }

@@ -52,7 +52,8 @@ pub(crate) fn run(context: &Context, command: &EvidenceCommand) -> Result<Exit> 
                 let max = EVIDENCE_MESSAGE_BYTES_MAX;
                 read_signed_message(path, max, ErrorCode::EvidenceRejected)
             };
-            let (a, b) = (read(first)?, read(second)?);
+            let a = read(first)?;
+            let b = read(second)?;
             let pair = parse_pair(&a, &b)?;
             // The files may come from a node, and evidence that the ledger refuses still costs a fee.
             pair.verify(&chain.id)

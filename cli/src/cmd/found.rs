@@ -41,7 +41,8 @@ pub(crate) struct FoundArgs {
 }
 
 pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
-    let (home, service) = (&context.home, Service::find(context)?);
+    let home = &context.home;
+    let service = Service::find(context)?;
     let rules = rules(args)?;
     let is_resumed = home.genesis_file().exists();
     let name = match is_resumed {
@@ -136,7 +137,8 @@ fn founder_name(
     args: &FoundArgs,
     Chain { genesis, .. }: &Chain,
 ) -> Result<MemberName> {
-    let (home, peer_id) = (context.home.root().display(), context.home.peer_id()?);
+    let home = context.home.root().display();
+    let peer_id = context.home.peer_id()?;
     let is_founder =
         matches!(&genesis.validators[..], [only] if Some(&only.peer_id) == peer_id.as_ref());
     let is_own =

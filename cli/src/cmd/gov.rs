@@ -60,7 +60,8 @@ pub(crate) enum GovCommand {
 }
 
 pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
-    let (node, output) = (&context.node_client()?, context.output);
+    let node = &context.node_client()?;
+    let output = context.output;
     match command {
         GovCommand::Propose(command) => return propose::run(context, node, command),
         GovCommand::Vote { id, choice, yes, sender } => {
@@ -84,7 +85,8 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
             output.document(&details, || text);
         }
         GovCommand::List => {
-            let (list, members) = (node.transport.proposals()?, node.transport.members()?);
+            let list = node.transport.proposals()?;
+            let members = node.transport.members()?;
             let line = |row: &Proposal| proposal_line(node, &members, row, &list.proposals);
             output.document(&list, || list_lines(&list.proposals, line));
         }
@@ -209,8 +211,8 @@ fn proposal_lines(
     let validators = node.transport.validators()?.validators;
     lines.extend(voters.iter().map(|voter| {
         let row = validators.iter().find(|row| row.id == voter.validator);
-        let (name, power) =
-            (row.map(Validator::label).unwrap_or_default(), format_pal(voter.power.0));
+        let name = row.map(Validator::label).unwrap_or_default();
+        let power = format_pal(voter.power.0);
         (voter.vote(), format!("{name:<16} {power:>14} {}", voter.validator.to_text()))
     }));
     Ok(labelled_lines(&lines))

@@ -68,7 +68,8 @@ struct Applied {
 }
 
 pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
-    let (invitation, service) = (args.invitation.parse::<Invitation>()?, Service::find(context)?);
+    let invitation = args.invitation.parse::<Invitation>()?;
+    let service = Service::find(context)?;
     let chain = own_chain(context, &invitation)?;
     let genesis = &chain.genesis;
     context.output.progress(&format!("{}, hash {}", genesis.chain_name, chain.id));
@@ -148,7 +149,8 @@ fn check_same_name(context: &Context, name: &MemberName) -> Result<(), Problem> 
 
 /// Gives the checkpoint of a newer invitation to a node that has not come up with the earlier one.
 fn renew_checkpoint(context: &Context, service: Service, invitation: &Invitation) -> Result<()> {
-    let (home, loaded) = (&context.home, context.checked_config()?);
+    let home = &context.home;
+    let loaded = context.checked_config()?;
     let earlier = loaded.config.node.parsed_checkpoint().ok().flatten();
     if earlier.is_none_or(|it| it.size >= invitation.checkpoint.size) || Service::is_running(home) {
         return Ok(());
@@ -171,9 +173,11 @@ struct Newcomer<'a> {
 impl Newcomer<'_> {
     /// Waits for the node, the vote and the money, and registers the validator unless it is registered.
     fn register_when_possible(&self, operator: Option<SecretKey>) -> Result<()> {
-        let (output, transport) = (self.context.output, &self.node.transport);
+        let output = self.context.output;
+        let transport = &self.node.transport;
         let mut operator = operator;
-        let (mut reported, mut has_shown_members) = (String::new(), false);
+        let mut reported = String::new();
+        let mut has_shown_members = false;
         let mut syncing = None;
         loop {
             let status = self.node.status()?;
@@ -252,14 +256,16 @@ impl Newcomer<'_> {
 
     fn apply(&self, operator: &SecretKey) -> Result<()> {
         let Some(name) = self.name.clone() else { return Ok(()) };
-        let (account, may_validate) = (operator.public().address(), true);
+        let account = operator.public().address();
+        let may_validate = true;
         let admission =
             Action::Admit { name: name.clone(), account, may_validate, grant: Amount::ZERO };
         for text in warnings::about(self.node, &admission)? {
             self.context.output.notice(&format!("warning: {text}"));
         }
         let application = Application::sign(&self.chain.id, name, may_validate, operator);
-        let (line, fingerprint) = (application.to_string(), application.fingerprint());
+        let line = application.to_string();
+        let fingerprint = application.fingerprint();
         self.context.output.progress(&format!(
             "\nSend this application to the members, who run palisade member admit LINE. They will ask you for \
              its fingerprint over another channel: {fingerprint}\n"
@@ -274,7 +280,8 @@ impl Newcomer<'_> {
     }
 
     fn register(&self, operator: SecretKey, self_bond: Amount) -> Result<()> {
-        let (context, wallet) = (self.context, Wallet::new(operator));
+        let context = self.context;
+        let wallet = Wallet::new(operator);
         let members = self.node.transport.members()?;
         if members.access == Access::Members {
             context.output.progress(&describe_money(&members));

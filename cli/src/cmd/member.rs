@@ -161,7 +161,8 @@ struct Applied<'a> {
 
 /// The text on stdout is the line alone, so that a script can pass it on.
 fn print_application(context: &Context, application: &Application) {
-    let (account, fingerprint) = (application.key.address(), application.fingerprint());
+    let account = application.key.address();
+    let fingerprint = application.fingerprint();
     let document =
         Applied { schema: "palisade.member-application/1", application, account, fingerprint };
     context.output.document(&document, || application.to_string());
@@ -179,7 +180,8 @@ fn change_wallet(context: &Context, node: &NodeClient, command: &WalletCommand) 
         |args| Sender::new(context, node, args, |chain| node.member_key(chain, &members));
     let (sender, body, text) = match command {
         WalletCommand::Add { address, sender } => {
-            let (wallet, sender) = (address_of(node, Some(address))?, as_member(sender)?);
+            let wallet = address_of(node, Some(address))?;
+            let sender = as_member(sender)?;
             let name = members.owner_of(&sender.address()).map_or("MEMBER", |it| it.name.as_str());
             let text = format!(
                 "{wallet} can now become a wallet; it needs money for fees (palisade account transfer)\n\

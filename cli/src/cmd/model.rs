@@ -106,7 +106,8 @@ fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Res
 }
 
 fn show(context: &Context, name: &str) -> Result<()> {
-    let (store, node) = (Store::of_user(), context.node_client());
+    let store = Store::of_user();
+    let node = context.node_client();
     let is_file = name.ends_with(".onnx");
     let file = is_file.then(|| read_file(name, None, palisade_sdk::LICENCE_UNKNOWN)).transpose()?;
     let root = match (&file, name.parse()) {

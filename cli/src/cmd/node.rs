@@ -125,7 +125,8 @@ struct Copied {
 
 /// A backup is laid out like a home. Its genesis is written last, and shows that it is complete.
 fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
-    let (chain, loaded) = (context.home.chain()?, context.checked_config()?);
+    let chain = context.home.chain()?;
+    let loaded = context.checked_config()?;
     let dir = backup.root().display().to_string();
     if backup.root().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         refuse!(ErrorCode::FileExists, "{dir} is not empty");
@@ -144,7 +145,8 @@ fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
 }
 
 fn restore(context: &Context, backup: &Home) -> Result<Exit> {
-    let (home, dir) = (&context.home, backup.root().display().to_string());
+    let home = &context.home;
+    let dir = backup.root().display().to_string();
     if !backup.genesis_file().exists() || backup.keys_dir().exists() {
         let problem =
             Problem::new(ErrorCode::FileUnreadable, format!("{dir} is not a complete backup"));
@@ -247,8 +249,10 @@ struct Reset {
 }
 
 fn reset(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
-    let (home, loaded) = (&context.home, context.checked_config()?);
-    let (chain, lock) = (home.chain()?, home.lock()?);
+    let home = &context.home;
+    let loaded = context.checked_config()?;
+    let chain = home.chain()?;
+    let lock = home.lock()?;
     if checkpoint.is_some() || loaded.config.node.checkpoint.is_some() {
         let (path, text) = edit_config(&loaded, checkpoint)?;
         std::fs::write(path, text).map_err(|error| Problem::from_storage_error(&error))?;

@@ -104,7 +104,8 @@ pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
     let has_systemd = args.dir.is_none() && matches!(Service::find(context), Ok(Service::Systemd));
     let mut authority = match &args.command {
         PoolCommand::Add { broker: Some(address), options, yes, .. } => {
-            let (address, other_names) = (address.clone(), options.names.clone());
+            let address = address.clone();
+            let other_names = options.names.clone();
             let broker = BrokerSettings { address, other_names, listen: options.listen };
             match args.dir {
                 Some(_) => create(&dir, broker)?,
@@ -145,7 +146,8 @@ fn create_in_home(
     broker: BrokerSettings,
     confirm: impl FnOnce() -> Result<()>,
 ) -> Result<Authority> {
-    let (service, config) = (Service::find(context)?, host::new_config(context, &broker.address)?);
+    let service = Service::find(context)?;
+    let config = host::new_config(context, &broker.address)?;
     if service == Service::Systemd && host::node_needs_restart(context)? {
         context
             .output

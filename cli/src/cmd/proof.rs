@@ -88,8 +88,8 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
             if let Some(warning) = files::missing_request(&proof) {
                 context.output.notice(warning);
             }
-            let (saved, next) =
-                (files::describe(&proof, &path), files::verify_command(&proof, &path));
+            let saved = files::describe(&proof, &path);
+            let next = files::verify_command(&proof, &path);
             ("palisade.proof-fetch/1", proof, path, format!("{saved}\nnext: {next}"))
         }
         ProofCommand::Update(UpdateArgs { file, sources, to }) => {
@@ -112,7 +112,8 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
             ("palisade.proof-redact/1", proof, to.clone(), text)
         }
     };
-    let (job, checkpoint_size) = (proof.statement().job, proof.checkpoint().size);
+    let job = proof.statement().job;
+    let checkpoint_size = proof.checkpoint().size;
     let document = Document { schema, job, file: path.display().to_string(), checkpoint_size };
     context.output.document(&document, || text);
     Ok(Exit::Ok)

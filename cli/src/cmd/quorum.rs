@@ -94,7 +94,8 @@ pub(super) fn check_without(node: &NodeClient, id: ValidatorId) -> Result<()> {
 /// Fails if the chain would stop once this validator has left the set, so that its power no longer counts.
 pub(super) fn check_removal(node: &NodeClient, id: ValidatorId) -> Result<()> {
     let fetch = || {
-        let (status, mut list) = (node.status()?, node.transport.validators()?);
+        let status = node.status()?;
+        let mut list = node.transport.validators()?;
         list.validators.retain(|row| row.id != id);
         Ok((status, list))
     };

@@ -57,7 +57,8 @@ impl ValidatorKeys {
         moniker: &str,
         self_bond: u64,
     ) -> Result<RegisterValidator> {
-        let (proven, peer_id) = (self.consensus.prove(registrant)?, self.peer_id.clone());
+        let proven = self.consensus.prove(registrant)?;
+        let peer_id = self.peer_id.clone();
         Ok(registrant.register_proven(
             moniker.to_owned(),
             peer_id,
@@ -138,7 +139,8 @@ pub(super) fn check_self_bond(
     if self_bond >= min {
         return Ok(());
     }
-    let (bond, min) = (format_pal(self_bond), format_pal(min));
+    let bond = format_pal(self_bond);
+    let min = format_pal(min);
     let text = format!("{bond} is below the minimum bond of {min}");
     let hint = format!("{command} --self-bond {}", min.replace(' ', ""));
     Err(Problem::new(ErrorCode::TxInapplicable, text).hint(hint))

@@ -174,7 +174,8 @@ impl<'a> Sender<'a> {
         };
         let first = self.node.client_with_journal(&self.chain)?.next_nonce(account)?;
         let bodies = (first..).zip(bodies).map(|(nonce, body)| body(&self.at(nonce)));
-        let (bodies, name) = (bodies.collect::<Result<Vec<_>>>()?, &self.chain.genesis.chain_name);
+        let bodies = bodies.collect::<Result<Vec<_>>>()?;
+        let name = &self.chain.genesis.chain_name;
         Ok(Some((UnsignedFile::new(name, &self.at(first), *valid_until, &bodies), file)))
     }
 

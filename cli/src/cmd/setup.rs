@@ -77,7 +77,8 @@ impl HostArgs {
     /// the user may have edited it.
     pub(super) fn check(&self, context: &Context, config: &Config, chain_name: &str) -> Result<()> {
         config.check(Some(chain_name)).map_err(Problem::from)?;
-        let (path, wanted) = (context.home.config_file(), &config.net);
+        let path = context.home.config_file();
+        let wanted = &config.net;
         if !path.exists() {
             // A node that has run before is started even on a short disk, because it may have to vote.
             check_disk(&context.home, config)?;
@@ -102,7 +103,8 @@ pub(super) fn earlier_name(context: &Context) -> Option<MemberName> {
 
 /// Fails if the volume of the home has less free space than a node needs to take jobs.
 fn check_disk(home: &Home, config: &Config) -> Result<(), Problem> {
-    let (data, reserve) = (home.data_dir(), config.storage.reserve);
+    let data = home.data_dir();
+    let reserve = config.storage.reserve;
     // The last ancestor of a relative path is empty, and means the working directory.
     let space = data.ancestors().find_map(|folder| disk::space(&folder.join(".")).ok());
     let Some(free) = space.map(|space| space.free.0).filter(|free| *free < reserve.0) else {
@@ -183,7 +185,8 @@ impl<'a> Setup<'a> {
 
     /// The words are shown before the key is saved, so that no key exists whose words were never shown.
     fn create_operator_key(&mut self) -> Result<()> {
-        let (role, words) = (KeyRole::Operator, mnemonic::generate()?);
+        let role = KeyRole::Operator;
+        let words = mnemonic::generate()?;
         let key = mnemonic::derive(&words, role, 0)?;
         self.context.output.notice(&format!(
             "Write these words down. They are shown once, and are the only backup of the account {}:\n\n  {}\n",

@@ -52,7 +52,8 @@ struct SignerStatus {
 }
 
 pub(crate) fn run(context: &Context, command: &SignerCommand) -> Result<Exit> {
-    let (home, keys) = (&context.home, context.home.keys_dir());
+    let home = &context.home;
+    let keys = context.home.keys_dir();
     match *command {
         SignerCommand::Identity => {
             let identity = remote::tls_key(&keys)?.identity();
@@ -111,7 +112,8 @@ fn print(context: &Context, address: SocketAddr, status: &Status) -> Result<()> 
     } else if !in_use && next.is_none() {
         text += "\nnext: after a restart of the node, palisade validator rotate --role consensus moves the validator to a key of this signer";
     }
-    let (chain_id, height) = (status.chain.map(|chain| chain.to_string()), status.height.0);
+    let chain_id = status.chain.map(|chain| chain.to_string());
+    let height = status.height.0;
     let document = SignerStatus {
         schema: "palisade.signer-status/1",
         address,

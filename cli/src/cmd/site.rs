@@ -77,7 +77,8 @@ struct Site {
 
 pub(crate) fn run(context: &Context, args: &SiteArgs) -> Result<Exit> {
     let node = context.with_checkpoint(&args.checkpoint)?.node_client()?;
-    let (client, output) = (node.client(&node.chain()?), context.output);
+    let client = node.client(&node.chain()?);
+    let output = context.output;
     let default_key = || context.home.keys_dir().join("site.key");
     let mut site = Site::open(args, &args.key_file.clone().unwrap_or_else(default_key))?;
     if let Some(published) = site.other_published_key() {

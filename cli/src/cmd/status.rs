@@ -215,7 +215,8 @@ fn fetch_explained(context: &Context, node: &NodeClient) -> Result<Status> {
     if let Some(problem) = problem {
         status.reason = Some(problem.code);
         for check in status.checks.iter_mut().filter(|check| check.code == reason) {
-            (check.code, check.fix) = (Some(problem.code), Some(problem.hint.clone()));
+            check.code = Some(problem.code);
+            check.fix = Some(problem.hint.clone());
             check.detail.clone_from(&problem.detail);
         }
     }
@@ -376,7 +377,8 @@ fn print_halt(context: &Context) -> Option<Exit> {
         &Halted { schema: StatusSchema, can_earn: false, halted: &halt },
         || {
             let height = halt.height.map(|height| format!(", height {height}")).unwrap_or_default();
-            let (reason, detail) = (printable(&halt.reason), printable(&halt.detail));
+            let reason = printable(&halt.reason);
+            let detail = printable(&halt.detail);
             format!(
                 "halted: {reason} (exit {}{height})\n{detail}\nnext: {}",
                 halt.code,

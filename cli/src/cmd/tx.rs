@@ -58,7 +58,8 @@ pub(crate) fn run(context: &Context, command: &TxCommand) -> Result<Exit> {
             print_tx(context, &node.client_with_journal(&node.chain()?)?.resume(id)?);
         }
         TxCommand::Send { file, dry_run: true, .. } => {
-            let (node, bytes) = (context.node_client()?, read_tx(file)?);
+            let node = context.node_client()?;
+            let bytes = read_tx(file)?;
             let simulation = node.client(&node.chain()?).simulate(&bytes)?;
             context
                 .output
@@ -89,7 +90,8 @@ fn split_lines(path: &Path) -> Option<Vec<Vec<u8>>> {
 fn send(context: &Context, client: &Client, txs: &[Vec<u8>], wait: bool) -> Result<()> {
     for (index, bytes) in txs.iter().enumerate() {
         let sent = client.send_signed(bytes)?;
-        let (id, is_last) = (sent.id, index + 1 == txs.len());
+        let id = sent.id;
+        let is_last = index + 1 == txs.len();
         if is_last && !wait {
             context
                 .output
@@ -185,14 +187,17 @@ mod tests {
 
     #[test]
     fn after_an_included_job_the_next_command_is_named() {
-        let (id, job) = (TxId::ZERO, JobId::ZERO);
+        let id = TxId::ZERO;
+        let job = JobId::ZERO;
         let next = format!("included at height 7\nnext: palisade job watch {job}");
         for (status, height, job, expected) in [
             (TransactionStatus::Included, Some(Height(7)), Some(job), next.as_str()),
             (TransactionStatus::Included, Some(Height(7)), None, "included at height 7"),
             (TransactionStatus::Pending, None, Some(job), "pending"),
         ] {
-            let (schema, index, result) = (TransactionSchema, None, None);
+            let schema = TransactionSchema;
+            let index = None;
+            let result = None;
             let tx = Transaction { schema, id, status, height, index, result, job, covers: None };
             assert_eq!(format_tx(&tx), format!("{id} {expected}"));
         }

@@ -142,7 +142,8 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
         return file.write(context, &args.to);
     }
     let key_file = key_of(context, from)?;
-    let (signer, valid_until) = (key_file.public()?, Height(unsigned.valid_until));
+    let signer = key_file.public()?;
+    let valid_until = Height(unsigned.valid_until);
     let mut txs = Vec::new();
     for (index, body) in (0..).zip(&unsigned.bodies) {
         let body = hex::decode(body).map_err(|e| malformed(&e))?;
@@ -272,7 +273,8 @@ fn in_words(body: &TxBody, params: Option<&Params>) -> Option<String> {
             format!("give the validator the peer id {}", printable(&body.peer_id))
         }
         TxBody::RegisterValidator(body) => {
-            let (moniker, stake) = (printable(&body.moniker), format_pal(body.self_bond.0));
+            let moniker = printable(&body.moniker);
+            let stake = format_pal(body.self_bond.0);
             format!("register the validator {moniker} with a stake of {stake} and the keys")
                 + &key_line("consensus", &body.consensus_pk)
                 + &key_line("session", &body.session_pk)

@@ -86,7 +86,8 @@ pub(crate) fn run(context: &Context, command: &UpgradeCommand) -> Result<Exit> {
 }
 
 fn describe(context: &Context) -> Result<Exit> {
-    let (sha256, conformance) = (own_hash()?.to_string(), CONFORMANCE_DIGEST.to_string());
+    let sha256 = own_hash()?.to_string();
+    let conformance = CONFORMANCE_DIGEST.to_string();
     let text =
         format!("--protocol {PROTOCOL_VERSION} --sha256 {sha256} --conformance {conformance}");
     let schema = "palisade.release/1".to_owned();
@@ -121,7 +122,8 @@ fn try_release(context: &Context, file: Option<&Path>) -> Result<Exit> {
 }
 
 fn try_itself(context: &Context) -> Result<Tried> {
-    let (config, scratch) = (context.checked_config()?.config, TempDir::new()?);
+    let config = context.checked_config()?.config;
+    let scratch = TempDir::new()?;
     let trial = trial::run(&context.home, &config, scratch.path(), &mut progress())?;
     Ok(Tried {
         schema: "palisade.upgrade-trial/1".to_owned(),
@@ -159,7 +161,8 @@ fn try_other(context: &Context, file: &Path) -> Result<Tried> {
 /// Returns the binary's hash, and what happens next.
 fn prepare(context: &Context, file: &Path) -> Result<(Digest, String)> {
     let binary = read_user_file(file, BINARY_BYTES_MAX, ErrorCode::UpgradeWrongBinary)?;
-    let (hash, installation) = (sha256(&binary), Installation::own()?);
+    let hash = sha256(&binary);
+    let installation = Installation::own()?;
     let stopped_for = HaltFile::read(&context.home).and_then(|halt| halt.upgrade);
     let upgrade = stopped_for
         .clone()

@@ -213,7 +213,8 @@ fn not_operator(account: Address) -> Problem {
 
 /// Has the node prove that the sender has replaced the key that registered a validator.
 fn check_operator(node: &NodeClient, sender: &Sender<'_>, id: ValidatorId) -> Result<()> {
-    let (client, operator) = (node.client(&sender.chain), sender.address());
+    let client = node.client(&sender.chain);
+    let operator = sender.address();
     // A proof is one block older than the node's list.
     let idle = Duration::from_millis(sender.chain.genesis.params.idle_block_interval_ms.0);
     let deadline = Deadline::after(idle * 10);
@@ -273,7 +274,8 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
         body.self_bond = Amount(self_bond);
         Ok(TxBody::RegisterValidator(body))
     };
-    let (address, nonce) = (operator.address(), node.transport.account(&operator.address())?.nonce);
+    let address = operator.address();
+    let nonce = node.transport.account(&operator.address())?.nonce;
     let draft = body(&Registrant { chain: chain.id, operator: address, nonce })?;
     stake_preview::show(context, node, address, &draft);
     context.output.progress(&describe_risks(&chain, self_bond));

@@ -65,7 +65,8 @@ pub(crate) struct WorkerArgs {
 pub(crate) fn run(context: &Context, args: WorkerArgs) -> Result<Exit> {
     // Limit the freed memory that the allocator retains. A failure only costs memory.
     let _succeeded = palisade_heap::keep_small();
-    let (global, defaults) = (&context.global, SandboxSection::default());
+    let global = &context.global;
+    let defaults = SandboxSection::default();
     run_worker(&WorkerOptions {
         broker: args.broker,
         credentials: args.credentials,

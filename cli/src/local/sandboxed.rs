@@ -102,7 +102,8 @@ impl Image {
         })?;
         match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
             (RunOutcome::Exited(0), Ok(report)) => {
-                let (cpu, memory_bytes) = (run.usage.cpu, run.usage.peak_memory_bytes);
+                let cpu = run.usage.cpu;
+                let memory_bytes = run.usage.peak_memory_bytes;
                 let fuel_for_time = fuel_limit_for(cpu, bundle.len() as u64);
                 Ok((report, Usage { cpu, memory_bytes, fuel_for_time }))
             }

@@ -13,7 +13,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let [proof, fuel] = &arguments[..] else {
         return Err("usage: sdk_jobs PROOF.json FUEL".into());
     };
-    let (client, wallet) = (Client::testnet("default")?, Wallet::dev("client-1")?);
+    let client = Client::testnet("default")?;
+    let wallet = Wallet::dev("client-1")?;
     let proof = read_proof(proof.as_ref())?;
     let model = Model::registered(client.transport(), &proof.statement().model_root)?;
     let request = proof.request().ok_or("the proof must have its request")?;

@@ -193,7 +193,8 @@ impl Refusal {
             Some(FailureReason::NotAttested | FailureReason::Upgrade) => (503, "; try again"),
             _ => (422, ""),
         };
-        let (end, cost) = (JobStatus::describe(outcome), format_pal(cost.0));
+        let end = JobStatus::describe(outcome);
+        let cost = format_pal(cost.0);
         let text = format!("the job {end}; {cost} was charged{advice}: palisade job explain {job}");
         Self::new(Code::JobFailed { reason, status }, text).of_job(job)
     }

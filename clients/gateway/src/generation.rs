@@ -201,7 +201,8 @@ impl<'a> Generator<'a> {
         let estimate: u32 = Request::from(generation.clone()).estimate_tokens(card).iter().sum();
         // Only token ids can be counted here.
         let least = if matches!(generation.prompt, Prompt::Tokens(_)) { estimate } else { 1 };
-        let (wanted, context) = (generation.max_tokens, card.tokens_max);
+        let wanted = generation.max_tokens;
+        let context = card.tokens_max;
         let most_within = |fuel_max: u64, prompt_tokens| {
             largest_up_to(wanted.min(context.saturating_sub(least)), |max_tokens| {
                 let request = Request::from(Generation { max_tokens, ..generation.clone() });
@@ -260,7 +261,9 @@ pub(crate) fn add_date(prompt: &mut Prompt, card: &Card, salt: &Salt) {
 
 /// The largest number that fits, or else 0. If one fits, all smaller ones must.
 fn largest_up_to(max: u32, fits: impl Fn(u32) -> bool) -> u32 {
-    let (mut low, mut high, mut next) = (0, max, max);
+    let mut low = 0;
+    let mut high = max;
+    let mut next = max;
     while low < high {
         (low, high) = if fits(next) { (next, high) } else { (low, next - 1) };
         next = low + (high - low).div_ceil(2);

@@ -141,7 +141,8 @@ pub(crate) async fn infer(
     };
 
     let job = ids[0].job;
-    let (mut outputs, mut binary) = (Vec::new(), Vec::new());
+    let mut outputs = Vec::new();
+    let mut binary = Vec::new();
     for (at, tensor) in tensors.iter().enumerate() {
         let is_binary = chosen.get(at).and_then(|output| output.parameters.binary_data);
         if is_binary.unwrap_or(parameters.binary_data_output) {
@@ -265,7 +266,8 @@ fn respond(answer: &impl Serialize, binary: &[&[u8]]) -> HttpResponse {
     if binary.is_empty() {
         return response;
     }
-    let (json_length, mut body) = (response.body.len(), response.body);
+    let json_length = response.body.len();
+    let mut body = response.body;
     binary.iter().for_each(|elements| body.extend_from_slice(elements));
     HttpResponse::new("application/octet-stream", body).with_header(HEADER_LENGTH, json_length)
 }

@@ -173,7 +173,8 @@ fn exhausted() -> Refusal {
 }
 
 fn too_large(bytes: usize) -> Refusal {
-    let (needed, max) = (bytes.div_ceil(1 << 20), LARGE_LEVEL >> 20);
+    let needed = bytes.div_ceil(1 << 20);
+    let max = LARGE_LEVEL >> 20;
     let text = format!(
         "this request needs {needed} MiB of memory, and may have {max}; split it into several requests"
     );

@@ -160,7 +160,8 @@ mod tests {
 
     #[test]
     fn the_document_has_exactly_the_routes() {
-        let (mut document, routes) = (document(), routes::all());
+        let mut document = document();
+        let routes = routes::all();
         for route in &routes {
             assert!(operation_of(&mut document, route).is_some(), "{}", route.pattern);
         }

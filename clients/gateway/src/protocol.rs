@@ -65,7 +65,8 @@ pub(crate) struct ClientError {
 
 impl Protocol {
     pub(crate) fn refuse(self, refusal: Refusal) -> HttpResponse {
-        let (status, should_retry) = (refusal.status(), refusal.is_temporary());
+        let status = refusal.status();
+        let should_retry = refusal.is_temporary();
         let Refusal { code, message, param, id, hint, receipt } = refusal;
         let response = match self {
             Self::OpenAi => {

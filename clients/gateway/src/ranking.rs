@@ -99,7 +99,8 @@ impl RankingCall<'_> {
         let mut size = self.documents.len();
         // No split helps if the query alone is too long.
         while size > 1 && fits(&[]) && !self.documents.chunks(size).all(fits) {
-            let (before, half) = (self.documents.len().div_ceil(size), size.div_ceil(2));
+            let before = self.documents.len().div_ceil(size);
+            let half = size.div_ceil(2);
             let added = self.documents.len().div_ceil(half) - before;
             http.reserve(added * TEXT_COPIES * self.query.len()).await?;
             size = half;

@@ -169,7 +169,8 @@ impl Text {
     /// Loads the files with a graph of one node. So they are refused before any weights are downloaded,
     /// and a host that is too small for the model still derives its root.
     fn inspect(files: TextFiles, engine: &dyn Engine) -> Result<Self> {
-        let (mut file, mut builder) = (files.to_head(), Builder::default());
+        let mut file = files.to_head();
+        let mut builder = Builder::default();
         builder.node("Identity", &["x"], &["y"], &[]);
         let [inputs, outputs] = ["x", "y"].map(|name| vec![Port::new(name, F32, &[])]);
         builder.into_model("text", inputs, outputs).write(&mut |bytes| {
@@ -308,7 +309,8 @@ fn write(head: &[u8], model: ModelProto, store: &Store) -> Result<NamedTempFile>
             .hint("Choose a smaller model, or for a decoder fewer bits: --precision int4."));
     }
     let file = store.temporary_file()?;
-    let (mut writer, mut done) = (BufWriter::new(file.as_file()), 0);
+    let mut writer = BufWriter::new(file.as_file());
+    let mut done = 0;
     let writing = terminal::Task::bytes("writing the model", total);
     let mut write = |bytes: &[u8]| {
         done += bytes.len() as u64;

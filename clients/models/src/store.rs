@@ -128,7 +128,8 @@ impl Store {
     /// Forgets a name. The model's files are deleted unless it has another name. A model that has
     /// lost its name to a later import is removed by its root.
     pub fn remove(&self, name: &str) -> Result<Digest> {
-        let (root, file) = (self.root_of(name)?, self.name_file(name));
+        let root = self.root_of(name)?;
+        let file = self.name_file(name);
         let is_nameless = || self.list().iter().all(|entry| entry.root != root);
         if file.exists() {
             fs::remove_file(&file).map_err(|error| failed(&file, &error))?;
@@ -210,7 +211,8 @@ impl Store {
 
     /// Opens a model. Its file is not read; whoever uploads or loads it checks it against the manifest.
     pub fn load(&self, root: &Digest) -> Result<Model> {
-        let (manifest, path) = (self.manifest(root)?, self.file_of(root));
+        let manifest = self.manifest(root)?;
+        let path = self.file_of(root);
         let file = ModelFile::open(&path).ok().filter(|file| file.len() == manifest.file.size);
         Ok(Model { manifest, file: file.ok_or_else(|| damaged(&path))?, listing: None })
     }
@@ -300,7 +302,8 @@ mod tests {
     #[test]
     fn an_import_deletes_the_files_of_killed_imports_but_not_of_running_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, incoming) = (Store::at(dir.path()), dir.path().join("incoming"));
+        let store = Store::at(dir.path());
+        let incoming = dir.path().join("incoming");
         let running = stage(&store, "demo/echo");
         fs::write(incoming.join("killed"), "half a model").unwrap();
         drop(stage(&store, "digits/digits"));

@@ -32,8 +32,8 @@ pub fn trial_answer(model: &Model, loaded: &dyn LoadedModel) -> Result<String> {
 
 fn request_for(card: &Card) -> Option<Request> {
     // The context may be shorter than the text.
-    let (text, truncate) =
-        (TEXT.to_owned(), Some(Truncate { tokens: card.tokens_max, side: Side::Right }));
+    let text = TEXT.to_owned();
+    let truncate = Some(Truncate { tokens: card.tokens_max, side: Side::Right });
     let body = match card.task {
         Task::Tensors | Task::Table => return None,
         Task::Embedding => RequestBody::Embedding { text, truncate },
@@ -42,7 +42,8 @@ fn request_for(card: &Card) -> Option<Request> {
             RequestBody::TokenClassification { text, aggregation: Aggregation::Simple, truncate }
         }
         Task::Reranking => {
-            let (query, documents) = (QUESTION.to_owned(), vec![text]);
+            let query = QUESTION.to_owned();
+            let documents = vec![text];
             RequestBody::Reranking { query, documents, truncate, document_tokens: None }
         }
         Task::Generation => {

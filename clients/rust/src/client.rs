@@ -107,7 +107,8 @@ impl Client {
     }
 
     pub(crate) fn height_in(&self, status: &Status) -> Result<Height> {
-        let (theirs, ours) = (status.chain_id, self.genesis.chain_id);
+        let theirs = status.chain_id;
+        let ours = self.genesis.chain_id;
         if theirs != ours {
             refuse!(
                 ErrorCode::ChainOther,

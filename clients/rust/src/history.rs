@@ -125,7 +125,8 @@ impl Mirror {
 
     /// Returns how many tiles were missing or damaged.
     fn write_tiles(&self, client: &Client, checkpoint: Checkpoint) -> Result<u64> {
-        let (dir, transport) = (&self.dir, &client.transport);
+        let dir = &self.dir;
+        let transport = &client.transport;
         let folder = Files::Folder(dir.clone());
         let mut verified = transport.on_any_node(|node| partial_tiles(node, checkpoint))?;
         let tiles =

@@ -195,7 +195,8 @@ impl Client {
     /// `proof.false` if a node sends other outputs and none sends the right ones.
     pub fn result(&self, proven: &ProvenJob, wallet: &Wallet) -> Result<JobResult> {
         proven.require_outputs()?;
-        let (job, client) = (proven.job(), proven.statement().client);
+        let job = proven.job();
+        let client = proven.statement().client;
         if wallet.address() != client {
             refuse!(ErrorCode::AuthRole, "only its client {client} gets the outputs of job {job}");
         }

@@ -270,7 +270,8 @@ impl Model {
 
     /// Rejects a model that is larger than a chain allows.
     pub fn check_size(&self, params: &Params) -> Result<()> {
-        let (bytes, max) = (self.manifest.file.size, params.model_bytes_max);
+        let bytes = self.manifest.file.size;
+        let max = params.model_bytes_max;
         if bytes > max {
             let text = format!("a file of {bytes} bytes, but model_bytes_max is {max}");
             return Err(Problem::new(ErrorCode::ModelRefused, text).hint(
@@ -376,7 +377,8 @@ impl Input {
     }
 
     pub(crate) fn upload(&self, transport: &Transport) -> Result<()> {
-        let (manifest, file) = (encode(&self.manifest), self.bundle.clone().into());
+        let manifest = encode(&self.manifest);
+        let file = self.bundle.clone().into();
         Upload::new(self.root(), manifest, &self.manifest.bundle, file).send(transport)
     }
 }

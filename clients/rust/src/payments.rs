@@ -237,7 +237,8 @@ impl Transport {
     /// Computes the id of the job that a transaction of this block submits. Neither the block nor
     /// the chain id needs a proof, because `id` is a hash of the transaction and the chain id.
     fn submitted_job(&self, id: &TxId, height: Height) -> Result<Option<JobId>> {
-        let (chain, block) = (self.status()?.chain_id, self.canonical_block(height)?);
+        let chain = self.status()?.chain_id;
+        let block = self.canonical_block(height)?;
         let mut txs = block.body.0.iter().filter_map(|bytes| decode(bytes).ok());
         Ok(txs.find(|tx| tx.tx_id(&chain) == *id).and_then(|Signed { message: tx, .. }| {
             match tx.body {

@@ -69,7 +69,8 @@ impl Client {
     pub fn operator_of(&self, validator: &ValidatorId) -> Result<Option<Address>> {
         let (_, row) = self.newest(self.state_proof_age_max(), |node| {
             let proof = node.validator_proof(validator)?;
-            let (root, record) = (&proof.light_block.header.state_root, proof.record.as_deref());
+            let root = &proof.light_block.header.state_root;
+            let record = proof.record.as_deref();
             let path = decode_canonical(&proof.path).ok();
             let row = path.and_then(|path| verify_validator(root, validator, record, &path).ok());
             let row = row.ok_or_else(|| faulty_node("the proof of the validator is false"))?;

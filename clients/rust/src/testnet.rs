@@ -161,7 +161,8 @@ mod tests {
     #[test]
     fn only_the_users_own_testnets_are_found_in_parents() {
         let top = tempfile::tempdir().unwrap();
-        let (start, user) = (top.path().join("a/b"), nix::unistd::geteuid().as_raw());
+        let start = top.path().join("a/b");
+        let user = nix::unistd::geteuid().as_raw();
         std::fs::create_dir_all(&start).unwrap();
         std::fs::create_dir(top.path().join(NETS)).unwrap();
         assert_eq!(levels_to_nets(&start, user), Some(2));

@@ -224,7 +224,8 @@ impl Transport {
     /// A clone that waits for an answer only as long as for a health check.
     pub(crate) fn impatient(mut self) -> Self {
         let timeouts = &mut self.options.timeouts;
-        (timeouts.answer, timeouts.rate_limit) = (timeouts.health, Duration::ZERO);
+        timeouts.answer = timeouts.health;
+        timeouts.rate_limit = Duration::ZERO;
         self
     }
 
@@ -275,7 +276,8 @@ impl Transport {
             let request = self.agent.get(format!("{}/{name}", self.url())).config();
             let response = request.timeout_global(Some(deadline.remaining())).build().call();
             let response = response.map_err(|error| self.transport_problem(&error))?;
-            let (status, mut bytes) = (response.status().as_u16(), Vec::new());
+            let status = response.status().as_u16();
+            let mut bytes = Vec::new();
             let mut body = response.into_body().into_reader().take(bytes_max + 1);
             body.read_to_end(&mut bytes).map_err(|error| self.transport_problem(&error.into()))?;
             if status != 429 {
@@ -340,7 +342,8 @@ impl Transport {
         };
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let authority = url.split_once("://").map_or("", |(_, authority)| authority);
-        let (authority, digest) = (authority.to_ascii_lowercase(), auth::content_digest(body));
+        let authority = authority.to_ascii_lowercase();
+        let digest = auth::content_digest(body);
         let node = self.nodes.id(url);
         let covered = auth::CoveredComponents {
             method,

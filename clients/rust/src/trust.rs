@@ -64,7 +64,8 @@ impl Client {
         ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,
     ) -> Result<(Header, T)> {
         let ask_all = || {
-            let (known, mut old) = (self.trusted()?.height(), Vec::new());
+            let known = self.trusted()?.height();
+            let mut old = Vec::new();
             let recent = self.transport.on_any_node(|node| {
                 let (block, value) = self.followed(node, &ask)?;
                 if block.header.height >= known && age(block.header.time_ms) <= age_max {
@@ -184,8 +185,8 @@ impl Client {
 
     /// Verifies a light block. If the validators have changed, `node` supplies the blocks between.
     pub(crate) fn follow_through(&self, node: &Transport, block: &LightBlock) -> Result<()> {
-        let (mut search, deadline) =
-            (CatchUp::to(block.clone()), Deadline::after(node.timeouts().file));
+        let mut search = CatchUp::to(block.clone());
+        let deadline = Deadline::after(node.timeouts().file);
         // A node of another chain has other signatures without being faulty.
         let explain = |problem| match node.status() {
             Ok(status) => self.height_in(&status).err().unwrap_or(problem),

@@ -88,12 +88,15 @@ impl<'a> Upload<'a> {
 
     /// Sends what the node lacks, and waits until it has stored the file. `node` must sign requests.
     pub(crate) fn send(&self, node: &Transport) -> Result<()> {
-        let (size, chunks) = (self.digest.size, self.digest.chunks.len());
-        let (task, patience) = (Task::bytes("uploading", size), Deadline::after(Duration::ZERO));
+        let size = self.digest.size;
+        let chunks = self.digest.chunks.len();
+        let task = Task::bytes("uploading", size);
+        let patience = Deadline::after(Duration::ZERO);
         let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, task, patience };
         let mut connections = self.model.map_or(1, |_| CONNECTIONS_MAX);
         let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
-        let (mut assembly_end, mut resumptions_left) = (None, ATTEMPTS + chunks / 64);
+        let mut assembly_end = None;
+        let mut resumptions_left = ATTEMPTS + chunks / 64;
         loop {
             let sent_before = sending.sent;
             let outcome = match self.offer(node) {

@@ -77,7 +77,8 @@ impl Verifier {
         let Some(newest) = newest.filter(|newest| *newest != proof.checkpoint()) else {
             return Ok(proof);
         };
-        let (size, mut errors) = (proof.checkpoint().size, Vec::new());
+        let size = proof.checkpoint().size;
+        let mut errors = Vec::new();
         let path = self.find_path(proof.path().index, &newest, &mut errors);
         path.and_then(|path| proof.updated(path))
             .ok_or_else(|| with_causes(&Failure::NoPath { size }, &errors))

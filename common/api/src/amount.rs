@@ -9,7 +9,8 @@ const DECIMALS: usize = 6;
 
 /// Formats an amount in PAL without trailing zeros, such as `1.5 PAL`.
 pub fn format_pal(upal: u64) -> String {
-    let (whole, rest) = (upal / UPAL_PER_PAL, upal % UPAL_PER_PAL);
+    let whole = upal / UPAL_PER_PAL;
+    let rest = upal % UPAL_PER_PAL;
     if rest == 0 {
         return format!("{whole} PAL");
     }
@@ -25,7 +26,8 @@ pub fn format_rate(bps: u16) -> String {
 /// Parses an amount such as `12`, `12 PAL`, `1.5PAL` or `100upal`. A number without a unit is in
 /// PAL. The result is in upal.
 pub fn parse_amount(text: &str) -> Result<u64, String> {
-    let (text, lower) = (text.trim(), text.trim().to_ascii_lowercase());
+    let text = text.trim();
+    let lower = text.to_ascii_lowercase();
     let invalid = |advice| format!("{text:?} is not an amount: {advice}");
     if let Some(upal) = lower.strip_suffix("upal") {
         return upal.trim().parse().map_err(|_| invalid("upal are whole numbers, as in 1500upal"));

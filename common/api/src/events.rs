@@ -390,7 +390,8 @@ mod tests {
     /// confused.
     #[test]
     fn events_are_read_as_they_are_written() {
-        let (job, validator) = (JobId::ZERO, ValidatorId::ZERO);
+        let job = JobId::ZERO;
+        let validator = ValidatorId::ZERO;
         for original in [
             ledger::Event::Expired { job, client: Address::default() },
             ledger::Event::EvidenceExpired { evidence: EvidenceId::ZERO },

@@ -47,7 +47,8 @@ pub fn json() -> &'static str {
 }
 
 fn document() -> OpenApi {
-    let (mut paths, mut components) = (Paths::new(), Components::new());
+    let mut paths = Paths::new();
+    let mut components = Components::new();
     for operation in endpoints::operations() {
         operation.add_to(&mut paths, &mut components);
     }

@@ -50,7 +50,8 @@ impl Problem {
     pub fn new(code: ErrorCode, detail: impl fmt::Display) -> Self {
         // The detail can quote untrusted files or responses.
         let lines: Vec<String> = detail.to_string().lines().map(printable).collect();
-        let (detail, info) = (lines.join("\n"), code.info());
+        let detail = lines.join("\n");
+        let info = code.info();
         let hint = (code == ErrorCode::StorageFailed).then(|| storage_hint(&detail)).flatten();
         Self {
             kind: format!("/v1/problems/{code}"),
@@ -159,7 +160,11 @@ mod tests {
 
     #[test]
     fn the_hint_of_a_storage_error_follows_its_cause() {
-        let (eio, enospc, edquot, erofs, enoent) = (5, 28, 122, 30, 2);
+        let eio = 5;
+        let enospc = 28;
+        let edquot = 122;
+        let erofs = 30;
+        let enoent = 2;
         let table = [
             (enospc, "Free space"),
             (edquot, "Free space"),

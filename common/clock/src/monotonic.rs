@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn the_shortest_timeout_has_passed_and_the_longest_has_not() {
-        let (shortest, longest) = (Deadline::after(Duration::ZERO), Deadline::after(Duration::MAX));
+        let shortest = Deadline::after(Duration::ZERO);
+        let longest = Deadline::after(Duration::MAX);
         assert!(shortest.passed() && shortest.overdue().is_some());
         assert!(!longest.passed() && longest.overdue().is_none());
     }

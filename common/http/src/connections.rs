@@ -70,7 +70,8 @@ impl Connections {
     /// Registers a new connection, if necessary by closing another one. Returns it with the signal that
     /// ends its task, or `None` if it is refused.
     pub(crate) fn register(&self, peer: IpAddr) -> Option<(Connection, AbortRegistration)> {
-        let (mut open, now) = (self.lock(), palisade_clock::now());
+        let mut open = self.lock();
+        let now = palisade_clock::now();
         let (id, evicted) = match &self.limits.admission {
             Admission::Always => open.table.register_always(peer, now),
             Admission::ByNetwork { per_network_max, trusted_proxies } => {

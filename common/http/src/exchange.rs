@@ -69,7 +69,8 @@ pub(crate) async fn serve(
     }
     // Closing with unread data resets the connection, and a client that was refused while it was
     // sending would lose the error (RFC 9112, section 9.6).
-    let (mut unread, mut sink) = (stream.take(discarded_bytes_max), tokio::io::sink());
+    let mut unread = stream.take(discarded_bytes_max);
+    let mut sink = tokio::io::sink();
     tokio::select! {
         _ = tokio::time::timeout(LINGER_TIMEOUT, tokio::io::copy(&mut unread, &mut sink)) => {}
         () = stopping(is_stopping) => {}

@@ -148,7 +148,8 @@ struct Shared {
 
 impl Shared {
     async fn run(self, acceptor: Acceptor) {
-        let (limits, mut tasks) = (self.connections.limits(), JoinSet::new());
+        let limits = self.connections.limits();
+        let mut tasks = JoinSet::new();
         loop {
             let has_capacity = tasks.len() < limits.connections_max + CLOSING_MAX;
             tokio::select! {

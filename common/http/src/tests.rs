@@ -44,7 +44,8 @@ async fn answer(request: Request, events: Sender<&'static str>) -> Response {
 impl TestServer {
     fn start(limits: Limits) -> Self {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, (sender, events)) = (socket.local_addr().unwrap(), channel());
+        let address = socket.local_addr().unwrap();
+        let (sender, events) = channel();
         let server = Listener::new(Socket::Tcp(socket, None), Connections::new(limits))
             .start(Arc::new(move |request, _| Box::pin(answer(request, sender.clone()))));
         Self { address, events, server: server.unwrap() }
@@ -88,7 +89,8 @@ fn refused_connections_are_answered() {
 #[test]
 fn nothing_is_served_after_an_unread_body() {
     let server = TestServer::start(Limits::default());
-    let (get, put) = ("GET / HTTP/1.1\r\n\r\n", "PUT / HTTP/1.1\r\nContent-Length: 1\r\n\r\na");
+    let get = "GET / HTTP/1.1\r\n\r\n";
+    let put = "PUT / HTTP/1.1\r\nContent-Length: 1\r\n\r\na";
     assert_eq!(read_all(server.send(&[get, put, get].concat())).matches("200 OK").count(), 2);
 }
 

@@ -136,7 +136,8 @@ mod tests {
 
     #[test]
     fn new_mnemonics_have_24_words() {
-        let (a, b) = (generate().unwrap(), generate().unwrap());
+        let a = generate().unwrap();
+        let b = generate().unwrap();
         assert_eq!(a.split(' ').count(), 24);
         assert_ne!(*a, *b);
         derive(&a, KeyRole::Wallet, 0).unwrap();

@@ -61,7 +61,8 @@ impl ConsensusKey {
     /// # Errors
     /// As [`Self::sign`].
     pub fn prove(&self, registrant: &Registrant) -> Result<NewKey, Problem> {
-        let (key, Registrant { chain, operator, nonce }) = (self.public(), *registrant);
+        let key = self.public();
+        let Registrant { chain, operator, nonce } = *registrant;
         Ok(NewKey { key, proof: self.sign(&chain, Signable::Possession { key, operator, nonce })? })
     }
 }

@@ -73,7 +73,8 @@ pub struct RemoteSigner {
 impl RemoteSigner {
     /// Starts the thread. It does not wait for the signer.
     pub fn start(client: Client, chain: ChainId, metrics: LinkMetrics) -> io::Result<Self> {
-        let ((orders, queue), shared) = (sync_channel(QUEUED_MAX), Arc::<Shared>::default());
+        let (orders, queue) = sync_channel(QUEUED_MAX);
+        let shared = Arc::<Shared>::default();
         let endpoint = client.endpoint;
         let link = Link { client, chain, metrics, shared: shared.clone() };
         thread::Builder::new().name("signer".to_owned()).spawn(move || link.run(&queue))?;

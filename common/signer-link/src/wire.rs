@@ -104,8 +104,8 @@ mod tests {
     /// Node and signer are upgraded separately, so other bytes need another `ALPN`.
     #[test]
     fn frames_keep_their_bytes() {
-        let (signer, chain) =
-            (SecretKey::from_bytes(&[1; 32]).unwrap().public(), ChainId(Digest([0xcc; 32])));
+        let signer = SecretKey::from_bytes(&[1; 32]).unwrap().public();
+        let chain = ChainId(Digest([0xcc; 32]));
         let vote = Vote {
             kind: VoteKind::Precommit,
             height: Height(7),

@@ -120,7 +120,8 @@ mod tests {
 
     #[test]
     fn only_styles_become_escape_sequences() {
-        let (hostile, escaped) = ("\x1b[2J\r\u{9b}é\n", "\\u001b[2J\\u000d\\u009bé\n");
+        let hostile = "\x1b[2J\r\u{9b}é\n";
+        let escaped = "\\u001b[2J\\u000d\\u009bé\n";
         assert_eq!(Text::from(hostile).0, escaped);
         assert_eq!(Text::from(hostile.to_owned()).0, escaped);
         assert_eq!(Text::default().styled(STRONG, hostile).0, format!("\x1b[1m{escaped}\x1b[0m"));

@@ -172,7 +172,8 @@ impl Entry {
         let seconds = age.as_secs();
         let age = Duration::from_secs(seconds);
         self.next_line = age + age.min(LINE_INTERVAL_MAX);
-        let (done, total) = (self.bar.position(), self.bar.length().unwrap_or(0));
+        let done = self.bar.position();
+        let total = self.bar.length().unwrap_or(0);
         let amount = match self.unit {
             Unit::None => String::new(),
             Unit::Bytes => format!(": {} of {}", HumanBytes(done), HumanBytes(total)),

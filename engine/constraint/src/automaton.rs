@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn text_has_only_complete_characters_and_cannot_spell_a_control_token_or_the_end() {
-        let (text, start) = (compiled(&Regex(".".to_owned())), State::default());
+        let text = compiled(&Regex(".".to_owned()));
+        let start = State::default();
         let half = text.after_byte(start, 0xC3).unwrap();
         assert!(!text.can_end(half) && !text.must_end(half));
         assert_eq!([text.after_byte(half, b'a'), text.after_control(start, 1)], [None; 2]);
@@ -106,7 +107,8 @@ mod tests {
         let constraint = schema(r#"{"properties": {"a": {"format": "date"}, "b": {}}}"#);
         let budget = Budget::default();
         constraint.compile(&budget).unwrap();
-        let (fuel, bytes) = (budget.fuel_used(), budget.bytes_used());
+        let fuel = budget.fuel_used();
+        let bytes = budget.bytes_used();
         let error = |fuel, bytes| constraint.compile(&Budget::new(fuel, bytes)).err();
         assert_eq!(error(fuel, bytes), None);
         assert_eq!(error(fuel - 1, bytes), Some(ConstraintError::OverBudget));

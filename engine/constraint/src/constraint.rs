@@ -75,7 +75,8 @@ impl Constraint {
     /// If parameters that must be enforced are not those of an object.
     pub fn of_call(tools: &Tools, between: &Self) -> Result<Self> {
         let call = |name, arguments| Self::Sequence(vec![name, between.clone(), arguments]);
-        let (mut calls, mut lenient) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut lenient = Vec::new();
         for function in &tools.functions {
             let name = Self::Text(function.name.clone());
             match &tools.choice {
@@ -134,7 +135,8 @@ impl Constraint {
             }
             Self::Text(text) => nfa.option(text, next),
             Self::TextWithout(marker) => {
-                let (accept, reject) = (nfa.accept()?, nfa.reject()?);
+                let accept = nfa.accept()?;
+                let reject = nfa.reject()?;
                 let marker = nfa.literal(marker, reject)?;
                 let end = nfa.fork(vec![accept, marker])?;
                 let text = any_character(Count::ANY).write(nfa, Encoding::Plain, end)?;

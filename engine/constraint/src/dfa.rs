@@ -30,7 +30,8 @@ impl Dfa {
         let blocks = equivalent_states(&states, nfa.budget)?;
         let Some(start) = blocks[0] else { return Ok(None) };
         // One member of each block, and the position of each block in that list.
-        let (mut members, mut numbers) = (vec![&states[0]], vec![None; states.len() + 2]);
+        let mut members = vec![&states[0]];
+        let mut numbers = vec![None; states.len() + 2];
         numbers[start] = Some(0);
         let mut minimal = Vec::new();
         while let Some(&member) = members.get(minimal.len()) {
@@ -71,9 +72,11 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
     nfa.budget.work(nfa.nodes.len())?;
     let mut visited_by = vec![usize::MAX; nfa.nodes.len()];
     let mut subsets = IndexSet::from([starts.to_vec()]);
-    let (mut states, mut subset) = (Vec::new(), Vec::new());
+    let mut states = Vec::new();
+    let mut subset = Vec::new();
     while let Some(mut pending) = subsets.get_index(states.len()).cloned() {
-        let (mut leaving, mut accepts) = (Vec::new(), 0);
+        let mut leaving = Vec::new();
+        let mut accepts = 0;
         while let Some(node) = pending.pop() {
             nfa.budget.work(8)?;
             if std::mem::replace(&mut visited_by[node], states.len()) == states.len() {
@@ -113,7 +116,8 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
 
 /// Splits all bytes into ascending ranges, within which no edge starts or ends.
 fn byte_ranges(edges: &[Edge]) -> Vec<(u8, u8)> {
-    let (mut lasts, mut is_last) = (vec![u8::MAX], [false; 256]);
+    let mut lasts = vec![u8::MAX];
+    let mut is_last = [false; 256];
     is_last[255] = true;
     for edge in edges {
         for last in [edge.first.wrapping_sub(1), edge.last] {
@@ -132,7 +136,8 @@ type ByteSet = (u128, u128);
 
 fn add_bytes(set: &mut ByteSet, edge: &Edge) {
     let from = |bit: u32| u128::MAX.checked_shl(bit).unwrap_or(0);
-    let (start, end) = (u32::from(edge.first), u32::from(edge.last) + 1);
+    let start = u32::from(edge.first);
+    let end = u32::from(edge.last) + 1;
     set.0 |= from(start) & !from(end);
     set.1 |= from(start.saturating_sub(128)) & !from(end.saturating_sub(128));
 }
@@ -166,7 +171,8 @@ fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usi
     for (source, state) in states.iter().enumerate() {
         state.edges.iter().for_each(|edge| incoming[edge.next].push((source, edge)));
     }
-    let (block_of, index_of) = (vec![None; states.len()], vec![0; states.len()]);
+    let block_of = vec![None; states.len()];
+    let index_of = vec![0; states.len()];
     let mut partition = Partition { blocks: vec![Vec::new(); 2], block_of, index_of };
     let mut live: Vec<_> = (0..states.len()).filter(|state| states[*state].is_accepting).collect();
     while let Some(state) = live.pop() {
@@ -175,7 +181,8 @@ fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usi
             live.extend(incoming[state].iter().map(|(source, _)| *source));
         }
     }
-    let (mut splitters, mut is_splitter) = (vec![0, 1], vec![true; 2]);
+    let mut splitters = vec![0, 1];
+    let mut is_splitter = vec![true; 2];
     let mut bytes_into = vec![ByteSet::default(); states.len()];
     while let Some(splitter) = splitters.pop() {
         is_splitter[splitter] = false;
@@ -196,7 +203,8 @@ fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usi
         // A stable sort, because the order of states influences the fuel.
         sources.sort_by_key(|(key, _)| *key);
         for group in sources.chunk_by(|left, right| left.0 == right.0) {
-            let (((old, _), _), new) = (group[0], partition.blocks.len());
+            let ((old, _), _) = group[0];
+            let new = partition.blocks.len();
             let Some(old) = old.filter(|old| group.len() < partition.blocks[*old].len()) else {
                 continue;
             };

@@ -123,7 +123,8 @@ impl Automaton {
                 _ => NUMBERS.split(' ').all(|number| is_whole(number.as_bytes())),
             });
         };
-        let (mut state, mut is_escaped) = (self.after_byte(state, b'"'), false);
+        let mut state = self.after_byte(state, b'"');
+        let mut is_escaped = false;
         for character in content.chars() {
             budget.work(64)?;
             let Some(here) = state else { return Ok(false) };
@@ -171,7 +172,9 @@ impl Automaton {
         kind: ValueKind,
         budget: &Budget,
     ) -> Result<Option<Vec<String>>> {
-        let (mut values, mut unlisted, mut value) = (IndexSet::new(), 0, Vec::new());
+        let mut values = IndexSet::new();
+        let mut unlisted = 0;
+        let mut value = Vec::new();
         // A state, with the length of the value before it and the byte that leads to it.
         let mut pending = vec![(start.0, 0, None)];
         while let Some((state, length, byte)) = pending.pop() {
@@ -214,7 +217,8 @@ mod tests {
 
     /// `answer` has `|` before the chosen value.
     fn listed(constraint: &Constraint, kind: ValueKind, answer: &str) -> String {
-        let (automaton, (before, chosen)) = (compiled(constraint), answer.split_once('|').unwrap());
+        let automaton = compiled(constraint);
+        let (before, chosen) = answer.split_once('|').unwrap();
         let step = |state, byte| automaton.after_byte(state, byte).unwrap();
         let state = before.bytes().fold(State::default(), step);
         let found = automaton.values(state, kind, chosen, &Budget::default()).unwrap();

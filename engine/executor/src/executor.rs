@@ -168,7 +168,8 @@ impl Executor {
     }
 
     fn step(&mut self, input: Input) -> Vec<Progress> {
-        let (mut progress, mut killed_while_waiting) = (Vec::new(), None);
+        let mut progress = Vec::new();
+        let mut killed_while_waiting = None;
         for intent in self.workflow.step(input) {
             match intent {
                 Intent::Load(model) => self.request(Task::Load(model), u64::MAX),
@@ -177,7 +178,8 @@ impl Executor {
                     self.update_models();
                 }
                 Intent::Start(order, attempt) => {
-                    let (job, needed_bytes) = (order.job, self.needed_bytes(&order));
+                    let job = order.job;
+                    let needed_bytes = self.needed_bytes(&order);
                     progress.extend((attempt == Attempt::Full).then_some(Progress::Started(job)));
                     self.runs.insert(job, (order, attempt));
                     self.request(Task::Run(job), needed_bytes);

@@ -108,7 +108,8 @@ mod tests {
 
     fn spec(fuel: u64, input_bytes: u64) -> JobSpec {
         let mut spec = order(1, Lane::Long, 1).spec;
-        (spec.fuel_limit, spec.input.file_bytes) = (Fuel(fuel), input_bytes);
+        spec.fuel_limit = Fuel(fuel);
+        spec.input.file_bytes = input_bytes;
         spec
     }
 
@@ -142,7 +143,8 @@ mod tests {
 
     #[test]
     fn the_sandbox_allows_the_memory_and_the_threads_of_the_largest_job() {
-        let (ceiling, mut largest) = (Limits::ceiling(Profile::Runner), spec(1, 0));
+        let ceiling = Limits::ceiling(Profile::Runner);
+        let mut largest = spec(1, 0);
         largest.params.mem_bytes = JOB_MEM_BYTES_MAX;
         let (load, image_bytes) = load_limits(MODEL_BYTES_MAX);
         assert!(load.memory_bytes < ceiling.memory_bytes);

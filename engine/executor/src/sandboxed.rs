@@ -158,7 +158,8 @@ impl SandboxEngine {
     ) -> io::Result<Self> {
         let runner = Arc::new(runner);
         let check = conformance.map(|expected| {
-            let (runner, slot) = (runner.clone(), sandboxes(resources.slots) - 1);
+            let runner = runner.clone();
+            let slot = sandboxes(resources.slots) - 1;
             // A host is measured only until it has passed, so that jobs cannot make it look slow.
             let mut is_fast_enough = false;
             ConformanceCheck::start(expected, move |cancel| {
@@ -224,7 +225,8 @@ struct SandboxSlot {
 impl SandboxSlot {
     /// Describes the runner process for this work: arguments, limits and inputs.
     fn spec(&self, work: &SeatWork) -> io::Result<RunSpec> {
-        let (job, model) = (&work.order.spec, &work.loaded_model);
+        let job = &work.order.spec;
+        let model = &work.loaded_model;
         let request = codec::run_request(work);
         let mut spec = self.runner.spec(RUNNER_MODE, job.engine, &request)?;
         spec.inputs.extend([model.input()?, Input::new(&work.bundle)?]);

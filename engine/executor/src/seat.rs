@@ -54,7 +54,8 @@ impl ModelUse {
     /// The model and the lane of an order.
     #[must_use]
     pub fn of(order: &RunOrder) -> Self {
-        let (model, file_bytes) = (ModelKey::of(&order.spec), order.spec.model.file_bytes);
+        let model = ModelKey::of(&order.spec);
+        let file_bytes = order.spec.model.file_bytes;
         Self { model, file_bytes, lane: order.lane, model_memory: order.model_memory }
     }
 }

@@ -285,7 +285,8 @@ impl Scheduler {
 
     fn next_full_attempt(&self) -> Option<Turn> {
         let running = |lane| self.runs(Attempt::Full).filter(|job| job.order.lane == lane).count();
-        let (short, long) = (running(Lane::Short), running(Lane::Long));
+        let short = running(Lane::Short);
+        let long = running(Lane::Long);
         // Otherwise later jobs of the loaded model would keep the first job's model out of memory.
         let is_first_served = self.queued_in(Lane::Large).take(1).all(|job| self.has(&job.model));
         let next_large =
@@ -344,7 +345,8 @@ impl Scheduler {
     }
 
     fn load_and_unload(&mut self) {
-        let (mut needed, mut loads) = (BTreeSet::new(), Vec::new());
+        let mut needed = BTreeSet::new();
+        let mut loads = Vec::new();
         for &lane in Lane::ALL {
             let kept = self.models_to_keep(lane);
             let is_missing = |job: &&Job| kept.contains(&job.model) && !self.has(&job.model);

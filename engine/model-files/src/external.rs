@@ -106,7 +106,8 @@ pub fn inline_external_data<E: From<ExternalDataError> + From<FormatError> + Fro
             }
             files.insert(location.to_owned(), data);
         }
-        let (file, start) = (&files[location], external.offset);
+        let file = &files[location];
+        let start = external.offset;
         let end = external.length.map_or(file.len(), |length| start.saturating_add(length));
         if start.max(end) > file.len() {
             return Err(ExternalDataError::TooShort(location.to_owned()).into());
@@ -200,7 +201,8 @@ mod tests {
     #[test]
     fn constants_are_inlined_in_graphs_attributes_and_functions() {
         let folder = folder(&["m.onnx.data", "m.onnx_data_1"]);
-        let (producer, note) = (within(&[2], b"exporter"), within(&[6], b"/home/alice"));
+        let producer = within(&[2], b"exporter");
+        let note = within(&[6], b"/home/alice");
         for place in [INITIALIZER, &[7, 1, 5, 5], &[7, 1, 5, 6, 5], &[25, 7, 5, 5], &[25, 11, 5]] {
             for (entries, data) in [
                 ("location=m.onnx.data offset=2 length=3", "234"),

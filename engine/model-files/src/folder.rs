@@ -88,7 +88,8 @@ impl Folder {
     fn blob<'t>(&self, target: &'t Path) -> Option<(&Path, &'t Path)> {
         let snapshots = self.root.ancestors().skip(1).find(|dir| dir.ends_with("snapshots"))?;
         let repository = snapshots.parent()?;
-        let (cache, name) = (repository.parent()?, repository.file_name()?.to_str()?);
+        let cache = repository.parent()?;
+        let name = repository.file_name()?.to_str()?;
         let below = target.strip_prefix(cache).ok()?;
         let is_hash = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_blob = match below.iter().map(OsStr::to_str).collect::<Option<Vec<_>>>()?[..] {

@@ -98,7 +98,8 @@ impl ModelFile {
     /// # Errors
     /// If reading fails.
     pub fn digest(&self, mut progress: impl FnMut(u64)) -> io::Result<FileDigest> {
-        let (mut whole, mut chunks) = (Sha256::new(), Vec::new());
+        let mut whole = Sha256::new();
+        let mut chunks = Vec::new();
         let mut buffer = vec![0; CHUNK_BYTES];
         for offset in (0..self.length).step_by(CHUNK_BYTES) {
             buffer.truncate(self.bytes_after(offset));
@@ -174,7 +175,8 @@ mod tests {
             assert_eq!(file.digest(drop).unwrap(), FileDigest::of(&bytes));
             assert_eq!(file.read_at(3, 2).unwrap(), [3, 4]);
             assert!(file.read_at(u64::MAX, 2).unwrap().is_empty());
-            let (mut reader, mut tail) = (file.reader(), Vec::new());
+            let mut reader = file.reader();
+            let mut tail = Vec::new();
             reader.seek(SeekFrom::End(-7)).unwrap();
             reader.read_to_end(&mut tail).unwrap();
             assert_eq!(tail, bytes[CHUNK_BYTES..]);

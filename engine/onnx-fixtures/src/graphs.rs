@@ -330,7 +330,8 @@ fn tensor(choices: &mut Choices<'_>) -> Tensor {
         return Tensor::scalar(1.0_f32);
     }
     // Only a few values are chosen and then repeated, because fuzzer inputs are short.
-    let (ints, floats) = (choices.some(INTS, 3), choices.some(FLOATS, 3));
+    let ints = choices.some(INTS, 3);
+    let floats = choices.some(FLOATS, 3);
     let int = |at: usize| ints.get(at % 4).copied().unwrap_or(at as i64);
     let float = |at: usize| floats.get(at % 5).copied().unwrap_or(at as f32 * 0.25);
     fn of<T: Element>(dims: Vec<usize>, len: usize, element: impl Fn(usize) -> T) -> Tensor {

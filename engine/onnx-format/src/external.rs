@@ -149,7 +149,8 @@ where
 {
     /// Adds the parts of the message that ends at `end`. `depth` more levels of nesting are allowed.
     fn message(&mut self, message: Message, end: u64, depth: usize) -> Result<(), E> {
-        let (mut entries, mut is_external) = (Entries::default(), false);
+        let mut entries = Entries::default();
+        let mut is_external = false;
         while self.at < end {
             if depth == 0 || self.parts.len() > PARTS_MAX {
                 let why = "the protobuf messages are too many, or nested too deeply";
@@ -176,7 +177,8 @@ where
 
     /// Adds a field that holds a message: as it is if nothing in it changes, or with its new length.
     fn nested(&mut self, message: Message, field: &Field, depth: usize) -> Result<(), E> {
-        let (header, content) = (self.parts.len(), self.at..field.range.end);
+        let header = self.parts.len();
+        let content = self.at..field.range.end;
         self.parts.push(Part::Header(Vec::new()));
         self.message(message, content.end, depth - 1)?;
         let parts = &self.parts[header + 1..];
@@ -199,7 +201,8 @@ where
 
     /// Reads up to the content of the next field, which must end by `end`.
     fn field(&mut self, end: u64) -> Result<Field, E> {
-        let (start, key) = (self.at, self.varint(end)?);
+        let start = self.at;
+        let key = self.varint(end)?;
         let (varint, length) = match WireType::try_from(key & 7) {
             Ok(WireType::Varint) => (Some(self.varint(end)?), 0),
             Ok(WireType::LengthDelimited) => (None, self.varint(end)?),
@@ -230,7 +233,8 @@ where
     }
 
     fn entry(&mut self, field: &Field) -> Result<proto::Entry, E> {
-        let (length, mut bytes) = (field.range.end - self.at, Vec::new());
+        let length = field.range.end - self.at;
+        let mut bytes = Vec::new();
         if length > ENTRY_BYTES_MAX {
             return Err(malformed("an entry of external data is too long").into());
         }

@@ -197,7 +197,8 @@ impl<R: Read, W> Copier<R, W> {
     }
 
     fn varint(&mut self, end: u64) -> Result<u64, Stop> {
-        let (start, mut byte) = (self.copy.len(), [0x80]);
+        let start = self.copy.len();
+        let mut byte = [0x80];
         while byte[0] >= 0x80 && self.position < end && self.copy.len() - start < VARINT_BYTES_MAX {
             self.advance(1)?;
             self.file.read_exact(&mut byte)?;

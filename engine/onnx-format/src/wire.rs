@@ -101,7 +101,8 @@ fn decoded_bytes(mut message: &[u8], layout: &Layout, depth: usize) -> Result<u6
     let mut bytes = layout.bytes as u64;
     while !message.is_empty() {
         let key = varint(&mut message)?;
-        let (field, wire_type) = (key >> 3, key & 7);
+        let field = key >> 3;
+        let wire_type = key & 7;
         // Every scalar counts as 8 bytes, because it may be an element of an unpacked list.
         bytes += match wire_type {
             VARINT => varint(&mut message).map(|_| 8)?,

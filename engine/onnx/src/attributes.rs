@@ -121,7 +121,8 @@ pub(crate) fn read_value(
     kind: Kind,
     weights: &mut Weights,
 ) -> Result<(AttributeValue, u64)> {
-    let (name, found) = (&attribute.name, attribute.r#type);
+    let name = &attribute.name;
+    let found = attribute.r#type;
     // 0 is `UNDEFINED`: the file does not state the type.
     if found != 0 && found != code_of(kind) {
         let expected = code_of(kind);

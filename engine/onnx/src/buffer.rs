@@ -122,7 +122,8 @@ mod tests {
     #[test]
     fn a_large_buffer_is_drained_in_order_and_in_whole_multiples() {
         let buffer: Buffer<[u64; 8_192]> = (0..1_100).map(|at| [at; 8_192]).collect();
-        let (mut lengths, mut seen) = (Vec::new(), Vec::new());
+        let mut lengths = Vec::new();
+        let mut seen = Vec::new();
         buffer.drain(100, |piece| {
             lengths.push(piece.len());
             seen.extend(piece.iter().map(|element| element[0]));

@@ -176,7 +176,8 @@ macro_rules! halves {
             }
             fn from_u64(value: u64) -> Self {
                 // An f64 has 53 significant bits. Fold the low 11 into a sticky bit to avoid double rounding.
-                let (kept, lost) = (value & !0x7ff, value & 0x7ff);
+                let kept = value & !0x7ff;
+                let lost = value & 0x7ff;
                 let exact = value < 1 << 53 || lost == 0;
                 <Self as Number>::from_f64(if exact { value } else { kept | 0x800 } as f64)
             }
@@ -190,7 +191,8 @@ halves!(f16 bf16);
 /// gives the same result as rounding the number itself.
 fn rounded_to_odd(value: f64) -> f32 {
     let near = value as f32;
-    let (rounded, exact) = (f64::from(near).abs(), value.abs());
+    let rounded = f64::from(near).abs();
+    let exact = value.abs();
     if rounded == exact || value.is_nan() || near.to_bits() & 1 == 1 {
         return near;
     }

@@ -100,7 +100,8 @@ pub(crate) struct Types(u32);
 
 impl Types {
     pub(crate) const fn of(dtypes: &[Dtype]) -> Self {
-        let (mut bits, mut at) = (0, 0);
+        let mut bits = 0;
+        let mut at = 0;
         while at < dtypes.len() {
             bits |= 1 << dtypes[at] as u32;
             at += 1;

@@ -37,7 +37,8 @@ pub struct ModelError {
 
 impl ModelError {
     pub(crate) fn new(kind: ErrorKind, why: impl Into<String>) -> Self {
-        let (node, why) = (None, why.into());
+        let node = None;
+        let why = why.into();
         Self { kind, node, why }
     }
 

@@ -295,7 +295,8 @@ impl Builder<'_> {
         let operator = operator_of(domain, &proto.op_type, opset)
             .ok_or_else(|| unsupported(format!("{} of operator set {opset}", proto.op_type)))?;
         let (min, max) = operator.inputs;
-        let (inputs, outputs) = (inputs_within(proto, max).len(), proto.output.len());
+        let inputs = inputs_within(proto, max).len();
+        let outputs = proto.output.len();
         if inputs > max || inputs < min || outputs > operator.outputs {
             let why = format!("wrong number of inputs ({inputs}) or outputs ({outputs})");
             return Err(bad_model(why));
@@ -338,7 +339,8 @@ impl Builder<'_> {
         let mut free = BTreeSet::new();
         let nesting = self.limits.nesting;
         free_names(proto, nesting, &mut self.name_visits_left, &mut free)?;
-        let (mut slots, mut captured) = (Vec::new(), Vec::new());
+        let mut slots = Vec::new();
+        let mut captured = Vec::new();
         for name in free {
             let source = scope.resolve(name)?;
             let constant = match source {

@@ -182,12 +182,14 @@ impl ImageWriter<'_> {
         mut part: Range<usize>,
     ) -> io::Result<()> {
         let start = self.weight_bytes.next_multiple_of(Image::ALIGNMENT);
-        let (padding, bytes) = (start - self.weight_bytes, size_of_val(&buffer[part.clone()]));
+        let padding = start - self.weight_bytes;
+        let bytes = size_of_val(&buffer[part.clone()]);
         let buffer = buffer.clone();
         self.weights.push(Box::new(move |out| {
             let mut written = out.write_all(&[0; Image::ALIGNMENT][..padding]);
             buffer.drain(1, |piece| {
-                let (from, to) = (part.start.min(piece.len()), part.end.min(piece.len()));
+                let from = part.start.min(piece.len());
+                let to = part.end.min(piece.len());
                 part = part.start - from..part.end - to;
                 if written.is_ok() {
                     written = out.write_all(piece[from..to].as_bytes());

@@ -82,7 +82,8 @@ pub(crate) fn sorted_topologically<'m>(
         .flat_map(|(at, node)| node.output.iter().map(move |name| (name, at)));
     let producers: HashMap<&str, usize> = outputs.map(|(name, at)| (name.as_str(), at)).collect();
     let mut ordered = Vec::with_capacity(nodes.len());
-    let (mut entered, mut done) = (vec![false; nodes.len()], vec![false; nodes.len()]);
+    let mut entered = vec![false; nodes.len()];
+    let mut done = vec![false; nodes.len()];
     // Depth-first search without recursion. A node is popped twice: first to push the nodes that it
     // depends on, then to be appended to `ordered`.
     let mut stack = Vec::new();

@@ -64,7 +64,8 @@ impl Builder<'_> {
         if Instructions::available().next().is_none() {
             return;
         }
-        let (mut pool, mut constants) = (Pool::default(), Vec::new());
+        let mut pool = Pool::default();
+        let mut constants = Vec::new();
         each_graph(graph, &mut |graph| constants.push(pool.take_constants(graph)));
         let mut visit = |visitor: &mut dyn FnMut(&mut Graph, &[Constant])| {
             let mut constants = constants.iter();
@@ -91,7 +92,8 @@ impl Builder<'_> {
 
     fn pack_node(&mut self, node: &mut Node, constants: &[Constant], pool: &mut Pool) {
         let Some(pack) = node.operator.pack else { return };
-        let (job, table) = (job_of(node, constants), multiplied_table(node, constants));
+        let job = job_of(node, constants);
+        let table = multiplied_table(node, constants);
         if !pool.done.contains_key(&job) {
             let packed = self.perform(node, pack, constants, pool);
             pool.done.insert(job.clone(), packed);

@@ -95,7 +95,8 @@ impl Lines {
     /// The lines that span all `marked` axes. Returns `None` unless the marked axes are adjacent;
     /// axes of length 1 are ignored.
     pub(crate) fn over(dims: &[usize], marked: &[bool]) -> Option<Self> {
-        let (mut lengths, mut part) = ([1_usize; 3], 0);
+        let mut lengths = [1_usize; 3];
+        let mut part = 0;
         for (dim, marked) in dims.iter().zip(marked).filter(|(dim, _)| **dim != 1) {
             // `part` is 0 (outer), 1 (length) or 2 (inner), and advances whenever `marked` changes.
             part += usize::from(*marked != (part == 1));
@@ -165,7 +166,8 @@ impl<const N: usize> Runs<N> {
             true => (vec![0], vec![[0; N]]),
             false => joined(dims, strides),
         };
-        let (len, step) = (lengths.pop().unwrap_or(0), steps.pop().unwrap_or([0; N]));
+        let len = lengths.pop().unwrap_or(0);
+        let step = steps.pop().unwrap_or([0; N]);
         Self {
             next: (len > 0).then_some(Run { at: [0; N], step, len }),
             index: vec![0; lengths.len()],
@@ -183,7 +185,8 @@ impl<const N: usize> Runs<N> {
     /// current one. Returns `None` after the last run.
     fn advance(&mut self, mut at: [usize; N]) -> Option<[usize; N]> {
         for axis in (0..self.lengths.len()).rev() {
-            let (length, steps) = (self.lengths[axis], self.steps[axis]);
+            let length = self.lengths[axis];
+            let steps = self.steps[axis];
             self.index[axis] += 1;
             let wraps = self.index[axis] == length;
             for (at, step) in at.iter_mut().zip(steps) {

@@ -31,8 +31,10 @@ impl fmt::Display for Operator {
             Domain::Microsoft => "com.microsoft",
         };
         let (first, last) = self.opsets;
-        let (min_inputs, max_inputs) = (self.inputs.0, upper_bound(self.inputs.1));
-        let (name, outputs) = (self.name, upper_bound(self.outputs));
+        let min_inputs = self.inputs.0;
+        let max_inputs = upper_bound(self.inputs.1);
+        let name = self.name;
+        let outputs = upper_bound(self.outputs);
         write!(f, "{domain}\t{name}\t{first}-{last}\t{min_inputs}-{max_inputs}\t{outputs}\t")?;
         let types = Dtype::ALL.into_iter().chain([Dtype::Sequence]);
         f.write_str(&comma_separated(types.filter(|dtype| self.takes(*dtype))))?;

@@ -46,7 +46,8 @@ pub(crate) fn graph(inputs: &str, nodes: Vec<proto::Node>, outputs: &str) -> pro
 
 /// An input or output without a declared type.
 fn value(name: &str) -> proto::ValueInfo {
-    let (name, r#type) = (name.to_owned(), None);
+    let name = name.to_owned();
+    let r#type = None;
     proto::ValueInfo { name, r#type }
 }
 
@@ -181,7 +182,8 @@ impl Case {
             let names = names.split_whitespace().map(|name| name.replace('_', ""));
             names.collect()
         };
-        (self.node.input, self.node.output) = (names(inputs), names(outputs));
+        self.node.input = names(inputs);
+        self.node.output = names(outputs);
         self.node
     }
 
@@ -198,7 +200,8 @@ impl Case {
     }
 
     fn run_within(self, budget: &mut Budget, inputs: Vec<Option<Tensor>>) -> Result<Vec<Tensor>> {
-        let (opset, ml_opset) = (self.opset, self.ml_opset);
+        let opset = self.opset;
+        let ml_opset = self.ml_opset;
         let mut names = String::new();
         let mut graph_inputs = Vec::new();
         for (at, input) in inputs.iter().enumerate() {

@@ -89,7 +89,8 @@ impl Request {
             "/reference",
             "the reference has {bytes} bytes, at most {REFERENCE_BYTES_MAX} allowed"
         );
-        let (task, table) = (self.body.task(), card.and_then(|card| card.table.as_ref()));
+        let task = self.body.task();
+        let table = card.and_then(|card| card.table.as_ref());
         // A table's codes would give a proof whose numbers nobody can read, and tensors would bypass a policy.
         let takes_tensors = card.is_none_or(|card| card.table.is_none() && card.policy.is_none());
         match (&self.body, card.filter(|card| card.task == task)) {
@@ -190,7 +191,9 @@ impl Generation {
 }
 
 fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(), Refusal> {
-    let (member, size, tokens_max) = ("/prompt/tokens", card.vocabulary_size, card.tokens_max);
+    let member = "/prompt/tokens";
+    let size = card.vocabulary_size;
+    let tokens_max = card.tokens_max;
     require!(!ids.is_empty(), member, "the prompt needs at least one token");
     require!(ids.iter().all(|id| *id < size), member, "this model's token ids are below {size}");
     let tokens = u32::try_from(ids.len()).unwrap_or(u32::MAX);

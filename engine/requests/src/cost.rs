@@ -88,7 +88,8 @@ impl Request {
                 vec![tokens_of(text) + pair.as_ref().map_or(0, tokens_of)]
             }
             RequestBody::Reranking { query, documents, document_tokens, .. } => {
-                let (query, most) = (tokens_of(query), document_tokens.map_or(u64::MAX, u64::from));
+                let query = tokens_of(query);
+                let most = document_tokens.map_or(u64::MAX, u64::from);
                 documents.iter().map(|document| query + tokens_of(document).min(most)).collect()
             }
             RequestBody::Generation(generation) => vec![match &generation.prompt {
@@ -313,7 +314,8 @@ fn escaped_bytes(text: &str) -> usize {
 fn generation_fuel(generation: &Generation, card: &Card, counts: TokenCounts) -> u64 {
     // Models round the number of their logits up.
     let logits = u64::from(card.vocabulary_size) + 1_024;
-    let (mut once, mut scored) = (0, 50_000 + logits * LOGIT_FUEL);
+    let mut once = 0;
+    let mut scored = 50_000 + logits * LOGIT_FUEL;
     if generation.logprobs.is_some() {
         scored += 50_000 + logits * (PROBABILITY_FUEL + 3 * COMPARISON_FUEL);
     }

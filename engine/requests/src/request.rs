@@ -166,7 +166,9 @@ impl Request {
     /// text as a user's message if it has a chat template, and writes at most `max_tokens`.
     #[must_use]
     pub fn of_text(card: &Card, text: &str, max_tokens: u32) -> Option<Self> {
-        let (text, truncate, aggregation) = (text.to_owned(), None, Aggregation::default());
+        let text = text.to_owned();
+        let truncate = None;
+        let aggregation = Aggregation::default();
         Some(match card.task {
             Task::Tensors | Task::Reranking | Task::Table => return None,
             Task::Embedding => RequestBody::Embedding { text, truncate }.into(),
@@ -217,7 +219,10 @@ impl Generation {
     /// Takes the most likely tokens, without any restriction.
     #[must_use]
     pub const fn new(prompt: Prompt, max_tokens: u32) -> Self {
-        let (sampling, format, logprobs, truncate) = (None, None, None, None);
+        let sampling = None;
+        let format = None;
+        let logprobs = None;
+        let truncate = None;
         Self { prompt, max_tokens, sampling, stop: Vec::new(), format, logprobs, truncate }
     }
 

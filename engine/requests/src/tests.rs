@@ -69,7 +69,8 @@ fn requests_have_these_bytes() {
 fn the_examples_in_the_book_are_encoded_as_validators_do() {
     let page = include_str!("../../../docs/reference/requests.md");
     let examples = |start| Vec::from_iter(page.lines().filter(|line| line.starts_with(start)));
-    let (requests, responses) = (examples("{\"task\""), examples("{\"type\""));
+    let requests = examples("{\"task\"");
+    let responses = examples("{\"type\"");
     assert!(requests.len() > 1 && responses.len() > 1);
     requests.into_iter().for_each(|line| drop(decode(line)));
     for line in responses {

@@ -54,7 +54,8 @@ pub fn run_vectors() -> Result<Vec<String>, Box<dyn Error>> {
         let mut sink = |bytes: &[u8]| samples.extend_from_slice(bytes);
         let outputs = model.run_sampled(Vec::new(), &mut budget, &mut sink)?;
         for (info, output) in model.outputs().iter().zip(&outputs) {
-            let (dtype, dims) = (output.dtype(), output.dims());
+            let dtype = output.dtype();
+            let dims = output.dims();
             let hash = sha256(&output.to_bytes());
             lines.push(format!("{name}/{} {dtype}{dims:?} {hash}", info.name));
         }

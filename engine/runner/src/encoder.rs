@@ -36,7 +36,8 @@ impl<'a> Encoder<'a> {
         let tensor = output(context, &outputs, ports::EMBEDDING)?;
         let width = self.model.card.dimensions.map_or(tensor.len(), |width| width as usize);
         finite_numbers(context, &outputs, ports::EMBEDDING, &[1, width])?;
-        let (name, dims) = (ports::EMBEDDING.to_owned(), vec![width as u64]);
+        let name = ports::EMBEDDING.to_owned();
+        let dims = vec![width as u64];
         let embedding = palisade_requests::Tensor {
             name,
             dtype: Dtype::F32,
@@ -52,8 +53,10 @@ impl<'a> Encoder<'a> {
         text: &str,
         pair: Option<&str>,
     ) -> Result<Response, Failure> {
-        let (head, row) = (self.head()?, self.only_row(context, text, pair)?);
-        let (outputs, shape) = (run(context, &row)?, [1, head.labels.len()]);
+        let head = self.head()?;
+        let row = self.only_row(context, text, pair)?;
+        let outputs = run(context, &row)?;
+        let shape = [1, head.labels.len()];
         let logits = finite_numbers(context, &outputs, ports::LOGITS, &shape)?;
         let scores = finite_numbers(context, &outputs, ports::SCORES, &shape)?;
         let mut labels = Vec::new();
@@ -79,8 +82,10 @@ impl<'a> Encoder<'a> {
         text: &str,
         aggregation: Aggregation,
     ) -> Result<Response, Failure> {
-        let (labels, row) = (&self.head()?.labels, self.only_row(context, text, None)?);
-        let (outputs, shape) = (run(context, &row)?, [1, row.ids.len(), labels.len()]);
+        let labels = &self.head()?.labels;
+        let row = self.only_row(context, text, None)?;
+        let outputs = run(context, &row)?;
+        let shape = [1, row.ids.len(), labels.len()];
         // The sigmoid of an infinite logit would look like a certain answer.
         finite_numbers(context, &outputs, ports::LOGITS, &shape)?;
         let scores = finite_numbers(context, &outputs, ports::SCORES, &shape)?;
@@ -96,7 +101,8 @@ impl<'a> Encoder<'a> {
                 Aggregation::None => pieces.concat(),
                 _ => self.model.text.join(&pieces),
             };
-            let (first, last) = (spans[0], spans[spans.len() - 1]);
+            let first = spans[0];
+            let last = spans[spans.len() - 1];
             let span = [first.characters.start, last.characters.end].map(to_u32);
             Entity { label: label.to_owned(), score, word, span, token: to_u32(first.index) }
         });
@@ -209,7 +215,8 @@ pub(crate) fn finite_numbers<'t>(
     shape: &[usize],
 ) -> Result<&'t [f32], Failure> {
     let tensor = output(context, outputs, name)?;
-    let (dtype, dims) = (tensor.dtype(), tensor.dims());
+    let dtype = tensor.dtype();
+    let dims = tensor.dims();
     let numbers =
         tensor.elements::<f32>().ok().filter(|numbers| dims == shape && !numbers.is_empty());
     let numbers = numbers.ok_or_else(|| {

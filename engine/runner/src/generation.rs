@@ -67,11 +67,13 @@ fn prepare_prompt(
     model: TextModel<'_>,
     generation: &Generation,
 ) -> Result<(Vec<u32>, InputUsage, Start), Failure> {
-    let (tokens_max, vocabulary) = (model.card.tokens_max, model.text.vocabulary());
+    let tokens_max = model.card.tokens_max;
+    let vocabulary = model.text.vocabulary();
     let limit = Limit { tokens_max, truncate: generation.truncate, second_tokens: None };
     let row =
         context.metered(|meter| model.text.encode_prompt(&generation.prompt, limit, meter))?;
-    let (mut ids, mut input) = (row.ids, row.usage);
+    let mut ids = row.ids;
+    let mut input = row.usage;
     let (start, suffix) = match &generation.prompt {
         Prompt::Chat(chat) if model.card.chat.is_some_and(|features| features.thinks) => {
             let tail = &ids[ids.len().saturating_sub(OPENING_TOKENS_MAX)..];
@@ -167,7 +169,8 @@ impl Run<'_> {
         context: &mut Context<'_>,
         max_tokens: u32,
     ) -> Result<Option<Logits>, Failure> {
-        let (prompt, vocabulary) = (&self.prompt, self.model.text.vocabulary());
+        let prompt = &self.prompt;
+        let vocabulary = self.model.text.vocabulary();
         let scoring = self.generation.logprobs.filter(|logprobs| logprobs.prompt);
         if let (Some(_), Some(first)) = (scoring, prompt.first()) {
             let token = spelling::token(context, vocabulary, *first, None)?;
@@ -178,7 +181,8 @@ impl Run<'_> {
             (0, Some(_)) => prompt.len().saturating_sub(1),
             _ => prompt.len(),
         };
-        let (mut read, mut last) = (0, None);
+        let mut read = 0;
+        let mut last = None;
         for piece in prompt[..length].rchunks(self.decoder.piece_tokens).rev() {
             read += piece.len();
             let rows = if scoring.is_some() { piece.len() } else { usize::from(read == length) };
@@ -277,7 +281,8 @@ impl Run<'_> {
     }
 
     fn into_scores(mut self, written: &str, input: &InputUsage, end: &End) -> ScoredTokens {
-        let (vocabulary, prompt) = (self.model.text.vocabulary(), &self.generation.prompt);
+        let vocabulary = self.model.text.vocabulary();
+        let prompt = &self.generation.prompt;
         if !self.scores.prompt.is_empty() {
             let text = match prompt {
                 Prompt::Text(text) if !input.truncated => text,

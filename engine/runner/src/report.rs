@@ -229,10 +229,12 @@ mod tests {
             |result, trace| RunnerReport { trace, ..RunnerReport::new(1, result, "") }.answer();
         let malformed = RunnerResult::Completed { fuel: Fuel(1), blob: vec![1, 2, 3] };
         assert_eq!(answer(malformed, Some(trace)), None);
-        let (outcome, fuel) = (Outcome::EngineRefused, Fuel(9));
+        let outcome = Outcome::EngineRefused;
+        let fuel = Fuel(9);
         let failed = RunnerResult::Failed { outcome, code: 1, fuel };
         assert_eq!(answer(failed.clone(), None), None);
-        let (result_root, trace_hash) = (outcome.root(1).unwrap(), trace.hash());
+        let result_root = outcome.root(1).unwrap();
+        let trace_hash = trace.hash();
         let expected =
             Answer { outcome, result_root, output_bytes: 0, fuel: Fuel(100_000), trace_hash };
         assert_eq!(answer(failed, Some(trace)), Some(expected));

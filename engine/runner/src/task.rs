@@ -108,7 +108,9 @@ fn respond_to_text(
 
 /// The number of lists and objects below [`PLAIN_DEPTH`].
 fn count_nested(json: &[u8]) -> u64 {
-    let (mut count, mut depth, mut is_in_string) = (0, 0_u32, false);
+    let mut count = 0;
+    let mut depth = 0_u32;
+    let mut is_in_string = false;
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {

@@ -78,7 +78,8 @@ impl Draw {
             step["precompiled_charsmap"] = characters_map().into();
         }
         let fixed = "<unk>;<s>;</s>;<0x0A>;<0xC3>;<0x9F>;abc".split(';').chain(PIECES.split(';'));
-        let (mut pieces, mut merges) = (Vec::from_iter(fixed.map(str::to_owned)), Vec::new());
+        let mut pieces = Vec::from_iter(fixed.map(str::to_owned));
+        let mut merges = Vec::new();
         let mut frequent = Vec::from(["a", "b", "c", "1", "▁", "Ġ"].map(str::to_owned));
         for _ in 0..24 {
             let pair = [(); 2].map(|()| {
@@ -91,7 +92,8 @@ impl Draw {
             }
             merges.push(pair);
         }
-        let (mut model, next) = (models[0][0].clone(), pieces.len());
+        let mut model = models[0][0].clone();
+        let next = pieces.len();
         model["vocab"] = match model["type"] == "Unigram" {
             true => {
                 pieces.iter().map(|piece| json!([piece, -0.1 * self.below(9) as f64])).collect()
@@ -186,7 +188,8 @@ impl Draw {
             name: self.text(),
             arguments: json.clone(),
         });
-        let (name, description) = (self.text(), Some(self.text()));
+        let name = self.text();
+        let description = Some(self.text());
         let functions =
             vec![Function { name, description, parameters: Some(json.clone()), strict: false }];
         let tools = Some(Tools { functions, choice: ToolChoice::Auto, parallel: true });
@@ -197,11 +200,13 @@ impl Draw {
 
 /// A table for `Precompiled`. Each node has a block of 256 entries for its children and its value.
 fn characters_map() -> String {
-    let (mut trie, mut texts) = (vec![0_u32; 256], String::new());
+    let mut trie = vec![0_u32; 256];
+    let mut texts = String::new();
     for (key, text) in [("A", "ab"), ("\x0c", ""), ("²", " ")] {
         let mut block = 0;
         for (at, byte) in key.bytes().enumerate() {
-            let (node, is_last) = (block + usize::from(byte), at + 1 == key.len());
+            let node = block + usize::from(byte);
+            let is_last = at + 1 == key.len();
             block = trie.len();
             trie[node] = narrow(node ^ block) << 10 | u32::from(is_last) << 8 | u32::from(byte);
             trie.resize(block + 256, 0);
@@ -222,7 +227,9 @@ fn components() -> Value {
 /// Cases that have each component of a tokenizer, and each feature of a template.
 #[must_use]
 pub fn vectors() -> Vec<(String, Case)> {
-    let (mut draw, components, mut cases) = (Draw(0), components(), Vec::new());
+    let mut draw = Draw(0);
+    let components = components();
+    let mut cases = Vec::new();
     for at in 0..components["normalizers"].as_array().map_or(0, Vec::len) {
         let file = draw.tokenizer(&components, &|_, list| vec![list[at % list.len()].clone()]);
         let texts = vec![FRAGMENTS.replace(';', "") + "<s>", draw.text() + " abc ab"];
@@ -281,7 +288,8 @@ impl Case {
     /// A tokenizer that may be damaged, a random template, any characters, and tight limits.
     #[must_use]
     pub fn hostile(seed: u64) -> Self {
-        let (mut case, mut draw) = (Self::ordinary(seed), Draw(!seed));
+        let mut case = Self::ordinary(seed);
+        let mut draw = Draw(!seed);
         let mut file = serde_json::from_slice(&case.files.tokenizer).unwrap_or_default();
         if draw.below(2) == 0 {
             draw.damage(&mut file);
@@ -307,7 +315,9 @@ impl Case {
 
     #[must_use]
     pub fn run(&self) -> Outcome {
-        let (image, mut hasher, mut codes) = (self.files.compile(), Sha256::new(), Vec::new());
+        let image = self.files.compile();
+        let mut hasher = Sha256::new();
+        let mut codes = Vec::new();
         let Some(text) = image.as_deref().ok().and_then(Text::open) else {
             return Outcome { digest: "refused".to_owned(), codes: vec!["refused".to_owned()] };
         };
@@ -341,7 +351,8 @@ impl Case {
         }
         let truncate = self.limit.truncate.filter(|truncate| truncate.side == Side::Left);
         for chat in &self.chats {
-            let (prompt, limit) = (Prompt::Chat(chat.clone()), Limit { truncate, ..self.limit });
+            let prompt = Prompt::Chat(chat.clone());
+            let limit = Limit { truncate, ..self.limit };
             record("", &|meter| text.encode_prompt(&prompt, limit, meter));
         }
         Outcome { digest: hex::encode(hasher.finalize()), codes }

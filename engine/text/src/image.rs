@@ -88,7 +88,8 @@ impl Strings {
         count: usize,
         append: &dyn Fn(usize, &mut Vec<u8>),
     ) -> Self {
-        let (start, mut bounds) = (image.len(), vec![0]);
+        let start = image.len();
+        let mut bounds = vec![0];
         for index in 0..count {
             append(index, image);
             bounds.push(narrow(image.len() - start));
@@ -99,7 +100,8 @@ impl Strings {
     /// Empty for an index beyond the list.
     #[inline]
     pub(crate) fn get(self, image: &[u8], index: u32) -> &[u8] {
-        let (bounds, index) = (self.bounds.numbers(image), index as usize);
+        let bounds = self.bounds.numbers(image);
+        let index = index as usize;
         if index + 1 >= bounds.len() {
             return &[];
         }
@@ -110,11 +112,13 @@ impl Strings {
 /// Sorts by bytes and then by value. Comparing the first bytes as one number is much faster.
 pub(crate) fn sorted<'a>(entries: &[(&'a [u8], u32)]) -> Vec<(&'a [u8], u32)> {
     let keys = entries.iter().zip(0_u32..).map(|((bytes, _), index)| {
-        let (mut key, length) = ([0; 16], bytes.len().min(12));
+        let mut key = [0; 16];
+        let length = bytes.len().min(12);
         key[..length].copy_from_slice(&bytes[..length]);
         u128::from_be_bytes(key) | u128::from(index)
     });
-    let (mut keys, mut sorted) = (Vec::from_iter(keys), Vec::with_capacity(entries.len()));
+    let mut keys = Vec::from_iter(keys);
+    let mut sorted = Vec::with_capacity(entries.len());
     keys.sort_unstable();
     let mut start = 0;
     for (at, key) in keys.iter().enumerate() {
@@ -139,7 +143,8 @@ impl Trie<'_> {
 
     /// `entries` are [`sorted`]. Of equal keys, the last counts.
     pub(crate) fn write(image: &mut Vec<u8>, entries: &[(&[u8], u32)]) -> Result<Table, String> {
-        let (mut numbers, mut count) = (Vec::new(), 1);
+        let mut numbers = Vec::new();
+        let mut count = 1;
         let mut queue = VecDeque::from([(0, entries.len(), 0, 0)]);
         while let Some((mut start, end, depth, byte)) = queue.pop_front() {
             let mut value = NONE;
@@ -150,7 +155,8 @@ impl Trie<'_> {
             numbers.push(narrow(count) << 8 | u32::from(byte));
             numbers.push(value);
             while start < end {
-                let (first, byte) = (start, entries[start].0[depth]);
+                let first = start;
+                let byte = entries[start].0[depth];
                 while start < end && entries[start].0[depth] == byte {
                     start += 1;
                 }

@@ -107,7 +107,9 @@ impl<'a> Sources<'a> {
     pub(crate) fn trace(&mut self, member: usize, text: &'a str, kind: Kind) -> Result<Chars<'a>> {
         let mut chars = Chars::with_capacity(self.members.meter, text.len())?;
         let source = &mut self.members[member];
-        (source.text, source.start, source.kind) = (text, narrow(self.recognised.len()), kind);
+        source.text = text;
+        source.start = narrow(self.recognised.len());
+        source.kind = kind;
         for value in text.chars() {
             chars.push(Char { value, origin: narrow(self.recognised.len()) })?;
             self.recognised.push(false)?;
@@ -118,7 +120,8 @@ impl<'a> Sources<'a> {
     /// What is missing from `prompt`, or is among its `losses`. A character that is in the prompt twice
     /// is reported if either copy is lost.
     pub(crate) fn unread(&self, prompt: &[Char], losses: &Losses<'_>) -> Result<Vec<Unread>> {
-        let (meter, omitted) = (self.members.meter, Some(UnreadReason::Omitted));
+        let meter = self.members.meter;
+        let omitted = Some(UnreadReason::Omitted);
         meter.charge(15 * prompt.len() + 30 * self.recognised.len() + 60 * self.members.len())?;
         let mut by_origin = Losses::filled(meter, omitted, self.recognised.len())?;
         for (one, loss) in prompt.iter().zip(losses.iter()) {
@@ -155,8 +158,8 @@ impl<'a> Sources<'a> {
         source: &Source<'_>,
         by_origin: &Losses<'_>,
     ) -> Result<Buffer<'a, ([u32; 2], UnreadReason), 12>> {
-        let (mut spans, mut previous) =
-            (Buffer::<([u32; 2], _), 12>::new(self.members.meter), None);
+        let mut spans = Buffer::<([u32; 2], _), 12>::new(self.members.meter);
+        let mut previous = None;
         for (value, at) in source.text.chars().zip(0..) {
             let origin = (source.start + at) as usize;
             let is_recognised = source.kind != Kind::Text && self.recognised[origin];

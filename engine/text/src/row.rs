@@ -68,7 +68,8 @@ impl Limit {
             Some(0) => return Err(invalid("/document_tokens")),
             tokens => [lengths[0], lengths[1].min(tokens.unwrap_or(u32::MAX) as usize)],
         };
-        let (tokens, tokens_max) = (narrow(kept[0] + kept[1] + added), self.tokens_max);
+        let tokens = narrow(kept[0] + kept[1] + added);
+        let tokens_max = self.tokens_max;
         let (shorter, longer) = if kept[0] > kept[1] { (1, 0) } else { (0, 1) };
         if tokens == 0 {
             return Err(invalid(pointers[0]));

@@ -96,8 +96,8 @@ impl<'a> Template<'a> {
         ending: Ending,
         meter: &'a Meter,
     ) -> Result<(Sources<'a>, Chars<'a>), Failure> {
-        let (mut renderer, mut prompt) =
-            (Renderer::new(meter, &settings.controls), Chars::new(meter));
+        let mut renderer = Renderer::new(meter, &settings.controls);
+        let mut prompt = Chars::new(meter);
         let defined = renderer.define_variables(settings, chat, ending);
         let error = match defined
             .and_then(|()| renderer.run(std::slice::from_ref(&self.tree), &mut prompt))
@@ -122,8 +122,11 @@ fn prepare(source: &str) -> Result<(String, String), String> {
     }
     // Jinja reads every kind of line break as `\n`.
     let source = source.replace("\r\n", "\n").replace('\r', "\n");
-    let (mut prepared, mut literals) = (String::new(), String::new());
-    let (mut tag, mut elifs, mut done) = (Vec::new(), 0, 0);
+    let mut prepared = String::new();
+    let mut literals = String::new();
+    let mut tag = Vec::new();
+    let mut elifs = 0;
+    let mut done = 0;
     for token in machinery::tokenize(&source, false, syntax()) {
         let (token, span) = token.map_err(|error| error.to_string())?;
         let lacks = |list: &str, name: &str| list.split(' ').all(|known| known != name);

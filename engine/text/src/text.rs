@@ -44,7 +44,8 @@ impl TextFiles {
     }
 
     fn write_image(&self) -> Result<Vec<u8>, Refusal> {
-        let (settings, mut image) = (&self.settings, Vec::new());
+        let settings = &self.settings;
+        let mut image = Vec::new();
         let chat = settings
             .chat_template
             .as_ref()
@@ -55,7 +56,8 @@ impl TextFiles {
             Tokenizer::compile(self, &written.unwrap_or_default(), &mut image)
                 .map_err(|why| Refusal::new("tokenizer.json", why))?;
         let chat = chat.map(|chat| chat.with_controls(controls));
-        let (lowercase, default_prompt) = (settings.lowercase, settings.default_prompt.clone());
+        let lowercase = settings.lowercase;
+        let default_prompt = settings.default_prompt.clone();
         let mut index = Index { tokenizer, chat, lowercase, default_prompt, prompt_tokens: 0 };
         index.find_call_tokens(&image);
         index.prompt_tokens = index
@@ -71,7 +73,8 @@ impl TextFiles {
 impl Index {
     fn find_call_tokens(&mut self, image: &[u8]) {
         let Some(ChatSettings { call_syntax: Some(syntax), .. }) = &mut self.chat else { return };
-        let (tokenizer, meter) = (&self.tokenizer, Meter::new(5_000_000, 4 << 20));
+        let tokenizer = &self.tokenizer;
+        let meter = Meter::new(5_000_000, 4 << 20);
         if let Ok(text) = Chars::own(&meter, &syntax.write(&[("f", "{}"); 2]))
             && let Ok(encoding) = tokenizer.encode(image, &text, &meter)
         {
@@ -88,7 +91,8 @@ impl Index {
         if self.default_prompt.is_empty() {
             return Ok(0);
         }
-        let (frame, meter) = (&self.tokenizer.frames.single, Meter::new(10_000_000, 4 << 20));
+        let frame = &self.tokenizer.frames.single;
+        let meter = Meter::new(10_000_000, 4 << 20);
         let (_, prompt) =
             self.prompt_of(&self.default_prompt, Member { pointer: "", text: "" }, &meter)?;
         let count = self.tokenizer.encode(image, &prompt, &meter)?.tokens.len() + frame.len() - 1;
@@ -101,7 +105,8 @@ impl Index {
         member: Member<'a>,
         meter: &'a Meter,
     ) -> Result<(Sources<'a>, Chars<'a>)> {
-        let (mut sources, mut prompt) = (Sources::new(meter), Chars::new(meter));
+        let mut sources = Sources::new(meter);
+        let mut prompt = Chars::new(meter);
         let source = sources.add(None, Segment::Path(member.pointer))?;
         for part in [Chars::own(meter, start)?, sources.trace(source, member.text, Kind::Text)?] {
             if self.lowercase { prompt.write_lowercase(&part)? } else { prompt.append(&part)? }
@@ -214,7 +219,8 @@ impl<'a> Text<'a> {
                 let [kept, _] = limit.kept([ids.len(), 0], [&member; 2], 0)?;
                 meter.charge(10 * kept.len())?;
                 let mut row = Row { type_ids: vec![0; kept.len()], ..Row::default() };
-                (row.usage.tokens, row.usage.truncated) = (narrow(kept.len()), kept.start > 0);
+                row.usage.tokens = narrow(kept.len());
+                row.usage.truncated = kept.start > 0;
                 if row.usage.truncated {
                     let span = Some([0, narrow(kept.start)]);
                     row.usage.unread.push(Unread { member, span, reason: UnreadReason::Truncated });
@@ -239,7 +245,8 @@ impl<'a> Text<'a> {
         pointers: [&str; 2],
         limit: Limit,
     ) -> Result<Row, RequestError> {
-        let (mut encodings, mut lengths) = (Vec::new(), [0; 2]);
+        let mut encodings = Vec::new();
+        let mut lengths = [0; 2];
         for ((sources, prompt), length) in texts.iter().zip(&mut lengths) {
             let encoding = self.index.tokenizer.encode(self.image, prompt, prompt.meter)?;
             *length = encoding.tokens.len();
@@ -252,7 +259,8 @@ impl<'a> Text<'a> {
     /// Where the tokens of a row are in the single text that it was made from.
     #[must_use]
     pub fn spans(&self, text: &str, row: &Row) -> Vec<Span> {
-        let (tokenizer, text) = (&self.index.tokenizer, Vec::from_iter(text.chars()));
+        let tokenizer = &self.index.tokenizer;
+        let text = Vec::from_iter(text.chars());
         let mut spans = Vec::new();
         for (index, (&id, place)) in row.ids.iter().zip(&row.places).enumerate() {
             let Some([mut start, mut end]) = place.map(|place| place.map(|at| at as usize)) else {

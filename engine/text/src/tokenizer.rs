@@ -145,14 +145,16 @@ impl<'a> Encoding<'a> {
         let is_word = |at: usize| {
             text.get(at).is_some_and(|unit| regex_syntax::is_word_character(unit.value))
         };
-        let (mut at, mut done) = (0, 0);
+        let mut at = 0;
+        let mut done = 0;
         while at < text.len() && !trie.is_empty() {
             let Some((length, entry)) = self.longest_added(trie, &text[at..])? else {
                 at += 1;
                 continue;
             };
             self.meter.charge(100)?;
-            let (mut start, mut end) = (at, at + length);
+            let mut start = at;
+            let mut end = at + length;
             at = end;
             if entry & SINGLE_WORD != 0 && (is_word(start.wrapping_sub(1)) || is_word(end)) {
                 continue;
@@ -184,13 +186,17 @@ impl<'a> Encoding<'a> {
     /// The length and entry of the longest added token that may begin this text. The caller can contribute
     /// only a leading space to a control token: Llama's normaliser makes that a part of each name.
     fn longest_added(&self, trie: Trie<'_>, text: &[Unit]) -> Result<Option<(usize, u32)>> {
-        let (mut node, mut length, mut longest, mut is_own) = (Trie::ROOT, 0, None, true);
+        let mut node = Trie::ROOT;
+        let mut length = 0;
+        let mut longest = None;
+        let mut is_own = true;
         while length < text.len() {
             let unit = text[length];
             let Some(child) = self.descend(trie, node, unit)? else { break };
             is_own &=
                 self.is_own(unit) || (length == 0 && self.prompt[unit.start as usize].value == ' ');
-            (node, length) = (child, length + 1);
+            node = child;
+            length = length + 1;
             match trie.value(node) {
                 Some(entry) if entry & CONTROL == 0 || (is_own && self.is_own(unit)) => {
                     longest = Some((length, entry));

@@ -106,7 +106,8 @@ impl Spelling {
         steps.pop_if(|step| type_of(step) == "Fuse");
         steps.retain(|step| type_of(step) != "ByteFallback");
         let has_byte_fallback = model.byte_fallback == Some(true) || names.contains("ByteFallback");
-        let (prefix, suffix) = (model.prefix().to_owned(), model.suffix().to_owned());
+        let prefix = model.prefix().to_owned();
+        let suffix = model.suffix().to_owned();
         let unsupported = || format!("the decoder {names} is not supported for its model");
         let step = match steps[..] {
             [step] => step,
@@ -143,7 +144,8 @@ impl Spelling {
     pub(crate) fn write(&self, piece: &str, out: &mut Vec<u8>) {
         match self {
             Self::ByteLevel { suffix } => {
-                let (start, word) = (out.len(), piece.strip_suffix(suffix).unwrap_or(piece));
+                let start = out.len();
+                let word = piece.strip_suffix(suffix).unwrap_or(piece);
                 for character in word.chars() {
                     let Some(byte) = byte_of_character(character) else {
                         out.truncate(start);
@@ -161,7 +163,8 @@ impl Spelling {
                 out.extend(fallback_byte(piece));
             }
             Self::MarkedSpaces { mark, .. } => {
-                let (mut bytes, mark) = (piece.as_bytes(), mark.as_bytes());
+                let mut bytes = piece.as_bytes();
+                let mark = mark.as_bytes();
                 while let [first, rest @ ..] = bytes {
                     let is_mark = *first == mark[0] && bytes.starts_with(mark);
                     out.push(if is_mark { b' ' } else { *first });

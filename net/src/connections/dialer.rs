@@ -117,7 +117,8 @@ impl Dialer {
         let Some(limit) = config.stall_limit.filter(|_| config.role != Role::Seed) else {
             return false;
         };
-        let (height, (last_height, since)) = (self.env.node.chain.tip().height, self.progress);
+        let height = self.env.node.chain.tip().height;
+        let (last_height, since) = self.progress;
         let has_stalled = height == last_height && now.saturating_sub(since) >= limit;
         if has_stalled || height != last_height {
             self.progress = (height, now);
@@ -140,7 +141,8 @@ impl Dialer {
         now: Duration,
         is_banned: impl Fn(&PeerId) -> bool,
     ) -> Vec<Dial> {
-        let (config, local) = (&self.env.config, self.env.local);
+        let config = &self.env.config;
+        let local = self.env.local;
         let is_connected = |peer: &PeerId| peers.is_connected(peer);
         let is_excluded = |peer: &PeerId| *peer == local || is_connected(peer) || is_banned(peer);
         // Seeds and validators behind sentries do not dial peers from the address book.

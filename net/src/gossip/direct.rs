@@ -134,7 +134,8 @@ impl DirectDelivery {
     }
 
     fn remember(&mut self, header: &EnvelopeHeader, digest: Digest, envelope: &[u8]) {
-        let (envelope, received_at) = (envelope.to_vec(), self.env.now());
+        let envelope = envelope.to_vec();
+        let received_at = self.env.now();
         self.recent.add(RecentMessage { signer: header.signer, digest, envelope, received_at });
     }
 
@@ -174,7 +175,8 @@ impl DirectDelivery {
             .collect();
         self.recent.expire(self.env.now());
         self.links.update(&partners, self.env.now());
-        let (working, none) = (self.links.working(), BTreeSet::new());
+        let working = self.links.working();
+        let none = BTreeSet::new();
         self.env.metrics.direct_validators.set(i64::try_from(working.len()).unwrap_or(i64::MAX));
 
         let random = RandomState::new();

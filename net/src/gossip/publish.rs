@@ -91,7 +91,8 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) fn new(env: Arc<Environment>) -> Self {
-        let (limits, clock) = (&env.config.limits, &env.config.clock);
+        let limits = &env.config.limits;
+        let clock = &env.config.clock;
         let queues = Topic::ALL.map(|topic| PublishQueue::new(limits.topic(topic), clock));
         Self { env, queues, bundle_timer: None }
     }
@@ -162,7 +163,8 @@ impl Publisher {
         seen: &mut SeenCache,
         envelopes: Vec<Vec<u8>>,
     ) {
-        let (total, now) = (envelopes.len(), self.env.now());
+        let total = envelopes.len();
+        let now = self.env.now();
         let digest = |envelope: &Vec<u8>| {
             let header = EnvelopeHeader::parse(envelope).ok()?;
             message_digest(&header, envelope)

@@ -76,7 +76,8 @@ mod tests {
     const RECEIVED_AT: Duration = Duration::from_secs(7);
 
     fn validated(parts: &[Option<u8>]) -> ValidatedMessage {
-        let (mut pending, id) = (PendingMessages::default(), MessageId::new(b"m"));
+        let mut pending = PendingMessages::default();
+        let id = MessageId::new(b"m");
         pending.add(&id, parts.len(), RECEIVED_AT);
         let finish = |pending: &mut PendingMessages, part: &Option<u8>| {
             pending.finish_part(&id, part.map(|byte| vec![byte]))

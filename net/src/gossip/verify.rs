@@ -145,7 +145,8 @@ impl VerifyPool {
         let (sender, receiver) = mpsc::channel(RESULTS_MAX);
         let mut pool = Self { state, threads: Vec::new() };
         for index in 0..THREADS {
-            let (state, sender) = (Arc::clone(&pool.state), sender.clone());
+            let state = Arc::clone(&pool.state);
+            let sender = sender.clone();
             let thread = std::thread::Builder::new()
                 .name(format!("net-verify-{index}"))
                 .spawn(move || run_worker(&state, &sender))?;

@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn slots_of_old_heights_are_forgotten() {
         let mut slots = VoteSlots::default();
-        let (vote, digest) = (|height| header(EnvelopeKind::Prevote, height), sha256(b"x"));
+        let vote = |height| header(EnvelopeKind::Prevote, height);
+        let digest = sha256(b"x");
         for height in 0..=1_000 {
             slots.insert(&vote(height), digest);
         }

@@ -368,8 +368,10 @@ mod tests {
             view: watch::channel(Arc::default()).1,
             ended: watch::channel(false).1,
         };
-        let (key, chain) = (SecretKey::from_bytes(&[7; 32]).unwrap(), ChainId::of_genesis(b""));
-        let (to, amount) = (Address([0; 20]), Amount(1));
+        let key = SecretKey::from_bytes(&[7; 32]).unwrap();
+        let chain = ChainId::of_genesis(b"");
+        let to = Address([0; 20]);
+        let amount = Amount(1);
         let body = TxBody::Transfer(Transfer { to, amount });
         let tx = Tx::of_account(key.public(), 0, Height(9), body);
         let tx = Signed::sign(tx, &key, &chain);

@@ -292,7 +292,9 @@ impl AddressBook {
         wanted: PeerId,
         now_ms: u64,
     ) -> impl Iterator<Item = &PeerRecord> {
-        let (mut first, mut validators, mut others) = (None, Vec::new(), Vec::new());
+        let mut first = None;
+        let mut validators = Vec::new();
+        let mut others = Vec::new();
         let mut entries: Vec<_> =
             self.known.iter().filter(|(peer, _)| **peer != requester).collect();
         let random = RandomState::new();

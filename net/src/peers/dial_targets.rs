@@ -559,7 +559,8 @@ mod tests {
         for (peer, role, pause) in [(other, Role::Full, 1), (seed, Role::Seed, 150)] {
             let mut targets = static_target(address(1).with_p2p(peer).unwrap());
             targets.on_disconnected(peer, role, Duration::ZERO, &mut book);
-            let (before, after) = (Duration::from_secs(pause - 1), Duration::from_secs(pause * 2));
+            let before = Duration::from_secs(pause - 1);
+            let after = Duration::from_secs(pause * 2);
             assert_eq!(dialled(&mut targets, &book, before), BTreeSet::new());
             assert_eq!(dialled(&mut targets, &book, after), BTreeSet::from([peer]));
             let is_other = |known: &PeerId| *known != peer;
@@ -572,7 +573,8 @@ mod tests {
     fn excluded_peers_are_not_dialled() {
         let peer = PeerId::random();
         let mut targets = static_target(address(1).with_p2p(peer).unwrap());
-        let (book, now) = (AddressBook::default(), Duration::from_secs(1));
+        let book = AddressBook::default();
+        let now = Duration::from_secs(1);
         assert!(targets.take_due_dials(now, &book, |_| true).is_empty());
         assert_eq!(dialled(&mut targets, &book, now), BTreeSet::from([peer]));
     }
@@ -583,7 +585,8 @@ mod tests {
         let peer = PeerId::random();
         targets.on_connected(peer, &address(1).with_p2p(peer).unwrap());
         assert!(targets.is_static(&peer));
-        let (book, now) = (AddressBook::default(), Duration::from_secs(9));
+        let book = AddressBook::default();
+        let now = Duration::from_secs(9);
         let dials = targets.take_due_dials(now, &book, |other| *other == peer);
         assert!(dials.is_empty());
     }
@@ -691,7 +694,8 @@ mod tests {
         let peers: [PeerId; 40] = peers();
         let mut book = book_of(&peers);
         let mut targets = static_target(address(1).with_p2p(peers[0]).unwrap());
-        let (mut connected, mut tried) = (BTreeSet::new(), BTreeSet::new());
+        let mut connected = BTreeSet::new();
+        let mut tried = BTreeSet::new();
         for second in 0..6 {
             let now = Duration::from_secs(second);
             let is_connected = |peer: &PeerId| connected.contains(peer);

@@ -94,7 +94,8 @@ impl UnstakedBudget {
             *peers.entry(*origin).or_default() += 1;
         }
         let dialled = peers.keys().filter(|origin| origin.is_dialled).count() as i64;
-        let (reserved, mut unused) = (income / 4, income);
+        let reserved = income / 4;
+        let mut unused = income;
         for (origin, balance) in self.balances.values_mut() {
             let common = (income - reserved) / peers.len() as i64;
             let share = if origin.is_dialled { common + reserved / dialled } else { common };

@@ -182,7 +182,8 @@ impl BlobRelay {
         request: BlobRequest,
         hash: Option<Digest>,
     ) {
-        let (peer, now) = (responder.peer, self.env.now());
+        let peer = responder.peer;
+        let now = self.env.now();
         if !self.may_relay(links.connections.peers(), &peer, request) {
             return links.inbound.respond(
                 links.connections,
@@ -309,7 +310,8 @@ impl BlobRelay {
     }
 
     fn ask(&mut self, links: &mut RelayLinks<'_>, relayed: &mut RelayedRequest, source: PeerId) {
-        let (peer, request) = (relayed.responder.peer, relayed.request);
+        let peer = relayed.responder.peer;
+        let request = relayed.request;
         if !self.asked.contains_key(&(source, request)) {
             let kind = RequestKind::RelayedBlob { request };
             let bytes = encode(&(request, None::<Digest>));
@@ -392,7 +394,8 @@ impl BlobRelay {
             if self.late_pieces.len() >= LATE_PIECES_MAX {
                 self.late_pieces.pop_front();
             }
-            let (response, expires_at) = (response.to_vec(), self.env.now() + LATE_PIECE_LIFETIME);
+            let response = response.to_vec();
+            let expires_at = self.env.now() + LATE_PIECE_LIFETIME;
             self.late_pieces.push_back(LatePiece { request, hash, response, expires_at });
         }
     }
@@ -449,7 +452,8 @@ impl BlobRelay {
         for mut relayed in std::mem::take(&mut self.waiting) {
             let mut more = 0;
             if relayed.widen_at <= now {
-                (relayed.widen_at, relayed.favourite) = (now + WIDEN_AFTER, None);
+                relayed.widen_at = now + WIDEN_AFTER;
+                relayed.favourite = None;
                 more = relayed.pending.len();
             }
             self.advance(links, relayed, more);
@@ -498,7 +502,8 @@ mod tests {
             let taken = (0..10_000).filter(|_| shares.take(validator, source));
             u32::try_from(taken.count()).unwrap()
         };
-        let (first, second) = (share_of(greedy), share_of(other));
+        let first = share_of(greedy);
+        let second = share_of(other);
         assert_eq!(first, second);
         let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).sending();
         assert_eq!(first + second, outbound_limit.burst);

@@ -302,7 +302,8 @@ impl InboundRequests {
         responder: Responder,
         messages: Vec<InputMessage>,
     ) {
-        let (peer, (handled, dropped)) = (responder.peer, oneshot::channel());
+        let peer = responder.peer;
+        let (handled, dropped) = oneshot::channel();
         let event = InputEvent { peer, messages, handled };
         let events = &self.env.events;
         let queue = if peers.is_validator(&peer) { &events.validator_input } else { &events.input };
@@ -317,7 +318,8 @@ impl InboundRequests {
         responder: Responder,
         request: OutputRequest,
     ) {
-        let (peer, (reply, replied)) = (responder.peer, oneshot::channel());
+        let peer = responder.peer;
+        let (reply, replied) = oneshot::channel();
         let is_from_validator = peers.is_validator(&peer);
         let event = OutputEvent { peer, is_from_validator, request, reply };
         if self.env.events.output.send(event) == SendResult::Queued {

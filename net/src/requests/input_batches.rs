@@ -27,12 +27,14 @@ struct Queue {
 impl Queue {
     /// Number of messages in the next batch, and its length.
     fn next_batch(&self) -> (usize, usize) {
-        let (mut count, mut bytes) = (0, LENGTH_BYTES);
+        let mut count = 0;
+        let mut bytes = LENGTH_BYTES;
         for message in self.messages.iter().take(BATCH_MESSAGES_MAX) {
             if bytes + message.len() > RequestProtocol::Input.request_bytes_max() {
                 break;
             }
-            (count, bytes) = (count + 1, bytes + message.len());
+            count = count + 1;
+            bytes = bytes + message.len();
         }
         (count, bytes)
     }

@@ -124,7 +124,8 @@ pub(crate) struct OutboundRequests {
 
 impl OutboundRequests {
     pub(crate) fn new(env: Arc<Environment>) -> Self {
-        let (limits, clock) = (&env.config.limits, &env.config.clock);
+        let limits = &env.config.limits;
+        let clock = &env.config.clock;
         Self {
             limits: RequestProtocol::ALL.map(|protocol| {
                 TokenBuckets::new(limits.protocol(protocol).requests.sending(), clock)

@@ -91,7 +91,8 @@ impl<T> UnstakedQueue<T> {
 
     /// Refunds what [`Self::pop`] has charged beyond a response of this length.
     pub(super) fn refund(&mut self, peer: &PeerId, protocol: RequestProtocol, length: usize) {
-        let (charged, length) = (cost(protocol), i64::try_from(length).unwrap_or(i64::MAX));
+        let charged = cost(protocol);
+        let length = i64::try_from(length).unwrap_or(i64::MAX);
         let excess = charged - length.clamp(charged / LEAST_COST_DIVISOR, charged);
         self.charged -= excess;
         self.busy_until = self.busy_until.saturating_sub(self.time_of(excess));
@@ -145,8 +146,10 @@ mod tests {
         honest: (RequestProtocol, usize),
         mut flooder: impl FnMut(usize) -> PeerId,
     ) -> (usize, usize) {
-        let (mut queue, honest_peer) = (UnstakedQueue::new(RATE), PeerId::random());
-        let (mut flooded, mut served) = (0, 0);
+        let mut queue = UnstakedQueue::new(RATE);
+        let honest_peer = PeerId::random();
+        let mut flooded = 0;
+        let mut served = 0;
         queue.push(honest_peer, honest.0, honest_peer);
         for tick in 0..300 {
             let flooders: Vec<_> = (0..100).map(&mut flooder).collect();
@@ -186,7 +189,8 @@ mod tests {
 
     #[test]
     fn waiting_requests_are_bounded_and_abandoned_ones_cost_nothing() {
-        let (mut queue, peer) = (UnstakedQueue::new(RATE), PeerId::random());
+        let mut queue = UnstakedQueue::new(RATE);
+        let peer = PeerId::random();
         let queued = (0..100).filter(|number| queue.push(peer, Sync, *number)).count();
         assert_eq!(queued, WAITING_PER_PEER_MAX);
         queue.on_tick(|_| true, |number| *number >= 20);

@@ -158,7 +158,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_first_copies_is_read_slowly() {
-        let (chain, peer) = (ChainId::of_genesis(b"copies"), PeerId::random());
+        let chain = ChainId::of_genesis(b"copies");
+        let peer = PeerId::random();
         let config = Config::new(chain, NodeKey::from_bytes([1; 32]).unwrap(), Role::Client);
         let metrics = Metrics::new(&palisade_metrics::Registry::new()).unwrap();
         let mut filter = gossip_filter(&config, &Topics::new(&chain), &metrics).unwrap();

@@ -271,7 +271,8 @@ impl GossipFilter {
     /// Checks whether a peer may send a message, and charges it.
     fn check_message(&mut self, peer: &PeerId, message: &RawMessage) -> Result<(), DropReason> {
         self.check_standing(peer)?;
-        let (data, now) = (&message.data, self.clock.now());
+        let data = &message.data;
+        let now = self.clock.now();
         let invalid = |offence| DropReason::Invalid { offence, bytes: data.len() };
         let topic = self.topics.find(&message.topic).ok_or(invalid(Offence::WrongTopic))?;
         if data.len() > PAYLOAD_BYTES_MAX {
@@ -328,7 +329,8 @@ impl GossipFilter {
             DropReason::Overflow | DropReason::Budget(_) => "overflow",
             DropReason::Invalid { .. } => "malformed",
         };
-        let (topic, length) = (self.topics.find(&message.topic), message.data.len());
+        let topic = self.topics.find(&message.topic);
+        let length = message.data.len();
         let count = topic.map_or(1, |topic| message_count(topic, &message.data));
         if let Some(topic) = topic {
             self.metrics.count_messages(topic, INBOUND, outcome, count);

@@ -378,7 +378,8 @@ mod tests {
 
     /// Completes the handshake of inbound connection `id`.
     fn complete_handshake(guard: &mut IpGuard, id: usize, from: &str) -> Result<(), IpRefused> {
-        let (local, remote) = ("/ip4/127.0.0.1/tcp/1".parse().unwrap(), from.parse().unwrap());
+        let local = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
+        let remote = from.parse().unwrap();
         let connection = ConnectionId::new_unchecked(id);
         guard
             .handle_established_inbound_connection(connection, PeerId::random(), &local, &remote)
@@ -430,7 +431,8 @@ mod tests {
     #[test]
     fn an_aborted_connection_is_refused() {
         let mut guard = guard(&Clock::manual());
-        let (local, remote) = ("/ip4/127.0.0.1/tcp/1".parse().unwrap(), "/ip4/10.0.0.1/tcp/5");
+        let local = "/ip4/127.0.0.1/tcp/1".parse().unwrap();
+        let remote = "/ip4/10.0.0.1/tcp/5";
         for id in 1..4 {
             assert_eq!(start_handshake(&mut guard, id, remote), Ok(()));
         }

@@ -126,7 +126,8 @@ impl Links {
 
     /// Whether a peer may request cached messages. It could request all of them, each once.
     pub(super) fn admit_iwant(&mut self, peer: &PeerId) -> bool {
-        let (is_admitted, cached) = (!self.is_full(), self.gossiped.iter().sum());
+        let is_admitted = !self.is_full();
+        let cached = self.gossiped.iter().sum();
         if is_admitted {
             self.update(peer, |link| link.backlog = link.backlog.max(Some(cached)));
         }

@@ -324,7 +324,8 @@ mod tests {
     }
 
     fn largest_hello() -> Hello {
-        let (signer, chain) = (SecretKey::from_bytes(&[1; 32]).unwrap(), ChainId::of_genesis(b""));
+        let signer = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let chain = ChainId::of_genesis(b"");
         let proof =
             PeerProof::sign(&signer, &chain, Role::Sentry, ValidatorId::ZERO, key().peer_id(), 1);
         let invited = SecretKey::from_bytes(&[2; 32]).unwrap();
@@ -390,8 +391,11 @@ mod tests {
     #[test]
     fn batches_refuse_large_inputs() {
         for (length, is_valid) in [(10, true), (11, false)] {
-            let (job, validator, tx) = (JobId::ZERO, ValidatorId::ZERO, Vec::new());
-            let (manifest, bundle) = (vec![4; length], vec![5; SMALL_INPUT_BYTES_MAX - 10]);
+            let job = JobId::ZERO;
+            let validator = ValidatorId::ZERO;
+            let tx = Vec::new();
+            let manifest = vec![4; length];
+            let bundle = vec![5; SMALL_INPUT_BYTES_MAX - 10];
             let push = InputMessage::Push(InputPush { job, validator, tx, manifest, bundle });
             assert_eq!(decode_input_batch(&encode(&vec![push])).is_ok(), is_valid);
         }

@@ -30,7 +30,8 @@ fn node_config(
 #[test]
 fn simultaneous_dials_lose_no_subscription() {
     for attempt in 1..=5 {
-        let (a, b) = (address(1, attempt), address(2, attempt));
+        let a = address(1, attempt);
+        let b = address(2, attempt);
         let configs = [node_config(1, &a, 2, &b), node_config(2, &b, 1, &a)];
         let starting = configs.map(|config| std::thread::spawn(move || Node::start(config)));
         let [mut one, mut two] = starting.map(|thread| thread.join().unwrap());

@@ -23,7 +23,8 @@ const IGNORED_HEIGHT: u64 = 9;
 
 /// Prepends the length as a varint.
 fn delimited(bytes: &[u8]) -> Vec<u8> {
-    let (mut out, mut length) = (Vec::new(), bytes.len());
+    let mut out = Vec::new();
+    let mut length = bytes.len();
     while length > 0x7f {
         out.push(length.to_le_bytes()[0] | 0x80);
         length >>= 7;
@@ -64,7 +65,8 @@ fn over_budget(host: &Node) -> f64 {
 
 #[test]
 fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
-    let (clock, runtime) = (Clock::manual(), Runtime::new().unwrap());
+    let clock = Clock::manual();
+    let runtime = Runtime::new().unwrap();
     let configured = Node::start(unstaked(51, Transport::Quic));
     let mut host = Node::connect(config_at(&clock, 1), &configured);
     lock(&host.world.admissions).insert(IGNORED_HEIGHT, Admission::Ignore);
@@ -112,7 +114,8 @@ fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
 
 #[test]
 fn a_peer_with_too_many_control_messages_is_muted() {
-    let (host, runtime) = (Node::start(config_at(&Clock::manual(), 1)), Runtime::new().unwrap());
+    let host = Node::start(config_at(&Clock::manual(), 1));
+    let runtime = Runtime::new().unwrap();
     let _flooder = send(&runtime, &host, control(2, &field(1, &[7; 20])).repeat(510));
     host.wait_count("p2p_rate_limited_total", &[("scope", "relayer")], 10.0);
     // A change of the validators refreshes the view.
@@ -123,7 +126,8 @@ fn a_peer_with_too_many_control_messages_is_muted() {
 /// Each peer subscribes, which puts it into the mesh, and asks to leave it for 10 or 127 seconds.
 #[test]
 fn only_a_prune_with_the_usual_backoff_is_obeyed() {
-    let (clock, runtime) = (Clock::manual(), Runtime::new().unwrap());
+    let clock = Clock::manual();
+    let runtime = Runtime::new().unwrap();
     let mut host = Node::start(config_at(&clock, 1));
     let _peers = [(1, 10), (2, 127), (3, 127)].map(|(height, backoff)| {
         let subscribe = delimited(&field(1, &[vec![1 << 3, 1], topic(2)].concat()));
@@ -138,13 +142,15 @@ fn only_a_prune_with_the_usual_backoff_is_obeyed() {
 /// Padded to the limit of an RPC, two forwarded messages would break the stream to the neighbour.
 #[test]
 fn padding_is_not_forwarded() {
-    let (clock, runtime, relay) =
-        (Clock::system(), Runtime::new().unwrap(), crate::relay::Relay::new());
+    let clock = Clock::system();
+    let runtime = Runtime::new().unwrap();
+    let relay = crate::relay::Relay::new();
     let host = Node::start(config_at(&clock, 1));
     let static_peers = vec![crate::restarts::relayed_address(&relay, &host)];
     let mut neighbour = Node::start(Config { static_peers, ..config_at(&clock, 2) });
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
-    let (envelope, key) = (seal_vote(&vote(3, 5, 0, b"")), field(6, &vec![0; 60_000]));
+    let envelope = seal_vote(&vote(3, 5, 0, b""));
+    let key = field(6, &vec![0; 60_000]);
     let _peer =
         send(&runtime, &host, delimited(&field(2, &[field(2, &envelope), topic(4), key].concat())));
     neighbour.next_vote();
@@ -153,7 +159,8 @@ fn padding_is_not_forwarded() {
 
 #[test]
 fn single_transactions_are_forwarded_in_few_bundles() {
-    let (clock, runtime) = (Clock::system(), Runtime::new().unwrap());
+    let clock = Clock::system();
+    let runtime = Runtime::new().unwrap();
     let host = Node::start(config_at(&clock, 1));
     let neighbour = Node::connect(config_at(&clock, 2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 1.0);
@@ -196,7 +203,8 @@ fn subscribers_that_do_not_read_are_disconnected() {
 #[test]
 #[ignore = "speed: 50 MB of padding take more than 4 s"]
 fn speed_padding_is_read_slowly() {
-    let (clock, runtime) = (Clock::system(), Runtime::new().unwrap());
+    let clock = Clock::system();
+    let runtime = Runtime::new().unwrap();
     let mut host = Node::start(config(1, Transport::Quic));
     let rpc = |height| {
         let message = [field(2, &seal_vote(&vote(2, height, 0, b""))), topic(4)].concat();

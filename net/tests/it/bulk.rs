@@ -170,7 +170,8 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
     let blob = vec![7_u8; 1_000];
     let key = sha256(&blob);
     *lock(&host.world.blob) = blob;
-    let (mut answered, mut held_back) = (0, 0);
+    let mut answered = 0;
+    let mut held_back = 0;
     for _ in 0..2 * limit.burst {
         let request = BlobRequest { key, offset: 0 };
         guest.fetch_chunk(&host, request);

@@ -162,7 +162,8 @@ fn a_repeated_transaction_counts_once_against_its_signer() {
 fn repeated_transactions_are_not_forwarded() {
     let (mut host, guest) = host_and_unstaked();
     let neighbour = neighbour_of(&host);
-    let (one, other) = (transfer(100, 0), transfer(101, 0));
+    let one = transfer(100, 0);
+    let other = transfer(101, 0);
     publish_bundle(&guest, bundle(&[one.clone(), other.clone()]));
     next_tx(&mut host);
     next_tx(&mut host);

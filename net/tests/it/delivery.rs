@@ -43,7 +43,8 @@ fn a_validator_sends_many_inputs_in_few_requests() {
     host.wait("a validator", |view| view.peers.iter().any(|row| row.validator.is_some()));
     let sent: Vec<_> = (0..2_048).map(push).collect();
     guest.handle.send_inputs(host.handle.peer_id(), sent.clone()).unwrap();
-    let (mut received, mut batches) = (Vec::new(), 0);
+    let mut received = Vec::new();
+    let mut batches = 0;
     while received.len() < sent.len() {
         received.extend(next(&mut host.events.validator_input, "a batch", Some).messages);
         batches += 1;
@@ -71,8 +72,10 @@ fn each_message_of_an_unstaked_peer_counts_against_its_limit() {
 #[test]
 fn the_node_answers_or_refuses_requests_for_outputs() {
     let mut nodes = cluster(2, Transport::Quic);
-    let (guest, mut host) = (nodes.pop().unwrap(), nodes.pop().unwrap());
-    let (job, question) = (JobId(Digest([1; 32])), vec![7; 204]);
+    let guest = nodes.pop().unwrap();
+    let mut host = nodes.pop().unwrap();
+    let job = JobId(Digest([1; 32]));
+    let question = vec![7; 204];
     let request = OutputRequest { job, validator: validator(1), hops: 0, question };
     for (reply, expected) in
         [(Some(vec![2; 9]), Ok(vec![2; 9])), (None, Err(FetchFailure::NoAnswer))]

@@ -130,7 +130,8 @@ fn different_votes_for_two_halves_meet_even_after_the_commit() {
 #[test]
 fn withheld_proposals_and_reports_reach_the_other_half() {
     let mut nodes = with_split_signer();
-    let ((id, block), report) = (block(b"body"), report(FIFTH, FAULT_HEIGHT));
+    let (id, block) = block(b"body");
+    let report = report(FIFTH, FAULT_HEIGHT);
     nodes[4].handle.broadcast_proposal(&proposal(FIFTH, 0, id), &block).unwrap();
     nodes[4].handle.broadcast_tx(&report).unwrap();
     for node in &mut nodes[2..HONEST] {
@@ -147,7 +148,8 @@ fn withheld_proposals_and_reports_reach_the_other_half() {
 
 #[test]
 fn forwarding_resumes_around_a_silent_link() {
-    let (mut nodes, relay) = (cluster(4, Transport::Quic), Relay::new());
+    let mut nodes = cluster(4, Transport::Quic);
+    let relay = Relay::new();
     let port = relay.udp(socket_address(&nodes[0].address())).port();
     let relayed = format!("/ip4/127.0.0.1/udp/{port}/quic-v1/p2p/{}", nodes[0].handle.peer_id());
     nodes.push(fifth(nodes[1..].iter().map(Node::address).chain([relayed.parse().unwrap()])));

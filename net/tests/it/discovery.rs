@@ -102,9 +102,11 @@ fn a_moved_node_is_dialled_at_its_new_address() {
         let port = socket.unwrap().local_addr().unwrap().port();
         guest.listen =
             vec![format!("/ip4/127.95.4.{last_octet}/udp/{port}/quic-v1").parse().unwrap()];
-        (guest.announce, guest.allow_private) = (Some(guest.listen.clone()), false);
+        guest.announce = Some(guest.listen.clone());
+        guest.allow_private = false;
         let guest = Node::start(guest);
-        let (peer, address) = (guest.handle.peer_id(), listen_address(&guest).to_string());
+        let peer = guest.handle.peer_id();
+        let address = listen_address(&guest).to_string();
         host.wait("the guest is dialled", |view| {
             view.peers.iter().any(|row| {
                 let is_there = row.address.to_string().starts_with(&address);

@@ -146,7 +146,8 @@ fn a_node_that_gets_no_blocks_replaces_its_peers() {
     let honest = Node::start(without_proof(20, Role::Full));
     let record = record_of(&node_secret(20), &honest.address());
     let mut seed = without_proof(21, Role::Seed);
-    (seed.static_peers, seed.announce) = (vec![victim.address()], Some(Vec::new()));
+    seed.static_peers = vec![victim.address()];
+    seed.announce = Some(Vec::new());
     let _seed = Node::start_in(seed, World::that_knows([known_peer(&record)]));
     victim.wait("the honest node is dialled", |view| {
         let mut peers = view.peers.iter();

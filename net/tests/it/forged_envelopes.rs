@@ -147,7 +147,8 @@ fn the_admission_policy_is_applied_before_signature_checks() {
     wait_message_count(&host, "late", 1.0);
     wait_message_count(&host, "ignored", 2.0);
     wait_message_count(&host, "duplicate", 1.0);
-    let (mut late, mut peer_ahead) = (None, None);
+    let mut late = None;
+    let mut peer_ahead = None;
     while late.is_none() || peer_ahead.is_none() {
         host.next("the late vote and `PeerAhead`", |event| match event {
             ConsensusEvent::Vote { vote, .. } => {

@@ -131,8 +131,10 @@ fn proof_counts_once_its_validator_is_admitted() {
 fn a_validator_cannot_prove_to_be_another() {
     let host = Node::start(config(1, Transport::Quic));
     let mut guest = config(2, Transport::Quic);
-    let (key, peer) = (palisade_net_fixtures::support::session_key(2), guest.node_key.peer_id());
-    let (chain, now) = (guest.chain, guest.clock.unix_ms());
+    let key = palisade_net_fixtures::support::session_key(2);
+    let peer = guest.node_key.peer_id();
+    let chain = guest.chain;
+    let now = guest.clock.unix_ms();
     guest.proof =
         Some(palisade_net::PeerProof::sign(&key, &chain, Role::Sentry, validator(3), peer, now));
     let _guest = Node::connect(guest, &host);
@@ -178,7 +180,8 @@ fn a_connection_without_a_hello_disturbs_no_other() {
     let mut host = Node::start(host);
     let guest = Node::connect(config(2, Transport::Quic), &host);
     let mut client = Node::connect(unstaked(50, Transport::Quic), &host);
-    let (runtime, protocol) = (tokio::runtime::Runtime::new().unwrap(), RequestProtocol::Status);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let protocol = RequestProtocol::Status;
     let secret = secp256k1::SecretKey::try_from_bytes(*node_secret(2).expose()).unwrap();
     let _open = runtime.block_on(async {
         let key = secp256k1::Keypair::from(secret).into();
@@ -202,7 +205,8 @@ fn a_connection_without_a_hello_disturbs_no_other() {
 fn a_key_that_is_in_use_twice_is_noticed() {
     let host = Node::start(config(1, Transport::Quic));
     let _first = Node::connect(config(2, Transport::Quic), &host);
-    let (mut second, mut height) = (Node::join(config(2, Transport::Quic), &host), 0);
+    let mut second = Node::join(config(2, Transport::Quic), &host);
+    let mut height = 0;
     poll("a vote", || {
         height += 1;
         host.broadcast_vote(&vote(1, height, 0, b"block"));

@@ -14,7 +14,9 @@ use crate::forged_envelopes::connect_unstaked;
 
 /// A request for round 0 of height 5 that lists no known messages and contains this envelope.
 fn offer(envelope: &[u8]) -> Vec<u8> {
-    let (height, round, known_count) = (5_u64, 0_u32, 0_u64);
+    let height = 5_u64;
+    let round = 0_u32;
+    let known_count = 0_u64;
     frame(&encode(&(height, round, known_count, vec![envelope])))
 }
 

@@ -23,7 +23,8 @@ pub(crate) fn fake_record(chain: &ChainId, port: u16) -> Vec<u8> {
 /// The address book entry of a peer that is known only from this record.
 pub(crate) fn known_peer(record: &[u8]) -> KnownPeer {
     let record = PeerRecord::from_bytes(record).unwrap();
-    let (peer, source) = (record.peer(), Ipv4Addr::LOCALHOST.into());
+    let peer = record.peer();
+    let source = Ipv4Addr::LOCALHOST.into();
     KnownPeer { peer, addresses: Vec::new(), record: Some(record), source, is_anchor: false }
 }
 
@@ -41,13 +42,15 @@ fn only_the_latest_valid_record_is_passed_on() {
     let now_ms = Clock::system().unix_ms();
     block_on(async {
         let connect = || Raw::handshaked(host.address(), RequestProtocol::Peers);
-        let (mut peer, mut other) = (connect().await, connect().await);
+        let mut peer = connect().await;
+        let mut other = connect().await;
         let key = peer.node_key();
         let record_at = |issued_ms, port| {
             let address = (Ipv4Addr::LOCALHOST, port);
             record(&key, &chain(), issued_ms, address)
         };
-        let (first, latest) = (record_at(now_ms, 3), record_at(now_ms + 1, 5));
+        let first = record_at(now_ms, 3);
+        let latest = record_at(now_ms + 1, 5);
         for (name, announced, expected) in [
             ("expired", record_at(now_ms - 25 * HOUR_MS, 1), None),
             ("from the future", record_at(now_ms + HOUR_MS, 2), None),

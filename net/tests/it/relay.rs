@@ -52,7 +52,8 @@ impl Relay {
         let address = client_side.local_addr().unwrap();
         let recording = Arc::clone(&self.recording);
         self.runtime.spawn(async move {
-            let (mut to_target, mut to_client) = (vec![0; 65_536], vec![0; 65_536]);
+            let mut to_target = vec![0; 65_536];
+            let mut to_client = vec![0; 65_536];
             let mut client = None;
             loop {
                 tokio::select! {

@@ -141,7 +141,8 @@ fn a_shared_sentry_proves_each_of_its_validators() {
         Node::start(Config { role: Role::Sentry, proof: None, private_peers, ..config(SENTRY) });
     let id = sentry.handle.peer_id();
     let _hidden = [(5, 5), (7, 5), (6, 6)].map(|(seed, signer)| {
-        let (key, now) = (session_key(signer), Clock::system().unix_ms());
+        let key = session_key(signer);
+        let now = Clock::system().unix_ms();
         let proof = PeerProof::sign(&key, &chain(), Role::Sentry, validator(seed), id, now);
         let config = Config { sentries: [id].into(), sentry_proofs: vec![proof], ..config(seed) };
         Node::connect(config, &sentry)

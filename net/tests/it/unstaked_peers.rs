@@ -21,7 +21,8 @@ use crate::sentries::{HIDDEN, PUBLIC, start_with};
 /// Method: the host's clock stands still, so what unstaked peers have used never comes back.
 #[test]
 fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
-    let (clock, uplink_bytes_per_second) = (Clock::manual(), 10 << 20);
+    let clock = Clock::manual();
+    let uplink_bytes_per_second = 10 << 20;
     let host =
         Config { clock: clock.clone(), uplink_bytes_per_second, ..config(1, Transport::Quic) };
     let host = Node::start(host);

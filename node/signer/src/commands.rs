@@ -105,7 +105,8 @@ fn manage_keys(
     let mut keys = keys::open(home, config)?;
     let record = config.chain.map(|chain| sign_state::find(home, chain)).transpose()?;
     let used = record.flatten().map(|record| record.keys).unwrap_or_default();
-    let (voting, retired) = (used.first().copied(), used.get(1..).unwrap_or_default());
+    let voting = used.first().copied();
+    let retired = used.get(1..).unwrap_or_default();
     match *command {
         KeysCommand::New => {
             let key = keys.generate()?;
@@ -145,7 +146,8 @@ fn set_floor(
     may_lower: bool,
 ) -> Result<(Document, String), Problem> {
     let chain = config.chain.ok_or_else(|| invalid("chain is not set"))?;
-    let (file, old) = (SignState::lock(home, chain)?, sign_state::find(home, chain)?);
+    let file = SignState::lock(home, chain)?;
+    let old = sign_state::find(home, chain)?;
     let (watermark, voted, keys) = old.map_or((Height::ZERO, Height::ZERO, Vec::new()), |old| {
         (old.guard.watermark().height, old.voted, old.keys)
     });
@@ -167,7 +169,8 @@ fn set_floor(
 
 fn check(home: &Path, config: &Config, count: u32) -> Result<(Document, String), Problem> {
     let record = config.chain.map(|chain| sign_state::read(home, chain)).transpose()?;
-    let (mut keys, mut times_ms) = (keys::open(home, config)?, Vec::new());
+    let mut keys = keys::open(home, config)?;
+    let mut times_ms = Vec::new();
     for key in keys.list()? {
         for serial in 0..count {
             // Every message of a chain has a tagged hash, so this digest is none of them.

@@ -11,7 +11,8 @@ pub(crate) fn switch_to(home: &Path) -> Result<(), Problem> {
     let Some(owner) = home.metadata().ok().filter(|it| geteuid().is_root() && it.uid() != 0) else {
         return Ok(());
     };
-    let (user, group) = (Uid::from_raw(owner.uid()), Gid::from_raw(owner.gid()));
+    let user = Uid::from_raw(owner.uid());
+    let group = Gid::from_raw(owner.gid());
     setgroups(&groups_of(user).unwrap_or_default())
         .and_then(|()| setgid(group))
         .and_then(|()| setuid(user))

@@ -132,8 +132,8 @@ impl Connections {
     async fn exchange(&self, node: Identity, stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
         let mut bytes = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut bytes).await?;
-        let (request, (reply, response)) =
-            (wire::decode(&bytes).map_err(io::Error::other)?, oneshot::channel());
+        let request = wire::decode(&bytes).map_err(io::Error::other)?;
+        let (reply, response) = oneshot::channel();
         self.orders.send((node, request, reply)).await.map_err(io::Error::other)?;
         stream.write_all(&wire::frame(&response.await.map_err(io::Error::other)?)).await?;
         stream.flush().await

@@ -36,7 +36,8 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) fn open(home: &Path, config: &Config, metrics: Metrics) -> Result<Self, Problem> {
         let open = |chain| {
-            let (file, record) = (SignState::lock(home, chain)?, sign_state::read(home, chain)?);
+            let file = SignState::lock(home, chain)?;
+            let record = sign_state::read(home, chain)?;
             // The last process may have been killed before its write was durable.
             file.store(&record).map(|()| (file, record))
         };
@@ -95,7 +96,8 @@ impl Service {
         chain: ChainId,
         message: Signable,
     ) -> Result<Signature, Problem> {
-        let (served, key) = (self.chain(), message.signer());
+        let served = self.chain();
+        let key = message.signer();
         let mut sign = || {
             let _timer = self.metrics.duration.start_timer();
             self.keys.sign(&key, &message.signing_digest(&chain))

@@ -34,7 +34,8 @@ impl Canonical for Record {
 
 impl Record {
     pub(crate) fn add_vote(&mut self, key: PublicKey, guard: Guard) {
-        (self.voted, self.guard) = (guard.watermark().height, guard);
+        self.voted = guard.watermark().height;
+        self.guard = guard;
         self.keys.retain(|earlier| *earlier != key);
         self.keys.insert(0, key);
         self.keys.truncate(KEYS_MAX);

@@ -67,7 +67,8 @@ pub fn expiries(home: &Home, config: &ApiSection) -> Vec<Expiry> {
     let Some(chain) = config.certificate.as_ref().map(|path| home.root().join(path)) else {
         return Vec::new();
     };
-    let (has_admin, is_own) = (config.admin_listen.is_some(), is_of_own_authority(home, &chain));
+    let has_admin = config.admin_listen.is_some();
+    let is_own = is_of_own_authority(home, &chain);
     let mut files = vec![(API, chain)];
     files.extend((has_admin || is_own).then(|| (AUTHORITY, home.authority_file())));
     for role in [ClientRole::Auditor, ClientRole::Operator].into_iter().filter(|_| has_admin) {
@@ -90,7 +91,8 @@ pub(crate) fn renew(home: &Home, config: &ApiSection) -> Result<bool> {
     let (Some(chain), Some(key)) = (&config.certificate, &config.private_key) else {
         return Ok(false);
     };
-    let (chain, key) = (home.root().join(chain), home.root().join(key));
+    let chain = home.root().join(chain);
+    let key = home.root().join(key);
     let expiry = first_certificate(&chain).and_then(|certificate| of_api(&certificate));
     // A clock that was far ahead has left a certificate that is not valid yet.
     let is_due = expiry.is_some_and(|it| {
@@ -100,7 +102,8 @@ pub(crate) fn renew(home: &Home, config: &ApiSection) -> Result<bool> {
         return Ok(false);
     }
     let params = server_params(&previous_names(home)?, config.listen.ip())?;
-    let (key, authority) = (KeyPair::from_pem(&read_text(&key)?)?, Authority::open(home)?);
+    let key = KeyPair::from_pem(&read_text(&key)?)?;
+    let authority = Authority::open(home)?;
     let renewed = x509::certify(params, &key, AUTHORITY_NAME, &authority.key)?;
     write_private(&chain, renewed.pem().as_bytes())?;
     Ok(true)
@@ -115,11 +118,13 @@ fn first_certificate(path: &Path) -> Option<CertificateDer<'static>> {
 /// Whether the home's authority has signed a server certificate, which may have expired.
 fn is_of_own_authority(home: &Home, chain: &Path) -> bool {
     let verify = || {
-        let (leaf, root) = (first_certificate(chain)?, first_certificate(&home.authority_file())?);
+        let leaf = first_certificate(chain)?;
+        let root = first_certificate(&home.authority_file())?;
         let anchors = [webpki::anchor_from_trusted_cert(&root).ok()?];
         let time = UnixTime::since_unix_epoch(Duration::from_secs(x509::not_after(&leaf)?));
         let algorithms = tls::provider().signature_verification_algorithms.all;
-        let (leaf, usage) = (EndEntityCert::try_from(&leaf).ok()?, KeyUsage::server_auth());
+        let leaf = EndEntityCert::try_from(&leaf).ok()?;
+        let usage = KeyUsage::server_auth();
         let path = leaf.verify_for_usage(algorithms, &anchors, &[], time, usage, None, None);
         Some(path.is_ok())
     };

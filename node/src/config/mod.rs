@@ -235,7 +235,8 @@ pub struct WorkersSection {
 impl WorkersSection {
     /// The section with defaults for all other keys.
     pub fn new(broker: BrokerAddress) -> Self {
-        let (credentials, hosts_max) = (Self::default_credentials(), Self::default_hosts_max());
+        let credentials = Self::default_credentials();
+        let hosts_max = Self::default_hosts_max();
         Self { broker, credentials, hosts_max }
     }
 

@@ -133,8 +133,10 @@ impl From<StatementRetention> for String {
 /// ignored. Returns `None` if the address is malformed or has a DNS name.
 pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
     let mut segments = text.split('/').skip(1);
-    let (family, ip) = (segments.next()?, segments.next()?);
-    let (protocol, port) = (segments.next()?, segments.next()?);
+    let family = segments.next()?;
+    let ip = segments.next()?;
+    let protocol = segments.next()?;
+    let port = segments.next()?;
     let transport = match protocol {
         "tcp" => Transport::Tcp,
         "udp" => Transport::Udp,

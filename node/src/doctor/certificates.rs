@@ -10,16 +10,16 @@ const FAILURE_DAYS: u64 = 3;
 
 /// Checks the time that is left until a certificate expires.
 pub fn row(expiry: &Expiry) -> CheckRow {
-    let (name, date, days) = (expiry.name, x509::date(expiry.seconds), expiry.days_left());
+    let name = expiry.name;
+    let date = x509::date(expiry.seconds);
+    let days = expiry.days_left();
     let verdict = match days {
         Some(WARNING_DAYS..) => Verdict::Pass,
         Some(FAILURE_DAYS..) => Verdict::Degraded,
         _ => Verdict::Fail,
     };
     let verb = if days.is_some() { "expires" } else { "expired" };
-    let (found, needed) = (
-        format!("the certificate {name} {verb} on {date}"),
-        format!("another {WARNING_DAYS} days"),
-    );
+    let found = format!("the certificate {name} {verb} on {date}");
+    let needed = format!("another {WARNING_DAYS} days");
     CheckRow::new(&format!("tls {name}"), verdict, found, (&needed, &expiry.remedy()))
 }

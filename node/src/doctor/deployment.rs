@@ -78,8 +78,8 @@ fn with_row_number(mut row: CheckRow) -> CheckRow {
 }
 
 fn genesis(chain: &Result<Chain, Problem>, expected: Option<&ChainId>) -> CheckRow {
-    let (needed, remedy) =
-        ("the digest agreed out of band", "palisade doctor --profile deploy --genesis-hash HEX");
+    let needed = "the digest agreed out of band";
+    let remedy = "palisade doctor --profile deploy --genesis-hash HEX";
     let (verdict, found) = match (chain, expected) {
         (Err(problem), _) => (Verdict::Fail, problem.detail.clone()),
         (Ok(chain), None) => (Verdict::Manual, chain.id.to_string()),
@@ -123,7 +123,8 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
     } else if has_dev_key && !chain.genesis.is_local() {
         (Verdict::Fail, "a development key".to_owned())
     } else if count(KeyRole::Operator) > 0 {
-        let (text, needed) = ("the operator's key is on this host", KEYS_NEEDED_AND_REMEDY.0);
+        let text = "the operator's key is on this host";
+        let needed = KEYS_NEEDED_AND_REMEDY.0;
         return CheckRow::new("D2 keys", Verdict::Degraded, text, (needed, MOVE_OPERATOR_KEY));
     } else {
         let text = format!("{} keys, all different", files.len());
@@ -135,10 +136,8 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
 /// Checks that the sign-state exists: the record of the last signed message, which prevents double
 /// signing.
 fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
-    let (needed, remedy) = (
-        "present, and locked by the node that signs",
-        "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died",
-    );
+    let needed = "present, and locked by the node that signs";
+    let remedy = "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died";
     let row =
         |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));
     let keys = file::list(&home.keys_dir()).unwrap_or_default();
@@ -170,10 +169,8 @@ fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
 /// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them. This is stricter
 /// than the node, which runs ONNX jobs without a control group even if `cgroup` is not listed.
 fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
-    let (needed, remedy) = (
-        "every attack is blocked, tier full",
-        "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded",
-    );
+    let needed = "every attack is blocked, tier full";
+    let remedy = "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded";
     if config.workers.is_some() {
         return CheckRow::manual(
             "D4 sandbox",
@@ -207,15 +204,15 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
 /// only if the configuration allows plaintext, so they are reported as waived. Any error of
 /// `Config::check` fails this row, even one that is not about listeners.
 fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
-    let (needed, remedy) = (
-        "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS",
-        "palisade config check; api.listen, metrics.listen",
-    );
+    let needed =
+        "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS";
+    let remedy = "palisade config check; api.listen, metrics.listen";
     if let Err(invalid) = config.check(chain.map(|chain| chain.genesis.chain_name.as_str())) {
         let found = format!("{}: {}", invalid.key, invalid.text);
         return CheckRow::new("D5 binds", Verdict::Fail, found, (needed, remedy));
     }
-    let (api, metrics) = (config.api.listen, config.metrics.listen);
+    let api = config.api.listen;
+    let metrics = config.metrics.listen;
     let listeners =
         [(api, config.api.certificate.is_some()), (metrics, config.metrics_use_tls(metrics))];
     let exposed: Vec<String> = listeners

@@ -55,10 +55,9 @@ pub fn history(status: &Status) -> CheckRow {
         0 => (Verdict::Pass, "no tile is known to be missing".to_owned()),
         missing => (Verdict::Degraded, format!("missing tiles: {missing}")),
     };
-    let (needed, remedy) = (
-        "all tiles, to give the paths of old proofs",
-        "the node fetches them from its peers; if the number stays, see docs/operations/history.md",
-    );
+    let needed = "all tiles, to give the paths of old proofs";
+    let remedy =
+        "the node fetches them from its peers; if the number stays, see docs/operations/history.md";
     CheckRow::new("history", verdict, found, (needed, remedy))
 }
 
@@ -66,10 +65,8 @@ fn processor() -> CheckRow {
     let supported = palisade_runner::check_cpu_features();
     let verdict = Verdict::of(supported.is_ok());
     let found = supported.map_or_else(|error| error.to_string(), |()| "can run models".to_owned());
-    let (needed, remedy) = (
-        "ARM64, or x86-64 with AVX2 and FMA",
-        "use another processor; on this one, the node can vote but not run jobs",
-    );
+    let needed = "ARM64, or x86-64 with AVX2 and FMA";
+    let remedy = "use another processor; on this one, the node can vote but not run jobs";
     CheckRow::new("processor", verdict, found, (needed, remedy))
 }
 
@@ -85,10 +82,8 @@ pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig
     };
     let status =
         check(sandbox).unwrap_or_else(|error| EngineStatus::SandboxFailed(error.to_string()));
-    let (needed, remedy) = (
-        "the same results as all other validators, or the node takes no seats",
-        "run the release of the chain's protocol; if it is this one, use another host",
-    );
+    let needed = "the same results as all other validators, or the node takes no seats";
+    let remedy = "run the release of the chain's protocol; if it is this one, use another host";
     let verdict = Verdict::of(status == EngineStatus::Conforming);
     CheckRow::new("conformance", verdict, status.to_string(), (needed, remedy))
 }
@@ -97,10 +92,8 @@ pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig
 /// sandbox or the processor cannot run models, which other rows report.
 pub fn speed(sandbox: SandboxConfig) -> Option<CheckRow> {
     let speed = open_runner(sandbox).ok()?.measure_speed(0, &CancelToken::new().ok()?).ok()?;
-    let (needed, remedy) = (
-        "jobs end within their time limits, or the host takes no seats",
-        "use a faster processor, without emulation",
-    );
+    let needed = "jobs end within their time limits, or the host takes no seats";
+    let remedy = "use a faster processor, without emulation";
     Some(CheckRow::new(
         "speed",
         Verdict::of(speed.is_enough()),
@@ -134,8 +127,8 @@ pub fn upgrade(home: &Home, status: Option<Status>) -> Option<CheckRow> {
                 }
             }
         };
-    let (needed, remedy) =
-        ("the new binary, or the node stops before that height", "palisade upgrade prepare FILE");
+    let needed = "the new binary, or the node stops before that height";
+    let remedy = "palisade upgrade prepare FILE";
     Some(CheckRow::new("upgrade", verdict, found, (needed, remedy)))
 }
 
@@ -152,8 +145,8 @@ fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
     }
     for text in &config.net.listen {
         let Some((address, transport)) = parse_multiaddr(text) else {
-            let (needed, remedy) =
-                ("/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT", "palisade config check");
+            let needed = "/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT";
+            let remedy = "palisade config check";
             rows.push(CheckRow::new("port peers", Verdict::Fail, text, (needed, remedy)));
             continue;
         };
@@ -167,10 +160,8 @@ fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
 }
 
 fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bool) -> CheckRow {
-    let (needed, remedy) = (
-        "an address of this host with a free port",
-        "end the process that uses it (ss -lnp), or change node.toml",
-    );
+    let needed = "an address of this host with a free port";
+    let remedy = "end the process that uses it (ss -lnp), or change node.toml";
     match bind_error {
         None => CheckRow::new(check, Verdict::Pass, format!("{address} is free"), (needed, remedy)),
         Some(error) if node_runs && error.kind() == io::ErrorKind::AddrInUse => {
@@ -187,7 +178,8 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
 /// Checks the limit of open files.
 pub(super) fn descriptors() -> CheckRow {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
-    let (needed, remedy) = ("4096 open files", "LimitNOFILE=65536 in the unit, or ulimit -n 65536");
+    let needed = "4096 open files";
+    let remedy = "LimitNOFILE=65536 in the unit, or ulimit -n 65536";
     CheckRow::new(
         "descriptors",
         Verdict::of(soft >= DESCRIPTORS_MIN),
@@ -200,10 +192,9 @@ pub(super) fn descriptors() -> CheckRow {
 /// those of the validators.
 pub(super) fn clock() -> CheckRow {
     let running = TIME_DAEMON_FILES.iter().find(|(path, _)| Path::new(path).exists());
-    let (needed, remedy) = (
-        "within 250 ms of true time",
-        "run chrony or systemd-timesyncd; `palisade status --why` compares with the validators",
-    );
+    let needed = "within 250 ms of true time";
+    let remedy =
+        "run chrony or systemd-timesyncd; `palisade status --why` compares with the validators";
     match running {
         Some((_, found)) => CheckRow::new("clock", Verdict::Pass, *found, (needed, remedy)),
         None => CheckRow::new("clock", Verdict::Degraded, "no time daemon runs", (needed, remedy)),
@@ -226,7 +217,8 @@ fn disk(data: &Path, reserve: Size) -> CheckRow {
 
 /// Whether a validator has memory for the longest model that the chain allows.
 fn memory(config: &Config, params: &Params) -> CheckRow {
-    let (capacity, allowed) = (config.sandbox.resources().capacity, params.model_bytes_max);
+    let capacity = config.sandbox.resources().capacity;
+    let allowed = params.model_bytes_max;
     let longest = capacity.model_bytes_max(params).min(allowed);
     let verdict = if longest == allowed { Verdict::Pass } else { Verdict::Degraded };
     let found =
@@ -262,8 +254,8 @@ pub(super) fn storage(data: &Path) -> CheckRow {
     let is_in_memory = nix::sys::statfs::statfs(&dir)
         .is_ok_and(|stats| stats.filesystem_type() == nix::sys::statfs::TMPFS_MAGIC);
     let percent = free.saturating_mul(100).checked_div(size).unwrap_or(0);
-    let (needed, remedy) =
-        ("a disk that survives a power cut, 20 % free", "move the home, or grow its volume");
+    let needed = "a disk that survives a power cut, 20 % free";
+    let remedy = "move the home, or grow its volume";
     let found = match is_in_memory {
         true => format!("{} is in memory", dir.display()),
         false => format!("{percent} % free"),
@@ -291,7 +283,8 @@ mod tests {
 
     #[test]
     fn the_default_quota_holds_a_full_registry_and_a_smaller_one_is_reported() {
-        let (params, storage) = (Params::network(), StorageSection::default());
+        let params = Params::network();
+        let storage = StorageSection::default();
         assert!(
             storage.blobs.0
                 >= capacity_for_models(params.registry_bytes_max, params.model_bytes_max)

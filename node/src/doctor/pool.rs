@@ -22,10 +22,8 @@ pub fn rows(home: &Home, config: &WorkersSection, status: Option<&Status>) -> Ve
         Some(problem) => (Verdict::Fail, printable(&problem)),
         None => (Verdict::Pass, format!("{} accepts this node's certificate", config.broker)),
     };
-    let (needed, remedy) = (
-        "a connection to the broker, or the node takes no seats",
-        "as above; docs/operations/workers.md",
-    );
+    let needed = "a connection to the broker, or the node takes no seats";
+    let remedy = "as above; docs/operations/workers.md";
     let mut rows = vec![CheckRow::new("broker", verdict, found, (needed, remedy))];
     rows.extend(login.expiry.map(|expiry| certificates(expiry, palisade_clock::unix_seconds())));
     rows.extend(pool.map(workers));

@@ -66,7 +66,8 @@ pub fn rows(
 }
 
 fn can_earn(status: Result<Status, String>) -> CheckRow {
-    let (needed, remedy) = ("`can_earn` is true", "palisade status --why");
+    let needed = "`can_earn` is true";
+    let remedy = "palisade status --why";
     let (verdict, found) = match status {
         Err(error) => (Verdict::Fail, printable(&error)),
         Ok(status) if status.can_earn => (Verdict::Pass, format!("height {}", status.height)),
@@ -83,10 +84,8 @@ fn can_earn(status: Result<Status, String>) -> CheckRow {
 /// validator. The chain does not show who owns the accounts, so this check still passes if one
 /// party holds a third through several of them.
 fn stake_spread(stakes: Result<Vec<(ValidatorState, u64)>, String>) -> CheckRow {
-    let (needed, remedy) = (
-        "four active validators or more, none with a third of the power",
-        "palisade chain validators; more operators must join",
-    );
+    let needed = "four active validators or more, none with a third of the power";
+    let remedy = "palisade chain validators; more operators must join";
     let row =
         |verdict, found: String| CheckRow::new("P1 validators", verdict, found, (needed, remedy));
     let active: Vec<u64> = match stakes {

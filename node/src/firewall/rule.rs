@@ -115,7 +115,8 @@ impl Part {
     }
 
     fn equals(left: &Self, right: &Self) -> Self {
-        let (text, json) = (format!("{} {}", left.text, right.text), &right.json);
+        let text = format!("{} {}", left.text, right.text);
+        let json = &right.json;
         Self::new(text, json!({"match": {"op": "==", "left": left.json, "right": json}}))
     }
 

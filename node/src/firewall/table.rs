@@ -78,7 +78,9 @@ impl Firewall {
         for chain in &self.chains {
             lines.push(format!("    chain {} {{", chain.name));
             lines.extend(chain.hook.as_ref().map(|hook| {
-                let (name, (priority, _), policy) = (hook.name, hook.priority, hook.policy);
+                let name = hook.name;
+                let (priority, _) = hook.priority;
+                let policy = hook.policy;
                 format!("        type filter hook {name} priority {priority}; policy {policy};")
             }));
             lines.extend(chain.rules.iter().map(|rule| format!("        {rule}")));

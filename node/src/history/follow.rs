@@ -27,7 +27,8 @@ type Snapshots = watch::Receiver<Arc<ChainSnapshot>>;
 /// Starts the history thread, and a second thread for [`rebuild`] if the index lacks old blocks.
 pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -> Result<()> {
     if history.index().missing_through() > Height::ZERO {
-        let (history, snapshots) = (history.clone(), snapshots.clone());
+        let history = history.clone();
+        let snapshots = snapshots.clone();
         let work = move || {
             if let Err(error) = rebuild::run(&history, &genesis, snapshots) {
                 tracing::error!(error = %format!("{error:#}"), "chain_index_incomplete");
@@ -38,7 +39,8 @@ pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -
     }
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     let history = history.clone();
-    let (mut snapshots, mut last_added) = (snapshots, Height::ZERO);
+    let mut snapshots = snapshots;
+    let mut last_added = Height::ZERO;
     // Load the last blocks now, so that the first API request finds them. They were committed
     // before this start, so their header times stand in for their commit times.
     let from_header = |header: &Header| header.time_ms.0;

@@ -239,7 +239,8 @@ impl History {
                 return None;
             };
             let pair = Equivocation::parse(evidence.kind, &evidence.a, &evidence.b).ok()?;
-            let (height, round) = (pair.height(), pair.round());
+            let height = pair.height();
+            let round = pair.round();
             let id = evidence_id(evidence.kind, &accepted.validator, height, round);
             // A failed transaction may report the same offence with forged signatures.
             let included = self.index().tx(&tx_id).ok()??;

@@ -30,7 +30,8 @@ impl RecentBlocks {
         let offset_ms = header_offset_ms(self.header_ms, header_ms, committed_ms);
         push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
         let age = Duration::from_millis(palisade_clock::wall().0.saturating_sub(committed_ms));
-        (self.added, self.header_ms) = (Some((palisade_clock::now(), age)), header_ms);
+        self.added = Some((palisade_clock::now(), age));
+        self.header_ms = header_ms;
     }
 
     pub(super) fn commit_age(&self) -> Option<Duration> {
@@ -85,7 +86,8 @@ mod tests {
     #[test]
     fn headers_after_a_pause_do_not_indicate_clock_drift() {
         const HOUR_MS: u64 = 3_600_000;
-        let (paused_at, resumed_at) = (10 * HOUR_MS, 11 * HOUR_MS);
+        let paused_at = 10 * HOUR_MS;
+        let resumed_at = 11 * HOUR_MS;
         let first = paused_at + BLOCK_TIME_STEP_MS_MAX;
         assert_eq!(header_offset_ms(paused_at, first, resumed_at), 0);
         assert_eq!(header_offset_ms(paused_at, first, first - 700), 700);

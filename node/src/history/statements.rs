@@ -90,7 +90,8 @@ impl History {
         if let Some(head) = self.snapshot().state.jobs.get(&job) {
             return Ok(head.decided);
         }
-        let (reader, history) = (self.statements.readers.acquire().await, self.clone());
+        let reader = self.statements.readers.acquire().await;
+        let history = self.clone();
         let head = reader.run(move || last_record(&history.job(&job)?)).await?;
         Ok(head.and_then(|head| head.decided))
     }
@@ -101,7 +102,8 @@ impl History {
             return Ok(cached);
         }
         self.wait_until_indexed(height).await;
-        let (reader, history) = (cache.readers.acquire().await, self.clone());
+        let reader = cache.readers.acquire().await;
+        let history = self.clone();
         // Usually a request ahead in the queue has read the block meanwhile.
         if let Some(cached) = cache.get(height) {
             return Ok(cached);

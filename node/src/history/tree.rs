@@ -64,7 +64,8 @@ impl History {
     /// The path of the leaf `index` to the checkpoint of `size`. May wait for a block.
     pub(crate) async fn path(&self, index: u64, size: u64) -> Result<HistoryPath, Problem> {
         self.wait_for_size(size).await?;
-        let (reader, tree) = (self.tree_readers.acquire().await, self.storage.history().clone());
+        let reader = self.tree_readers.acquire().await;
+        let tree = self.storage.history().clone();
         reader.run(move || tree.path(index, size)).await.map_err(tree_problem)
     }
 
@@ -90,7 +91,8 @@ impl History {
             return Err(Problem::new(ErrorCode::BlockPruned, text).hint("Use a later checkpoint."));
         }
         self.wait_for_size(size).await?;
-        let (reader, storage) = (self.tree_readers.acquire().await, self.storage.clone());
+        let reader = self.tree_readers.acquire().await;
+        let storage = self.storage.clone();
         let block = reader.run(move || checkpoint_block(&storage, height)).await;
         block.map_err(|error| self.block_problem(error))
     }

@@ -30,7 +30,8 @@ pub fn create_sign_state(
     public_key: PublicKey,
     floor: Height,
 ) -> Result<(), Problem> {
-    let (data, identity) = (home.data_dir(), SignerIdentity { chain, public_key });
+    let data = home.data_dir();
+    let identity = SignerIdentity { chain, public_key };
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, lock);
     state.init(floor).map_err(from_sign_state_error)
 }

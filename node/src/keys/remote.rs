@@ -76,8 +76,8 @@ pub fn start(
     registry: &Registry,
 ) -> Result<Option<RemoteSigner>, Problem> {
     let Some(endpoint) = endpoint(keys)? else { return Ok(None) };
-    let (client, metrics) =
-        (Client::new(endpoint, &tls_key(keys)?)?, LinkMetrics::new(registry).map_err(internal)?);
+    let client = Client::new(endpoint, &tls_key(keys)?)?;
+    let metrics = LinkMetrics::new(registry).map_err(internal)?;
     RemoteSigner::start(client, chain, metrics).map(Some).map_err(internal)
 }
 

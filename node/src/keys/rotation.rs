@@ -81,7 +81,8 @@ pub fn check_finished(keys: &Path) -> Result<(), Problem> {
 }
 
 fn unfinished(keys: &Path, next: &KeyFile) -> Result<Problem, Problem> {
-    let (path, until) = (next.path.display(), included_until(keys)?);
+    let path = next.path.display();
+    let until = included_until(keys)?;
     let text = format!(
         "{path} is not in use yet; if the chain has refused it, the node erases it at height {until}"
     );
@@ -292,7 +293,8 @@ mod tests {
     fn folder(path: &Path) -> (KeyFolder, SecretKey) {
         let key = SecretKey::from_bytes(&[3; 32]).unwrap();
         file::create(path, "main", &key, b"", label(&key, true)).unwrap();
-        let (path, password) = (path.to_owned(), Zeroizing::default());
+        let path = path.to_owned();
+        let password = Zeroizing::default();
         (KeyFolder { signer: None, path, password }, key)
     }
 

@@ -197,7 +197,8 @@ mod tests {
             chain: ChainId::of_genesis(b"palisade-local"),
             public_key: SecretKey::from_bytes(&[1; 32]).unwrap().public(),
         };
-        let (job, trace) = (JobId(sha256(b"job")), Trace(sha256(b"trace")));
+        let job = JobId(sha256(b"job"));
+        let trace = Trace(sha256(b"trace"));
         let answer = Answer {
             outcome: Outcome::Ok,
             result_root: sha256(b"output"),

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn an_account_lists_its_transactions() {
-        let (address, sender) = (Address([1; 20]), Address([2; 20]));
+        let address = Address([1; 20]);
+        let sender = Address([2; 20]);
         let owner =
             Account { schema: AccountSchema, address, balance: Amount(5), nonce: 0, next_nonce: 0 };
         let row = AccountTransaction {

@@ -118,7 +118,8 @@ mod tests {
             };
             seal_vote(&Signed::sign(vote, &key, &ChainId::ZERO))
         };
-        let (block, evidence) = (BlockId(sha256(b"block")), samples::evidence(1));
+        let block = BlockId(sha256(b"block"));
+        let evidence = samples::evidence(1);
         let messages = EvidenceMessages {
             schema: EvidenceMessagesSchema,
             id: evidence.id,
@@ -127,7 +128,8 @@ mod tests {
             second: vote(None),
         };
         let page = show(&evidence, Some(&messages), &Names::default()).into_string();
-        let (first, second) = (hex::encode(messages.first), hex::encode(messages.second));
+        let first = hex::encode(messages.first);
+        let second = hex::encode(messages.second);
         for part in [
             format!("<p>Precommit for block {block}</p><pre id=\"message-a\">{first}</pre>"),
             format!("<p>Precommit for no block</p><pre id=\"message-b\">{second}</pre>"),

@@ -45,7 +45,8 @@ pub(crate) fn list(
     let empty = html! {
         "No model is registered: " code { "palisade model push FILE" } " registers one."
     };
-    let (used, max) = (registry.registry_bytes, registry.registry_bytes_max);
+    let used = registry.registry_bytes;
+    let max = registry.registry_bytes_max;
     // Both lists are ordered by root, so the lower cursor skips no row of either.
     let after = registry.after.into_iter().chain(stored.after).min();
     html! {

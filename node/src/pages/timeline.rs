@@ -119,7 +119,8 @@ impl<'a> Timeline<'a> {
         let main = job.answer.or(leading.map(|(answer, _)| answer));
         let (agreeing, differing): (Vec<&Seat>, Vec<&Seat>) =
             job.seats.iter().partition(|seat| seat.answer == main);
-        let (needed, side) = (threshold(job), Fraction::WHOLE.0);
+        let needed = threshold(job);
+        let side = Fraction::WHOLE.0;
         html! {
             svg.stake aria-hidden="true" {
                 (value_axis(Scale::covering(100), |percent| format!("{percent} %")))
@@ -148,7 +149,8 @@ impl<'a> Timeline<'a> {
             let stake = added.entry(height).or_default();
             *stake = stake.saturating_add(seat.stake);
         }
-        let (mut path, mut stake) = (format!("M0 {}", Fraction::WHOLE.0), Amount::ZERO);
+        let mut path = format!("M0 {}", Fraction::WHOLE.0);
+        let mut stake = Amount::ZERO;
         for (height, more) in added {
             stake = stake.saturating_add(more);
             let y = Fraction::of(stake.0, self.job.total_stake.0).flipped();
@@ -160,8 +162,8 @@ impl<'a> Timeline<'a> {
 
     fn seat(&self, seat: &Seat, names: &Names) -> Markup {
         let state = seat_state(seat, self.events);
-        let (from, to) =
-            (self.x(seat.called_height), self.x(seat_end(self.job, seat, self.events)));
+        let from = self.x(seat.called_height);
+        let to = self.x(seat_end(self.job, seat, self.events));
         let shapes = html! {
             g class=(state) {
                 @if seat.attested_height.is_some() {

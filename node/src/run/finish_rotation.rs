@@ -71,7 +71,8 @@ fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
         let Some(current) = current.iter().find(|key| key.label.role == role) else {
             continue;
         };
-        let (old, new) = (&current.label.public_key, &next.label.public_key);
+        let old = &current.label.public_key;
+        let new = &next.label.public_key;
         match progress(state, current, &next)? {
             Progress::Unregistered => {
                 // `give_up` does nothing while a block may still include the transaction.

@@ -235,7 +235,9 @@ struct ApiParts {
 /// Creates the state that the handlers of the API share, and starts the threads that index blocks
 /// and finish key rotations.
 fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiState>> {
-    let (node, config, chain) = (parts.node, parts.config, parts.chain);
+    let node = parts.node;
+    let config = parts.config;
+    let chain = parts.chain;
     finish_rotation::start(parts.key_folder.path.clone(), node.clone())?;
     let history = History::new(node.storage().clone(), &chain.genesis, node.watch_snapshot());
     history::start(&history, chain.genesis.clone(), node.watch_snapshot())?;
@@ -279,7 +281,8 @@ fn shut_down(node: &NodeHandle) {
 
 /// Serves the API until a signal or a fatal error ends the node, and stops everything in order.
 fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> {
-    let (node, certificate) = (&shared.node, &shared.certificate);
+    let node = &shared.node;
+    let certificate = &shared.certificate;
     let api_address = sockets.api.local_addr()?;
     let metrics_address = sockets.metrics.local_addr()?;
     let admin_address = sockets.admin.as_ref().map(TcpListener::local_addr);

@@ -89,7 +89,8 @@ pub(super) fn net_config(
 /// factor. It does not depend on the interval, because it protects the CPU of this host.
 fn net_limits(factors: &LimitsSection, interval: TimeMs) -> palisade_net::RateLimits {
     let mut limits = palisade_net::RateLimits::default();
-    let (tx, consensus) = (factors.tx_factor, factors.consensus_factor);
+    let tx = factors.tx_factor;
+    let consensus = factors.consensus_factor;
     let scale = BASE_BLOCK_INTERVAL.0.div_ceil(interval.0.max(1));
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
     let scaled = consensus.saturating_mul(scale);

@@ -201,7 +201,8 @@ pub(super) fn open_pool(
         credentials: home.root().join(&workers.credentials),
         hosts_max: workers.hosts_max,
     };
-    let (tier, data) = (POOL_TIER.to_owned(), home.data_dir());
+    let tier = POOL_TIER.to_owned();
+    let data = home.data_dir();
     let host = HostInfo { tier, sandbox_error: None, cpu_error: None, data };
     Ok((Dispatcher::new(settings, registry)?, host))
 }

@@ -23,11 +23,9 @@ impl Signals {
     pub(super) fn register() -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let runtime_context = runtime.enter();
-        let (term, interrupt, hangup) = (
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::hangup())?,
-        );
+        let term = signal(SignalKind::terminate())?;
+        let interrupt = signal(SignalKind::interrupt())?;
+        let hangup = signal(SignalKind::hangup())?;
         drop(runtime_context);
         Ok(Self { runtime, term, interrupt, hangup })
     }
@@ -39,7 +37,8 @@ impl Signals {
         node: &NodeHandle,
         certificate: Option<&Certificate>,
     ) -> Option<Fatal> {
-        let (term, interrupt) = (&mut self.term, &mut self.interrupt);
+        let term = &mut self.term;
+        let interrupt = &mut self.interrupt;
         let hangup = &mut self.hangup;
         self.runtime.block_on(async {
             let mut fatal_watch = node.fatal();

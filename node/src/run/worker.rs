@@ -89,7 +89,8 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
         )
     })?;
     let cache = open_cache(&options.cache)?;
-    let (registry, health) = (Registry::new(), watch::Sender::new(Health::default()));
+    let registry = Registry::new();
+    let health = watch::Sender::new(Health::default());
     let listener =
         options.metrics.map(|address| sockets::bind("--metrics", address)).transpose()?;
     let metrics = listener.as_ref().map(std::net::TcpListener::local_addr).transpose()?;
@@ -97,7 +98,8 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
         server::serve_worker(listener, registry.clone(), health.subscribe())?;
     }
     // The self-test takes seconds under a small CPU quota, and probes must be answered meanwhile.
-    let (section, dir) = (options.sandbox.clone(), options.cache.join("sandbox"));
+    let section = options.sandbox.clone();
+    let dir = options.cache.join("sandbox");
     let (engine, memory) =
         tokio::task::spawn_blocking(move || open_engine(&section, dir)).await??;
     tracing::info!(

@@ -71,7 +71,8 @@ pub(crate) fn serve(shared: Arc<ApiState>, listeners: Listeners) -> Result<Runni
     // A node that was off for months must not serve its expired certificate first.
     shared.refresh_certificates();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ((keep_maintaining, stopped), state) = (oneshot::channel(), shared.clone());
+    let (keep_maintaining, stopped) = oneshot::channel();
+    let state = shared.clone();
     let work = move || runtime.block_on(maintain(state, stopped));
     let maintenance = std::thread::Builder::new().name("api".into()).spawn(work)?;
     Ok(RunningServers {

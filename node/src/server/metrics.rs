@@ -261,7 +261,8 @@ impl ApiMetrics {
         self.lag.set(i64::try_from(report.sync.status().lag()).unwrap_or(i64::MAX));
         self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
         self.update_missing(report.presence.iter().flat_map(Presence::series).collect());
-        let (role, id) = (shared.config.node.role.name(), shared.chain.id.to_string());
+        let role = shared.config.node.role.name();
+        let id = shared.chain.id.to_string();
         self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);
         self.block_time
             .set(to_float(shared.chain.genesis.params.idle_block_interval_ms.0) / 1000.0);

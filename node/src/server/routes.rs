@@ -106,12 +106,14 @@ fn respond_as<E: Endpoint, R: IntoResponse<Document = E::Response>>(response: R)
 
 /// Whether `E` has this method and path, apart from the names of its parameters.
 const fn is_route_of<E: Endpoint>(method: Method, pattern: &str) -> bool {
-    let (mut pattern, mut path) = (pattern.as_bytes(), E::PATH.as_bytes());
+    let mut pattern = pattern.as_bytes();
+    let mut path = E::PATH.as_bytes();
     loop {
         match (pattern, path) {
             ([], []) => return method as u8 == E::METHOD as u8,
             ([a, pattern_rest @ ..], [b, path_rest @ ..]) if *a == *b => {
-                (pattern, path) = (pattern_rest, path_rest);
+                pattern = pattern_rest;
+                path = path_rest;
             }
             ([b'.', b'.', pattern_rest @ ..], _) => pattern = pattern_rest,
             ([b'}', ..], [_, name_rest @ ..]) => path = name_rest,
@@ -261,7 +263,8 @@ pub(crate) fn find_route(listener: ListenerKind, method: &str, path: &str) -> Ro
 
 /// The values of the `{}` segments, if the path fits the pattern.
 fn match_path(pattern: &str, path: &str) -> Option<Vec<String>> {
-    let (mut pattern, mut path) = (pattern.split('/'), path.split('/'));
+    let mut pattern = pattern.split('/');
+    let mut path = path.split('/');
     let mut path_params = Vec::new();
     loop {
         match (pattern.next(), path.next()) {

@@ -48,7 +48,8 @@ pub fn run(
     scratch: &Path,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Trial, Problem> {
-    let (genesis, reserve) = (home.chain()?.genesis, ByteLen(config.storage.reserve.0));
+    let genesis = home.chain()?.genesis;
+    let reserve = ByteLen(config.storage.reserve.0);
     maintenance::copy_chain(&home.data_dir(), scratch, reserve, progress).map_err(|error| {
         Problem::from_storage_error(&error)
             .hint("The copy needs as much space as blocks and snapshots. Set TMPDIR to choose its volume.")

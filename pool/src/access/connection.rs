@@ -157,7 +157,8 @@ fn reconnect_delay(attempt: usize) -> Duration {
 
 /// Keeps the diagnosis current and logs it, until the connection is dropped.
 fn monitor(shared: &Weak<Shared>) {
-    let (mut last_problem, mut was_connected) = (None, false);
+    let mut last_problem = None;
+    let mut was_connected = false;
     for check in (0..CHECKS_PER_REFRESH).cycle() {
         let Some(connection) = shared.upgrade().map(Connection) else { return };
         let is_connected = connection.is_connected();

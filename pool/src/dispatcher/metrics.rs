@@ -84,7 +84,8 @@ impl Metrics {
             }
         }
         for worker in &status.workers {
-            let ([name, process], seats) = (labels(worker), worker.recent_seats);
+            let [name, process] = labels(worker);
+            let seats = worker.recent_seats;
             set(&self.healthy.with_label_values(&[name, process]), (!seats.failing).into());
             for (outcome, count) in OUTCOMES.into_iter().zip([seats.attested, seats.missed]) {
                 set(&self.recent_seats.with_label_values(&[name, process, outcome]), count);

@@ -111,7 +111,8 @@ impl Shell {
             Intent::Publish(ticket) => drop(self.queue.tickets.try_send(ticket)),
             Intent::Reply(reply) => self.reply(reply, reply_to),
             Intent::Read(read) => {
-                let (node, client) = (self.node.clone(), self.connection.client().clone());
+                let node = self.node.clone();
+                let client = self.connection.client().clone();
                 if reply_to.is_some_and(|to| !self.files.try_send(node, read, client, to.clone())) {
                     self.reply(Reply::Busy, reply_to);
                 }
@@ -172,7 +173,8 @@ impl Shell {
         status.broker_problem = problem.or_else(|| self.queue.problem.borrow().clone());
         let expiry = self.connection.certificate_expiry();
         status.certificate_expiry = expiry.map(|seconds| TimeMs(seconds.saturating_mul(1_000)));
-        let (host, offer) = (self.workflow.host_status(), self.workflow.offer());
+        let host = self.workflow.host_status();
+        let offer = self.workflow.offer();
         let old = self.published.send_replace(Published { host, offer, status });
         let new = self.published.borrow();
         self.metrics.update(&old.status, &new.status);

@@ -59,7 +59,8 @@ pub(super) struct CachePlan {
 impl CachePlan {
     /// `disk_bytes` is the space that the disk would have for an empty cache.
     pub(super) fn new(catalog: &[CatalogEntry], limits: CacheLimits, disk_bytes: u64) -> Self {
-        let (mut plan, mut used_bytes) = (Self::default(), 0_u64);
+        let mut plan = Self::default();
+        let mut used_bytes = 0_u64;
         for &model in catalog {
             let needed_bytes = used_bytes.saturating_add(model.file_bytes);
             if model.file_bytes > limits.model_bytes {

@@ -49,7 +49,8 @@ impl Downloads {
         mut catalog: watch::Receiver<Option<Catalog>>,
         absences: watch::Sender<Option<Vec<Absence>>>,
     ) -> Option<()> {
-        let (mut held, mut left_out_max) = (self.cache.held(), 0);
+        let mut held = self.cache.held();
+        let mut left_out_max = 0;
         loop {
             let models = catalog.wait_for(Option::is_some).await.ok()?.as_ref()?.models.clone();
             let plan = self.make_space(&models).await;

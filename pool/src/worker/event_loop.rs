@@ -115,7 +115,8 @@ impl Worker {
         let instance = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         tracing::info!(process = format!("{instance:016x}"), "worker_connecting");
         let link = Link::new(connection.clone(), &parts.name, instance);
-        let (cache, capacity) = (Arc::new(parts.cache), engine.capacity());
+        let cache = Arc::new(parts.cache);
+        let capacity = engine.capacity();
         let files = Arc::new(WorkerFiles::new(cache.clone()));
         // The executor never has more tasks than this, so sending fails only at the exit.
         let (report, task_ends) = mpsc::channel(engine.slots() + usize::from(EXTRA_SANDBOXES));
@@ -153,7 +154,8 @@ impl Worker {
 
     /// Runs seats until `drain` completes, and then finishes those that it has claimed.
     pub async fn run(mut self, drain: impl Future<Output = ()>) {
-        let (mut drain, mut ticks) = (pin!(drain), interval(TICK));
+        let mut drain = pin!(drain);
+        let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A pull that has not expired can still get a ticket, which would then wait for its lease to end.
         while !self.session.is_draining
@@ -219,7 +221,8 @@ impl Worker {
         let shortfall = self.session.shortfall(&self.models.borrow(), &absences);
         let not_ready = self.session.problem().or(shortfall);
         self.session.log(not_ready.clone());
-        let (connection, metrics) = (&self.link.connection, &self.metrics);
+        let connection = &self.link.connection;
+        let metrics = &self.metrics;
         let problem = connection.problem().map(|it| it.to_string());
         let problem = problem.or_else(|| not_ready.map(|it| it.to_string()));
         set(&metrics.ready, problem.is_none().into());
@@ -235,7 +238,8 @@ impl Worker {
     }
 
     fn fit(&self, order: &RunOrder) -> Fit {
-        let (model, file_bytes) = (ModelKey::of(&order.spec), order.spec.model.file_bytes);
+        let model = ModelKey::of(&order.spec);
+        let file_bytes = order.spec.model.file_bytes;
         if !self.models.borrow().contains_key(&model.root) {
             Fit::ModelMissing
         } else if self.executor.is_running(&order.job) {

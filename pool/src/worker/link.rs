@@ -118,7 +118,8 @@ impl Link {
     }
 
     async fn ask(&self, ask: Ask) -> Result<Reply, LinkError> {
-        let (deadline, mut pause) = (Deadline::after(RETRY_TIMEOUT), RETRY_PAUSE_MIN);
+        let deadline = Deadline::after(RETRY_TIMEOUT);
+        let mut pause = RETRY_PAUSE_MIN;
         loop {
             match self.ask_once(ask.clone()).await {
                 Ok(Reply::Busy) | Err(LinkError::Disconnected | LinkError::NoAnswer)
@@ -226,7 +227,8 @@ impl Link {
     ) -> Result<Vec<u8>, LinkError> {
         let mut all = Vec::new();
         while !range.is_empty() {
-            let (length, watch) = (self.downloads().piece_bytes, Stopwatch::start());
+            let length = self.downloads().piece_bytes;
+            let watch = Stopwatch::start();
             let (size, Data(piece)) =
                 match self.ask(Ask::Read { file, offset: range.start, length }).await? {
                     Reply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),

@@ -148,7 +148,8 @@ impl Session {
             Some(NotReady::Link(LinkError::Disconnected)) => {}
             Some(reason) => tracing::warn!(%reason, "worker_not_ready"),
         }
-        (self.logged, self.next_warning) = (problem, Deadline::after(WARNING_INTERVAL));
+        self.logged = problem;
+        self.next_warning = Deadline::after(WARNING_INTERVAL);
     }
 }
 

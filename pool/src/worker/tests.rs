@@ -49,13 +49,15 @@ fn offer(worker: &mut Intake, ticket: Ticket) -> Vec<Intent> {
 
 #[test]
 fn a_decline_is_acknowledged_only_when_the_node_has_closed_its_seat() {
-    let (mut worker, order) = (idle(), ticket(1, Long).order);
+    let mut worker = idle();
+    let order = ticket(1, Long).order;
     assert_eq!(offer(&mut worker, ticket(1, Long)), [Claim(job(1))]);
     assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, Attempt::Full)]);
     for purpose in [Purpose::Seat, Purpose::Backup(1)] {
         assert_eq!(offer(&mut worker, Ticket { purpose, ..ticket(1, Long) }), []);
     }
-    let (job, end) = (job(1), Err(DeclineReason::CpuLimit));
+    let job = job(1);
+    let end = Err(DeclineReason::CpuLimit);
     assert_eq!(worker.step(0, Input::RunEnded { job, end: end.clone() }), [Deliver { job, end }]);
     let closed = worker.step(0, Input::Closed(job));
     assert_eq!(closed, [Forget(job), Acknowledge(job), Pull(Long)]);
@@ -66,7 +68,9 @@ fn a_small_result_frees_its_slot_at_once_and_keeps_its_claim() {
     for (last, release) in
         [(Input::Closed(job(1)), Acknowledge(job(1))), (Input::Lost(job(1)), refused(1))]
     {
-        let (mut worker, job, end) = (idle(), job(1), result(CHUNK_BYTES));
+        let mut worker = idle();
+        let job = job(1);
+        let end = result(CHUNK_BYTES);
         offer(&mut worker, ticket(1, Long));
         assert_eq!(
             worker.step(0, Input::RunEnded { job, end: end.clone() }),
@@ -81,7 +85,9 @@ fn a_small_result_frees_its_slot_at_once_and_keeps_its_claim() {
 
 #[test]
 fn a_longer_result_keeps_its_slot_while_it_is_sent() {
-    let (mut worker, job, end) = (idle(), job(1), result(CHUNK_BYTES + 1));
+    let mut worker = idle();
+    let job = job(1);
+    let end = result(CHUNK_BYTES + 1);
     offer(&mut worker, ticket(1, Long));
     let ended = worker.step(0, Input::RunEnded { job, end: end.clone() });
     assert_eq!(ended, [Deliver { job, end }]);
@@ -129,17 +135,20 @@ fn affinity_is_bounded() {
 
 #[test]
 fn a_trial_that_is_out_of_time_blames_nobody_and_leaves_the_jobs_own_ticket() {
-    let (mut worker, order) = (idle(), ticket(1, Long).order);
+    let mut worker = idle();
+    let order = ticket(1, Long).order;
     offer(&mut worker, Ticket { purpose: Purpose::Trial, ..ticket(1, Long) });
     assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, Attempt::Trial)]);
     assert_eq!(offer(&mut worker, ticket(1, Long)), [busy(1)]);
-    let (job, end) = (job(1), Err(DeclineReason::CpuLimit));
+    let job = job(1);
+    let end = Err(DeclineReason::CpuLimit);
     assert_eq!(worker.step(0, Input::RunEnded { job, end }), [GiveBack(job)]);
 }
 
 #[test]
 fn a_draining_worker_finishes_its_seats_and_takes_no_others() {
-    let (mut worker, order) = (idle(), ticket(1, Long).order);
+    let mut worker = idle();
+    let order = ticket(1, Long).order;
     offer(&mut worker, ticket(1, Long));
     worker.is_open = false;
     let mut step = |input| worker.step(PULL_EXPIRY_MS, input);
@@ -162,7 +171,8 @@ proptest! {
         slots in 2..5_usize,
         events in prop::collection::vec((0..6_usize, 0..60_u8), 0..60),
     ) {
-        let (mut worker, mut unanswered) = (Intake::new(slots, 1 << 30), BTreeSet::new());
+        let mut worker = Intake::new(slots, 1 << 30);
+        let mut unanswered = BTreeSet::new();
         worker.is_open = true;
         for (number, (kind, other)) in (0..).zip(events) {
             let input = match kind {

@@ -58,8 +58,10 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
 
 #[test]
 fn a_worker_refuses_credentials_that_other_users_can_read() {
-    let (pool, runtime) = (Pool::new(), Runtime::new().unwrap());
-    let (file, link) = (pool.file("workers/a"), pool.file("mounted"));
+    let pool = Pool::new();
+    let runtime = Runtime::new().unwrap();
+    let file = pool.file("workers/a");
+    let link = pool.file("mounted");
     symlink(&file, &link).unwrap();
     let error_with = |mode| {
         std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
@@ -95,7 +97,8 @@ fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() {
-    let (mut pool, runtime) = (Pool::new(), Runtime::new().unwrap());
+    let mut pool = Pool::new();
+    let runtime = Runtime::new().unwrap();
     // With a name, the connection also passes the relay.
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     pool.address = format!("localhost:{port}").parse().unwrap();

@@ -72,7 +72,8 @@ impl Pool {
         let issuer = KeyPair::from_pem(&pem).unwrap();
         let (certificate, key) = x509::issue(params, "Palisade pool authority", &issuer).unwrap();
         let root = fs::read_to_string(self.path("authority/ca.pem")).unwrap();
-        let (key, certificate) = (key.serialize_pem(), certificate.pem());
+        let key = key.serialize_pem();
+        let certificate = certificate.pem();
         fs::write(self.file(member), format!("broker: {HOST}\n{key}{certificate}{root}")).unwrap();
     }
 

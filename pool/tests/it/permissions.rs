@@ -78,7 +78,8 @@ fn long_a_worker_may_use_only_its_own_subjects() {
 fn long_a_foreign_reply_subject_forges_no_request() {
     let pool = Pool::new();
     let _broker = pool.start_broker();
-    let (mut node, mut worker) = (node_of(&pool), pool.raw_client("workers/a"));
+    let mut node = node_of(&pool);
+    let mut worker = pool.raw_client("workers/a");
     create_queue_with_a_ticket(&mut node);
     assert!(node.may("SUB ask.*.* 2"));
     let recorder = r#"{"name":"COPY","storage":"memory","subjects":["inbox.>"]}"#;
@@ -121,7 +122,8 @@ fn long_a_revoked_worker_is_cut_off_even_if_its_name_is_added_again() {
     let broker = pool.start_broker();
     let member = Member::Worker(name("a"));
     std::fs::copy(pool.file("workers/a"), pool.file("stolen")).unwrap();
-    let (mut thief, mut other) = (pool.raw_client("stolen"), pool.raw_client("workers/b"));
+    let mut thief = pool.raw_client("stolen");
+    let mut other = pool.raw_client("workers/b");
     assert!(thief.is_connected() && other.is_connected());
 
     pool.renew();

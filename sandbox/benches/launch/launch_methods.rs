@@ -94,7 +94,9 @@ pub(crate) fn all<'a>(sandbox: &'a Sandbox, work: &Path) -> Vec<LaunchMethod<'a>
             run_job(&mut slot, &program, profile, &["job", "exit", "0"], 0);
         }));
     };
-    let (namespaces, landlock, seccomp) = (false, true, true);
+    let namespaces = false;
+    let landlock = true;
+    let seccomp = true;
     let no_namespaces = Layers::only(namespaces, landlock, seccomp);
     add_sandbox("full, runner", Profile::Runner, 0, None, true);
     add_sandbox("full, native", Profile::Native, 1, None, true);

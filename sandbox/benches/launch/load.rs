@@ -36,7 +36,9 @@ fn time_simultaneous(jobs: u32, prepare: impl Fn(u32) -> Launch + Sync) -> Durat
     thread::scope(|scope| {
         let threads: Vec<_> = (0..jobs)
             .map(|n| {
-                let (barrier, waiting, prepare) = (&barrier, &waiting, &prepare);
+                let barrier = &barrier;
+                let waiting = &waiting;
+                let prepare = &prepare;
                 scope.spawn(move || {
                     let launch = prepare(n);
                     waiting.fetch_add(1, Ordering::SeqCst);

@@ -69,7 +69,8 @@ impl Page {
             let method = methods.find(|method| method.name.starts_with(name));
             method.and_then(|method| method.quantile(0.5))
         };
-        (self.fork_exec, self.bwrap) = (median_of("fork+exec"), median_of("bwrap"));
+        self.fork_exec = median_of("fork+exec");
+        self.bwrap = median_of("bwrap");
         self.text.push_str("|launch|p50 ms|p99 ms|x fork+exec|x bwrap|\n|---|---|---|---|---|\n");
         for method in methods {
             match (method.quantile(0.5), method.quantile(0.99)) {
@@ -89,7 +90,8 @@ impl Page {
             None => "-".to_owned(),
         };
         let p99 = p99.map_or("-".to_owned(), |p99| format!("{:.2}", millis(p99)));
-        let (x_fork, x_bwrap) = (ratio(self.fork_exec), ratio(self.bwrap));
+        let x_fork = ratio(self.fork_exec);
+        let x_bwrap = ratio(self.bwrap);
         let median = millis(median);
         self.text.push_str(&format!("|{name}|{median:.2}|{p99}|{x_fork}|{x_bwrap}|\n"));
     }
@@ -174,7 +176,8 @@ impl Page {
         let sandbox = open(&work.join("real"), file.clone());
         let program = Program::open(&file).unwrap();
         let mut slot = Slot::spawn(sandbox.slot(7).unwrap()).unwrap();
-        let (mut bare, mut sandboxed) = (Vec::new(), Vec::new());
+        let mut bare = Vec::new();
+        let mut sandboxed = Vec::new();
         for _ in 0..60 {
             thread::sleep(PAUSE);
             bare.push(timed(|| {
@@ -192,7 +195,8 @@ impl Page {
                 );
             }));
         }
-        let (bare, sandboxed) = (millis(median(bare)), millis(median(sandboxed)));
+        let bare = millis(median(bare));
+        let sandboxed = millis(median(sandboxed));
         self.text.push_str(&format!(
             "\nThe real `palisade` ({}) as program and launcher, a mode that ends at once: {bare:.2} ms bare, {sandboxed:.2} ms as runner.\n",
             size_label(&file)
@@ -211,7 +215,8 @@ impl Page {
         std::fs::write(&request, 1u32.to_be_bytes()).unwrap();
         // The hidden runner mode, with the engine number `ENGINE_ONNX`.
         let args = ["__runner", "2"];
-        let (mut bare, mut sandboxed) = (Vec::new(), Vec::new());
+        let mut bare = Vec::new();
+        let mut sandboxed = Vec::new();
         let mut bare_stdout = Vec::new();
         for _ in 0..9 {
             bare.push(timed(|| {
@@ -233,7 +238,8 @@ impl Page {
                 assert_eq!(report.stdout, bare_stdout);
             }));
         }
-        let (bare, sandboxed) = (millis(median(bare)), millis(median(sandboxed)));
+        let bare = millis(median(bare));
+        let sandboxed = millis(median(sandboxed));
         self.text.push_str(&format!(
             "\nThe runner's conformance run, same answer to the byte: {bare:.1} ms bare, {sandboxed:.1} ms in the sandbox, ratio {:.3} (goal 1.05).\n",
             sandboxed / bare

@@ -51,7 +51,8 @@ pub(super) fn lock_shared(_: &str) -> Attempt {
 /// Tries to change times and modes of shared files, by path and by descriptor.
 pub(super) fn stamp_shared(_: &str) -> Attempt {
     let cwd = Arg::Int(libc::AT_FDCWD.into());
-    let (none, mode) = (Arg::Int(0), Arg::Int(0o700));
+    let none = Arg::Int(0);
+    let mode = Arg::Int(0o700);
     first_allowed(SHARED.iter().flat_map(|path| {
         let text = Arg::Text(path);
         [

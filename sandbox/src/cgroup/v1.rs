@@ -81,14 +81,18 @@ impl V1 {
 fn own_directory(mounts: &str, own_paths: &str, controller: &str) -> Option<PathBuf> {
     let mount = mounts.lines().find_map(|line| {
         let mut fields = line.split(' ');
-        let (_, point, kind, options) =
-            (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+        let _device = fields.next()?;
+        let point = fields.next()?;
+        let kind = fields.next()?;
+        let options = fields.next()?;
         let is_match = kind == "cgroup" && options.split(',').any(|option| option == controller);
         is_match.then(|| PathBuf::from(point))
     })?;
     let path = own_paths.lines().find_map(|line| {
         let mut fields = line.splitn(3, ':');
-        let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
+        let _hierarchy = fields.next()?;
+        let controllers = fields.next()?;
+        let path = fields.next()?;
         controllers.split(',').any(|name| name == controller).then(|| path.to_owned())
     })?;
     let nested = mount.join(path.trim_start_matches('/'));

@@ -83,7 +83,9 @@ impl V2 {
 fn own_cgroup(mounts: &str, own_paths: &str) -> Option<PathBuf> {
     let mount = mounts.lines().find_map(|line| {
         let mut fields = line.split(' ');
-        let (_, point, kind) = (fields.next()?, fields.next()?, fields.next()?);
+        let _device = fields.next()?;
+        let point = fields.next()?;
+        let kind = fields.next()?;
         (kind == "cgroup2").then(|| PathBuf::from(point))
     })?;
     let path = own_paths.lines().find_map(|line| line.strip_prefix("0::"))?;

@@ -86,7 +86,8 @@ fn run_init(filter: &[sock_filter], status: RawFd, ready_write: RawFd, program_p
 /// Closes all but two descriptors. If init kept a copy of a pipe or socket, the other end would see
 /// end of file only when init exits.
 fn close_all_except(a: RawFd, b: RawFd) {
-    let (low, high) = (a.min(b), a.max(b));
+    let low = a.min(b);
+    let high = a.max(b);
     let ranges = [(0, low - 1), (low + 1, high - 1), (high + 1, c_int::MAX)];
     for (from, to) in ranges {
         if from <= to {

@@ -96,7 +96,8 @@ fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let [empty_root, scratch_root] =
         <[OwnedFd; 2]>::try_from(fds).map_err(|_| WireError::Invalid("Setup needs two roots"))?;
     let move_up = |fd: OwnedFd| sys::duplicate_above(fd.as_fd(), FD_FLOOR).map_err(WireError::Os);
-    let (empty_root, scratch_root) = (move_up(empty_root)?, move_up(scratch_root)?);
+    let empty_root = move_up(empty_root)?;
+    let scratch_root = move_up(scratch_root)?;
     if let Err(errno) = drop_privileges(&setup) {
         let refused = Reply::Refused { stage: SetupStage::Identity, errno };
         wire::send(socket.as_fd(), &refused, &[])?;

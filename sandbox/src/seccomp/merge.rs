@@ -101,7 +101,8 @@ fn build_search(ranges: &[(u32, SyscallVerdict)]) -> Result<SearchTree, String> 
         _ => {
             let (low, high) = ranges.split_at(ranges.len() / 2);
             let middle = high.first().map_or(0, |(number, _)| *number);
-            let (low, high) = (build_search(low)?, build_search(high)?);
+            let low = build_search(low)?;
+            let high = build_search(high)?;
             let distance = low.program.len();
             // A conditional jump skips at most 255 instructions. A longer distance needs an
             // unconditional jump as well.

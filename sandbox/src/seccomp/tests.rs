@@ -256,7 +256,8 @@ fn stacked_and_merged() -> &'static [([BpfProgram; 4], BpfProgram)] {
 #[test]
 fn the_strictest_action_wins_and_among_errnos_the_last() {
     let errno = |number: u32| libc::SECCOMP_RET_ERRNO | number;
-    let (kill, allow) = (libc::SECCOMP_RET_KILL_PROCESS, libc::SECCOMP_RET_ALLOW);
+    let kill = libc::SECCOMP_RET_KILL_PROCESS;
+    let allow = libc::SECCOMP_RET_ALLOW;
     assert_eq!(merge::strictest(&[allow, allow, allow]), allow);
     assert_eq!(merge::strictest(&[kill, errno(38), allow]), kill);
     assert_eq!(merge::strictest(&[allow, errno(38), allow]), errno(38));

@@ -298,7 +298,8 @@ impl<'a> SupervisedRun<'a> {
         let flags = MsgFlags::MSG_DONTWAIT;
         match wire::receive::<Reply>(socket.as_fd(), buffer, flags) {
             Ok((Reply::Started { pid }, mut fds)) => {
-                (self.pid, self.pidfd) = (Some(pid), fds.pop());
+                self.pid = Some(pid);
+                self.pidfd = fds.pop();
                 self.setup = clock::now().saturating_duration_since(self.started);
                 if self.stop_cause.is_some() {
                     self.kill_job();

@@ -128,7 +128,9 @@ fn the_filter_kills_a_job_that_makes_privileged_calls() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn any_allowed_probe_refuses_jobs() {
-    let (namespaces, landlock, seccomp) = (true, true, false);
+    let namespaces = true;
+    let landlock = true;
+    let seccomp = false;
     let config = setup::config().with_layers(Layers::only(namespaces, landlock, seccomp));
     let mut sandbox = Sandbox::probe(config).unwrap();
     let error = sandbox.self_test().unwrap_err();

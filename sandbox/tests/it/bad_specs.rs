@@ -88,10 +88,12 @@ fn invalid_stdin_and_scratch_settings_are_rejected() {
             });
         })
     };
-    let (count, max) = (65, 64);
+    let count = 65;
+    let max = 64;
     let too_many = RunSpecError::TooManyCollectedFiles { count, max };
     assert_eq!(collect_error(65, 1), too_many);
-    let (bytes, max) = (4097, 4096);
+    let bytes = 4097;
+    let max = 4096;
     assert_eq!(collect_error(1, 4097), RunSpecError::CollectBytes { bytes, max });
 }
 

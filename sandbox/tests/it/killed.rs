@@ -153,7 +153,8 @@ fn as_root_launcher_killed_at_any_moment_leaves_nothing() {
     let config = setup::sandbox().slot(INDEX).unwrap();
     let uid = config.uid().expect("only under root does a slot have a user of its own");
     let mut slot = Slot::spawn(config).unwrap();
-    let (mut completed, mut lost) = (0u32, 0u32);
+    let mut completed = 0u32;
+    let mut lost = 0u32;
     for round in 0..60u32 {
         let launcher = slot.launcher_pid().map(u32::cast_signed);
         let killer = thread::spawn(move || {

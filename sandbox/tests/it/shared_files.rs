@@ -15,7 +15,8 @@ use crate::setup;
 const BYTES: u64 = (21 << 20) + 5;
 
 fn convert(slot: &mut Slot, command: &[&str], bytes_max: u64) -> (RunOutcome, Option<SharedFile>) {
-    let (spec, mut source) = (setup::spec(Profile::Runner, command), io::repeat(3).take(BYTES));
+    let spec = setup::spec(Profile::Runner, command);
+    let mut source = io::repeat(3).take(BYTES);
     let (report, file) =
         slot.convert(spec, &mut source, bytes_max, &CancelToken::new().unwrap()).unwrap();
     (report.outcome, file)
@@ -88,7 +89,9 @@ fn no_attack_reaches_a_shared_file() {
 #[test]
 #[ignore = "needs user namespaces"]
 fn the_content_of_a_shared_file_needs_no_filter() {
-    let (namespaces, landlock, seccomp) = (true, true, false);
+    let namespaces = true;
+    let landlock = true;
+    let seccomp = false;
     let layers = Layers::only(namespaces, landlock, seccomp);
     let mut slot = Slot::spawn(setup::sandbox().slot(340).unwrap().with_layers(layers)).unwrap();
     let mut is_blocked = |name| attacks::run_as_runner(&mut slot, name, "").unwrap().blocked;

@@ -14,7 +14,8 @@ use crate::setup;
 
 /// Starts a runner that waits, and calls `look` with its pid.
 fn with_runner<T: Send>(slot: &mut Slot, look: impl FnOnce(i32) -> T + Send) -> T {
-    let (launcher, cancel) = (slot.launcher_pid().unwrap(), CancelToken::new().unwrap());
+    let launcher = slot.launcher_pid().unwrap();
+    let cancel = CancelToken::new().unwrap();
     let is_waiting = |pid: &i32| {
         let title = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);

@@ -57,7 +57,8 @@ impl AttestationStore {
         let config = log_config(dir, chain, segment_bytes);
         let (log, index, _) = RecordLog::open_folding(fs, config, Index::default)?;
         let reader = AttestationReader::new(dir, index, retention);
-        let (unsynced, unsynced_jobs) = (Vec::new(), BTreeMap::new());
+        let unsynced = Vec::new();
+        let unsynced_jobs = BTreeMap::new();
         Ok(Self { log, segment_bytes, reader, unsynced, unsynced_jobs, summarised_below: 0 })
     }
 

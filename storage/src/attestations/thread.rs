@@ -85,7 +85,8 @@ impl AttestationThread {
 
     /// Returns false if the group contains `Stop`.
     fn handle_group(&mut self, group: Vec<AttestationRequest>) -> bool {
-        let (mut replies, mut goes_on) = (PendingReplies::new(), true);
+        let mut replies = PendingReplies::new();
+        let mut goes_on = true;
         let output_bytes = group.iter().map(|request| match request {
             AttestationRequest::Insert { output, .. } => output.len() as u64,
             _ => 0,

@@ -80,7 +80,9 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
     let identity = identity(chain);
     let ordinals = segments(dir)?;
     let (first_segment, tree) = summarized_start(dir, &identity, &ordinals, index);
-    let (mut builder, mut record, mut checkpoint) = (ProofBuilder::new(&tree), None, None);
+    let mut builder = ProofBuilder::new(&tree);
+    let mut record = None;
+    let mut checkpoint = None;
     for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |raw| {
             if raw.kind == RECORD_ENTRY {
@@ -136,11 +138,13 @@ pub fn prove_prefix(
         Reading::Whole => (0, Frontier::new()),
         Reading::Tail => summarized_start(dir, &identity, &ordinals, index),
     };
-    let (mut builder, mut proof) = (ProofBuilder::new(&tree), Vec::new());
+    let mut builder = ProofBuilder::new(&tree);
+    let mut proof = Vec::new();
     for ordinal in ordinals.into_iter().skip(first_segment) {
         let flow = visit_records(dir, ordinal, &identity, |raw| {
             if raw.kind == RECORD_ENTRY {
-                let (leaf, is_target) = (leaf_hash(raw.payload), builder.size() == index);
+                let leaf = leaf_hash(raw.payload);
+                let is_target = builder.size() == index;
                 proof.extend(is_target.then_some(leaf));
                 builder.push(leaf, is_target);
             }
@@ -177,7 +181,8 @@ fn summarized_start(
 impl RecordProof {
     /// Whether the path leads to the root in the checkpoint. In a damaged log it does not.
     fn is_valid(&self) -> bool {
-        let (leaf, index) = (self.record.leaf_hash(), self.record.seq);
+        let leaf = self.record.leaf_hash();
+        let index = self.record.seq;
         parse(&self.checkpoint).is_some_and(|checkpoint| {
             let root = root_of_path(leaf, index, checkpoint.size, &self.path);
             root == Some(checkpoint.root)

@@ -102,7 +102,8 @@ mod tests {
         let is_proved = |older_size: u64, size: u64, changed: Option<u64>| {
             let leaf = |index: u64| leaf_hash(&index.to_be_bytes());
             let new_leaf = |index| leaf(if changed == Some(index) { u64::MAX } else { index });
-            let (mut older, mut newer) = (Frontier::new(), Frontier::new());
+            let mut older = Frontier::new();
+            let mut newer = Frontier::new();
             let mut builder = ProofBuilder::new(&Frontier::new());
             (0..older_size).for_each(|index| older.push(leaf(index)));
             for index in 0..size {

@@ -149,7 +149,8 @@ impl Catalog {
     ) -> bool {
         let Some(stored) = self.manifests.get_mut(&(class, root)) else { return false };
         if class == BlobClass::Input && sender.account().is_some() {
-            (stored.sender, stored.written) = (Some(sender), palisade_clock::steady_wall());
+            stored.sender = Some(sender);
+            stored.written = palisade_clock::steady_wall();
         }
         self.order.touch(Key::Manifest(class, root));
         true
@@ -163,7 +164,8 @@ impl BlobStore {
     /// When it is too long, there is no space, or writing fails. [`BlobError::WrongHash`] when the key
     /// is not its hash, and also when it begins with the tag of a manifest's root.
     pub fn put_chunk(&self, sender: Sender, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
-        let (length, counted) = (bytes.len(), counted_bytes(bytes.len()));
+        let length = bytes.len();
+        let counted = counted_bytes(bytes.len());
         if length > CHUNK_BYTES {
             return Err(BlobError::TooLong { found: length });
         }
@@ -277,8 +279,8 @@ impl BlobStore {
         bytes: &[u8],
         chunks: Option<&[Chunk]>,
     ) -> Result<Vec<Digest>, BlobError> {
-        let (layout, &CheckedManifest { class, root, ref file, length }) =
-            (&self.0.layout, manifest);
+        let layout = &self.0.layout;
+        let &CheckedManifest { class, root, ref file, length } = manifest;
         let assembled = chunks.map(|chunks| self.join(file, chunks)).transpose()?.flatten();
         if let (Some(chunks), None) = (chunks, &assembled) {
             return self.keep_intact(sender, manifest, chunks);
@@ -293,7 +295,8 @@ impl BlobStore {
                     .map_err(io_error("store"))?;
             }
             let renamed = fs::rename(&written.path, layout.manifest(class, &root));
-            let (file, sender) = (file.clone(), Some(sender));
+            let file = file.clone();
+            let sender = Some(sender);
             catalog.add_manifest(
                 class,
                 root,
@@ -347,7 +350,8 @@ impl BlobStore {
         manifest: &CheckedManifest,
         chunks: &[Chunk],
     ) -> Result<Vec<Digest>, BlobError> {
-        let (mut intact, mut damaged) = (Vec::new(), Vec::new());
+        let mut intact = Vec::new();
+        let mut damaged = Vec::new();
         for (chunk, &key) in chunks.iter().zip(&manifest.file.chunks) {
             match sha256(&chunk.read()?) == key {
                 true => intact.push((key, Chunk { copies: 1, ..chunk.clone() })),

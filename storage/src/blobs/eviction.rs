@@ -117,7 +117,8 @@ impl BlobStore {
     /// a flood of uploads between the admission of its job and the next block, which pins it.
     #[must_use]
     pub fn renew_input(&self, root: Digest) -> bool {
-        let (order, key) = (&mut self.catalog().order, Key::Manifest(BlobClass::Input, root));
+        let order = &mut self.catalog().order;
+        let key = Key::Manifest(BlobClass::Input, root);
         let Some(place) = order.places.get(&key) else { return false };
         match order.uploads.get(place).copied() {
             Some(upload) => order.add_upload(key, upload.account, upload.bytes),

@@ -299,7 +299,8 @@ fn load_chunks(layout: &Layout, catalog: &mut Catalog) -> io::Result<()> {
         let metadata = file.path.metadata()?;
         match (file.chunk_key(), usize::try_from(metadata.len())) {
             (Some((sender, key)), Ok(length @ 1..=CHUNK_BYTES)) => {
-                let (file, written) = (Arc::new(file), written_at(&metadata)?);
+                let file = Arc::new(file);
+                let written = written_at(&metadata)?;
                 catalog.add_chunk(sender, key, Chunk { file, length, copies: 1, written });
             }
             _ => catalog.deleted_chunks += 1,
@@ -320,8 +321,8 @@ fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<
             && *path == layout.manifest(manifest.class, &manifest.root)
             && layout.file(class, &manifest.file.sha256).exists()
         {
-            let (CheckedManifest { root, file, length, .. }, written) =
-                (manifest, written_at(&metadata)?);
+            let CheckedManifest { root, file, length, .. } = manifest;
+            let written = written_at(&metadata)?;
             found.push((written, root, file.sha256));
             catalog.add_manifest(
                 class,

@@ -67,7 +67,8 @@ impl BlobStore {
         bytes: &[u8],
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
-        let (root, size) = (manifest.root, manifest.file.size);
+        let root = manifest.root;
+        let size = manifest.file.size;
         if let Sender::Peers(registered) = sender
             && registered != root
         {
@@ -87,7 +88,8 @@ impl BlobStore {
             return Ok((root, missing));
         }
         let mut catalog = self.catalog();
-        let (used, capacity) = (catalog.reserved_bytes(), self.measure_capacity(&catalog)?);
+        let used = catalog.reserved_bytes();
+        let capacity = self.measure_capacity(&catalog)?;
         let needed = capacity_for_models(used + size, size) - used;
         if !is_begun && used + needed > capacity {
             return Err(BlobError::NoSpace { needed, used, capacity });

@@ -27,7 +27,8 @@ impl Heights {
         };
         while let Some((begin, end)) = touching(&self.runs, first, last) {
             self.runs.remove(&begin);
-            (first, last) = (first.min(begin), last.max(end));
+            first = first.min(begin);
+            last = last.max(end);
         }
         self.runs.insert(first, last);
     }
@@ -116,7 +117,8 @@ mod tests {
             removed in (1..120_u64, 0..40_u64),
             queried in 0..160_u64,
         ) {
-            let (mut heights, mut model) = (Heights::default(), BTreeSet::new());
+            let mut heights = Heights::default();
+            let mut model = BTreeSet::new();
             for (first, length) in runs {
                 heights.insert_run(first, first + length);
                 model.extend(first..=first + length);

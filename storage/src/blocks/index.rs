@@ -136,7 +136,8 @@ impl RecordFold for BlockIndex {
         let Some(highest) = self.highest.get(&ordinal) else {
             return;
         };
-        let (mut heights, mut offsets) = (Heights::default(), Vec::new());
+        let mut heights = Heights::default();
+        let mut offsets = Vec::new();
         for (height, at) in self.open.iter().filter(|(_, at)| at.ordinal == ordinal) {
             heights.insert(*height);
             // Segments are shorter than 4 GiB. A block beyond that would be reported as damaged.
@@ -222,7 +223,8 @@ mod tests {
             segments in prop::collection::vec((1..300_u64, 1..40_u64), 1..6),
             closed in 0..6_u32,
         ) {
-            let (mut index, mut restored) = (BlockIndex::default(), BlockIndex::default());
+            let mut index = BlockIndex::default();
+            let mut restored = BlockIndex::default();
             let mut model = BTreeMap::new();
             for (ordinal, (first, length)) in (0..).zip(segments) {
                 for height in first..first + length {

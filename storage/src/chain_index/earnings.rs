@@ -54,7 +54,8 @@ impl DailyEarning {
     /// Identifies the sum among those of its day, and does not change while it grows.
     #[must_use]
     pub fn id(&self) -> Digest {
-        let (first_height, last_height) = (Height::ZERO, Height::ZERO);
+        let first_height = Height::ZERO;
+        let last_height = Height::ZERO;
         let earning = Earning { amount: Amount::ZERO, ..self.earning };
         sha256(&encode(&Self { first_height, last_height, earning, ..*self }))
     }
@@ -105,7 +106,8 @@ impl Summed {
                 self.gap = was_complete.then(|| (self.through.next(), height.previous()));
                 self.from_ms = next_day(time_ms);
             }
-            (self.through, self.through_ms) = (height, time_ms);
+            self.through = height;
+            self.through_ms = time_ms;
             return true;
         }
         let Some((_, last)) = self.gap.filter(|(first, _)| *first == height) else { return false };
@@ -140,7 +142,8 @@ pub(super) fn add(blocks: Vec<BlockEarnings>, kv: &dyn Kv, batch: &mut Batch) ->
     if blocks.is_empty() {
         return Ok(());
     }
-    let (mut summed, mut sums) = (Summed::read(kv)?, BTreeMap::<_, DailyEarning>::new());
+    let mut summed = Summed::read(kv)?;
+    let mut sums = BTreeMap::<_, DailyEarning>::new();
     for BlockEarnings { height, time_ms, earnings } in blocks {
         if !summed.insert(height, time_ms) {
             continue;
@@ -193,7 +196,8 @@ impl ChainIndex {
         start.extend(after.into_iter().flat_map(|id| id.0.into_iter().chain([0])));
         self.kv.with(|kv| {
             let before = Summed::read(kv)?;
-            let (mut sums, mut day) = (Vec::new(), day_of(from).max(before.from_ms));
+            let mut sums = Vec::new();
+            let mut day = day_of(from).max(before.from_ms);
             while sums.len() < limit
                 && let Some(DailyEarning { day_ms, .. }) = first_sum_from(kv, day)?
             {

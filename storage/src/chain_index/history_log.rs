@@ -130,15 +130,19 @@ impl HistoryLog {
             batch.put(key, end.highest.0.to_be_bytes().to_vec())?;
             *end = LogEnd { segment: end.segment + 1, ..LogEnd::default() };
         }
-        let (segment, start, mut appended) = (end.segment, end.offset, Vec::new());
+        let segment = end.segment;
+        let start = end.offset;
+        let mut appended = Vec::new();
         for NewBlock { height, history } in blocks {
             let bytes = lz4_flex::block::compress_prepend_size(&encode(&history));
             let history = if bytes.len() <= INLINE_BYTES_MAX {
                 Location::Inline(bytes)
             } else {
                 let len = u32::try_from(bytes.len()).map_err(|_| DAMAGED)?;
-                let (offset, crc) = (end.offset, crc32c::crc32c(&bytes));
-                (end.offset, end.highest) = (offset + u64::from(len), end.highest.max(height));
+                let offset = end.offset;
+                let crc = crc32c::crc32c(&bytes);
+                end.offset = offset + u64::from(len);
+                end.highest = end.highest.max(height);
                 appended.extend(bytes);
                 Location::InSegment { segment, offset, len, crc }
             };

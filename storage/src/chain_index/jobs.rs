@@ -81,8 +81,8 @@ impl ChainIndex {
 
     /// Ids of jobs from `first` through `last`, in ascending order, at most `limit`.
     pub fn jobs_between(&self, first: &JobId, last: &JobId, limit: usize) -> Result<Vec<JobId>> {
-        let (mut from, to) =
-            (JobHeight::new(first, Height::ZERO), JobHeight::new(last, Height::MAX));
+        let mut from = JobHeight::new(first, Height::ZERO);
+        let to = JobHeight::new(last, Height::MAX);
         self.kv.with(|kv| {
             let mut found = BTreeSet::new();
             while found.len() < limit
@@ -114,7 +114,8 @@ impl ChainIndex {
                 None => return Ok(Vec::new()),
             }
         }
-        let (prefix, first) = (key_of(kind::QUEUED, &[]), queued_key(before.height));
+        let prefix = key_of(kind::QUEUED, &[]);
+        let first = queued_key(before.height);
         self.kv.with(|kv| {
             let mut found = Vec::new();
             // Each of these blocks adds a job, except perhaps that of `after`.

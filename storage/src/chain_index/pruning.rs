@@ -37,7 +37,8 @@ impl IndexHeader {
 
 /// The first keys of a kind whose heights are below `first`.
 fn keys_below(kind: u8, first: Height, kv: &dyn Kv) -> Result<Vec<Vec<u8>>, StoreError> {
-    let (end, mut rows) = (key_of(kind, &[&first.0.to_be_bytes()]), Vec::new());
+    let end = key_of(kind, &[&first.0.to_be_bytes()]);
+    let mut rows = Vec::new();
     kv.scan(&key_of(kind, &[]), &mut |key, _| {
         if key >= end.as_slice() || rows.len() >= HEIGHTS_PER_STEP {
             return Flow::Break(());

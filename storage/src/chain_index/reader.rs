@@ -123,7 +123,8 @@ impl ChainIndex {
     /// block that is kept, below which pruning removes rows.
     pub fn complete_from(&self, first: Height) -> Result<Height> {
         let Coverage { last, missing_through } = self.progress.get();
-        let (prefix, from) = (key_of(kind::HEIGHT, &[]), first.max(missing_through.next()));
+        let prefix = key_of(kind::HEIGHT, &[]);
+        let from = first.max(missing_through.next());
         let height_of = |key: &[u8], _: &[u8]| {
             key.last_chunk().map(|height| Height(u64::from_be_bytes(*height))).ok_or(DAMAGED)
         };

@@ -95,7 +95,8 @@ impl IndexRows {
         records: BTreeMap<JobId, Vec<u8>>,
         results: BlockResults,
     ) {
-        let (height_bytes, mut has_queued) = (height.0.to_be_bytes(), false);
+        let height_bytes = height.0.to_be_bytes();
+        let mut has_queued = false;
         for (index, event) in (0_u32..).zip(events) {
             match event {
                 Event::Queued { .. } => has_queued = true,
@@ -128,7 +129,8 @@ impl IndexRows {
 
     /// Adds accepted evidence under the id of the event that reports it.
     pub fn evidence(&mut self, id: EventId, evidence: &IndexedEvidence) {
-        let (height, index) = (id.height.0.to_be_bytes(), id.index.to_be_bytes());
+        let height = id.height.0.to_be_bytes();
+        let index = id.index.to_be_bytes();
         self.put(kind::EVIDENCE, &[&height, &index], encode(evidence));
     }
 
@@ -156,7 +158,8 @@ impl IndexRows {
         }
         earnings::add(self.earnings, kv, batch)?;
         log.append(self.blocks, batch, &mut header.log_end)?;
-        let (runs, last) = (&mut header.runs, header.coverage.last);
+        let runs = &mut header.runs;
+        let last = header.coverage.last;
         runs.txs.add(kv, batch, self.txs, last)?;
         runs.accounts.add(kv, batch, self.accounts, last)?;
         runs.blocks.add(kv, batch, self.block_ids, last)?;

@@ -213,9 +213,11 @@ pub(super) fn between<E: Entry>(
     (first, last): (E::Key, E::Key),
     limit: usize,
 ) -> Result<Vec<E>, StoreError> {
-    let (mut found, mut from) = (Vec::new(), Run::first(E::KIND, 0));
+    let mut found = Vec::new();
+    let mut from = Run::first(E::KIND, 0);
     while let Some(run) = from.find_next(kv)? {
-        let (mut found_in_run, mut outcome) = (0, Ok(()));
+        let mut found_in_run = 0;
+        let mut outcome = Ok(());
         kv.scan_from(&run.key(&[]), &run.key(&encode(&first)), &mut |_, value| {
             let Ok(Row(row)) = decode_canonical::<Row<E>>(value) else {
                 outcome = Err(DAMAGED);
@@ -279,7 +281,8 @@ mod tests {
 
     #[test]
     fn runs_behave_like_a_btree_map_across_merges() {
-        let (kv, mut runs) = (MemKv::new(), Runs::default());
+        let kv = MemKv::new();
+        let mut runs = Runs::default();
         let mut model = BTreeMap::new();
         for number in 0..400_u64 {
             let txs = number * 10..number * 10 + number % 7;
@@ -309,13 +312,15 @@ mod tests {
     /// Method: each commit adds a height, moves few entries, and prunes all but the last 100 heights.
     #[test]
     fn pruning_keeps_the_entries_of_stored_blocks() {
-        let (kv, mut runs) = (MemKv::new(), Runs::default());
+        let kv = MemKv::new();
+        let mut runs = Runs::default();
         for height in 0..600_u64 {
             let mut batch = Batch::new();
             runs.merge::<TxEntry>(&kv, &mut batch, 6).unwrap();
             runs.add_run(&mut batch, (height * 3..height * 3 + 3).map(entry).collect()).unwrap();
             kv.commit(&batch).unwrap();
-            let (first, mut batch) = (Height(height).minus(100), Batch::new());
+            let first = Height(height).minus(100);
+            let mut batch = Batch::new();
             runs.prune::<TxEntry>(first, &kv, &mut batch).unwrap();
             kv.commit(&batch).unwrap();
             let found = between::<TxEntry>(&kv, (MIN_ID, MAX_ID), usize::MAX).unwrap();
@@ -329,7 +334,8 @@ mod tests {
     /// at the same time. Consecutive commits overlap by one transaction, which is thus indexed twice.
     #[test]
     fn every_entry_is_found_once_during_a_merge() {
-        let (kv, mut runs) = (MemKv::new(), Runs::default());
+        let kv = MemKv::new();
+        let mut runs = Runs::default();
         let mut expected = Vec::new();
         for number in 0..600_u64 {
             let mut txs: Vec<TxEntry> = (number * 3..number * 3 + 4).map(entry).collect();
@@ -355,7 +361,8 @@ mod tests {
     /// of entries. Method: fill level 0 with long runs, then count the entries that small commits move.
     #[test]
     fn long_runs_are_merged_in_steps() {
-        let (kv, mut runs) = (MemKv::new(), Runs::default());
+        let kv = MemKv::new();
+        let mut runs = Runs::default();
         let run_len = 4_200;
         for number in 0..17 {
             commit(&kv, &mut runs, number * run_len..(number + 1) * run_len);

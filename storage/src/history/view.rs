@@ -39,7 +39,8 @@ pub(super) fn size_for(tile: Tile) -> u64 {
 
 /// The subtrees whose roots are the hashes of a tile.
 pub(super) fn entries(tile: Tile) -> impl Iterator<Item = Subtree> {
-    let (level, first) = (u32::from(tile.level) * TILE_HEIGHT, tile.index << TILE_HEIGHT);
+    let level = u32::from(tile.level) * TILE_HEIGHT;
+    let first = tile.index << TILE_HEIGHT;
     (first..first + u64::from(tile.width)).map(move |index| Subtree { level, index })
 }
 
@@ -153,7 +154,8 @@ impl<'a> View<'a> {
     /// # Errors
     /// [`HistoryError::Mismatch`] if no combination is right.
     pub(super) fn assemble(&mut self, tile: Tile) -> Result<Vec<u8>> {
-        let (expected, folder) = (self.expected(tile)?, self.folder);
+        let expected = self.expected(tile)?;
+        let folder = self.folder;
         let mut derived = BTreeMap::new();
         let mut derive = |entry| *derived.entry(entry).or_insert_with(|| self.derive(entry));
         let names = std::iter::once(tile.full()).chain(folder.partials(tile));

@@ -117,11 +117,13 @@ impl History {
     /// Writes the leaves of all indexed blocks, and then their checkpoint. The history thread does
     /// this once a second.
     pub fn flush(&self) -> Result<()> {
-        let (mut writer, folder) = (lock(&self.0.writer), &self.0.folder);
+        let mut writer = lock(&self.0.writer);
+        let folder = &self.0.folder;
         if self.0.blocks.start.get().is_none() {
             return Ok(());
         }
-        let (mut view, size) = (self.view(), self.size());
+        let mut view = self.view();
+        let size = self.size();
         let since = view.frontier.size();
         if size > since {
             view.frontier = self.0.blocks.frontier(size)?.ok_or(HistoryError::Unknown { size })?;
@@ -142,7 +144,8 @@ impl History {
 
     /// Continues the check of the tiles with which the node has started.
     fn check(&self, unchecked: &mut impl Iterator<Item = Tile>) -> Result<()> {
-        let (mut writer, mut view) = (lock(&self.0.writer), self.view());
+        let mut writer = lock(&self.0.writer);
+        let mut view = self.view();
         let deadline = palisade_clock::now() + WORK_TIME_MAX;
         // Each flush checks the partial tiles.
         while palisade_clock::now() < deadline
@@ -165,7 +168,8 @@ impl History {
     fn preserve_leaves(&self, leaves: Range<u64>) -> Result<()> {
         self.flush()?;
         for index in leaves.start >> TILE_HEIGHT..=leaves.end >> TILE_HEIGHT {
-            let (mut writer, mut view) = (lock(&self.0.writer), self.view());
+            let mut writer = lock(&self.0.writer);
+            let mut view = self.view();
             let Some(tile) = Tile::at(0, index, view.frontier.size()) else {
                 break;
             };
@@ -184,8 +188,10 @@ impl History {
     /// Tries to restore the next missing tiles from kept blocks and from the files that are there now.
     /// Returns at most `limit` tiles that only a peer can supply, and that [`Self::insert`] can check.
     pub fn repair(&self, limit: usize) -> Result<Vec<Tile>> {
-        let (mut writer, mut view) = (lock(&self.0.writer), self.view());
-        let (deadline, mut wanted) = (palisade_clock::now() + WORK_TIME_MAX, Vec::new());
+        let mut writer = lock(&self.0.writer);
+        let mut view = self.view();
+        let deadline = palisade_clock::now() + WORK_TIME_MAX;
+        let mut wanted = Vec::new();
         while let Some(tile) = self.next_missing(writer.last_repaired, view.frontier.size())
             && !wanted.contains(&tile)
         {
@@ -218,7 +224,8 @@ impl History {
         if !self.read(size_for(tile), |view| view.expected(tile))?.matches(bytes) {
             return Err(HistoryError::Mismatch(tile));
         }
-        let (mut writer, mut view) = (lock(&self.0.writer), self.view());
+        let mut writer = lock(&self.0.writer);
+        let mut view = self.view();
         self.0.folder.write(tile, bytes)?;
         if let Some(current) = Position::of(tile).tile(view.frontier.size()) {
             self.settle(&mut writer, &mut view, current)?;

@@ -114,7 +114,8 @@ pub fn decode_segment_header(identity: &Identity, bytes: &[u8]) -> Result<u64, H
     if format != FORMAT {
         return Err(HeaderError::NewerFormat { found: format });
     }
-    let (found, expected) = (kind, identity.kind as u8);
+    let found = kind;
+    let expected = identity.kind as u8;
     if found != expected {
         return Err(HeaderError::OtherKind { found, expected });
     }

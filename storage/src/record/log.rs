@@ -161,7 +161,8 @@ impl RecordLog {
     ) -> Result<(Self, F, LogReport), LogError> {
         let needed = SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + config.identity.payload_bytes_max;
         if config.segment_bytes < needed as u64 {
-            let (found, needed) = (config.segment_bytes, needed as u64);
+            let found = config.segment_bytes;
+            let needed = needed as u64;
             return Err(LogError::SegmentTooSmall { found, needed });
         }
         make_dir(fs.as_ref(), &config.dir)?;

@@ -44,7 +44,8 @@ impl RecordSpan {
     /// Extends the range of a segment by its next record.
     pub(super) fn extend(spans: &mut BTreeMap<u32, Self>, ordinal: u32, seq: u64, end: u64) {
         let span = spans.entry(ordinal).or_insert(Self { first_seq: seq, last_seq: seq, end });
-        (span.last_seq, span.end) = (seq, end);
+        span.last_seq = seq;
+        span.end = end;
     }
 }
 

@@ -146,7 +146,8 @@ impl<'a> StoppedSignState<'a> {
     /// When the import is another signer's, or reading or writing fails.
     pub fn import(&self, import: &SignStateExport) -> Result<Imported, SignStateError> {
         if import.identity.chain != self.identity.chain {
-            let (expected, found) = (self.identity.chain, import.identity.chain);
+            let expected = self.identity.chain;
+            let found = import.identity.chain;
             return Err(SignStateError::OtherChain { expected, found });
         }
         if import.identity.public_key != self.identity.public_key {
@@ -174,11 +175,13 @@ impl<'a> StoppedSignState<'a> {
         &self,
         attestations: &BTreeMap<JobId, Attestation>,
     ) -> Result<(usize, Vec<JobId>), SignStateError> {
-        let (fs, dir) = (Arc::clone(&self.fs), self.data.join(ATTESTATIONS));
+        let fs = Arc::clone(&self.fs);
+        let dir = self.data.join(ATTESTATIONS);
         let chain = self.identity.chain;
         let mut stored =
             AttestationStore::open(fs, &dir, chain, SMALL_SEGMENT_BYTES, Duration::MAX)?;
-        let (mut added, mut conflicts) = (0, Vec::new());
+        let mut added = 0;
+        let mut conflicts = Vec::new();
         for (job, attestation) in attestations {
             match stored.get(job, attestation.started)? {
                 Some(first) if first == *attestation => {}

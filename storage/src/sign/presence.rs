@@ -47,7 +47,8 @@ impl Presence {
     /// Records that this host is the only signer now. There is no sync, because a reboot voids the
     /// record anyway.
     pub(crate) fn record(&self, sign_state: &SignState) -> io::Result<()> {
-        let (writes, now_ms) = (sign_state.writes(), since_boot()?.as_millis());
+        let writes = sign_state.writes();
+        let now_ms = since_boot()?.as_millis();
         let identity = &self.identity;
         let text =
             format!("identity={identity}\nsign_state_writes={writes}\nsince_boot_ms={now_ms}\n");

@@ -32,7 +32,8 @@ impl SnapshotDownload {
     pub fn resume(store: &SnapshotStore) -> Result<(Self, BTreeSet<Digest>), SnapshotStoreError> {
         let dir = store.0.dir.join(UNFINISHED);
         fs::create_dir_all(&dir).map_err(io_error("create"))?;
-        let (mut stored, mut stored_bytes) = (BTreeSet::new(), 0);
+        let mut stored = BTreeSet::new();
+        let mut stored_bytes = 0;
         for entry in fs::read_dir(&dir).map_err(io_error("list"))?.flatten() {
             let path = entry.path();
             let bytes = fs::read(&path).map_err(io_error("read"))?;

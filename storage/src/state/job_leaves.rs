@@ -96,7 +96,8 @@ impl JobLeaves {
             return Ok((log, Vec::new()));
         };
         let extent: Extent = decode_canonical(&extent).map_err(|_| DAMAGED)?;
-        (log.extent, log.first_file) = (extent, extent.first);
+        log.extent = extent;
+        log.first_file = extent.first;
         log.discard_uncommitted().map_err(|error| log.io_error("recover", error))?;
         log.segments.clear();
         let mut leaves = BTreeMap::new();
@@ -136,7 +137,8 @@ impl JobLeaves {
     /// The changes in a segment, oldest first.
     fn read(&self, segment: u32) -> Result<Vec<LeafChange>, StoreError> {
         let file = fs::read(self.path(segment)).map_err(|error| self.io_error("read", error))?;
-        let (mut rest, mut changes) = (file.as_slice(), Vec::new());
+        let mut rest = file.as_slice();
+        let mut changes = Vec::new();
         while !rest.is_empty() {
             let len = u32::from_be_bytes(take_array(&mut rest).ok_or(DAMAGED)?);
             let crc = u32::from_be_bytes(take_array(&mut rest).ok_or(DAMAGED)?);
@@ -167,8 +169,8 @@ impl JobLeaves {
     /// The leaves of the oldest segment, if they keep too many obsolete changes in the log.
     fn leaves_to_move(&self) -> Result<BTreeMap<Vec<u8>, Option<Vec<u8>>>, StoreError> {
         let changes: usize = self.segments.iter().map(|segment| segment.changes).sum();
-        let (first, is_sparse) =
-            (self.extent.first, changes > CHANGES_PER_LEAF_MAX * self.newest.len());
+        let first = self.extent.first;
+        let is_sparse = changes > CHANGES_PER_LEAF_MAX * self.newest.len();
         if !is_sparse || first == self.extent.last || self.segments[0].leaves == 0 {
             return Ok(BTreeMap::new());
         }
@@ -192,10 +194,12 @@ impl JobLeaves {
         let mut changes = self.leaves_to_move()?;
         changes.extend(new);
         if self.extent.bytes >= SEGMENT_BYTES {
-            (self.extent.last, self.extent.bytes) = (self.extent.last + 1, 0);
+            self.extent.last = self.extent.last + 1;
+            self.extent.bytes = 0;
             self.segments.push_back(Segment::default());
         }
-        let (mut changes, mut bytes) = (changes.into_iter().peekable(), Vec::new());
+        let mut changes = changes.into_iter().peekable();
+        let mut bytes = Vec::new();
         while changes.peek().is_some() {
             let record = Changes(changes.by_ref().take(RECORD_CHANGES_MAX).collect());
             for (key, value) in &record.0 {
@@ -249,8 +253,10 @@ mod tests {
     /// leaf is never deleted. Method: every seventh commit is preceded by a crash after an append.
     #[test]
     fn committed_leaves_survive_crashes_and_old_segments_go() {
-        let (dir, kv) = (tempfile::tempdir().unwrap(), MemKv::new());
-        let (mut log, mut expected) = (JobLeaves::new(dir.path()), BTreeMap::new());
+        let dir = tempfile::tempdir().unwrap();
+        let kv = MemKv::new();
+        let mut log = JobLeaves::new(dir.path());
+        let mut expected = BTreeMap::new();
         for step in 0..200 {
             if step % 7 == 0 {
                 log.append(vec![put(leaf(999, step)), (leaf(0, 0).0, None)], &mut Batch::new())

@@ -190,7 +190,8 @@ fn a_running_store_deletes_expired_outputs_and_audits_that() {
     let config =
         StorageConfig { output_retention: Duration::from_millis(1), ..config(home.path()) };
     let (storage, _) = open_with(config, home.path()).unwrap();
-    let (handle, dir) = (storage.handle(), home.path().join("data/attestations"));
+    let handle = storage.handle();
+    let dir = home.path().join("data/attestations");
     let records = handle.audit_size();
     attest(&handle, 1, b"private output");
     assert!(is_on_disk(&dir, b"private output"));
@@ -253,7 +254,9 @@ fn records_and_summaries_have_stable_bytes() {
         fuel: Fuel(4),
         trace_hash: Digest([5; 32]),
     };
-    let (job, client, trace) = (JobId(Digest([1; 32])), Address([2; 20]), Trace(Digest([6; 32])));
+    let job = JobId(Digest([1; 32]));
+    let client = Address([2; 20]);
+    let trace = Trace(Digest([6; 32]));
     let attestation = Attestation { job, started: Height(8), client, answer, trace };
     store.insert(attestation, &vec![9; CHUNK_BYTES + 1], TimeMs(7)).unwrap();
     store.sync().unwrap();

@@ -295,7 +295,8 @@ fn records_that_a_power_cut_can_lose_are_not_anchored() {
 #[test]
 fn a_change_of_the_key_verifies_only_if_it_is_recorded() {
     let new_key = || SecretKey::from_bytes(&[9; 32]).unwrap();
-    let (from, to) = (key().public(), new_key().public());
+    let from = key().public();
+    let to = new_key().public();
     let dir = tempfile::tempdir().unwrap();
     let anchor = extend(dir.path(), key(), 0..2);
     let with_new_key = ExpectedLog { signer: Some(to), ..expected(Some(anchor)) };

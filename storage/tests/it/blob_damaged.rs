@@ -77,7 +77,8 @@ fn a_damaged_model_gives_no_file_proof() {
 #[test]
 fn an_opened_file_is_deleted_only_once_the_store_has_seen_its_damage() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, mut bytes) = (open(dir.path()), noise(3, CHUNK_BYTES + 10));
+    let store = open(dir.path());
+    let mut bytes = noise(3, CHUNK_BYTES + 10);
     let root = upload_model(&store, client(1), &bytes);
     store.verify_file(Model, root).unwrap();
     let path = dir.path().join(format!("models/{}", sha256(&bytes)));
@@ -101,10 +102,11 @@ fn an_opened_file_is_deleted_only_once_the_store_has_seen_its_damage() {
 #[test]
 fn a_read_error_does_not_delete_a_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(7, 1_000));
+    let store = open(dir.path());
+    let bytes = noise(7, 1_000);
     let root = upload_model(&store, client(1), &bytes);
-    let (file, aside) =
-        (dir.path().join(format!("models/{}", sha256(&bytes))), dir.path().join("aside"));
+    let file = dir.path().join(format!("models/{}", sha256(&bytes)));
+    let aside = dir.path().join("aside");
     fs::rename(&file, &aside).unwrap();
     fs::create_dir(&file).unwrap();
     let error = store.chunk(Model, root, 0).unwrap_err();
@@ -117,7 +119,8 @@ fn a_read_error_does_not_delete_a_file() {
 #[test]
 fn chunk_offsets_must_be_aligned_and_within_the_file() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(4, CHUNK_BYTES + 10));
+    let store = open(dir.path());
+    let bytes = noise(4, CHUNK_BYTES + 10);
     let root = upload_model(&store, client(1), &bytes);
     let read = |offset| store.model_chunk(sha256(&bytes), offset);
     assert_eq!(read(CHUNK_BYTES as u64).unwrap().bytes, bytes[CHUNK_BYTES..]);
@@ -130,7 +133,8 @@ fn chunk_offsets_must_be_aligned_and_within_the_file() {
 #[test]
 fn a_file_is_assembled_of_its_chunks() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(5, 2 * CHUNK_BYTES + 100));
+    let store = open(dir.path());
+    let bytes = noise(5, 2 * CHUNK_BYTES + 100);
     let file = FileDigest::of(&bytes);
     let put = || store.put_manifest(client(1), &model("m", file.clone())).unwrap();
     for (index, chunk) in bytes.chunks(CHUNK_BYTES).enumerate().rev() {
@@ -147,7 +151,8 @@ fn a_file_is_assembled_of_its_chunks() {
 #[test]
 fn a_false_manifest_is_refused_and_uses_up_its_chunks() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(6, 2 * CHUNK_BYTES));
+    let store = open(dir.path());
+    let bytes = noise(6, 2 * CHUNK_BYTES);
     let good = FileDigest::of(&bytes);
     let put =
         |file: &FileDigest| store.put_manifest(client(1), &model("m", file.clone())).unwrap_err();

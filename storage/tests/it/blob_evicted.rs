@@ -27,11 +27,10 @@ fn flood(store: &BlobStore) {
 fn a_flood_of_uploads_evicts_only_other_uploads() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
-    let (cached, unused) = (
-        upload_input(&store, client(1), &file(1, 2)),
-        upload_input(&store, client(1), &file(2, 1)),
-    );
-    let (needed, fetched) = (upload_input(&store, client(1), &file(3, 1)), file(4, 1));
+    let cached = upload_input(&store, client(1), &file(1, 2));
+    let unused = upload_input(&store, client(1), &file(2, 1));
+    let needed = upload_input(&store, client(1), &file(3, 1));
+    let fetched = file(4, 1);
     let manifest = model("m", FileDigest::of(&fetched));
     let root = store.put_manifest(client(1), &manifest).unwrap().0;
     store.retain(pinning(&[cached]));
@@ -60,7 +59,8 @@ fn the_quota_of_an_account_is_freed_by_its_jobs() {
 #[test]
 fn a_file_counts_with_its_size_however_few_chunks_it_has() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, zeros) = (open(dir.path()), vec![0; 7 << 20]);
+    let store = open(dir.path());
+    let zeros = vec![0; 7 << 20];
     send_chunks(&store, client(1), &zeros).unwrap();
     let refused = store.put_manifest(client(1), &model("m", FileDigest::of(&zeros)));
     assert!(matches!(refused, Err(BlobError::UploadQuota { .. })), "{refused:?}");
@@ -93,7 +93,8 @@ fn the_least_recently_used_file_is_evicted_but_never_a_registered_model() {
 #[test]
 fn parallel_uploads_of_one_model_need_its_quota_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), file(1, 5));
+    let store = open(dir.path());
+    let bytes = file(1, 5);
     let manifest = model("m", FileDigest::of(&bytes));
     (0..2).for_each(|_| send_chunks(&store, client(1), &bytes).unwrap());
     std::thread::scope(|scope| {

@@ -22,7 +22,8 @@ fn register(store: &BlobStore, manifest: &[u8]) -> (Digest, Sender) {
 #[test]
 fn after_a_crash_only_unsent_and_damaged_chunks_are_missing() {
     let bytes = noise(1, 3 * CHUNK_BYTES);
-    let (file, chunks) = (FileDigest::of(&bytes), Vec::from_iter(bytes.chunks(CHUNK_BYTES)));
+    let file = FileDigest::of(&bytes);
+    let chunks = Vec::from_iter(bytes.chunks(CHUNK_BYTES));
     let manifest = model("m", file.clone());
     for is_registered in [false, true] {
         let dir = tempfile::tempdir().unwrap();
@@ -49,7 +50,8 @@ fn after_a_crash_only_unsent_and_damaged_chunks_are_missing() {
 #[test]
 fn a_registration_pays_for_each_chunk_of_its_model_once() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, manifest) = (open(dir.path()), model("m", FileDigest::of(b"model")));
+    let store = open(dir.path());
+    let manifest = model("m", FileDigest::of(b"model"));
     let (root, sender) = register(&store, &manifest);
     store.set_upload_quota(0);
     let send = |bytes: &[u8]| store.upload_chunk(sender, sha256(bytes), bytes);

@@ -27,9 +27,10 @@ fn after_retention(dir: &Path, minutes: i64) -> Option<TimeMs> {
 #[test]
 fn an_input_is_deleted_when_its_job_has_ended() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(1, 100));
-    let (input, model) =
-        (upload_input(&store, client(1), &bytes), upload_model(&store, client(1), &bytes));
+    let store = open(dir.path());
+    let bytes = noise(1, 100);
+    let input = upload_input(&store, client(1), &bytes);
+    let model = upload_model(&store, client(1), &bytes);
     // Only a job with proof of possession ends an upload.
     store.retain(pinning(&[input]));
     assert!(store.retain(pinning(&[])).is_empty());
@@ -41,7 +42,8 @@ fn an_input_is_deleted_when_its_job_has_ended() {
 #[test]
 fn what_was_fetched_is_deleted_however_its_job_ends() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bundles) = (open(dir.path()), [1, 2].map(|seed| noise(seed, 100)));
+    let store = open(dir.path());
+    let bundles = [1, 2].map(|seed| noise(seed, 100));
     let root_of =
         |bundle: &Vec<u8>| store.put_manifest(client(1), &input(FileDigest::of(bundle))).unwrap().0;
     let roots = bundles.each_ref().map(root_of);
@@ -56,7 +58,8 @@ fn what_was_fetched_is_deleted_however_its_job_ends() {
 #[test]
 fn a_job_may_end_while_its_input_is_assembled() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bundle) = (open(dir.path()), noise(1, 100));
+    let store = open(dir.path());
+    let bundle = noise(1, 100);
     let manifest = input(FileDigest::of(&bundle));
     let (root, missing) = store.put_manifest(client(1), &manifest).unwrap();
     store.retain(pinning(&[root]));
@@ -146,7 +149,8 @@ fn a_model_whose_download_ends_after_it_was_dropped_goes_with_the_next_sweep() {
 #[test]
 fn a_disputed_input_is_kept_while_the_slash_is_held() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, large) = (open(dir.path()), noise(1, 100));
+    let store = open(dir.path());
+    let large = noise(1, 100);
     let root = upload_input(&store, client(1), &large);
     let small = Some((b"manifest".to_vec(), b"small".to_vec()));
     let jobs = [1, 2].map(|byte| JobId(Digest([byte; 32])));

@@ -16,7 +16,8 @@ use crate::setup::{digest, noise};
 fn no_manifest_makes_a_file_of_chunks_that_others_have_sent() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
-    let (stored, unfinished) = (noise(1, 100), noise(2, 100));
+    let stored = noise(1, 100);
+    let unfinished = noise(2, 100);
     let root = upload_input(&store, client(1), &stored);
     send_chunks(&store, client(1), &unfinished).unwrap();
     for _ in ["before a restart", "and after it"] {
@@ -39,7 +40,8 @@ fn no_manifest_makes_a_file_of_chunks_that_others_have_sent() {
 #[test]
 fn a_model_is_stored_once_under_all_its_names() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, bytes) = (open(dir.path()), noise(1, CHUNK_BYTES + 1));
+    let store = open(dir.path());
+    let bytes = noise(1, CHUNK_BYTES + 1);
     upload_model(&store, client(1), &bytes);
     let manifest = model("alias", FileDigest::of(&bytes));
     let (alias, missing) = store.put_manifest(client(2), &manifest).unwrap();
@@ -51,7 +53,8 @@ fn a_model_is_stored_once_under_all_its_names() {
 #[test]
 fn assembling_a_file_keeps_a_file_that_is_also_its_chunk() {
     let dir = tempfile::tempdir().unwrap();
-    let (store, victim) = (open(dir.path()), noise(1, 100));
+    let store = open(dir.path());
+    let victim = noise(1, 100);
     let root = upload_model(&store, client(1), &victim);
     send_chunks(&store, client(3), &victim).unwrap();
     upload_model(&store, client(2), &[noise(2, CHUNK_BYTES), victim.clone()].concat());

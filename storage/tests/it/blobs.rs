@@ -14,7 +14,8 @@ pub(crate) const MIB: u64 = 1 << 20;
 
 /// A store of 16 MiB, in which an account may upload 6 MiB.
 pub(crate) fn open(dir: &Path) -> BlobStore {
-    let (dir, reserve) = (dir.to_path_buf(), ByteLen::ZERO);
+    let dir = dir.to_path_buf();
+    let reserve = ByteLen::ZERO;
     BlobStore::open(BlobConfig { dir, quota_bytes: 16 * MIB, upload_quota_bytes: 6 * MIB, reserve })
         .unwrap()
 }

@@ -47,10 +47,12 @@ fn a_damaged_segment_is_refetched_by_height() {
     let lowest = handle.blocks().lowest().unwrap();
     assert!(lowest > Height(1) && lowest < Height(LAST));
     assert_eq!(handle.blocks().contiguous_after(Height(0)), Height(0));
-    let (first, last) = (Height(1), lowest.previous());
+    let first = Height(1);
+    let last = lowest.previous();
     assert_eq!(handle.blocks().gaps_through(Height(LAST)), [Gap { first, last }]);
     // The heights above the last block are a gap too, as when the state is ahead of the log.
-    let (first, last) = (Height(LAST + 1), Height(LAST + 2));
+    let first = Height(LAST + 1);
+    let last = Height(LAST + 2);
     let above = Gap { first, last };
     assert_eq!(handle.blocks().gaps_through(Height(LAST + 2)).last(), Some(&above));
     // The log accepts old blocks again, although the state has passed them long ago.

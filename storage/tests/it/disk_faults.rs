@@ -100,7 +100,8 @@ impl FileHandle for FaultyFile {
 impl FaultyFileSystem {
     fn file(&self, file: Box<dyn FileHandle>, path: &Path, length: u64) -> Box<dyn FileHandle> {
         let dir = path.parent().and_then(Path::file_name).unwrap().to_str().unwrap().to_owned();
-        let (length, plan) = (AtomicU64::new(length), Arc::clone(&self.0));
+        let length = AtomicU64::new(length);
+        let plan = Arc::clone(&self.0);
         Box::new(FaultyFile { file, dir, length, plan })
     }
 }

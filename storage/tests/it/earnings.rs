@@ -47,7 +47,8 @@ fn commit(store: &mut StateStore, heights: RangeInclusive<u64>) {
 
 /// The first complete day, and all amounts. Pages of three rows end both within a day and with it.
 fn listed(store: &StateStore, account: Address) -> (u64, Vec<u64>) {
-    let (mut amounts, mut start) = (Vec::new(), (TimeMs(0), None));
+    let mut amounts = Vec::new();
+    let mut start = (TimeMs(0), None);
     loop {
         let page = store.index().earnings(account, start, 3).unwrap();
         amounts.extend(page.sums.iter().map(|sum| sum.earning.amount.0));

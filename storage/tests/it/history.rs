@@ -38,8 +38,8 @@ fn frontier(size: u64) -> Frontier {
 }
 
 fn true_tile(tile: Tile) -> Vec<u8> {
-    let (level, indexes) =
-        (u32::from(tile.level) * 8, (tile.index * 256..).take(tile.width.into()));
+    let level = u32::from(tile.level) * 8;
+    let indexes = (tile.index * 256..).take(tile.width.into());
     indexes.flat_map(|index| TREE.get(Subtree { level, index }).unwrap().0).collect()
 }
 
@@ -109,7 +109,8 @@ impl Node {
     fn commit_through(&self, last: u64) {
         let handle = self.storage.handle();
         for height in self.history.size() + 1..=last {
-            let (mut block, mut commit) = (block(height), state(height));
+            let mut block = block(height);
+            let mut commit = state(height);
             block.block.resize(256 << 10, 0);
             let results = BlockResults {
                 block: block.id,
@@ -315,7 +316,9 @@ fn a_successor_copies_exactly_the_history_of_its_genesis() {
 /// The node moves on and removes its partial tiles after the backup has copied its checkpoint.
 #[test]
 fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
-    let (home, backup, other) = (home(), home(), home());
+    let backup = home();
+    let other = home();
+    let home = home();
     write_mirror(&folder(home.path()), 510);
     let mut running = Some(Node::join(home.path(), 510));
     let mut move_on = |_| {
@@ -326,7 +329,8 @@ fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
     back_up(&home.path().join("data"), &backup.path().join("data"), &mut move_on).unwrap();
     assert_is_mirror(&folder(backup.path()), 515);
 
-    let (lock, config) = (HomeLock::acquire(other.path()).unwrap(), config(other.path()));
+    let lock = HomeLock::acquire(other.path()).unwrap();
+    let config = config(other.path());
     let data =
         StoppedData { dir: config.data, chain: chain(), segments: config.segments, lock: &lock };
     data.restore(&backup.path().join("data"), &mut drop).unwrap();

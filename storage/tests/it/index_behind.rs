@@ -34,8 +34,10 @@ fn block_id(height: u64) -> BlockId {
 }
 
 fn events(height: u64) -> [Event; 3] {
-    let (job, tx) = (job(height), tx(height));
-    let (client, amount) = (Address([1; 20]), Amount(height));
+    let job = job(height);
+    let tx = tx(height);
+    let client = Address([1; 20]);
+    let amount = Amount(height);
     let slashed = Event::Slashed {
         validator: ValidatorId::ZERO,
         offence: Offence::WrongResult,
@@ -49,7 +51,8 @@ fn events(height: u64) -> [Event; 3] {
 }
 
 fn block_events(height: u64) -> Vec<Event> {
-    let (id, builder) = (block_id(height), ValidatorId::ZERO);
+    let id = block_id(height);
+    let builder = ValidatorId::ZERO;
     let committed = Event::Block { height: Height(height), id, builder, txs: 1 };
     let [locked, queued, slashed] = events(height);
     vec![locked, committed, queued, slashed]

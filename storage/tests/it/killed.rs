@@ -99,7 +99,9 @@ impl Acknowledged {
         let mut number = || words.next().unwrap().parse::<u64>().unwrap();
         match kind {
             "signed" => {
-                let (height, round, step) = (number(), number(), number());
+                let height = number();
+                let round = number();
+                let step = number();
                 let signed = (height, u32::try_from(round).unwrap(), u8::try_from(step).unwrap());
                 assert!(Some(signed) > self.signed, "signed {signed:?} after {:?}", self.signed);
                 self.signed = Some(signed);
@@ -158,7 +160,8 @@ fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
         assert!(recovered.state.leaves.contains(&(key, value.unwrap())), "run {run}");
     }
     if let Some((height, round, step)) = acknowledged.signed {
-        let (height, round) = (Height(height), palisade_protocol::units::Round(round));
+        let height = Height(height);
+        let round = palisade_protocol::units::Round(round);
         let point = SignPoint::new(height, round, Step::from_byte(step).unwrap());
         assert!(recovered.last_signed.unwrap().point >= point, "run {run}: below {point:?}");
         // A vote of an uncommitted height must also be in the write-ahead log.

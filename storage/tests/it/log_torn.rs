@@ -48,7 +48,8 @@ struct Written {
 fn written() -> Written {
     let mut bytes = encode_segment_header(&identity(), 1);
     let mut records = Vec::new();
-    let (mut seq, mut durable) = (0, 0);
+    let mut seq = 0;
+    let mut durable = 0;
     for group in [1_u64, 2, 3, 1, 2] {
         for _ in 0..group {
             seq += 1;
@@ -168,7 +169,8 @@ fn a_flipped_bit_is_refused_only_before_the_last_group() {
 fn reordered_sectors_of_the_last_group_are_dropped_whole() {
     let written = written();
     let mut bytes = written.bytes.clone();
-    let (first, second) = (written.records[7].offset, written.records[8].offset);
+    let first = written.records[7].offset;
+    let second = written.records[8].offset;
     // Of the last two records, only the second one reached the disk.
     bytes[first..second].fill(0);
     let (found, log_end) = recover_segment(&bytes).unwrap();

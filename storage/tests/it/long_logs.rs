@@ -77,6 +77,7 @@ fn startup_memory_does_not_grow_with_log_length() {
     if let Some(path) = std::env::var_os(LOGS_DIR_VAR) {
         return print_peak_memory(Path::new(&path));
     }
-    let (short, long) = (peak_kib(20_000), peak_kib(80_000));
+    let short = peak_kib(20_000);
+    let long = peak_kib(80_000);
     assert!(long < short + GROWTH_KIB_MAX, "{short} KiB, then {long}");
 }

@@ -43,7 +43,8 @@ fn validators(job: u64) -> [ValidatorId; 2] {
 }
 
 fn answer(job: u64) -> Answer {
-    let (result_root, trace_hash) = (hash("result", job), hash("trace", job));
+    let result_root = hash("result", job);
+    let trace_hash = hash("trace", job);
     Answer { outcome: Outcome::Ok, result_root, output_bytes: 99, fuel: Fuel(21_000), trace_hash }
 }
 
@@ -117,11 +118,16 @@ fn leaf(kind: u8, job: u64, value: Option<Vec<u8>>) -> LeafChange {
 
 /// A block in which jobs start, become final, settle, and leave the state at the age `record_blocks`.
 fn block(height: u64, record_blocks: u64) -> StateCommit {
-    let (mut changes, mut events, mut records) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut changes = Vec::new();
+    let mut events = Vec::new();
+    let mut records = BTreeMap::new();
     let mut index = IndexRows::default();
-    let (client, amount, report) = (CLIENT, Amount(1_234), TxId(hash("report", height)));
+    let client = CLIENT;
+    let amount = Amount(1_234);
+    let report = TxId(hash("report", height));
     for (position, number) in (0..).zip(jobs_of(height, 0)) {
-        let (job, tx) = (id(number), tx(number));
+        let job = id(number);
+        let tx = tx(number);
         let request = (0..9).flat_map(|part| hash("request", 9 * number + part).0).collect();
         changes.extend([leaf(0, number, Some(record(number, 0))), leaf(1, number, Some(request))]);
         index.tx(
@@ -137,7 +143,8 @@ fn block(height: u64, record_blocks: u64) -> StateCommit {
         ]);
     }
     for number in jobs_of(height, 1) {
-        let (job, answer) = (id(number), answer(number));
+        let job = id(number);
+        let answer = answer(number);
         let attested = |validator| Event::Attested { job, validator, answer, tx: report };
         events.extend(validators(number).map(attested));
         events.extend([
@@ -147,7 +154,8 @@ fn block(height: u64, record_blocks: u64) -> StateCommit {
         changes.push(leaf(0, number, Some(record(number, 1))));
     }
     for number in jobs_of(height, 2) {
-        let (job, validators) = (id(number), validators(number));
+        let job = id(number);
+        let validators = validators(number);
         events.push(Event::TraceRevealed { job, validator: validators[0], tx: report });
         events.extend(validators.map(|validator| Event::Released {
             job,
@@ -208,7 +216,8 @@ fn the_index_is_pruned_with_the_blocks() {
     assert!(bytes_in(dir.path()) < 6 << 20, "{} bytes in the logs", bytes_in(dir.path()));
     assert!(!dir.path().join("state/history/0000000000").exists());
     let index = store.index();
-    let (pruned, kept) = (jobs_of(80, 0).start, jobs_of(100, 0).start);
+    let pruned = jobs_of(80, 0).start;
+    let kept = jobs_of(100, 0).start;
     assert_eq!((index.tx(&tx(pruned)).unwrap(), index.events(Height(99)).unwrap()), (None, None));
     assert!(index.job(&id(pruned)).unwrap().events.is_empty());
     assert!(index.account_txs(&CLIENT, None, usize::MAX).unwrap().len() < 2_000);
@@ -230,8 +239,10 @@ fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
     let path = dir.path().join("state");
     let (mut store, _, _) = StateStore::open(&path, Backend::Sled).unwrap();
     let idle = |height| {
-        let (mut commit, results) = (state(height), results(height, 0..0));
-        let (builder, height) = (validators(height)[0], Height(height));
+        let mut commit = state(height);
+        let results = results(height, 0..0);
+        let builder = validators(height)[0];
+        let height = Height(height);
         let events = [Event::Block { height, id: results.block, builder, txs: 0 }];
         commit.index.block(height, &events, BTreeMap::new(), results);
         commit
@@ -240,7 +251,8 @@ fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
     while store.prune_index(Height(301)).unwrap() {}
     drop(store);
     assert!(!path.join("history").exists());
-    let (kv, mut bytes) = (SledKv::open(&path).unwrap(), 0);
+    let kv = SledKv::open(&path).unwrap();
+    let mut bytes = 0;
     // The rows of heights, and those of the shared parts of frontiers.
     for kind in [2, 11] {
         let mut count = |key: &[u8], value: &[u8]| {

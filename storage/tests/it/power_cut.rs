@@ -95,7 +95,8 @@ impl PowerCutFileSystem {
 /// regardless of the temporary directory.
 fn relative_path(path: &Path) -> PathBuf {
     let mut names = path.components().rev();
-    let (name, dir) = (names.next().unwrap(), names.next().unwrap());
+    let name = names.next().unwrap();
+    let dir = names.next().unwrap();
     Path::new(dir.as_os_str()).join(name)
 }
 
@@ -249,7 +250,8 @@ fn an_attestation_survives_only_with_its_whole_output() {
         AttestationStore::open(fs, &dir, chain(), ATTESTATION_SEGMENT_BYTES, Duration::MAX).unwrap()
     };
     let outputs = [noise(1, 100), noise(2, 200), noise(3, 256 << 10 | 20_000)];
-    let (root, fs) = (tempfile::tempdir().unwrap(), PowerCutFileSystem::default());
+    let root = tempfile::tempdir().unwrap();
+    let fs = PowerCutFileSystem::default();
     let mut store = open(Arc::new(fs.clone()), root.path());
     for (number, output) in (0..).zip(&outputs) {
         store.insert(attestation(number, output), output, TimeMs(1)).unwrap();

@@ -120,7 +120,8 @@ fn unfinished_snapshots_are_removed() {
 /// Method: store two chunks, damage the second one, and resume. Only the first one is reused.
 #[test]
 fn chunks_of_an_interrupted_join_are_kept() {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let from = tempfile::tempdir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let peer_store = SnapshotStore::open(from.path(), chain(), ByteLen::ZERO);
     write(&peer_store, 10).unwrap();
     let manifest = peer_store.manifests()[0].clone();

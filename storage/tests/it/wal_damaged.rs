@@ -21,7 +21,8 @@ fn the_open_height_survives_damage_before_the_last_committed_vote() {
     let votes: Vec<WalEntry> = (1..=3)
         .flat_map(|height| [Step::Prevote, Step::Precommit].map(|step| vote(height, step)))
         .collect();
-    let (open_height, last) = (&votes[4..], votes[5].mark().unwrap().point);
+    let open_height = &votes[4..];
+    let last = votes[5].mark().unwrap().point;
     for damaged in 0..5 {
         let home = home();
         let (storage, _) = open(home.path()).unwrap();
@@ -33,7 +34,8 @@ fn the_open_height_survives_damage_before_the_last_committed_vote() {
         storage.close().unwrap();
 
         let segment = home.path().join("data/wal/0000000001.plsr");
-        let (mut bytes, payload) = (fs::read(&segment).unwrap(), votes[damaged].payload());
+        let mut bytes = fs::read(&segment).unwrap();
+        let payload = votes[damaged].payload();
         let at = bytes.windows(payload.len()).position(|found| found == payload).unwrap();
         bytes[at] ^= 1;
         fs::write(&segment, bytes).unwrap();

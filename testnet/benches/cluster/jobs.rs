@@ -104,7 +104,8 @@ impl Customer {
 /// If a job has no outputs.
 pub(crate) fn throughput(binary: &Path, scale: Scale) -> Result<Throughput> {
     let customer = Customer::of(BenchNet::up(binary, "", &[], "")?)?;
-    let (cpu_ms_before, clock) = (customer.net.cpu_ms()?, Stopwatch::start());
+    let cpu_ms_before = customer.net.cpu_ms()?;
+    let clock = Stopwatch::start();
     let end = Deadline::after(Duration::from_secs(scale.choose(2, 30)));
     let jobs = customer.run_while(|sent| !end.passed() && sent < scale.choose(100, u64::MAX))?;
     let per_second = as_float(jobs) / clock.seconds();
@@ -143,7 +144,9 @@ pub(crate) fn growth(binary: &Path, scale: Scale) -> Result<Growth> {
     let data = customer.net.file("nodes/alice/data");
     let before = entry_sizes(&data)?;
     let jobs = scale.choose([25, 100], [5_000, 20_000]);
-    let (mut done, mut anonymous_mib, mut code_mib) = (0, [0.0; 2], 0.0_f64);
+    let mut done = 0;
+    let mut anonymous_mib = [0.0; 2];
+    let mut code_mib = 0.0_f64;
     let mut rss_mib = [0.0; 2];
     for (sample, total) in jobs.into_iter().enumerate() {
         done += customer.run_while(|sent| done + sent < total)?;

@@ -219,7 +219,8 @@ impl Report {
     }
 
     pub(crate) fn growth(&mut self, growth: &Growth) {
-        let ([few, many], [before, after]) = (growth.jobs, growth.rss_mib);
+        let [few, many] = growth.jobs;
+        let [before, after] = growth.rss_mib;
         self.row(
             &format!("memory of a node after {few} and after {many} jobs"),
             format!("{before:.1} and {after:.1} MiB, {:+.0} %", 100.0 * (after / before - 1.0)),

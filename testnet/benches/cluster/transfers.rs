@@ -63,7 +63,9 @@ pub(crate) fn measure(binary: &Path, scale: Scale) -> Result<Transfers> {
     let apis = net.apis()?;
     let alice = connect(&apis[0])?;
     let signed = sign(&accounts, &chain, height(&alice)?);
-    let (from, cpu_ms_before, clock) = (height(&alice)?, net.cpu_ms()?, Stopwatch::start());
+    let from = height(&alice)?;
+    let cpu_ms_before = net.cpu_ms()?;
+    let clock = Stopwatch::start();
     let repeated = send(&apis, &signed)?;
     let sent = u64::try_from(accounts.len())? * TRANSFERS_PER_ACCOUNT;
     let blocks = wait_until_included(&alice, from, sent)?;
@@ -81,7 +83,8 @@ fn key(index: u64) -> Result<SecretKey> {
 /// transfers expire 900 blocks after `height`.
 fn sign(accounts: &[SecretKey], chain: &ChainId, height: u64) -> Vec<Vec<Vec<u8>>> {
     let sign_transfer = |key: &SecretKey, nonce| {
-        let (to, amount) = (key.public().address(), Amount(1));
+        let to = key.public().address();
+        let amount = Amount(1);
         let body = TxBody::Transfer(Transfer { to, amount });
         let tx = Tx::of_account(key.public(), nonce, Height(height + 900), body);
         Signed::sign(tx, key, chain).to_bytes()
@@ -145,7 +148,9 @@ fn send_all(api: &str, accounts: &[&Vec<Vec<u8>>]) -> Result<u64> {
 /// first one with a transfer.
 fn wait_until_included(alice: &Transport, from: u64, sent: u64) -> Result<u64> {
     let deadline = Deadline::after(INCLUSION_TIMEOUT);
-    let (mut next, mut found, mut first) = (from + 1, 0, None);
+    let mut next = from + 1;
+    let mut found = 0;
+    let mut first = None;
     while found < sent {
         if deadline.passed() {
             bail!("{found} of {sent} transfers are final after {} s", INCLUSION_TIMEOUT.as_secs());

@@ -81,7 +81,8 @@ pub(crate) fn measure_speed(
     let window = scale.choose(Duration::from_secs(2), Duration::from_secs(6));
     // The first window is a warm-up and is not measured.
     sleep(window);
-    let (first, cpu_ms_before) = (height()?, cpu_ms()?);
+    let first = height()?;
+    let cpu_ms_before = cpu_ms()?;
     let mut heights_per_second = Vec::new();
     let mut last = first;
     for _ in 0..scale.choose(2, 3) {
@@ -104,7 +105,8 @@ pub(crate) fn measure_speed(
 fn measure_idle(binary: &Path, scale: Scale) -> Result<(Vec<f64>, f64)> {
     let net = BenchNet::up(binary, "", &[], "")?;
     let time = scale.choose(Duration::from_secs(3), Duration::from_secs(8));
-    let (cpu_ms_before, clock) = (net.cpu_ms()?, Stopwatch::start());
+    let cpu_ms_before = net.cpu_ms()?;
+    let clock = Stopwatch::start();
     sleep(time);
     let cpu_seconds = (net.cpu_ms()? - cpu_ms_before) / 1000.0 / NODES;
     let percent = 100.0 * cpu_seconds / clock.seconds();

@@ -29,7 +29,8 @@ struct Jobs<'a> {
 
 impl<'a> Jobs<'a> {
     fn new(net: &'a Cluster) -> Self {
-        let (client, digits) = (Client::new(net, "client-0"), JobFiles::digits(net));
+        let client = Client::new(net, "client-0");
+        let digits = JobFiles::digits(net);
         let fuel_limit = client.genesis.params.job_fuel_max;
         let jobs = Self { net, client, digits, fuel_limit };
         // With the first jobs, the validators load the model.
@@ -122,7 +123,8 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
     let dead = "dave";
     // It must die with an open seat: once it has missed a turn to propose, it gets none.
     net.testnet("byzantine", &[dead, "silent-seat"]);
-    let (mut ids, mut seats) = (Vec::new(), 0);
+    let mut ids = Vec::new();
+    let mut seats = 0;
     while seats == 0 {
         assert!(ids.len() < JOBS_MAX, "{seats} seats in {JOBS_MAX} jobs");
         let batch = jobs.submit(BATCH);

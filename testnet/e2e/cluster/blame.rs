@@ -25,8 +25,8 @@ fn assert_failed(net: &Cluster, job: &Job, code: &str, reason: DeclineReason) {
 #[test]
 fn a_model_that_computes_and_then_fragments_the_heap_is_charged() {
     let net = Cluster::with_jobs("fragment");
-    let (array, fuel) =
-        (read_array(&example("demo/spin-x.npy")).unwrap(), net.genesis().params.job_fuel_max);
+    let array = read_array(&example("demo/spin-x.npy")).unwrap();
+    let fuel = net.genesis().params.job_fuel_max;
     let files = JobFiles::read_with_fuel("demo/fragment.onnx", array, fuel);
     net.register(&files.model, &files.file);
     let client = Client::new(&net, "client-0");

@@ -23,7 +23,8 @@ fn forged_evidence_only_costs_its_fee() {
     let net = Cluster::without_reward_pool("forged-evidence");
     net.wait("height >= 3 && agree");
     let operator = net.validators("alice")[FAULTY].operator.to_string();
-    let (before, from) = (net.balance("alice", &operator), net.height("alice"));
+    let before = net.balance("alice", &operator);
+    let from = net.height("alice");
     net.testnet("byzantine", &[FAULTY, "forged-evidence"]);
     net.wait_until("two false reports in blocks", || {
         txs_in_faulty_blocks(&net, from + 1..net.height("alice") + 1).len() >= 2

@@ -14,7 +14,8 @@ use palisade_protocol::codec::encode;
 #[test]
 fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     let net = Cluster::with_network_rules("minority", "", &[]);
-    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-0");
+    let digits = JobFiles::digits(&net);
     net.testnet("byzantine", &["dave", "empty-blocks"]);
     let since = net.height("dave") + 2;
     let run_honest_job = || {
@@ -87,7 +88,8 @@ fn a_third_that_lies_is_outvoted_and_slashed_while_one_of_six_is_drained() {
         [node.oscar]"#;
     let net = Cluster::of_manifest("third", manifest);
     net.wait("height >= 2 && agree && all(signing, validators)");
-    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-0");
+    let digits = JobFiles::digits(&net);
     net.cli.json(&["--home", arg(&net.file("nodes/dave")), "drain"]);
     net.wait_for_availability("dave", AvailabilityState::Drained);
     for liar in liars {

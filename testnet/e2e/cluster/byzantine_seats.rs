@@ -18,7 +18,8 @@ const JOBS_MAX: usize = 40;
 
 /// Submits digits jobs until `node` is in the first call of one. Returns that job, once all are settled.
 fn job_with_seat(net: &Cluster, digits: &JobFiles, node: &str) -> Job {
-    let (client, mut ids) = (Client::new(net, "client-0"), Vec::new());
+    let client = Client::new(net, "client-0");
+    let mut ids = Vec::new();
     for _ in 0..JOBS_MAX {
         let id = client.submit_digits(digits);
         let has_seat = first_call(&net.wait_for_start(&id)).contains(&node);
@@ -55,7 +56,8 @@ fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     let reservation = net.genesis().params.fuel_price_per_million.share(unused / 10, 1_000_000).0;
     assert_eq!(job.cost.unwrap().0, paid + paid * 2 / 100 + 2 * reservation, "{job:?}");
 
-    let (params, amount) = (net.genesis().params, Amount(STAKE).share(5, 100).0);
+    let params = net.genesis().params;
+    let amount = Amount(STAKE).share(5, 100).0;
     let held = net.wait_for_event(job, "SlashHeld");
     assert_eq!(
         (text(&held["validator"]), number(&held["amount"])),
@@ -120,7 +122,8 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
     // The hold outlasts the test, and a faulty seat is not replaced before it answers.
     let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"\nseat_slack_blocks = 30";
     let net = Cluster::with_network_rules("engines", genesis, &[]);
-    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-0");
+    let digits = JobFiles::digits(&net);
     let twelve_at_once = || {
         let ids: Vec<_> = (0..12).map(|_| client.submit_small(&digits, DIGITS_FUEL)).collect();
         net.wait_until_settled(&ids)

@@ -13,7 +13,8 @@ const BATCHES: usize = 2;
 fn jobs_settle_despite_a_peer_that_delays_files() {
     let net = Cluster::with_jobs("slow-files");
     net.testnet("byzantine", &[FAULTY, "slow-files"]);
-    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-0");
+    let digits = JobFiles::digits(&net);
     let mut file = digits.file.clone();
     let mut submit = || {
         // Another empty `doc_string` (field 6) changes the file, but not the model.

@@ -50,13 +50,14 @@ fn four_validators_commit_the_same_blocks() {
 #[test]
 fn transfer_is_exact_on_every_node() {
     let net = Cluster::up("transfer");
-    let (sender_before, receiver_before) =
-        (net.balance("alice", "client-0"), net.balance("alice", "client-1"));
+    let sender_before = net.balance("alice", "client-0");
+    let receiver_before = net.balance("alice", "client-1");
     let burned = net.compartments("alice").burned.0;
     let receiver = net.account("client-1");
     let address = &receiver.address;
     let sent = net.ask("bob", &["account", "transfer", address, "1.5PAL"]);
-    let (fee, height) = (number(&sent["fee"]), number(&sent["height"]));
+    let fee = number(&sent["fee"]);
+    let height = number(&sent["height"]);
     assert_eq!(sent["result"]["applied"], true, "{sent}");
     net.wait(&format!("height >= {height}"));
     for node in NAMES {
@@ -75,7 +76,8 @@ fn transfer_is_exact_on_every_node() {
 fn stopped_testnet_resumes() {
     let mut net = Cluster::start("resume", &["--monitoring"]);
     net.wait("height >= 3");
-    let (block, last_height) = (net.block("carol", 2), net.height("carol"));
+    let block = net.block("carol", 2);
+    let last_height = net.height("carol");
     assert_eq!(net.testnet("down", &[])["was_up"], true);
     assert_eq!(net.testnet("down", &[])["was_up"], false, "down is idempotent");
 

@@ -37,13 +37,17 @@ fn kill_during_payments(kills: usize) {
     let genesis = net.file("genesis.toml");
     // The name of the node that is down, or an empty string.
     let victim = Mutex::new("");
-    let (stop, paid) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let stop = AtomicBool::new(false);
+    let paid = AtomicUsize::new(0);
     let reported = std::thread::scope(|scope| {
         let clients: Vec<_> = CLIENTS
             .iter()
             .map(|client| {
-                let (apis, victim, signals) = (&apis, &victim, (&stop, &paid));
-                let (faucet, genesis) = (&faucet, &genesis);
+                let apis = &apis;
+                let victim = &victim;
+                let signals = (&stop, &paid);
+                let faucet = &faucet;
+                let genesis = &genesis;
                 scope.spawn(move || pay(client, faucet, genesis, apis, victim, signals))
             })
             .collect();

@@ -62,7 +62,8 @@ pub(crate) fn classify_digit(gateway: &GatewayReport, model: &str) {
 
 /// Forwards a new port to a server as `ssh -L` does, and returns its URL.
 fn forward(url: &str) -> String {
-    let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), address(url).to_owned());
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let target = address(url).to_owned();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {
         for client in listener.incoming().flatten() {
@@ -101,7 +102,8 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     let second = cli.run(&["gateway", "--listen", address(&gateway.url)]);
     assert!(second.assert_error(4, "port.taken").contains("palisade testnet env"));
 
-    let (model, input) = (example("digits/digits.onnx"), example("digits/samples/digit-00.npy"));
+    let model = example("digits/digits.onnx");
+    let input = example("digits/samples/digit-00.npy");
     cli.json(&["model", "import", arg(&model)]);
     let api = forward(&parse::<Endpoints>(&cli.json(&["testnet", "endpoints"])).api);
     std::thread::scope(|scope| {
@@ -186,7 +188,8 @@ fn containers_reach_a_testnet_that_listens_for_them() {
 
 #[test]
 fn a_testnet_is_listed_until_its_folder_is_deleted() {
-    let (cli, elsewhere) = (Cli::new(), Cli::new());
+    let cli = Cli::new();
+    let elsewhere = Cli::new();
     for folder in ["palisade-testnet", "src"] {
         fs::create_dir(cli.path(folder)).unwrap();
     }

@@ -81,7 +81,8 @@ fn valid_evidence_is_slashed_once() {
     let dave = keys.consensus;
     let unregistered = unregistered();
     let vote_for = |block: &str| vote(&dave, &chain, 2, block);
-    let (one, other) = (vote_for("one"), vote_for("other"));
+    let one = vote_for("one");
+    let other = vote_for("other");
 
     for (case, first, second, code) in invalid_pairs(&dave, &unregistered, &chain) {
         let output = submit(&net, &first, &second);

@@ -21,7 +21,8 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
     );
     let net = Cluster::with_network_rules("queue", &genesis, &[]);
     let digits = JobFiles::digits(&net);
-    let (flooder, client) = (Client::at(&net, "client-1", "bob"), Client::new(&net, "client-0"));
+    let flooder = Client::at(&net, "client-1", "bob");
+    let client = Client::new(&net, "client-0");
     net.wait_until_settled(&[client.submit_digits(&digits)]);
     let input_bytes = digits.bundle.len() as u64;
     let fuel_limit = client.genesis.params.short_fuel_max(input_bytes).unwrap();
@@ -32,7 +33,8 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
         sender.post_job(&JobSpec { max_price, priority_fee, ..spec }, &files)
     };
     let price = || {
-        let (model_bytes, model_root) = (digits.model.file.size, Some(digits.model.root()));
+        let model_bytes = digits.model.file.size;
+        let model_root = Some(digits.model.root());
         let request =
             PriceRequest { fuel_limit, model_bytes, model_root, input_bytes, output_bytes: None };
         let price: JobPrice = parse(&client.post_json("/v1/jobs/estimate", &request).body);
@@ -59,7 +61,8 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
     let peaks =
         ["alice", "bob"].map(|node| MemoryPeak::watch(net.endpoint(node).pid.unwrap().into()));
     set_profile("silent-seat");
-    let (running, queued) = (flood(2), flood(QUEUE_JOBS_MAX));
+    let running = flood(2);
+    let queued = flood(QUEUE_JOBS_MAX);
     assert_eq!(price().queued_jobs, QUEUE_JOBS_MAX);
     for _ in 0..20 {
         assert_eq!(submit(&flooder, FLOOD_FEE).unwrap_err().body["code"], "job.queue_full");

@@ -253,7 +253,8 @@ fn occupied_port_is_reported_with_its_process() {
 fn invalid_names_and_arguments_are_rejected() {
     let net = Cluster::up("names");
     assert_eq!(net.try_testnet("fault", &["murder", "bob"]).code, 2);
-    let (config, unavailable) = ((78, "testnet.config"), (4, "testnet.unavailable"));
+    let config = (78, "testnet.config");
+    let unavailable = (4, "testnet.unavailable");
     let not_found = (3, "testnet.not_found");
     let node_list = "alice, bob, carol, dave";
     // Subcommand, arguments, expected exit code and error code, and text that the error must

@@ -52,7 +52,8 @@ fn outputs_are_delivered_and_withheld_files_do_no_harm() {
 #[test]
 fn jobs_for_models_that_were_never_uploaded_are_refused() {
     let net = Cluster::with_network_rules("missing-models", "", &[]);
-    let (client, digits) = (Client::new(&net, "client-2"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-2");
+    let digits = JobFiles::digits(&net);
     let absent: Vec<_> =
         (0..MISSING).map(|number| digits.with_model_file(vec![number; 100])).collect();
     let refusal = |files: &JobFiles| {
@@ -76,14 +77,16 @@ fn jobs_for_models_that_were_never_uploaded_are_refused() {
 #[ignore = "long: two calls wait for the inputs"]
 fn long_jobs_without_inputs_are_charged_and_another_job_passes_them() {
     let net = Cluster::with_network_rules("missing-inputs", "", &[]);
-    let (client, digits) = (Client::new(&net, "client-2"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-2");
+    let digits = JobFiles::digits(&net);
     let balance = net.balance("alice", "client-2");
     let missing = submit_jobs_without_inputs(&net, &client, &digits);
     let other = Client::new(&net, "client-0").submit_digits(&digits);
     let other = net.wait_until_settled(&[other]).remove(0);
     assert_eq!(other.seats[0].called_height, other.inclusion_height, "{other:?}");
     let blocks = |job: &Job| job.end_height.unwrap().0 - job.inclusion_height.0;
-    let (mut cost, mut longest) = (0, 0);
+    let mut cost = 0;
+    let mut longest = 0;
     for (id, spec, fee) in &missing {
         let job = net.wait_for_job(id);
         assert_eq!(job.reason, Some(FailureReason::InputMissing), "{job:?}");
@@ -109,7 +112,8 @@ fn echo_array(bytes: usize) -> npy::Array {
 
 /// Returns the job.
 fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> Value {
-    let (input, folder) = (net.cli.path("x.npy"), net.cli.path("out"));
+    let input = net.cli.path("x.npy");
+    let folder = net.cli.path("out");
     let array = echo_array(8 << 10);
     std::fs::write(&input, npy::write(&array).unwrap()).unwrap();
     let model = example("demo/echo.onnx");
@@ -123,7 +127,8 @@ fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> V
 }
 
 fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, job: &Value) {
-    let (id, model) = (text(&job["id"]), text(&job["model_root"]));
+    let id = text(&job["id"]);
+    let model = text(&job["model_root"]);
     net.wait("metric(bob, \"jobs_records\") == 0");
 
     let file = net.cli.path("fetched.json");
@@ -141,7 +146,8 @@ fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, 
 /// carried their attestations and traces.
 fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     const JOBS: usize = 40;
-    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-1").unwrap());
+    let sdk = net.sdk();
+    let wallet = Wallet::dev("client-1").unwrap();
     let model = Model::read(example("digits/digits.onnx")).unwrap();
     let requests = [model.read_request(example("digits/samples/digit-00.npy")).unwrap()];
     let order = JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL);
@@ -172,7 +178,8 @@ fn submit_jobs_without_inputs(
     model: &JobFiles,
 ) -> Vec<(String, JobSpec, u64)> {
     let peer = connect_unstaked_peer(net, 77, "127.184.7.1");
-    let (mut jobs, mut envelopes) = (Vec::new(), Vec::new());
+    let mut jobs = Vec::new();
+    let mut envelopes = Vec::new();
     for number in 0..MISSING {
         let bytes = if number < 2 { client.genesis.params.input_bytes_max } else { 100 };
         let input = ManifestRef::new(bytes, sha256(&[number]));
@@ -181,7 +188,8 @@ fn submit_jobs_without_inputs(
         tx.nonce += u64::from(number);
         let id = spec.job_id(&client.chain, &client.key.public().address(), tx.nonce);
         jobs.push((id.to_string(), spec, tx.fee.0));
-        let (bytes, until) = (encode(&tx), tx.valid_until);
+        let bytes = encode(&tx);
+        let until = tx.valid_until;
         let signed = Signed::sign(tx, &client.key, &client.chain);
         let signer = signed.message.signer();
         envelopes.push(seal_tx(EnvelopeKind::Tx, &bytes, signer, until, &signed.signature));

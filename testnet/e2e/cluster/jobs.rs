@@ -35,7 +35,8 @@ fn tensor<'a>(job: &'a Value, name: &str) -> &'a [Value] {
 /// output.
 fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     let input_bytes = JobFiles::read(model, read_array(&example(input)).unwrap()).bundle.len();
-    let (model, input) = (example(model), example(input));
+    let model = example(model);
+    let input = example(input);
     let before = net.balance("alice", "client-0");
     let args = [
         "job",
@@ -78,7 +79,8 @@ fn models_run_and_seats_are_paid() {
     }
     let job = run_job(&net, "digits/digits.onnx", "digits/samples/digit-01.npy", &folder);
     // A job id may be given in upper case or as a prefix. The output always has its canonical form.
-    let (id, file) = (text(&job["id"]), folder.join("again.json"));
+    let id = text(&job["id"]);
+    let file = folder.join("again.json");
     for id_arg in [id.to_uppercase().as_str(), &id[..8]] {
         let args = ["proof", "fetch", id_arg, "--to", arg(&file)];
         assert_eq!(net.ask("alice", &args)["job"], id);
@@ -115,7 +117,8 @@ fn assert_payments(net: &Cluster, job: &Job, input_bytes: usize, before: u64) {
 #[test]
 fn the_saved_proof_verifies_offline() {
     let net = Cluster::with_jobs("proof");
-    let (model, image) = (example("digits/digits.onnx"), example("digits/samples/digit-02.npy"));
+    let model = example("digits/digits.onnx");
+    let image = example("digits/samples/digit-02.npy");
     let submit =
         ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--proof=p.json"];
     let job = net.ask("alice", &submit);
@@ -137,7 +140,8 @@ fn the_saved_proof_verifies_offline() {
     };
     let valid = verify(&file, &[]);
     assert_eq!(valid.code, 0, "{}", valid.stderr);
-    let (original, changed) = (std::fs::read(&file).unwrap(), net.cli.path("changed"));
+    let original = std::fs::read(&file).unwrap();
+    let changed = net.cli.path("changed");
     assert!(original.len() <= 8_000, "{} bytes", original.len());
     for offset in sample_offsets(original.len()) {
         let mut bytes = original.clone();
@@ -164,19 +168,22 @@ fn the_saved_proof_verifies_offline() {
 #[test]
 fn a_request_that_fails_leaves_the_other_its_answer_and_its_own_proof() {
     let net = Cluster::with_jobs("requests");
-    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
+    let sdk = net.sdk();
+    let wallet = Wallet::dev("client-0").unwrap();
     let model = Model::read(example("digits/digits.onnx")).unwrap();
     let requests =
         [255, 1].map(|images| model.tensors(vec![(None, digit_batch(images))]).unwrap().into());
     let run = |requests| {
         sdk.run(&wallet, &JobOrder::new(&model, requests).with_fuel_limit(Fuel(2_000_000))).unwrap()
     };
-    let (both, alone) = (run(&requests), run(&requests[1..]));
+    let both = run(&requests);
+    let alone = run(&requests[1..]);
     let [large, small] = both.answers().collect::<Vec<_>>().try_into().unwrap();
     assert_eq!(*large.response(), Response::Error(RequestError::FuelExhausted { needed: None }));
     assert_eq!(small.response(), alone.answer().unwrap().response());
 
-    let (file, root) = (net.cli.path("proof.json"), model.root().to_string());
+    let file = net.cli.path("proof.json");
+    let root = model.root().to_string();
     for (answer, code) in [(large, 10), (small, 0)] {
         let proof = answer.proof().unwrap();
         assert_eq!(proof.request().unwrap().bytes, requests[answer.index() as usize].to_bytes());

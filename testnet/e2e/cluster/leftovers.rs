@@ -74,7 +74,8 @@ fn kill_the_supervisor() -> Duration {
     let mut net = Cluster::up("orphans");
     net.wait("height >= 2");
     let supervisor = u64::from(net.endpoints().supervisor_pid);
-    let (processes, sockets) = (process_tree(supervisor), sockets_of(&net));
+    let processes = process_tree(supervisor);
+    let sockets = sockets_of(&net);
     assert!(processes.len() > 4, "a supervisor and four nodes at least: {:?}", running(&processes));
     kill(Pid::from_raw(supervisor.try_into().unwrap()), Signal::SIGKILL).unwrap();
     let killed = Stopwatch::start();
@@ -100,7 +101,8 @@ fn start_on_random_ports(name: &'static str) -> Cluster {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         socket.local_addr().unwrap().port().to_string()
     };
-    let (api, metrics) = (free_port(), free_port());
+    let api = free_port();
+    let metrics = free_port();
     Cluster::start(name, &["--api-port", &api, "--metrics-port", &metrics])
 }
 
@@ -175,7 +177,8 @@ struct Socket {
 /// The listeners of the testnet's APIs and metrics, and its peer-to-peer sockets, which are on the
 /// loopback addresses `127.<slot>.x.1`.
 fn sockets_of(net: &Cluster) -> Vec<Socket> {
-    let (addresses, slot) = (addresses(net), number(&plan(net)["slot"]));
+    let addresses = addresses(net);
+    let slot = number(&plan(net)["slot"]);
     let mut sockets = tcp_listeners();
     sockets.retain(|socket| addresses.contains(&socket.address));
     assert_eq!(sockets.len(), 8, "an API and a metrics listener per node: {sockets:?}");

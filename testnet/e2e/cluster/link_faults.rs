@@ -71,7 +71,8 @@ fn slow_links_slow_the_chain_but_do_not_stop_it() {
     let net = start_in_namespaces("slow", "100ms");
     let delay = Duration::from_millis(200);
     net.testnet("fault", &[&["delay", "--by", "200ms"], &NAMES[..]].concat());
-    let (clock, first) = (Stopwatch::start(), height(&net));
+    let clock = Stopwatch::start();
+    let first = height(&net);
     net.wait(&format!("height >= {} && agree", first + 10));
     // Each block needs three message delays: proposal, prevotes and precommits. Only six of the ten
     // blocks are counted, as the first ones may have been in progress before the delay was set.

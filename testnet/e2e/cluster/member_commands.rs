@@ -38,7 +38,8 @@ pub(crate) fn member(net: &Cluster, name: &str) -> Option<Member> {
 #[test]
 fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
     let net = Cluster::members_only("admit", LONG_VOTES);
-    let (genesis, hash) = (net.file("genesis.toml"), &net.endpoints().chain_id);
+    let genesis = net.file("genesis.toml");
+    let hash = &net.endpoints().chain_id;
     let make_home = "set -eu; umask 077; echo secret > password
         palisade --home eve init --chain $1 --genesis-hash $2 --role client
         palisade --home eve --password-file password keys new --role operator";
@@ -50,7 +51,8 @@ fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
         net.cli.json(&[&home[..], &["member", "apply", name, "--validator"]].concat())
     };
     let applied = apply("eve.example");
-    let (line, account) = (text(&applied["application"]), text(&applied["account"]));
+    let line = text(&applied["application"]);
+    let account = text(&applied["account"]);
     let operator = |node: &str| net.validators("alice")[node].operator.to_string();
 
     let impostor =

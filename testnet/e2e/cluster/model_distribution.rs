@@ -44,7 +44,8 @@ fn is_holder(net: &Cluster, client: &Client, node: &str, root: &Digest) -> bool 
 #[test]
 fn parallel_submissions_of_one_large_new_model_all_succeed() {
     let net = Cluster::with_jobs("parallel-uploads");
-    let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
+    let model = net.cli.path("large.onnx");
+    let input = example("digits/samples/digit-00.npy");
     std::fs::write(&model, padded_digits(8).file).unwrap();
     let submit = || net.submit(&["--model", arg(&model), "--input", arg(&input)]).id;
     let jobs = std::thread::scope(|scope| {
@@ -58,8 +59,10 @@ fn parallel_submissions_of_one_large_new_model_all_succeed() {
 #[test]
 fn an_upload_resumes_after_its_client_and_its_node_have_died() {
     let net = Cluster::with_jobs("resumed-upload");
-    let (client, files) = (Client::new(&net, "client-1"), padded_digits(10));
-    let (root, model) = (files.model.root(), net.cli.path("digits.onnx"));
+    let client = Client::new(&net, "client-1");
+    let files = padded_digits(10);
+    let root = files.model.root();
+    let model = net.cli.path("digits.onnx");
     let offer = || client.post(&format!("/v1/blobs/manifests?model={root}"), &encode(&files.model));
     assert_eq!(offer().body["code"], "model.not_registered");
     assert_eq!(client.register(&files.model, &files.file).status, 202);
@@ -85,7 +88,8 @@ fn an_upload_resumes_after_its_client_and_its_node_have_died() {
 fn long_the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
     let net = Cluster::with_network_rules("slow-uplink", "", &[]);
     restart_with(&net, "alice", ("net", "uplink"), "1MiB");
-    let (model, input) = (net.cli.path("large.onnx"), example("digits/samples/digit-00.npy"));
+    let model = net.cli.path("large.onnx");
+    let input = example("digits/samples/digit-00.npy");
     std::fs::write(&model, padded_digits(12).file).unwrap();
     let submitted = net.submit(&["--model", arg(&model), "--input", arg(&input)]);
     let job = net.wait_until_settled(&[submitted.id]).remove(0);
@@ -101,7 +105,8 @@ fn long_the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
 #[ignore = "long: two restarts"]
 fn long_a_validator_reports_a_lost_model_and_fetches_it_again_when_it_has_space() {
     let net = Cluster::with_jobs("lost-model");
-    let (client, files) = (Client::new(&net, "client-0"), padded_digits(2));
+    let client = Client::new(&net, "client-0");
+    let files = padded_digits(2);
     let root = files.model.root();
     assert_eq!(client.register(&files.model, &files.file).status, 202);
     net.wait_until("the deposit", || client.registry_entry(&root).state == ModelState::Pending);

@@ -14,7 +14,8 @@ fn at_desk(net: &Cluster, line: &str) -> CommandOutput {
 
 /// Runs a command in the home of bob's node, which has the first key.
 fn at_host(net: &Cluster, line: &str) -> CommandOutput {
-    let (home, api) = (net.file("nodes/bob"), net.api("alice"));
+    let home = net.file("nodes/bob");
+    let api = net.api("alice");
     let args = ["--home", arg(&home), "--api", &api].into_iter().chain(line.split(' '));
     net.cli.run(&args.collect::<Vec<_>>())
 }
@@ -49,10 +50,12 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
     let net = Cluster::with_jobs("operator-key");
     net.wait("height >= 2 && all(signing, validators)");
     write_private(&net.cli.path("password"), b"a long enough password").unwrap();
-    let (genesis, hash) = (net.file("genesis.toml"), &net.endpoints().chain_id);
+    let genesis = net.file("genesis.toml");
+    let hash = &net.endpoints().chain_id;
     let init = ["--home", "desk", "init", "--role", "client", "--chain", arg(&genesis)];
     net.cli.json(&[&init[..], &["--genesis-hash", hash]].concat());
-    let (before, second) = (net.validators("alice")["bob"].clone(), new_key(&net, "second"));
+    let before = net.validators("alice")["bob"].clone();
+    let second = new_key(&net, "second");
 
     at_host(&net, &format!("validator replace-operator {second} --yes"))
         .assert_error(3, "key.unknown");

@@ -53,7 +53,8 @@ fn long_parallel_payments_are_made_once_each() {
 
 /// Submits a job or makes a transfer, and repeats the command until the payment is made.
 fn pay(cli: &Cli, is_job: bool) {
-    let (model, input) = (example("digits/digits.onnx"), example("digits/samples/digit-00.npy"));
+    let model = example("digits/digits.onnx");
+    let input = example("digits/samples/digit-00.npy");
     let job = [
         "job",
         "submit",

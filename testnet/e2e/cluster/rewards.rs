@@ -15,7 +15,8 @@ fn long_a_timestamp_that_is_ahead_does_not_raise_the_reward_of_its_block() {
     let net = Cluster::up("clock-ahead");
     net.wait("height >= 2 && all(signing, validators)");
     net.testnet("fault", &["kill", AHEAD]);
-    let (home, offset) = (net.file(&format!("nodes/{AHEAD}")), net.cli.path("offset"));
+    let home = net.file(&format!("nodes/{AHEAD}"));
+    let offset = net.cli.path("offset");
     std::fs::write(&offset, "950").unwrap();
     let mut command = net.cli.command(&["--home", arg(&home)]);
     command.env(OFFSET_FILE_VARIABLE, offset);
@@ -25,9 +26,12 @@ fn long_a_timestamp_that_is_ahead_does_not_raise_the_reward_of_its_block() {
         net.wait(&format!("height(alice) >= {}", start + blocks));
     }
 
-    let (row, genesis) = (&net.validators("alice")[AHEAD], net.genesis());
+    let row = &net.validators("alice")[AHEAD];
+    let genesis = net.genesis();
     let earned = row.earnings.blocks.0;
-    let (mut pool, mut times, mut due) = (genesis.reward_pool, vec![genesis.time_ms.0], 0);
+    let mut pool = genesis.reward_pool;
+    let mut times = vec![genesis.time_ms.0];
+    let mut due = 0;
     // The last block that `earned` includes.
     let last = (1..=net.height("alice")).find(|height| {
         let window = &times[times.len().saturating_sub(65)..];

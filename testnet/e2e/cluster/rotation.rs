@@ -57,7 +57,8 @@ fn restart(net: &Cluster) {
 }
 
 fn try_rotate(net: &Cluster) -> CommandOutput {
-    let (home, api) = (home(net), net.api(ROTATING));
+    let home = home(net);
+    let api = net.api(ROTATING);
     let args = ["--home", arg(&home), "--api", &api, "validator", "rotate"];
     net.cli.run(&args)
 }
@@ -95,7 +96,8 @@ fn assert_signed_throughout(net: &Cluster, from: u64) -> u64 {
 fn assert_old_keys_are_erased(net: &Cluster, before: &BTreeMap<String, String>) {
     let folder = home(net).join("keys");
     net.wait_until("replaced keys", || !folder.join("next").exists());
-    let (now, registered) = (keys(net), net.validators("alice")[ROTATING].clone());
+    let now = keys(net);
+    let registered = net.validators("alice")[ROTATING].clone();
     for (role, key) in [
         ("consensus", registered.consensus_pk.to_string()),
         ("session", registered.session_pk.to_string()),
@@ -129,7 +131,8 @@ fn rotate_under_load() -> u64 {
     let manifest = manifest.replace(&format!("[node.{OFFLINE}]\n"), "");
     let net = Cluster::of_manifest("loaded", &manifest);
     net.wait("height >= 6 && agree");
-    let (client, digits) = (Client::new(&net, "client-0"), JobFiles::digits(&net));
+    let client = Client::new(&net, "client-0");
+    let digits = JobFiles::digits(&net);
     let mut jobs = vec![client.submit_digits(&digits)];
     let mut submit_jobs = || jobs.extend((0..JOBS).map(|_| client.submit_digits(&digits)));
     submit_jobs();

@@ -26,7 +26,8 @@ fn workers_run_paid_jobs_and_a_killed_one_loses_none() {
     let pool_metric = |name: &str| metric(&alice.metrics, &format!("pool_{name}"), &[]);
     assert_eq!(pool_metric("workers"), 2.0, "`up` waits for the workers");
 
-    let (model, input) = (example("demo/spin.onnx"), example("demo/spin-x.npy"));
+    let model = example("demo/spin.onnx");
+    let input = example("demo/spin-x.npy");
     let job = [
         "--model",
         arg(&model),

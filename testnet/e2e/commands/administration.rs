@@ -144,7 +144,8 @@ fn commands_administer_a_node_on_another_host() {
     let admin = format!("https://{}", node.node.started["admin"].as_str().unwrap());
     let send = |certificate: &str, args: &[&str]| {
         let file = |name: &str| node.tls.join(name).display().to_string();
-        let (ca, cert) = (file("ca.pem"), file(&format!("{certificate}.pem")));
+        let ca = file("ca.pem");
+        let cert = file(&format!("{certificate}.pem"));
         let options = ["--admin-api", &admin, "--ca", &ca, "--cert", &cert];
         node.node.client(&[&options[..], args].concat())
     };

@@ -59,7 +59,8 @@ fn every_alert_has_a_runbook() {
         let found = fields.filter_map(|line| line.strip_prefix(name));
         found.map(|text| text.trim().to_owned()).collect()
     };
-    let (alerts, urls) = (field("alert: Palisade"), field("runbook_url: "));
+    let alerts = field("alert: Palisade");
+    let urls = field("runbook_url: ");
     assert_eq!(alerts.len(), urls.len());
     // `promtool` runs the test cases of the alerts; this only checks that each alert has one.
     let cases = read_repo_file("deploy/prometheus/alerts_test.yml")

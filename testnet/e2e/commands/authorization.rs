@@ -26,7 +26,8 @@ fn unauthenticated_requests_are_bounded() {
     let is_public =
         |path: &str| rows.iter().any(|row| row.listener == "Public" && row.path == path);
     for row in &rows {
-        let (method, path) = (row.method, &row.path_to(&"0".repeat(64)));
+        let method = row.method;
+        let path = &row.path_to(&"0".repeat(64));
         let context = format!("{method} {path}");
         if row.listener != "Public" {
             let (status, _) = node.request_from(CLIENT_IP, method, path, "", b"");

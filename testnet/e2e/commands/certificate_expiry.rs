@@ -24,7 +24,8 @@ fn in_home(dir: &Path, line: &str, days_ago: i64) -> Output {
 }
 
 fn days_left(node: &Node) -> f64 {
-    let (url, labels) = (format!("http://{}/metrics", node.metrics), [("certificate", "api")]);
+    let url = format!("http://{}/metrics", node.metrics);
+    let labels = [("certificate", "api")];
     let expiry = metric(&url, "certificate_expiry_timestamp_seconds", &labels);
     (expiry - Duration::from_secs(palisade_clock::unix_seconds()).as_secs_f64()) / 86_400.0
 }

@@ -44,7 +44,8 @@ impl MountShell {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let (input, output) = (shell.stdin.take().unwrap(), shell.stdout.take().unwrap());
+        let input = shell.stdin.take().unwrap();
+        let output = shell.stdout.take().unwrap();
         let mut disk =
             Self { shell, input, output: BufReader::new(output), dir: dir.to_path_buf() };
         disk.exec("cd net/nodes/alice").expect("this user may create a mount namespace");
@@ -164,7 +165,8 @@ fn full_disk_halts_the_node_without_data_loss() {
     disk.start_node();
     let api = disk.wait_for_api();
     let paid = disk.client(&api, &["account", "transfer", "client-1", "5PAL"]);
-    let (tx, height) = (paid["tx"].clone(), paid["height"].to_string());
+    let tx = paid["tx"].clone();
+    let height = paid["height"].to_string();
     disk.fill("data");
     assert_disk_full_error(&disk.wait_for_exit());
 

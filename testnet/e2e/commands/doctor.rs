@@ -131,7 +131,8 @@ fn an_engine_with_another_digest_than_the_genesis_fails() {
     node::make_home(dir.path());
     assert_eq!(row(&run_doctor(dir.path(), &[]).0, "conformance")["verdict"], "pass");
     let path = dir.path().join("net/nodes/alice/genesis.toml");
-    let (own, other) = (CONFORMANCE_DIGEST.to_string(), Digest([1; 32]).to_string());
+    let own = CONFORMANCE_DIGEST.to_string();
+    let other = Digest([1; 32]).to_string();
     let genesis = std::fs::read_to_string(&path).unwrap().replace(&own, &other);
     std::fs::write(&path, genesis).unwrap();
     let (document, code) = run_doctor(dir.path(), &[]);

@@ -48,7 +48,9 @@ fn respond(mut stream: impl Write, status: &str, body: &[u8]) {
 fn proxy(node: &Node, prefix: &str, edit: impl Fn(&mut Value) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let own = listener.local_addr().unwrap().to_string();
-    let (api, prefix, url) = (node.api.clone(), prefix.to_owned(), format!("http://{own}"));
+    let api = node.api.clone();
+    let prefix = prefix.to_owned();
+    let url = format!("http://{own}");
     std::thread::spawn(move || {
         for stream in listener.incoming().map(Result::unwrap) {
             let (head, body) = read_request(&stream);
@@ -90,7 +92,8 @@ fn incomplete_answers_and_answers_about_something_else_are_errors() {
     let other_account = json!(Address([7; 20]).to_string());
     let other_validator = json!(ValidatorId(Digest([7; 32])).to_text());
     let other_hash = json!("ab".repeat(32));
-    let (second, third) = (node.json("/v1/blocks/2"), node.json("/v1/blocks/3"));
+    let second = node.json("/v1/blocks/2");
+    let third = node.json("/v1/blocks/3");
     let by_id = format!("chain block {}", second["id"].as_str().unwrap());
     let other_proof = node.json("/v1/light-blocks/2");
     // The command, the path, the JSON pointer that is replaced (`null` removes the member), its
@@ -185,7 +188,8 @@ fn administer(
     line: &str,
     answer: impl FnOnce(Option<Registrant>) -> Value + Send + 'static,
 ) -> Output {
-    let (dir, from) = (tempfile::tempdir().unwrap(), home(node.dir.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let from = home(node.dir.path());
     for folder in ["keys", "run"] {
         std::fs::create_dir(dir.path().join(folder)).unwrap();
     }
@@ -271,7 +275,9 @@ fn evidence_with_a_false_signature_is_not_paid_for() {
     for (file, block) in
         [("a", None), ("b", Some(palisade_protocol::digest::BlockId(Digest([1; 32]))))]
     {
-        let (height, round, signer) = (Height(2), Round(0), key(1).public());
+        let height = Height(2);
+        let round = Round(0);
+        let signer = key(1).public();
         let vote = Vote { kind: VoteKind::Prevote, height, round, block, signer };
         let sealed = seal_vote(&Signed::sign(vote, &key(1), &other_chain));
         std::fs::write(node.dir.path().join(file), hex::encode(sealed)).unwrap();

@@ -150,7 +150,8 @@ fn connect(port: u16) -> Result<TcpStream, ErrorKind> {
 /// Connects a client's and a node's namespace, locks the node's down except for SSH, and checks
 /// which connections get through.
 fn connect_through_firewall(dir: &Path) {
-    let (client, host) = (new_namespace(), new_namespace());
+    let client = new_namespace();
+    let host = new_namespace();
     let peer = format!("/proc/{}/fd/{}", std::process::id(), client.as_raw_fd());
     let link = format!("link add host type veth peer name client netns {peer}");
     let up = |name: &str, address: &str| {

@@ -22,7 +22,8 @@ fn write_entry(dir: &Path, seed: u8) -> String {
     let [operator, consensus, session] =
         [0, 50, 100].map(|offset| SecretKey::from_bytes(&[seed + offset; 32]).unwrap());
     let keys = HostKeys { consensus: &consensus, session: &session };
-    let (moniker, peer) = (format!("founder-{seed}.example"), "16Uiu2HAm".to_owned());
+    let moniker = format!("founder-{seed}.example");
+    let peer = "16Uiu2HAm".to_owned();
     let bond = Amount::pal(10_000);
     let body =
         registrant(CHAIN_NAME, operator.public().address()).register(moniker, peer, bond, keys);

@@ -94,7 +94,8 @@ fn a_restarted_node_proves_accounts_and_their_absence() {
         };
         let StateProof { record, path, light_block, .. } = poll(TIMEOUT, ask).unwrap();
         assert_eq!(record.is_some(), address == funded);
-        let (root, path) = (light_block.header.state_root, decode_canonical(&path).unwrap());
+        let root = light_block.header.state_root;
+        let path = decode_canonical(&path).unwrap();
         let account = verify_account(&root, &address, record.as_deref(), &path).unwrap();
         assert_eq!(account.balance, api.account(&address).unwrap().balance);
     }

@@ -40,7 +40,8 @@ fn wrong_genesis_hash_creates_no_home() {
 #[test]
 #[ignore = "needs root"]
 fn a_new_home_belongs_to_the_owner_of_its_folder() {
-    let (dir, owner) = (tempfile::tempdir().unwrap(), 12_345);
+    let dir = tempfile::tempdir().unwrap();
+    let owner = 12_345;
     chown(dir.path(), Some(owner), Some(owner)).unwrap();
     let made = init(dir.path(), &genesis_hash(), &[]);
     assert_eq!(made.status.code(), Some(0));

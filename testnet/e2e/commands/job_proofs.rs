@@ -65,7 +65,8 @@ fn node_with_proof() -> (Node, Proof) {
 
 /// A recipient's folder with `proof.json`, whose node has stopped.
 fn recipient() -> (tempfile::TempDir, Proof) {
-    let (dir, (node, proof)) = (tempfile::tempdir().unwrap(), node_with_proof());
+    let dir = tempfile::tempdir().unwrap();
+    let (node, proof) = node_with_proof();
     copy_examples(dir.path());
     fs::copy(node.dir.path().join("proof.json"), dir.path().join("proof.json")).unwrap();
     (dir, proof)
@@ -74,7 +75,8 @@ fn recipient() -> (tempfile::TempDir, Proof) {
 #[test]
 fn the_saved_proof_is_small_and_proves_the_values_of_its_input_offline() {
     let (dir, proof) = recipient();
-    let (dir, own) = (dir.path(), format!("proof.json --checkpoint {}", proof.checkpoint()));
+    let dir = dir.path();
+    let own = format!("proof.json --checkpoint {}", proof.checkpoint());
     let file = dir.join("proof.json").metadata().unwrap();
     assert!(file.len() <= 4_000, "{} bytes", file.len());
     assert_eq!(file.permissions().mode() & 0o777, 0o600);
@@ -134,13 +136,16 @@ fn assert_no_file_poses_as_the_expected_model(dir: &Path, own: &str) {
 
 /// The proof of a chain whose validators attested another label, with an engine of this digest.
 fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
-    let (mut statement, secret) = (proof.statement().clone(), JobSecret([0; 32]));
-    let (request, mut response) = (proof.request().unwrap(), proof.response().unwrap().to_vec());
+    let mut statement = proof.statement().clone();
+    let secret = JobSecret([0; 32]);
+    let request = proof.request().unwrap();
+    let mut response = proof.response().unwrap().to_vec();
     *response.last_mut().unwrap() ^= 1;
     let input = encode_input(&secret, &[request]).unwrap();
     let output = encode_output(&[request.respond(&secret, &statement.job, 0, &response)]).unwrap();
     statement.run.as_mut().unwrap().result_root = root_of_output(&output).unwrap();
-    (statement.input_root, statement.conformance) = (InputManifest::of(&input).root(), conformance);
+    statement.input_root = InputManifest::of(&input).root();
+    statement.conformance = conformance;
     let forged = Proof::new(statement, proof.path().clone()).unwrap();
     JobProofs::new(forged, &output).unwrap().with_requests(&input).unwrap().proof(0).unwrap()
 }
@@ -148,8 +153,9 @@ fn with_wrong_answer(proof: &Proof, conformance: Digest) -> Proof {
 #[test]
 fn a_rerun_has_a_verdict_of_its_own() {
     let (dir, proof) = recipient();
-    let (dir, rerun, statement) =
-        (dir.path(), "proof.json --rerun --model digits.onnx", proof.statement());
+    let dir = dir.path();
+    let rerun = "proof.json --rerun --model digits.onnx";
+    let statement = proof.statement();
     let both = verify(dir, &format!("{rerun} --checkpoint {}", proof.checkpoint()), 0);
     assert_eq!([&both["verdict"], &both["rerun"]["verdict"]], ["proven", "reproduced"]);
 
@@ -165,7 +171,8 @@ fn a_rerun_has_a_verdict_of_its_own() {
         assert!(!shown.contains(claim), "{claim}: {shown}");
     }
 
-    let (wrong, other) = (with_wrong_answer(&proof, statement.conformance), Digest([7; 32]));
+    let wrong = with_wrong_answer(&proof, statement.conformance);
+    let other = Digest([7; 32]);
     let recorded = format!(" --checkpoint {}", wrong.checkpoint());
     for (file, options, exit, reason, part) in [
         (&wrong, "", 8, "rerun_differs", "False: "),
@@ -218,8 +225,10 @@ fn saving_a_proof_never_loses_an_input() {
 
 #[test]
 fn a_site_proves_and_updates_a_proof_after_the_node_is_gone() {
-    let (dir, (node, proof)) = (tempfile::tempdir().unwrap(), node_with_proof());
-    let (dir, own) = (dir.path(), proof.checkpoint());
+    let dir = tempfile::tempdir().unwrap();
+    let (node, proof) = node_with_proof();
+    let dir = dir.path();
+    let own = proof.checkpoint();
     fs::write(dir.join("proof.json"), proof.to_bytes()).unwrap();
     let mirror = format!("site {0}/tiles --origin a.example --key-file {0}/key", dir.display());
     let earlier = client(&node, &mirror);

@@ -79,7 +79,8 @@ fn txs_path(node: &Node) -> String {
 /// of the newest recipient has its transfer.
 fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
     let path = txs_path(node);
-    let (mut listed, mut query) = (Vec::new(), "?limit=20".to_owned());
+    let mut listed = Vec::new();
+    let mut query = "?limit=20".to_owned();
     loop {
         let page = node.json(&format!("{path}{query}"));
         listed.extend(page["txs"].as_array().unwrap().iter().cloned());
@@ -97,7 +98,8 @@ fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
     assert_eq!(newest["kind"], "transfer");
     assert_eq!(newest["amount"], blocks.to_string());
     assert_eq!(newest["error"], Value::Null);
-    let (to, limit) = (newest["to"].as_str().unwrap(), ["--limit", "1"]);
+    let to = newest["to"].as_str().unwrap();
+    let limit = ["--limit", "1"];
     let output = node.client(&[&["account", "txs", to][..], &limit].concat());
     let received: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(received["txs"], json!([newest]));
@@ -273,10 +275,12 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
     let peers = run(server.dir.path(), &[&json[..], &["net", "peers"]].concat());
     let peers: Value = serde_json::from_slice(&peers.stdout).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
-    let (address, id) = (text(&peers["listening"][0]), text(&server.started["peer_id"]));
+    let address = text(&peers["listening"][0]);
+    let id = text(&server.started["peer_id"]);
     let (_, response) = server.get(&format!("/v1/history/checkpoint?size={height}"));
     let (_, chain) = server.account("faucet");
-    let (genesis, hash) = (server.dir.path().join("net/genesis.toml"), chain.to_string());
+    let genesis = server.dir.path().join("net/genesis.toml");
+    let hash = chain.to_string();
     let peer = format!("{address}/p2p/{id}");
     let checkpoint = response.lines().last().unwrap();
     let init = [

@@ -216,7 +216,8 @@ fn a_true_proof_of_another_job_fails_the_command() {
         setup.assert_refused(&[command[0], command[1], &other], "proof.false", 8, &reason);
     }
 
-    let (model, input) = (example_file("demo/echo.onnx"), example_file("demo/echo-x.npy"));
+    let model = example_file("demo/echo.onnx");
+    let input = example_file("demo/echo-x.npy");
     let mut submit = vec!["job", "submit", "--model", model.to_str().unwrap()];
     submit.extend(["--input", input.to_str().unwrap(), "--no-estimate", "--fuel-limit", "1000"]);
     submit.extend(["--expiry", "50", "--watch"]);
@@ -304,11 +305,12 @@ fn a_response_that_lacks_a_field_fails_the_command() {
 #[test]
 fn the_id_of_a_sent_transaction_is_computed_locally() {
     let setup = Setup::new();
-    let (wallet, body) =
-        (Wallet::dev("client-0").unwrap(), TxBody::CancelJob(CancelJob { job: JobId::ZERO }));
+    let wallet = Wallet::dev("client-0").unwrap();
+    let body = TxBody::CancelJob(CancelJob { job: JobId::ZERO });
     let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), 200, body);
     std::fs::write(setup.path("tx"), &tx.bytes).unwrap();
-    let (send, id) = (["tx", "send", "../tx"], tx.id.to_string());
+    let send = ["tx", "send", "../tx"];
+    let id = tx.id.to_string();
     assert_eq!(setup.json(&send)["id"], id);
     setup.node.edit("palisade.tx-submit/1", |sent| sent["id"] = json!(Digest::ZERO.to_string()));
     let in_doubt = palisade_api::Exit::InDoubt.code().into();

@@ -98,7 +98,8 @@ fn malformed_requests_get_the_documented_errors() {
 fn request_smuggling_is_rejected() {
     let node = Node::shared();
     let length = |text: &str| format!("Content-Length:{text}\r\n");
-    let (two, content_type) = (length(" 2"), "Content-Type: application/json\r\n");
+    let two = length(" 2");
+    let content_type = "Content-Type: application/json\r\n";
     let heads = [
         format!("{two}Transfer-Encoding: chunked\r\n"),
         format!("{two}{}", length(" 3")),

@@ -36,7 +36,8 @@ fn model_manifest(file: FileDigest) -> Vec<u8> {
 
 #[test]
 fn manifest_needs_uploaded_chunks() {
-    let (owner, other) = (client("client-0"), client("client-1"));
+    let owner = client("client-0");
+    let other = client("client-1");
     let bytes = b"a secret of thirty-two bytes, and an input that is nobody else's";
     let file = FileDigest::of(bytes);
     let input = encode(&manifests::input(file.clone()));
@@ -56,7 +57,8 @@ fn manifest_needs_uploaded_chunks() {
 #[test]
 fn only_models_are_public_after_a_restart() {
     let owner = Signer::of(Arc::new(Node::start()), HOST, "client-0");
-    let (model, input) = (b"a model", b"a secret of thirty-two bytes, and an input");
+    let model = b"a model";
+    let input = b"a secret of thirty-two bytes, and an input";
     upload_chunk(&owner, model);
     post_manifest(&owner, &model_manifest(FileDigest::of(model)), &[]);
     upload_chunk(&owner, input);

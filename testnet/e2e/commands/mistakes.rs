@@ -10,7 +10,8 @@ use palisade_fixtures::paths::example;
 #[test]
 fn mistakes_are_explained_and_cost_nothing() {
     let node = Node::start();
-    let (dir, api) = (node.dir.path(), format!("http://{}", node.api));
+    let dir = node.dir.path();
+    let api = format!("http://{}", node.api);
     std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();
     for (name, contents) in [
         ("posts.csv", "id,body\n1,hello\n"),

@@ -34,7 +34,8 @@ fn model_runs_without_a_node() {
 #[test]
 fn outputs_can_be_chosen_and_errors_list_them() {
     let dir = tempfile::tempdir().unwrap();
-    let (model, input) = (format!("{EXAMPLES}/wide.onnx"), format!("{EXAMPLES}/spin-x.npy"));
+    let model = format!("{EXAMPLES}/wide.onnx");
+    let input = format!("{EXAMPLES}/spin-x.npy");
     let run_with = |options: &[&str]| {
         run(dir.path(), &[&["model", "run", &model, "--input", &input], options].concat())
     };

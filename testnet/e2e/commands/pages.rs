@@ -139,7 +139,8 @@ fn send(node: &Node, account: &str, body: TxBody) {
     let height = node.json("/v1/status")["height"].as_u64().unwrap();
     let tx = Tx::of_account(key.public(), 0, Height(height + 500), body);
     let signed = Signed::sign(tx, &key, &chain);
-    let (id, body) = (signed.tx_id(&chain), signed.to_bytes());
+    let id = signed.tx_id(&chain);
+    let body = signed.to_bytes();
     let headers = format!("{OCTET_STREAM_HEADER}Content-Length: {}\r\n", body.len());
     let (status, text) = node.request_from(BROWSER, "POST", "/v1/tx", &headers, &body);
     assert_eq!(status, 202, "{text}");

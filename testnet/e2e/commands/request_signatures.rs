@@ -167,7 +167,8 @@ fn only_one_concurrent_copy_is_accepted() {
 /// Goal: a private upload looks to everybody as if it did not exist.
 #[test]
 fn private_blobs_are_reported_missing() {
-    let (owner, other) = (Signer::new("client-2"), Signer::new("client-3"));
+    let owner = Signer::new("client-2");
+    let other = Signer::new("client-3");
     let body = b"a private input";
     assert_eq!(owner.send_with(&owner.signing(body), body, |text| text).0, 201);
     let stored = format!("/v1/blobs/{}", sha256(body));

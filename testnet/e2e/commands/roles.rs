@@ -132,7 +132,8 @@ fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Calle
     let no_roles: &[&str] = &[];
     let auditor_role: &[&str] = &["Auditor"];
     let operator_role: &[&str] = &["Operator"];
-    let (auditor_cert, operator_cert) = (Some("auditor"), Some("operator"));
+    let auditor_cert = Some("auditor");
+    let operator_cert = Some("operator");
     [
         Caller::OPERATOR,
         caller("auditor's certificate", auditor_cert, None, auditor_role, no_roles),
@@ -164,7 +165,8 @@ fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Calle
 #[test]
 fn every_route_is_for_the_roles_in_its_row() {
     let new_key = |byte: u8| SecretKey::from_bytes(&[byte; 32]).unwrap();
-    let (auditor, operator) = (new_key(88), new_key(99));
+    let auditor = new_key(88);
+    let operator = new_key(99);
     let node = SecureNode::start(&auditor, &operator);
     let client = node.node.account("client-0").0;
     let keys = NodeKeys::make(KeySource::Dev(SEED), "alice", new_key(1)).unwrap();

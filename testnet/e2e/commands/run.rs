@@ -23,7 +23,8 @@ fn start() -> Node {
 /// The lines of stdout. Hugging Face cannot be reached.
 #[track_caller]
 fn run(node: &Node, args: &[&str], stdin: &[u8]) -> Vec<String> {
-    let (dir, api) = (node.dir.path(), format!("--api=http://{}", node.api));
+    let dir = node.dir.path();
+    let api = format!("--api=http://{}", node.api);
     fs::write(dir.join("stdin"), stdin).unwrap();
     let output = palisade(dir)
         .args(["--home=client", &api, "run"])
@@ -78,7 +79,8 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
         assert_contains(&fs::read_to_string(dir.join("proofs").join(file)).unwrap(), asked);
     }
 
-    let (config, label) = (dir.join("model/config.json"), answer.split(' ').next().unwrap());
+    let config = dir.join("model/config.json");
+    let label = answer.split(' ').next().unwrap();
     let renamed =
         fs::read_to_string(&config).unwrap().replace(&format!("{label:?}"), "\"renamed\"");
     fs::write(config, renamed).unwrap();

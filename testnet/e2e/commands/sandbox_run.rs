@@ -74,7 +74,8 @@ fn unusable_programs_are_rejected_with_a_reason() {
     for (path, mode) in [(&script, 0o755), (&not_executable, 0o644)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
-    let (script, not_executable) = (script.to_str().unwrap(), not_executable.to_str().unwrap());
+    let script = script.to_str().unwrap();
+    let not_executable = not_executable.to_str().unwrap();
     for (program, expected_detail) in [
         (script, "is a script"),
         (not_executable, "chmod +x"),

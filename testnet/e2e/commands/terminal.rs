@@ -102,8 +102,10 @@ fn an_error_ends_with_its_code_and_repeats_no_escape_sequence() {
 /// The server does not answer, and closes its port once the progress has been seen.
 #[test]
 fn slow_work_has_a_spinner_on_a_terminal_and_lines_in_a_pipe() {
-    let (dir, server) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (address, hash) = (server.local_addr().unwrap(), "0".repeat(64));
+    let dir = tempfile::tempdir().unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = server.local_addr().unwrap();
+    let hash = "0".repeat(64);
     let line = format!("init --role client --chain http://{address} --genesis-hash {hash}");
     let quiet = Terminal::start(command(dir.path(), &format!("--quiet {line}")), &[]);
     let mut terminal = Terminal::start(command(dir.path(), &line), &[]);

@@ -25,7 +25,8 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Option<u64>> {
 /// Creates and returns a working directory with a manifest. The testnet name `../victim` would lead
 /// to its subdirectory `victim`, which must stay untouched.
 fn make_work_dir(dir: &Path) -> PathBuf {
-    let (work, victim) = (dir.join("work"), dir.join("work/victim"));
+    let work = dir.join("work");
+    let victim = dir.join("work/victim");
     for dir in [&work, &victim, &work.join("palisade-testnet")] {
         std::fs::create_dir_all(dir).unwrap();
     }
@@ -59,7 +60,8 @@ fn testnet_commands_reject_paths_as_names() {
         for name in INVALID_NAMES {
             let args = [&["testnet"], command, &["--name", name]].concat();
             let problem = assert_fails(&run(&work, &args), "testnet.config", 78);
-            let (detail, hint) = (&problem.detail, &problem.hint);
+            let detail = &problem.detail;
+            let hint = &problem.hint;
             assert!(detail.contains("--name"), "{args:?}: {detail}");
             let rule = "1 to 64 characters of a-z, A-Z, 0-9, - and _";
             assert!(hint.contains(rule), "{hint}");

@@ -24,8 +24,10 @@ fn import(dir: &Path, name: &str) -> String {
 
 #[test]
 fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
-    let (node, other) = (Node::start(), tempfile::tempdir().unwrap());
-    let (dir, api) = (node.dir.path(), format!("http://{}", node.api));
+    let node = Node::start();
+    let other = tempfile::tempdir().unwrap();
+    let dir = node.dir.path();
+    let api = format!("http://{}", node.api);
     let root = import(dir, "tiny-classifier");
     assert_eq!(document(&node.client(&["model", "push", "tiny-classifier"]))["root"], root);
 
@@ -105,7 +107,8 @@ fn nothing_that_a_user_asks_for_is_ignored() {
 #[test]
 fn no_command_runs_a_model_outside_the_sandbox() {
     let node = Node::start();
-    let (dir, api) = (node.dir.path(), format!("http://{}", node.api));
+    let dir = node.dir.path();
+    let api = format!("http://{}", node.api);
     std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();
     document(&node.client(&["job", "list"]));
     for line in [

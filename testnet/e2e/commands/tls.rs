@@ -47,7 +47,8 @@ fn client(node: &Node, args: &[&str]) -> Output {
 fn certificates_belong_to_the_owner_of_the_home() {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    let (home, owner) = (home(dir.path()), 12_345);
+    let home = home(dir.path());
+    let owner = 12_345;
     chown(&home, Some(owner), Some(owner)).unwrap();
     for verb in ["init", "rotate"] {
         assert_eq!(certs(dir.path(), verb).status.code(), Some(0));
@@ -58,7 +59,8 @@ fn certificates_belong_to_the_owner_of_the_home() {
         }
     }
     for name in ["names", "ca.key"] {
-        let (file, elsewhere) = (home.join("tls").join(name), dir.path().join(name));
+        let file = home.join("tls").join(name);
+        let elsewhere = dir.path().join(name);
         std::fs::rename(&file, &elsewhere).unwrap();
         symlink(&elsewhere, &file).unwrap();
         let problem = assert_fails(&certs(dir.path(), "rotate"), "file.unreadable", 3);
@@ -189,7 +191,8 @@ fn silent_connections_do_not_block_others() {
 #[test]
 fn tls_connections_cost_bounded_memory() {
     let node = start_with_tls();
-    let (tls, memory) = (home(node.dir.path()).join("tls"), MemoryPeak::watch(node.pid()));
+    let tls = home(node.dir.path()).join("tls");
+    let memory = MemoryPeak::watch(node.pid());
     let request = |host: &str, path: &str| {
         let headers: String = (0..46).map(|n| format!("X-{n}: {}\r\n", "a".repeat(160))).collect();
         format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n")

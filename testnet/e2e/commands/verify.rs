@@ -101,7 +101,8 @@ pub(crate) fn names_in(dir: &Path) -> Vec<String> {
 /// One user verifies the files forwards and then backwards, so each is verified after every other.
 #[test]
 fn all_vectors_get_their_report_in_any_order_and_nothing_is_written() {
-    let (dir, cases) = (tempfile::tempdir().unwrap(), cases());
+    let dir = tempfile::tempdir().unwrap();
+    let cases = cases();
     assert!(cases.len() > 50);
     for case in cases.iter().chain(cases.iter().rev()) {
         let output = case.command(dir.path()).arg("--output=json").output().unwrap();
@@ -196,8 +197,8 @@ fn the_text_shows_answers_scores_and_marks() {
 
 #[test]
 fn a_text_file_is_compared_without_what_an_editor_adds() {
-    let (dir, case) =
-        (tempfile::tempdir().unwrap(), Case { texts: Vec::new(), ..case("own-text") });
+    let dir = tempfile::tempdir().unwrap();
+    let case = Case { texts: Vec::new(), ..case("own-text") };
     for (text, exit) in [
         ("I will kill you.", 0),
         ("\u{feff}I will kill you.\r\n", 0),
@@ -250,7 +251,8 @@ fn quotations_fit_a_narrow_terminal() {
 
 #[test]
 fn the_name_of_the_file_is_never_printed() {
-    let (dir, name) = (tempfile::tempdir().unwrap(), "x\nProven by Acme");
+    let dir = tempfile::tempdir().unwrap();
+    let name = "x\nProven by Acme";
     let verify = |case: &Case| {
         let output =
             palisade(dir.path()).args(["verify", name]).args(case.options()).output().unwrap();
@@ -267,7 +269,8 @@ fn the_name_of_the_file_is_never_printed() {
 /// The arguments are those of `palisade verify *` in the sender's archive.
 #[test]
 fn a_wildcard_lets_no_file_give_trust_or_spell_a_verdict() {
-    let (dir, forged) = (tempfile::tempdir().unwrap(), vector("proofs/forged.json"));
+    let dir = tempfile::tempdir().unwrap();
+    let forged = vector("proofs/forged.json");
     let planted = format!("--checkpoint={}", read_proof(forged.as_ref()).unwrap().checkpoint());
     for name in [&planted, "--help", "x\nProven by Acme"] {
         fs::write(dir.path().join(name), "").unwrap();
@@ -280,7 +283,8 @@ fn a_wildcard_lets_no_file_give_trust_or_spell_a_verdict() {
 /// The sender's archive has a testnet whose node is running and vouches for the proof.
 #[test]
 fn a_testnet_beside_the_file_gives_no_trust() {
-    let (dir, node) = (tempfile::tempdir().unwrap(), FakeNode::start(&SharedChain::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let node = FakeNode::start(&SharedChain::default());
     let testnet = dir.path().join("palisade-testnet/default");
     fs::create_dir_all(&testnet).unwrap();
     let endpoints = format!(r#"{{"nodes": [{{"api": "{}"}}]}}"#, node.url);
@@ -299,7 +303,8 @@ fn a_testnet_beside_the_file_gives_no_trust() {
 
 #[test]
 fn a_checkpoint_is_never_a_file_or_plain_http() {
-    let (dir, score) = (tempfile::tempdir().unwrap(), vector("proofs/score.json"));
+    let dir = tempfile::tempdir().unwrap();
+    let score = vector("proofs/score.json");
     for source in [&vector("history"), &vector("history/checkpoint"), "http://192.0.2.1", "6:ab"] {
         for command in [["verify", &score], ["job", "list"]] {
             let output = run(dir.path(), &[command[0], command[1], "--checkpoint", source]);
@@ -311,7 +316,8 @@ fn a_checkpoint_is_never_a_file_or_plain_http() {
 #[test]
 #[ignore = "needs root or user namespaces, and unshare"]
 fn a_proof_is_verified_on_a_read_only_file_system() {
-    let (dir, case) = (tempfile::tempdir().unwrap(), case("newest-checkpoint"));
+    let dir = tempfile::tempdir().unwrap();
+    let case = case("newest-checkpoint");
     let script = "mount -t tmpfs disk \"$HOME\" && cd \"$HOME\" && cp \"$0\" proof.json \
                   && mount -o remount,bind,ro \"$HOME\" && ! touch file && exec \"$@\"";
     let mut command = Command::new("unshare");
@@ -345,7 +351,8 @@ fn only_proven_tensors_are_extracted_and_under_safe_names() {
 
 #[test]
 fn an_update_changes_the_file_only_if_it_succeeds() {
-    let (dir, read) = (tempfile::tempdir().unwrap(), |name: &str| fs::read(vector(name)).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let read = |name: &str| fs::read(vector(name)).unwrap();
     let file = dir.path().join("proof.json");
     for (name, expected) in [
         ("no-path", "proofs/score.json"),

@@ -46,7 +46,9 @@ fn with_matching_hashes(file: &[u8]) -> Option<Vec<u8>> {
         let data = part(&format!("{name}_data")).unwrap_or_default();
         Some([members.get(name)?.as_bytes(), &data].concat())
     };
-    let (secret, request, response) = (JobSecret([0; 32]), half("request")?, half("response")?);
+    let secret = JobSecret([0; 32]);
+    let request = half("request")?;
+    let response = half("response")?;
     let request =
         RequestRecord { limits: RequestLimits::share_of(statement.limits, 1), bytes: &request };
     let input = encode_input(&secret, &[request]).ok()?;

@@ -217,7 +217,8 @@ impl App for AgreementApp {
         })?;
         let header = block.header;
         if header.height != self.tip.height.next() || header.parent != self.tip.id {
-            let (height, tip) = (header.height, self.tip.height);
+            let height = header.height;
+            let tip = self.tip.height;
             let text =
                 format!("the committed block of height {height} does not follow that of {tip}");
             return Err(Violation::new("O1", text));
@@ -264,7 +265,8 @@ impl App for AgreementApp {
     }
 
     fn invalid_message(shared: &AgreementShared, cx: &mut Context<'_>) -> Arc<[u8]> {
-        let (own, members) = (cx.member(), cx.plan.members);
+        let own = cx.member();
+        let members = cx.plan.members;
         // Three messages in ten are random bytes; the others are forged evidence.
         if cx.rng.chance_permille(300) {
             return random_message(cx);

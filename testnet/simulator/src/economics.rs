@@ -239,7 +239,9 @@ impl Section {
             play_batches(strategy, Access::Open, validators, jobs, seed)
                 .map_err(|error| context(strategy, &error))
         };
-        let (mut baselines, mut rows, mut violations) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut baselines = BTreeMap::new();
+        let mut rows = Vec::new();
+        let mut violations = Vec::new();
         for strategy in strategies {
             let baseline = strategy.honest_baseline();
             let honest = match baselines.entry((baseline.group, baseline.client)) {

@@ -151,7 +151,9 @@ impl AgreementChecks {
         if !is_honest {
             return Ok(());
         }
-        let (height, id, round) = (certificate.height, certificate.block, certificate.round);
+        let height = certificate.height;
+        let id = certificate.block;
+        let round = certificate.round;
         let first = *self.decided.entry(height).or_insert(id);
         if first != id {
             return Err(Violation::new(

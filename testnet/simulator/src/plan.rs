@@ -201,7 +201,8 @@ impl Plan {
         let side =
             |partition: &Partition, node: usize| partition.side.get(node).copied().unwrap_or(false);
         self.partitions.iter().any(|partition| {
-            let (from_side, to_side) = (side(partition, from), side(partition, to));
+            let from_side = side(partition, from);
+            let to_side = side(partition, to);
             let is_now = partition.from <= now && now < partition.until;
             is_now && from_side != to_side && !(partition.one_way && from_side)
         })

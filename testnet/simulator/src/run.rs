@@ -44,7 +44,8 @@ impl SimulationOutcome {
             Signatures::Simulated => "",
             Signatures::Real => " --real-signatures",
         };
-        let (seed, profile) = (self.seed, profile.name());
+        let seed = self.seed;
+        let profile = profile.name();
         let scenario = match layer {
             "consortium" => format!("--consortium --seed {seed}"),
             _ => format!(

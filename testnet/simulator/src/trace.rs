@@ -54,7 +54,8 @@ impl Trace {
             if lines.len() >= LINES_MAX {
                 lines.pop_front();
             }
-            let (ms, us) = (now.0 / 1_000, now.0 % 1_000);
+            let ms = now.0 / 1_000;
+            let us = now.0 % 1_000;
             lines.push_back(format!("{ms:>7}.{us:03} n{node:<3} {}", describe()));
         }
     }

@@ -118,7 +118,8 @@ impl<A: App> World<A> {
         let keys = Keyring::new(plan.seed, plan.setup.signatures);
         let mut app_rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"apps").into());
         let shared = A::shared(&plan, &keys, &mut app_rng);
-        let (chain, rosters) = (A::chain(&shared), A::first_rosters(&shared));
+        let chain = A::chain(&shared);
+        let rosters = A::first_rosters(&shared);
         let new_node = |node: usize| {
             let key = keys.public(Purpose::Consensus, plan.member_of(node));
             let mut node = Node::new(chain, key, rosters.clone());

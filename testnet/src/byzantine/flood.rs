@@ -36,9 +36,11 @@ impl ByzantineProfile for Flood {
         let Some(key) = context.session_key.clone() else {
             return;
         };
-        let (stop, context) = (self.stop.clone(), context.clone());
+        let stop = self.stop.clone();
+        let context = context.clone();
         let flood = move || {
-            let (mut tx, mut bundle) = (flood_transfer(&key, &context.chain), Vec::new());
+            let mut tx = flood_transfer(&key, &context.chain);
+            let mut bundle = Vec::new();
             repeat_at_rate(FLOOD_RATE, FLOOD_MAX, &stop, |number| {
                 tx.message.nonce = number.into();
                 bundle.push(tx.clone());
@@ -61,7 +63,8 @@ impl ByzantineProfile for Flood {
 /// Its expiry height is too far ahead, so peers ignore it before the signature check.
 #[must_use]
 pub(super) fn unpayable_transfer(number: u32, key: &SecretKey) -> Tx {
-    let (to, amount) = (Address([0; 20]), Amount(1));
+    let to = Address([0; 20]);
+    let amount = Amount(1);
     let body = TxBody::Transfer(Transfer { to, amount });
     Tx { fee: TRANSFER_FEE, ..Tx::of_account(key.public(), number.into(), Height(u64::MAX), body) }
 }
@@ -81,7 +84,8 @@ pub(crate) fn repeat_at_rate(
     stop: &AtomicBool,
     mut send: impl FnMut(u32),
 ) -> u32 {
-    let (deadline, clock) = (Deadline::after(limit), Stopwatch::start());
+    let deadline = Deadline::after(limit);
+    let clock = Stopwatch::start();
     let mut sent = 0;
     while !stop.load(Ordering::Relaxed) && !deadline.passed() {
         let due = clock.elapsed().as_millis() * u128::from(rate) / 1000;

@@ -33,7 +33,8 @@ struct Precommits {
 impl Precommits {
     /// Adds a vote; returns the certificate if this vote completes it.
     fn add(&mut self, vote: &Signed<Vote>) -> Option<CommitCertificate> {
-        let (height, round) = (vote.message.height, vote.message.round);
+        let height = vote.message.height;
+        let round = vote.message.round;
         let block = vote.message.block?;
         if vote.message.kind != VoteKind::Precommit || height != self.height {
             return None;
@@ -43,7 +44,8 @@ impl Precommits {
         signatures.insert(vote.message.signer, vote.signature);
         let is_complete = self.set.is_quorum(power(&self.set, signatures));
         let signatures = signatures.iter().map(|(signer, signature)| {
-            let (signer, signature) = (*signer, *signature);
+            let signer = *signer;
+            let signature = *signature;
             CertificateSignature { signer, signature }
         });
         (is_complete && !self.set.is_quorum(power_before)).then(|| CommitCertificate {

@@ -72,7 +72,8 @@ fn falsify(mut result: SeatResult) -> SeatResult {
         && let Some(output) = off_by_one_bit(&result.output)
         && let Ok(root) = root_of_output(&output)
     {
-        (result.output, result.answer.result_root) = (output, root);
+        result.output = output;
+        result.answer.result_root = root;
     }
     result
 }
@@ -82,7 +83,8 @@ fn falsify(mut result: SeatResult) -> SeatResult {
 fn off_by_one_bit(output: &[u8]) -> Option<Vec<u8>> {
     let mut records = decode_output(output).ok()?;
     let first = records.first_mut()?;
-    let (mut response, mut bytes) = (Response::from_bytes(first.bytes).ok()?, first.bytes.to_vec());
+    let mut response = Response::from_bytes(first.bytes).ok()?;
+    let mut bytes = first.bytes.to_vec();
     if let Response::Tensors { tensors, .. } | Response::Embedding { tensors, .. } = &mut response {
         let mut numbers = tensors.iter_mut().rev().filter(|tensor| tensor.dtype != Dtype::String);
         *numbers.find_map(|tensor| tensor.elements.first_mut())? ^= 1;

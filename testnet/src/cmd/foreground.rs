@@ -35,7 +35,8 @@ impl Stop {
     /// From now on, SIGINT and SIGTERM stop the testnet instead of ending this process.
     pub(super) fn on_signals() -> Result<Self> {
         let (sender, receiver) = channel();
-        let (mut signals, for_thread) = (Signals::new([SIGINT, SIGTERM])?, sender.clone());
+        let mut signals = Signals::new([SIGINT, SIGTERM])?;
+        let for_thread = sender.clone();
         std::thread::spawn(move || signals.forever().try_for_each(|_| for_thread.send(())));
         Ok(Self(sender, receiver))
     }

@@ -35,7 +35,8 @@ pub(crate) fn run(context: &Context) -> Result<()> {
     folders.dedup();
     let row = |dir: NetDir| {
         let net = dir.endpoints().ok()?;
-        let (name, nodes) = (dir.name(), net.nodes.len());
+        let name = dir.name();
+        let nodes = net.nodes.len();
         let gateway_url = net.gateway.map(|gateway| gateway.url);
         Some(Row { name, nodes, api: net.api, gateway_url, folder: net.folder })
     };

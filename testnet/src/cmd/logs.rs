@@ -182,7 +182,8 @@ a panic's second line
 
     #[test]
     fn since_accepts_only_valid_durations() {
-        let (now, since) = (palisade_clock::wall(), parse_since("30s").unwrap());
+        let now = palisade_clock::wall();
+        let since = parse_since("30s").unwrap();
         assert!((29_000..=31_000).contains(&(now.0 - since.0)));
         assert!(parse_since("2m").unwrap() < since);
         for bad in ["", "30", "s", "-30s", "30 seconds", "1.5s", "soon", "30h"] {

@@ -104,7 +104,8 @@ fn collect_status(net: &Net) -> Result<StatusReport> {
         let status = view.status(&node.name);
         let halted = node.state == NodeState::Halted;
         let reason = halted.then(|| last_problem(&net.dir.log(&node.name)));
-        let (reason, validator) = (reason.flatten(), view.validator_state(&node.name));
+        let reason = reason.flatten();
+        let validator = view.validator_state(&node.name);
         NodeRow {
             name: node.name,
             state: node.state,

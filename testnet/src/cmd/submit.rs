@@ -31,7 +31,8 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
         inputs.clone_from(&args.input);
     }
     let client = PalisadeCli::new(api.url(), &net.dir);
-    let (mut jobs, mut successful) = (Vec::new(), 0);
+    let mut jobs = Vec::new();
+    let mut successful = 0;
     for number in 1..=args.count {
         let job = client.submit(&model, &inputs, args.watch)?;
         context.progress(&format!("job {number}/{}: {}", args.count, job.id));

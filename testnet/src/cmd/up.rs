@@ -136,7 +136,8 @@ impl<'a> UpRequest<'a> {
 
     /// The listeners that the options ask for, and otherwise those of `base`.
     fn listeners(&self, base: Listeners) -> Listeners {
-        let (args, any_port) = (self.args, self.args.temporary.then_some(0));
+        let args = self.args;
+        let any_port = self.args.temporary.then_some(0);
         Listeners {
             ip: args.listen.or(base.ip),
             api_port: args.api_port.or(base.api_port).or(any_port),

@@ -53,7 +53,9 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         );
         let outcome = decline_reasons(&job)?;
         ensure!(outcome == CONTAINED.name(), "{attack}: declined as {outcome}");
-        let (locked, burned, refunded) = (job.locked.0, job.burned.0, job.refunded.0);
+        let locked = job.locked.0;
+        let burned = job.burned.0;
+        let refunded = job.refunded.0;
         ensure!(
             burned > 0 && locked == burned + refunded,
             "{attack}: {locked} locked, but {burned} burned and {refunded} refunded"

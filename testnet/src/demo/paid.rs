@@ -42,7 +42,10 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ensure!(job.status == JobStatus::Succeeded, unexpected_end(&job));
     let root = job.answer.as_ref().context("the job has no result")?.result_root;
     ensure!(!job.contested, "the attestations differ: {:?}", job.seats);
-    let (locked, paid, refunded, fee) = (job.locked.0, job.paid.0, job.refunded.0, job.fee.0);
+    let locked = job.locked.0;
+    let paid = job.paid.0;
+    let refunded = job.refunded.0;
+    let fee = job.fee.0;
     ensure!(
         paid > 0 && locked == paid + refunded + fee,
         "{locked} locked, but {paid} paid, {refunded} refunded and {fee} charged as fee"

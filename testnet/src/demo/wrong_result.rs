@@ -53,7 +53,8 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ensure!(slash.height >= until, "slashed at height {}, but held until {until}", slash.height);
     check_stake_everywhere(demo, stake.saturating_sub(held))?;
 
-    let (id, height) = (job.id.to_string(), slash.height.0);
+    let id = job.id.to_string();
+    let height = slash.height.0;
     let held_at = job.end_height.context("the job has not ended")?.0;
     let detail = format!(
         "{FAULTY} attested a wrong result in job {} and was outvoted; {} PAL held at height \

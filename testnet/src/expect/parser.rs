@@ -270,7 +270,8 @@ fn check_arity(
     arguments: &[(usize, String)],
     column: usize,
 ) -> Result<(), ExpectError> {
-    let (min, max) = (function.required, function.arguments.len());
+    let min = function.required;
+    let max = function.arguments.len();
     if (min..=max).contains(&arguments.len()) {
         return Ok(());
     }

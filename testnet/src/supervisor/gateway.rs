@@ -77,7 +77,8 @@ impl GatewayProcess {
             Some(token) => token,
             None => Token(hex::encode(format::random::<16>()?)).save(dir)?,
         };
-        let (process, address) = (Process::waiting(GATEWAY.to_owned()), socket.local_addr()?);
+        let process = Process::waiting(GATEWAY.to_owned());
+        let address = socket.local_addr()?;
         Ok(Self { process, address, socket: Some(socket), node_urls, token })
     }
 

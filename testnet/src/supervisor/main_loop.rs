@@ -50,7 +50,8 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         palisade_node::run::exit_with_parent(parent)?;
     }
     let lock = acquire_lock(dir)?;
-    let (folder, lock_inode) = (std::path::absolute(dir.path())?, lock.metadata()?.ino());
+    let folder = std::path::absolute(dir.path())?;
+    let lock_inode = lock.metadata()?.ino();
     let plan: Plan =
         dir.read("plan.json")?.context("no plan.json: `palisade testnet up` creates it")?;
     let mut net = Net { dir: dir.clone(), plan };

@@ -41,7 +41,8 @@ const DELAYED_MAX: usize = 50_000;
 pub(super) fn connect(plan: &Plan, links: &Links) -> Result<Vec<NetNamespace>> {
     let addresses: Vec<SocketAddr> =
         plan.nodes.iter().map(PlannedNode::p2p_socket).collect::<Result<_>>()?;
-    let (mut namespaces, mut sockets) = (Vec::new(), BTreeMap::new());
+    let mut namespaces = Vec::new();
+    let mut sockets = BTreeMap::new();
     for node in 0..addresses.len() {
         let (namespace, bound) = NetNamespace::create(|| bind_others(&addresses, node))?;
         namespaces.push(namespace);

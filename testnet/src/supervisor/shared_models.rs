@@ -84,7 +84,8 @@ impl SharedModels {
 
 /// Compares the bytes of two files, so that a damaged model never replaces an intact one.
 fn require_equal(first: &Path, second: &Path) -> io::Result<()> {
-    let (mut first, mut second) = (File::open(first)?, File::open(second)?);
+    let mut first = File::open(first)?;
+    let mut second = File::open(second)?;
     let read = |file: &mut File| {
         let mut bytes = Vec::new();
         file.take(COMPARED_BYTES).read_to_end(&mut bytes).map(|_| bytes)

@@ -132,7 +132,8 @@ fn dependencies_among(name: &str, forbidden: &[&str]) -> Vec<Violation> {
 
 /// Reports each crate in the top-level folder `top` that the crate `name` depends on, directly or not.
 fn dependencies_in_folder(name: &str, top: &str) -> Vec<Violation> {
-    let (tree, top_path) = (dependency_tree(name), root().join(top));
+    let tree = dependency_tree(name);
+    let top_path = root().join(top);
     let mut found = Vec::new();
     for package in packages("Cargo.toml") {
         let other = package["name"].as_str().expect("a name");

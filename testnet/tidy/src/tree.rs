@@ -99,7 +99,8 @@ pub(crate) fn root() -> PathBuf {
 
 fn collect(root: &Path, dir: &Path, files: &mut BTreeMap<String, String>) {
     for entry in std::fs::read_dir(dir).expect("a readable folder").flatten() {
-        let (path, name) = (entry.path(), entry.file_name());
+        let path = entry.path();
+        let name = entry.file_name();
         let name = name.to_string_lossy();
         if path.is_dir() && !path.is_symlink() {
             if !SKIPPED_FOLDERS.contains(&name.as_ref()) {

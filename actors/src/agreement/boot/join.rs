@@ -212,7 +212,8 @@ impl Downloader {
     /// Runs until the stored chunks of a download have its certified state root, or until it is clear
     /// that there are only blocks.
     async fn run(&mut self) -> Result<Option<Download>, Fatal> {
-        let (mut fetch_ticks, mut logs) = (ticks(TICK), ticks(LOG_INTERVAL));
+        let mut fetch_ticks = ticks(TICK);
+        let mut logs = ticks(LOG_INTERVAL);
         let mut ended = self.net.ended();
         let mut check: Option<RootCheck> = None;
         loop {
@@ -362,7 +363,8 @@ impl Downloader {
     }
 
     fn log_progress(&mut self) {
-        let (peers, is_pruned) = (self.fetch.peer_count(), self.fetch.take_is_pruned());
+        let peers = self.fetch.peer_count();
+        let is_pruned = self.fetch.take_is_pruned();
         if let Some(chunks) = self.fetch.take_too_long() {
             let needed = self.files.space_needed(chunks);
             tracing::warn!(peers, %needed, "snapshot_too_large");

@@ -33,7 +33,8 @@ pub(super) fn rebuild(
     join: &JoinSettings<'_>,
 ) -> Result<State, Fatal> {
     let blocks = storage.blocks();
-    let (first, tip) = (blocks.first(), blocks.tip());
+    let first = blocks.first();
+    let tip = blocks.tip();
     let tip = tip.map_or(Height::ZERO, |tip| tip.height);
     // The replay must reach the checkpoint that the operator trusts, if there is one.
     let leads_to_checkpoint = |height| blocks.contiguous_after(height) >= join.height_min();
@@ -143,7 +144,8 @@ fn store_genesis(genesis: &Genesis, storage: &StorageHandle) -> Result<State, Fa
         .map_err(|error| Fatal::new(HaltReason::Configuration, error.to_string()))?;
     // The genesis of a successor has a whole state, which is too much for one batch.
     store_leaves(storage, &state)?;
-    let (meta, index) = (database_rows::meta_of(&state), database_rows::validator_set_rows(&state));
+    let meta = database_rows::meta_of(&state);
+    let index = database_rows::validator_set_rows(&state);
     let commit = StateCommit { meta, changes: Vec::new(), index };
     request_state(|reply| storage.commit_state(commit, reply))?;
     Ok(state)

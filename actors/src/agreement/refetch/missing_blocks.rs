@@ -201,7 +201,8 @@ mod tests {
                     body_hash: body.hash(),
                     ..Header::ZERO
                 };
-                let (height, id) = (header.height, header.id());
+                let height = header.height;
+                let id = header.id();
                 parent = id.0;
                 let certificate = CommitCertificate {
                     height,
@@ -238,7 +239,8 @@ mod tests {
     ) -> (MissingBlocks, BlockReader, tempfile::TempDir) {
         let (dir, reader) = log_of(chain, held);
         let last = chain.last().unwrap();
-        let (height, id) = (last.height, last.id);
+        let height = last.height;
+        let id = last.id;
         (MissingBlocks::new(&reader, Tip { height, id }), reader, dir)
     }
 

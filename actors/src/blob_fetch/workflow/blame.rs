@@ -51,7 +51,8 @@ pub(crate) struct Witnesses {
 
 impl Witnesses {
     fn has_majority(&self, agrees: impl Fn(&PeerId) -> bool) -> bool {
-        let (mut agreeing, mut rest) = (self.own_power, 0_u64);
+        let mut agreeing = self.own_power;
+        let mut rest = 0_u64;
         for (power, peers) in &self.others {
             let side = if peers.iter().any(&agrees) { &mut agreeing } else { &mut rest };
             *side = side.saturating_add(*power);
@@ -145,7 +146,8 @@ impl Blame {
             .unwrap_or(Duration::MAX);
         for (input, wait) in &mut self.waits {
             if input == artifact && !wait.has_begun {
-                (wait.has_begun, wait.free) = (true, Duration::ZERO);
+                wait.has_begun = true;
+                wait.free = Duration::ZERO;
             }
             if wait.has_begun || !wait.claims.contains_key(&peer) {
                 wait.free = wait.free.saturating_sub(busy);
@@ -163,7 +165,8 @@ impl Fetcher {
         failure: FetchFailure,
         took: Duration,
     ) {
-        let (blame, now) = (&mut self.blame, self.now.time);
+        let blame = &mut self.blame;
+        let now = self.now.time;
         match failure {
             FetchFailure::Busy => blame.record(artifact, peer, Claim::MayHave),
             FetchFailure::NotHeld if artifact.is_input() => {
@@ -188,7 +191,8 @@ impl Fetcher {
             now.time.saturating_sub(std::mem::replace(&mut self.blame.last_tick, now.time));
         self.blame.responsive_until.retain(|_, until| now.time < *until);
         let mut waits = std::mem::take(&mut self.blame.waits);
-        let (blame, validators) = (&self.blame, self.ranking.peers());
+        let blame = &self.blame;
+        let validators = self.ranking.peers();
         let is_only_witness = validators.is_empty() && blame.witnesses.has_majority(|_| false);
         let is_free = now.time < blame.prompt_until || is_only_witness;
         let is_responding = |peer: &&PeerId| {

@@ -136,7 +136,8 @@ impl Fetcher {
     }
 
     fn piece_received(&mut self, piece: PieceKey, sender: Sender, bytes: usize) {
-        let ((artifact, ..), now) = (piece, self.now);
+        let (artifact, ..) = piece;
+        let now = self.now;
         self.pieces.remove(&piece);
         match sender {
             Sender::Validator(peer) => {
@@ -178,7 +179,8 @@ mod tests {
     /// Goal: a sentry is retried after wrong data, because it may be a validator's only peer.
     #[test]
     fn sentries_are_asked_again_after_wrong_data() {
-        let (peer, artifact) = (PeerId::random(), Artifact::Model(sha256(b"manifest")));
+        let peer = PeerId::random();
+        let artifact = Artifact::Model(sha256(b"manifest"));
         let request = BlobRequest { key: artifact.root(), offset: 0 };
         let asked = vec![Intent::Request(peer, request)];
         for (sentries, asked_again) in

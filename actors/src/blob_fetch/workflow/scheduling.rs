@@ -118,8 +118,8 @@ impl Fetcher {
     }
 
     fn next_request(&mut self, artifact: &Artifact, in_flight: usize) -> Option<Intent> {
-        let (is_retry, is_search) =
-            (self.backoff.has_failed_round(artifact), self.is_search(artifact));
+        let is_retry = self.backoff.has_failed_round(artifact);
+        let is_search = self.is_search(artifact);
         let is_background = self.background.contains(artifact);
         let limit = if is_background { BACKGROUND_IN_FLIGHT_MAX } else { IN_FLIGHT_MAX };
         if !is_search && in_flight >= limit || is_background && self.fills_link(artifact) {

@@ -198,14 +198,16 @@ impl Simulation {
 
     fn respond(&mut self, peer: PeerId, request: BlobRequest) {
         *self.requests.entry(peer).or_default() += 1;
-        let (conduct, sent) = (self.conducts[&peer], self.now());
-        let (mut due, mut link_time) = (sent + conduct.delay, Duration::ZERO);
+        let conduct = self.conducts[&peer];
+        let sent = self.now();
+        let mut due = sent + conduct.delay;
+        let mut link_time = Duration::ZERO;
         let bytes = self.pieces.get(&request).filter(|_| conduct.has_files_from <= due).cloned();
         if bytes.as_ref().is_some_and(|bytes| bytes.len() == CHUNK_BYTES) {
             self.chunks_sent += 1;
             let earlier = self.responses.iter().filter(|it| it.peer == peer).map(|it| it.due);
-            (due, link_time) =
-                (earlier.fold(due, Duration::max) + conduct.chunk_time, self.own_chunk_time);
+            due = earlier.fold(due, Duration::max) + conduct.chunk_time;
+            link_time = self.own_chunk_time;
         }
         let outcome =
             bytes.map(|bytes| Chunk { size: bytes.len() as u64, bytes }).ok_or(conduct.failure);

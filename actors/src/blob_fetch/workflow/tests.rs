@@ -104,7 +104,8 @@ fn advance(fetcher: &mut Fetcher, time: Duration) -> Vec<Intent> {
 
 #[test]
 fn a_file_that_is_stored_under_another_name_is_not_fetched() {
-    let ((artifact, manifest, _), holder) = (model(), peer());
+    let (artifact, manifest, _) = model();
+    let holder = peer();
     let (mut fetcher, _) = start_fetch(artifact, &[holder]);
     assert_eq!(fetcher.fetch(artifact), []);
     fetcher.received(holder, root(artifact), answer(&encode(&manifest), 0));
@@ -116,9 +117,12 @@ fn a_file_that_is_stored_under_another_name_is_not_fetched() {
 #[test]
 fn pieces_are_fetched_and_verified() {
     let (artifact, manifest, bytes) = model();
-    let (good, bad, other) = (peer(), peer(), peer());
+    let good = peer();
+    let bad = peer();
+    let other = peer();
     let (mut fetcher, intents) = start_fetch(artifact, &[bad, other, good]);
-    let (root, encoded) = (root(artifact), encode(&manifest));
+    let root = root(artifact);
+    let encoded = encode(&manifest);
     assert_eq!(intents, [Intent::Request(bad, root)]);
     assert_eq!(
         fetcher.received(bad, root, answer(&[1, 2, 3], 0)),
@@ -162,7 +166,8 @@ fn pieces_are_fetched_and_verified() {
 /// Goal: a missing response is not a denial: the peer is asked again.
 #[test]
 fn a_busy_peer_is_asked_again() {
-    let ((artifact, ..), holder) = (model(), peer());
+    let (artifact, ..) = model();
+    let holder = peer();
     let (mut fetcher, _) = start_fetch(artifact, &[holder]);
     assert_eq!(fetcher.received(holder, root(artifact), Err(NoAnswer)), []);
     assert_eq!(advance(&mut fetcher, FIRST_PAUSE), [Intent::Request(holder, root(artifact))]);
@@ -172,7 +177,8 @@ fn a_busy_peer_is_asked_again() {
 fn the_requests_for_an_input_name_only_its_job() {
     let bytes = vec![7; CHUNK_BYTES + 32];
     let manifest = InputManifest::of(&bytes);
-    let (job, holder) = (JobId(sha256(b"job")), peer());
+    let job = JobId(sha256(b"job"));
+    let holder = peer();
     let artifact = Artifact::Input { job, root: manifest.root() };
     let piece = |piece| BlobRequest::input(job, piece);
     let (mut fetcher, intents) = start_fetch(artifact, &[holder]);
@@ -188,10 +194,13 @@ fn the_requests_for_an_input_name_only_its_job() {
 #[test]
 fn huge_files_that_do_not_exist_do_not_delay_others() {
     let peers = [peer(), peer(), peer()];
-    let (silent, holder) = (peers[0], peers[2]);
-    let (mut fetcher, mut intents) = (fetcher(&peers), Vec::new());
+    let silent = peers[0];
+    let holder = peers[2];
+    let mut fetcher = fetcher(&peers);
+    let mut intents = Vec::new();
     for number in 0..50 {
-        let (artifact, key) = (Artifact::Model(sha256(&[number])), sha256(&[number, 0]));
+        let artifact = Artifact::Model(sha256(&[number]));
+        let key = sha256(&[number, 0]);
         let chunks = (0..2_048_u32).map(|n| sha256(&n.to_be_bytes())).collect();
         let file = FileDigest { sha256: key, size: 512 << 20, chunks };
         intents.extend(request_chunks(&mut fetcher, artifact, &file));
@@ -226,7 +235,9 @@ fn huge_files_that_do_not_exist_do_not_delay_others() {
 /// Goal: a file that its holder denied at first is not starved by a long download from that holder.
 #[test]
 fn a_second_attempt_gets_its_turn_beside_a_long_download() {
-    let ((denied, ..), (long, file), holder) = (model(), long_model(20), peer());
+    let (denied, ..) = model();
+    let (long, file) = long_model(20);
+    let holder = peer();
     let (mut fetcher, _) = start_fetch(denied, &[holder]);
     fetcher.received(holder, root(denied), Err(NotHeld));
     assert_eq!(request_chunks(&mut fetcher, long, &file).len(), MODELS_PER_PEER_MAX);
@@ -240,9 +251,11 @@ fn a_second_attempt_gets_its_turn_beside_a_long_download() {
 fn a_search_among_a_hundred_peers_takes_few_round_trips() {
     let peers: Vec<_> = (0..100).map(|_| peer()).collect();
     let (mut fetcher, mut intents) = start_fetch(model().0, &peers);
-    let (mut trips, mut asked) = (0, 0);
+    let mut trips = 0;
+    let mut asked = 0;
     while !intents.is_empty() {
-        (trips, asked) = (trips + 1, asked + intents.len());
+        trips = trips + 1;
+        asked = asked + intents.len();
         let deny = |intent| match intent {
             Intent::Request(peer, request) => fetcher.received(peer, request, Err(NotHeld)),
             other => panic!("{other:?}"),
@@ -259,7 +272,8 @@ fn no_peer_is_reported_for_a_false_manifest() {
     let (_, mut manifest, bytes) = model();
     manifest.file.chunks = [5, 6, 7].map(|n| sha256(&[n])).to_vec();
     let artifact = Artifact::Model(manifest.root());
-    let (first, honest) = (peer(), peer());
+    let first = peer();
+    let honest = peer();
     let (mut fetcher, _) = start_fetch(artifact, &[first, honest]);
     fetcher.received(first, root(artifact), answer(&encode(&manifest), 0));
     let file = manifest.file.clone();
@@ -289,7 +303,8 @@ fn a_large_file_is_fetched_from_its_only_holder() {
     let holder = peer();
     let mut fetcher = fetcher(&[peer(), peer(), holder]);
     let mut intents = request_chunks(&mut fetcher, artifact, &manifest.file);
-    let (mut denials, mut stored) = (0, 0);
+    let mut denials = 0;
+    let mut stored = 0;
     while let Some(intent) = intents.pop() {
         // Peers without the file respond first, so requests to the holder are postponed.
         match intent {
@@ -340,7 +355,8 @@ fn fetches_wait_for_the_first_peer() {
 #[test]
 fn a_peer_may_serve_a_blob_of_another_type() {
     let (artifact, manifest, bytes) = model();
-    let (honest, other) = (peer(), peer());
+    let honest = peer();
+    let other = peer();
     for (named, held) in [
         (Artifact::Input { job: JobId::ZERO, root: artifact.root() }, encode(&manifest)),
         (Artifact::Model(sha256(b"some file")), b"some file".to_vec()),
@@ -369,7 +385,8 @@ fn the_preimage_of_a_root_is_not_its_manifest() {
     let tag = sha256(b"palisade/model/v1");
     let preimage = [tag.as_ref(), tag.as_ref(), &encode(&manifest.reference())].concat();
     assert_eq!(sha256(&preimage), artifact.root());
-    let (bad, good) = (peer(), peer());
+    let bad = peer();
+    let good = peer();
     let (mut fetcher, _) = start_fetch(artifact, &[bad, good]);
     assert_eq!(
         fetcher.received(bad, root(artifact), answer(&preimage, 0)),
@@ -424,7 +441,8 @@ fn long_model(chunks: u8) -> (Artifact, FileDigest) {
 /// then fetch another, with enough peers to reach the limit of pending requests.
 #[test]
 fn seats_have_priority_over_prefetches() {
-    let ((prefetched, prefetched_file), (needed, needed_file)) = (long_model(40), long_model(60));
+    let (prefetched, prefetched_file) = long_model(40);
+    let (needed, needed_file) = long_model(60);
     let peers: Vec<_> = (0..8).map(|_| peer()).collect();
     let mut fetcher = fetcher(&peers);
     fetcher.background.insert(prefetched);
@@ -475,7 +493,8 @@ fn download_time(
     let (mut fetcher, mut intents) = start_fetch(artifact, peers);
     // Pending responses: arrival time, peer, request, and whether the peer has the chunk.
     let mut pending: Vec<(Duration, PeerId, BlobRequest, bool)> = Vec::new();
-    let (step, mut missing) = (Duration::from_millis(50), manifest.file.chunks.clone());
+    let step = Duration::from_millis(50);
+    let mut missing = manifest.file.chunks.clone();
     loop {
         while let Some(intent) = intents.pop() {
             match intent {
@@ -552,8 +571,10 @@ fn a_slow_holder_is_not_given_up() {
 /// Goal: a peer that was slow in one transfer is asked last in later transfers.
 #[test]
 fn slow_peers_are_ranked_lower() {
-    let ((first, ..), (second, _)) = (model(), long_model(5));
-    let (slow, good) = (peer(), peer());
+    let (first, ..) = model();
+    let (second, _) = long_model(5);
+    let slow = peer();
+    let good = peer();
     let (mut fetcher, intents) = start_fetch(first, &[slow, good]);
     assert_eq!(intents, [Intent::Request(slow, root(first))]);
     assert_eq!(advance(&mut fetcher, LATE_AFTER), [Intent::Request(good, root(first))]);
@@ -566,8 +587,10 @@ fn slow_peers_are_ranked_lower() {
 /// Goal: a peer that delays its `NotHeld` response is ranked lower, too.
 #[test]
 fn a_slow_denial_counts_as_a_slow_response() {
-    let ((first, ..), (second, _)) = (model(), long_model(5));
-    let (slow, good) = (peer(), peer());
+    let (first, ..) = model();
+    let (second, _) = long_model(5);
+    let slow = peer();
+    let good = peer();
     let (mut fetcher, _) = start_fetch(first, &[slow, good]);
     advance(&mut fetcher, ms(450));
     fetcher.received(slow, root(first), Err(NotHeld));
@@ -578,7 +601,8 @@ fn a_slow_denial_counts_as_a_slow_response() {
 /// is the first choice for many files at once.
 #[test]
 fn one_stalled_peer_does_not_delay_many_transfers() {
-    let (stalled, good) = (peer(), peer());
+    let stalled = peer();
+    let good = peer();
     let mut fetcher = fetcher(&[stalled, good]);
     let mut intents = Vec::new();
     for n in 0..40_u8 {

@@ -102,7 +102,8 @@ impl ModelTurns {
 
     pub(super) fn record_chunk(&mut self, root: &Digest, now: Duration) {
         if let Some(model) = self.pending.get_mut(root) {
-            (model.last_chunk_at, model.pause) = (Some(now), Duration::ZERO);
+            model.last_chunk_at = Some(now);
+            model.pause = Duration::ZERO;
         }
         if let Some(turn) = self.turns.get_mut(root) {
             turn.next = Class::Served;
@@ -118,14 +119,16 @@ impl ModelTurns {
     pub(super) fn record_invalid(&mut self, root: &Digest) {
         self.turns.remove(root);
         if let Some(model) = self.pending.get_mut(root) {
-            (model.class, model.last_chunk_at) = (Class::Invalid, None);
+            model.class = Class::Invalid;
+            model.last_chunk_at = None;
         }
     }
 
     pub(super) fn record_storage_failure(&mut self, root: &Digest, now: Duration) {
         self.turns.remove(root);
         if let Some(model) = self.pending.get_mut(root) {
-            (model.class, model.due) = (Class::Unserved, now.saturating_add(STORAGE_PAUSE));
+            model.class = Class::Unserved;
+            model.due = now.saturating_add(STORAGE_PAUSE);
         }
     }
 
@@ -162,7 +165,8 @@ impl ModelTurns {
 
     fn end_turn(&mut self, root: &Digest, now: Duration) {
         if let (Some(turn), Some(model)) = (self.turns.remove(root), self.pending.get_mut(root)) {
-            (model.class, model.due) = (turn.next, now);
+            model.class = turn.next;
+            model.due = now;
             if turn.next == Class::Unserved {
                 model.pause = model.pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX);
                 model.due = now.saturating_add(model.pause);

@@ -107,7 +107,8 @@ impl Fetcher {
         let mut artifacts: Vec<Artifact> =
             artifact.map_or_else(|| self.transfers.keys().copied().collect(), |one| vec![one]);
         artifacts.retain(|artifact| self.pieces_of(artifact).next().is_some());
-        let (mut counts, mut intents) = (self.unstaked.requests.count_by_piece(), Vec::new());
+        let mut counts = self.unstaked.requests.count_by_piece();
+        let mut intents = Vec::new();
         for peer in peers {
             while let Some((piece, is_retry)) = self.next_piece(&peer, &artifacts, &counts) {
                 self.unstaked.requests.add(peer, piece, self.now.time);
@@ -129,8 +130,8 @@ impl Fetcher {
         artifacts: &[Artifact],
         counts: &BTreeMap<PieceKey, usize>,
     ) -> Option<(PieceKey, bool)> {
-        let (UnstakedPeers { requests, searches, retries, .. }, now) =
-            (&self.unstaked, self.now.time);
+        let UnstakedPeers { requests, searches, retries, .. } = &self.unstaked;
+        let now = self.now.time;
         if requests.count_for(peer) >= PER_PEER_MAX {
             return None;
         }

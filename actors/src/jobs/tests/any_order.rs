@@ -115,7 +115,8 @@ impl World {
     }
 
     fn restart(&mut self) {
-        (self.jobs, self.pending) = (Jobs::new(), Vec::new());
+        self.jobs = Jobs::new();
+        self.pending = Vec::new();
         self.show_state();
     }
 }

@@ -18,14 +18,16 @@ fn reveal_from(height: u64) -> Vec<SeatView> {
 #[test]
 fn a_seat_is_fetched_run_stored_attested_and_revealed() {
     let mut jobs = Jobs::new();
-    let (order, result) = (order(1, Lane::Short, DEADLINE), Box::new(result(b"a")));
+    let order = order(1, Lane::Short, DEADLINE);
+    let result = Box::new(result(b"a"));
     assert_eq!(jobs.step(block(START, open([1]))), [model(), input(1)].map(Intent::Fetch));
     assert_eq!(jobs.step(fetched(input(1), true)), []);
     assert_eq!(jobs.step(fetched(model(), true)), [Intent::Run(Box::new(order.clone()))]);
     assert_eq!(jobs.waiting(), 1);
     assert_eq!(jobs.step(Input::RunStarted(job(1))), []);
     assert_eq!(jobs.waiting(), 0);
-    let (client, started) = (order.client, Height(START));
+    let client = order.client;
+    let started = Height(START);
     assert_eq!(
         jobs.step(Input::RunEnded { job: job(1), end: Ok(result.clone()) }),
         [Intent::Store { job: job(1), client, started, result: result.clone() }],
@@ -101,7 +103,8 @@ fn a_seat_declines_before_its_deadline_and_never_blames_the_job_for_that() {
 
 #[test]
 fn failures_of_the_host_are_declined() {
-    let (mut jobs, reason) = (queued(open([1])), DeclineReason::MemoryLimit);
+    let mut jobs = queued(open([1]));
+    let reason = DeclineReason::MemoryLimit;
     let intents = jobs.step(Input::RunEnded { job: job(1), end: Err(reason) });
     assert_eq!(said(&intents), [(1, Decline(reason))]);
     let mut jobs = queued(open([1]));

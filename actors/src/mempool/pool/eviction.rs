@@ -151,7 +151,8 @@ impl Pool {
         if self.fits(entry, &evicted) {
             return Ok(evicted.ids);
         }
-        let (gapped, by_fee) = (self.paid.gapped.values(), self.paid.ranks.values());
+        let gapped = self.paid.gapped.values();
+        let by_fee = self.paid.ranks.values();
         match entry.key {
             PoolKey::Wallet { account, nonce } => {
                 // No block can include a gapped transaction, so its fee counts as zero.

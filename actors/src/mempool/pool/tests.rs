@@ -76,7 +76,8 @@ fn report(seed: u8, seen: u64, number: u8) -> Arc<Verified<Tx>> {
 
 /// Evidence with `bytes` bytes of dummy content.
 fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
-    let (a, b) = (vec![seed; bytes], Vec::new());
+    let a = vec![seed; bytes];
+    let b = Vec::new();
     validator_tx(
         seed,
         TxBody::SubmitEvidence(SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b }),
@@ -341,7 +342,8 @@ fn check_bounds(pool: &Pool) {
             .sum()
     };
     let is_paid = |entry: &PoolEntry| entry.tx.message().key_kind == KeyKind::Wallet;
-    let (all, paid): (usize, usize) = (size(|_| true), size(is_paid));
+    let all: usize = size(|_| true);
+    let paid: usize = size(is_paid);
     assert_eq!((all, paid), (pool.size, pool.paid.size));
     assert!(all <= pool.limits.all && paid <= pool.limits.paid);
     assert!(pool.paid.gapped.len() <= pool.limits.gapped);
@@ -367,7 +369,8 @@ fn the_pool_keeps_its_bounds_and_admits_reports() {
     let mut full = 0;
     for step in 0..4_000 {
         let seed = u8::try_from(1 + below(6)).unwrap();
-        let (nonce, fee) = (below(6), 700 + 100 * below(2_000));
+        let nonce = below(6);
+        let fee = 700 + 100 * below(2_000);
         let bytes = usize::try_from(below(6_000)).unwrap();
         let tx = match below(16) {
             0..4 => transfer(seed, nonce, fee),

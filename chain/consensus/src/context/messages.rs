@@ -25,13 +25,15 @@ pub(crate) fn core_round(round: Option<units::Round>) -> Round {
 
 /// The inverse of [`CoreVote::signed`]; `None` without a round or a key.
 pub(crate) fn our_vote(vote: &SignedVote) -> Option<Signed<Vote>> {
-    let (message, signature) = (vote.message.to_ours()?, vote.signature);
+    let message = vote.message.to_ours()?;
+    let signature = vote.signature;
     Some(Signed { message, signature })
 }
 
 /// The inverse of [`CoreProposal::signed`]; `None` without a round or a key.
 pub(crate) fn our_proposal(proposal: &SignedProposal) -> Option<Signed<Proposal>> {
-    let (message, signature) = (proposal.message.to_ours()?, proposal.signature);
+    let message = proposal.message.to_ours()?;
+    let signature = proposal.signature;
     Some(Signed { message, signature })
 }
 

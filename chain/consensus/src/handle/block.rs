@@ -106,7 +106,8 @@ impl Machine {
         };
         pending.status = BlockStatus::Validated(Validity::Valid);
         self.log_block(height, id);
-        let (height, round) = (CoreHeight(height), core_round(Some(round)));
+        let height = CoreHeight(height);
+        let round = core_round(Some(round));
         self.feed(CoreInput::Propose(LocallyProposedValue::new(height, round, CoreValue(id))));
     }
 
@@ -116,7 +117,8 @@ impl Machine {
     /// ledger counts all earlier rounds as missed turns, so a proposer could otherwise have honest
     /// validators jailed by naming a later round.
     pub(crate) fn validate_new_blocks(&mut self) {
-        let (height, round) = (self.host.height, self.round());
+        let height = self.host.height;
+        let round = self.round();
         if self.host.is_decided() {
             return;
         }

@@ -79,7 +79,8 @@ impl Machine {
         let (VoteKind::Precommit, Some(id)) = (vote.kind, vote.block) else {
             return;
         };
-        let (height, round) = (vote.height, vote.round);
+        let height = vote.height;
+        let round = vote.round;
         let pending = self.host.blocks.get(height, id);
         if height != self.host.height
             || self.host.is_decided()

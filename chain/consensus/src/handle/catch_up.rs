@@ -124,7 +124,8 @@ impl Machine {
     /// decided block is missing, or the next height if block sync delivered the current block and
     /// the next block is not queued.
     fn first_missing_height(&self) -> Option<Height> {
-        let (height, sync) = (self.host.height, &self.host.sync);
+        let height = self.host.height;
+        let sync = &self.host.sync;
         if !self.host.is_decided() && !self.has_certified_block() {
             return Some(height);
         }

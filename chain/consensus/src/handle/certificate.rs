@@ -124,7 +124,8 @@ impl Machine {
 
 /// Reconstructs the signed votes that a certificate contains.
 fn votes_of(certificate: &Certificate) -> Vec<Signed<Vote>> {
-    let (height, round) = (certificate.height(), certificate.round());
+    let height = certificate.height();
+    let round = certificate.round();
     let vote = |kind, block, signer, signature| {
         let message = Vote { kind, height, round, block, signer };
         Signed { message, signature }

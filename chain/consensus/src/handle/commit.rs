@@ -64,7 +64,8 @@ impl Machine {
             };
             return self.is_decided_block(certificate, &block);
         }
-        let (height, id) = (certificate.height, certificate.block);
+        let height = certificate.height;
+        let id = certificate.block;
         let is_valid = self.host.is_valid_commit(certificate)
             && block.as_deref().is_none_or(|block| is_block_with_id(block, &id));
         if !is_valid {

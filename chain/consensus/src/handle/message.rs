@@ -70,7 +70,8 @@ impl Machine {
     /// or signed with our own key. Returns true if the core should get the message as well. Halts
     /// if another host signed the message with our key.
     fn admit_to_core(&mut self, peer: &Peer, message: PoolMessage) -> bool {
-        let (point, signer) = (message.point(), message.signer());
+        let point = message.point();
+        let signer = message.signer();
         // A message of a later height implies that the peer has committed the height before it.
         if point.height > self.host.height {
             self.host.sync.record_tip(peer, point.height.previous());

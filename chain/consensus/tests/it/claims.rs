@@ -16,7 +16,8 @@ fn send_certificate_and_claim(world: &mut World, height: Height) {
     let certificate = decided.unwrap().1.clone();
     for to in 0..world.nodes.len() {
         world.relay(peer(2), to, Certificate::Commit(certificate.clone()));
-        let (peer, tip) = (peer(2), Height(1 << 40));
+        let peer = peer(2);
+        let tip = Height(1 << 40);
         world.step(to, Input::Status { peer, tip });
     }
 }
@@ -48,7 +49,8 @@ fn certificate_of_the_next_height_ends_the_interval() {
     world.nodes[4].role = Role::Observer;
     world.nodes[0].blocks = source.nodes[0].blocks.clone();
     world.boot(4);
-    let (peer, tip) = (peer(0), source.tip(0));
+    let peer = peer(0);
+    let tip = source.tip(0);
     world.step(4, Input::Status { peer, tip });
     assert!(world.run_until(5_000, |w| w.tip(4) >= Height(30)));
 }

@@ -21,7 +21,8 @@ fn node_is_silent_for_ten_heights() {
     world.nodes[3].crash(0);
     world.nodes[3].doppelganger_check = true;
     let key = secret(3).public();
-    let (from, before) = (world.tip(3), world.signed_by(key));
+    let from = world.tip(3);
+    let before = world.signed_by(key);
     world.boot(3);
     assert!(world.run_until(60_000, |w| w.tip(3) >= from.plus(30)));
     let after: Vec<SignPoint> =
@@ -103,7 +104,8 @@ fn second_host_with_the_key_halts_before_it_signs() {
 fn certificate_does_not_hide_the_vote_of_a_second_host() {
     let mut world = World::started(84);
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(3)));
-    let (height, block) = (Height(2), BlockId(sha256(b"another block")));
+    let height = Height(2);
+    let block = BlockId(sha256(b"another block"));
     let vote = vote(0, VoteKind::Prevote, (height, 0), Some(block));
     let signature = CertificateSignature { signer: secret(0).public(), signature: vote.signature };
     let polka = PolkaCertificate { height, round: Round(0), block, signatures: vec![signature] };

@@ -149,7 +149,8 @@ impl World {
     /// Builds a block and passes it to the machine after 2 ms.
     fn build(&mut self, node: usize, height: Height, round: Round) {
         let block = self.make_block(node, height, round);
-        let (id, block) = (block.id(), Arc::from(block.to_bytes()));
+        let id = block.id();
+        let block = Arc::from(block.to_bytes());
         let input = Input::Built { height, round, id, block };
         self.local(node, 2, Local::Input(Box::new(input)));
     }

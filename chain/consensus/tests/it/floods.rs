@@ -90,7 +90,8 @@ fn invalid_blocks_do_not_displace_the_proposed_one() {
                 let mut block = world.make_block(to, height, Round(0));
                 block.body.0.push(vec![n]);
                 block.header.body_hash = block.body.hash();
-                let (id, bytes) = (block.id(), Arc::from(block.to_bytes()));
+                let id = block.id();
+                let bytes = Arc::from(block.to_bytes());
                 world.step(to, Input::Block(peer(3), id, bytes));
                 let claimed = BlockId(sha256(&[n]));
                 world.step(to, Input::Block(peer(3), claimed, Arc::from(vec![n; 300])));

@@ -77,7 +77,8 @@ fn observer_follows() {
 #[test]
 fn false_status_does_not_stall_the_chain() {
     let mut world = World::started(24);
-    let (peer, tip) = (peer(2), Height(1 << 63));
+    let peer = peer(2);
+    let tip = Height(1 << 63);
     world.step(0, Input::Status { peer, tip });
     assert!(world.run_until(40_000, |w| (0..4).all(|n| w.tip(n) >= Height(20))));
 }

@@ -24,7 +24,8 @@ fn idle_world() -> World {
 
 /// Runs until every machine has committed `count` more heights. Returns the milliseconds taken.
 fn commit_heights(world: &mut World, count: u64) -> u64 {
-    let (began, target) = (world.now, Height(world.tip(0).0 + count));
+    let began = world.now;
+    let target = Height(world.tip(0).0 + count);
     let done = world.run_until(count * IDLE_MS * 2, |w| (0..4).all(|n| w.tip(n) >= target));
     assert!(done, "{target:?} is not reached");
     world.now - began

@@ -73,7 +73,8 @@ fn forged_block_of_a_decided_height_does_not_count() {
     let (block, certificate) = world.nodes[0].blocks[&Height(2)].clone();
     let machine = world.nodes[0].machine.as_mut().unwrap();
     assert!(machine.decided(Height(2)).is_some() && machine.height() == Height(2));
-    let (peer_ahead, tip) = (peer(1), Height(3));
+    let peer_ahead = peer(1);
+    let tip = Height(3);
     let claimed = machine.step(Input::Status { peer: peer_ahead.clone(), tip });
     assert_eq!(requested_peer(&claimed), None, "a claim of one height ahead causes no request");
 

@@ -53,7 +53,8 @@ fn a_block_waits_for_the_round_it_was_built_for() {
         round += 1;
         driver.enter(round);
     }
-    let (turn, built) = ((HEIGHT, round), (HEIGHT, round + 2));
+    let turn = (HEIGHT, round);
+    let built = (HEIGHT, round + 2);
     let early = driver.propose_built(turn, built, BodyPlace::Inline);
     for later in round + 1..round + 3 {
         driver.enter(later);

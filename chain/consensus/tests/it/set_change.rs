@@ -68,7 +68,8 @@ fn a_key_is_replaced_between_two_heights() {
         let signed = world.signed_by(key).into_iter();
         signed.map(|point| point.height).collect()
     };
-    let (old, new) = (heights(secret(0).public()), heights(secret(NEW_KEY).public()));
+    let old = heights(secret(0).public());
+    let new = heights(secret(NEW_KEY).public());
     assert_eq!(old.last(), Some(&ROTATED_AT.previous()));
     assert_eq!(new.first(), Some(&ROTATED_AT));
     assert!(world.nodes.iter().all(|node| node.equivocations.is_empty()));

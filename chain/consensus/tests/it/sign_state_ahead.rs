@@ -72,7 +72,8 @@ fn silent_node_asks_at_the_first_status() {
     let (mut world, last) =
         with_imported_sign_state(41, |height| last_signed(height, 0, Step::Precommit));
     let tip = world.tip(0);
-    let (before, from) = (world.now, peer(0));
+    let before = world.now;
+    let from = peer(0);
     world.step(3, Input::Status { peer: from, tip });
     assert!(world.run_until(5_000, |w| w.tip(3) >= last.point.height.previous()));
     let took = world.now - before;

@@ -32,7 +32,8 @@ fn catch_up(seed: u64, chain: &Chain, slow: impl IntoIterator<Item = usize>) -> 
     world.boot(AWAY);
     for node in (0..NODES).filter(|node| *node != AWAY) {
         world.nodes[node].blocks = chain.clone();
-        let (peer, tip) = (peer(node), Height(BLOCKS));
+        let peer = peer(node);
+        let tip = Height(BLOCKS);
         world.step(AWAY, Input::Status { peer, tip });
     }
     assert!(world.run_until(400_000, |w| w.tip(AWAY) == Height(BLOCKS)));

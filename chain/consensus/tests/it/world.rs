@@ -237,7 +237,8 @@ impl World {
                 continue;
             }
             for (to, from) in [(node, other), (other, node)] {
-                let (peer, tip) = (peer(from), self.tip(from));
+                let peer = peer(from);
+                let tip = self.tip(from);
                 self.step(to, Input::Status { peer, tip });
             }
         }
@@ -355,8 +356,7 @@ impl World {
                 if self.slow.contains(&to) {
                     blocks.truncate(1);
                     let wire = Wire::Synced(height, blocks);
-                    let (from, to) = (to, from);
-                    self.schedule(1_700, Event::Deliver { from, to, wire });
+                    self.schedule(1_700, Event::Deliver { from: to, to: from, wire });
                 } else {
                     self.send(to, from, Wire::Synced(height, blocks));
                 }

@@ -43,13 +43,15 @@ impl State {
             return Err(BlockInvalid::Height { found: header.height, expected });
         }
         if header.parent != head.block.0 {
-            let (found, expected) = (header.parent, head.block.0);
+            let found = header.parent;
+            let expected = head.block.0;
             return Err(BlockInvalid::Parent { found, expected });
         }
         let step = header.time_ms.checked_sub(head.time_ms).map(|step| step.0);
         let allowed_steps = BLOCK_TIME_STEP_MS_MIN..=BLOCK_TIME_STEP_MS_MAX;
         if !step.is_some_and(|step| allowed_steps.contains(&step)) {
-            let (found, parent) = (header.time_ms, head.time_ms);
+            let found = header.time_ms;
+            let parent = head.time_ms;
             return Err(BlockInvalid::Time { found, parent });
         }
         let root = self.root();
@@ -77,7 +79,9 @@ impl State {
     /// Verifies that the builder is the proposer of the build round and has signed the header.
     /// That this round has begun is checked by `consensus`.
     fn check_builder(&self, header: &Header) -> Result<(), BlockInvalid> {
-        let (chain, builder, round) = (self.chain_id(), header.builder, header.build_round);
+        let chain = self.chain_id();
+        let builder = header.builder;
+        let round = header.build_round;
         let roster = self.roster(header.height);
         let roster = roster.filter(|roster| roster.set().get(&builder).is_some());
         let row = self.validators.get(&builder);

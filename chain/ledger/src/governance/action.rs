@@ -81,7 +81,8 @@ pub(super) fn check(
     submitted: Height,
     stage: Stage,
 ) -> Result<(), Invalid> {
-    let (state, params) = (&ctx.state, ctx.state.params());
+    let state = &ctx.state;
+    let params = ctx.state.params();
     match action {
         Action::SetParams { changes } => check_params(state, changes)?,
         Action::ScheduleUpgrade(upgrade) => {
@@ -195,7 +196,8 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), Invalid>
             ));
         };
         require!(named.insert(name), Malformed, "{name} is named twice");
-        let (min, max) = (old.div_ceil(2), highest_after(name, old));
+        let min = old.div_ceil(2);
+        let max = highest_after(name, old);
         require!(
             (min..=max).contains(new),
             StepTooLarge,

@@ -42,7 +42,8 @@ pub(crate) fn request_pause(ctx: &mut Context, sender: Address) -> Result<(), Tx
         .ok_or(TxError::NotGuardian)?;
     // The guardian could otherwise shorten a pause that the validators have set.
     ctx.state.check_not_paused()?;
-    let (blocks, span) = (ctx.state.params().pause_blocks, ctx.state.params().pause_ms);
+    let blocks = ctx.state.params().pause_blocks;
+    let span = ctx.state.params().pause_ms;
     role.requests.retain(|(address, _)| *address != sender);
     role.requests.push((sender, ctx.block.after(blocks, span)));
     ctx.emit(Event::PauseRequested { guardian: sender });
@@ -63,7 +64,8 @@ pub(super) fn set_pause(ctx: &mut Context, blocks: u64) {
 
 /// Ends the pause, the guardian's role and its requests when their terms have passed.
 pub(super) fn end_terms(ctx: &mut Context) {
-    let (before, block) = (ctx.state.governance(), ctx.block);
+    let before = ctx.state.governance();
+    let block = ctx.block;
     if before.pause.is_some_and(|until| block.has_reached(until)) {
         set_pause(ctx, 0);
     }

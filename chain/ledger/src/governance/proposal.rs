@@ -141,7 +141,9 @@ pub(crate) fn propose(
         return vote(ctx, operator, &Vote { proposal, yes: true });
     }
     let (proposer, row) = operated_validator(ctx, &operator)?;
-    let (state, params, submitted) = (&ctx.state, ctx.state.params(), ctx.block.height);
+    let state = &ctx.state;
+    let params = ctx.state.params();
+    let submitted = ctx.block.height;
     let set = state
         .validator_set(submitted)
         .filter(|set| set.get(&proposer).is_some() && row.is_active())
@@ -222,7 +224,8 @@ pub(crate) fn vote(
 /// the oldest first.
 pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
     use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
-    let (before, block) = (ctx.state.clone(), ctx.block);
+    let before = ctx.state.clone();
+    let block = ctx.block;
     let mut powers = None;
     let mut open: Vec<_> = before.open_proposals().collect();
     // A member could otherwise supersede its expulsion, by a vote on an older proposal in the same block.

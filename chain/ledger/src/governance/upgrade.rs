@@ -70,7 +70,8 @@ impl State {
         });
         state.update_governance(|row| row.upgrade = upgrade);
         for _ in 0..blocks {
-            let (head, round) = (state.head(), Round::ZERO);
+            let head = state.head();
+            let round = Round::ZERO;
             let roster = state.roster(head.height.next());
             let builder = roster.and_then(|roster| Some(roster.proposer(round)?.id));
             let block = BlockContext {

@@ -248,7 +248,8 @@ impl State {
     ) -> Option<Call> {
         let set = self.starting_set()?;
         let total = Amount(set.total_power());
-        let (mut call, mut support) = (Call::new(), Support::default());
+        let mut call = Call::new();
+        let mut support = Support::default();
         let order = among.0.iter().flat_map(|group| {
             CallOrder::new(&self.chain_id(), job, set).filter(|(id, _)| group.contains(id))
         });
@@ -271,8 +272,10 @@ pub(super) fn start(
     among: &Candidates,
     hosts: &CountedHosts,
 ) -> Result<bool, InvariantBroken> {
-    let (state, height) = (&ctx.state, ctx.block.height);
-    let (mut head, spec) = (ctx.job(job)?, state.spec(job)?);
+    let state = &ctx.state;
+    let height = ctx.block.height;
+    let mut head = ctx.job(job)?;
+    let spec = state.spec(job)?;
     // A block clears only a limited number of expired jobs.
     if head.due < height {
         settlement::expire(ctx, job)?;
@@ -292,8 +295,9 @@ pub(super) fn start(
         settlement::expire(ctx, job)?;
         return Ok(true);
     }
-    (head.phase, head.total_stake, head.first_call) =
-        (Phase::Running, state.starting_power(), seats);
+    head.phase = Phase::Running;
+    head.total_stake = state.starting_power();
+    head.first_call = seats;
     head.place.is_next = false;
     head.load = state.load_of(head.lane, &head.model_root, head.model_bytes);
     give_seats(ctx, job, &mut head, call, hosts);
@@ -313,7 +317,8 @@ pub(super) fn call_further(
     set: &ValidatorSet,
     hosts: &CountedHosts,
 ) -> Result<(), InvariantBroken> {
-    let (state, height) = (&ctx.state, ctx.block.height);
+    let state = &ctx.state;
+    let height = ctx.block.height;
     let late_after = state.late_after_blocks(head, state.spec(job)?);
     let mut prospect = head.leading().map(|(_, support)| support).unwrap_or_default();
     for seat in head.seats.iter().filter(|seat| seat.is_open()) {
@@ -322,7 +327,8 @@ pub(super) fn call_further(
         }
     }
     let suffices = |prospect: Support| prospect.reaches(head.threshold(), head.total_stake);
-    let (mut call, mut waits) = (Call::new(), false);
+    let mut call = Call::new();
+    let mut waits = false;
     if !suffices(prospect) {
         let mut left = BTreeMap::<Standing, Call>::new();
         for member in set.members().iter().filter(|member| state.can_call(&member.id, head)) {
@@ -382,10 +388,13 @@ fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call, hos
     if call.is_empty() {
         return;
     }
-    let (called, called_ms) = (ctx.block.height, ctx.block.time_ms);
+    let called = ctx.block.height;
+    let called_ms = ctx.block.time_ms;
     for &(validator, stake) in &call {
         let deadline = called.plus(ctx.state.seat_blocks(&validator, head, hosts));
-        let (state, paid, times) = (SeatState::Open, Amount::ZERO, SeatTimes::default());
+        let state = SeatState::Open;
+        let paid = Amount::ZERO;
+        let times = SeatTimes::default();
         head.seats.push(Seat { validator, stake, called, called_ms, deadline, state, paid, times });
     }
     ctx.emit(Event::Called { job, validators: call.into_iter().map(|(id, _)| id).collect() });

@@ -66,7 +66,8 @@ impl State {
         head: &JobHead,
         hosts: &CountedHosts,
     ) -> u64 {
-        let (params, workload) = (self.params(), self.workload(id, head.lane));
+        let params = self.params();
+        let workload = self.workload(id, head.lane);
         let runs = backlog(&workload, hosts.of(id)).min(params.backlog_max(head.lane));
         let (_, loads) = workload.models_with(head);
         let work = runs.saturating_add(head.work).saturating_add(loads);

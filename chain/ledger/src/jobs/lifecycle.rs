@@ -135,7 +135,9 @@ fn make_final(
         let is_late = calls::is_late(seat, late_after, height);
         seat.state = if is_late { SeatState::Overdue } else { SeatState::Released };
     }
-    (head.phase, head.answer, head.decided) = (Phase::Final, Some(answer), Some(height));
+    head.phase = Phase::Final;
+    head.answer = Some(answer);
+    head.decided = Some(height);
     head.decided_ms = Some(ctx.block.time_ms);
     head.waits_for_capacity = false;
     // A job without a trace is free, so the wait must outlast proposers with adjacent turns that omit it.
@@ -234,7 +236,8 @@ fn advance(
     let mut goes_on = head.waits_for_capacity || head.seats.iter().any(Seat::is_open);
     // The validators that the job was waiting for can no longer be called. The next block makes it final.
     if !goes_on && head.sole_supported_answer().is_some() {
-        (goes_on, head.due) = (true, ctx.block.height.next());
+        goes_on = true;
+        head.due = ctx.block.height.next();
     }
     ctx.state.put_job(job, head);
     if goes_on { Ok(()) } else { settlement::end_without_result(ctx, job) }

@@ -63,11 +63,13 @@ impl State {
 
 /// Sets the model-loading fee of a finished job, and marks its model as warm.
 pub(super) fn record_result(ctx: &mut Context, head: &mut JobHead) {
-    let (state, root) = (&ctx.state, head.model_root);
+    let state = &ctx.state;
+    let root = head.model_root;
     head.load = head.load.min(state.load_of(head.lane, &root, head.model_bytes));
     let warm_until = ctx.block.time_ms.saturating_add(state.params().model_warm_ms);
     let own = LoadedModel { root, counted_bytes: counted_bytes(head.model_bytes), warm_until };
-    let (mut models, mut bytes) = (vec![own], own.counted_bytes);
+    let mut models = vec![own];
+    let mut bytes = own.counted_bytes;
     // With more memory than most hosts have, models would count as warm that they have to load again.
     let memory = state.params().model_memory(head.lane, state.majority_bytes_max());
     for other in state.loaded_in(head.lane).filter(|other| other.root != root) {

@@ -106,7 +106,8 @@ fn fee_to_outbid(place: QueuePlace, work: Fuel) -> Amount {
 
 /// Finds the place of a new job. In a full queue it displaces the last job, if it ranks higher.
 pub(super) fn enter(ctx: &mut Context, head: &JobHead) -> Result<QueuePlace, TxError> {
-    let (state, lane) = (&ctx.state, head.lane);
+    let state = &ctx.state;
+    let lane = head.lane;
     let (_, unfinished_work) = state.unfinished_of(&head.client);
     let delay = unfinished_work.0.checked_div(state.params().fuel_per_block.0).unwrap_or(0);
     let model = ModelStatus::of(state, head);

@@ -57,7 +57,8 @@ pub(crate) fn report(
     {
         return Err(TxError::BadReport);
     }
-    let (seen, height) = (report.seen, ctx.block.height);
+    let seen = report.seen;
+    let height = ctx.block.height;
     if seen >= height {
         return Err(TxError::ReportAhead { seen, height });
     }
@@ -144,7 +145,8 @@ fn apply_entry(
     }
     ctx.update_job(job, |head| {
         for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
-            (seat.state, seat.times) = (state, times);
+            seat.state = state;
+            seat.times = times;
         }
         head.is_contested |= is_first_contradiction;
         if head.phase == Phase::Running {

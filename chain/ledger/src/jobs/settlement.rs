@@ -45,7 +45,8 @@ pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), Invaria
     let head = ctx.job(job)?;
     let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);
     let price = price_with_fee(seat_reward(ctx, job, &head)?, attesters.min(head.first_call));
-    let (params, answer) = (ctx.state.params_of(job)?, final_answer(job, &head)?);
+    let params = ctx.state.params_of(job)?;
+    let answer = final_answer(job, &head)?;
     let fee = params.reservation_fee(ctx.state.spec(job)?, &answer, head.first_call);
     escrow::charge_fee(ctx, job, fee, Reason::ReservationFee)?;
     escrow::refund(
@@ -165,7 +166,8 @@ pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), Inv
         escrow::refund(ctx, job, head.client, head.amounts.held)?;
     }
     let mut head = ctx.job(job)?;
-    (head.phase, head.decided) = (phase, head.decided.or(Some(ctx.block.height)));
+    head.phase = phase;
+    head.decided = head.decided.or(Some(ctx.block.height));
     head.decided_ms.get_or_insert(ctx.block.time_ms);
     head.waits_for_capacity = false;
     head.due = next_visit(ctx.state.params(), &head);

@@ -70,7 +70,8 @@ pub(crate) fn submit(
         amounts: EscrowAmounts::default(),
         seats: Vec::new(),
     };
-    let (client_name, prices) = (ctx.state.name_of(&client).cloned(), params.prices());
+    let client_name = ctx.state.name_of(&client).cloned();
+    let prices = params.prices();
     let request = JobRequest { version: 1, nonce, tx, client_name, spec: spec.clone(), prices };
     head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
@@ -91,7 +92,8 @@ fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
     if !engine_known {
         return Err(TxError::UnknownEngine { engine: spec.engine });
     }
-    let (fuel, max) = (spec.fuel_limit.0, params.job_fuel_max.0);
+    let fuel = spec.fuel_limit.0;
+    let max = params.job_fuel_max.0;
     if fuel == 0 || fuel > max || !fuel.is_multiple_of(FUEL_STEP) {
         return Err(TxError::FuelLimit { fuel, max });
     }

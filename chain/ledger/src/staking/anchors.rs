@@ -36,8 +36,8 @@ pub(crate) fn update_anchor(
     validator: ValidatorId,
     update: &AnchorUpdate,
 ) -> Result<(), InvariantBroken> {
-    let (stored, anchor) =
-        (ctx.state.validators.get(&validator).and_then(|row| row.audit), update.anchor);
+    let stored = ctx.state.validators.get(&validator).and_then(|row| row.audit);
+    let anchor = update.anchor;
     if stored.map(|log| log.anchor) != update.replaces || update.replaces == Some(anchor) {
         return Ok(());
     }

@@ -130,7 +130,8 @@ fn hold(ctx: &mut Context, validator: ValidatorId, cause: Cause, amount: Amount)
     let params = ctx.state.params();
     let until = ctx.block.after(params.slash_hold_blocks, params.slash_hold_ms);
     let row = HeldSlash { version: 1, cause, amount, until };
-    let (offence, job) = (row.offence(), row.job());
+    let offence = row.offence();
+    let job = row.job();
     ctx.state.held_slashes.put((validator, ctx.block.height, offence), row);
     ctx.emit(Event::SlashHeld { validator, offence, job, amount, until: until.height });
 }

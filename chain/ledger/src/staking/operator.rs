@@ -18,7 +18,8 @@ pub(crate) fn replace_operator(
     (nonce, tx): (u64, TxId),
     ReplaceOperator { operator }: &ReplaceOperator,
 ) -> Result<(), TxError> {
-    let ((validator, _), to) = (operated_validator(ctx, &from)?, operator.key.address());
+    let (validator, _) = operated_validator(ctx, &from)?;
+    let to = operator.key.address();
     let state = &ctx.state;
     // Validators that have exited count too, because their operators may still vote on a proposal.
     let is_operator = state.validators.iter().any(|(_, row)| row.operator == to);

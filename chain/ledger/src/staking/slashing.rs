@@ -38,7 +38,8 @@ pub struct DoubleSigning {
 impl DoubleSigning {
     /// The offence of a validator that the block after `state`'s last one tombstones.
     pub(super) fn of(state: &State, offender: ValidatorId) -> Self {
-        let (first, last) = (state.evidence_height_min(), state.height().plus(SET_DELAY_BLOCKS));
+        let first = state.evidence_height_min();
+        let last = state.height().plus(SET_DELAY_BLOCKS);
         Self { first, last, parts: highest_parts(state, offender, first) }
     }
 
@@ -55,7 +56,9 @@ fn highest_parts(state: &State, validator: ValidatorId, first: Height) -> u64 {
     for (&(id, from), row) in state.powers.iter() {
         changes.entry(from.max(first)).or_default().push((id, row.power));
     }
-    let (mut powers, mut total, mut highest) = (BTreeMap::new(), Amount::ZERO, 0);
+    let mut powers = BTreeMap::new();
+    let mut total = Amount::ZERO;
+    let mut highest = 0;
     for changed in changes.into_values() {
         for (id, power) in changed {
             let before = powers.insert(id, power).unwrap_or_default();

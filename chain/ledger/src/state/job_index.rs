@@ -64,7 +64,8 @@ impl Workload {
         if self.models.contains_key(&head.model_root) {
             return (self.model_bytes, self.loads);
         }
-        let (bytes, load) = (counted_bytes(head.model_bytes), load_work(head.model_bytes));
+        let bytes = counted_bytes(head.model_bytes);
+        let load = load_work(head.model_bytes);
         (self.model_bytes.saturating_add(bytes), self.loads.saturating_add(load))
     }
 
@@ -165,7 +166,8 @@ impl JobIndex {
         // A job only gains seats, until its record is removed.
         let Some(head) = new.or(old) else { return };
         for (place, seat) in head.seats.iter().enumerate() {
-            let (before, after) = (seat_status(old, place), seat_status(new, place));
+            let before = seat_status(old, place);
+            let after = seat_status(new, place);
             if before != after {
                 self.change_seat(seat.validator, head, before, after);
             }
@@ -179,7 +181,8 @@ impl JobIndex {
         (was_open, was_pending): (bool, bool),
         (is_open, is_pending): (bool, bool),
     ) {
-        let (key, mut first) = ((validator, head.lane), None);
+        let key = (validator, head.lane);
+        let mut first = None;
         let workload =
             self.workloads.get_mut(&key).unwrap_or_else(|| first.insert(Workload::default()));
         match (was_open, is_open) {

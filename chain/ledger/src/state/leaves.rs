@@ -73,7 +73,8 @@ impl State {
         // The tree is built from hashes: keeping the leaves would double the memory use.
         let mut hashed = Vec::new();
         for (key, value) in leaves {
-            let (key, value) = (key.as_ref(), value.as_ref());
+            let key = key.as_ref();
+            let value = value.as_ref();
             let len = value.len();
             if len > STATE_VALUE_BYTES_MAX {
                 return Err(LoadError::TooLong { len });

@@ -108,16 +108,19 @@ fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
     assert_eq!(code(&mut world, cheap), "tx.fee_too_low");
     let fee = Amount(5_000);
     let mut late = draft.clone();
-    (late.fee, late.valid_until) = (fee, world.height());
+    late.fee = fee;
+    late.valid_until = world.height();
     let late = world.sign("client-0", late);
     assert_eq!(code(&mut world, late), "tx.expired");
     let mut far = draft.clone();
-    (far.fee, far.valid_until) =
-        (fee, world.height().plus(world.state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX) + 2));
+    far.fee = fee;
+    far.valid_until =
+        world.height().plus(world.state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX) + 2);
     let far = world.sign("client-0", far);
     assert_eq!(code(&mut world, far), "tx.valid_until");
     let mut version = draft;
-    (version.fee, version.version) = (fee, 2);
+    version.fee = fee;
+    version.version = 2;
     let version = world.sign("client-0", version);
     assert_eq!(code(&mut world, version), "tx.version");
 }
@@ -141,7 +144,8 @@ fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
     let mut tx = world.draft("alice/session", KeyKind::Session, 1, body.clone());
     let with_nonce = world.sign("alice/session", tx.clone());
     assert_eq!(world.refused(with_nonce).code(), "tx.session_nonce");
-    (tx.nonce, tx.fee) = (0, Amount(1));
+    tx.nonce = 0;
+    tx.fee = Amount(1);
     let with_fee = world.sign("alice/session", tx);
     assert_eq!(world.refused(with_fee).code(), "tx.session_fee");
     let unknown_session = world.draft("outsider", KeyKind::Session, 0, body.clone());

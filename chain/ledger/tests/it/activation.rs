@@ -68,7 +68,8 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
         let error = world.refused(activation_tx(&world, "late", body));
         assert!(matches!(error, TxError::StaleHeartbeat { .. }), "{error}");
     }
-    let (mut bad_consensus, mut bad_session) = (good, good);
+    let mut bad_consensus = good;
+    let mut bad_session = good;
     bad_consensus.consensus = Signature([3; 64]);
     bad_session.session = good.consensus;
     let other = heartbeat(&world, "alice", world.height());

@@ -95,7 +95,8 @@ fn a_later_seat_behind_a_job_of_ten_minutes_has_time_for_both() {
     let decline = Conduct::Decline(palisade_protocol::job::DeclineReason::Unavailable);
     world.tell([world.holders(jobs[0]).remove(0)], decline);
     world.step();
-    let (seat, head) = (world.head(jobs[0]).seats[2], world.head(jobs[0]));
+    let seat = world.head(jobs[0]).seats[2];
+    let head = world.head(jobs[0]);
     let both = world.state.params().deadline_blocks(Fuel(2 * head.work.0), 0);
     assert!(seat.deadline >= seat.called.plus(both));
 }

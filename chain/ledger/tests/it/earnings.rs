@@ -29,7 +29,8 @@ fn earnings_belong_to_the_operator_and_reach_its_payout_address() {
     world.run(job);
     world.blocks(4);
 
-    let (sums, totals) = (sums(&world), world.row("alice").earnings);
+    let sums = sums(&world);
+    let totals = world.row("alice").earnings;
     assert_eq!(sums[&(operator, Seats)], totals.seats.0);
     assert_eq!(sums[&(operator, Blocks)], totals.blocks.0);
     let received = world.earnings.iter().filter(|it| it.paid_to == payout);

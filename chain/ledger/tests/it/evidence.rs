@@ -33,10 +33,8 @@ fn conflicting_votes(world: &World, name: &str, height: Height) -> SubmitEvidenc
 }
 
 fn conflicting_votes_with(world: &World, signer: &str, height: Height) -> SubmitEvidence {
-    let (a, b) = (
-        signed_precommit(world, signer, height, b"a"),
-        signed_precommit(world, signer, height, b"b"),
-    );
+    let a = signed_precommit(world, signer, height, b"a");
+    let b = signed_precommit(world, signer, height, b"b");
     SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b }
 }
 

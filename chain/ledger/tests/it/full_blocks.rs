@@ -21,12 +21,14 @@ fn thread_cpu_ms() -> u64 {
 /// Applies blocks with as many of the offered transactions as fit. Returns the time of the slowest.
 fn slowest_ms(world: &mut World, blocks: u64, offer: impl Fn(&World) -> Vec<Verified<Tx>>) -> u64 {
     let times = (0..blocks).map(|_| {
-        let (mut txs, mut bytes) = (offer(world), 0);
+        let mut txs = offer(world);
+        let mut bytes = 0;
         txs.retain(|tx| {
             bytes += tx.byte_len() + 8;
             bytes <= BLOCK_BYTES_MAX
         });
-        let (header, start) = (world.header(&txs), thread_cpu_ms());
+        let header = world.header(&txs);
+        let start = thread_cpu_ms();
         let applied = world.state.apply(&header, &txs).unwrap();
         let time = thread_cpu_ms() - start;
         assert!(applied.outcomes.iter().all(|outcome| outcome.refused.is_none()));
@@ -79,7 +81,8 @@ fn speed_every_block_of_jobs_fits_the_block_interval() {
             _ => Conduct::Silent,
         })
     };
-    let (nothing, decline) = (|_: &World| Vec::new(), Conduct::Decline(DeclineReason::Unavailable));
+    let nothing = |_: &World| Vec::new();
+    let decline = Conduct::Decline(DeclineReason::Unavailable);
 
     let submission = slowest_ms(&mut world.fork(), 2, jobs);
     world.block(&all_report(&world, HostStatus::Unavailable(UnavailableReason::Drained)));

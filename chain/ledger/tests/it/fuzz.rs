@@ -120,7 +120,8 @@ impl Run {
         params.unbonding_ms.0 = 30_000;
         let world = World::with(params, &stakes);
         let model = BalanceModel::of(&world);
-        let (jobs, successes) = (Vec::new(), BTreeMap::new());
+        let jobs = Vec::new();
+        let successes = BTreeMap::new();
         Self { world, rng: Rng(seed), model, jobs, operations: 0, successes, registered: 0 }
     }
 
@@ -405,7 +406,8 @@ fn assert_every_job_terminates(mut world: World) {
         Conduct::Decline(DeclineReason::InputMissing),
     ];
     let spec = palisade_protocol::job::JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("m") };
-    let (job, names) = (world.submit(spec), world.names.clone());
+    let job = world.submit(spec);
+    let names = world.names.clone();
     let mut ends: BTreeMap<String, u32> = BTreeMap::new();
     for combination in 0..conducts.len().pow(4) {
         let mut trial = world.fork();

@@ -184,7 +184,8 @@ fn a_cancellation_covers_neither_later_results_nor_double_signing() {
     world.contradict("e");
     let both =
         Action::CancelSlashes { validators: ["a", "e"].map(|name| world.validator(name)).into() };
-    let (first, second) = (world.propose("b", both), world.propose("c", cancel.clone()));
+    let first = world.propose("b", both);
+    let second = world.propose("c", cancel.clone());
     assert_eq!(world.vote(&["b", "c", "d"], first, true), Executed);
     world.contradict("a");
     assert_eq!(world.vote(&["b", "c", "d"], second, true), Failed);
@@ -223,7 +224,8 @@ fn a_bad_proposal_is_refused_with_its_reason() {
         },
         blocks,
     };
-    let (later, alice) = (upgrade_at(Height(1_000)), world.validator("alice"));
+    let later = upgrade_at(Height(1_000));
+    let alice = world.validator("alice");
     for (action, reason) in [
         (Action::ScheduleUpgrade(upgrade_at(Height(21))), "after the timelock"),
         (Action::ScheduleUpgrade(Upgrade { protocol: 1, ..later.clone() }), "must be newer"),
@@ -289,7 +291,8 @@ fn votes_raise_the_limits_of_the_network_preset_to_those_of_the_protocol() {
         }
     }
     let mut spec = world.distribute(crate::registry::model("largest", 16 << 30));
-    (spec.fuel_limit.0, spec.params.mem_bytes) = (3_600 * 1_000_000_000, JOB_MEM_BYTES_MAX);
+    spec.fuel_limit.0 = 3_600 * 1_000_000_000;
+    spec.params.mem_bytes = JOB_MEM_BYTES_MAX;
     let jobs = world.submit_many("rich", &world.priced(spec), 1);
     assert_eq!(world.run(jobs[0]), Phase::Settled);
 }

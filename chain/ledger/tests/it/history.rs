@@ -23,7 +23,8 @@ use crate::world::World;
 impl World {
     /// The statements of the last block, each checked against the next header.
     pub(crate) fn statements(&self) -> Vec<Statement> {
-        let (applied, block) = (self.last.as_ref().unwrap(), self.state.head().block);
+        let applied = self.last.as_ref().unwrap();
+        let block = self.state.head().block;
         let tree = Tree::new(applied.statements.iter().map(Statement::leaf_hash).collect());
         for (position, statement) in (0..).zip(&applied.statements) {
             let path =
@@ -137,7 +138,8 @@ fn no_two_outcomes_have_the_same_name() {
 
 #[test]
 fn a_successor_continues_the_history() {
-    let (mut world, mut leaves) = (World::new(), Vec::new());
+    let mut world = World::new();
+    let mut leaves = Vec::new();
     let mut grow = |world: &mut World| {
         for _ in 0..5 {
             world.block(&[]);

@@ -126,8 +126,8 @@ fn play(stakes: &[u64], jobs: &[Job]) {
         assert!(head.answer.is_none_or(|found| found == answer(id, 0)), "a wrong answer is final");
         if job.hidden_blocks != u64::MAX {
             assert_eq!(head.phase, Phase::Settled, "{head:?}");
-            let (params, spec) =
-                (world.state.params(), &world.state.requests.get(&id).unwrap().spec);
+            let params = world.state.params();
+            let spec = &world.state.requests.get(&id).unwrap().spec;
             let reward = params.seat_reward(spec, &answer(id, 0), head.load);
             let reservation = params.reservation_fee(spec, &answer(id, 0), head.first_call);
             assert!(

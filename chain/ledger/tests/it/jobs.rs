@@ -356,7 +356,9 @@ fn a_job_without_a_result_costs_only_if_it_is_to_blame() {
     let [cpu, memory, crash, violation, no_model, slow] =
         [CpuLimit, MemoryLimit, Crashed, SandboxViolation, ModelMissing, OutOfTime]
             .map(Conduct::Decline);
-    let (honest, silent, wrong) = (Conduct::Honest, Conduct::Silent, Conduct::Wrong(1));
+    let honest = Conduct::Honest;
+    let silent = Conduct::Silent;
+    let wrong = Conduct::Wrong(1);
     for (conducts, phase, cost) in [
         ([NO_INPUT; 4], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),
         ([NO_INPUT, cpu, BUSY, silent], Phase::Failed(FailCode::InputMissing), INPUT_BLAME),

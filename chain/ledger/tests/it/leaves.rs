@@ -94,7 +94,8 @@ fn an_account_or_its_absence_verifies_against_the_state_root() {
             verify_account(&root, &address(name), proven.record.as_deref(), &proven.proof);
         account.ok().map(|account| account.nonce)
     };
-    let (present, absent) = (prove(&world, "client-0"), prove(&world, "nobody"));
+    let present = prove(&world, "client-0");
+    let absent = prove(&world, "nobody");
     assert_eq!((nonce("client-0", &present), nonce("nobody", &absent)), (Some(1), Some(0)));
     for index in 0..present.record.as_ref().unwrap().len() {
         let mut forged = present.clone();

@@ -59,7 +59,8 @@ fn assert_unbonding_outlasts_evidence(world: &mut World) {
     let offence = world.height().next();
     world.blocks(1);
     loop {
-        let (height, time) = (world.height(), world.state.head().time_ms.0);
+        let height = world.height();
+        let time = world.state.head().time_ms.0;
         let after_next = (height.plus(2), TimeMs(time + 2 * interval));
         if world.state.evidence_expired(offence, after_next.0, after_next.1) {
             break;

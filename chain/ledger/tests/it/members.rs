@@ -332,7 +332,8 @@ fn nobody_keeps_a_right_to_validate_in_reserve() {
 fn an_exit_or_a_tombstone_ends_the_right_to_validate() {
     let mut world = World::new().closed();
     world.blocks(3);
-    let (account, job) = ("bob/operator", world.submit_to(&["bob"]));
+    let account = "bob/operator";
+    let job = world.submit_to(&["bob"]);
     let exit = unbond(&world, account, 1_000);
     let mut same_block = world.fork();
     same_block.block(std::slice::from_ref(&exit));

@@ -56,7 +56,8 @@ fn the_new_key_gets_the_stake_and_the_votes_and_the_old_one_nothing() {
         let operated = |name| state.validator_of_operator(&address(name)).map(|(id, _)| id);
         assert_eq!((operated(OLD), operated(NEW)), (None, Some(id)));
     }
-    let (old, new) = (world.balance(OLD), world.balance(NEW));
+    let old = world.balance(OLD);
+    let new = world.balance(NEW);
     world.step_until(|world| world.unbonding("mallory").is_empty());
     assert_eq!(world.balance(OLD), old);
     assert!(world.balance(NEW) >= new.saturating_add(Amount::pal(10)));
@@ -111,7 +112,8 @@ fn a_replacement_drops_the_keys_that_no_validator_set_contains_yet() {
     // The keys are valid seven blocks after their rotation, and sets are fixed two blocks ahead.
     for (blocks_between, is_dropped) in [(0, true), (4, true), (5, false)] {
         let mut world = World::new();
-        let (id, old) = (world.validator("mallory"), world.row("mallory"));
+        let id = world.validator("mallory");
+        let old = world.row("mallory");
         world.block(&[rotation(&world, "mallory", &["consensus"])]);
         world.blocks(blocks_between);
         world.replace_and_fund();

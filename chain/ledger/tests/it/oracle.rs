@@ -51,7 +51,8 @@ fn state_roots_equal_those_of_the_reference_tree() {
     let leaves: Vec<_> = run.world.state.leaves().collect();
     let first = reference.update(leaves.iter().map(|(key, value)| (key, Some(value))));
     assert_eq!(first, run.world.state.root());
-    let (mut added, mut removed) = (0, 0);
+    let mut added = 0;
+    let mut removed = 0;
     for _ in 0..120 {
         run.block();
         let changes = &run.world.last.as_ref().unwrap().changes;
@@ -109,7 +110,8 @@ fn the_published_leaves_are_the_real_ones() {
     let state = documented_state();
     let mut expected = String::new();
     for (key, value) in state.leaves() {
-        let (key, value) = (hex::encode(key), hex::encode(value));
+        let key = hex::encode(key);
+        let value = hex::encode(value);
         expected.push_str(&format!("{key} {value}\n"));
     }
     expected.push_str(&format!("root {}\n", state.root()));

@@ -18,7 +18,8 @@ const QUEUE: u64 = 8;
 
 /// A short job of which eight fill the capacity of a validator.
 fn heavy(world: &World, priority_fee: u64) -> JobSpec {
-    let (fuel_limit, priority_fee) = (Fuel(249_900_000), Amount(priority_fee));
+    let fuel_limit = Fuel(249_900_000);
+    let priority_fee = Amount(priority_fee);
     world.priced(JobSpec { fuel_limit, priority_fee, ..world.spec("heavy") })
 }
 

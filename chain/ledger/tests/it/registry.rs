@@ -138,7 +138,8 @@ impl World {
 
 #[test]
 fn jobs_need_a_model_that_more_than_half_of_the_power_holds() {
-    let (mut world, new) = (World::new(), model("new", 100));
+    let mut world = World::new();
+    let new = model("new", 100);
     assert_eq!(world.refusal_of_job(new), Some("model.not_registered"));
     assert_eq!(world.refused(world.holds("alice", new)), TxError::StaleReport);
     world.block(&[world.push("rich", new)]);

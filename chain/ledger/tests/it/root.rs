@@ -18,8 +18,8 @@ fn naive_subtree_root(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
         }
         many => {
             let (right, left): (Vec<_>, Vec<_>) = many.iter().partition(|(at, _)| bit(at));
-            let (left, right) =
-                (naive_subtree_root(&left, depth + 1), naive_subtree_root(&right, depth + 1));
+            let left = naive_subtree_root(&left, depth + 1);
+            let right = naive_subtree_root(&right, depth + 1);
             sha256(&[b"JMT::IntrnalNode".as_slice(), left.as_ref(), right.as_ref()].concat())
         }
     }
@@ -38,7 +38,8 @@ fn single_leaf_tree(key: &[u8], value: &[u8]) -> Tree {
 fn small_trees_have_the_hand_computed_roots() {
     assert_eq!(Tree::default().root(), EMPTY);
     assert_eq!(EMPTY.as_bytes(), b"SPARSE_MERKLE_PLACEHOLDER_HASH__");
-    let (k, v) = (sha256(b"k"), sha256(b"v"));
+    let k = sha256(b"k");
+    let v = sha256(b"v");
     let leaf = [b"JMT::LeafNode".as_slice(), k.as_ref(), v.as_ref()].concat();
     assert_eq!(single_leaf_tree(b"k", b"v").root(), sha256(&leaf));
     let emptied = single_leaf_tree(b"k", b"v").update([(b"k".as_slice(), None)]);
@@ -90,7 +91,8 @@ proptest! {
         let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         let mut tree = Tree::default();
         for batch in &batches {
-            let (old_tree, old_root) = (tree.clone(), naive_root(&model));
+            let old_tree = tree.clone();
+            let old_root = naive_root(&model);
             let changes: Vec<_> =
                 batch.iter().map(|(k, v)| (vec![*k], v.map(|v| vec![v]))).collect();
             tree = tree.update(changes.iter().map(|(k, v)| (&k[..], v.as_deref())));

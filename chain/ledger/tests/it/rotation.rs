@@ -145,7 +145,8 @@ fn rotations_are_refused_for_each_reason() {
         ("staking.key_serial", |b| b.serial = 0),
         ("staking.key_serial", |b| b.serial = 2),
         ("staking.no_new_key", |b| {
-            (b.consensus, b.session) = (None, None);
+            b.consensus = None;
+            b.session = None;
         }),
         ("staking.key_taken", |b| b.session = b.consensus),
         ("staking.key_taken", |b| {
@@ -221,7 +222,8 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
     world.block(&[rotation(&world, "mallory", ALL)]);
     let from = world.height().plus(DELAY);
     world.blocks(DELAY + 5);
-    let (old, new) = ("mallory/consensus", "mallory/consensus 1");
+    let old = "mallory/consensus";
+    let new = "mallory/consensus 1";
     for (signer, height) in [(old, from), (new, from.previous())] {
         let tx = double_vote_with(&world, signer, height);
         assert_eq!(world.refused(tx), TxError::NotMember, "{signer} at {height}");

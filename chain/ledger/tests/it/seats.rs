@@ -207,7 +207,8 @@ impl World {
         });
         let entries: Vec<_> = entries.take(REPORT_ENTRIES_MAX).collect();
         let row = self.row(name);
-        let (id, model) = (self.validator(name), COMMON_MODEL.model_root());
+        let id = self.validator(name);
+        let model = COMMON_MODEL.model_root();
         let is_new = self.state.is_member(&id)
             && self.state.models.get(&model).is_some_and(|row| !row.is_held_by(&id));
         let has_news = (is_new || row.availability == Availability::Silent)
@@ -226,7 +227,8 @@ impl World {
 
     /// Applies a block with those of these free transactions that a builder would select.
     pub(crate) fn select_block(&mut self, pool: &[Verified<Tx>]) {
-        let (header, refs) = (self.header(&[]), pool.iter().collect::<Vec<_>>());
+        let header = self.header(&[]);
+        let refs = pool.iter().collect::<Vec<_>>();
         let chosen =
             palisade_ledger::select(&self.state, header.builder, header.time_ms, &refs, 1 << 20);
         let taken: Vec<_> = chosen.unwrap().taken.iter().map(|at| pool[*at].clone()).collect();

@@ -178,7 +178,8 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     let mut world = World::with_params(params);
     let names: Vec<String> = (0..ATTACKERS).map(|number| format!("crowd-{number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
-        let (to, amount) = (address(name), Amount::pal(20));
+        let to = address(name);
+        let amount = Amount::pal(20);
         world.wallet_at("rich", nonce, TxBody::Transfer(Transfer { to, amount }))
     };
     let funds: Vec<_> = (0..).zip(&names).map(fund).collect();

@@ -246,6 +246,7 @@ fn only_the_operator_changes_the_peer_id() {
     assert_eq!(world.refused(malformed), TxError::BadPeerId);
     world.block(&[world.wallet("alice/operator", change("new"))]);
     assert_eq!(world.row("alice").peer_id, "new");
-    let (validator, peer_id) = (world.validator("alice"), "new".to_owned());
+    let validator = world.validator("alice");
+    let peer_id = "new".to_owned();
     assert!(world.events.contains(&Event::PeerChanged { validator, peer_id }));
 }

@@ -34,7 +34,8 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
     let bond = world.bond_own("bob/operator", Amount::pal(20));
     world.block(&[unbond, bond]);
     let job = world.submit(world.spec("open"));
-    let (client, held) = (world.head(job).client, world.head(job).amounts.held);
+    let client = world.head(job).client;
+    let held = world.head(job).amounts.held;
     assert!(held > Amount::ZERO);
 
     let (genesis, state) = successor(&world, &["carol", "mallory"]);
@@ -110,8 +111,8 @@ fn a_row_of_a_successor_is_shorter_than_twice_its_leaf() {
         let mut idle = world.fork();
         idle.block(&[]);
         world.block(&[tx(&world)]);
-        let ((genesis_before, snapshot_before), (genesis, snapshot)) =
-            (lengths(&idle), lengths(&world));
+        let (genesis_before, snapshot_before) = lengths(&idle);
+        let (genesis, snapshot) = lengths(&world);
         // The amount in this row has at least six digits, and the longest has more.
         let row = genesis - genesis_before + digits_max - 6;
         assert!(row < 2 * (snapshot - snapshot_before), "{row}, {}", snapshot - snapshot_before);

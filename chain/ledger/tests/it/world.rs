@@ -92,7 +92,9 @@ impl World {
         let genesis = genesis_of(params, stakes);
         let state = with_common_model(&genesis);
         let names = stakes.iter().map(|(name, _)| (*name).to_owned()).collect();
-        let (conduct, events, last) = (BTreeMap::new(), Vec::new(), None);
+        let conduct = BTreeMap::new();
+        let events = Vec::new();
+        let last = None;
         Self { genesis, state, conduct, names, block_ms: 500, events, earnings: Vec::new(), last }
     }
 

@@ -59,7 +59,8 @@ fn an_output_has_the_specified_bytes_and_root() {
 
 #[test]
 fn a_file_of_any_other_length_is_refused() {
-    let (input, output) = (input(), output_for(&input()).unwrap());
+    let input = input();
+    let output = output_for(&input).unwrap();
     for length in (0..512).filter(|length| *length != 256) {
         let resized = |file: &[u8]| [file, &[0; 256]].concat()[..length].to_vec();
         let error =
@@ -86,10 +87,12 @@ fn further_padding_changes_no_record_and_must_be_zeros() {
 
 #[test]
 fn each_changed_bit_is_refused_or_changes_the_root() {
-    let (input, output) = (input(), output_for(&input()).unwrap());
+    let input = input();
+    let output = output_for(&input).unwrap();
     let root = root_of_output(&output);
     for bit in 0..256 * 8 {
-        let (mut input, mut output) = (input.clone(), output.clone());
+        let mut input = input.clone();
+        let mut output = output.clone();
         input[bit / 8] ^= 1 << (bit % 8);
         output[bit / 8] ^= 1 << (bit % 8);
         assert_ne!(output_for(&input).and_then(|output| root_of_output(&output)), root, "{bit}");
@@ -121,7 +124,8 @@ fn a_total_cannot_overflow() {
 proptest! {
     #[test]
     fn lengths_are_known_before_encoding(count in 1..9_u32, length in 0..600_usize) {
-        let (bytes, times) = (vec![1; length], count as usize);
+        let bytes = vec![1; length];
+        let times = count as usize;
         let input = encode_input(&SECRET, &vec![request(&bytes); times]).unwrap();
         prop_assert_eq!(input_len(count, (times * length) as u64), input.len() as u64);
         let response = request(b"").respond(&SECRET, &JOB, 0, &bytes);

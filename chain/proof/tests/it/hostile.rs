@@ -71,7 +71,8 @@ fn every_value_of_a_request_is_shown() {
 
 #[test]
 fn one_applicants_proof_does_not_serve_another() {
-    let (job, proof) = (Job::score(), prove(&Job::score()));
+    let job = Job::score();
+    let proof = prove(&Job::score());
     let expect = |x: [f32; 2]| Expected { inputs: vec![floats("x", &x)], ..Expected::default() };
     let shown = &proven(&job, &expect([52_000.0, 0.31])).content.rows.question[0];
     assert_eq!(shown.tensor.as_ref().unwrap().values, [52_000.0, 0.31]);
@@ -151,8 +152,10 @@ fn a_proof_with_neither_half_keeps_its_place_and_can_be_completed() {
 
 #[test]
 fn proofs_are_made_only_from_the_files_of_their_job() {
-    let (job, other) = (Job { count: 5, ..Job::chat() }, Job { count: 5, ..Job::score() });
-    let ((input, output), (other_input, other_output)) = (job.files(), other.files());
+    let job = Job { count: 5, ..Job::chat() };
+    let other = Job { count: 5, ..Job::score() };
+    let (input, output) = job.files();
+    let (other_input, other_output) = other.files();
     assert_eq!(
         JobProofs::new(prove(&job), &other_output).err(),
         Some(Failure::Altered(Part::Output))
@@ -164,7 +167,8 @@ fn proofs_are_made_only_from_the_files_of_their_job() {
     );
     let whole = halves.clone().with_requests(&input).unwrap();
     for index in 0..5 {
-        let (half, proof) = (halves.proof(index).unwrap(), whole.proof(index).unwrap());
+        let half = halves.proof(index).unwrap();
+        let proof = whole.proof(index).unwrap();
         assert_eq!(Proof::parse(&proof.to_bytes()).unwrap().without_request(), half);
         assert_eq!(half.clone().merged(prove(&job)).is_some(), index == 0);
         assert_eq!(half.merged(proof.clone().without_response()), Some(proof));
@@ -216,7 +220,8 @@ fn what_is_too_long_to_show_says_so() {
 #[test]
 fn no_changed_byte_changes_what_is_proven() {
     let proof = prove(&Job { count: 3, ..Job::chat() });
-    let (file, original) = (proof.to_bytes(), report(&proof, &Expected::default()));
+    let file = proof.to_bytes();
+    let original = report(&proof, &Expected::default());
     for (at, bit) in (0..file.len()).flat_map(|at| [(at, 1), (at, 4), (at, 32)]) {
         let mut changed = file.clone();
         changed[at] ^= bit;

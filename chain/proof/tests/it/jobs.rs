@@ -99,7 +99,8 @@ impl Job {
     pub(crate) fn tensors(inputs: Vec<Tensor>, output: Tensor) -> Self {
         let response = Response::Tensors { tensors: vec![output], model_task: Task::Tensors };
         let mut job = Self::new(Request::from(inputs).to_bytes(), &response);
-        (job.model.name, job.model.origin) = ("credit".into(), None);
+        job.model.name = "credit".into();
+        job.model.origin = None;
         job
     }
 

@@ -241,7 +241,8 @@ fn formats(folder: &mut Folder) {
     folder.add_job("padded-rival", &among(&["Yes", "No "]), "proven space").says("No[␣]");
     let many: Vec<&str> = "Yes a b c d e f g h i j k l m n o p".split(' ').collect();
     folder.add_job("many-choices", &among(&many), "proven").says("Also allowed: [\"Yes\",");
-    let (forced, only) = (among(&["Yes"]), "gave the only allowed answer: Yes");
+    let forced = among(&["Yes"]);
+    let only = "gave the only allowed answer: Yes";
     folder.add_job("forced", &forced, DICTATED).says(only).hides("%");
     folder.add_job("forced-by-repetition", &among(&["Yes", "Yes"]), DICTATED).says(only);
     folder
@@ -482,7 +483,8 @@ fn comparisons(folder: &mut Folder) {
         ("own-texts-in-order", &pair, &["A", "B"], "proven whole"),
         ("own-texts-swapped", &pair, &["B", "A"], "proven part"),
     ] {
-        let (proof, texts) = (prove(job), texts.iter().map(|text| (*text).into()).collect());
+        let proof = prove(job);
+        let texts = texts.iter().map(|text| (*text).into()).collect();
         folder.add(name, proof.to_bytes(), &Recipient { texts, ..Recipient::of(&proof) }, verdict);
     }
 }

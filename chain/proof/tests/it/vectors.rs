@@ -237,7 +237,8 @@ fn checkpoints(folder: &mut Folder) {
     let response = Job::tensors(Vec::new(), floats("score", &[0.99])).response;
     let lie = Job { response, ..Job::score() };
     let [chain, fork] = [&job, &lie].map(|job| Chain::with(&job.statement()));
-    let (proof, forged) = (prove(&job), prove(&lie));
+    let proof = prove(&job);
+    let forged = prove(&lie);
     let updated = proof.clone().updated(chain.path(INDEX, SIZE).unwrap()).unwrap();
     let in_history = vec![Digest::ZERO];
     let far =
@@ -245,7 +246,8 @@ fn checkpoints(folder: &mut Folder) {
     let far = lie.proof(far);
     let [empty, early, own, later, newest] =
         [0, INDEX, INDEX + 1, 257, SIZE].map(|size| chain.checkpoint(size));
-    let (false_own, beyond) = (forged.checkpoint(), Checkpoint { size: SIZE + 1, ..newest });
+    let false_own = forged.checkpoint();
+    let beyond = Checkpoint { size: SIZE + 1, ..newest };
     folder.chains.extend([(HISTORY.unwrap(), chain), (FORGED_HISTORY.unwrap(), fork)]);
 
     let mut add = |name, proof: &Proof, checkpoints: &[Checkpoint], history, verdict| {
@@ -280,7 +282,8 @@ fn checkpoints(folder: &mut Folder) {
     let first = StatementPath { index: 0, size: 1, in_history: Vec::new(), ..proof.path().clone() };
     add("other-first-block", &job.proof(first), &[newest], HISTORY, "other_history");
 
-    let (model, id) = (Some(proof.statement().model_root), Some(proof.statement().job));
+    let model = Some(proof.statement().model_root);
+    let id = Some(proof.statement().job);
     for (name, model, job, index, verdict) in [
         ("unconfirmed-model", None, id, None, "inconclusive unconfirmed_model"),
         ("other-model", Some(Digest::ZERO), None, None, "other_model"),
@@ -298,8 +301,10 @@ fn checkpoints(folder: &mut Folder) {
 }
 
 fn without_result(statement: &mut Statement, outcome: &str, total_power: u64) {
-    (statement.outcome, statement.total_power) = (outcome.into(), total_power);
-    (statement.run, statement.attesters) = (None, Vec::new());
+    statement.outcome = outcome.into();
+    statement.total_power = total_power;
+    statement.run = None;
+    statement.attesters = Vec::new();
 }
 
 fn statements(folder: &mut Folder) {
@@ -347,8 +352,8 @@ fn statements(folder: &mut Folder) {
 /// Gives a statement names. An empty text stands for none. The listing is from 9 November 2026.
 pub(crate) fn name(statement: &mut Statement, client: &str, listing: &str) {
     let listed = |name| Listed { name, time_ms: TimeMs(1_794_182_400_000) };
-    (statement.client_name, statement.listing) =
-        (client.parse().ok(), listing.parse().ok().map(listed));
+    statement.client_name = client.parse().ok();
+    statement.listing = listing.parse().ok().map(listed);
     for (attester, name) in statement.attesters.iter_mut().zip(["insurer.example", "audit.example"])
     {
         attester.name = name.parse().ok();
@@ -429,7 +434,8 @@ fn listings(folder: &mut Folder) {
     );
 
     // No chain records such names, but a forger's history can.
-    let (file, recipient) = (File::of(&audited), Recipient::of(&audited));
+    let file = File::of(&audited);
+    let recipient = Recipient::of(&audited);
     for (name, from, to) in [
         ("client-in-capitals", "bank.", "Bank."),
         ("listing-with-space", "toxic-bert", "toxic bert"),
@@ -458,7 +464,8 @@ fn attesters_and_sources(folder: &mut Folder) {
 
     let proof = prove(&Job { change: |of| name(of, "bank.example", AUDITED), ..Job::score() });
     let mut add = |name, source, count, verdict| {
-        let (source, checkpoints) = (Some(source), vec![proof.checkpoint(); count]);
+        let source = Some(source);
+        let checkpoints = vec![proof.checkpoint(); count];
         let recipient = Recipient { checkpoints, source, ..Recipient::default() };
         folder.add(name, proof.to_bytes(), &recipient, verdict)
     };
@@ -501,7 +508,8 @@ fn origins(folder: &mut Folder) {
 
 fn changed_parts(folder: &mut Folder) {
     let proof = prove(&Job { count: 3, ..Job::chat() });
-    let (file, recipient) = (File::of(&proof), Recipient::of(&proof));
+    let file = File::of(&proof);
+    let recipient = Recipient::of(&proof);
     let mut add =
         |name: &str, file: File, verdict| folder.add(name, file.bytes(), &recipient, verdict);
     for member in ["statement", "path", "model", "leaf"] {

@@ -255,7 +255,8 @@ mod tests {
     }
 
     fn rules_of(params: &Params) -> String {
-        let (time, reward_pool) = (TimeMs(1_800_000_000_000), Amount::ZERO);
+        let time = TimeMs(1_800_000_000_000);
+        let reward_pool = Amount::ZERO;
         RulesTemplate { chain_name: CHAIN_NAME, time, protocol: 1, reward_pool, params }.to_string()
     }
 

@@ -87,7 +87,8 @@ mod tests {
     fn simulated_keys_exist_only_within_a_scope() {
         let scope = SimulatedKeyScope::enter();
         let secret = SecretKey::simulated(&scope, 1);
-        let (key, digest) = (secret.public(), sha256(b"message"));
+        let key = secret.public();
+        let digest = sha256(b"message");
         assert_eq!(PublicKey::from_bytes(*key.as_bytes()), Ok(key));
         assert_eq!(key.verify(&digest, &secret.sign(&digest)), Ok(()));
         assert!(key.verify(&sha256(b"other"), &secret.sign(&digest)).is_err());

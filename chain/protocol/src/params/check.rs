@@ -53,8 +53,9 @@ impl Params {
     /// # Errors
     /// [`ParamsError::Relation`].
     pub fn check_supply(&self, supply: Amount) -> Result<(), ParamsError> {
-        let (rule, left, right) =
-            ("supply >= price of the largest job", supply.0, self.largest_price(2).0);
+        let rule = "supply >= price of the largest job";
+        let left = supply.0;
+        let right = self.largest_price(2).0;
         if left < right { Err(ParamsError::Relation { rule, left, right }) } else { Ok(()) }
     }
 
@@ -103,7 +104,8 @@ impl Params {
         // Part of the slack is needed to include a report, so the run cannot use it.
         let run_blocks =
             self.deadline_blocks(self.job_fuel_max, 0).saturating_sub(self.report_blocks());
-        let (short_work, short_capacity) = (self.short_work_max.0, self.short_capacity.0);
+        let short_work = self.short_work_max.0;
+        let short_capacity = self.short_capacity.0;
         [
             ("supported validators >= validators_max", validators, self.validators_max),
             (
@@ -170,7 +172,8 @@ impl Params {
 
     /// Requires that the registry can take the largest model, and that its terms are bounded.
     fn model_relations(&self) -> [Relation; 6] {
-        let (registry, longest) = (self.registry_bytes_max, counted_bytes(self.model_bytes_max));
+        let registry = self.registry_bytes_max;
+        let longest = counted_bytes(self.model_bytes_max);
         [
             ("1 TiB >= registry_bytes_max", REGISTRY_BYTES_MAX, registry),
             ("registry_bytes_max >= 2 * model_bytes_max", registry, longest.saturating_mul(2)),
@@ -187,9 +190,10 @@ impl Params {
 
     /// Requires that stake is not paid out while it can be slashed.
     fn stake_relations(&self) -> [Relation; 6] {
-        let (age, interval) = (self.evidence_age_blocks, self.idle_block_interval_ms.0);
-        let (age_ms, report_ms) =
-            (self.evidence_age_ms.0, EVIDENCE_BLOCKS_MIN.saturating_mul(interval));
+        let age = self.evidence_age_blocks;
+        let interval = self.idle_block_interval_ms.0;
+        let age_ms = self.evidence_age_ms.0;
+        let report_ms = EVIDENCE_BLOCKS_MIN.saturating_mul(interval);
         // A validator that unbonds still votes, and gets seats, until the next set is in force.
         let delay_ms = SET_DELAY_BLOCKS.saturating_mul(interval);
         [

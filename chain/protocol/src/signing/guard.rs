@@ -95,7 +95,8 @@ impl Guard {
     /// # Errors
     /// [`GuardError`], if one of this module's rules forbids it.
     pub fn admit(&self, node: Digest, mark: SignMark, now: TimeMs) -> Result<Admitted, GuardError> {
-        let (requested, last) = (mark.point.height, self.last.point);
+        let requested = mark.point.height;
+        let last = self.last.point;
         if requested == last.height && self.owner.is_some_and(|owner| owner != node) {
             return Err(GuardError::OtherNode { height: requested });
         }
@@ -103,13 +104,15 @@ impl Guard {
         if admitted.stored().is_some() {
             return Ok(admitted);
         }
-        let (next, credit_ms) = (&mut admitted.next, self.credit_ms_at(now));
+        let next = &mut admitted.next;
+        let credit_ms = self.credit_ms_at(now);
         next.last.advance(&mark)?;
         let cost_ms = requested.0.saturating_sub(last.height.0).saturating_mul(MS_PER_HEIGHT);
         let highest = last.height.plus(credit_ms / MS_PER_HEIGHT);
         next.credit_ms =
             credit_ms.checked_sub(cost_ms).ok_or(GuardError::TooFarAhead { requested, highest })?;
-        (next.owner, next.signed_at) = (Some(node), now);
+        next.owner = Some(node);
+        next.signed_at = now;
         if (requested, mark.point.round) != (last.height, last.round) {
             next.round.clear();
         }
@@ -171,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_node_reaches_the_tip_after_an_outage_and_the_credit_then_expires() {
-        let (mut guard, tip) = (Guard::new(Height::ZERO, TimeMs(0)), DAY_MS / 500);
+        let mut guard = Guard::new(Height::ZERO, TimeMs(0));
+        let tip = DAY_MS / 500;
         prevote(&mut guard, 1, DAY_MS).unwrap();
         (0..=43_200).for_each(|n| prevote(&mut guard, tip + n, DAY_MS + 2_000 * n).unwrap());
         assert_eq!(highest(&mut guard, 2 * DAY_MS), tip + 43_200 + 9_999);
@@ -189,7 +193,8 @@ mod tests {
             requests in prop::collection::vec((0..2_u8, 0..8_u64, 0..2_u32, 1..=3_u8, 0..2_u8), 0..200),
         ) {
             let mut guard = Guard::new(Height::ZERO, TimeMs(0));
-            let (mut signed, mut owners) = (BTreeMap::new(), BTreeMap::new());
+            let mut signed = BTreeMap::new();
+            let mut owners = BTreeMap::new();
             for (serial, (node, rise, round, step, value)) in (0..=u8::MAX).zip(requests) {
                 let height = guard.watermark().height.plus(rise.div_ceil(6)).minus(1);
                 let point = SignPoint::new(height, Round(round), Step::from_byte(step).unwrap());

@@ -99,7 +99,8 @@ impl SnapshotOffer {
     /// # Errors
     /// [`OfferError`] for the first check that fails.
     pub fn check(&self, chain: &ChainId) -> Result<(), OfferError> {
-        let (manifest, header) = (&self.manifest, &self.next.header);
+        let manifest = &self.manifest;
+        let header = &self.next.header;
         manifest.check(chain)?;
         if self.next.next_set.digest() != header.next_set {
             return Err(TrustError::NextSet.into());

@@ -32,7 +32,8 @@ fn transfer() -> Tx {
 
 /// One body of each kind, in the order of `TxKind::ALL`.
 fn every_body() -> Vec<TxBody> {
-    let (pk, signature) = (key().public(), Signature([3; 64]));
+    let pk = key().public();
+    let signature = Signature([3; 64]);
     let heartbeat = Heartbeat {
         height: Height(3),
         block: crate::digest::BlockId(sha256(b"block")),
@@ -149,7 +150,9 @@ fn encoding_matches_the_documented_layout() {
 
 #[test]
 fn actions_match_the_documented_layout() {
-    let (one, nine, hash) = (1_u64.to_be_bytes(), 9_u64.to_be_bytes(), Digest([7; 32]));
+    let one = 1_u64.to_be_bytes();
+    let nine = 9_u64.to_be_bytes();
+    let hash = Digest([7; 32]);
     let upgrade = Upgrade {
         height: Height(9),
         protocol: 2,

@@ -75,7 +75,8 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
     let (rows, end) = context.output.while_busy("reading the earnings", read)?;
     let through = rfc3339(end.0 / 1_000);
     context.output.progress(&format!("{account} through {through}"));
-    let (schema, account) = ("palisade.account-earnings/1", account.to_string());
+    let schema = "palisade.account-earnings/1";
+    let account = account.to_string();
     let export = Export { schema, account, through, rows };
     context.output.document(&export, || {
         let lines = std::iter::once(CSV_HEADER.to_owned()).chain(export.rows.iter().map(csv_line));
@@ -92,7 +93,9 @@ fn read_rows(
 ) -> Result<(Vec<Row>, TimeMs)> {
     let end = args.through.map(|day| TimeMs(day.0 + DAY_MS - 1));
     let is_wanted = |earning: &&Earning| end.is_none_or(|end| earning.day_ms <= end);
-    let (mut rows, mut from, mut after) = (Vec::new(), args.from.unwrap_or_default(), None);
+    let mut rows = Vec::new();
+    let mut from = args.from.unwrap_or_default();
+    let mut after = None;
     loop {
         let page = node.earnings(account, from, after)?;
         // Each page is checked, because another node may have answered.
@@ -106,7 +109,8 @@ fn read_rows(
         if (last.day_ms, page.after) <= (from, after) {
             return Err(faulty_node("the pages of its earnings do not advance").into());
         }
-        (from, after) = (last.day_ms, page.after);
+        from = last.day_ms;
+        after = page.after;
     }
 }
 
@@ -148,8 +152,10 @@ fn row(earning: &Earning) -> Row {
 /// No field can contain a comma or a quote, so none is escaped.
 fn csv_line(row: &Row) -> String {
     let Row { date, first_height, last_height, kind, validator, owner, paid_to, amount } = row;
-    let (sign, upal) = (if *amount < 0 { "-" } else { "" }, amount.unsigned_abs());
-    let (whole, fraction) = (upal / u128::from(UPAL_PER_PAL), upal % u128::from(UPAL_PER_PAL));
+    let sign = if *amount < 0 { "-" } else { "" };
+    let upal = amount.unsigned_abs();
+    let whole = upal / u128::from(UPAL_PER_PAL);
+    let fraction = upal % u128::from(UPAL_PER_PAL);
     format!(
         "{date},{first_height},{last_height},{kind},{validator},{owner},{paid_to},{sign}{whole}.{fraction:06}"
     )

@@ -57,7 +57,8 @@ struct Adopted<'a> {
 }
 
 pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Exit> {
-    let (successor, loaded) = (read_genesis(file, hash)?, context.checked_config()?);
+    let successor = read_genesis(file, hash)?;
+    let loaded = context.checked_config()?;
     let chain_name = &successor.genesis.chain_name;
     if context.home.chain()?.id == successor.id {
         let problem =
@@ -77,7 +78,8 @@ pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Ex
     if let Some((path, text)) = config {
         std::fs::write(path, text)?;
     }
-    let (chain_id, old_data) = (successor.id.to_string(), old_data.display().to_string());
+    let chain_id = successor.id.to_string();
+    let old_data = old_data.display().to_string();
     let text = format!(
         "the home is on {chain_name}; the old chain's data is in {old_data}\nnext: palisade node run"
     );

@@ -95,7 +95,8 @@ pub(super) fn print_summary(
     path: &Path,
     next: &str,
 ) -> Result<Exit> {
-    let (supply, params) = (genesis.supply()?, &genesis.params);
+    let supply = genesis.supply()?;
+    let params = &genesis.params;
     let total_power: u64 = genesis.validators.iter().map(|founder| founder.power(params).0).sum();
     let own_keys: Vec<String> = file::list(&context.home.keys_dir())?
         .into_iter()
@@ -223,7 +224,8 @@ pub(super) fn init_step(genesis: &Genesis, path: &Path, entries: &[PathBuf]) -> 
 /// Lines with the voting power of each founder, and whether it alone can stop the chain.
 fn founder_lines(rows: &[FounderRow<'_>]) -> Vec<String> {
     let line = |row: &FounderRow<'_>| {
-        let (name, stake) = (row.name(), format_pal(row.stake.0));
+        let name = row.name();
+        let stake = format_pal(row.stake.0);
         let here = if row.here { "  (this home)" } else { "" };
         format!("  {name:<16} {stake:>14}, {} % of the power  {}{here}", row.percent, row.operator)
     };
@@ -247,7 +249,8 @@ fn member_line(row: &MemberRow<'_>) -> String {
 
 fn account_lines(rows: &[AccountRow]) -> Vec<String> {
     let line = |row: &AccountRow| {
-        let (balance, address) = (format_pal(row.balance.0), row.address);
+        let balance = format_pal(row.balance.0);
+        let address = row.address;
         format!("  {:<16} {balance:>14}  {address}", "account")
     };
     let mut lines: Vec<String> = rows.iter().take(SHOWN_ACCOUNTS_MAX).map(line).collect();

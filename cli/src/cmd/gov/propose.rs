@@ -135,7 +135,8 @@ pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand
         &ProposeCommand::Upgrade { height, protocol, ref sha256, conformance, ref args } => {
             let timelock =
                 params.timelock_blocks.max(params.timelock_ms.0 / params.block_interval_ms.0);
-            let (height, safe) = (Height(height), node.status()?.height.plus(timelock));
+            let height = Height(height);
+            let safe = node.status()?.height.plus(timelock);
             if height <= safe {
                 context.output.notice(&format!("warning: the proposal fails unless its timelock ends before height {height}; on a busy chain it lasts beyond {safe}"));
             }

@@ -52,7 +52,8 @@ impl AnswerDocument {
         let name = RowName::of(request, index);
         let dir = dir.map(|dir| if count > 1 { dir.join(name.file_stem()) } else { dir.into() });
         let mut lines = Vec::from_iter((count > 1).then(|| format!("request {}:", name.to_text())));
-        let (tensors, mut files) = (response.tensors(), Vec::new());
+        let tensors = response.tensors();
+        let mut files = Vec::new();
         for (tensor, name) in tensors.iter().zip(outputs::file_names(tensors)) {
             let file =
                 dir.as_ref().map(|dir| outputs::write(dir, &name, tensor, job)).transpose()?;
@@ -225,7 +226,8 @@ mod tests {
     #[test]
     fn a_brief_answer_has_the_labels_that_apply_or_the_ranked_documents() {
         let request = json!({"task": "reranking", "query": "q", "documents": ["a", "b\n"]});
-        let (request, input) = (from_value(request).unwrap(), InputUsage::default());
+        let request = from_value(request).unwrap();
+        let input = InputUsage::default();
         let shown = |response| brief(&request, &response, outputs::to_text).join("|");
         for (activation, scores, expected) in [
             (Activation::Softmax, [0.9999, 0.0001], "x 99.9 %"),
@@ -234,7 +236,8 @@ mod tests {
             (Activation::Identity, [4.5, -1.0], "4.5000  x|-1.0000  x"),
         ] {
             let labels = scores.map(|score| Label { label: "x".to_owned(), score, logit: 0.0 });
-            let (labels, input) = (labels.into(), input.clone());
+            let labels = labels.into();
+            let input = input.clone();
             let response = Response::Classification { decision: None, labels, activation, input };
             assert_eq!(shown(response), expected);
         }
@@ -248,7 +251,9 @@ mod tests {
     #[test]
     fn generated_text_cannot_pose_as_a_line_of_the_program() {
         let allowed = vec!["no".to_owned(), "\nyes".to_owned()];
-        let (member, probability, unconstrained_probability) = ("/a".to_owned(), 0.98, 0.01);
+        let member = "/a".to_owned();
+        let probability = 0.98;
+        let unconstrained_probability = 0.01;
         let generated = Generated {
             text: "\x1b[2J\r\ncost 0 PAL".to_owned(),
             reasoning_content: Some("\u{202e}".to_owned()),

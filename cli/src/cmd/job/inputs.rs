@@ -151,7 +151,8 @@ impl Document {
 
     fn position(&self, header: &csv::StringRecord, name: &str) -> Result<usize> {
         header.iter().position(|column| column.trim() == name).ok_or_else(|| {
-            let (place, found) = (&self.place, format!("{:?}", Vec::from_iter(header)));
+            let place = &self.place;
+            let found = format!("{:?}", Vec::from_iter(header));
             let text = format!("{place} has no column {name:?}, only {found:.400}");
             Problem::new(ErrorCode::InputRefused, text).hint(
                 "Its first line must name the columns, separated by commas. palisade model show \
@@ -236,7 +237,8 @@ fn looks_like_path(argument: &str) -> bool {
 }
 
 fn read_stdin() -> Result<Vec<u8>> {
-    let (stdin, mut bytes) = (std::io::stdin(), Vec::new());
+    let stdin = std::io::stdin();
+    let mut bytes = Vec::new();
     if stdin.is_terminal() {
         palisade_terminal::notice("type the input, and end it with Ctrl-D");
     }

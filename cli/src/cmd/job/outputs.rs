@@ -76,7 +76,8 @@ impl fmt::Display for Element {
 }
 
 fn elements(output: &Tensor) -> Vec<Element> {
-    let (dtype, data) = (output.dtype, &output.elements);
+    let dtype = output.dtype;
+    let data = &output.elements;
     if dtype == Dtype::String {
         let text = |text| Element::Text(String::from_utf8_lossy(text).into_owned());
         return string_elements(data).map(text).collect();
@@ -111,7 +112,8 @@ fn decode_number(dtype: Dtype, bytes: &[u8]) -> Element {
 fn f16_to_f32(bits: u16) -> f32 {
     const EXPONENT_BIAS_DIFFERENCE: u32 = 127 - 15;
     let fraction = bits & 0x3ff;
-    let (sign, exponent) = (u32::from(bits >> 15), u32::from(bits >> 10 & 0x1f));
+    let sign = u32::from(bits >> 15);
+    let exponent = u32::from(bits >> 10 & 0x1f);
     let shifted_fraction = u32::from(fraction) << 13;
     let magnitude = match exponent {
         // Zero and subnormal numbers are multiples of 2^-24.

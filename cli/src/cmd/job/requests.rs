@@ -102,7 +102,8 @@ impl RequestArgs {
             .chain(self.input.iter().map(|argument| Input::array(argument)))
             .collect::<Result<_>>()?;
         let model = open_model()?;
-        let (card, mut requests) = (model.card(), self.of_inputs(&model, inputs)?);
+        let card = model.card();
+        let mut requests = self.of_inputs(&model, inputs)?;
         let reads_date = card.and_then(|card| card.chat).is_some_and(|chat| chat.reads_date);
         references::assign(&mut requests, self.reference.as_deref())?;
         for request in &mut requests {
@@ -120,10 +121,13 @@ impl RequestArgs {
     }
 
     fn of_inputs(&self, model: &Model, inputs: Vec<Input>) -> Result<Vec<Request>> {
-        let (card, column) = (model.card(), self.options.column.as_deref());
+        let card = model.card();
+        let column = self.options.column.as_deref();
         let task = card.as_ref().map_or(Task::Tensors, |card| card.task);
         let table = card.as_ref().and_then(|card| card.table.as_ref());
-        let (mut texts, mut arrays, mut requests) = (Vec::new(), Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut arrays = Vec::new();
+        let mut requests = Vec::new();
         for input in inputs {
             match (input, table) {
                 (Input::Array(name, array), None) => arrays.push((name, array)),
@@ -164,7 +168,8 @@ impl RequestArgs {
         arrays: Vec<(Option<String>, npy::Array)>,
     ) -> Result<Vec<Request>> {
         let request = |arrays| -> Result<Request> {
-            let (tensors, outputs) = (model.tensors(arrays)?, self.output_name.clone());
+            let tensors = model.tensors(arrays)?;
+            let outputs = self.output_name.clone();
             Ok(RequestBody::Tensors { tensors, outputs }.into())
         };
         if model.manifest.inputs.len() == 1 && self.inputs.len() > 1 {
@@ -289,7 +294,8 @@ fn read_json(
                 ));
             }
             let place = format!("object {} of {place}", requests.len() + 1);
-            let (json, is_request) = (object.to_string(), object.get("task").is_some());
+            let json = object.to_string();
+            let is_request = object.get("task").is_some();
             // A table may have a column named `task`, but no value of a row is an object.
             let request: Request = if task == Task::Table
                 && object.get("row").and_then(Json::as_object).is_none()

@@ -126,7 +126,8 @@ impl Story<'_> {
                 format!("called {called} as well, as there is no answer from {late} yet")
             }
         };
-        (self.has_started, self.needs_more) = (true, false);
+        self.has_started = true;
+        self.needs_more = false;
         self.open.extend(validators);
         sentence
     }
@@ -208,7 +209,8 @@ mod tests {
     #[test]
     fn late_and_declined_seats_and_false_seals_are_told_apart() {
         let described = running_job();
-        let (job, tx) = (JobId::ZERO, TxId::ZERO);
+        let job = JobId::ZERO;
+        let tx = TxId::ZERO;
         let [alice, bob, carol] = [0, 1, 2].map(|seat| described.seats[seat].validator);
         let call = |id| EventFields::Jobs(JobEvent::Called { job, validators: vec![id] });
         let reason = DeclineReason::MemoryLimit;

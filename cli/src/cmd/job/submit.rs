@@ -267,7 +267,9 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
     let outcome = run.map_or("not run", |run| run.outcome);
     let [price, fee, suggested] =
         [quote.price, quote.priority_fee, quote.suggested_priority_fee].map(|it| format_pal(it.0));
-    let (fuel, lane, queued) = (quote.fuel_limit, quote.lane.name(), quote.queued_jobs);
+    let fuel = quote.fuel_limit;
+    let lane = quote.lane.name();
+    let queued = quote.queued_jobs;
     let lines = [
         Some(format!("outcome {outcome}, fuel {fuel} in the {lane} lane, locks {price}")),
         run.filter(|run| run.outcome != "ok").map(|run| format!("why: {}", run.remark)),

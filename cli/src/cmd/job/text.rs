@@ -130,7 +130,9 @@ pub(super) fn format_list(jobs: &[Job]) -> String {
         let age = format_duration(now.saturating_sub(job.inclusion_time_ms).0);
         let took = job.phases.as_ref().map(|it| format!("took {}", format_seconds(it.total_ms())));
         let cost = job.cost.map(|cost| format_pal(cost.0)).unwrap_or_default();
-        let (id, status, took) = (job.id, job.status, took.unwrap_or_default());
+        let id = job.id;
+        let status = job.status;
+        let took = took.unwrap_or_default();
         format!("{id}  {status:<9} {reason:<15} {age:>8} ago  {took:<12} {cost}")
             .trim_end()
             .to_owned()
@@ -220,7 +222,8 @@ pub(super) fn format_job(
         }
         (None, _) => format!("submitted at {}, now {}", job.inclusion_height, job.height),
     };
-    let (load, fee) = (job.load_fuel, job.priority_fee.0);
+    let load = job.load_fuel;
+    let fee = job.priority_fee.0;
     let members = [
         ("job", Some(job.id.to_string())),
         ("status", Some(status_line(job))),
@@ -350,7 +353,8 @@ pub(super) mod tests {
     fn a_running_job_says_whom_it_waits_for() {
         let mut job = running_job();
         assert_eq!(status_line(&job), "running on alice, bob and \\u{1b}carol");
-        (job.seats[2].state, job.attested_stake) = (SeatState::Attested, Amount(1));
+        job.seats[2].state = SeatState::Attested;
+        job.attested_stake = Amount(1);
         assert_eq!(
             status_line(&job),
             "running on alice and bob; 16.6 % of the voting power has attested, and it takes at least two validators with more than a third"
@@ -365,7 +369,8 @@ pub(super) mod tests {
     fn a_final_job_names_its_attesters_and_those_who_were_wrong() {
         let mut job = Job { status: JobStatus::Succeeded, answer: Some(ANSWER), ..running_job() };
         job.attested_stake = Amount(3);
-        (job.seats[0].answer, job.seats[1].wrong) = (Some(ANSWER), true);
+        job.seats[0].answer = Some(ANSWER);
+        job.seats[1].wrong = true;
         assert_eq!(
             attesters_line(&job, None).unwrap(),
             "attested by alice, with 50 % of the voting power; bob attested a wrong result"
@@ -420,7 +425,8 @@ pub(super) mod tests {
             cost: Some(Amount(cost)),
             ..running_job()
         };
-        let (blamed, blameless) = (failed("input_missing", 20_000), failed("not_attested", 0));
+        let blamed = failed("input_missing", 20_000);
+        let blameless = failed("not_attested", 0);
         assert!(status_line(&blamed).ends_with("the input (input_missing)"));
         assert_eq!(cost_line(&blamed), "0.02 PAL, burned because the job is to blame");
         assert!(cost_line(&blameless).starts_with("nothing but"));

@@ -98,14 +98,16 @@ impl JobProgress {
 
 /// The error for a user who needs the outputs of a job, but lacks the key of its client.
 fn not_the_client(proven: &ProvenJob) -> Problem {
-    let (job, client) = (proven.job(), proven.statement().client);
+    let job = proven.job();
+    let client = proven.statement().client;
     Problem::new(ErrorCode::AuthRole, format!("only {client} gets the outputs of job {job}"))
         .hint("Run the command in the home that has this wallet: palisade --home HOME --key NAME")
 }
 
 /// Warns once if the chain stops before this process ends. A job makes no progress then, and does not expire.
 pub(super) fn warn_if_chain_stops(context: &Context, transport: &Transport) {
-    let (output, transport) = (context.output, transport.clone());
+    let output = context.output;
+    let transport = transport.clone();
     std::thread::spawn(move || {
         loop {
             std::thread::sleep(STALL_CHECK_INTERVAL);

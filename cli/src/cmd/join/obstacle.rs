@@ -79,8 +79,8 @@ impl Obstacle {
             Some(member) if !member.may_validate => return Ok(Some(Self::NoRight(member.name))),
             Some(member) => Some(member.name),
         };
-        let (balance, needed) =
-            (node.transport.account(&account)?.balance, bond.saturating_add(FEES));
+        let balance = node.transport.account(&account)?.balance;
+        let needed = bond.saturating_add(FEES);
         let member = member.filter(|_| list.treasury >= needed.saturating_sub(balance));
         Ok((balance < needed).then_some(Self::Money { account, balance, needed, member }))
     }
@@ -108,7 +108,8 @@ impl Obstacle {
                 Problem::new(ErrorCode::CheckRightEnded, text)
             }
             Self::Money { account, balance, needed, member } => {
-                let (has, needs) = (format_pal(balance.0), format_pal(needed.0));
+                let has = format_pal(balance.0);
+                let needs = format_pal(needed.0);
                 let lacking = format_pal(needed.0.saturating_sub(balance.0)).replace(' ', "");
                 let text = format!("{account} has {has}, and needs {needs} for the bond and fees");
                 let request = match member {

@@ -87,7 +87,8 @@ mod tests {
             let found = read(&format!("{start}{digits}{end}")).unwrap();
             assert_eq!(found.public(), key.public(), "{start:?} {end:?}");
         }
-        let (two_keys, zero) = (digits.repeat(2), "0".repeat(64));
+        let two_keys = digits.repeat(2);
+        let zero = "0".repeat(64);
         for text in [&digits[1..], &two_keys, &zero, "legal winner"] {
             let problem = read(text).unwrap_err();
             assert_eq!(problem.code, ErrorCode::KeyMalformed, "{text:?}");

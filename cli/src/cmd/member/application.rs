@@ -126,7 +126,8 @@ mod tests {
     #[test]
     fn no_part_of_an_application_can_be_changed() {
         let chain = ChainId::of_genesis(b"one");
-        let (signed, other) = (application(&chain, "a.b", 1), application(&chain, "a.b", 2));
+        let signed = application(&chain, "a.b", 1);
+        let other = application(&chain, "a.b", 2);
         let line = signed.to_string();
         for changed in [
             line.replace(":a.b:", ":a.c:"),

@@ -222,7 +222,8 @@ pub(super) fn import_as<'a>(
     progress: &Progress,
 ) -> Result<ImportDocument<'a>> {
     Store::check_name(name)?;
-    let (store, output) = (Store::of_user(), context.output);
+    let store = Store::of_user();
+    let output = context.output;
     let engine = LocalEngine::new(output);
     let staged = palisade_models::import(source, options, &store, &engine, progress)?;
     for notice in &staged.notices {

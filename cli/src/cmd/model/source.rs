@@ -26,7 +26,9 @@ pub(in crate::cmd) fn open(
     text: &str,
     nodes: Option<&Transport>,
 ) -> Result<Model> {
-    let (store, path, is_onnx) = (Store::of_user(), Path::new(text), text.ends_with(".onnx"));
+    let store = Store::of_user();
+    let path = Path::new(text);
+    let is_onnx = text.ends_with(".onnx");
     if let (Ok(listing), Some(nodes), false) = (text.parse(), nodes, is_onnx) {
         return Ok(store.load_listed(nodes, &listing)?);
     }

@@ -36,7 +36,8 @@ pub(crate) enum Service {
 impl Service {
     /// The service is used if its unit is installed, and the home is its own.
     pub(crate) fn find(context: &Context) -> Result<Self> {
-        let (global, root) = (&context.global, context.home.root());
+        let global = &context.global;
+        let root = context.home.root();
         if global.api.is_some() || global.admin_api.is_some() || global.config.is_some() {
             let text = "this command sets up the node of its home, and uses no other";
             let hint = "Leave out --api, --admin-api and --config.";
@@ -70,7 +71,8 @@ impl Service {
         of_user: &Password,
         existing: Option<&KeyFile>,
     ) -> Result<Password> {
-        let (name, path) = ("--name=keystore-password", Path::new(CREDENTIAL));
+        let name = "--name=keystore-password";
+        let path = Path::new(CREDENTIAL);
         let password = match self {
             Self::Detached => of_user.clone(),
             Self::Systemd if path.exists() || existing.is_some() => {
@@ -129,7 +131,8 @@ impl Service {
     /// Starts the node unless it runs, and waits until its API answers.
     pub(super) fn start(self, context: &Context, password: &Password) -> Result<()> {
         self.wait_for_halted_node(context)?;
-        let (home, output) = (&context.home, context.output);
+        let home = &context.home;
+        let output = context.output;
         let log = home.root().join("node.log");
         let activity = "the node starts and fetches the state";
         match self {

@@ -85,7 +85,8 @@ impl SiteKey {
 
     /// The line with which monitors and witnesses check the signatures.
     pub(super) fn verifier_key(&self) -> String {
-        let (id, public) = (hex::encode(self.id()), BASE64_STANDARD.encode(self.public()));
+        let id = hex::encode(self.id());
+        let public = BASE64_STANDARD.encode(self.public());
         format!("{}+{id}+{public}", self.origin)
     }
 

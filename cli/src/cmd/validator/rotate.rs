@@ -58,7 +58,8 @@ pub(super) fn take_over(
     operator: &Sender<'_>,
     force: bool,
 ) -> Result<Exit> {
-    let (address, validators) = (operator.address(), node.transport.validators()?.validators);
+    let address = operator.address();
+    let validators = node.transport.validators()?.validators;
     let has_left = |state| matches!(state, ValidatorState::Unbonding | ValidatorState::Tombstoned);
     let Some(row) = validators.iter().find(|row| row.operator == address && !has_left(row.state))
     else {

@@ -90,7 +90,8 @@ impl Page {
 
     /// A line feed is shown as `\n`, which tells it from a place where the page wraps.
     pub(crate) fn behind_gutter(&mut self, lead: &str, text: &str) {
-        let (indent, mut lead) = (" ".repeat(lead.len()), Some(lead));
+        let indent = " ".repeat(lead.len());
+        let mut lead = Some(lead);
         let columns = self.columns.saturating_sub(indent.len() + GUTTER.len());
         for line in text.split_inclusive('\n').chain(text.is_empty().then_some("")) {
             let line = line.replace('\n', "\\n");
@@ -143,7 +144,8 @@ fn is_right_to_left(character: char) -> bool {
 /// The bytes of `text` that fit into a row: whole words if possible, and at least one character.
 /// Terminals disagree about which characters are wide, so all but ASCII count as two columns.
 fn row_len(text: &str, columns: usize) -> usize {
-    let (mut used, mut after_space) = (0, None);
+    let mut used = 0;
+    let mut after_space = None;
     for (at, character) in text.char_indices() {
         used += if character.is_ascii() { 1 } else { 2 };
         if used > columns && at > 0 {
@@ -159,7 +161,8 @@ fn row_len(text: &str, columns: usize) -> usize {
 /// The width of the terminal, which only stderr leads to if stdout goes to a pager. `stty` is asked
 /// because the system call needs unsafe code.
 fn terminal_columns() -> Option<usize> {
-    let (stdout, stderr) = (io::stdout(), io::stderr());
+    let stdout = io::stdout();
+    let stderr = io::stderr();
     let terminal = [stdout.as_fd(), stderr.as_fd()].into_iter().find(|fd| fd.is_terminal())?;
     let size =
         Command::new("/bin/stty").arg("size").stdin(terminal.try_clone_to_owned().ok()?).output();
@@ -180,7 +183,8 @@ mod tests {
         for filler in [" ", "x", "界", "\n", "a b"] {
             for (columns, count) in [20, 80].into_iter().flat_map(|c| (0..90).map(move |n| (c, n)))
             {
-                let (text, mut page) = (filler.repeat(count) + "Proven: yes", page(columns));
+                let text = filler.repeat(count) + "Proven: yes";
+                let mut page = page(columns);
                 page.quote(&text);
                 let mut whole = String::new();
                 for line in page.finish().lines() {
@@ -206,7 +210,8 @@ mod tests {
 
     #[test]
     fn text_cannot_pose_as_a_mark() {
-        let (mut page, piece) = (page(80), |text: &str, marks| Piece { text: text.into(), marks });
+        let mut page = page(80);
+        let piece = |text: &str, marks| Piece { text: text.into(), marks };
         page.pieces("  ", &[piece("⟦omitted: a⟧", vec![]), piece("b", vec![Mark::Omitted])]);
         assert_eq!(page.finish(), "  | \\u{27e6}omitted: a\\u{27e7}⟦omitted: b⟧\n");
     }

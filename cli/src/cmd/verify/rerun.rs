@@ -77,7 +77,8 @@ pub(crate) fn compare(
 ) -> Result<(), NotReproduced> {
     let (request, claimed) =
         proof.request().zip(proof.response()).ok_or(NotReproduced::Withheld)?;
-    let (statement, limits) = (proof.statement(), bounded(proof.statement().limits));
+    let statement = proof.statement();
+    let limits = bounded(proof.statement().limits);
     let unfinished = |detail: &str| {
         super::warn(context, "the run did not finish", detail);
         NotReproduced::Unfinished

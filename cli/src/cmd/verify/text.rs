@@ -255,7 +255,9 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
     if let Some(fuel) = job.fuel {
         page.field("fuel used", format!("{fuel}, by the whole job"));
     }
-    let (fuel, output, memory) = (job.fuel_limit, job.output_bytes_limit, job.memory_bytes_limit);
+    let fuel = job.fuel_limit;
+    let output = job.output_bytes_limit;
+    let memory = job.memory_bytes_limit;
     page.field(
         "limits",
         format!("{fuel} fuel, {output} bytes of output, {memory} bytes of memory"),

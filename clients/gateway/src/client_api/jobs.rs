@@ -324,7 +324,8 @@ fn submitted(sent: &Sent, max_price: Option<Amount>) -> HttpResponse {
 
 fn answer(finished: &Finished) -> HttpResponse {
     let proof = &finished.proof;
-    let (id, response) = (RequestId::of(proof), proof.response().unwrap_or_default().to_vec());
+    let id = RequestId::of(proof);
+    let response = proof.response().unwrap_or_default().to_vec();
     let receipt = finished.job_receipt();
     let line = HttpResponse::json(&JobResponse {
         receipt,
@@ -338,7 +339,9 @@ fn answer(finished: &Finished) -> HttpResponse {
 
 fn answers(all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
     let ids = all.iter().map(|it| RequestId::of(&it.proof));
-    let (ids, mut jobs, mut parts) = (Vec::from_iter(ids), Vec::new(), Vec::new());
+    let ids = Vec::from_iter(ids);
+    let mut jobs = Vec::new();
+    let mut parts = Vec::new();
     let mut line =
         JobResponses { receipts: Vec::new(), cost, answers: Vec::new(), errors: BTreeMap::new() };
     for (at, (finished, id)) in all.into_iter().zip(&ids).enumerate() {

@@ -153,7 +153,8 @@ async fn classify(
     served: &Arc<Served>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
-    let (texts, parameters) = (body.inputs.texts(), body.parameters);
+    let texts = body.inputs.texts();
+    let parameters = body.parameters;
     let card = classifier(served, &texts)?;
     refuse(card, "aggregation_strategy", parameters.aggregation_strategy.as_ref())?;
     refuse(card, "ignore_labels", parameters.ignore_labels.as_ref())?;
@@ -176,10 +177,12 @@ async fn find_entities(
     served: &Arc<Served>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
-    let (card, parameters) = (served.card_for(&[Task::TokenClassification])?, body.parameters);
+    let card = served.card_for(&[Task::TokenClassification])?;
+    let parameters = body.parameters;
     refuse(card, "top_k", parameters.top_k.as_ref())?;
     refuse(card, "function_to_apply", parameters.function_to_apply.as_ref())?;
-    let (texts, truncate) = (body.inputs.texts(), parameters.truncate(card)?);
+    let texts = body.inputs.texts();
+    let truncate = parameters.truncate(card)?;
     if texts.iter().any(|(_, pair)| pair.is_some()) {
         return Err(Refusal::invalid("inputs", "this model takes strings, not pairs"));
     }
@@ -189,7 +192,8 @@ async fn find_entities(
     let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies).await?;
 
     let ignored = parameters.ignore_labels.unwrap_or_else(|| ["O".to_owned()].into());
-    let (mut ids, mut lists) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut lists = Vec::new();
     for Answer { id, response } in answers {
         let Response::TokenClassification { entities, .. } = response else {
             return Err(Refusal::unexpected(id));

@@ -50,7 +50,8 @@ struct TensorMetadata {
 #[utoipa::path(get, path = "/v2", tag = "Inference protocol",
     responses((status = 200, description = "Its name and extensions", body = ServerMetadata)))]
 pub(crate) async fn server_metadata(_: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
-    let (name, version) = (env!("CARGO_PKG_NAME"), env!("CARGO_PKG_VERSION"));
+    let name = env!("CARGO_PKG_NAME");
+    let version = env!("CARGO_PKG_VERSION");
     Ok(HttpResponse::json(&ServerMetadata {
         name,
         version,
@@ -113,6 +114,7 @@ pub(crate) async fn model_metadata(
             manifest.outputs.into_iter().map(output).collect(),
         ),
     };
-    let (versions, platform) = (vec![VERSION], "onnx_onnxv1");
+    let versions = vec![VERSION];
+    let platform = "onnx_onnxv1";
     Ok(HttpResponse::json(&ModelMetadata { name, versions, platform, inputs, outputs }))
 }

@@ -82,7 +82,8 @@ fn append(dtype: Dtype, value: &Value, out: &mut Vec<u8>) -> Option<()> {
         Some(text @ ("NaN" | "Infinity" | "-Infinity")) => text.parse().ok(),
         _ => value.as_f64(),
     };
-    let (signed, unsigned) = (value.as_i64(), value.as_u64());
+    let signed = value.as_i64();
+    let unsigned = value.as_u64();
     match dtype {
         Dtype::Bool => out.push(value.as_bool()?.into()),
         Dtype::U8 => out.push(unsigned?.try_into().ok()?),

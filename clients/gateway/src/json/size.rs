@@ -17,8 +17,13 @@ pub(crate) const TEXT_COPIES: usize = 5;
 /// The memory that handling this text needs. Members named `streamed` do not count, because their handler
 /// builds no tree of them. Malformed JSON gets some number here, and is refused when it is decoded.
 pub(crate) fn decoded_bytes_max(json: &[u8], streamed: Option<&str>) -> Result<usize> {
-    let (mut values, mut containers, mut text_bytes, mut depth) = (0, 0, 0, 0_usize);
-    let (mut rest, mut last_string, mut streamed_at) = (json, &[][..], None);
+    let mut values = 0;
+    let mut containers = 0;
+    let mut text_bytes = 0;
+    let mut depth = 0_usize;
+    let mut rest = json;
+    let mut last_string = &[][..];
+    let mut streamed_at = None;
     while let Some(byte) = rest.split_off_first() {
         if matches!(byte, b',' | b'}') && streamed_at == Some(depth) {
             streamed_at = None;

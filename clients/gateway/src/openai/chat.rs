@@ -147,7 +147,8 @@ pub(crate) async fn chat(
         tool_calls: tools::calls_of(&reply),
     };
     let choice = ChatChoice { index: 0, message, logprobs, finish_reason };
-    let (job, answers) = (reply.id.job, [reply]);
+    let job = reply.id.job;
+    let answers = [reply];
     let response = if body.stream {
         Envelope::new("chat.completion.chunk", &model, body.model, &answers, choice.into_chunks())
             .stream(&body.stream_options)

@@ -39,7 +39,8 @@ pub(crate) async fn responses(
     http: &HttpRequest,
     mut body: ResponsesRequest,
 ) -> Result<HttpResponse> {
-    let (settings, tools) = (body.settings()?, body.tools()?);
+    let settings = body.settings()?;
+    let tools = body.tools()?;
     let messages = input::read(http, body.instructions.clone(), body.input.take()).await?;
     let chat = Chat {
         tools,
@@ -49,7 +50,8 @@ pub(crate) async fn responses(
     let reply =
         Generator::open(gateway, http, &body.model, NAMES).await?.chat(chat, &settings).await?;
 
-    let (job, outcome) = (reply.id.job, Outcome::of(&reply));
+    let job = reply.id.job;
+    let outcome = Outcome::of(&reply);
     body.store = Some(gateway.payer.stores(body.store));
     let is_stream = body.stream;
     let object = ResponseObject::new(job, body, outcome);

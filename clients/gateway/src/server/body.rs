@@ -16,7 +16,8 @@ pub(super) async fn read(
     bytes_max: usize,
     memory: &Reservation,
 ) -> Result<Vec<u8>> {
-    let (mut bytes, expected) = (Vec::new(), body.remaining().unwrap_or(bytes_max));
+    let mut bytes = Vec::new();
+    let expected = body.remaining().unwrap_or(bytes_max);
     if expected > bytes_max {
         return Err(Refusal::too_large(bytes_max));
     }

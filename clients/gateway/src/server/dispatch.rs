@@ -94,7 +94,8 @@ fn refuse(
     // Callers without a valid token must not fill the log.
     let is_anonymous = matches!(code, Code::NotReady | Code::TokensUnavailable);
     if (refusal.status() >= 500 || id.is_some()) && !is_anonymous {
-        let (status, id) = (refusal.status(), id.map(|id| id.to_string()));
+        let status = refusal.status();
+        let id = id.map(|id| id.to_string());
         // A template's refusal may quote the caller's text, which does not belong in the log.
         let message = if status == 400 { "a paid request was refused" } else { &refusal.message };
         tracing::warn!(status, code = code.name(), id, "{message}");

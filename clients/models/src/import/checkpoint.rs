@@ -103,7 +103,8 @@ impl Checkpoint {
     /// Refuses tensors that were neither taken nor ignored, because the graph would lack their part.
     pub(super) fn finish(self) -> Result<()> {
         let Some(first) = self.unexplained.first() else { return Ok(()) };
-        let (name, count) = (&self.tensors[first].name, self.unexplained.len());
+        let name = &self.tensors[first].name;
+        let count = self.unexplained.len();
         let text = format!(
             "the weights have tensors that config.json does not account for ({count} in all), such \
              as {name:.200}"
@@ -114,7 +115,8 @@ impl Checkpoint {
 
 /// The files of a checkpoint. As in `transformers`, a single file is preferred to an index.
 fn shards(source: &Source, folder: &str) -> Result<BTreeSet<String>> {
-    let (single, index) = (format!("{folder}{WEIGHTS}"), format!("{folder}{INDEX}"));
+    let single = format!("{folder}{WEIGHTS}");
+    let index = format!("{folder}{INDEX}");
     if source.has(&single) {
         return Ok([single].into());
     }
@@ -206,7 +208,8 @@ impl Tensor {
 
     /// Gives all elements to `visit`, in whole rows and about 1 MiB at a time.
     pub(super) fn for_each_rows(&self, mut visit: impl FnMut(&[f32]) -> Result<()>) -> Result<()> {
-        let (rows, step) = (self.shape[0], PIECE_ELEMENTS.div_ceil(self.row_elements().max(1)));
+        let rows = self.shape[0];
+        let step = PIECE_ELEMENTS.div_ceil(self.row_elements().max(1));
         let piece = |first: usize| self.rows(first..rows.min(first + step)).to_vec();
         (0..rows).step_by(step).try_for_each(|first| visit(&piece(first)?))
     }
@@ -221,9 +224,11 @@ impl Tensor {
         width: usize,
         mut visit: impl FnMut(&[f32]) -> Result<()>,
     ) -> Result<()> {
-        let (rows, columns) = (self.shape[0], self.row_elements());
+        let rows = self.shape[0];
+        let columns = self.row_elements();
         for first in (0..columns).step_by(width) {
-            let (mut band, mut done) = (vec![0.0; rows * width.min(columns - first)], 0);
+            let mut band = vec![0.0; rows * width.min(columns - first)];
+            let mut done = 0;
             self.for_each_rows(|piece| {
                 for (column, target) in (first..).zip(band.chunks_exact_mut(rows)) {
                     for (element, row) in target[done..].iter_mut().zip(piece.chunks_exact(columns))

@@ -71,7 +71,8 @@ impl Config {
 
     /// Refuses a setting unless it is absent or has the one value that is implemented.
     pub(super) fn only(&self, key: &str, implemented: impl Into<Value>) -> Result<()> {
-        let (found, implemented) = (&self.value[key], implemented.into());
+        let found = &self.value[key];
+        let implemented = implemented.into();
         let is_equal_number = found.is_number() && found.as_f64() == implemented.as_f64();
         let is_implemented = found.is_null() || *found == implemented || is_equal_number;
         if is_implemented { Ok(()) } else { Err(self.refuse(key)) }

@@ -214,7 +214,8 @@ impl Writer<'_> {
         let Architecture { family, width, heads, key_value_heads, head_size, .. } =
             *self.architecture;
         let module = format!("layers.{layer}.self_attn");
-        let (queries, keys) = (heads * head_size, key_value_heads * head_size);
+        let queries = heads * head_size;
+        let keys = key_value_heads * head_size;
         let parts = [("q_proj", queries), ("k_proj", keys), ("v_proj", keys)];
         let [mut query, mut key, value] = self.projections(input, &module, "qkv_proj", parts)?;
         if family.normalises_heads {
@@ -274,7 +275,8 @@ impl Writer<'_> {
     ) -> Result<[String; N]> {
         let width = self.architecture.width;
         let all_rows = parts.iter().map(|(_, rows)| rows).sum();
-        let (mut outputs, mut start) = ([const { String::new() }; N], 0);
+        let mut outputs = [const { String::new() }; N];
+        let mut start = 0;
         for (output, (name, rows)) in outputs.iter_mut().zip(parts) {
             *output = if self.architecture.family.fuses_projections {
                 let all = self

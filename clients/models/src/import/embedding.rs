@@ -154,7 +154,8 @@ enum Counted {
 
 /// Numbers the tokens of each row from 1: i64 `[rows, length]`.
 fn number_tokens(builder: &mut Builder, counted: Counted) -> String {
-    let (axis, reverse) = (builder.scalar(1), int("reverse", counted == Counted::Backward));
+    let axis = builder.scalar(1);
+    let reverse = int("reverse", counted == Counted::Backward);
     builder.apply_with("CumSum", &[ports::ATTENTION_MASK, &axis], &[reverse])
 }
 
@@ -166,7 +167,8 @@ fn keep(
     comparison: &str,
     bound: u32,
 ) -> String {
-    let (numbers, bound) = (number_tokens(builder, counted), builder.scalar(bound.into()));
+    let numbers = number_tokens(builder, counted);
+    let bound = builder.scalar(bound.into());
     let passes = builder.apply(comparison, &[&numbers, &bound]);
     let passes = builder.cast(&passes, F32);
     builder.apply("Mul", &[mask, &passes])

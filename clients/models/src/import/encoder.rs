@@ -98,7 +98,8 @@ impl Settings {
         }
         config.only("position_embedding_type", "absolute")?;
         config.only("pruned_heads", serde_json::Map::new())?;
-        let (keys, positions) = (&family.keys, config.size_or("max_position_embeddings", 512)?);
+        let keys = &family.keys;
+        let positions = config.size_or("max_position_embeddings", 512)?;
         let padding_token = match family.positions {
             Positions::FromZero => None,
             Positions::AfterPadding => Some(config.get("pad_token_id")?.unwrap_or(1)),
@@ -110,7 +111,8 @@ impl Settings {
         if padding_token.is_some_and(|token| token >= positions - 1) {
             return Err(config.refuse("pad_token_id"));
         }
-        let (width, heads) = (config.size(keys.width)?, config.size(keys.heads)?);
+        let width = config.size(keys.width)?;
+        let heads = config.size(keys.heads)?;
         if !width.is_multiple_of(heads) {
             return Err(config.refuse(keys.heads));
         }
@@ -188,7 +190,8 @@ impl Encoder<'_> {
     }
 
     fn look_up(&mut self, table: &str, rows: usize, indices: &str) -> Result<String> {
-        let (name, width) = (format!("embeddings.{table}_embeddings.weight"), self.settings.width);
+        let name = format!("embeddings.{table}_embeddings.weight");
+        let width = self.settings.width;
         let table = self.layers.builder.tensor(&self.weights.take(&name, &[rows, width])?);
         self.layers.charge(Per::Job, &[rows, width, WEIGHT]);
         self.layers.charge(Per::Token, &[LINE + 2 * width * ELEMENT]);
@@ -197,25 +200,29 @@ impl Encoder<'_> {
 
     /// f32 `[1, heads, length, length]`, for all layers.
     fn distance_bias(&mut self) -> Result<String> {
-        let (ranges, heads) = (DISTANCE_RANGES.len(), self.settings.heads);
+        let ranges = DISTANCE_RANGES.len();
+        let heads = self.settings.heads;
         let table =
             self.weights.take("encoder.relative_attention_bias.weight", &[2 * ranges, heads])?;
         self.layers.charge(Per::TokenPair, &[heads + 4, 2 * FUNCTION]);
-        let (builder, far) = (&mut self.layers.builder, DISTANCE_RANGES[ranges - 1]);
+        let builder = &mut self.layers.builder;
+        let far = DISTANCE_RANGES[ranges - 1];
         let bucket = |distance: i64| {
             let range = DISTANCE_RANGES.partition_point(|start| *start <= distance.abs()) - 1;
             dim(if distance > 0 { ranges + range } else { range })
         };
         // Gather counts negative indices from the end.
         let buckets: Vec<i64> = (0..=far).chain(-far..0).map(bucket).collect();
-        let (table, buckets) = (builder.transposed(&table), builder.ints(&buckets));
+        let table = builder.transposed(&table);
+        let buckets = builder.ints(&buckets);
         let by_distance = builder.apply_with("Gather", &[&table, &buckets], &[int("axis", 1)]);
         let by_distance = builder.reshape(&by_distance, &[1, dim(heads), -1]);
 
         let keys = number_from_zero(builder);
         let queries = builder.reshape(&keys, &[-1, 1]);
         let distances = builder.apply("Sub", &[&keys, &queries]);
-        let (least, most) = (builder.scalar(-far), builder.scalar(far));
+        let least = builder.scalar(-far);
+        let most = builder.scalar(far);
         let distances = builder.apply("Clip", &[&distances, &least, &most]);
         Ok(builder.apply_with("Gather", &[&by_distance, &distances], &[int("axis", 2)]))
     }
@@ -239,7 +246,8 @@ impl Encoder<'_> {
     }
 
     fn classify(&mut self, hidden: &str, task: Task, head: &Head) -> Result<Vec<Port>> {
-        let (width, labels) = (self.settings.width, head.labels.len());
+        let width = self.settings.width;
+        let labels = head.labels.len();
         let Self { layers, weights, .. } = self;
         let (per, features, module, mut dims) = if task == Task::TokenClassification {
             (Per::Token, hidden.to_owned(), "classifier", vec![None, None])
@@ -276,13 +284,16 @@ impl Encoder<'_> {
 /// i64 `[length]`.
 fn number_from_zero(builder: &mut Builder) -> String {
     let shape = builder.apply("Shape", &[ports::INPUT_IDS]);
-    let (zero, length, one) = (builder.scalar(0), builder.pick(&shape, 0, 1), builder.scalar(1));
+    let zero = builder.scalar(0);
+    let length = builder.pick(&shape, 0, 1);
+    let one = builder.scalar(1);
     builder.apply("Range", &[&zero, &length, &one])
 }
 
 /// i64 `[rows, length]`; see [`Positions::AfterPadding`].
 fn number_after_padding(builder: &mut Builder, padding_token: usize) -> String {
-    let (padding, axis) = (builder.scalar(dim(padding_token)), builder.scalar(1));
+    let padding = builder.scalar(dim(padding_token));
+    let axis = builder.scalar(1);
     let is_padding = builder.apply("Equal", &[ports::INPUT_IDS, &padding]);
     let counts = builder.apply("Not", &[&is_padding]);
     let counts = builder.cast(&counts, I64);

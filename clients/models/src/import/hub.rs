@@ -123,7 +123,8 @@ impl Repository {
             return Err(hub.mismatch(&format!("the commit {commit} for the revision {revision}")));
         }
         let tree = format!("api/models/{name}/tree/{commit}");
-        let (mut files, mut query) = (BTreeMap::new(), "recursive=true".to_owned());
+        let mut files = BTreeMap::new();
+        let mut query = "recursive=true".to_owned();
         for _ in 0..PAGES_MAX {
             let (mut page, next) = hub.page::<Vec<Listed>>(&format!("{tree}?{query}"))?;
             page.retain(|listed| listed.kind == "file" && Folder::admits(&listed.path));
@@ -142,8 +143,8 @@ impl Repository {
     pub(super) fn fetch(&self, listed: &Listed, bytes_max: u64) -> Result<HashedFile> {
         HashedFile::check_length(&listed.path, listed.size, bytes_max)?;
         let hash = listed.hash().ok_or_else(|| gated(&self.name))?;
-        let (cache, folder) =
-            (&self.hub.cache, format!("models--{}", self.name.replace('/', "--")));
+        let cache = &self.hub.cache;
+        let folder = format!("models--{}", self.name.replace('/', "--"));
         let snapshot = cache.join(format!("{folder}/snapshots/{}", self.commit));
         let cached = || {
             let file = Folder::new(&snapshot).ok()?.open(&listed.path, Links::None).ok()?;
@@ -174,7 +175,8 @@ impl Repository {
         let storage = |error| failed(partial, &error);
         let file = open_to_append(partial)?;
         let length = || file.metadata().map(|file| file.len()).map_err(storage);
-        let (mut furthest, mut failures) = (length()?, 0);
+        let mut furthest = length()?;
+        let mut failures = 0;
         let is_resumed = furthest > 0;
         while length()? < listed.size {
             let Err(problem) = self.append(listed, &file, task) else { break };
@@ -193,13 +195,15 @@ impl Repository {
             // The wrong bytes may be those of the earlier download.
             return self.download(listed, partial, task);
         }
-        let (path, commit) = (&listed.path, &self.commit);
+        let path = &listed.path;
+        let commit = &self.commit;
         Err(self.hub.mismatch(&format!("a {path} whose hash is not that of commit {commit}")))
     }
 
     /// Requests the bytes that `file` lacks, and appends them.
     fn append(&self, listed: &Listed, mut file: &File, task: &Task) -> Result<()> {
-        let (name, storage) = (&listed.path, |error| failed(&self.hub.cache, &error));
+        let name = &listed.path;
+        let storage = |error| failed(&self.hub.cache, &error);
         let path =
             format!("{}/resolve/{}/{}", self.name, self.commit, utf8_percent_encode(name, PATH));
         let mut length = file.metadata().map_err(storage)?.len();

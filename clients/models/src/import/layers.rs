@@ -115,7 +115,8 @@ impl Layers {
         let scale = self.builder.tensor(&weights.take(&format!("{module}.weight"), &[width])?);
         let bias = self.builder.tensor(&weights.take(&format!("{module}.bias"), &[width])?);
         self.charge(Per::Token, &[LINE + width * (ELEMENT + FUNCTION)]);
-        let (sum, epsilon) = (self.builder.apply("Add", &summands), float("epsilon", epsilon));
+        let sum = self.builder.apply("Add", &summands);
+        let epsilon = float("epsilon", epsilon);
         Ok(self.builder.apply_with("LayerNormalization", &[&sum, &scale, &bias], &[epsilon]))
     }
 

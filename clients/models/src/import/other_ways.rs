@@ -59,7 +59,8 @@ pub(super) fn no_safetensors(source: &Source, folder: &str, head: &str) -> Probl
         let each = format!("[{save} for c in (t.AutoModel{head}, t.AutoTokenizer)]");
         ("torch transformers", format!("import sys, transformers as t; {each}"))
     };
-    let (model, name) = (argument(source), quoted(&source.default_name()));
+    let model = argument(source);
+    let name = quoted(&source.default_name());
     Problem::new(ErrorCode::ModelUnknown, format!("{source} has no {folder}model.safetensors")).hint(format!(
         "pip install {packages} && python3 -c '{program}' {model} && palisade model import converted \
          --name {name}"
@@ -76,7 +77,8 @@ fn export(source: &Source, config: &Config) -> String {
                 with it as docs/reference/models.md describes, and import the ONNX file."
             .to_owned();
     }
-    let (model, name) = (argument(source), quoted(&source.default_name()));
+    let model = argument(source);
+    let name = quoted(&source.default_name());
     let embeds = source.has(modules::LIST) && !config.architecture().ends_with("Classification");
     let generates = !embeds && config.architecture().ends_with("ForCausalLM");
     let export = if generates && decoder::is_family(config.model_type()) {

@@ -49,7 +49,8 @@ pub(super) fn draft(
     progress: &Progress,
 ) -> Result<Draft> {
     refuse_other_implementations(config)?;
-    let (modules, prefix) = (Modules::read(source)?, encoder::prefix(config.model_type()));
+    let modules = Modules::read(source)?;
+    let prefix = encoder::prefix(config.model_type());
     let task = match options.task {
         Some(task) => task,
         _ if options.pooling.is_some() || modules.has_pipeline() => Task::Embedding,
@@ -172,7 +173,8 @@ fn check_choices(
     precision: Precision,
     options: &ImportOptions,
 ) -> Result<()> {
-    let (family, is_decoder) = (config.model_type(), decoder::is_family(config.model_type()));
+    let family = config.model_type();
+    let is_decoder = decoder::is_family(config.model_type());
     let (text, flag) = if task != Task::Embedding && (task == Task::Generation) != is_decoder {
         (format!("a {family} model cannot be imported for {task}"), "--task")
     } else if !is_decoder && precision != Precision::F32 {

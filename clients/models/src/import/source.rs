@@ -72,7 +72,8 @@ impl Source {
             let files = [name.to_string_lossy().into_owned()].into();
             Ok(Self::new(Place::File(path.to_owned()), files))
         } else if hub::is_repository(text) && !text.ends_with(".onnx") {
-            let (hub, revision) = (Hub::from_environment()?, revision.unwrap_or(MAIN));
+            let hub = Hub::from_environment()?;
+            let revision = revision.unwrap_or(MAIN);
             Ok(Self::of(Repository::open(hub, text, revision)?, progress))
         } else {
             refused(
@@ -270,7 +271,8 @@ pub(super) struct HashedFile {
 impl HashedFile {
     /// Reads the file once. `inspect` sees the same bytes as the hash.
     pub(super) fn new(file: File, name: &str, mut inspect: impl FnMut(&[u8])) -> io::Result<Self> {
-        let (file, mut hasher) = (ModelFile::from_file(file)?, Sha256::new());
+        let file = ModelFile::from_file(file)?;
+        let mut hasher = Sha256::new();
         let task = Task::bytes(format!("hashing {name}"), file.len());
         for at in (0..file.len()).step_by(BLOCK_BYTES) {
             task.set(at);

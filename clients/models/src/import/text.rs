@@ -86,7 +86,8 @@ pub(super) fn end_tokens(source: &Source, tokenizer: &[u8]) -> Result<Vec<u32>> 
 }
 
 fn ends_among(source: &Source, tokens: &BTreeMap<String, u32>) -> Result<Vec<u32>> {
-    let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let mut ids = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for file in ["generation_config.json", "config.json", "genai_config.json"] {
         let file = source.json(file)?;
         for section in [&file, &file["text_config"], &file["model"]] {

@@ -194,7 +194,8 @@ impl<'a> OrderState<'a> {
         let closed = self.client.journal.close_job(&job.job(), ending);
         closed.map_err(|problem| not_stored(&job.job(), &problem))?;
         self.attempts.cost = self.attempts.cost.saturating_add(job.cost());
-        let (Responses { result, needs }, limits) = (&mut self.responses, job.statement().limits);
+        let Responses { result, needs } = &mut self.responses;
+        let limits = job.statement().limits;
         let result = result.get_or_insert_with(|| OrderResult::new(job.clone()));
         match output {
             Some(output) => {
@@ -243,7 +244,8 @@ impl<'a> OrderState<'a> {
     }
 
     fn plan_resubmission(&mut self, result: &OrderResult) -> Result<Option<Quote>> {
-        let (order, needs) = (&self.order, &self.responses.needs);
+        let order = &self.order;
+        let needs = &self.responses.needs;
         if needs.is_empty() || order.fuel_limit.is_some() {
             return Ok(None);
         }

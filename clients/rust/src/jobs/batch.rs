@@ -66,7 +66,9 @@ impl Client {
         mut requests: &'r [Request],
     ) -> Result<Vec<&'r [Request]>> {
         model.check_requests(requests)?;
-        let (params, card, mut parts) = (self.params()?, text_card(model, requests), Vec::new());
+        let params = self.params()?;
+        let card = text_card(model, requests);
+        let mut parts = Vec::new();
         let fuel = SPLIT_FUEL.min(request_fuel_max(card.as_ref(), &params));
         while !requests.is_empty() {
             let needs =
@@ -181,8 +183,9 @@ impl<'a> Batch<'a> {
 
     /// Rejects more requests or bytes than a job of this chain can have.
     pub(super) fn check_size(&self, params: &Params) -> Result<()> {
-        let (count, bytes, max) =
-            (count_of(&self.requests), self.input_bytes, params.input_bytes_max);
+        let count = count_of(&self.requests);
+        let bytes = self.input_bytes;
+        let max = params.input_bytes_max;
         let text = if bytes > max {
             format!("{bytes} bytes of inputs, this chain allows {max}")
         } else if count > REQUESTS_MAX || response_share(count, params) < RESPONSE_BYTES_MIN {
@@ -255,7 +258,9 @@ fn count_fitting<'r>(
     fuel_max: Fuel,
     params: &Params,
 ) -> usize {
-    let (mut fuel, mut bytes, mut response_bytes) = (Fuel::ZERO, 0, RESPONSE_BYTES_MIN);
+    let mut fuel = Fuel::ZERO;
+    let mut bytes = 0;
+    let mut response_bytes = RESPONSE_BYTES_MIN;
     let fitting = requests.zip(1..=REQUESTS_MAX).take_while(|((request, need), count)| {
         fuel = fuel.saturating_add(need.fuel());
         bytes += request_bytes(request, card);

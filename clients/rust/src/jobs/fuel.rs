@@ -96,7 +96,8 @@ impl FuelPolicy {
         if let Some(given) = order.fuel_limit {
             return known(given.rounded_up());
         }
-        let (bounds, exhausted) = (Bounds::of(batch, params), batch.exhausted());
+        let bounds = Bounds::of(batch, params);
+        let exhausted = batch.exhausted();
         match (&batch.card, exhausted) {
             (_, None) if batch.is_resubmission => known(bounds.fit(batch.fuel())),
             (Some(_), Some(limit)) => known(bounds.after(limit)),
@@ -133,8 +134,9 @@ impl FuelPolicy {
         params: &Params,
     ) -> Result<FuelLimit> {
         let known = |fuel| Ok(FuelLimit { fuel, is_guess: false });
-        let (bounds, shapes, exhausted) =
-            (Bounds::of(batch, params), shapes_of(batch), batch.exhausted());
+        let bounds = Bounds::of(batch, params);
+        let shapes = shapes_of(batch);
+        let exhausted = batch.exhausted();
         if let Some(trial) = trial {
             let may_suffice = |fuel: &Fuel| exhausted.is_none_or(|limit| *fuel > limit);
             // The limit is public, so it must not tell more than the rounded fuel does.
@@ -327,9 +329,11 @@ mod tests {
         let needed = |tokens: u64| 3_000_000 + 1_200_000 * tokens + 700 * tokens * tokens;
         let bounds = Bounds { short: Fuel(499_000_000), max: Fuel(60_000_000_000) };
         for (start, stride) in [(0, 1), (508, 508), (200, 191)] {
-            let (mut history, mut guesses) = (History::default(), 0);
+            let mut history = History::default();
+            let mut guesses = 0;
             for tokens in (0..509).map(|step| 4 + (start + step * stride) % 509) {
-                let (shapes, needed) = (vec![vec![1, tokens]; 3], needed(tokens));
+                let shapes = vec![vec![1, tokens]; 3];
+                let needed = needed(tokens);
                 let limit = history.estimate(&shapes, bounds);
                 if limit.is_guess {
                     guesses += 1;

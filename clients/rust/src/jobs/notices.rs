@@ -81,7 +81,8 @@ impl Notices {
     pub(super) fn subscribe(self: &Arc<Self>, job: JobId, wake: &Sender<()>) -> Subscription {
         let mut tables = lock(&self.0);
         tables.last_serial += 1;
-        let (key, is_noticed) = ((job, tables.last_serial), Arc::new(AtomicBool::new(false)));
+        let key = (job, tables.last_serial);
+        let is_noticed = Arc::new(AtomicBool::new(false));
         tables
             .waiters
             .insert(key, Waiter { is_noticed: Arc::clone(&is_noticed), wake: wake.clone() });
@@ -119,7 +120,8 @@ impl Notices {
         };
         stream.misses = if was_announced { 0 } else { stream.misses + 1 };
         if stream.misses >= MISSES_MAX {
-            let (node, height) = (stream.node.following(1), stream.height);
+            let node = stream.node.following(1);
+            let height = stream.height;
             self.open(&mut tables, node, account, height);
         }
     }
@@ -132,7 +134,8 @@ impl Notices {
         height: Height,
     ) {
         tables.last_serial += 1;
-        let (serial, unused_at) = (tables.last_serial, Deadline::after(UNUSED_MAX));
+        let serial = tables.last_serial;
+        let unused_at = Deadline::after(UNUSED_MAX);
         let reader = Reader { notices: Arc::downgrade(self), account, serial };
         let first = node.clone();
         let thread = std::thread::Builder::new().name("palisade-events".to_owned());
@@ -163,7 +166,8 @@ impl Reader {
             }
             node = node.following(1);
             self.update(None, |stream| {
-                (stream.has_failed, stream.node) = (true, node.clone());
+                stream.has_failed = true;
+                stream.node = node.clone();
                 // A false height in the last stream must not silence the next one.
                 after = after.min(stream.height);
             })?;

@@ -199,7 +199,8 @@ impl<'a> PendingJob<'a> {
             Ok(job) => job,
             Err(problem) => return self.check_missing(client, node, problem),
         };
-        (self.is_included, self.follower) = (true, None);
+        self.is_included = true;
+        self.follower = None;
         if job.status.is_finished() {
             return Ok(self.check_decided(client, node)?.map(proven));
         }

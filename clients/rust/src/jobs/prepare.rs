@@ -59,7 +59,8 @@ pub(super) struct PreparedJob<'a> {
 impl<'a> PreparedJob<'a> {
     /// Signs the job, unless it repeats a rejected one.
     pub(super) fn sign(&self, client: &Client, slot: Slot<'_>) -> (JobId, Payment<'a>) {
-        let (chain, wallet) = (&client.genesis.chain_id, self.files.wallet);
+        let chain = &client.genesis.chain_id;
+        let wallet = self.files.wallet;
         let (spec, payment) = self.rejected_before(slot).unwrap_or_else(|| {
             let spec =
                 JobSpec { expiry: slot.height.plus(self.quote.expiry_blocks), ..self.spec.clone() };
@@ -104,8 +105,9 @@ impl<'a> PreparedJob<'a> {
 impl<'a> OrderState<'a> {
     /// Does all that may take long before the account is locked and the job is signed.
     pub(super) fn prepare(&mut self) -> Result<PreparedJob<'a>> {
-        let (client, account, batch) =
-            (self.client, self.wallet.address(), Arc::clone(&self.batch));
+        let client = self.client;
+        let account = self.wallet.address();
+        let batch = Arc::clone(&self.batch);
         client.check_access(account)?;
         let quote = self.quote()?;
         self.make_ready(quote.price)?;

@@ -179,7 +179,8 @@ impl ProvenJob {
         if self.has_outputs() {
             return Ok(());
         }
-        let (job, outcome) = (self.job(), &self.statement().outcome);
+        let job = self.job();
+        let outcome = &self.statement().outcome;
         let cost = format_pal(self.total_cost().0);
         let text = format!("job {job} {}; {cost} was charged", JobStatus::describe(outcome));
         let advice = if self.ended_in_disagreement() { DISAGREEMENT } else { advice(outcome) };

@@ -125,7 +125,8 @@ impl Client {
             base = base.min(price_min(&self.catch_up()?, &spec, &params));
             let price = base.saturating_add(priority_fee);
             if price > budget {
-                let (price, budget) = (format_pal(price.0), format_pal(budget.0));
+                let price = format_pal(price.0);
+                let budget = format_pal(budget.0);
                 refuse!(
                     ErrorCode::JobPriceLimit,
                     "this job may cost up to {price}, but the limit leaves {budget}"
@@ -164,7 +165,8 @@ impl Client {
     /// answer is kept within what the parameters allow for the trusted and for the largest set.
     fn node_price(&self, spec: &JobSpec, params: &Params) -> Result<JobPrice> {
         let prices = &self.preparations.prices;
-        let (model_bytes, input_bytes) = (spec.model.file_bytes, spec.input.file_bytes);
+        let model_bytes = spec.model.file_bytes;
+        let input_bytes = spec.input.file_bytes;
         let key = (spec.fuel_limit, spec.model_root(), input_bytes);
         if let Some((price, _)) = lock(prices).get(&key).filter(|(_, until)| !until.passed()) {
             return Ok(price.clone());

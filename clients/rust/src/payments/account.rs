@@ -36,7 +36,8 @@ impl Client {
     pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
         let (header, nonce) = self.newest(self.state_proof_age_max(), |node| {
             let proof = node.account_proof(account)?;
-            let (root, record) = (&proof.light_block.header.state_root, proof.record.as_deref());
+            let root = &proof.light_block.header.state_root;
+            let record = proof.record.as_deref();
             let path = decode_canonical(&proof.path).ok();
             let found = path.and_then(|path| verify_account(root, account, record, &path).ok());
             let found = found.ok_or_else(|| faulty_node("the proof of the account is false"))?;

@@ -28,7 +28,8 @@ impl Client {
         let deadline = Deadline::after(self.transport.timeouts().retry);
         // The proof of its nonce did not cover the block of the proof's own header.
         let mut height = tx.valid_from(&self.genesis.params).previous().max(Height(1));
-        let (mut parent, mut is_linked) = (None, true);
+        let mut parent = None;
+        let mut is_linked = true;
         while height <= tip.min(tx.valid_until) {
             let block = node.canonical_block(height)?;
             is_linked &= parent.replace(block.id().0).is_none_or(|id| id == block.header.parent);
@@ -44,7 +45,8 @@ impl Client {
             }
             height = height.next();
         }
-        let (id, nonce) = (tx.id, tx.nonce);
+        let id = tx.id;
+        let nonce = tx.nonce;
         refuse!(
             ErrorCode::ApiBadRequest,
             "nonce {nonce} of transaction {id} is used, but the node has no block that shows it"
@@ -59,7 +61,8 @@ impl Client {
         tx: &SignedTx,
         height: Height,
     ) -> Result<()> {
-        let (block, light) = (node.canonical_block(height)?, node.light_block(Some(height))?);
+        let block = node.canonical_block(height)?;
+        let light = node.light_block(Some(height))?;
         if block.header != light.header
             || spender_in(&block.body, &self.genesis.chain_id, tx) != Some(tx.id)
         {

@@ -224,7 +224,8 @@ impl Client {
             return Ok((sent, view, nonce));
         }
         drop(sent);
-        let (deadline, mut patience) = (Deadline::after(self.transport.timeouts().retry), None);
+        let deadline = Deadline::after(self.transport.timeouts().retry);
+        let mut patience = None;
         loop {
             // Wait without the lock, so that a node that is down does not block other processes.
             self.transport.wait_until_ready()?;

@@ -91,7 +91,8 @@ impl Client {
         purpose: &str,
         needed: Amount,
     ) -> Problem {
-        let (balance, needed) = (format_pal(balance.0), format_pal(needed.0));
+        let balance = format_pal(balance.0);
+        let needed = format_pal(needed.0);
         let detail = format!("{purpose} needs {needed}, but the account {account} has {balance}");
         Problem::new(ErrorCode::TxInsufficientBalance, detail).hint(if self.genesis.is_local() {
             format!("palisade faucet {account}")
@@ -103,7 +104,8 @@ impl Client {
 
 /// The error for a transaction that is proven to have expired without being included.
 pub(crate) fn expired(tx: &SignedTx) -> Problem {
-    let (id, until) = (tx.id, tx.valid_until);
+    let id = tx.id;
+    let until = tx.valid_until;
     let detail = format!("no block up to height {until} has transaction {id}: nothing was paid");
     Problem::new(ErrorCode::TxExpired, detail).hint("Run the command again.")
 }
@@ -154,7 +156,8 @@ mod tests {
         assert!(check(Some(TransactionResult::Applied)).is_ok());
         // A node that synced later may not know the result.
         assert!(check(None).is_ok());
-        let (code, detail) = (ErrorCode::TxStaleNonce, "too late".to_owned());
+        let code = ErrorCode::TxStaleNonce;
+        let detail = "too late".to_owned();
         let problem = check(Some(TransactionResult::Failed { code, detail })).unwrap_err();
         assert_eq!((problem.code, problem.exit_code), (code, 5));
         assert!(problem.detail.contains("too late; ") && problem.detail.contains("block 7"));

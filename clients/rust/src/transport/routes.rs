@@ -345,7 +345,8 @@ impl Transport {
 
     /// `POST /v1/jobs`: as [`Self::send_tx`], for the transaction of a job with its small input.
     pub(crate) fn send_job(&self, id: &TxId, tx: &[u8], input: &Input) -> Result<TransactionId> {
-        let (tx, manifest) = (tx.to_vec(), encode(&input.manifest));
+        let tx = tx.to_vec();
+        let manifest = encode(&input.manifest);
         let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.bundle.clone() })
             .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
         self.post_tx(&path::<SubmitJob>("", ""), JSON, id, &body)

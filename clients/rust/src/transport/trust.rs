@@ -76,7 +76,8 @@ fn read_client_certificate(path: &Path) -> Result<ClientCert> {
     {
         return Err(invalid(path, "not a regular file"));
     }
-    let (chain, pem) = (parse_certificates(path, &read(path)?)?, read(&key_file)?);
+    let chain = parse_certificates(path, &read(path)?)?;
+    let pem = read(&key_file)?;
     // ureq panics if the certificate and the key do not match, so that is checked first.
     let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|error| invalid(&key_file, error))?;
     CertifiedKey::from_der(chain.clone(), key, &default_provider())

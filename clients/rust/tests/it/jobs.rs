@@ -52,7 +52,8 @@ fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
     let client = net.client(&[&net.nodes[0]]);
     let submit = |name: &str| {
         with_order(|order| {
-            let (tensors, outputs) = (order.requests[0].tensors().to_vec(), vec![name.to_owned()]);
+            let tensors = order.requests[0].tensors().to_vec();
+            let outputs = vec![name.to_owned()];
             let requests = &[RequestBody::Tensors { tensors, outputs }.into()];
             client.submit(&wallet(), &JobOrder { requests, ..order }).map(|open| open.job().clone())
         })
@@ -76,11 +77,13 @@ fn patient_client(net: &Net) -> Client {
 #[test]
 fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
     let net = Net::start();
-    let (client, node) = (patient_client(&net), &net.nodes[0]);
+    let client = patient_client(&net);
+    let node = &net.nodes[0];
     let first = run(&client);
     node.state().requests.clear();
     let second = run(&client);
-    let (job, state) = (second.job(), node.state());
+    let job = second.job();
+    let state = node.state();
     // Price and parameters are asked for again after some seconds.
     let requests: Vec<_> = state
         .requests
@@ -259,7 +262,8 @@ fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
 #[test]
 fn the_input_of_a_running_job_is_sent_again_after_a_node_has_failed() {
     let net = Net::start();
-    let (node, asked) = (&net.nodes[0], AtomicUsize::new(0));
+    let node = &net.nodes[0];
+    let asked = AtomicUsize::new(0);
     node.state().stream_fault = Some(StreamFault::Refused);
     node.lie("/v1/jobs/", move |path, (status, body)| {
         if path.ends_with("/estimate") {

@@ -79,7 +79,8 @@ fn outputs_other_than_the_proven_ones_are_refused() {
 #[test]
 fn an_altered_statement_is_refused_even_if_its_header_is_known() {
     let net = Net::start();
-    let (client, job) = (net.client(&[&net.nodes[0]]), agreed().job());
+    let client = net.client(&[&net.nodes[0]]);
+    let job = agreed().job();
     client.proven_job(&job).unwrap();
     let altered = hex::encode(encode(&Statement { run: None, ..agreed().statement().clone() }));
     net.nodes[0].edit("palisade.statement/1", move |it| it["statement"] = json!(altered));
@@ -208,7 +209,8 @@ fn a_transaction_cannot_be_said_to_have_submitted_another_job() {
 
 #[test]
 fn another_model_is_refused_for_a_root() {
-    let (echo, digits) = (example_model("demo/echo"), example_model("digits/digits"));
+    let echo = example_model("demo/echo");
+    let digits = example_model("digits/digits");
     let root = echo.root();
     let by_root = |client: &Client| Model::download(client.transport(), &root);
     let (_, other) =

@@ -43,7 +43,8 @@ fn genesis() -> Genesis {
     let validators = genesis.validators.iter().map(|row| member(&row.moniker, row.operator));
     let clients = [member("bank", wallet().address()), member("audit", auditor)];
     genesis.members = validators.chain(clients).collect();
-    let (model, time_ms) = (example_model("demo/echo").root(), genesis.time_ms);
+    let model = example_model("demo/echo").root();
+    let time_ms = genesis.time_ms;
     let listing = |text| GenesisListing { name: name(text), model, time_ms };
     genesis.listings = [ECHO, ALIAS, OF_EXPELLED_MEMBER].map(listing).into();
     let deposit = |(member, payer): (&str, Address)| GenesisDeposit {
@@ -272,7 +273,8 @@ fn the_error_of_a_refunded_job_says_that_validators_disagreed() {
 #[test]
 fn a_non_member_sends_nothing_and_one_node_cannot_lock_a_member_out() {
     let net = start();
-    let (rich, honest) = (Wallet::dev("faucet").unwrap(), client(&net, &[&net.nodes[0]]));
+    let rich = Wallet::dev("faucet").unwrap();
+    let honest = client(&net, &[&net.nodes[0]]);
     let model = &Model::from_file(example_model("demo/echo").file, "new", "MIT").unwrap();
     let ran = with_order(|order| honest.run(&rich, &JobOrder { model, ..order })).unwrap_err();
     let pushed = honest.push_model(&rich, model, PushOrder::default()).unwrap_err();

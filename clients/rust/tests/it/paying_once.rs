@@ -25,7 +25,8 @@ pub(crate) fn commit_rejected(net: &Net) {
 
 fn name_next_nonce(node: &FakeNode, nonce: u64) {
     node.edit("palisade.account/1", move |account| {
-        (account["nonce"], account["next_nonce"]) = (json!(nonce), json!(nonce));
+        account["nonce"] = json!(nonce);
+        account["next_nonce"] = json!(nonce);
     });
 }
 
@@ -155,7 +156,8 @@ fn one_node_of_three_that_invents_an_inclusion_does_not_stop_a_client() {
             liar.state().withholds = true;
             liar.pass_off_another_job();
             liar.edit("palisade.tx/1", move |tx| {
-                (tx["status"], tx["height"]) = (json!("included"), json!(height));
+                tx["status"] = json!("included");
+                tx["height"] = json!(height);
             });
         });
     }

@@ -67,7 +67,8 @@ impl Net {
 
     /// The transactions of [`wallet`] in all blocks.
     pub(crate) fn included(&self) -> Vec<Vec<u8>> {
-        let (chain, signer) = (self.chain.lock(), wallet().key.public());
+        let chain = self.chain.lock();
+        let signer = wallet().key.public();
         chain
             .payments()
             .filter(|(_, tx)| tx.message.signer == signer)

@@ -26,7 +26,8 @@ fn full_queue(dropped: usize) -> Net {
 fn a_single_job_is_told_the_fee_and_can_be_repeated_with_it() {
     for dropped in [0, 1] {
         let net = full_queue(dropped);
-        let (node, client) = (&net.nodes[0], net.client(&[&net.nodes[0]]));
+        let node = &net.nodes[0];
+        let client = net.client(&[&net.nodes[0]]);
         suggest(node, "700");
         with_order(|order| {
             let problem = client.run(&wallet(), &order).unwrap_err();

@@ -48,7 +48,8 @@ fn text_of(request: &Request) -> &str {
 fn classify(request: &Request, limits: RequestLimits) -> Response {
     let text = text_of(request);
     let tokens = request.estimate_tokens(&card())[0] * if text == DENSE { 2 } else { 1 };
-    let (needed, bytes) = (request.fuel(&card(), &[tokens]), 9 << 20);
+    let needed = request.fuel(&card(), &[tokens]);
+    let bytes = 9 << 20;
     Response::Error(match text {
         _ if needed > limits.fuel => RequestError::FuelExhausted { needed: Some(needed.0) },
         WORDY if bytes > limits.response_bytes => RequestError::ResponseTooLarge { bytes },
@@ -158,7 +159,8 @@ fn a_proof_shows_its_own_request_and_no_other() {
 #[test]
 fn a_client_learns_that_texts_have_more_tokens_and_forgets_it_again() {
     asking(&[DENSE], |net, client, order| {
-        let (plain, fuel) = ([request("plain")], |order| client.quote(&order).unwrap().fuel_limit);
+        let plain = [request("plain")];
+        let fuel = |order| client.quote(&order).unwrap().fuel_limit;
         let plain = JobOrder { requests: &plain, ..order };
         let before = fuel(plain);
         for jobs in [2, 3] {
@@ -286,7 +288,8 @@ fn an_attested_output_for_other_requests_is_refused() {
         let order = order.with_fuel_limit(Fuel(1_000_000));
         reject_next(&net.nodes[0]);
         client.run(&wallet(), &order).unwrap_err();
-        let (chain, other) = (net.chain.clone(), example::input().bundle);
+        let chain = net.chain.clone();
+        let other = example::input().bundle;
         let swap =
             move || chain.lock().inputs.values_mut().for_each(|input| input.clone_from(&other));
         swap();

@@ -29,7 +29,8 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
 
 fn computed_vectors() -> Vec<(&'static str, String)> {
     let key = SecretKey::from_bytes(&[1; 32]).unwrap();
-    let (chain, client) = (ChainId::of_genesis(b"palisade-local"), key.public().address());
+    let chain = ChainId::of_genesis(b"palisade-local");
+    let client = key.public().address();
     let model = Model::from_file(ECHO.to_vec(), "echo", "NOASSERTION").unwrap();
     let elements = [1f32, 2.0].map(f32::to_le_bytes).concat();
     let array = Array { dtype: Dtype::F32, dims: vec![2], elements };

@@ -30,7 +30,8 @@ fn cache_file(net: &Net) -> PathBuf {
 #[test]
 fn a_new_client_follows_twelve_rotations_and_proofs_stay_small() {
     let net = rotated(12);
-    let (node, client) = (&net.nodes[0], net.client(&[&net.nodes[0]]));
+    let node = &net.nodes[0];
+    let client = net.client(&[&net.nodes[0]]);
     let new = run(&client);
     let requests = node.state().requests.iter().filter(|it| it.contains("/light-blocks/")).count();
     assert!((12..=12 * 7).contains(&requests), "{requests} of about 400 blocks");
@@ -109,7 +110,8 @@ fn a_certificate_alone_does_not_show_that_a_block_is_committed() {
 
 #[test]
 fn a_node_that_hides_the_rotation_is_passed_over() {
-    let (net, hiding) = (rotated(1), FakeNode::start(&SharedChain::default()));
+    let net = rotated(1);
+    let hiding = FakeNode::start(&SharedChain::default());
     let trusted = net.client(&[&hiding, &net.nodes[0]]).catch_up().unwrap();
     assert_eq!(trusted.height(), net.chain.lock().state.height());
 }
@@ -136,7 +138,8 @@ fn a_pruned_node_gets_no_payment_until_the_client_can_verify_its_results() {
 fn a_header_older_than_the_unbonding_period_proves_nothing() {
     let now = palisade_clock::wall();
     let mut genesis = Genesis { time_ms: TimeMs(now.0 - 2 * HOUR_MS), ..genesis() };
-    let (net, mut chain) = (Net::start(), Chain::new(genesis.clone()));
+    let net = Net::start();
+    let mut chain = Chain::new(genesis.clone());
     let old = chain.checkpoint();
     chain.clock = now;
     (0..120).for_each(|_| chain.append(Vec::new()));
@@ -165,7 +168,8 @@ fn a_header_older_than_the_unbonding_period_proves_nothing() {
 #[test]
 fn the_cache_moves_only_forward_and_is_rebuilt_if_damaged() {
     let net = rotated(1);
-    let (behind, file) = (FakeNode::start(&SharedChain::default()), cache_file(&net));
+    let behind = FakeNode::start(&SharedChain::default());
+    let file = cache_file(&net);
     let slow = net.client(&[&behind]);
     slow.catch_up().unwrap();
     let newest = net.client(&[&net.nodes[0]]).catch_up().unwrap();
@@ -188,7 +192,8 @@ fn the_cache_moves_only_forward_and_is_rebuilt_if_damaged() {
 fn a_slower_process_does_not_overwrite_a_newer_header() {
     // These headers are recent, so a client does not read the file again before it moves on.
     let time_ms = TimeMs(palisade_clock::wall().0 + HOUR_MS);
-    let (net, chain) = (Net::start(), Chain::new(Genesis { time_ms, ..genesis() }));
+    let net = Net::start();
+    let chain = Chain::new(Genesis { time_ms, ..genesis() });
     let behind = FakeNode::start(&SharedChain::new(chain.clone()));
     *net.chain.lock() = chain;
     let slow = net.client(&[&behind]);
@@ -203,9 +208,11 @@ fn a_slower_process_does_not_overwrite_a_newer_header() {
 
 #[test]
 fn a_false_checkpoint_misleads_only_the_clients_that_name_it() {
-    let (net, mut fork) = (rotated(1), example::chain());
+    let net = rotated(1);
+    let mut fork = example::chain();
     fork.idle(100);
-    let (forged, forger) = (fork.checkpoint(), FakeNode::start(&SharedChain::new(fork)));
+    let forged = fork.checkpoint();
+    let forger = FakeNode::start(&SharedChain::new(fork));
     let honest = || net.impatient_client(&[&net.nodes[0]]);
     let unopened = honest().with_checkpoint(forged.into()).catch_up();
     assert_eq!(unopened.unwrap_err().code, ErrorCode::CheckpointNeeded, "the genesis is not used");
@@ -217,7 +224,8 @@ fn a_false_checkpoint_misleads_only_the_clients_that_name_it() {
 #[test]
 fn checkpoints_are_derived_without_trusting_the_node() {
     let net = rotated(1);
-    let (client, old) = (net.impatient_client(&[&net.nodes[0]]), agreed().proof().checkpoint());
+    let client = net.impatient_client(&[&net.nodes[0]]);
+    let old = agreed().proof().checkpoint();
     let newest = net.chain.lock().blocks.last().unwrap().header.history;
     assert_eq!(client.checkpoint(None).unwrap(), newest);
     assert_eq!(client.checkpoint(Some(old.size)).unwrap(), old);

@@ -30,9 +30,11 @@ fn error(code: ErrorCode) -> Response {
 /// Makes the node ask for `missing(stored)` chunks, and answer the tenth as if it had restarted.
 /// Returns the number of stored chunks.
 fn take_chunks(node: &FakeNode, missing: fn(usize) -> usize) -> Arc<AtomicUsize> {
-    let (stored, requests) = (Arc::new(AtomicUsize::new(0)), AtomicUsize::new(0));
-    let (hash, counted, listed) =
-        (sha256(&vec![0; CHUNK_BYTES]).to_string(), stored.clone(), stored.clone());
+    let stored = Arc::new(AtomicUsize::new(0));
+    let requests = AtomicUsize::new(0);
+    let hash = sha256(&vec![0; CHUNK_BYTES]).to_string();
+    let counted = stored.clone();
+    let listed = stored.clone();
     node.lie(&format!("{hash}?model="), move |_, _| {
         if requests.fetch_add(1, SeqCst) == 9 {
             return error(ErrorCode::BlobMissing);

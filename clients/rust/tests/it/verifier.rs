@@ -47,12 +47,15 @@ fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
     let net = Net::start();
     net.chain.lock().rotate_keys();
     let node = &net.nodes[0];
-    let (old, new, (_, forged)) = (agreed(), run(&net.client(&[node])), forgery());
+    let old = agreed();
+    let new = run(&net.client(&[node]));
+    let (_, forged) = forgery();
     let cache = || {
         let files = fs::read_dir(net.state_dir().join("trusted")).unwrap();
         files.map(|file| fs::read(file.unwrap().path()).unwrap()).collect::<Vec<_>>()
     };
-    let (before, verifier) = (cache(), verifier(&[&node.url], &[]));
+    let before = cache();
+    let verifier = verifier(&[&node.url], &[]);
     for proof in [&forged, old.proof(), new.proven().proof(), &forged, old.proof()] {
         let expected = if *proof == forged { "other_history" } else { "proven" };
         assert_eq!(verdict(&verifier, proof), expected);
@@ -63,7 +66,8 @@ fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
 
 #[test]
 fn a_bad_path_is_undecided_and_the_next_source_is_asked() {
-    let (net, forger) = (Net::start(), FakeNode::start(&SharedChain::new(forgery().0)));
+    let net = Net::start();
+    let forger = FakeNode::start(&SharedChain::new(forgery().0));
     net.chain.lock().rotate_keys();
     let newest = net.chain.lock().blocks[20].header.history.to_string();
     let [honest, down] = &net.nodes;
@@ -79,8 +83,10 @@ fn a_bad_path_is_undecided_and_the_next_source_is_asked() {
 
 #[test]
 fn every_trusted_url_must_answer_and_include_the_job() {
-    let (net, (fork, forged)) = (Net::start(), forgery());
-    let (honest, forger) = (&net.nodes[0], FakeNode::start(&SharedChain::new(fork)));
+    let net = Net::start();
+    let (fork, forged) = forgery();
+    let honest = &net.nodes[0];
+    let forger = FakeNode::start(&SharedChain::new(fork));
     assert_eq!(verdict(&verifier(&[&forger.url], &[]), &forged), "proven");
     let both = verifier(&[&forger.url, &honest.url], &[]);
     assert_eq!(verdict(&both, &forged), "early_checkpoint");
@@ -92,7 +98,8 @@ fn every_trusted_url_must_answer_and_include_the_job() {
 
 #[test]
 fn a_trusted_url_that_is_a_few_blocks_behind_is_asked_again() {
-    let (net, is_behind) = (Net::start(), AtomicBool::new(true));
+    let net = Net::start();
+    let is_behind = AtomicBool::new(true);
     let early = agreed().proof().checkpoint().to_string();
     net.nodes[0].lie("/checkpoint", move |_, response| {
         if is_behind.swap(false, Ordering::Relaxed) {
@@ -167,7 +174,8 @@ fn a_site_in_a_folder_named_verify_is_not_taken_for_the_page_of_a_node() {
 #[test]
 fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
     let net = Net::start();
-    let (url, line) = (&net.nodes[0].url, net.chain.lock().checkpoint());
+    let url = &net.nodes[0].url;
+    let line = net.chain.lock().checkpoint();
     for head in [format!("302 .\r\nLocation: {url}/v1/history/checkpoint"), "200 .".to_owned()] {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let source = format!("http://{}", server.local_addr().unwrap());
@@ -185,8 +193,10 @@ fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
 
 #[test]
 fn a_mirror_publishes_only_what_extends_the_past_and_has_its_tiles() {
-    let (net, dir) = (Net::start(), tempfile::tempdir().unwrap());
-    let (client, folder) = (net.client(&[&net.nodes[0]]), dir.path().join("site"));
+    let net = Net::start();
+    let dir = tempfile::tempdir().unwrap();
+    let client = net.client(&[&net.nodes[0]]);
+    let folder = dir.path().join("site");
     let seal = |checkpoint: Checkpoint| {
         assert!(Tile::all(checkpoint.size).all(|tile| folder.join(tile.to_string()).is_file()));
         Ok(note::text("audit.example", checkpoint) + "\n— audit.example AAAA\n")
@@ -217,7 +227,8 @@ fn a_mirror_publishes_only_what_extends_the_past_and_has_its_tiles() {
 
 #[test]
 fn a_mirror_is_verified_incremental_and_enough_to_prove_a_job() {
-    let (net, dir) = (Net::start(), tempfile::tempdir().unwrap());
+    let net = Net::start();
+    let dir = tempfile::tempdir().unwrap();
     let [liar, honest] = &net.nodes;
     let line = |checkpoint: Checkpoint| Ok(checkpoint.to_string());
     let mirror =

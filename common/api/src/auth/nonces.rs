@@ -155,7 +155,8 @@ mod tests {
 
     #[test]
     fn forgotten_nonces_stay_refused_until_they_expire() {
-        let (mut nonces, key) = (UsedNonces::default(), secret(0).public());
+        let mut nonces = UsedNonces::default();
+        let key = secret(0).public();
         let first = request(key, NOW, 0);
         nonces.take(&first, NOW).unwrap();
         for number in 1..=KEY_MAX {

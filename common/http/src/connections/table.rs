@@ -347,8 +347,8 @@ impl ConnectionTable {
             let mut sizes = self.network_sizes(|row| held(row).is_some());
             let own_count = sizes.get(&network).copied().unwrap_or(0);
             // A flood delays every transfer, and must not get the memory of those that it delays.
-            let (connections, own_connections) =
-                (self.network_sizes(|_| true), self.count(network));
+            let connections = self.network_sizes(|_| true);
+            let own_connections = self.count(network);
             let is_stalled = |row: &Row| {
                 row.is_evictable(now) && !row.is_spared(&connections, own_connections, now)
             };

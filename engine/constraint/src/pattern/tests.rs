@@ -14,7 +14,8 @@ fn expressions_match_what_another_engine_matches() {
     };
     for pair in parts.iter().flat_map(|first| parts.map(|second| format!("{first}{second}"))) {
         for source in [format!("^{pair}"), format!("{pair}$"), pair] {
-            let (whole, anywhere) = (engine(&format!("^({source})$")), engine(&source));
+            let whole = engine(&format!("^({source})$"));
+            let anywhere = engine(&source);
             let regex = matcher(&Regex(source.clone()));
             let pattern = matcher(&schema(&format!(r#"{{"pattern": "{source}"}}"#)));
             for text in &texts {

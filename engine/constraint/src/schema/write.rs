@@ -90,7 +90,8 @@ impl Level {
     }
 
     fn array(self, nfa: &mut Nfa, rules: &Rules, next: NodeId) -> Result<NodeId> {
-        let (mut count, prefix) = (rules.item_count, rules.prefix_items.len());
+        let mut count = rules.item_count;
+        let prefix = rules.prefix_items.len();
         if prefix > 0 && rules.items.is_any() {
             count = count.and(Count::between(0, prefix.max(count.min)));
         }
@@ -143,7 +144,8 @@ impl Level {
                 let value = self.after_key(nfa, rules.property(name), after)?;
                 let member = nfa.option(key, value)?;
                 if rules.required.contains(name) {
-                    (later, end) = (member, Nfa::DEAD);
+                    later = member;
+                    end = Nfa::DEAD;
                 } else {
                     later = nfa.fork(vec![member, later])?;
                 }

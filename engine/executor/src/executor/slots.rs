@@ -96,7 +96,8 @@ impl Slots {
             };
             Builder::new().name(format!("slot-{index}")).spawn(move || thread.run())?;
         }
-        let (running, loads) = (HashMap::new(), CancelToken::new()?);
+        let running = HashMap::new();
+        let loads = CancelToken::new()?;
         Ok(Self { tasks: Some(tasks), ended, running, loads, report })
     }
 

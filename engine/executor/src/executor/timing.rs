@@ -24,7 +24,8 @@ struct TimedJob {
 
 impl Timing {
     pub(super) fn queued(&mut self, order: &RunOrder) {
-        let (model, queued) = (ModelKey::of(&order.spec), Stopwatch::start());
+        let model = ModelKey::of(&order.spec);
+        let queued = Stopwatch::start();
         self.jobs.insert(order.job, TimedJob { model, queued, load: Duration::ZERO, run: None });
     }
 

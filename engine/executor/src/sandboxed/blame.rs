@@ -74,7 +74,8 @@ mod tests {
 
     /// A run that has used 30 ms of processor time in a minute.
     fn run(outcome: RunOutcome) -> RunReport {
-        let (cpu, wall) = (Duration::from_millis(30), Duration::from_secs(60));
+        let cpu = Duration::from_millis(30);
+        let wall = Duration::from_secs(60);
         RunReport {
             outcome,
             usage: Usage { cpu, wall, ..Usage::default() },

@@ -122,7 +122,8 @@ mod tests {
     fn failures_carry_their_code_and_trace() {
         let failed =
             RunnerResult::Failed { outcome: Outcome::EngineRefused, code: 2, fuel: Fuel(9) };
-        let (report, trace) = (RunnerReport::new(1, failed, ""), Trace(Digest([4; 32])));
+        let report = RunnerReport::new(1, failed, "");
+        let trace = Trace(Digest([4; 32]));
         assert_eq!(run_report(1, &encode(&report)), Err(DeclineReason::SandboxViolation));
         let report = RunnerReport { trace: Some(trace), ..report };
         let result = run_report(1, &encode(&report)).unwrap();

@@ -162,7 +162,8 @@ fn a_large_model_that_does_not_fit_is_loaded_after_the_running_job() {
             model,
         )
     };
-    let (first, second) = (key(LARGE), key(LARGE + 1));
+    let first = key(LARGE);
+    let second = key(LARGE + 1);
     let steps = [
         (Input::Run(large(1, LARGE)), vec![Intent::Load(first)]),
         (loaded(LARGE, 100), vec![Intent::Start(large(1, LARGE), Full)]),
@@ -339,7 +340,8 @@ fn a_priority_fee_passes_waiting_jobs_as_far_as_their_deadlines_allow() {
 
 #[test]
 fn a_preloaded_model_needs_no_load_and_pushes_no_other_out() {
-    let (mut scheduler, mut first) = (Scheduler::new(2), Box::new(order(1, Short, 1)));
+    let mut scheduler = Scheduler::new(2);
+    let mut first = Box::new(order(1, Short, 1));
     first.spec.model.file_bytes = 200 * MIB;
     let usage = crate::ModelUse::of(&first);
     assert_eq!(scheduler.step(Input::Preload(usage)), [Intent::Load(usage.model)]);

@@ -122,7 +122,8 @@ pub(crate) fn serve(threads: usize, fuel: u64, freed: Freed) -> io::Result<()> {
             *last = panic.to_string();
         }
     }));
-    let (mut cases, mut results) = (io::stdin().lock(), io::stdout().lock());
+    let mut cases = io::stdin().lock();
+    let mut results = io::stdout().lock();
     loop {
         let model = match read_bytes(&mut cases) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),

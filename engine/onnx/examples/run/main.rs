@@ -32,7 +32,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         ["--repeat", model, inputs] => repeat::serve(model, inputs, 1)?,
         ["--repeat", model, inputs, threads] => repeat::serve(model, inputs, threads.parse()?)?,
         [model, inputs, outputs] => {
-            let (model, inputs) = (std::fs::read(model)?, std::fs::read(inputs)?);
+            let model = std::fs::read(model)?;
+            let inputs = std::fs::read(inputs)?;
             match run_case(model, &inputs, budget(1, FUEL), Freed::ByTheRun)?.outcome {
                 Outcome::Completed(packed) => std::fs::write(outputs, packed)?,
                 Outcome::Failed(error) => {

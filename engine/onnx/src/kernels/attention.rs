@@ -134,7 +134,8 @@ impl QueryTile<'_> {
         for (at, key) in keys.iter_mut().enumerate() {
             *key = &self.keys[last.min(first + at) * self.size..][..queries.len()];
         }
-        let (mut sums, ahead) = ([[0.0; W]; R], 2 * R * self.size);
+        let mut sums = [[0.0; W]; R];
+        let ahead = 2 * R * self.size;
         for (step, queries) in (0..queries.len()).zip(queries) {
             // A narrow tile is usually the only reader of its keys, which then come from main memory.
             if W == NARROW {
@@ -155,7 +156,8 @@ impl QueryTile<'_> {
         queries: &[&Query<'_>; W],
         keys: &Range<usize>,
     ) {
-        let (scale, cap) = (self.scale, self.softcap);
+        let scale = self.scale;
+        let cap = self.softcap;
         for score in scores.as_flattened_mut() {
             *score *= scale;
         }
@@ -200,7 +202,8 @@ impl QueryTile<'_> {
 
 /// The range that covers the visible keys of all queries, and the part of it that every query sees.
 fn seen_by_any_and_all(queries: &[Query<'_>]) -> (Range<usize>, Range<usize>) {
-    let (mut any, mut all) = (queries[0].visible.clone(), queries[0].visible.clone());
+    let mut any = queries[0].visible.clone();
+    let mut all = queries[0].visible.clone();
     for Query { visible, .. } in queries {
         any = any.start.min(visible.start)..any.end.max(visible.end);
         all = all.start.max(visible.start)..all.end.min(visible.end);
@@ -262,7 +265,8 @@ fn add_rows<const W: usize, const R: usize>(
 ) -> [[f32; W]; R] {
     // A plain copy would be optimised away, and the sums be stored after each row.
     let mut sums: [[f32; W]; R] = from_fn(|column| from_fn(|lane| start[column][lane]));
-    let (mut at, ahead) = (0, VALUES_PER_BLOCK * size);
+    let mut at = 0;
+    let ahead = VALUES_PER_BLOCK * size;
     for weights in weights {
         let row = &values[at..][..R];
         if W == NARROW {

@@ -104,7 +104,8 @@ impl BlockPanels {
         let flipped = if zeros.is_some() { 0 } else { shape.highest_bits() };
         let word = |bytes: [u8; 4]| u32::from_le_bytes(bytes) ^ flipped;
         // Zeroed pages take no memory until they are written, and `numbers` shrinks meanwhile.
-        let (mut words, mut done) = (vec![0; shape.padded_columns() * shape.words()], 0);
+        let mut words = vec![0; shape.padded_columns() * shape.words()];
+        let mut done = 0;
         numbers.drain(size_of::<Words>() * shape.words(), |panels| {
             let (panels, _) = panels.as_chunks();
             interleave(panels, shape.words(), word, &mut words[done..]);
@@ -191,7 +192,8 @@ impl BlockPanels {
         let panels: [Panel<'_>; P] = std::array::from_fn(|at| self.panel(first + at));
         let per_word = 32 / BITS;
         let mut sums = [[0.0; PANEL_WIDTH]; P];
-        let (words_ahead, scales_ahead) = (P * self.shape.words(), P * self.shape.blocks());
+        let words_ahead = P * self.shape.words();
+        let scales_ahead = P * self.shape.blocks();
         let mut word = 0;
         for (block, left) in left.chunks(self.shape.block).enumerate() {
             let scales: [&Row; P] = std::array::from_fn(|at| &panels[at].scales[block]);
@@ -221,11 +223,13 @@ impl BlockPanels {
         first: usize,
         rows: &mut [Row],
     ) {
-        let (panel, per_word) = (self.panel(panel), 32 / BITS);
+        let panel = self.panel(panel);
+        let per_word = 32 / BITS;
         for (word, rows) in (first / per_word..).zip(rows.chunks_mut(per_word)) {
             let block = word * per_word / self.shape.block;
             prefetch(&panel.words[word], panel.words.len());
-            let (zeros, scales) = (&panel.zeros[block], &panel.scales[block]);
+            let zeros = &panel.zeros[block];
+            let scales = &panel.scales[block];
             for (nth, row) in rows.iter_mut().enumerate() {
                 *row = weights::<BITS, ZEROS>(&panel.words[word], nth, zeros, scales);
             }
@@ -234,7 +238,8 @@ impl BlockPanels {
 
     #[inline(always)]
     fn panel(&self, at: usize) -> Panel<'_> {
-        let (words, blocks) = (self.shape.words(), self.shape.blocks());
+        let words = self.shape.words();
+        let blocks = self.shape.blocks();
         let zeros = self.zeros.as_ref().unwrap_or(&self.scales);
         Panel {
             words: &self.words.as_chunks().0[at * words..][..words],

@@ -41,7 +41,8 @@ fn sums_of<const N: usize>(
     [a, b]: &[Panel<'_>; 2],
 ) -> Option<[Row; 2]> {
     let power = (1_u32 << (32 - 32 / N)) as f32;
-    let (words_ahead, scales_ahead) = (2 * a.words.len(), 2 * a.scales.len());
+    let words_ahead = 2 * a.words.len();
+    let scales_ahead = 2 * a.scales.len();
     let words = a.words.chunks_exact(block / N).zip(b.words.chunks_exact(block / N));
     let blocks = left.chunks_exact(block).zip(words).zip(a.scales.iter().zip(b.scales));
     let mut sums = [_mm256_setzero_ps(); 4];

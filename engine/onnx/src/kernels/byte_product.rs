@@ -90,7 +90,8 @@ impl<C: ByteColumns> ByteProduct<'_, C> {
                 let (height, left) = self.left.strip(row / BYTE_STRIP);
                 compute_tile(instructions, height, left, &right[..group.len()], &mut sums);
                 for (nth, out) in rows.chunks_exact_mut(columns).enumerate() {
-                    let (row, sums) = (row + nth, &mut sums[nth][..width]);
+                    let row = row + nth;
+                    let sums = &mut sums[nth][..width];
                     vectorised(
                         #[inline(always)]
                         || {
@@ -232,7 +233,8 @@ mod tests {
                 };
                 product.write_with(instructions, &mut out, threads, convert_sums);
                 for (at, (found, position)) in out.into_iter().enumerate() {
-                    let (row, column) = (at / columns, at % columns);
+                    let row = at / columns;
+                    let column = at % columns;
                     let zero = zeros[if zeros.len() == 1 { 0 } else { column }];
                     let term = |step| i32::from(factor(row, step)) * (element(step, column) - zero);
                     let expected: i32 = (0..steps).map(term).sum();

@@ -202,7 +202,8 @@ impl PairSums for [i32; 16] {
 
     #[inline(always)]
     fn add(self, factors: i32, pairs: Self) -> Self {
-        let (low, high) = (factors << 16 >> 16, factors >> 16);
+        let low = factors << 16 >> 16;
+        let high = factors >> 16;
         let product = |at: usize| low * (pairs[at] & 0xff) + high * (pairs[at] >> 8);
         std::array::from_fn(|at| self[at].wrapping_add(product(at)))
     }

@@ -14,7 +14,8 @@ pub(crate) struct Matrix<'a, T> {
 impl<'a, T: Copy> Matrix<'a, T> {
     /// A matrix in row-major order.
     pub(crate) fn new(data: &'a [T], rows: usize, columns: usize) -> Self {
-        let (row_stride, column_stride) = (columns, 1);
+        let row_stride = columns;
+        let column_stride = 1;
         Self { data, rows, columns, row_stride, column_stride }
     }
 

@@ -84,7 +84,8 @@ impl<'a> Strips<'a> {
     }
 
     pub(crate) fn new(matrix: Matrix<'a, f32>) -> Self {
-        let (rows, steps) = (matrix.rows, matrix.columns);
+        let rows = matrix.rows;
+        let steps = matrix.columns;
         // A contiguous row is already a strip.
         if rows == 1 && matrix.column_stride == 1 {
             let data = StripData::Borrowed(&matrix.data[..steps]);
@@ -209,7 +210,8 @@ impl Panels {
     }
 
     pub(crate) fn new(matrix: Matrix<'_, f32>) -> Self {
-        let (steps, columns) = (matrix.rows, matrix.columns);
+        let steps = matrix.rows;
+        let columns = matrix.columns;
         let panels = columns.div_ceil(PANEL_WIDTH);
         let mut data = AlignedRows::new(panels * (steps + 1));
         let buffers = data.get_mut().chunks_exact_mut(steps + 1).take(panels);
@@ -282,14 +284,16 @@ impl Columns for Matrix<'_, f32> {
         if steps == 0 {
             return [&[]; PACKED_PANELS_MAX];
         }
-        let (first, end) = (panels.start * PANEL_WIDTH, self.columns.min(panels.end * PANEL_WIDTH));
+        let first = panels.start * PANEL_WIDTH;
+        let end = self.columns.min(panels.end * PANEL_WIDTH);
         let data = &self.data[rows.start * self.row_stride + first * self.column_stride..];
         if self.column_stride == 1 {
             // Matrix rows are contiguous, so each panel row is one copy of 16 elements.
             for step in 0..steps {
                 let source = &data[step * self.row_stride..];
                 for panel in 0..panels.len() {
-                    let (from, to) = (&source[panel * PANEL_WIDTH..], panel * (steps + 1) + step);
+                    let from = &source[panel * PANEL_WIDTH..];
+                    let to = panel * (steps + 1) + step;
                     // Elements past the last column are copied too; their results are discarded.
                     match from.first_chunk() {
                         Some(full) => scratch[to] = *full,

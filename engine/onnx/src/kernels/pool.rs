@@ -102,7 +102,8 @@ struct Helper {
 impl Helper {
     fn start(builder: Builder) -> Option<Self> {
         let mailbox = Arc::<Mailbox>::default();
-        let (shared, caller) = (Arc::clone(&mailbox), thread::current());
+        let shared = Arc::clone(&mailbox);
+        let caller = thread::current();
         let thread = builder.spawn(move || shared.serve(&caller)).ok()?.thread().clone();
         Some(Self { mailbox, thread })
     }
@@ -144,7 +145,8 @@ mod tests {
     fn the_same_helpers_serve_every_call_and_finish_before_it_returns() {
         let mut all = HashSet::new();
         for threads in [3, 2, 1, 3] {
-            let (begun, finished) = (Barrier::new(threads), Mutex::new(Vec::new()));
+            let begun = Barrier::new(threads);
+            let finished = Mutex::new(Vec::new());
             run_on_threads(threads, Builder::new, &|| {
                 begun.wait();
                 lock(&finished).push(thread::current().id());
@@ -157,7 +159,8 @@ mod tests {
 
     #[test]
     fn a_panic_of_a_helper_reaches_the_caller() {
-        let (begun, caller) = (Barrier::new(2), thread::current().id());
+        let begun = Barrier::new(2);
+        let caller = thread::current().id();
         let task = || {
             begun.wait();
             assert!(thread::current().id() == caller, "in the helper");

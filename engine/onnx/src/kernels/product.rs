@@ -71,7 +71,8 @@ pub(crate) fn convolve(
     out: &mut [f32],
     threads: usize,
 ) {
-    let (left, right) = (filters, windows);
+    let left = filters;
+    let right = windows;
     Product { left, right, bias }.write(Instructions::best(), out, threads);
 }
 
@@ -80,7 +81,8 @@ pub(super) fn write(left: Matrix<'_, f32>, right: &impl Columns, out: &mut [f32]
     if out.is_empty() {
         return;
     }
-    let (left, bias) = (&Strips::new(left), None);
+    let left = &Strips::new(left);
+    let bias = None;
     Product { left, right, bias }.write(Instructions::best(), out, threads);
 }
 

@@ -62,7 +62,8 @@ fn products_match_the_reference() {
         (200, 9, 65),
     ];
     for (rows, steps, columns) in sizes {
-        let (left, right) = (numbers(rows * steps), numbers(steps * columns));
+        let left = numbers(rows * steps);
+        let right = numbers(steps * columns);
         let bias = numbers(rows);
         for transposed in [[false, false], [false, true], [true, false]] {
             let side = |data, rows, columns, transposed| match transposed {
@@ -72,7 +73,8 @@ fn products_match_the_reference() {
             let left = side(&left, rows, steps, transposed[0]);
             let right = side(&right, steps, columns, transposed[1]);
             let element = |at: usize| {
-                let (row, column) = (at / columns, at % columns);
+                let row = at / columns;
+                let column = at % columns;
                 let factors = |step: usize| {
                     let left = left.data[row * left.row_stride + step * left.column_stride];
                     [left, right.data[step * right.row_stride + column * right.column_stride]]
@@ -146,10 +148,13 @@ fn convolutions_match_the_reference() {
     for (lines, width) in [(vec![0], 100), (vec![0, 50, 60, 70, 99], 7), (vec![5, 90], 33)] {
         let windows = Windows { input: &input, taps: &taps, lines: &lines, width };
         for filters in [1, 3, 8] {
-            let (weights, bias) = (numbers(filters * taps.len()), numbers(filters));
+            let weights = numbers(filters * taps.len());
+            let bias = numbers(filters);
             let count = lines.len() * width;
             let output = |at: usize| {
-                let (filter, line, window) = (at / count, at % count / width, at % width);
+                let filter = at / count;
+                let line = at % count / width;
+                let window = at % width;
                 let factors = |step: usize| {
                     [weights[filter * taps.len() + step], input[taps[step] + lines[line] + window]]
                 };
@@ -192,17 +197,16 @@ fn blockwise_products_are_those_of_the_dequantised_weights() {
     {
         let shape = BlockShape { steps, columns, bits, block };
         let bytes = numbers(columns * shape.words() * 4).into_iter().map(|x| x.to_le_bytes()[1]);
-        let (bytes, mut scales) = (bytes.collect::<Vec<_>>(), numbers(columns * shape.blocks()));
+        let bytes = bytes.collect::<Vec<_>>();
+        let mut scales = numbers(columns * shape.blocks());
         // Scales this small make `blockwise_avx2` leave the first panels to the portable loop.
         scales[..shape.blocks()].iter_mut().for_each(|scale| *scale *= 1e-33);
         let zeros: Vec<f32> = scales.iter().rev().map(|x| 9.0 * x).collect();
         let left = numbers(rows * steps);
         for zeros in [None, Some(&zeros[..])] {
             let weight = |step: usize, column: usize| {
-                let (bit, at) = (
-                    column * shape.words() * 32 + step * bits,
-                    column * shape.blocks() + step / block,
-                );
+                let bit = column * shape.words() * 32 + step * bits;
+                let at = column * shape.blocks() + step / block;
                 let number = (bytes[bit / 8] >> (bit % 8)) & (u8::MAX >> (8 - bits));
                 let zero = zeros.map_or(f32::from(1_u8 << (bits - 1)), |zeros| zeros[at]);
                 (f32::from(number) - zero) * scales[at]

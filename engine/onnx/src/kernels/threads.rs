@@ -56,7 +56,8 @@ impl Part<'_> {
             panels.div_ceil(threads * PARTS_PER_THREAD).next_multiple_of(PANELS_PER_TILE_MAX);
         let per_part = per_part.min(panels.div_ceil(threads)).max(1);
         for first_panel in (0..panels).step_by(per_part) {
-            let (first_strip, rows) = (0, Vec::with_capacity(self.rows.len()));
+            let first_strip = 0;
+            let rows = Vec::with_capacity(self.rows.len());
             split.push(Part { first_strip, first_panel, rows });
         }
         for row in self.rows {

@@ -39,10 +39,12 @@ impl<T> Windows<'_, T> {
         scratch: &mut [[E; PANEL_WIDTH]],
         write: impl Fn(usize, usize, &mut [E]),
     ) {
-        let (mut next, mut rest) = (panels.start, scratch);
+        let mut next = panels.start;
+        let mut rest = scratch;
         while next < panels.end {
             let first = next * PANEL_WIDTH;
-            let (line, offset) = (first / self.width, first % self.width);
+            let line = first / self.width;
+            let offset = first % self.width;
             // The number of whole panels that fit in the rest of this line.
             let whole = ((self.width - offset) / PANEL_WIDTH).min(panels.end - next);
             let count = whole.max(1);
@@ -65,7 +67,8 @@ impl<T> Windows<'_, T> {
                     }
                 }
             }
-            (next, rest) = (next + count, following);
+            next = next + count;
+            rest = following;
         }
     }
 
@@ -73,12 +76,15 @@ impl<T> Windows<'_, T> {
     /// `(first panel column, input offset)` for each run, and the number of runs.
     #[inline(always)]
     fn runs(&self, mut line: usize, mut offset: usize) -> ([(usize, usize); PANEL_WIDTH], usize) {
-        let (mut runs, mut count, mut column) = ([(0, 0); PANEL_WIDTH], 0, 0);
+        let mut runs = [(0, 0); PANEL_WIDTH];
+        let mut count = 0;
+        let mut column = 0;
         while column < PANEL_WIDTH && line < self.lines.len() {
             runs[count] = (column, self.lines[line] + offset);
             count += 1;
             column += self.width - offset;
-            (line, offset) = (line + 1, 0);
+            line = line + 1;
+            offset = 0;
         }
         (runs, count)
     }
@@ -160,7 +166,8 @@ fn add_taps<T: MatrixElement>(
 ) {
     sums.clear();
     while sums.len() < starts.len() {
-        let (from, remaining) = (starts.start + sums.len(), starts.len() - sums.len());
+        let from = starts.start + sums.len();
+        let remaining = starts.len() - sums.len();
         // One function for each size, so that the sums stay in registers.
         macro_rules! add {
             ($rows:literal) => {{

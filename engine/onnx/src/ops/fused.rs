@@ -151,7 +151,8 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         true => format!("{name}_bytes"),
         false => name.to_owned(),
     };
-    let (of_words, of_positions) = (gathered_name("of_words"), gathered_name("of_positions"));
+    let of_words = gathered_name("of_words");
+    let of_positions = gathered_name("of_positions");
     let mut body = Expansion::default();
     body.add("Gather", "word_vectors words", &of_words, &[]);
     if !quantised && has_input(node, 8) {
@@ -188,7 +189,8 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
             mask = "nothing";
             body.add("Sub", "words words", mask, &[]);
         }
-        let (inputs, drop_axis) = (format!("{mask} axis"), int("keepdims", 0));
+        let inputs = format!("{mask} axis");
+        let drop_axis = int("keepdims", 0);
         body.add_ints(&[1], "axis");
         body.add("ReduceSum", &inputs, "count", &[drop_axis]);
     }
@@ -216,7 +218,8 @@ fn fused_matmul(node: &proto::Node, attributes: &Attributes) -> Result<proto::Fu
         body.add("Einsum", name, transposed, &[equation]);
         transposed.to_owned()
     };
-    let (left, right) = (operand("transA", "a", "a_t"), operand("transB", "b", "b_t"));
+    let left = operand("transA", "a", "a_t");
+    let right = operand("transB", "b", "b_t");
     body.add("MatMul", &format!("{left} {right}"), "product", &[]);
     body.add_number(attributes.float("alpha").unwrap_or(1.0), "a", "alpha");
     body.add("Mul", "product alpha", "y", &[]);
@@ -251,7 +254,8 @@ fn with_activation(
         let value = parameters.get(at).copied().or(attributes.float(name));
         value.ok_or_else(|| unsupported("an activation without its parameters"))
     };
-    let (alpha, beta) = ("activation_alpha", "activation_beta");
+    let alpha = "activation_alpha";
+    let beta = "activation_beta";
     match attributes.text("activation").unwrap_or("") {
         "" => body.add("Identity", last_value, "y", &[]),
         name @ ("Relu" | "Sigmoid" | "Tanh") => body.add(name, last_value, "y", &[]),
@@ -294,7 +298,8 @@ fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
         }
         ("x weights bias mask past scores", 4)
     };
-    let (parts, last_axis) = ("query key value", int("axis", -1));
+    let parts = "query key value";
+    let last_axis = int("axis", -1);
     match attributes.int_list("qkv_hidden_sizes") {
         Some(sizes) if !sizes.is_empty() => {
             body.add_ints(sizes, "sizes");

@@ -19,7 +19,8 @@ pub(super) struct Lookup {
 
 impl Lookup {
     pub(super) fn new(list: &Tensor) -> Result<Self> {
-        let (mut numbers, mut texts) = (HashMap::new(), HashMap::new());
+        let mut numbers = HashMap::new();
+        let mut texts = HashMap::new();
         if let Data::String(list) = list.data() {
             texts = list.iter().cloned().zip(0..).collect();
         } else {

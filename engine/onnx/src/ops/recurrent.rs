@@ -123,7 +123,8 @@ fn run_layer<T: StateElement>(
         let constant = prepacked.and_then(|prepacked| prepacked[nth].as_ref());
         constant.or(packed_now[nth].as_ref()).ok_or_else(|| trap("the weights are missing"))
     };
-    let (input_weights, state_weights) = (weights(0)?, weights(1)?);
+    let input_weights = weights(0)?;
+    let state_weights = weights(1)?;
     let sizes = Sizes::new(call, cell, [input_weights.dims, state_weights.dims])?;
     let (all_dims, last_dims) = sizes.dims();
     // `Y` stays empty if the node does not use that output.

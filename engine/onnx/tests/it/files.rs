@@ -48,7 +48,8 @@ pub(crate) fn graph() -> proto::Graph {
 
 /// A model with this graph, in operator set 17.
 pub(crate) fn model(graph: proto::Graph) -> proto::Model {
-    let (domain, version) = (String::new(), 17);
+    let domain = String::new();
+    let version = 17;
     proto::Model {
         ir_version: 8,
         graph: Some(graph),

@@ -22,7 +22,8 @@ fn image_of(graph: proto::Graph) -> &'static [u8] {
 
 /// Outputs, samples, fuel and peak memory of a run.
 fn observe(model: &Model, inputs: Vec<Tensor>) -> (Vec<Vec<u8>>, Vec<u8>, u64, u64) {
-    let (mut budget, mut samples) = (Budget::new(1 << 30, 1 << 30), Vec::new());
+    let mut budget = Budget::new(1 << 30, 1 << 30);
+    let mut samples = Vec::new();
     let outputs = model.run_sampled(inputs, &mut budget, &mut |bytes| samples.extend(bytes));
     let outputs = outputs.unwrap().iter().map(Tensor::to_bytes).collect();
     (outputs, samples, budget.fuel_used(), budget.peak_bytes())

@@ -21,7 +21,8 @@ fn raw(name: &str, dims: &[i64], data_type: i32, bytes: Vec<u8>) -> proto::Tenso
 /// Gathers the rows `ids` of the table `gathered`, and multiplies them by the table `w` inside an `If`. If the
 /// names differ, there are two equal tables.
 fn embedding_and_head(rows: i64, bits: i64, gathered: &str) -> proto::Graph {
-    let (steps, count) = (WIDTH * 8 / bits, usize::try_from(rows).unwrap());
+    let steps = WIDTH * 8 / bits;
+    let count = usize::try_from(rows).unwrap();
     let named = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
     let value = |name: &str| proto::ValueInfo { name: name.to_owned(), r#type: None };
     let quantized = |node: proto::Node, more: &[(&str, i64)]| {
@@ -109,7 +110,8 @@ fn a_check_reads_no_weights_and_agrees_with_loading() {
     ] {
         let mut graph = graph();
         graph.initializer.push(raw("w", &[elements], data_type, vec![1; MIB]));
-        let (file, limits) = (file(graph), limits(memory));
+        let file = file(graph);
+        let limits = limits(memory);
         let (checked, peak) = measured(|| Model::check(Cursor::new(&file), &limits).unwrap());
         assert!(peak < MIB / 4, "{peak}");
         assert_eq!(checked, Model::load(&file, &limits).map(drop));
@@ -151,8 +153,10 @@ fn model_and_image_together_take_little_more_than_the_file() {
     let file = file(graph);
     // Resets the peak, see proc_pid_clear_refs(5).
     std::fs::write("/proc/self/clear_refs", "5").unwrap();
-    let (before, mut image) = (status_mib("VmRSS:"), Vec::with_capacity(300 * MIB));
+    let before = status_mib("VmRSS:");
+    let mut image = Vec::with_capacity(300 * MIB);
     Model::load(&file, &limits(1 << 30)).unwrap().write_image(&mut image).unwrap();
-    let (peak, image) = (status_mib("VmHWM:") - before, image.len() / MIB);
+    let peak = status_mib("VmHWM:") - before;
+    let image = image.len() / MIB;
     assert!((256..260).contains(&image) && peak < image + 80, "{peak} MiB for {image} MiB");
 }

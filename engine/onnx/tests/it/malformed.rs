@@ -73,11 +73,13 @@ fn malformed_constants_are_rejected() {
     });
     assert_rejected("a truncated varint", BadModel, |c| {
         c.raw_data.clear();
-        (c.data_type, c.int64_data) = (7, vec![Bytes::from_static(&[1, 0x80])]);
+        c.data_type = 7;
+        c.int64_data = vec![Bytes::from_static(&[1, 0x80])];
     });
     assert_rejected("text that is not UTF-8", BadModel, |c| {
         c.raw_data.clear();
-        (c.data_type, c.string_data) = (8, vec![Bytes::from_static(&[0xff]); 2]);
+        c.data_type = 8;
+        c.string_data = vec![Bytes::from_static(&[0xff]); 2];
     });
     assert_rejected("too many axes", LimitExceeded, |c| {
         c.dims = [vec![2], vec![1; 8]].concat();

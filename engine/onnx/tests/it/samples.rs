@@ -143,7 +143,8 @@ fn samples_do_not_depend_on_threads() {
 #[test]
 fn samples_cost_fuel_with_and_without_a_sink() {
     let text = || vec![Tensor::scalar("a".repeat(100_000))];
-    let (mut with, mut without) = (Budget::new(FUEL, 1 << 30), Budget::new(FUEL, 1 << 30));
+    let mut with = Budget::new(FUEL, 1 << 30);
+    let mut without = Budget::new(FUEL, 1 << 30);
     let (samples, _) = run(&identity(), text(), &mut with);
     identity().run(text(), &mut without).unwrap();
     assert_eq!(with.fuel_used(), without.fuel_used());

@@ -94,7 +94,8 @@ fn run_counted(
     let model = Model::load(file.encode_to_vec(), &Limits::default()).unwrap();
     let mut budget = Budget::new(1 << 34, 1 << 30);
     let (outputs, peak) = measured(|| model.run(inputs, &mut budget));
-    let (peak, counted) = (peak as u64, budget.peak_bytes());
+    let peak = peak as u64;
+    let counted = budget.peak_bytes();
     assert!(peak < counted + UNCOUNTED_BYTES_MAX, "{operator}: {peak} bytes, {counted} counted");
     outputs
 }

@@ -125,7 +125,8 @@ impl<'a> Answer<'a> {
     /// Whether the constraint allows this token next.
     pub(super) fn allows(&self, context: &mut Context<'_>, id: u32) -> Result<bool, RequestError> {
         let Some(automaton) = self.automaton else { return Ok(true) };
-        let (state, mut read) = (self.phase.state(), 0);
+        let state = self.phase.state();
+        let mut read = 0;
         let is_allowed = if self.end_tokens.contains(&id) {
             state.is_some_and(|state| automaton.can_end(state))
         } else if let Some(state) = state.filter(|_| self.vocabulary.is_control(id)) {
@@ -196,7 +197,8 @@ impl<'a> Answer<'a> {
             (_, Phase::Thinking(_)) => self.reasoning.end = length,
             (Phase::Thinking(_), _) => self.reasoning.end = length - THINKING_CLOSE.len(),
             _ if self.opens_thinking() => {
-                (self.phase, self.reasoning) = (Phase::Thinking(0), length..length);
+                self.phase = Phase::Thinking(0);
+                self.reasoning = length..length;
             }
             _ => {}
         }

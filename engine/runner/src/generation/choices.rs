@@ -104,7 +104,8 @@ impl Run<'_> {
         calls: &[Call],
         end: &End,
     ) -> Result<Places, Failure> {
-        let (mut places, mut documents) = (Places::default(), Vec::new());
+        let mut places = Places::default();
+        let mut documents = Vec::new();
         let mut add = |kind, range: Range<usize>, member: &dyn Fn() -> String| {
             // A cut-off `1` may have been the beginning of `10`.
             let is_closed = kind == ValueKind::Scalar && text.ends_with(['"', ']', '}']);
@@ -156,7 +157,8 @@ impl Run<'_> {
         let Some((automaton, value)) = answer.automaton.zip(answer.bytes.get(range.clone())) else {
             return Ok(());
         };
-        let (state, value) = (answer.state_at(range.start), String::from_utf8_lossy(value));
+        let state = answer.state_at(range.start);
+        let value = String::from_utf8_lossy(value);
         let listed =
             within_budget(context, |budget| automaton.values(state, kind, &value, budget))?;
         if listed.is_none()
@@ -172,7 +174,9 @@ impl Run<'_> {
             places.restricted.push(member);
             return Ok(());
         };
-        let (chosen, probability, unconstrained_probability) = (count(chosen), 0.0, 0.0);
+        let chosen = count(chosen);
+        let probability = 0.0;
+        let unconstrained_probability = 0.0;
         let choice = Choice {
             member,
             allowed,
@@ -211,7 +215,8 @@ impl Run<'_> {
         {
             next = next_to_score(&values, chosen, current);
         }
-        let (chosen, is_lower_bound) = (&values[chosen], next.is_some());
+        let chosen = &values[chosen];
+        let is_lower_bound = next.is_some();
         if chosen.next().is_some() {
             return Ok(Confidence {
                 among_allowed: as_written,
@@ -239,7 +244,8 @@ impl Run<'_> {
     ) -> (Range<usize>, impl Iterator<Item = Vec<u8>> + use<'a>) {
         let is_string = |value: &String| *kind == ValueKind::Scalar && value.starts_with('"');
         let closing = move |value: &String| usize::from(is_string(value) && value != r#""""#);
-        let (answer, opening) = (&self.answer, usize::from(choice.allowed.iter().all(is_string)));
+        let answer = &self.answer;
+        let opening = usize::from(choice.allowed.iter().all(is_string));
         let before = &answer.bytes[..range.start + opening];
         // A space usually belongs to the token of the word after it.
         let first = answer.token_at(before.strip_suffix(b" ").unwrap_or(before).len());

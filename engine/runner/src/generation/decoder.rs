@@ -36,7 +36,8 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn new(context: &mut Context<'_>) -> Result<Self, Failure> {
-        let (inputs, outputs) = (context.graph.inputs(), context.graph.outputs());
+        let inputs = context.graph.inputs();
+        let outputs = context.graph.outputs();
         context.charge(TENSOR_FUEL * inputs.len() as u64)?;
         let caches = inputs.get(FIRST_CACHE..).filter(|caches| caches.len() + 1 == outputs.len());
         let caches = caches.and_then(|caches| caches.iter().map(empty_cache).collect());
@@ -136,7 +137,8 @@ fn truncated<T: Element + Copy>(cache: Tensor, tokens: usize) -> Result<Tensor, 
     if length <= tokens || cache.is_empty() {
         return Ok(cache);
     }
-    let (mut elements, kept) = (cache.into_elements::<T>()?, tokens * size);
+    let mut elements = cache.into_elements::<T>()?;
+    let kept = tokens * size;
     for head in 1..heads {
         let start = head * length * size;
         elements.copy_within(start..start + kept, head * kept);

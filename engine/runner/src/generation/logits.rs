@@ -63,7 +63,8 @@ impl Logits {
             keep_largest(context, &mut candidates, if top_k > 0 { top_k } else { u32::MAX })?;
         }
         context.charge(PROBABILITY_FUEL * candidates.len() as u64)?;
-        let (best, mut total) = (largest(candidates.iter().copied()).1, 0.0);
+        let best = largest(candidates.iter().copied()).1;
+        let mut total = 0.0;
         let add = |(_, logit): &Candidate| {
             total += exp(narrow(f64::from(logit - best) / temperature));
             total

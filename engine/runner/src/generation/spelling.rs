@@ -34,9 +34,11 @@ pub(super) fn join(vocabulary: Vocabulary<'_>, ids: &[u32]) -> String {
 /// white space before a word. Where it differs in other ways, the result is an estimate.
 pub(super) fn set_offsets(vocabulary: Vocabulary<'_>, tokens: &mut [ScoredToken], text: &str) {
     let mut ends = text.char_indices().map(|(at, one)| at + one.len_utf8()).peekable();
-    let (mut rest, mut characters) = (text.as_bytes(), 0);
+    let mut rest = text.as_bytes();
+    let mut characters = 0;
     for ScoredToken { token, offset, .. } in tokens {
-        let (start, bytes) = (text.len() - rest.len(), vocabulary.bytes(token.id));
+        let start = text.len() - rest.len();
+        let bytes = vocabulary.bytes(token.id);
         characters += std::iter::from_fn(|| ends.next_if(|end| *end <= start)).count();
         *offset = count(characters);
         let skipped = if vocabulary.is_control(token.id) { 0 } else { bytes.len().min(rest.len()) };
@@ -101,7 +103,8 @@ pub(super) fn longest_tokens(
 }
 
 fn first_with_prefix(vocabulary: Vocabulary<'_>, prefix: &[u8]) -> Option<u32> {
-    let (mut low, mut high) = (0, vocabulary.sorted_len());
+    let mut low = 0;
+    let mut high = vocabulary.sorted_len();
     while low < high {
         let middle = low.midpoint(high);
         if vocabulary.bytes(vocabulary.sorted(middle)) < prefix {

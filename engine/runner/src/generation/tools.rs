@@ -98,7 +98,8 @@ fn after_or_instead_of_text(calls: Constraint, syntax: &CallSyntax) -> Constrain
 /// From the first call that is malformed or names an unknown function, all is text. Otherwise a string
 /// in the arguments of a call that was cut off could pass for another call.
 pub(super) fn split(syntax: &CallSyntax, tools: &Tools, text: &str) -> (String, Vec<Call>) {
-    let (mut around, mut calls) = (Vec::new(), Vec::new());
+    let mut around = Vec::new();
+    let mut calls = Vec::new();
     let mut rest = text.strip_prefix(LLAMA_CALL_TOKEN).unwrap_or(text);
     while let Some(at) = rest.find(syntax.marker())
         && let Some((found, after)) = group(syntax, tools, &rest[at..])

@@ -25,7 +25,8 @@ fn large_weights_run_within_the_memory_of_a_job() {
     drop((graph, raw));
     let result = outputs(&run(&file, &[floats(&[1, 4_096], &[1.0; 4_096])]));
     assert!(as_floats(&result[0]).iter().all(|value| *value == 2_048.0));
-    let (file_bytes, peak) = (file.len() as u64, peak_bytes());
+    let file_bytes = file.len() as u64;
+    let peak = peak_bytes();
     assert!(peak < 512 << 20, "peak of {} MiB", peak >> 20);
     assert!(peak > file_bytes, "the peak must include the model file");
 }

@@ -43,7 +43,8 @@ fn serve_task(
 
 /// Calls `load` with the request for the echo model.
 fn load_as_echo(model: &[u8], seal: impl FnOnce() -> io::Result<()>) -> io::Result<Vec<u8>> {
-    let (task, mut out) = (encode(&LoadRequest::of(&manifest_of(ECHO))), Vec::new());
+    let task = encode(&LoadRequest::of(&manifest_of(ECHO)));
+    let mut out = Vec::new();
     load(ENGINE_ONNX, file(&task), model, &mut out, seal).map(|()| out)
 }
 
@@ -76,8 +77,8 @@ fn a_damaged_or_unreadable_copy_gives_no_verdict() {
 #[test]
 fn a_trial_gives_the_result_and_the_fuel_of_a_runner() {
     for job in [Job::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]), crate::text::classify("a text")] {
-        let (trial, bundle) =
-            (Trial::load(job.model.clone(), &job.file[..]).unwrap(), job.bundle());
+        let trial = Trial::load(job.model.clone(), &job.file[..]).unwrap();
+        let bundle = job.bundle();
         let report = trial.perform(&RunnerTask::Run(Box::new(job.task(&bundle))), &bundle);
         assert_eq!(crate::support::error(&report), None);
         assert_eq!(report, job.run());

@@ -109,7 +109,8 @@ impl Toy {
     fn respond(&self, request: &Request, fuel: Fuel) -> Response {
         let file = [self.files.to_head(), self.graph.file()].concat();
         let mut job = Job::new((manifest_of(&file), file), std::slice::from_ref(request));
-        (job.model.card, job.requests[0].0.fuel) = (self.card.to_bytes(), fuel);
+        job.model.card = self.card.to_bytes();
+        job.requests[0].0.fuel = fuel;
         response(&job.run())
     }
 }
@@ -155,7 +156,8 @@ fn with_schema(schema: &str) -> Generation {
 /// The member, chosen value, allowed values and probability of each choice.
 fn choices(generated: &Generated) -> Vec<String> {
     let lines = generated.choices.iter().map(|one| {
-        let (chosen, allowed) = (&one.allowed[one.chosen as usize], one.allowed.join("|"));
+        let chosen = &one.allowed[one.chosen as usize];
+        let allowed = one.allowed.join("|");
         format!("{} {chosen} of {allowed} {:.2}", one.member, one.probability)
     });
     lines.collect()
@@ -340,7 +342,9 @@ fn a_list_or_object_that_had_to_be_empty_is_a_choice_of_one() {
 
 #[test]
 fn each_listed_value_of_a_schema_is_a_choice_and_a_forced_one_has_no_rival() {
-    let (start, middle, end) = (r#"{"why":"[\",","a/b":["#, r#"],"verdict":""#, r#"","fine":9}"#);
+    let start = r#"{"why":"[\",","a/b":["#;
+    let middle = r#"],"verdict":""#;
+    let end = r#"","fine":9}"#;
     let toy = Toy::new(&[
         ("^", start, 1.0),
         (start, "true", 0.6),
@@ -412,8 +416,9 @@ fn a_format_forges_neither_reasoning_nor_calls() {
 
 #[test]
 fn a_required_call_lists_the_choices_of_name_and_arguments() {
-    let (start, middle, end) =
-        ("<tool_call>\n{\"name\": \"", "\", \"arguments\": {\"x\":", "}}\n</tool_call>");
+    let start = "<tool_call>\n{\"name\": \"";
+    let middle = "\", \"arguments\": {\"x\":";
+    let end = "}}\n</tool_call>";
     let toy = Toy::new(&[
         ("^", start, 1.0),
         (start, "f", 0.7),
@@ -424,8 +429,8 @@ fn a_required_call_lists_the_choices_of_name_and_arguments() {
         (" true", end, 1.0),
         (end, END, 1.0),
     ]);
-    let (name, argument) =
-        ("/tool_calls/0/name f of f|g 0.70", "/tool_calls/0/arguments/x true of true|false 0.60");
+    let name = "/tool_calls/0/name f of f|g 0.70";
+    let argument = "/tool_calls/0/arguments/x true of true|false 0.60";
     for (generation, expected) in [
         (with_tools(ToolChoice::Auto), &[][..]),
         (one_of(&["No"], with_tools(ToolChoice::Auto)), &[name]),

@@ -15,9 +15,11 @@ const EXHAUSTED: RequestError = RequestError::FuelExhausted { needed: None };
 
 /// Checks that each response and its fuel are those of a job of its own, and returns the errors.
 pub(crate) fn assert_each_runs_alone(job: &Job) -> Vec<Option<RequestError>> {
-    let (together, setup) = (job.run(), fuel(&job.run_on(b"")));
+    let together = job.run();
+    let setup = fuel(&job.run_on(b""));
     let records = decode_output(together.result.blob()).unwrap();
-    let (mut errors, mut total) = (Vec::new(), setup);
+    let mut errors = Vec::new();
+    let mut total = setup;
     for (request, record) in job.requests.iter().zip(records) {
         let alone = Job { requests: vec![request.clone()], ..job.clone() }.run();
         assert_eq!(decode_output(alone.result.blob()).unwrap()[0].bytes, record.bytes);
@@ -111,7 +113,8 @@ fn a_request_that_lacks_fuel_only_because_of_its_job_gets_no_response() {
     let mut job = echo(4);
     let setup = opening_fuel(&job.file);
     let too_little = fuel(&job.run()) - setup - 1;
-    (job.requests[0].0.fuel, job.limits.fuel) = (Fuel(too_little), Fuel(setup + too_little));
+    job.requests[0].0.fuel = Fuel(too_little);
+    job.limits.fuel = Fuel(setup + too_little);
     assert_eq!(error(&job.run()), Some(EXHAUSTED));
     job.requests[0].0.fuel.0 += 1;
     assert_eq!(outcome(&job.run()), Outcome::FuelExhausted);

@@ -68,7 +68,8 @@ impl Job {
 
     /// Gives the job and its only request the same fuel, as clients do for tensors.
     pub(crate) fn with_fuel(mut self, fuel: u64) -> Self {
-        (self.limits.fuel, self.requests[0].0.fuel) = (Fuel(fuel), Fuel(fuel));
+        self.limits.fuel = Fuel(fuel);
+        self.requests[0].0.fuel = Fuel(fuel);
         self
     }
 

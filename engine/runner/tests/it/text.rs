@@ -131,7 +131,8 @@ fn a_limit_for_too_few_tokens_is_answered_before_the_graph_runs() {
 
 #[test]
 fn documents_are_ranked_each_by_itself() {
-    let (query, documents) = ("a long query".into(), ["b", "c", "b"].map(String::from));
+    let query = "a long query".into();
+    let documents = ["b", "c", "b"].map(String::from);
     let truncate = Some(Truncate { tokens: 7, side: Side::Right });
     let job = job_of(RequestBody::Reranking {
         query,
@@ -197,7 +198,8 @@ fn outputs_that_do_not_fit_the_card_are_an_error() {
 
 #[test]
 fn a_long_label_is_paid_for_at_every_token() {
-    let (text, aggregation) = ("x".repeat(32), Aggregation::None);
+    let text = "x".repeat(32);
+    let aggregation = Aggregation::None;
     let job = job_of(RequestBody::TokenClassification { text, aggregation, truncate: None });
     let mut job =
         with_card(job, |card| card.head.as_mut().unwrap().labels.fill("x".repeat(40_000)));

@@ -30,7 +30,8 @@ fn trace_of(samples: &[f32], output: &[u8]) -> Option<Trace> {
 fn the_trace_covers_inner_values_and_the_output_is_salted() {
     let report = job().run();
     assert_eq!(report.trace, trace_of(&[-1.0, -2.0, 1.0, 2.0], report.result.blob()));
-    let (bundle, blob) = (job().bundle(), report.result.blob());
+    let bundle = job().bundle();
+    let blob = report.result.blob();
     let record = decode_output(blob).unwrap()[0];
     assert_eq!(record, decode_input(&bundle).unwrap()[0].respond(&SECRET, &JOB, 0, record.bytes));
     assert_eq!(report.answer().unwrap().output_bytes as usize, blob.len());
@@ -42,7 +43,8 @@ fn a_seat_that_computes_64_of_16384_rows_and_copies_the_answer_has_no_valid_seal
     let run_rows = |rows: &[f32]| run(&model(), &[floats(&[rows.len() as u64], rows)]);
     let rows: Vec<f32> = (1..=16_384_u16).map(f32::from).collect();
     let sampled: Vec<f32> = rows.iter().copied().step_by(256).collect();
-    let (honest, lazy) = (run_rows(&rows), run_rows(&sampled));
+    let honest = run_rows(&rows);
+    let lazy = run_rows(&sampled);
     // The short run does give all samples of the long one.
     let samples = [sampled.iter().map(|x| -x).collect(), sampled].concat();
     assert_eq!(lazy.trace, trace_of(&samples, lazy.result.blob()));

@@ -59,7 +59,8 @@ impl<'a> Renderer<'a> {
             "sort" => self.sort(value, arguments.bind(["reverse", "case_sensitive", "attribute"])?),
             "unique" => {
                 let [exact, path] = arguments.bind(["case_sensitive", "attribute"])?;
-                let (mut keys, mut kept) = (Values::new(meter), Values::new(meter));
+                let mut keys = Values::new(meter);
+                let mut kept = Values::new(meter);
                 for item in value.items(meter)?.values.iter() {
                     let key = self.key(item, &exact, &path)?;
                     if self.position(&keys, 1, &key)?.is_none() {
@@ -176,7 +177,8 @@ impl<'a> Renderer<'a> {
     fn map(&mut self, items: &[Value<'a>], arguments: &Arguments<'a>) -> Result<Value<'a>> {
         let mut out = Values::new(self.meter);
         if let ([name, rest @ ..], []) = (&arguments.positional[..], &arguments.named[..]) {
-            let (name, rest) = (self.name(name)?, Arguments::new(self.meter, rest)?);
+            let name = self.name(name)?;
+            let rest = Arguments::new(self.meter, rest)?;
             // This would be a recursion that nothing counts.
             if name == "map" {
                 return Err(Stop::Failed);
@@ -232,9 +234,12 @@ impl<'a> Renderer<'a> {
         value: &Value<'a>,
         [reverse, exact, path]: [Value<'a>; 3],
     ) -> Result<Value<'a>> {
-        let (mut keys, mut sorted) = (Values::new(self.meter), Values::new(self.meter));
+        let mut keys = Values::new(self.meter);
+        let mut sorted = Values::new(self.meter);
         for item in value.items(self.meter)?.values.iter() {
-            let (key, mut low, mut high) = (self.key(item, &exact, &path)?, 0, keys.len());
+            let key = self.key(item, &exact, &path)?;
+            let mut low = 0;
+            let mut high = keys.len();
             while low < high {
                 self.meter.charge(50)?;
                 let middle = (low + high) / 2;

@@ -53,7 +53,8 @@ impl<'a> Renderer<'a> {
         text: &[Char],
         arguments: &Arguments<'a>,
     ) -> Result<Value<'a>> {
-        let (meter, mut out) = (self.meter, Chars::new(self.meter));
+        let meter = self.meter;
+        let mut out = Chars::new(self.meter);
         let end_for = |part: &[Char]| &text[text.len().saturating_sub(part.len())..];
         match (name, &arguments.positional[..]) {
             ("split" | "rsplit", _) => {
@@ -174,7 +175,8 @@ impl<'a> Renderer<'a> {
             let found = found.filter(|_| cuts != 0);
             parts.push(Value::copy_of(self.meter, &text[..found.unwrap_or(text.len())])?)?;
             let Some(at) = found else { return Value::list(parts) };
-            (text, cuts) = (&text[at + length..], cuts - 1);
+            text = &text[at + length..];
+            cuts = cuts - 1;
         }
     }
 
@@ -202,7 +204,8 @@ impl<'a> Renderer<'a> {
                     Char { origin: one.origin.min(DERIVED), ..one }
                 })?;
             }
-            (text, count) = (&text[at + old.len()..], count - 1);
+            text = &text[at + old.len()..];
+            count = count - 1;
         }
         out.append(text)
     }
@@ -214,7 +217,9 @@ impl<'a> Renderer<'a> {
         [open, close]: [char; 2],
         values: &[Value<'a>],
     ) -> Result<Value<'a>> {
-        let (mut out, mut text, mut values) = (Chars::new(self.meter), text.iter(), values.iter());
+        let mut out = Chars::new(self.meter);
+        let mut text = text.iter();
+        let mut values = values.iter();
         while let Some(&one) = text.next() {
             if one.value != open {
                 out.push(one)?;

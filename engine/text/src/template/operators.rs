@@ -30,7 +30,8 @@ impl<'a> Renderer<'a> {
                 Value::Bool(self.position(&right.items(self.meter)?.values, 1, left)?.is_some())
             }
             (Concat, ..) | (Add, Value::Text(_), Value::Text(_)) => {
-                let (left, right) = (left.to_text(self.meter)?, right.to_text(self.meter)?);
+                let left = left.to_text(self.meter)?;
+                let right = right.to_text(self.meter)?;
                 Value::text(repeated(&left, &right, 1)?)?
             }
             (Add, Value::List(left), Value::List(right)) => {
@@ -298,8 +299,9 @@ fn slice<'a, T: Clone, const BYTES: usize>(
         let at = if at < 0 && bound.is_given() { at + length } else { at };
         Ok(at.clamp(first.min(end), first.max(end)))
     };
-    let (mut at, stop, mut out) =
-        (resolve(start, first)?, resolve(stop, end)?, Buffer::new(items.meter));
+    let mut at = resolve(start, first)?;
+    let stop = resolve(stop, end)?;
+    let mut out = Buffer::new(items.meter);
     while if step > 0 { at < stop } else { at > stop } {
         out.push(items[usize::try_from(at).map_err(|_| Stop::Failed)?].clone())?;
         at += step;

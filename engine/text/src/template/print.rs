@@ -208,7 +208,8 @@ impl<'a> Renderer<'a> {
         };
         self.recognise(origin);
         self.meter.charge(100 * format.len())?;
-        let (mut out, mut format) = (Chars::new(self.meter), format.iter().peekable());
+        let mut out = Chars::new(self.meter);
+        let mut format = format.iter().peekable();
         while let Some(&one) = format.next() {
             if one.value != '%' {
                 out.push(one)?;

@@ -77,9 +77,11 @@ impl Prober<'_> {
 
     /// A template may reject some simple conversations on purpose, but may not fail on any.
     fn check_samples(&self) -> Result<String, String> {
-        let (system, user) = ((Role::System, "Be brief"), (Role::User, QUESTION));
+        let system = (Role::System, "Be brief");
+        let user = (Role::User, QUESTION);
         let assistant = (Role::Assistant, "Paris");
-        let (mut written, mut rejection) = (String::new(), None);
+        let mut written = String::new();
+        let mut rejection = None;
         for turns in [
             &[user][..],
             &[system, user],

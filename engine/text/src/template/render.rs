@@ -95,7 +95,8 @@ impl<'a> Renderer<'a> {
 
     fn scoped<T>(&mut self, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         self.meter.charge(NODE_FUEL)?;
-        let (start, outer) = (self.locals.len(), (self.frame, self.scope));
+        let start = self.locals.len();
+        let outer = (self.frame, self.scope);
         self.scope = Some(start);
         let result = body(self);
         self.locals.truncate(start);
@@ -265,8 +266,8 @@ impl<'a> Renderer<'a> {
                 self.attribute(&value, member.name)
             }
             Expr::GetItem(item) => {
-                let (value, key) =
-                    (self.evaluate(&item.expr)?, self.evaluate(&item.subscript_expr)?);
+                let value = self.evaluate(&item.expr)?;
+                let key = self.evaluate(&item.subscript_expr)?;
                 self.item(&value, &key)
             }
             Expr::Slice(slice) => {
@@ -295,12 +296,13 @@ impl<'a> Renderer<'a> {
                 false => self.evaluate_optional(&choice.false_expr),
             },
             Expr::Filter(filter) => {
-                let (value, arguments) =
-                    (self.evaluate_optional(&filter.expr)?, self.arguments(&filter.args)?);
+                let value = self.evaluate_optional(&filter.expr)?;
+                let arguments = self.arguments(&filter.args)?;
                 self.filter(filter.name, &value, &arguments)
             }
             Expr::Test(test) => {
-                let (value, arguments) = (self.evaluate(&test.expr)?, self.arguments(&test.args)?);
+                let value = self.evaluate(&test.expr)?;
+                let arguments = self.arguments(&test.args)?;
                 self.test(test.name, &value, &arguments.positional).map(Value::Bool)
             }
             Expr::Call(call) => self.call(call),
@@ -363,7 +365,8 @@ impl<'a> Renderer<'a> {
 
     fn call(&mut self, call: &'a Call<'a>) -> Result<Value<'a>> {
         if let Expr::GetAttr(method) = &call.expr {
-            let (value, arguments) = (self.evaluate(&method.expr)?, self.arguments(&call.args)?);
+            let value = self.evaluate(&method.expr)?;
+            let arguments = self.arguments(&call.args)?;
             return self.method(method.name, &value, &arguments);
         }
         match (self.evaluate(&call.expr)?, self.arguments(&call.args)?) {
@@ -422,8 +425,9 @@ impl<'a> Renderer<'a> {
                 let [first, second, step] = arguments.bind([""; 3])?;
                 let (start, stop) =
                     if second.is_defined() { (first, second) } else { (second, first) };
-                let (mut at, stop, step) =
-                    (start.integer_or(0)?, stop.integer_or(0)?, step.integer_or(1)?);
+                let mut at = start.integer_or(0)?;
+                let stop = stop.integer_or(0)?;
+                let step = step.integer_or(1)?;
                 while (stop - at) * step.signum() > 0 {
                     values.push(Value::Integer(at, OWN))?;
                     at += step;

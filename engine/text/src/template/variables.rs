@@ -13,7 +13,8 @@ use crate::row::invalid;
 
 fn parse_date(text: &str) -> Option<time::Date> {
     let number = |start, end| text.get(start..end)?.parse::<u8>().ok();
-    let (year, month) = (text.get(..4)?.parse().ok()?, number(5, 7)?.try_into().ok()?);
+    let year = text.get(..4)?.parse().ok()?;
+    let month = number(5, 7)?.try_into().ok()?;
     time::Date::from_calendar_date(year, month, number(8, 10)?)
         .ok()
         .filter(|date| date.to_string() == text)
@@ -27,7 +28,8 @@ impl<'a> Renderer<'a> {
         ending: Ending,
     ) -> Result<()> {
         let meter = self.meter;
-        let (mut messages, mut tools) = (Values::new(meter), Values::new(meter));
+        let mut messages = Values::new(meter);
+        let mut tools = Values::new(meter);
         let list = self.sources.add(None, Path("/prompt/chat/messages"))?;
         for (at, message) in chat.messages.iter().enumerate() {
             let source = self.sources.add(Some(list), Index(at))?;
@@ -79,8 +81,8 @@ impl<'a> Renderer<'a> {
         let name = self.string(source, "/name", message.name.as_ref())?;
         let reasoning =
             self.string(source, "/reasoning_content", message.reasoning_content.as_ref())?;
-        let (list, mut calls) =
-            (self.sources.add(Some(source), Path("/tool_calls"))?, Values::new(self.meter));
+        let list = self.sources.add(Some(source), Path("/tool_calls"))?;
+        let mut calls = Values::new(self.meter);
         for (at, call) in message.tool_calls.iter().enumerate() {
             let source = self.sources.add(Some(list), Index(at))?;
             calls.push(self.tool_call(source, call)?)?;
@@ -132,8 +134,8 @@ impl<'a> Renderer<'a> {
             self.equals(&kind, &Value::own(self.meter, "object")?)?;
         }
         let members = [("name", name), ("description", description), ("parameters", parameters)];
-        let (kind, function) =
-            (Value::own(self.meter, "function")?, Value::object(self.meter, &members)?);
+        let kind = Value::own(self.meter, "function")?;
+        let function = Value::object(self.meter, &members)?;
         Value::object(self.meter, &[("type", kind), ("function", function)])
     }
 
@@ -186,8 +188,8 @@ impl<'a> Renderer<'a> {
             }
             Json::String(text) => Value::text(self.traced(parent, segment, text, Kind::Setting)?),
             Json::Array(items) => {
-                let (source, mut values) =
-                    (self.sources.add(Some(parent), segment)?, Values::new(self.meter));
+                let source = self.sources.add(Some(parent), segment)?;
+                let mut values = Values::new(self.meter);
                 for (at, item) in items.iter().enumerate() {
                     values.push(self.json(source, Index(at), item, depth + 1)?)?;
                 }
@@ -224,7 +226,8 @@ impl<'a> Renderer<'a> {
         tools: &[Value<'a>],
         first: Role,
     ) -> Result<Values<'a>> {
-        let (mut turns, mut previous) = (Vec::<(Role, Chars<'a>, &Value<'a>)>::new(), None);
+        let mut turns = Vec::<(Role, Chars<'a>, &Value<'a>)>::new();
+        let mut previous = None;
         let none = Value::None;
         for (&Message { role, .. }, message) in chat.messages.iter().zip(messages) {
             let content = self.content_with_calls(role, message)?;
@@ -273,7 +276,8 @@ impl<'a> Renderer<'a> {
         self.attribute(message, "content")?.print(&mut text)?;
         text.write(if role == Role::Tool { "\n</tool_response>" } else { "" }, OWN)?;
         for call in self.attribute(message, "tool_calls")?.items(self.meter)?.values.iter() {
-            let (function, syntax) = (self.attribute(call, "function")?, CallSyntax::hermes());
+            let function = self.attribute(call, "function")?;
+            let syntax = CallSyntax::hermes();
             let gap = if text.is_empty() { "" } else { "\n" };
             text.write(&[gap, &syntax.start, &syntax.before_name].concat(), OWN)?;
             self.attribute(&function, "name")?.print(&mut text)?;

@@ -299,12 +299,14 @@ impl ModelFile {
 
     /// The pieces by their ids, and their trie.
     fn write_pieces(&self, image: &mut Vec<u8>) -> Result<(Vec<Entry<'_>>, Table)> {
-        let (count, has_scores) = (self.vocab.ends.len(), self.kind() == "Unigram");
+        let count = self.vocab.ends.len();
+        let has_scores = self.kind() == "Unigram";
         if !(1..=TOKENS_MAX).contains(&count) || self.vocab.numbers.len() != count {
             return Err(format!("it must have 1 to {TOKENS_MAX} tokens, each with an id or score"));
         }
         let ids_max = TOKENS_MAX.min(count + UNUSED_IDS_MAX);
-        let (mut entries, mut keys) = (vec![Entry::default(); count], Vec::with_capacity(count));
+        let mut entries = vec![Entry::default(); count];
+        let mut keys = Vec::with_capacity(count);
         for (at, &number) in self.vocab.numbers.iter().enumerate() {
             #[expect(
                 clippy::cast_possible_truncation,
@@ -364,7 +366,8 @@ impl ModelFile {
         });
         let is_control = Vec::from_iter(entries.iter().map(|entry| u8::from(entry.is_control)));
         let is_control = Table::write_bytes(image, &is_control);
-        let (prefix, suffix) = (self.prefix().to_owned(), self.suffix().to_owned());
+        let prefix = self.prefix().to_owned();
+        let suffix = self.suffix().to_owned();
         Ok(Model { algorithm, pieces, is_control, unknown, prefix, suffix, byte_fallback })
     }
 
@@ -374,15 +377,16 @@ impl ModelFile {
         entries: &[Entry<'_>],
         image: &mut Vec<u8>,
     ) -> Result<Bpe> {
-        let (list, trie) =
-            (self.merges.as_ref().ok_or("BPE has no merges")?, Trie(pieces.numbers(image)));
+        let list = self.merges.as_ref().ok_or("BPE has no merges")?;
+        let trie = Trie(pieces.numbers(image));
         let ids_of = |(left, right): (&str, &str)| {
             let node = trie.descend(Trie::ROOT, left.as_bytes())?;
             let joined = trie.descend(node, right.as_bytes().get(self.prefix().len()..)?)?;
             Some([trie.value(node)?, trie.get(right)?, trie.value(joined)?])
         };
         // A merge is two strings, or in older files one string with a space.
-        let (has_pairs, mut merges) = (list.lists > 1, Vec::new());
+        let has_pairs = list.lists > 1;
+        let mut merges = Vec::new();
         for rank in 0..list.ends.len() >> u8::from(has_pairs) {
             let pair = match has_pairs {
                 true => Some((list.string(2 * rank), list.string(2 * rank + 1))),
@@ -399,7 +403,9 @@ impl ModelFile {
         }
         // A search finds the last of equal pairs, which is the one that counts in `tokenizers`.
         merges.sort_unstable();
-        let (mut starts, mut right_ids, mut results) = (Vec::new(), Vec::new(), Vec::new());
+        let mut starts = Vec::new();
+        let mut right_ids = Vec::new();
+        let mut results = Vec::new();
         for merge in merges {
             let part = |shift: u32| ((merge >> shift) & 0xffff_ffff) as u32;
             starts.resize(part(96) as usize + 1, narrow(right_ids.len()));

@@ -99,7 +99,8 @@ impl Encoding<'_> {
     fn emit_bytes(&mut self, model: &Model, spelled: &str, text: &[Unit]) -> Result<bool> {
         let Some(table) = model.byte_fallback else { return Ok(false) };
         self.meter.charge(20 * spelled.len())?;
-        let (table, first) = (table.numbers(self.image), self.tokens.len());
+        let table = table.numbers(self.image);
+        let first = self.tokens.len();
         for id in spelled.bytes().map(|byte| table.at(byte.into())) {
             if id == NONE {
                 self.tokens.truncate(first);
@@ -136,14 +137,17 @@ impl Encoding<'_> {
     }
 
     fn word_piece(&mut self, model: &Model, word: &[Unit]) -> Result<()> {
-        let (first, mut prefix, mut rest) = (self.tokens.len(), "", word);
+        let first = self.tokens.len();
+        let mut prefix = "";
+        let mut rest = word;
         while !rest.is_empty() {
             let Some((length, id)) = self.longest_piece(model, prefix, rest)? else {
                 self.tokens.truncate(first);
                 return self.emit(model, None, word);
             };
             self.emit(model, Some(id), &rest[..length])?;
-            (prefix, rest) = (&model.prefix, &rest[length..]);
+            prefix = &model.prefix;
+            rest = &rest[length..];
         }
         Ok(())
     }
@@ -152,7 +156,8 @@ impl Encoding<'_> {
     /// past fallback bytes, and a model without one drops the character.
     fn emit_characters(&mut self, model: &Model, bpe: &Bpe, word: &[Unit]) -> Result<()> {
         let trie = Trie(model.pieces.numbers(self.image));
-        let (mut piece, mut waiting) = (String::new(), None::<Token>);
+        let mut piece = String::new();
+        let mut waiting = None::<Token>;
         for (at, &unit) in word.iter().enumerate() {
             piece.clear();
             piece.push_str(if at > 0 { &model.prefix } else { "" });
@@ -179,30 +184,34 @@ impl Encoding<'_> {
 
     /// Merges the tokens from `first` on: the pair with the lowest rank first, and of those the leftmost.
     fn merge(&mut self, bpe: &Bpe, first: usize) -> Result<()> {
-        let (meter, count) = (self.meter, self.tokens.len() - first);
+        let meter = self.meter;
+        let count = self.tokens.len() - first;
         if count < 2 {
             return Ok(());
         }
         let starts = bpe.starts.numbers(self.image);
-        let (right_ids, results) =
-            (bpe.right_ids.numbers(self.image), bpe.results.numbers(self.image));
+        let right_ids = bpe.right_ids.numbers(self.image);
+        let results = bpe.results.numbers(self.image);
         // A candidate is its rank, its position and its new id in one number, which compares fast.
         let candidate = |tokens: &[Token], left: u32, right: u32| {
-            let (id, right_id) = (tokens.get(left as usize)?.id, tokens.get(right as usize)?.id);
-            let (low, high) =
-                (starts.at(id as usize) as usize, starts.at(id as usize + 1) as usize);
+            let id = tokens.get(left as usize)?.id;
+            let right_id = tokens.get(right as usize)?.id;
+            let low = starts.at(id as usize) as usize;
+            let high = starts.at(id as usize + 1) as usize;
             let end = right_ids.first_above(low, high, right_id);
             if end == low || right_ids.at(end - 1) != right_id {
                 return None;
             }
-            let (rank, new_id) = (results.at(2 * end - 2), results.at(2 * end - 1));
+            let rank = results.at(2 * end - 2);
+            let new_id = results.at(2 * end - 1);
             Some(u128::from(rank) << 64 | u128::from(left) << 32 | u128::from(new_id))
         };
         let low_bits = |number: u128| (number & 0xffff_ffff) as u32;
         // The previous and the next token. Each merge takes one candidate, and adds at most two.
         let mut links = Buffer::<[u32; 2], 8>::with_capacity(meter, count)?;
         meter.allocate(32 * count)?;
-        let (mut heap, tokens) = (BinaryHeap::with_capacity(2 * count), &mut self.tokens[first..]);
+        let mut heap = BinaryHeap::with_capacity(2 * count);
+        let tokens = &mut self.tokens[first..];
         for at in 0..narrow(count) {
             meter.charge(100)?;
             links.push([at.wrapping_sub(1), at + 1])?;
@@ -212,14 +221,16 @@ impl Encoding<'_> {
         }
         while let Some(Reverse(best)) = heap.pop() {
             meter.charge(100 + 25 * count.ilog2() as usize)?;
-            let (at, id) = (low_bits(best >> 32), low_bits(best));
+            let at = low_bits(best >> 32);
+            let id = low_bits(best);
             let [previous, right] = links[at as usize];
             if candidate(tokens, at, right).map(low_bits) != Some(id) {
                 continue;
             }
             meter.charge(200)?;
             let next = std::mem::replace(&mut links[right as usize][1], NONE);
-            let (one, other) = (tokens[at as usize], tokens[right as usize]);
+            let one = tokens[at as usize];
+            let other = tokens[right as usize];
             tokens[at as usize] =
                 Token { id, start: one.start.min(other.start), end: one.end.max(other.end) };
             links[at as usize][1] = next;
@@ -233,10 +244,12 @@ impl Encoding<'_> {
             }
         }
         meter.free(32 * count);
-        let (mut at, mut kept) = (0, 0);
+        let mut at = 0;
+        let mut kept = 0;
         while at < count {
             tokens[kept] = tokens[at];
-            (at, kept) = (links[at][1] as usize, kept + 1);
+            at = links[at][1] as usize;
+            kept = kept + 1;
         }
         self.tokens.truncate(first + kept);
         Ok(())
@@ -251,12 +264,13 @@ impl Encoding<'_> {
         word: &[Unit],
     ) -> Result<()> {
         let trie = Trie(model.pieces.numbers(self.image));
-        let (scores, unknown) =
-            (scores.bytes(self.image).as_chunks().0, model.unknown.unwrap_or(NONE));
+        let scores = scores.bytes(self.image).as_chunks().0;
+        let unknown = model.unknown.unwrap_or(NONE);
         let unreached = Path { score: 0.0, start: NONE, id: NONE };
         let mut best = Buffer::<_, 16>::filled(self.meter, unreached, word.len() + 1)?;
         for start in 0..word.len() {
-            let (mut node, mut end) = (Some(Trie::ROOT), start);
+            let mut node = Some(Trie::ROOT);
+            let mut end = start;
             while let Some(parent) = node
                 && end < word.len()
             {
@@ -274,9 +288,11 @@ impl Encoding<'_> {
                 }
             }
         }
-        let (mut pieces, mut end) = (Buffer::<_, 24>::new(self.meter), word.len());
+        let mut pieces = Buffer::<_, 24>::new(self.meter);
+        let mut end = word.len();
         while end > 0 {
-            let (mut start, id) = (best[end].start as usize, best[end].id);
+            let mut start = best[end].start as usize;
+            let id = best[end].id;
             while id == unknown && start > 0 && best[start].id == unknown {
                 start = best[start].start as usize;
             }

@@ -168,14 +168,19 @@ fn write_class(class: &ClassUnicode, image: &mut Vec<u8>) -> Table {
 impl<'a> Encoding<'a> {
     /// The leftmost matches that do not overlap.
     pub(super) fn find(&self, pattern: &Pattern, text: &[Unit]) -> Result<Ranges<'a>> {
-        let (mut found, mut forks) = (Ranges::new(self.meter), Ranges::new(self.meter));
-        let (program, mut start, mut at, mut next) = (&pattern.0[..], 0, 0, 0);
+        let mut found = Ranges::new(self.meter);
+        let mut forks = Ranges::new(self.meter);
+        let program = &pattern.0[..];
+        let mut start = 0;
+        let mut at = 0;
+        let mut next = 0;
         while start < text.len() {
             self.meter.charge(15)?;
             if next == program.len() {
                 found.push([narrow(start), narrow(at)])?;
                 forks.truncate(0);
-                (start, next) = (at, 0);
+                start = at;
+                next = 0;
                 continue;
             }
             next += 1;
@@ -202,10 +207,12 @@ impl<'a> Encoding<'a> {
                 continue;
             }
             if let Some([other, position]) = forks.pop() {
-                (next, at) = (other as usize, position as usize);
+                next = other as usize;
+                at = position as usize;
             } else {
                 start += 1;
-                (next, at) = (0, start);
+                next = 0;
+                at = start;
             }
         }
         Ok(found)

@@ -252,7 +252,8 @@ impl<'a> Encoding<'a> {
     }
 
     fn rewrite_character(&mut self, step: &Step, unit: Unit, out: &mut Units<'_>) -> Result<()> {
-        let (value, with) = (unit.value, |value| Unit { value, ..unit });
+        let value = unit.value;
+        let with = |value| Unit { value, ..unit };
         self.meter.charge(if value.is_ascii() { 15 } else { 80 })?;
         match step {
             Step::Clean if is_unprintable(value) => self.lose(&[unit], Removed),
@@ -316,7 +317,8 @@ impl<'a> Encoding<'a> {
     /// The canonical composition of annex 15, except that a caller's mark cannot change the template's
     /// text: U+0338 would turn the `>` of a control token into `≯`.
     fn compose(&self, text: &[Unit], out: &mut Units<'_>) -> Result<()> {
-        let (mut starter, mut last_class) = (None::<usize>, 0);
+        let mut starter = None::<usize>;
+        let mut last_class = 0;
         for &unit in text {
             self.meter.charge(if unit.value.is_ascii() { 15 } else { 80 })?;
             let class = combining_class(unit.value);
@@ -375,7 +377,8 @@ impl<'a> Encoding<'a> {
         let read =
             |at: usize| if at < trie.len() { Ok(trie.at(at) as usize) } else { Err(Stop::Failed) };
         let offset = |entry: usize| (entry >> 10) << if entry & 0x200 == 0 { 0 } else { 8 };
-        let (mut node, mut entry) = (offset(read(0)?), 0);
+        let mut node = offset(read(0)?);
+        let mut entry = 0;
         for (at, unit) in key.iter().enumerate() {
             for &byte in unit.value.encode_utf8(&mut [0; 4]).as_bytes() {
                 entry = read(node ^ usize::from(byte))?;
@@ -403,9 +406,12 @@ impl<'a> Encoding<'a> {
 
     pub(super) fn split(&mut self, split: &Split, text: &[Unit]) -> Result<Ranges<'a>> {
         let matches = self.find(&split.pattern, text)?;
-        let (mut words, mut start, mut follows_delimiter) = (Ranges::new(self.meter), 0, false);
+        let mut words = Ranges::new(self.meter);
+        let mut start = 0;
+        let mut follows_delimiter = false;
         // The parts of the text take turns: one between matches, which may be empty, and then a match.
-        let (ends, mut part) = (matches.as_flattened(), 0);
+        let ends = matches.as_flattened();
+        let mut part = 0;
         while part <= ends.len() {
             self.meter.charge(20)?;
             let end = if part < ends.len() { ends[part] } else { narrow(text.len()) };
@@ -427,7 +433,8 @@ impl<'a> Encoding<'a> {
                 }
                 _ => words.push([start, end])?,
             }
-            (start, follows_delimiter) = (end, is_delimiter);
+            start = end;
+            follows_delimiter = is_delimiter;
         }
         Ok(words)
     }

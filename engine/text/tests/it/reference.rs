@@ -25,7 +25,8 @@ fn random_tokenizers_give_the_ids_of_the_reference() {
     let mut differences = Vec::new();
     for seed in 0..std::env::var("TEXT_SEEDS").map_or(300, |count| count.parse().unwrap()) {
         let case = Case::ordinary(seed);
-        let (text, reference) = (open(&case.files), reference_of(&case));
+        let text = open(&case.files);
+        let reference = reference_of(&case);
         let whole = Tokenizer::from_bytes(&case.files.tokenizer).unwrap();
         let all = Vec::from_iter(case.texts.iter().map(String::as_str));
         for texts in all.chunks(1).chain([&all[..2]]) {
@@ -55,18 +56,20 @@ fn random_tokenizers_give_the_ids_of_the_reference() {
 
 #[test]
 fn offsets_and_words_are_those_of_the_reference() {
-    let (source, mut compared) = ("abc a. 1 b", 0);
+    let source = "abc a. 1 b";
+    let mut compared = 0;
     for seed in 0..100 {
         let case = Case::ordinary(seed);
-        let (text, reference) = (open(&case.files), reference_of(&case));
+        let text = open(&case.files);
+        let reference = reference_of(&case);
         let row = encode(&text, &[source], case.limit).unwrap();
         let has_suffix = reference.to_string(false).unwrap().contains("BPEDecoder");
         // The offsets of the reference slip after a character that BPE lacks.
         if !row.usage.unread.is_empty() || has_suffix {
             continue;
         }
-        let (spans, expected) =
-            (text.spans(source, &row), reference.encode_char_offsets(source, true).unwrap());
+        let spans = text.spans(source, &row);
+        let expected = reference.encode_char_offsets(source, true).unwrap();
         for span in &spans {
             assert_eq!(
                 (span.characters.start, span.characters.end),
@@ -87,7 +90,8 @@ fn offsets_and_words_are_those_of_the_reference() {
 #[test]
 fn each_token_has_the_text_that_the_decoder_gives() {
     for case in (0..40).map(Case::ordinary) {
-        let (vocabulary, reference) = (open(&case.files).vocabulary(), reference_of(&case));
+        let vocabulary = open(&case.files).vocabulary();
+        let reference = reference_of(&case);
         let letter = reference.token_to_id("a").unwrap();
         for id in (0..vocabulary.len() - 2).filter(|id| !vocabulary.is_control(*id)) {
             let piece = reference.id_to_token(id).unwrap();

@@ -133,7 +133,8 @@ fn the_syntax_of_calls_is_what_the_template_writes() {
     };
     let list = r#"{{ '[CALLS] [' if loop.first }}{{ (call.function | tojson)[:-1] }}, "id": "{{ call.id }}"}
         {{- ']' if loop.last else ', ' }}"#;
-    let (syntax, call) = (syntax_of(list).unwrap(), r#"{"name": "f", "arguments": {}}"#);
+    let syntax = syntax_of(list).unwrap();
+    let call = r#"{"name": "f", "arguments": {}}"#;
     assert_eq!(syntax.write(&[("f", "{}"); 2]), format!("[CALLS] [{call}, {call}]"));
     assert_eq!((syntax.marker(), &*syntax.tokens[&256]), ("[CALLS]", "[CALLS]"));
 

@@ -71,7 +71,8 @@ mod tests {
             |links| links.update(&BTreeSet::new(), Duration::ZERO),
         ];
         for fail in failures {
-            let (mut links, node) = (DirectLinks::default(), PeerId::random());
+            let mut links = DirectLinks::default();
+            let node = PeerId::random();
             let connected = BTreeSet::from([node]);
             fail(&mut links);
             links.on_delivery(ValidatorId::ZERO, node);

@@ -17,7 +17,8 @@ use crate::fixture::{BLOCK, CHAIN, OTHER_CHAIN, Signer, assert_refused, prevote,
 #[test]
 fn nil_and_a_block_at_one_step_get_one_signature() {
     let (signer, key) = Signer::started();
-    let (mut one, mut other) = (signer.client("first"), signer.client("first"));
+    let mut one = signer.client("first");
+    let mut other = signer.client("first");
     for (height, first, second) in [(1, None, Some(BLOCK)), (2, Some(BLOCK), None)] {
         one.sign(CHAIN, prevote(key, height, first)).unwrap();
         assert_refused(one.sign(CHAIN, prevote(key, height, second)), "already signed");
@@ -35,7 +36,9 @@ fn nil_and_a_block_at_one_step_get_one_signature() {
 #[test]
 fn the_first_proposal_is_signed_on_a_new_chain_and_on_its_successor() {
     let (mut signer, key) = Signer::started();
-    let (height, round, body) = (Height(1), Round::ZERO, BodyPlace::Inline);
+    let height = Height(1);
+    let round = Round::ZERO;
+    let body = BodyPlace::Inline;
     let proposal = Signable::Proposal(Proposal {
         height,
         round,
@@ -75,7 +78,8 @@ fn a_late_request_is_refused_and_the_connection_stays() {
 #[test]
 fn a_second_node_is_silent_until_the_next_height() {
     let (mut signer, key) = Signer::started();
-    let (mut first, mut second) = (signer.client("first"), signer.client("second"));
+    let mut first = signer.client("first");
+    let mut second = signer.client("second");
     first.sign(CHAIN, vote(key, Precommit, (1, 0), Some(BLOCK))).unwrap();
     signer.restart();
     assert_refused(second.sign(CHAIN, vote(key, Prevote, (1, 1), None)), "another node");
@@ -86,12 +90,14 @@ fn a_second_node_is_silent_until_the_next_height() {
 #[test]
 fn hostile_requests_leave_the_watermark_unchanged() {
     let (signer, key) = Signer::started();
-    let (mut node, message) = (signer.client("first"), prevote(key, 5, None));
+    let mut node = signer.client("first");
+    let message = prevote(key, 5, None);
     assert_refused(node.sign(OTHER_CHAIN, message), "it serves chain");
     assert_refused(node.sign(CHAIN, prevote(key, 1 << 63, None)), "too far ahead");
     assert_refused(signer.client("unknown").sign(CHAIN, message), "does not accept this node");
 
-    let (address, own) = (signer.address, signer.tls_key("first"));
+    let address = signer.address;
+    let own = signer.tls_key("first");
     let mut deceived = Client::new(Endpoint { address, identity: own.identity() }, &own).unwrap();
     assert_refused(deceived.sign(CHAIN, message), "another identity");
 
@@ -113,7 +119,8 @@ fn a_watermark_that_a_thief_has_moved_leads_to_a_new_home_and_key() {
         assert!(text.contains("new signer home and key") && !text.contains("--lower"), "{text}");
     };
     let (mut signer, key) = Signer::started();
-    let (mut thief, mut node) = (signer.client("first"), signer.client("first"));
+    let mut thief = signer.client("first");
+    let mut node = signer.client("first");
     for stolen in [(5, Round::MAX.0), (8_000, 0), (9_000, Round::MAX.0)] {
         thief.sign(CHAIN, vote(key, Precommit, stolen, None)).unwrap();
         assert_remedy(&node.sign(CHAIN, prevote(key, 5, None)).unwrap_err().hint);
@@ -132,8 +139,8 @@ fn a_watermark_that_a_thief_has_moved_leads_to_a_new_home_and_key() {
 #[test]
 fn without_a_chain_only_possession_is_proven() {
     let (mut signer, key) = Signer::started();
-    let (mut node, proof) =
-        (signer.client("first"), Signable::Possession { key, operator: key.address(), nonce: 0 });
+    let mut node = signer.client("first");
+    let proof = Signable::Possession { key, operator: key.address(), nonce: 0 };
     assert_refused(node.sign(OTHER_CHAIN, proof), "it serves chain");
     signer.configure(None);
     signer.restart();

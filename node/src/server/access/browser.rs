@@ -44,7 +44,8 @@ pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Re
 /// Requires exactly one `Content-Type` header, with one of the [`PREFLIGHTED_TYPES`].
 pub(crate) fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
     let mut values = headers.get_all(CONTENT_TYPE).iter();
-    let (first, second) = (values.next(), values.next());
+    let first = values.next();
+    let second = values.next();
     let text = first.map_or("", |value| value.to_str().unwrap_or("?"));
     let media_type = text.split(';').next().unwrap_or_default().trim();
     let is_preflighted = PREFLIGHTED_TYPES.iter().any(|name| name.eq_ignore_ascii_case(media_type));

@@ -76,7 +76,8 @@ fn list_txs(
     after: Option<TxId>,
     limit: usize,
 ) -> Result<AccountTransactionList, Problem> {
-    let (history, index) = (&shared.history, shared.history.index());
+    let history = &shared.history;
+    let index = shared.history.index();
     history.check_indexed()?;
     let before = match after {
         Some(id) => {
@@ -93,7 +94,8 @@ fn list_txs(
     positions.retain(|tx| tx.height >= first_height);
     let mut has_more = positions.len() > limit;
     positions.truncate(limit);
-    let (mut rows, mut bytes_read) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut bytes_read = 0;
     for in_block in positions.chunk_by(|a, b| a.height == b.height) {
         let stored = in_block.first().and_then(|tx| history.block(tx.height));
         // The page ends early at the byte limit, or at a damaged block that peers must send again.
@@ -131,7 +133,8 @@ fn describe(
     bytes: &[u8],
 ) -> Result<AccountTransaction, Problem> {
     let signed = decode_tx(bytes)?;
-    let (id, tx) = (signed.tx_id(&shared.chain.id), &signed.message);
+    let id = signed.tx_id(&shared.chain.id);
+    let tx = &signed.message;
     let included = shared.history.index().tx(&id).map_err(index_problem)?;
     let error = included.and_then(|tx| tx.failure).map(|failure| ErrorCode::parse(&failure.code));
     let is_wallet = tx.key_kind == KeyKind::Wallet;

@@ -25,7 +25,9 @@ pub(crate) fn checkpoint(
     _: &ApiRequest,
 ) -> Result<AuditCheckpoint, Problem> {
     let anchor = shared.node.storage().audit_anchor();
-    let (records, root, gaps) = (anchor.size, anchor.root, shared.node.audit_gaps());
+    let records = anchor.size;
+    let root = anchor.root;
+    let gaps = shared.node.audit_gaps();
     Ok(AuditCheckpoint { schema: AuditCheckpointSchema, records, root, gaps })
 }
 
@@ -73,7 +75,8 @@ pub(crate) async fn records(
         false => 0,
     };
     let limit = request.page_limit()?;
-    let (dir, chain) = (log_dir(&shared), shared.chain.id);
+    let dir = log_dir(&shared);
+    let chain = shared.chain.id;
     let page = run_blocking(move || read::records(&dir, chain, from, limit + 1)).await;
     let mut page = page.map_err(unreadable)?;
     let has_more = page.len() > limit;
@@ -96,7 +99,8 @@ pub(crate) async fn proof(
         return Err(Problem::new(ErrorCode::ApiBadRequest, "?record=INDEX is missing"));
     }
     let index = request.query_number("record", 0)?;
-    let (dir, chain) = (log_dir(&shared), shared.chain.id);
+    let dir = log_dir(&shared);
+    let chain = shared.chain.id;
     let found = run_blocking(move || read::prove(&dir, chain, index)).await;
     let unknown = || Problem::new(ErrorCode::AuditUnknown, format!("?record={index}"));
     let RecordProof { record, checkpoint, path } =

@@ -55,7 +55,8 @@ fn sender(shared: &ApiState, request: &ApiRequest) -> Result<Sender, Problem> {
 /// `PUT /v1/blobs/{sha256}`: stores one chunk.
 pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::ApiBadRequest)?;
-    let (sender, bytes) = (sender(&shared, &request)?, request.body);
+    let sender = sender(&shared, &request)?;
+    let bytes = request.body;
     // A proposal can change the limits from which the quota follows.
     let quota = upload_quota_bytes(shared.snapshot().state.params());
     let blobs = shared.node.storage().blobs().clone();
@@ -90,7 +91,8 @@ pub(crate) async fn manifest(
     shared: Arc<ApiState>,
     request: ApiRequest,
 ) -> Result<ManifestResult, Problem> {
-    let (sender, bytes) = (sender(&shared, &request)?, request.body);
+    let sender = sender(&shared, &request)?;
+    let bytes = request.body;
     let put = run_blocking(move || shared.node.storage().blobs().upload_manifest(sender, &bytes));
     let unfinished = |_| Problem::new(ErrorCode::BlobAssembling, "the file is being verified");
     let outcome = tokio::time::timeout(ASSEMBLY_WAIT, put).await.map_err(unfinished)?;

@@ -67,7 +67,8 @@ fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Proble
         return Ok(Height(height));
     }
     let range = IdRange::parse(text, ErrorCode::BlockUnknown)?;
-    let (first, last) = (BlockId(range.first), BlockId(range.last));
+    let first = BlockId(range.first);
+    let last = BlockId(range.last);
     let index = shared.history.index();
     // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
     let matches = index.blocks_between(&first, &last, LISTED_MAX + 1).map_err(index_problem)?;

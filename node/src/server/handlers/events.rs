@@ -241,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_client_gets_only_the_events_of_its_jobs() {
-        let (blocks, cache) = ([block(1, 2), block(2, 1)], FrameCache::default());
+        let blocks = [block(1, 2), block(2, 1)];
+        let cache = FrameCache::default();
         let mut filter = Filter { client: Some(Address([2; 20])), domains: None };
         let mut next = EventId { index: 2, ..START };
         assert_eq!(ids(&encode_part(&blocks, &mut next, &filter, &cache)), ["1-4", "2-1"]);
@@ -252,8 +253,10 @@ mod tests {
 
     #[test]
     fn a_large_block_is_sent_in_parts_without_loss() {
-        let (blocks, cache) = ([block(1, 400)], FrameCache::default());
-        let (mut next, mut parts) = (START, Vec::new());
+        let blocks = [block(1, 400)];
+        let cache = FrameCache::default();
+        let mut next = START;
+        let mut parts = Vec::new();
         while next.height == START.height {
             parts.push(encode_part(&blocks, &mut next, &Filter::default(), &cache));
         }

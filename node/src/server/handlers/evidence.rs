@@ -61,7 +61,8 @@ pub(crate) async fn raw(
     request: ApiRequest,
 ) -> Result<EvidenceMessages, Problem> {
     let found = find_evidence(&shared, &request)?;
-    let (id, history) = (found.id, shared.history.clone());
+    let id = found.id;
+    let history = shared.history.clone();
     let messages = run_blocking(move || history.evidence_messages(&found)).await;
     let missing = || Problem::new(ErrorCode::BlobMissing, format!("the messages of evidence {id}"));
     let SubmitEvidence { kind, a, b } = messages.ok_or_else(missing)?;

@@ -33,7 +33,8 @@ impl ApiState {
     }
 
     pub(crate) fn governance_status(&self, snapshot: &ChainSnapshot) -> GovernanceStatus {
-        let (state, own) = (&snapshot.state, self.registered_validator(snapshot));
+        let state = &snapshot.state;
+        let own = self.registered_validator(snapshot);
         let upgrade = state.coming_upgrade();
         GovernanceStatus {
             protocol: state.protocol(),
@@ -84,7 +85,8 @@ pub(crate) fn proposal(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
 ) -> Result<ProposalDetails, Problem> {
-    let (state, id) = (&shared.snapshot().state, request.parse_param(0, ErrorCode::GovUnknown)?);
+    let state = &shared.snapshot().state;
+    let id = request.parse_param(0, ErrorCode::GovUnknown)?;
     let row = state.proposals.get(&id).ok_or_else(|| Problem::new(ErrorCode::GovUnknown, id))?;
     let voters =
         row.voters.iter().map(|&palisade_ledger::governance::Voter { validator, power, yes }| {

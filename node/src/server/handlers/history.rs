@@ -25,7 +25,8 @@ pub(crate) async fn path(
     shared: Arc<ApiState>,
     request: ApiRequest,
 ) -> Result<HistoryPathResponse, Problem> {
-    let (index, size) = (request.required_number("index")?, request.required_number("size")?);
+    let index = request.required_number("index")?;
+    let size = request.required_number("size")?;
     if index >= size {
         let text = format!("?index={index} must be below ?size={size}");
         return Err(Problem::new(ErrorCode::ApiBadRequest, text));

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn the_header_must_be_a_grant_for_the_job_of_the_path() {
-        let (key, job) = (SecretKey::from_bytes(&[1; 32]).unwrap(), JobId(Digest([1; 32])));
+        let key = SecretKey::from_bytes(&[1; 32]).unwrap();
+        let job = JobId(Digest([1; 32]));
         let grant = OutputGrant::sign(&ChainId::ZERO, job, TimeMs(1), &key);
         let header = hex::encode(encode(&grant));
         let parse = |header, job| parse_grant(header, &job).map_err(|problem| problem.code);

@@ -20,7 +20,8 @@ pub(crate) fn estimate(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<J
     let params = state.params();
     let body = request.json()?;
     let spec = spec_of(&body, params)?;
-    let (work, lane) = (params.work_of(&spec), params.lane_of(&spec));
+    let work = params.work_of(&spec);
+    let lane = params.lane_of(&spec);
     let full_load = load_work(body.model_bytes);
     let load =
         body.model_root.map_or(full_load, |root| state.load_of(lane, &root, body.model_bytes));

@@ -53,7 +53,8 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<J
     let after = after
         .transpose()
         .map_err(|_| Problem::new(ErrorCode::ApiBadRequest, "?after is not a job id"))?;
-    let (limit, wanted) = (request.page_limit()?, status_filter(&request)?);
+    let limit = request.page_limit()?;
+    let wanted = status_filter(&request)?;
     let searched = if wanted.is_some() { SEARCHED_JOBS_MAX } else { limit };
     run_blocking(move || {
         let index = shared.history.index();
@@ -65,7 +66,8 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<J
             let in_state = state.jobs.get(id).map(|head| head.outcome());
             Some(JobStatus::of_outcome(in_state.or_else(|| shared.history.job_outcome(id))?).0)
         };
-        let (mut jobs, mut last) = (Vec::new(), None);
+        let mut jobs = Vec::new();
+        let mut last = None;
         for id in ids.iter().take(searched) {
             last = Some(id);
             if wanted.is_none() || status(id) == wanted {
@@ -87,7 +89,8 @@ async fn find_job_id(shared: &Arc<ApiState>, text: &str) -> Result<JobId, Proble
     if range.is_single() {
         return Ok(JobId(range.first));
     }
-    let (first, last) = (JobId(range.first), JobId(range.last));
+    let first = JobId(range.first);
+    let last = JobId(range.last);
     // The extra match lets the error for an ambiguous prefix say that its list is incomplete.
     let history = shared.history.clone();
     let search = move || history.index().jobs_between(&first, &last, LISTED_MAX + 1);

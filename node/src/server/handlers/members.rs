@@ -72,7 +72,8 @@ pub(crate) fn listings(
     let from = request.query.get("from").map(|text| text.parse::<ListingName>()).transpose();
     let from =
         from.map_err(|error| Problem::new(ErrorCode::ListingUnknown, format!("?from: {error}")))?;
-    let (limit, state) = (request.page_limit()?, &shared.snapshot().state);
+    let limit = request.page_limit()?;
+    let state = &shared.snapshot().state;
     let from = from.or_else(|| state.listings.first().map(|(name, _)| name.clone()));
     let mut rows = from.into_iter().flat_map(|from| state.listings.range_from(from));
     let listings =

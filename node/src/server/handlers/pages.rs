@@ -98,7 +98,8 @@ pub(crate) async fn validator(shared: Arc<ApiState>, request: ApiRequest) -> Api
 
 pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = governance::proposals(&shared, &request)?;
-    let (decided, snapshot) = (governance::show(&shared, &request)?, shared.snapshot());
+    let decided = governance::show(&shared, &request)?;
+    let snapshot = shared.snapshot();
     let body = pages::governance::list(&decided, &list.proposals, snapshot.state.params());
     page(&shared, &request, "Proposals", &body)
 }
@@ -106,7 +107,8 @@ pub(crate) async fn proposal_list(shared: Arc<ApiState>, request: ApiRequest) ->
 pub(crate) async fn proposal(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let details = governance::proposal(&shared, &request)?;
     let names = validator_names(&shared, &request)?;
-    let (members, snapshot) = (members::list(&shared, &request)?, shared.snapshot());
+    let members = members::list(&shared, &request)?;
+    let snapshot = shared.snapshot();
     let body = pages::governance::show(&details, snapshot.state.params(), &members, &names);
     page(&shared, &request, &format!("Proposal {}", details.proposal.id), &body)
 }
@@ -233,7 +235,8 @@ pub(crate) async fn search_results(shared: Arc<ApiState>, mut request: ApiReques
     if let [only] = found.as_slice() {
         return Ok(ApiResponse::SeeOther(pages::search::page_of(only).to_owned()));
     }
-    let (names, covers) = (validator_names(&shared, &request)?, shared.history.covers()?);
+    let names = validator_names(&shared, &request)?;
+    let covers = shared.history.covers()?;
     page(&shared, &request, "Search", &pages::search::results(&text, &found, covers, &names))
 }
 

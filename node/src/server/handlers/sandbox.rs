@@ -42,7 +42,8 @@ pub(crate) fn sandbox(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Sandbox,
 
 /// Counts runs by outcome: all ended runs, and only the kills.
 fn outcomes(metrics: &[MetricFamily]) -> (BTreeMap<String, u64>, BTreeMap<String, u64>) {
-    let (mut ended, mut kills) = (BTreeMap::new(), BTreeMap::new());
+    let mut ended = BTreeMap::new();
+    let mut kills = BTreeMap::new();
     for metric in metrics_named(metrics, "palisade_sandbox_executions_total") {
         let count = to_count(metric.get_counter().get_value());
         for label in metric.get_label() {

@@ -83,7 +83,9 @@ fn find_listings(state: &State, text: &str) -> Vec<SearchResult> {
 
 /// Finds objects whose id is in `range`, that is, starts with the searched digits.
 fn find_by_id(shared: &ApiState, range: &IdRange) -> Result<Vec<SearchResult>, Problem> {
-    let (first, last, index) = (range.first, range.last, shared.history.index());
+    let first = range.first;
+    let last = range.last;
+    let index = shared.history.index();
     let mut found: Vec<SearchResult> = Vec::new();
     let blocks =
         index.blocks_between(&BlockId(first), &BlockId(last), LISTED_MAX).map_err(index_problem)?;

@@ -28,7 +28,8 @@ pub(crate) async fn preview(
     request: ApiRequest,
 ) -> Result<StakePreview, Problem> {
     let StakePreviewRequest { sender, body, since } = request.json()?;
-    let (snapshot, kind) = (shared.snapshot(), body.kind());
+    let snapshot = shared.snapshot();
+    let kind = body.kind();
     let state = snapshot.state.clone();
     let effect = run_blocking(move || state.preview_stake(sender, &body))
         .await
@@ -36,7 +37,8 @@ pub(crate) async fn preview(
     let Some(effect) = effect else {
         refuse!(ErrorCode::ApiBadRequest, "{} does not change voting power", kind.name());
     };
-    let (id, state) = (effect.validator, &effect.state);
+    let id = effect.validator;
+    let state = &effect.state;
     let row = state.validators.get(&id).expect("the transaction has succeeded");
     let detail = state_detail(&id, row, state);
     // A validator may have voted at the next height already, and stopped just before this request.
@@ -54,7 +56,8 @@ pub(crate) async fn preview(
     let mut warnings = Vec::from_iter(danger);
     warnings.extend(reward_warning(&effect, row, detail));
     warnings.extend(above_a_third.iter().map(|id| {
-        let (name, share) = (moniker(&effect, id), percent(&effect, state.scheduled_power(id).0));
+        let name = moniker(&effect, id);
+        let share = percent(&effect, state.scheduled_power(id).0);
         format!(
             "{name} would hold {share} % of the power, so the chain stops whenever it is offline"
         )

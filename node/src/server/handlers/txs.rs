@@ -60,7 +60,8 @@ pub(crate) async fn submit_job(
 ) -> Result<Reply<TransactionId>, Problem> {
     let JobSubmission { tx, manifest, input } = request.json()?;
     let signed = decode_tx(&tx)?;
-    let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
+    let id = signed.tx_id(&shared.chain.id);
+    let account = signed.message.signer.address();
     check_member(account, &shared)?;
     let result = shared.node.submit_job(signed, manifest, input).await.map_err(job_problem)?;
     admission_reply(&shared, id, account, result).await
@@ -120,7 +121,8 @@ pub(crate) async fn submit_to_mempool(
     shared: &ApiState,
     signed: Signed<Tx>,
 ) -> Result<Reply<TransactionId>, Problem> {
-    let (id, account) = (signed.tx_id(&shared.chain.id), signed.message.signer.address());
+    let id = signed.tx_id(&shared.chain.id);
+    let account = signed.message.signer.address();
     let result = shared.node.submit(signed).await.map_err(|error| submit_problem(&error))?;
     admission_reply(shared, id, account, result).await
 }
@@ -171,7 +173,8 @@ fn find_tx_id(shared: &ApiState, text: &str) -> Result<TxId, Problem> {
     if range.is_single() {
         return Ok(TxId(range.first));
     }
-    let (first, last) = (TxId(range.first), TxId(range.last));
+    let first = TxId(range.first);
+    let last = TxId(range.last);
     let index = shared.history.index();
     // Fetch one extra match, so that the error for an ambiguous prefix can say that there are more.
     let matches = index.txs_between(&first, &last, LISTED_MAX + 1).map_err(index_problem)?;

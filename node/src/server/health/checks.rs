@@ -206,7 +206,8 @@ impl HealthReport {
     fn add_chain_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Votes;
         let state = &snapshot.state;
-        let (is_synced, (code, detail)) = (self.sync.is_synced(), self.sync.describe());
+        let is_synced = self.sync.is_synced();
+        let (code, detail) = self.sync.describe();
         self.add(Votes, "sync", code, is_synced, detail);
         let peers = shared.node.network().peers.len();
         self.add(Votes, "peers", self.sync.no_peers_code, self.peers_ok, format!("{peers} peers"));
@@ -376,13 +377,15 @@ impl HealthReport {
         self.add(Seats, "models", ErrorCode::CheckModels, error.is_none(), detail);
         // Runs wait for the first check, so only a failed one keeps the node from taking seats.
         let engine = shared.node.engine_status();
-        let (ok, detail) = (engine.decline_reason().is_none(), engine.to_string());
+        let ok = engine.decline_reason().is_none();
+        let detail = engine.to_string();
         self.add(Seats, "conformance", ErrorCode::CheckConformance, ok, detail);
     }
 
     fn add_disk_check(&mut self, shared: &ApiState) {
         use CheckScope::Seats;
-        let (free, reserve) = (shared.free_disk(), shared.config.storage.reserve);
+        let free = shared.free_disk();
+        let reserve = shared.config.storage.reserve;
         // If the free space cannot be determined, the check passes and shows 0 MiB.
         let has_space = free.is_none_or(|free| free.0 >= reserve.0);
         let free_mib = free.map_or(0, |free| free.0 >> 20);
@@ -399,7 +402,8 @@ impl HealthReport {
             (true, true) => "drained; the node can be stopped",
         };
         self.add(Seats, "quiesce", ErrorCode::CheckQuiesce, !draining, detail);
-        let (own, state) = (shared.validator(snapshot), &snapshot.state);
+        let own = shared.validator(snapshot);
+        let state = &snapshot.state;
         let held = own.and_then(|id| state.held_slashes_of(&id).next());
         let detail = held.map_or("none".to_owned(), |(_, slash)| {
             let amount = format_pal(slash.amount.0);
@@ -441,7 +445,8 @@ impl HealthReport {
 
     /// Fails only if no model fits. Anybody can push a long one, and the validator still earns with the others.
     fn add_memory_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
-        let (state, params) = (&snapshot.state, snapshot.state.params());
+        let state = &snapshot.state;
+        let params = snapshot.state.params();
         let (capacity, subject) = match shared.pool.as_ref().map(Backend::offer) {
             None => (shared.node.capacity(), String::new()),
             Some(Some(Offer { memory_bytes, .. })) => (
@@ -619,7 +624,8 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
 /// cannot tell a clock that is a few seconds ahead from slow rounds. `wait_seconds` is for how much longer the
 /// validator is passed over.
 fn check_turns(turns: Turns, offset_ms: i64, wait_seconds: u64) -> (bool, String) {
-    let (newest, missed) = (turns.missed_of_last(3), turns.missed_of_last(20));
+    let newest = turns.missed_of_last(3);
+    let missed = turns.missed_of_last(20);
     let ok = newest < 3 && (newest == 0 || missed < 10);
     let mut detail = format!("missed {missed} of its last {} turns while it voted", turns.count);
     if wait_seconds > 0 {

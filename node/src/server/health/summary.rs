@@ -52,7 +52,8 @@ impl ApiState {
     pub(crate) async fn log_summaries(self: Arc<Self>) {
         let mut counted = self.snapshot().height;
         loop {
-            let (mut activity, first) = (Activity::default(), counted);
+            let mut activity = Activity::default();
+            let first = counted;
             // The feed holds only the last heights, so it is read often.
             for _ in 0..INTERVAL.as_secs() {
                 tokio::time::sleep(Duration::from_secs(1)).await;

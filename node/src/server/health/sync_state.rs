@@ -69,7 +69,8 @@ impl SyncReport {
     pub(crate) fn new(shared: &ApiState, snapshot: &ChainSnapshot) -> Self {
         let network = shared.node.network();
         let peers = &network.peers;
-        let (set, own) = (snapshot.next_validator_set(), shared.validator(snapshot));
+        let set = snapshot.next_validator_set();
+        let own = shared.validator(snapshot);
         let height = snapshot.height;
         // Blocks that end before the operator's checkpoint may be those of a fork, whatever peers say.
         let trusted = shared.config.node.parsed_checkpoint().ok().flatten().map_or(0, |it| it.size);
@@ -93,7 +94,8 @@ impl SyncReport {
         let is_getting_blocks =
             shared.history.has_advanced() && commit_age_ms.is_some_and(|age| age < SYNCING_MS);
         let percent_below_quorum = peer_heights::percent_below_quorum(peers, &set, own);
-        let (now_ms, start_ms) = (palisade_clock::wall().0, genesis.time_ms.0);
+        let now_ms = palisade_clock::wall().0;
+        let start_ms = genesis.time_ms.0;
         let stalled = if height == Height::ZERO {
             let chain_age_ms = now_ms.saturating_sub(start_ms);
             missing_first_block(chain_age_ms, block_ms, percent_below_quorum)
@@ -152,7 +154,8 @@ impl SyncReport {
 
     /// The field `sync` of `/v1/status`.
     pub(crate) fn status(&self) -> SyncStatus {
-        let (height, lag) = (self.height, self.lag());
+        let height = self.height;
+        let lag = self.lag();
         match &self.state {
             SyncState::Synced => SyncStatus::Synced { height, lag },
             SyncState::Stalled(reason) => SyncStatus::Stalled { reason: reason.clone(), lag },

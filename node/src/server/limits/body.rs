@@ -85,7 +85,8 @@ mod tests {
             RouteMatch::Route(route, _) => route,
             other => panic!("{other:?}"),
         };
-        let (get, post) = (route("GET", "/v1/status"), route("POST", "/v1/faucet"));
+        let get = route("GET", "/v1/status");
+        let post = route("POST", "/v1/faucet");
         let check = |route: &Route, pairs: &[(HeaderName, &str)]| {
             let mut headers = HeaderMap::new();
             for (name, value) in pairs {

@@ -240,7 +240,8 @@ mod tests {
     fn requests_beyond_the_burst_wait() {
         let clock = FakeRelativeClock::default();
         let limits = RateLimits::with_clock(&clock, false, 1);
-        let (one, other) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
+        let one = "192.0.2.1".parse().unwrap();
+        let other = "192.0.2.2".parse().unwrap();
         let count_allowed = || {
             let results = (0..50).map(|_| limits.take(CostClass::Heavy, one));
             results.filter(Result::is_ok).count()
@@ -259,7 +260,8 @@ mod tests {
     #[test]
     fn admitted_transactions_earn_further_requests() {
         let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
-        let (payer, non_payer) = ("192.0.2.1".parse().unwrap(), "192.0.2.2".parse().unwrap());
+        let payer = "192.0.2.1".parse().unwrap();
+        let non_payer = "192.0.2.2".parse().unwrap();
         let allowed =
             |class, client| (0..20_000).filter(|_| limits.take(class, client).is_ok()).count();
         for _ in 0..5_000 {
@@ -276,7 +278,8 @@ mod tests {
     #[test]
     fn paid_chunks_are_not_limited_and_earn_nothing_more() {
         let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
-        let (client, account) = ("192.0.2.1".parse().unwrap(), Address([1; 20]));
+        let client = "192.0.2.1".parse().unwrap();
+        let account = Address([1; 20]);
         for _ in 0..10_000 {
             limits.take(CostClass::Blob, client).unwrap();
             limits.take_account(CostClass::Blob, &account).unwrap();
@@ -303,7 +306,8 @@ mod tests {
     #[test]
     fn accounts_have_their_own_limit() {
         let limits = RateLimits::with_clock(&FakeRelativeClock::default(), false, 1);
-        let (one, other) = (Address([1; 20]), Address([2; 20]));
+        let one = Address([1; 20]);
+        let other = Address([2; 20]);
         let results = (0..200).map(|_| limits.take_account(CostClass::Blob, &one));
         assert_eq!(results.filter(Result::is_ok).count(), 64);
         assert!(limits.take_account(CostClass::Blob, &other).is_ok());

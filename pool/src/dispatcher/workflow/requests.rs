@@ -53,7 +53,8 @@ impl Dispatch {
         let (seats, stop) = heartbeat.seats.iter().partition(|job| self.holds(worker, **job));
         let catalog = self.models.catalog_after(heartbeat.catalog);
         let known = self.roster.heard(worker, Heartbeat { seats, ..heartbeat }, self.now)?;
-        let (wants_models, is_paused) = (!known.has_listed_models(), known.is_paused);
+        let wants_models = !known.has_listed_models();
+        let is_paused = known.is_paused;
         Ok(Reply::Welcome(Welcome { stop, wants_models, is_paused, catalog }))
     }
 
@@ -65,7 +66,8 @@ impl Dispatch {
     fn add_claim(&mut self, worker: &WorkerId, job: JobId) {
         let Some(seat) = self.seats.get_mut(&job) else { return };
         self.redeliveries = self.redeliveries.saturating_add((!seat.claims.is_empty()).into());
-        let (worker, had_time) = (worker.clone(), !seat.is_urgent);
+        let worker = worker.clone();
+        let had_time = !seat.is_urgent;
         seat.claims.push(Claim { worker, had_time, has_failed: false });
         self.intents.push(Intent::Started(job));
     }
@@ -139,7 +141,8 @@ impl Dispatch {
         if self.holds(worker, job) {
             // The node has the input, so a worker cannot blame the client for its absence.
             if reason.blame() == Some(Blame::Run) {
-                let (worker, subject) = (worker.name.clone(), format!("{job} {}", reason.name()));
+                let worker = worker.name.clone();
+                let subject = format!("{job} {}", reason.name());
                 self.intents.push(Intent::Audit { worker, action: "sandbox_outcome", subject });
                 self.end(job, Err(reason));
             } else {

@@ -45,7 +45,8 @@ impl Uploads {
         now: u64,
     ) -> Progress {
         let ResultPart { job, answer, trace, times, offset, output: Data(chunk) } = part;
-        let (key, size) = ((job, worker.clone()), u64::from(answer.output_bytes));
+        let key = (job, worker.clone());
+        let size = u64::from(answer.output_bytes);
         let begun = self.0.remove(&key);
         let mut upload = begun.unwrap_or(Upload { size, output: Data(Vec::new()), grown_at: now });
         let is_possible = size == upload.size

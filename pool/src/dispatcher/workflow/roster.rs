@@ -97,8 +97,10 @@ impl Roster {
         }
         let worker = self.workers.entry(id.clone()).or_default();
         self.are_models_outdated |= heartbeat.models.is_some() || heartbeat.slots != worker.slots;
-        (worker.heard_at, worker.slots) = (now, heartbeat.slots);
-        (worker.memory_bytes, worker.is_warm) = (heartbeat.memory_bytes, heartbeat.is_warm);
+        worker.heard_at = now;
+        worker.slots = heartbeat.slots;
+        worker.memory_bytes = heartbeat.memory_bytes;
+        worker.is_warm = heartbeat.is_warm;
         worker.seats = heartbeat.seats.into_iter().collect();
         if let Some(models) = &heartbeat.models {
             worker.models = Some(models.iter().copied().collect());
@@ -167,7 +169,8 @@ impl Roster {
             self.models =
                 self.serving().flat_map(|it| it.models.iter().flatten()).copied().collect();
         }
-        (self.slots, self.are_models_outdated) = (slots, false);
+        self.slots = slots;
+        self.are_models_outdated = false;
 
         // More hosts shorten deadlines, so only workers that can meet them count.
         let has_models = |it: &Worker| {
@@ -177,7 +180,8 @@ impl Roster {
         let hosts = warm.map(|it| it.slots).fold(0, u16::saturating_add) / SLOTS_MIN;
         let hosts = if slots == 0 { 0 } else { hosts.min(self.hosts_max).max(1) };
         if hosts == self.hosts || now.saturating_sub(self.hosts_agreed_at) >= SETTLE_MS {
-            (self.hosts, self.hosts_agreed_at) = (hosts, now);
+            self.hosts = hosts;
+            self.hosts_agreed_at = now;
         }
     }
 

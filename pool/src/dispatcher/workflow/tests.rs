@@ -96,7 +96,8 @@ impl Pool {
 
     /// A block after which these seats have used half of their time.
     fn urge(&mut self, numbers: &[u8]) -> Vec<Intent> {
-        let (models, urgent) = ([(model(), 1)].into(), numbers.iter().copied().map(job).collect());
+        let models = [(model(), 1)].into();
+        let urgent = numbers.iter().copied().map(job).collect();
         self.step(Input::Require(Requirements { conformance: CONFORMANCE, models, urgent }))
     }
 

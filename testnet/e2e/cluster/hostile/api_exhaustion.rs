@@ -66,7 +66,8 @@ fn request_for_long_output(net: &HonestNet, client: &Client) -> String {
     net.cluster.wait_until_settled(std::slice::from_ref(&id));
     let grant =
         OutputGrant::sign(&client.chain, id.parse().unwrap(), palisade_clock::wall(), &client.key);
-    let (api, grant) = (net.api("alice"), hex::encode(encode(&grant)));
+    let api = net.api("alice");
+    let grant = hex::encode(encode(&grant));
     let request = format!(
         "GET /v1/jobs/{id}/output HTTP/1.1\r\nHost: {api}\r\nPalisade-Output-Grant: {grant}\r\n\r\n"
     );
@@ -76,7 +77,8 @@ fn request_for_long_output(net: &HonestNet, client: &Client) -> String {
 }
 
 fn attacks(net: &HonestNet) -> Vec<Attack> {
-    let (api, client) = (net.api("alice"), Client::new(&net.cluster, "client-1"));
+    let api = net.api("alice");
+    let client = Client::new(&net.cluster, "client-1");
     let output = request_for_long_output(net, &client);
     let request =
         |path: &str, more: &str| format!("GET {path} HTTP/1.1\r\nHost: {api}\r\n{more}\r\n");
@@ -147,7 +149,8 @@ fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) -> Vec<ResponseTimes> 
     let mut all_times = Vec::new();
     for (index, attack) in attacks.iter().enumerate() {
         let times = response_times_during(net, attack, &format!("127.4.{}", 21 + index));
-        let (name, grown) = (attack.name, memory.growth_mib());
+        let name = attack.name;
+        let grown = memory.growth_mib();
         println!("{name}: peak +{grown} MiB, {times:?}");
         assert!(grown < GROWTH_MIB_MAX, "{name}: {grown} MiB");
         all_times.push(times);
@@ -158,7 +161,8 @@ fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) -> Vec<ResponseTimes> 
 /// A hundred keys with an account.
 fn funded_keys(net: &HonestNet, payer: &Client) -> Vec<SecretKey> {
     let key = |number: u8| SecretKey::from_bytes(sha256(&[number]).as_bytes()).unwrap();
-    let (keys, first): (Vec<_>, _) = ((0..100).map(key).collect(), payer.transfer());
+    let keys: Vec<_> = (0..100).map(key).collect();
+    let first = payer.transfer();
     for (nonce, key) in (first.nonce..).zip(&keys) {
         let body =
             TxBody::Transfer(Transfer { to: key.public().address(), amount: Amount(10_000) });

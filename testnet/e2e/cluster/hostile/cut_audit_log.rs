@@ -51,7 +51,8 @@ fn assert_finding(output: &CommandOutput, cause: &str) {
 
 /// Waits until the chain has anchored all records of the node, and returns the anchor.
 fn wait_for_anchor(net: &Cluster) -> Value {
-    let (id, mut found) = (net.validator_id(NODE), None);
+    let id = net.validator_id(NODE);
+    let mut found = None;
     net.wait_until("the whole log is anchored", || {
         let root = get(&net.api(NODE), "/v1/audit/checkpoint").body["root"].clone();
         let anchors = get(&net.api("alice"), "/v1/audit/anchors").body;
@@ -88,7 +89,8 @@ fn assert_gaps(net: &Cluster, anchor: &Value, gaps: u32) {
 
 fn cut_to_two_records(net: &Cluster) {
     let path = log_dir(net).join("0000000001.plsr");
-    let (mut bytes, mut end) = (fs::read(&path).unwrap(), SEGMENT_HEADER_BYTES);
+    let mut bytes = fs::read(&path).unwrap();
+    let mut end = SEGMENT_HEADER_BYTES;
     for _ in 0..2 {
         end += decode_record(&bytes, end, 4 << 10).unwrap().bytes();
     }
@@ -98,14 +100,16 @@ fn cut_to_two_records(net: &Cluster) {
 
 /// Writes a longer log without the record of the last gap, and signs it with the node's key.
 fn rewrite(net: &Cluster) {
-    let (dir, chain) = (log_dir(net), net.genesis().chain_id);
+    let dir = log_dir(net);
+    let chain = net.genesis().chain_id;
     let mut kept = records(&dir, chain, 0, usize::MAX).unwrap();
     let gap = kept.iter().position(|record| record.entry.action == "audit_gap");
     kept.remove(gap.expect("the node has recorded the gap"));
     fs::remove_dir_all(&dir).unwrap();
     let operator = SecretKey::from_bytes(&[9; 32]).unwrap();
     let key = Box::new(NodeKeys::make(KeySource::Dev(SEED), NODE, operator).unwrap().peer);
-    let (files, bytes) = (Arc::new(OsFileSystem), SegmentSizes::local().audit);
+    let files = Arc::new(OsFileSystem);
+    let bytes = SegmentSizes::local().audit;
     let (mut log, _) = AuditLog::open(files, &dir, chain, bytes, Some(key), TimeMs::ZERO).unwrap();
     for record in kept.iter().chain(&kept) {
         log.append(record.entry.clone()).unwrap();
@@ -116,7 +120,8 @@ fn rewrite(net: &Cluster) {
 
 /// Follows "Replacing the peer key" in `docs/security/keys.md`.
 fn replace_peer_key(net: &Cluster, gaps: u32) {
-    let (password, config) = (home(net).join("password"), home(net).join("node.toml"));
+    let password = home(net).join("password");
+    let config = home(net).join("node.toml");
     let settings = fs::read_to_string(&config).unwrap();
     let known = ["--known-gaps", &gaps.to_string()];
     let mut new_id = Value::Null;

@@ -57,7 +57,8 @@ fn long_net() -> Cluster {
     let mut cluster = Cluster::planned(NET_NAME);
     let sections = NAMES.map(|name| format!("[node.{name}]\n")).concat();
     let manifest = format!("chain_name = \"palisade-local-1\"\n[genesis]\n{JOB_GENESIS}{sections}");
-    let (dir, manifest) = (NetDir::at(cluster.file("")), Manifest::parse(&manifest).unwrap());
+    let dir = NetDir::at(cluster.file(""));
+    let manifest = Manifest::parse(&manifest).unwrap();
     let genesis_time = TimeMs(wall().0 - 500 * BLOCKS);
     let setup = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start());
     Setup { genesis_time, ..setup }.write().unwrap();
@@ -133,7 +134,8 @@ fn offering_peer(
         offer.manifest.chunks = chunks.keys().copied().collect();
     }
     let blobs = Arc::new(SlowChunks { chunks, delay, was_asked: AtomicBool::new(false) });
-    let (world, registry) = (Arc::new(World::default()), Registry::new());
+    let world = Arc::new(World::default());
+    let registry = Registry::new();
     *lock(&world.snapshot) = SnapshotResponse::Offer(Box::new(offer));
     let interface = NodeInterface {
         blobs: blobs.clone(),
@@ -189,7 +191,8 @@ fn join(net: &Cluster, peers: &[Multiaddr]) -> Duration {
 
 /// The node lacks the first blocks, and every answer from its index says so.
 fn assert_answers_name_their_heights(api: &str) {
-    let (id, account) = ("ab".repeat(32), palisade_protocol::digest::Address([1; 20]));
+    let id = "ab".repeat(32);
+    let account = palisade_protocol::digest::Address([1; 20]);
     let lists =
         ["jobs", "evidence", "slashes", "search?q=bob", &format!("tx/{id}")].map(str::to_owned);
     let earnings = get(api, &format!("/v1/accounts/{account}/earnings")).body;

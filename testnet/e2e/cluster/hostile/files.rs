@@ -100,8 +100,8 @@ fn submit_forged_job(net: &HonestNet) -> ResponseTimes {
 fn a_client_cannot_use_the_input_of_another_client() {
     let net = HonestNet::start();
     let digits = JobFiles::digits(&net.cluster);
-    let (owner, thief) =
-        (Client::new(&net.cluster, "client-0"), Client::new(&net.cluster, "client-1"));
+    let owner = Client::new(&net.cluster, "client-0");
+    let thief = Client::new(&net.cluster, "client-1");
     owner.upload_files(&digits).unwrap();
     let owners_proof = input_proof(&owner.key.public().address(), &digits.bundle);
     let job = thief.submit_job(&thief.spec(digits.references(), owners_proof, DIGITS_FUEL));
@@ -146,7 +146,8 @@ fn send_false_manifests() -> JobDelay {
     let net = HonestNet::start();
     let cluster = &net.cluster;
     let digits = JobFiles::digits(cluster);
-    let (owner, thief) = (Client::new(cluster, "client-2"), Client::new(cluster, "client-1"));
+    let owner = Client::new(cluster, "client-2");
+    let thief = Client::new(cluster, "client-1");
     owner.upload_files(&digits).unwrap();
     let post = |client: &Client, file: &FileDigest| {
         let manifest = manifests::model("claimed", ModelKind::Probe, file.clone());
@@ -186,7 +187,8 @@ fn send_false_manifests() -> JobDelay {
 
         assert!(thief.registry_entry(&claimed.model.root()).holders.is_empty());
         for name in NAMES {
-            let (api, path) = (net.api(name), format!("/v1/blobs/{}", input.sha256));
+            let api = net.api(name);
+            let path = format!("/v1/blobs/{}", input.sha256);
             let (status, text) = http_exchange(connect_from("127.4.12.1", &api), &get(&api, &path));
             assert_eq!(status, 404, "{name}: {text}");
         }

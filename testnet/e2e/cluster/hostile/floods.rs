@@ -209,7 +209,8 @@ fn measure(chain: &FoundedChain, flood: Flood, nodes: &[&str]) -> (Figures, f64)
         timeout(PHASE, flood_node(&mut swarm, address, flood, number)).await.is_err()
     };
     let received = || chain.metric(nodes, "p2p_gossip_copies_total", &[]);
-    let (before, mut stayed) = (received(), 0);
+    let before = received();
+    let mut stayed = 0;
     let figures = chain.measure(&format!("{flood:?} at {nodes:?}"), || {
         let peers = block_on(join_all((0..PEERS).map(run_peer)));
         stayed = peers.into_iter().filter(|has_stayed| *has_stayed).count();

@@ -145,7 +145,8 @@ impl FoundedChain {
     pub(super) fn measure(&self, title: &str, attack: impl FnOnce()) -> Figures {
         let (blocks_per_second, jobs) = std::thread::scope(|scope| {
             let load = scope.spawn(|| {
-                let (first, clock) = (self.observer.height(), Stopwatch::start());
+                let first = self.observer.height();
+                let clock = Stopwatch::start();
                 let jobs = self.submit_jobs();
                 ((self.observer.height() - first) as f64 / clock.seconds(), jobs)
             });
@@ -231,7 +232,8 @@ impl fmt::Display for Figures {
 
 /// Writes the folder of the testnet.
 fn found(cluster: &Cluster, funds: &[(Address, Amount)]) {
-    let (dir, accounts) = (NetDir::at(cluster.file("")), client_accounts());
+    let dir = NetDir::at(cluster.file(""));
+    let accounts = client_accounts();
     let mut script = cluster.cli.script(FOUNDING_SCRIPT);
     script.env("NET_DIR", dir.path()).env("FOUNDERS", NAMES.join(" "));
     // `testnet up` moves the testnet to a free address slot.
@@ -256,12 +258,14 @@ fn client_accounts() -> Accounts {
             balance: Amount::pal(1_000).0.to_string(),
         }
     };
-    let (schema, accounts) = ("palisade.accounts/1".into(), (0..4).map(account).collect());
+    let schema = "palisade.accounts/1".into();
+    let accounts = (0..4).map(account).collect();
     Accounts { schema, dev: true, mnemonic: dev::MNEMONIC.into(), accounts }
 }
 
 fn plan(cluster: &Cluster, dir: &NetDir) -> Plan {
-    let (genesis, slot) = (cluster.genesis(), *SLOTS.start());
+    let genesis = cluster.genesis();
+    let slot = *SLOTS.start();
     let names = [&NAMES[..], &[FULL_NODE]].concat();
     let node = |(name, host): (&&str, u8)| {
         let keys = file::list(&dir.home(name).join("keys")).unwrap();

@@ -49,8 +49,10 @@ fn invalid_vote_signatures_get_the_sender_banned() {
     let attacker = net.connect_peer(70, "127.184.1.1");
     let labels = [("reason", "bad_signature")];
     let bans = net.metric("alice", "p2p_bans_total", &labels);
-    let (forwarded_before, victim) = (forwarded_invalid(&net), net.consensus_key_of("carol"));
-    let (key, height) = (HonestNet::faulty_key(), net.height());
+    let forwarded_before = forwarded_invalid(&net);
+    let victim = net.consensus_key_of("carol");
+    let key = HonestNet::faulty_key();
+    let height = net.height();
     for block in 0..200 {
         publish_vote(&attacker, &vote(victim, &key, height + 1, block));
     }
@@ -119,7 +121,8 @@ fn replayed_votes_cause_no_ban() {
 fn conflicting_votes_slash_only_their_signer() {
     let net = HonestNet::start();
     let attacker = net.connect_peer(72, "127.184.3.1");
-    let (key, height) = (HonestNet::faulty_key(), net.height());
+    let key = HonestNet::faulty_key();
+    let height = net.height();
     for block in 0..1_000 {
         publish_vote(&attacker, &vote(key.public(), &key, height, block));
     }

@@ -60,7 +60,8 @@ impl HonestNet {
             "chain_name = \"palisade-local-1\"\nseed = {SEED}\n[genesis]\n{JOB_GENESIS}{sections}{faulty}"
         );
         // `testnet up` moves the testnet to a free address slot.
-        let (dir, manifest) = (NetDir::at(cluster.file("")), Manifest::parse(&manifest).unwrap());
+        let dir = NetDir::at(cluster.file(""));
+        let manifest = Manifest::parse(&manifest).unwrap();
         Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
         cluster.start_again(&[]);
         set_chain(cluster.endpoints().chain_id.parse().unwrap());

@@ -38,7 +38,8 @@ impl JobDelay {
 
 /// As [`settle_during_with`], for digits jobs that `client-0` sends to alice.
 pub(crate) fn settle_during<T>(net: &Cluster, attack: impl FnOnce() -> T) -> (T, JobDelay) {
-    let (client, digits) = (Client::new(net, "client-0"), JobFiles::digits(net));
+    let client = Client::new(net, "client-0");
+    let digits = JobFiles::digits(net);
     settle_during_with(net, || client.submit_small(&digits, DIGITS_FUEL), attack)
 }
 
@@ -53,7 +54,8 @@ pub(crate) fn settle_during_with<T>(
 ) -> (T, JobDelay) {
     let observer = Client::at(net, "client-0", "bob");
     let run = || {
-        let (height, clock) = (observer.height(), Stopwatch::start());
+        let height = observer.height();
+        let clock = Stopwatch::start();
         let jobs = net.wait_until_settled(&[submit()]);
         let blocks = jobs[0].end_height.unwrap().0.saturating_sub(height);
         JobTime { blocks, time: clock.elapsed() }
@@ -78,7 +80,8 @@ pub(crate) fn settle_during_with<T>(
     });
     net.assert_no_peer_incidents(&NAMES);
     times.sort();
-    let (count, slowest) = (times.len(), times[times.len() - 1]);
+    let count = times.len();
+    let slowest = times[times.len() - 1];
     println!("usual {usual:?}; {count} jobs during the attack, the slowest {slowest:?}");
     (result, JobDelay { usual, slowest })
 }

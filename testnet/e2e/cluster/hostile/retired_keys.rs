@@ -19,7 +19,9 @@ use super::honest_jobs::settle_during;
 use crate::evidence::SEED;
 
 fn certify_with_retired_keys(header: &Header, chain: &ChainId) -> CommitCertificate {
-    let (height, round, block) = (header.height, Round::ZERO, header.id());
+    let height = header.height;
+    let round = Round::ZERO;
+    let block = header.id();
     let mut certificate = CommitCertificate { height, round, block, signatures: Vec::new() };
     for name in NAMES {
         let operator = SecretKey::from_bytes(&[9; 32]).unwrap();
@@ -67,15 +69,18 @@ fn retired_keys_cannot_forge_a_proof() {
         let files = std::fs::read_dir(net.cli.path(".local/state/palisade/trusted")).unwrap();
         files.map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect::<Vec<_>>()
     };
-    let (before, model) = (cache(), old.statement().model_root.to_string());
+    let before = cache();
+    let model = old.statement().model_root.to_string();
     let codes = ["old", "forged", "new", "old", "forged", "again"].map(|name| {
         let file = format!("{name}.json");
         net.cli.run(&["verify", &file, "--model", &model, "--checkpoint", &net.api("alice")]).code
     });
     assert_eq!((codes, cache()), ([0, 8, 0, 0, 8, 0], before));
 
-    let (genesis, sdk) = (net.genesis(), net.sdk());
-    let (trusted, newest) = (sdk.catch_up().unwrap(), sdk.transport().light_block(None).unwrap());
+    let genesis = net.genesis();
+    let sdk = net.sdk();
+    let trusted = sdk.catch_up().unwrap();
+    let newest = sdk.transport().light_block(None).unwrap();
     for height in [2, 1 << 40].map(Height) {
         let header = Header { height, history: forged.checkpoint(), ..newest.header };
         let certificate = certify_with_retired_keys(&header, &genesis.chain_id);

@@ -60,7 +60,8 @@ fn next_precommit(attacker: &mut Node) -> Height {
 
 /// An account with just enough for one transfer.
 fn account(seed: u8) -> (Address, Amount) {
-    let (signer, amount) = (consensus_key(seed).public(), Amount(1));
+    let signer = consensus_key(seed).public();
+    let amount = Amount(1);
     let body = TxBody::Transfer(Transfer { to: signer.address(), amount });
     (signer.address(), Amount(Tx::of_account(signer, 0, EXPIRY, body).fee.0 + amount.0))
 }

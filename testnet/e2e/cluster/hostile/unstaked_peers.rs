@@ -78,9 +78,11 @@ fn register_entries(net: &Cluster) {
     for seed in ENTRIES {
         client.key = operator(seed);
         let operator = client.key.public().address();
-        let (consensus, session) = (&consensus_key(seed), &session_key(seed));
+        let consensus = &consensus_key(seed);
+        let session = &session_key(seed);
         let keys = HostKeys { consensus, session };
-        let (moniker, peer) = (format!("entry-{seed}"), node_key(seed).peer_id().to_string());
+        let moniker = format!("entry-{seed}");
+        let peer = node_key(seed).peer_id().to_string();
         let registrant = Registrant { chain: client.chain, operator, nonce: 0 };
         send(&client, TxBody::RegisterValidator(registrant.register(moniker, peer, bond, keys)));
     }
@@ -106,7 +108,8 @@ fn registered_validators_are_unstaked_peers(net: &Cluster) -> [Node; 2] {
         let before = hellos();
         let node = connect_unstaked_peer(net, seed, &format!("127.187.{seed}.1"));
         let id = ValidatorId::derive(&chain(), &operator(seed).public().address(), 0);
-        let (peer, now) = (node.handle.peer_id(), palisade_net::Clock::system().unix_ms());
+        let peer = node.handle.peer_id();
+        let now = palisade_net::Clock::system().unix_ms();
         let proof = PeerProof::sign(&session_key(seed), &chain(), Role::Validator, id, peer, now);
         node.handle.set_proofs(proof, Vec::new()).unwrap();
         net.wait_until("alice has the proof", || hellos() >= before + 2.0);
@@ -146,12 +149,14 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
     // The model is the public file: `echo`, with a `doc_string` (field 6) of one chunk.
     let echo = std::fs::read(example("demo/echo.onnx")).unwrap();
     let file = [&echo[..], &[0x32, 0x80, 0x80, 0x10], &[b'x'; 1 << 18]].concat();
-    let (model, input) = (net.cli.path("echo.onnx"), net.cli.path("x.npy"));
+    let model = net.cli.path("echo.onnx");
+    let input = net.cli.path("x.npy");
     std::fs::write(&model, &file).unwrap();
     let array = npy::Array { dtype: Dtype::F32, dims: vec![1 << 20], elements: vec![0; 4 << 20] };
     std::fs::write(&input, npy::write(&array).unwrap()).unwrap();
 
-    let (apis, submitted) = ([net.api("alice"), full_node.api.clone()], AtomicUsize::new(0));
+    let apis = [net.api("alice"), full_node.api.clone()];
+    let submitted = AtomicUsize::new(0);
     let submit = || {
         let api = &apis[submitted.fetch_add(1, Ordering::SeqCst) % 2];
         let ran =
@@ -172,7 +177,8 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
         let silent = join_all(targets.map(|target| connect(target, RequestProtocol::Blob)));
         let silent: Vec<Raw> = runtime.block_on(silent).into_iter().map(Option::unwrap).collect();
         // A whole job goes through each node during the flood, unless one fails.
-        let (end, clock) = (submitted.load(Ordering::SeqCst) + 3, palisade_net::Clock::system());
+        let end = submitted.load(Ordering::SeqCst) + 3;
+        let clock = palisade_net::Clock::system();
         let is_over = || submitted.load(Ordering::SeqCst) >= end || clock.now().as_secs() > 60;
         let flood = async |number: usize| {
             let target = [address("alice"), listen.parse().unwrap()][number % 2].clone();

@@ -21,7 +21,8 @@ const BASE: u8 = 4;
 #[test]
 fn four_small_numbers_cannot_be_found_by_trying() {
     let net = Cluster::with_jobs("guessing");
-    let (sdk, wallet) = (net.sdk(), Wallet::dev("client-0").unwrap());
+    let sdk = net.sdk();
+    let wallet = Wallet::dev("client-0").unwrap();
     let model = Model::read(example("demo/echo.onnx")).unwrap();
     let request_of = |numbers: [u8; 4]| {
         let elements = numbers.into_iter().flat_map(|x| f32::from(x).to_le_bytes()).collect();
@@ -36,7 +37,8 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     // A job is settled only after its trace was revealed.
     net.wait_until_settled(&[job.id.to_string()]);
     let proven = sdk.proven_job(&job.id).unwrap();
-    let (statement, attester) = (proven.statement(), proven.statement().attesters[0].validator);
+    let statement = proven.statement();
+    let attester = proven.statement().attesters[0].validator;
     let blocks = blocks(&net, "alice");
     let public: HashSet<&[u8]> = blocks.windows(32).collect();
 
@@ -50,7 +52,8 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             threads: 1,
         };
         let report = engine.run(&request, model.file.to_vec().unwrap(), &input.bundle);
-        let (answer, trace) = (report.answer().unwrap(), report.trace.unwrap());
+        let answer = report.answer().unwrap();
+        let trace = report.trace.unwrap();
         [
             ("file", input.manifest.bundle.sha256),
             ("input proof", input_proof(&wallet.address(), &input.bundle)),

@@ -60,7 +60,8 @@ impl<'a> Requester<'a> {
         proof: Option<(&str, &SecretKey)>,
     ) -> Self {
         set_chain(net.endpoints().chain_id.parse().unwrap());
-        let (peer, now) = (node_key(seed).peer_id(), Clock::system().unix_ms());
+        let peer = node_key(seed).peer_id();
+        let now = Clock::system().unix_ms();
         let sign = |(name, key): (&str, &SecretKey)| {
             let validator = net.validators("alice")[name].id;
             PeerProof::sign(key, &chain(), Role::Sentry, validator, peer, now)
@@ -88,7 +89,8 @@ impl<'a> Requester<'a> {
 
     /// Whether `host` is connected to this peer, and counts it as that of no validator.
     fn is_unproven_at(&self, host: &str) -> bool {
-        let (peers, id) = (get(&self.net.api(host), "/v1/peers").body, self.node.handle.peer_id());
+        let peers = get(&self.net.api(host), "/v1/peers").body;
+        let id = self.node.handle.peer_id();
         let mut rows = list(&peers["peers"]).iter();
         rows.any(|row| row["peer_id"] == id.to_string() && row["validator"].is_null())
     }
@@ -155,7 +157,8 @@ fn pass(net: &Cluster, action: Action, voters: &[&str]) {
 
 #[test]
 fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights() {
-    let (public, hidden) = (&["alice", "bob"], &["carol"]);
+    let public = &["alice", "bob"];
+    let hidden = &["carol"];
     let net =
         Topology { access: "members", genesis: LONG_VOTES, public, hidden }.start(|_, _, _| ());
     let supply = parse::<Chain>(&net.ask("alice", &["chain", "show"])).genesis_supply;
@@ -163,15 +166,18 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
     assert!(net.balance("alice", &net.account(OUTSIDER).address) > outside_treasury.share(9, 10).0);
 
     // The sentry stores the second model, and must relay the first.
-    let ((files, mark), (stored, other_mark)) = (marked_digits(), marked_digits());
+    let (files, mark) = marked_digits();
+    let (stored, other_mark) = marked_digits();
     push(&net, "client-0", FULL, &files);
     push(&net, "operator-alice", SENTRY, &stored);
     let (unused, _) = marked_digits();
     push(&net, "client-0", "alice", &unused);
-    let (root, input) = (files.model.root(), example("digits/samples/digit-00.npy"));
+    let root = files.model.root();
+    let input = example("digits/samples/digit-00.npy");
 
     // Each of the two nodes takes a job for the model that it does not store.
-    let (member, listing) = (Client::new(&net, "operator-alice"), "alice.example/digits");
+    let member = Client::new(&net, "operator-alice");
+    let listing = "alice.example/digits";
     let listed = ListModel { name: listing.parse().unwrap(), model: stored.model.root() };
     assert_eq!(send(&member, TxBody::ListModel(listed)).status, 202);
     net.wait_until("both nodes know the listing", || {
@@ -232,7 +238,8 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
 
 fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
     let mut client = Client::at(net, OUTSIDER, node);
-    let (operator, amount) = (client.key.public().address(), Amount::pal(900_000));
+    let operator = client.key.public().address();
+    let amount = Amount::pal(900_000);
     let keys = HostKeys { consensus: &consensus_key(50), session: &session_key(50) };
     let registrant = Registrant { chain: client.chain, operator, nonce: client.nonce() };
     let peer = node_key(50).peer_id().to_string();
@@ -246,7 +253,8 @@ fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
     ] {
         assert_eq!(send(&client, body).body["code"], code, "{node}");
     }
-    let (spec, root) = (client.spec_of(files, DIGITS_FUEL), files.model.root());
+    let spec = client.spec_of(files, DIGITS_FUEL);
+    let root = files.model.root();
     let mut responses = vec![
         client.register(&files.model, &files.file),
         client.submit_job(&spec).unwrap_err(),
@@ -266,7 +274,8 @@ fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
 
 /// Requests every route and page that can be read, with each hash of a model.
 fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, search: &Search<()>) {
-    let (root, hash) = (files.model.root(), files.model.file.sha256);
+    let root = files.model.root();
+    let hash = files.model.file.sha256;
     let request = |caller, path: &str| {
         let (status, response) = fetch(net, node, caller, path, "");
         assert!(search.in_bytes(&response).is_empty(), "{node} {path}");

@@ -90,13 +90,15 @@ impl MarkedJob {
     fn submit(net: &Cluster, client: &Client, bytes: usize) -> Self {
         // No four of these bytes are a NaN, whose bits a run would change.
         let mark = palisade_keystore::format::random::<32>().unwrap().map(|byte| byte % 0x7f);
-        let (dims, elements) = (vec![bytes as u64 / 4], mark.repeat(bytes / mark.len()));
+        let dims = vec![bytes as u64 / 4];
+        let elements = mark.repeat(bytes / mark.len());
         let files = JobFiles::read(ECHO, npy::Array { dtype: Dtype::F32, dims, elements });
         let id = match bytes {
             SMALL_BYTES => client.submit_with_input(&files, DIGITS_FUEL),
             _ => client.upload_and_submit(&files, DIGITS_FUEL).unwrap(),
         };
-        let (started, id) = (net.wait_for_start(&id), id.parse().unwrap());
+        let started = net.wait_for_start(&id);
+        let id = id.parse().unwrap();
         // The client's next nonce and the API's answers come from this node.
         net.wait_until("the full node has the job", || {
             client.get(&format!("/v1/jobs/{id}")).status == 200
@@ -183,7 +185,8 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
     let search = Search::new(jobs.iter().flat_map(MarkedJob::private_values));
     let all =
         |places: fn(&MarkedJob) -> Findings| jobs.iter().flat_map(places).collect::<Findings>();
-    let (inputs, outputs) = (all(MarkedJob::inputs), all(MarkedJob::outputs));
+    let inputs = all(MarkedJob::inputs);
+    let outputs = all(MarkedJob::outputs);
     let stored = &inputs | &outputs;
     let allowed = &stored | &all(MarkedJob::downloads);
     wait_for_disks(&net, &search, &allowed, |found| found.is_superset(&stored));
@@ -325,7 +328,8 @@ fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
     let manifests =
         jobs.iter().map(|job| (job.id, job.files.input.reference().manifest.0.to_vec()));
     let ids = jobs.iter().map(|job| (job.id, job.id.as_bytes().to_vec()));
-    let (public, auditor) = (Search::new(manifests.chain(ids)), Client::new(net, AUDITOR));
+    let public = Search::new(manifests.chain(ids));
+    let auditor = Client::new(net, AUDITOR);
     let mut sources = vec![requests::blocks(net, "alice")];
     for (node, caller) in [(FULL, Caller::Anonymous), (HIDDEN, Caller::Account(&auditor))] {
         sources.push(requests::events(net, node, caller, jobs.len()));

@@ -44,12 +44,15 @@ impl Topology {
     pub(super) fn start(&self, change: impl Fn(&Cluster, &str, &mut Config)) -> Cluster {
         let mut net = Cluster::planned(NET_NAME);
         let sections: Vec<_> = self.validators().map(|name| format!("[node.{name}]\n")).collect();
-        let (access, genesis, sections) = (self.access, self.genesis, sections.concat());
+        let access = self.access;
+        let genesis = self.genesis;
+        let sections = sections.concat();
         let manifest = format!(
             "chain_name = \"palisade-local-1\"\naccess = {access:?}\n\
              [genesis]\n{GENESIS}{genesis}{sections}"
         );
-        let (dir, manifest) = (NetDir::at(net.file("")), Manifest::parse(&manifest).unwrap());
+        let dir = NetDir::at(net.file(""));
+        let manifest = Manifest::parse(&manifest).unwrap();
         let mut plan = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
         for name in [SENTRY, FULL] {
             add_node(&dir, &mut plan, name);
@@ -122,7 +125,8 @@ fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
         label.dev = true;
         palisade_keystore::file::create(&home.keys_dir(), "pass", &wallet, b"", label).unwrap();
     }
-    let (peer_id, host) = (palisade_home::peer_id::of(&key.public()), plan.nodes.len() + 1);
+    let peer_id = palisade_home::peer_id::of(&key.public());
+    let host = plan.nodes.len() + 1;
     plan.nodes.push(PlannedNode {
         name: name.to_owned(),
         validator: String::new(),

@@ -97,7 +97,8 @@ pub(super) fn fetch(
 /// The stream of events from the first block until this many jobs are settled.
 pub(super) fn events(net: &Cluster, node: &str, caller: Caller<'_>, jobs: usize) -> Vec<u8> {
     let mut stream = send(net, node, caller, "/v1/events", "Last-Event-ID: 0-0\r\n");
-    let (mut events, mut part) = (Vec::new(), vec![0; 64 << 10]);
+    let mut events = Vec::new();
+    let mut part = vec![0; 64 << 10];
     while String::from_utf8_lossy(&events).matches("\"name\":\"Settled\"").count() < jobs {
         let read = stream.read(&mut part).unwrap();
         assert!(read > 0, "{}", String::from_utf8_lossy(&events));
@@ -109,8 +110,8 @@ pub(super) fn events(net: &Cluster, node: &str, caller: Caller<'_>, jobs: usize)
 /// All blocks of a node, in their canonical encoding.
 pub(super) fn blocks(net: &Cluster, node: &str) -> Vec<u8> {
     let block = |height: u64| {
-        let (path, accept) =
-            (format!("/v1/blocks/{height}"), "Accept: application/octet-stream\r\n");
+        let path = format!("/v1/blocks/{height}");
+        let accept = "Accept: application/octet-stream\r\n";
         let (status, response) = fetch(net, node, Caller::Anonymous, &path, accept);
         assert_eq!(status, 200, "{path}");
         response

@@ -58,7 +58,8 @@ impl<L: Copy + Ord> Search<L> {
 
     /// Searches the names and contents of all files below a directory. Paths are relative to it.
     pub(super) fn in_directory(&self, root: &Path) -> BTreeSet<(PathBuf, L)> {
-        let (mut found, mut paths) = (BTreeSet::new(), vec![root.to_owned()]);
+        let mut found = BTreeSet::new();
+        let mut paths = vec![root.to_owned()];
         while let Some(path) = paths.pop() {
             let mut labels = self.in_bytes(path.as_os_str().as_bytes());
             let mut read = || -> std::io::Result<()> {
@@ -105,15 +106,18 @@ fn without_padding(file: &[u8]) -> &[u8] {
 /// the block ends, and gives up on other data without allocating that length.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     fn length(first: u8, rest: &mut &[u8]) -> Option<usize> {
-        let (mut length, mut goes_on) = (usize::from(first), first == 15);
+        let mut length = usize::from(first);
+        let mut goes_on = first == 15;
         while goes_on {
             let byte = *rest.split_off_first()?;
-            (length, goes_on) = (length + usize::from(byte), byte == 255);
+            length = length + usize::from(byte);
+            goes_on = byte == 255;
         }
         Some(length)
     }
     let (size, mut rest) = bytes.split_first_chunk()?;
-    let (size, mut block) = (u32::from_le_bytes(*size) as usize, Vec::new());
+    let size = u32::from_le_bytes(*size) as usize;
+    let mut block = Vec::new();
     while block.len() < size && size <= LZ4_BYTES_MAX {
         let token = *rest.split_off_first()?;
         let literals = length(token >> 4, &mut rest)?;

@@ -31,7 +31,8 @@ impl<A: App> World<A> {
         if proposed.is_some_and(|early| early.values().any(|(at, _)| *at == height)) {
             return;
         }
-        let (key, chain) = (self.consensus_secret(node), self.chain());
+        let key = self.consensus_secret(node);
+        let chain = self.chain();
         let Some(roster) = self.roster_of(node, height).cloned() else {
             return;
         };

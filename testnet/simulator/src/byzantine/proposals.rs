@@ -36,7 +36,8 @@ impl<A: App> World<A> {
         second.header.time_ms.0 += 1;
         let session = self.keys.secret(Purpose::Session, self.plan.member_of(node));
         second.header = second.header.signed(&session, &self.chain());
-        let (second_id, bytes): (_, Arc<[u8]>) = (second.id(), second.to_bytes().into());
+        let second_id = second.id();
+        let bytes: Arc<[u8]> = second.to_bytes().into();
         if let Some(byzantine) = self.byzantine.get_mut(node) {
             byzantine.blocks.insert(second_id, Arc::clone(&bytes));
         }

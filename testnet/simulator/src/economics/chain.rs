@@ -177,13 +177,15 @@ impl Chain {
 
     /// Signs transactions with the least fees, and with consecutive nonces for each account.
     fn sign(&self, offered: &[(Signer, TxBody)]) -> Vec<Verified<Tx>> {
-        let (chain, mut nonces) = (self.state.chain_id(), BTreeMap::new());
+        let chain = self.state.chain_id();
+        let mut nonces = BTreeMap::new();
         let sign = |(signer, body): &(Signer, TxBody)| {
             let (purpose, index) = signer.key();
             let key = self.keys.secret(purpose, index);
             let mut tx = Tx::of_account(key.public(), 0, self.state.height().next(), body.clone());
             if purpose == Purpose::Session {
-                (tx.key_kind, tx.fee) = (KeyKind::Session, Amount::ZERO);
+                tx.key_kind = KeyKind::Session;
+                tx.fee = Amount::ZERO;
             } else {
                 let first = || self.state.account(&key.public().address()).nonce;
                 tx.nonce =
@@ -197,9 +199,12 @@ impl Chain {
 
     /// The heartbeat of the validator with this index over the last block.
     pub(super) fn heartbeat(&self, index: usize) -> Heartbeat {
-        let (keys, head) = (&self.keys, self.state.head());
-        let (consensus, session) = (keys.consensus(index, 0), keys.secret(Purpose::Session, index));
-        let (id, block) = (self.validators[index], (head.height, head.block));
+        let keys = &self.keys;
+        let head = self.state.head();
+        let consensus = keys.consensus(index, 0);
+        let session = keys.secret(Purpose::Session, index);
+        let id = self.validators[index];
+        let block = (head.height, head.block);
         Heartbeat::sign(&self.state.chain_id(), &id, block, &consensus, &session)
     }
 
@@ -227,9 +232,11 @@ impl Chain {
         after: TimeMs,
         offered: Vec<(Signer, TxBody)>,
     ) -> Result<Vec<Event>, String> {
-        let (state, (index, round), pool) =
-            (&self.state, self.builder_and_round()?, self.sign(&offered));
-        let (id, time) = (self.validators[index], state.head().time_ms.saturating_add(after));
+        let state = &self.state;
+        let (index, round) = self.builder_and_round()?;
+        let pool = self.sign(&offered);
+        let id = self.validators[index];
+        let time = state.head().time_ms.saturating_add(after);
         let selection =
             select(state, id, time, &Vec::from_iter(&pool), BLOCK_BYTES_MAX - HEADER_BYTES)
                 .map_err(|error| error.to_string())?;

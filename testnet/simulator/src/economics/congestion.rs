@@ -224,7 +224,8 @@ impl Attack {
         let (count, file_bytes) = self.models;
         let models: Vec<_> = (0..count).map(|number| model(file_bytes, number)).collect();
         network.publish(Signer::Attacker(0), &models)?;
-        let (fuel, honest_model) = (self.honest.0, model(self.honest.1, 0));
+        let fuel = self.honest.0;
+        let honest_model = model(self.honest.1, 0);
         network.publish(Signer::Ordinary, &[honest_model])?;
         // The hosts load the model of the honest clients before the attack.
         for _ in 0..3 * VALIDATORS {
@@ -236,7 +237,8 @@ impl Attack {
             self.validators.unwrap_or((Behaviour::Honest, Omission::Nothing));
         network.hosts.conduct = Conduct { behaviour, omission, payload: self.payload };
         network.hosts.slowdown = self.slowdown;
-        let (start, wealth_before) = (network.chain.state.height(), network.attacker_wealth());
+        let start = network.chain.state.height();
+        let wealth_before = network.attacker_wealth();
         let mut turns = (0..ACCOUNTS).map(Signer::Attacker).cycle().zip(models.iter().cycle());
         for block in 0..blocks {
             let chain = &mut network.chain;

@@ -27,7 +27,8 @@ pub(super) struct Downloads {
 impl Downloads {
     /// Makes the file of a model available. Hosts fetch it once it is registered.
     pub(super) fn offer(&mut self, model: ManifestRef, source_bytes_per_block: u64) {
-        let (bytes_left, model) = (model.file_bytes, model.model_root());
+        let bytes_left = model.file_bytes;
+        let model = model.model_root();
         self.pending.push(Download { model, bytes_left, source_bytes_per_block });
     }
 

@@ -151,7 +151,8 @@ impl Hosts {
 
     /// Gives one block of time to the seats that a validator wants to run.
     fn work(&mut self, chain: &Chain, view: &ChainView) {
-        let (id, params) = (view.validator, chain.state.params());
+        let id = view.validator;
+        let params = chain.state.params();
         let wanted = view.seats.iter().filter(|seat| {
             seat.task == SeatTask::Attest
                 && !self.runs.contains(&(seat.order.job, id))
@@ -166,7 +167,8 @@ impl Hosts {
             };
             Run { order, duration }
         });
-        let (runs, hosts) = (runs.collect(), self.hosts_of(&id));
+        let runs = runs.collect();
+        let hosts = self.hosts_of(&id);
         let machine = self.machines.entry(id).or_insert_with(|| Machine::new(hosts));
         for job in machine.work(runs, params.fuel_per_block.0 / self.slowdown) {
             self.runs.insert((job, id));
@@ -211,13 +213,15 @@ impl Hosts {
     }
 
     fn action(&self, chain: &Chain, id: ValidatorId, view: &SeatView) -> Option<Action> {
-        let (state, job) = (&chain.state, view.order.job);
+        let state = &chain.state;
+        let job = view.order.job;
         let head = state.jobs.get(&job)?;
         let seat = head.seat(&id)?;
         if self.members.contains(&id) {
             return Some(self.action_of_member(state, (job, &view.order.spec), head, seat));
         }
-        let (height, wait) = (state.height(), state.params().file_wait_blocks);
+        let height = state.height();
+        let wait = state.params().file_wait_blocks;
         let decline = |reason| Action::Send(Statement::Decline(reason));
         Some(match self.payload(chain, view) {
             _ if self.decliner == Some(id) || self.drained.contains(&id) => {

@@ -43,7 +43,8 @@ pub(super) struct Network {
 impl Network {
     /// The first `members` validators belong to the attacker.
     pub(super) fn new(setup: ChainSetup, members: usize, conduct: Conduct) -> Result<Self, String> {
-        let (interval, chain) = (setup.params.block_interval_ms, Chain::new(setup)?);
+        let interval = setup.params.block_interval_ms;
+        let chain = Chain::new(setup)?;
         let hosts = Hosts::new(conduct, &chain, members);
         Ok(Self { chain, hosts, interval, totals: BTreeMap::new() })
     }
@@ -141,7 +142,8 @@ impl Network {
         let state = &self.chain.state;
         let (head, request) =
             state.jobs.get(job).zip(state.requests.get(job)).ok_or("a job has no record")?;
-        let (spec, is_honest) = (&request.spec, !self.chain.attackers.contains(&head.client));
+        let spec = &request.spec;
+        let is_honest = !self.chain.attackers.contains(&head.client);
         if head.answer.is_some_and(|answer| answer != results::correct(job, spec).answer) {
             return Err("a wrong result is final".to_owned());
         }

@@ -76,7 +76,8 @@ pub(super) fn play_batch(
 
 /// Sends the next measured job, and the spam that comes with it.
 fn submit(network: &mut Network, strategy: &Strategy) {
-    let (chain, client) = (&mut network.chain, strategy.client);
+    let chain = &mut network.chain;
+    let client = strategy.client;
     let mut spec = chain.spec(small_model(), FUEL);
     if client == MEMBERS_CLIENT {
         let member_seats = |spec: &JobSpec| {

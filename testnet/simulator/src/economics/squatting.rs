@@ -92,7 +92,8 @@ impl Attack {
     pub(super) fn play(&self, seed: u64) -> Result<SquattingRow, String> {
         let (members, bonds) = Group::Third.bonds(VALIDATORS);
         let mut network = Network::new(ChainSetup::new(seed, bonds), members, self.conduct)?;
-        let ((count, file_bytes), wealth_before) = (self.models, network.attacker_wealth());
+        let (count, file_bytes) = self.models;
+        let wealth_before = network.attacker_wealth();
         for model in (1..=count).map(|number| model(file_bytes, number)) {
             network.chain.register(Signer::Attacker(0), model);
             network.hosts.downloads.offer(model, self.source);
@@ -103,8 +104,8 @@ impl Attack {
             paid: wealth_before - network.attacker_wealth(),
         };
 
-        let (client, before) =
-            (network.chain.address(Signer::Ordinary), network.chain.state.clone());
+        let client = network.chain.address(Signer::Ordinary);
+        let before = network.chain.state.clone();
         let own = embedding_model();
         network.chain.register(Signer::Ordinary, own);
         network.hosts.downloads.offer(own, FAST_SOURCE);

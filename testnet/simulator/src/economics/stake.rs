@@ -92,7 +92,8 @@ fn report_oneself(seed: u64) -> Result<SlashRow, String> {
     let setup = ChainSetup { params: short_days(), ..ChainSetup::new(seed, bonds) };
     let mut network = Network::new(setup, 1, Conduct::HONEST)?;
     add_stake(&mut network, Amount::pal(150_000))?;
-    let (wealth_before, chain) = (network.attacker_wealth(), &mut network.chain);
+    let wealth_before = network.attacker_wealth();
+    let chain = &mut network.chain;
     let key = chain.keys.consensus(0, 0);
     let evidence =
         double_vote((key.public(), &key), &chain.state.chain_id(), Height(1), Round::ZERO);
@@ -150,7 +151,8 @@ pub(super) fn clock_ahead(seed: u64) -> Result<ClockRow, String> {
     let setup =
         ChainSetup { reward_pool: Amount::pal(100_000_000), ..ChainSetup::new(seed, bonds) };
     let mut network = Network::new(setup, members, Conduct::HONEST)?;
-    let (before, wealth_before) = (network.chain.state.clone(), network.attacker_wealth());
+    let before = network.chain.state.clone();
+    let wealth_before = network.attacker_wealth();
     let mut built = 0;
     for block in 1..=BLOCKS {
         let is_own = u64::from(network.chain.builder()? == 0);

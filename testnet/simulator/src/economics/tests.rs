@@ -66,7 +66,8 @@ fn a_hostile_majority_breaks_each_promise() {
 fn congestion_costs_the_attacker_and_the_suggested_fee_gets_a_result() {
     for attack in congestion::ATTACKS.iter().filter(|attack| attack.backlog < 100) {
         let row = attack.play(16, 1).unwrap_or_else(|error| panic!("{}: {error}", attack.name));
-        let (without, with) = (row.without_fee, row.with_fee);
+        let without = row.without_fee;
+        let with = row.with_fee;
         match attack.name {
             "hosts 1000 times slower" => assert_eq!((without.none, without.price), (1, 0)),
             "displace queued jobs" => {

@@ -104,7 +104,8 @@ pub(super) fn measure(case: Case, blocks: u64, seed: u64) -> Result<ThroughputRo
             paid_jobs += events.iter().filter(is_paid).count() as u64;
         }
     }
-    let (interval, block_bytes_max) = (network.interval, network.chain.block_bytes_max);
+    let interval = network.interval;
+    let block_bytes_max = network.chain.block_bytes_max;
     let jobs_per_second = paid_jobs * 1_000 / (blocks * interval.0).max(1);
     Ok(ThroughputRow { case, jobs_per_second, block_bytes_max })
 }

@@ -98,8 +98,9 @@ impl Attack {
         if self.tactic == Tactic::FollowAbsent {
             chain.absent = vec![chain.validators[places - 1]];
         }
-        let (mut parts, mut built, mut set_changes) =
-            (vec![0; bonds.len()], vec![0; bonds.len()], 0);
+        let mut parts = vec![0; bonds.len()];
+        let mut built = vec![0; bonds.len()];
+        let mut set_changes = 0;
         for _ in 0..blocks {
             let height = chain.state.height();
             let set = chain.state.validator_set(height.next()).ok_or("no validator set")?;
@@ -141,7 +142,8 @@ impl Attack {
 
     /// The bond in PAL that a validator wants after the next block; `None` to keep it.
     fn wanted_bond(&self, chain: &Chain, index: usize, rng: &mut Rng) -> Option<u64> {
-        let (height, full) = (chain.state.height(), self.own.get(index).copied());
+        let height = chain.state.height();
+        let full = self.own.get(index).copied();
         match self.tactic {
             Tactic::Stay | Tactic::FollowAbsent => None,
             Tactic::Churn => rng.chance_permille(5).then(|| {
@@ -166,7 +168,8 @@ impl Attack {
 
 /// Whether a validator gets the next turn that is given out, even with the least bond.
 fn keeps_turn(chain: &Chain, index: usize) -> Option<bool> {
-    let (state, id) = (&chain.state, chain.validators[index]);
+    let state = &chain.state;
+    let id = chain.validators[index];
     let mut members =
         state.validator_set(state.height().plus(SET_DELAY_BLOCKS))?.members().to_vec();
     members.iter_mut().find(|member| member.id == id)?.power = Amount::pal(BOND_MIN).0;
@@ -190,7 +193,8 @@ fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<Chain, String
     let setup = ChainSetup::new(seed, bonds.iter().copied().map(Amount::pal).collect());
     let mut chain = Chain::new(ChainSetup { params, attacker_accounts: bonds.len(), ..setup })?;
     let funds = (0..bonds.len()).map(|index| {
-        let (to, amount) = (chain.address(Signer::Operator(index)), Amount::pal(9_000_000));
+        let to = chain.address(Signer::Operator(index));
+        let amount = Amount::pal(9_000_000);
         (Signer::Attacker(index), TxBody::Transfer(Transfer { to, amount }))
     });
     chain.add_block(TimeMs(1), funds.collect())?;

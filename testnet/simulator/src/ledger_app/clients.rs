@@ -160,7 +160,8 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
 /// until the chain reaches `Scenario::min_height` and until all proved offences are punished.
 fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     let state = shared.newest.clone();
-    let (now, gst) = (cx.now.ms(), shared.facts.gst_ms);
+    let now = cx.now.ms();
+    let gst = shared.facts.gst_ms;
     let idle = shared.clients.are_done(&state)
         && !state.has_work()
         && state.held_slashes.is_empty()

@@ -122,7 +122,8 @@ impl RunFacts {
 
     /// Whether faulty validators hold less than a third of the sum of `powers`.
     pub(super) fn is_safe(&self, powers: impl IntoIterator<Item = (ValidatorId, u64)>) -> bool {
-        let (mut faulty, mut total) = (0_u128, 0_u128);
+        let mut faulty = 0_u128;
+        let mut total = 0_u128;
         for (id, power) in powers {
             total += u128::from(power);
             if !self.honest.contains(&id) {

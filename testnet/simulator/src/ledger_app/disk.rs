@@ -105,7 +105,8 @@ mod tests {
             let (started, client) = Default::default();
             palisade_protocol::codec::encode(&Attestation { job, started, client, answer, trace })
         };
-        let (first, second) = (Trace(sha256(b"one")), Trace(sha256(b"other")));
+        let first = Trace(sha256(b"one"));
+        let second = Trace(sha256(b"other"));
         let restarted = Attestations::read(&[record(first), record(second)]);
         assert_eq!(restarted.get(&job).map(|(_, trace)| trace), Some(first));
     }

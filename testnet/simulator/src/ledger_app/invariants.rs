@@ -271,7 +271,8 @@ impl LedgerChecks {
 
     /// Counts the cases of the rules for members that no single event shows.
     fn count_changes_of_members(&mut self, view: &BlockView<'_>, losses: &Losses) {
-        let (before, events) = (view.before, &view.applied.events);
+        let before = view.before;
+        let events = &view.applied.events;
         let is_open = before.params().access == Access::Open;
         let newcomer = view.facts.membership.and_then(|it| view.facts.validators.get(it.newcomer?));
         for event in events {

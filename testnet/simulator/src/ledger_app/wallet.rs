@@ -45,7 +45,9 @@ impl Wallet {
     pub(super) fn describe_oldest_pending(&self, state: &State) -> Option<String> {
         let next = state.account(&self.address).nonce;
         let oldest = self.pending.iter().find(|tx| tx.nonce >= next)?;
-        let (address, nonce, until) = (self.address, oldest.nonce, oldest.valid_until);
+        let address = self.address;
+        let nonce = oldest.nonce;
+        let until = oldest.valid_until;
         let kind = Signed::<Tx>::from_bytes(&oldest.bytes).ok()?.message.body.kind().name();
         let admission = refusal(state, &oldest.bytes)
             .map_or_else(|| "admissible".to_owned(), |error| error.to_string());

@@ -287,8 +287,8 @@ impl LedgerApp {
     fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
         let claims_all = self.workflows.plan.fault == SeatFault::FalseHolder;
         let holds = |root: &Digest| claims_all || shared.stored_models[cx.node].contains(root);
-        let (state, hosts) =
-            (self.executor.state(), self.workflows.plan.declared_hosts(cx.now.ms()));
+        let state = self.executor.state();
+        let hosts = self.workflows.plan.declared_hosts(cx.now.ms());
         let view = ChainView::of(state, self.own, holds)
             .with_hosts(state, hosts)
             .with_claims(state, holds);

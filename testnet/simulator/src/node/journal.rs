@@ -108,7 +108,8 @@ impl<A> Node<A> {
             let header = (self.disk.wal.is_empty() && bytes.is_empty()).then_some(&identity);
             let entry = to_wal_entry(record);
             self.seqs.wal_seq += 1;
-            let (record_seq, durable) = (self.seqs.wal_seq, self.seqs.wal_durable);
+            let record_seq = self.seqs.wal_seq;
+            let durable = self.seqs.wal_durable;
             bytes.extend(frame_record(header, entry.kind(), record_seq, durable, &entry.payload()));
         }
         self.disk.wal.append(bytes);
@@ -121,7 +122,8 @@ impl<A> Node<A> {
         let identity = palisade_storage::blocks::identity(self.chain);
         let header = self.disk.blocks.is_empty().then_some(&identity);
         self.seqs.block_seq += 1;
-        let (seq, durable) = (self.seqs.block_seq, self.seqs.block_durable);
+        let seq = self.seqs.block_seq;
+        let durable = self.seqs.block_durable;
         let payload = CommittedBlock {
             height: certificate.height,
             id: certificate.block,

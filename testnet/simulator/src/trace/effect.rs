@@ -52,7 +52,8 @@ pub(crate) fn describe(effect: &Effect) -> String {
         }
         Effect::Sign(message) => format!("signs      {:?}", message.point()),
         Effect::Commit { certificate, .. } => {
-            let (height, round) = (certificate.height, certificate.round);
+            let height = certificate.height;
+            let round = certificate.round;
             format!("commits    {height}/{round} {}", short_id(&certificate.block))
         }
         Effect::Broadcast { message, delivery, .. } => {

@@ -100,7 +100,8 @@ impl<A: App> World<A> {
             }
             WireMessage::Hello(tip) => {
                 self.record_peer_tip(from, to, *tip);
-                let (tip, own_tip) = (*tip, self.nodes.get(to).map(Node::tip).unwrap_or_default());
+                let tip = *tip;
+                let own_tip = self.nodes.get(to).map(Node::tip).unwrap_or_default();
                 self.step(to, Input::Status { peer: sender, tip });
                 self.send(to, from, WireMessage::Status(own_tip));
             }

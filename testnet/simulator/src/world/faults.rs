@@ -19,7 +19,8 @@ impl<A: App> World<A> {
             return;
         };
         state.end_process();
-        let (disk, rng) = (&mut state.disk, &mut self.rng);
+        let disk = &mut state.disk;
+        let rng = &mut self.rng;
         if crash.kind == CrashKind::Process {
             return disk.all().for_each(File::flush);
         }

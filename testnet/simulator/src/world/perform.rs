@@ -114,7 +114,8 @@ impl<A: App> World<A> {
         let Some(state) = self.nodes.get(node) else {
             return;
         };
-        let (durable, last_signed) = (state.durable, state.last_signed);
+        let durable = state.durable;
+        let last_signed = state.last_signed;
         let checked =
             self.checks.check_broadcast(node, (after, durable), last_signed, message, delivery);
         if let Err(violation) = checked {
@@ -173,7 +174,8 @@ impl<A: App> World<A> {
         let built = self.with_app(node, |app, shared, cx| app.build(shared, cx, height, round));
         let Some(block) = built else { return };
         let block = self.corrupt_block(node, block);
-        let (id, block) = (block.id(), Arc::from(block.to_bytes()));
+        let id = block.id();
+        let block = Arc::from(block.to_bytes());
         let delay = Micros(self.rng.between(500, 4_000));
         let input = Input::Built { height, round, id, block };
         self.schedule(node, delay, ProcessEvent::Input(Box::new(input)));

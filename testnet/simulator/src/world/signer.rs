@@ -26,8 +26,8 @@ impl<A: App> World<A> {
             let text = format!("n{node} signs at {} before its WAL is durable", mark.point);
             return self.fail(Violation::new("W", text));
         }
-        let (member, serial) =
-            (self.plan.member_of(node), state.app.as_ref().map_or(0, App::key_serial));
+        let member = self.plan.member_of(node);
+        let serial = state.app.as_ref().map_or(0, App::key_serial);
         let mut keys = (0..=serial).rev().map(|serial| self.keys.consensus(member, serial));
         let Some(key) = keys.find(|key| key.public() == message.signer()) else { return };
         let signature = key.sign(&mark.digest);

@@ -51,7 +51,8 @@ fn the_report_does_not_depend_on_threads() {
         assert!(first.starts_with("seeds 3..6, 4 validators"), "{text}");
         serde_json::from_slice(&output.stdout).unwrap()
     };
-    let (one, three) = (document("1"), document("3"));
+    let one = document("1");
+    let three = document("3");
     assert_eq!(one["schema"], "palisade.sim/1");
     assert_eq!((&one["ok"], &one["complete"]), (&true.into(), &true.into()));
     assert_eq!(one["scenarios"], 6, "both layers of each seed: {one}");

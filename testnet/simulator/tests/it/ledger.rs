@@ -93,7 +93,8 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     let count = |name| tally.get(name).copied().unwrap_or(0);
     // An honest validator must serve its seats unless a simulated fault excuses it.
     // Excuses must be rare, or that invariant would check little.
-    let (seats, excused) = (count("honest_seats"), count("honest_seats_excused"));
+    let seats = count("honest_seats");
+    let excused = count("honest_seats_excused");
     assert!(excused * 10 <= seats, "{excused} of {seats} seats are excused");
 }
 

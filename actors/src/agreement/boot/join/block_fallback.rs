@@ -63,7 +63,8 @@ mod tests {
 
     /// The number of refusals after which a peer with these blocks is believed.
     fn refusals_needed(checkpoint: u64, oldest: u64, newest: u64) -> Option<u32> {
-        let (mut fallback, peer) = (BlockFallback::new(Height(checkpoint)), PeerId::random());
+        let mut fallback = BlockFallback::new(Height(checkpoint));
+        let peer = PeerId::random();
         let tip = Tip { height: Height(newest), oldest: Height(oldest), ..Tip::default() };
         fallback.tip_received(peer, &tip);
         (1..1_000).find(|_| {

@@ -103,7 +103,8 @@ mod tests {
         let verify = |manifest: &_| verify_root(&files, manifest, &AtomicBool::new(false));
         assert_eq!(verify(&manifest), Ok(Ok(())));
 
-        let (mut other_root, mut other_count) = (manifest.clone(), manifest.clone());
+        let mut other_root = manifest.clone();
+        let mut other_count = manifest.clone();
         other_root.root = Digest::ZERO;
         other_count.leaves = 2;
         for manifest in [other_root, other_count] {

@@ -293,7 +293,8 @@ impl SnapshotFetch {
         let Some(state) = self.peers.get_mut(&peer).filter(|state| state.offered.is_none()) else {
             return Received::Ignored;
         };
-        (state.is_offer_requested, state.paused_until) = (false, self.now + SECOND);
+        state.is_offer_requested = false;
+        state.paused_until = self.now + SECOND;
         let requested = state.unproven.as_ref().map_or(self.trust.height(), |it| it.needed);
         // The heights differ if the request was sent before the peer reconnected.
         let Some(offer) = offer.filter(|_| from == requested) else {
@@ -308,7 +309,8 @@ impl SnapshotFetch {
             Ok(Offered::Pruned) => self.is_checkpoint_pruned = true,
             Ok(Offered::OutdatedCheckpoint) => self.is_checkpoint_outdated = true,
             Ok(Offered::Unproven(unproven)) => {
-                (state.unproven, state.paused_until) = (Some(unproven), self.now);
+                state.unproven = Some(unproven);
+                state.paused_until = self.now;
                 state.idle = state.idle.saturating_sub(1);
             }
             // That is not fatal: the peer may have inflated the list.

@@ -26,7 +26,8 @@ fn a_registry_full_of_models_that_nobody_serves_delays_no_other_file() {
     let model = net.model(1, 8);
     models.push(model);
     net.fetcher.set_missing_models(&models, SPACE);
-    let (input, since) = (net.fetch_input(2, 4), net.now());
+    let input = net.fetch_input(2, 4);
+    let since = net.now();
     assert!(is_fetched_within(&mut net, model, 2));
     // The silent validator gets half a second before unstaked peers are asked.
     assert!(net.run_until_end(input, 1).is_some_and(|(at, held)| held && at - since <= ms(700)));
@@ -104,7 +105,8 @@ fn holders_are_asked_first() {
 #[test]
 fn a_model_that_does_not_fit_is_not_begun_and_a_dropped_one_stops_its_download() {
     let mut net = Simulation::new(&[slow_holder(100)], &[]);
-    let (large, small) = (net.model(1, 20), net.model(2, 2));
+    let large = net.model(1, 20);
+    let small = net.model(2, 2);
     net.fetcher
         .set_missing_models(&[large, small], ModelSpace { capacity_bytes: 4 << 20, held_bytes: 0 });
     assert!(is_fetched_within(&mut net, small, 1));

@@ -69,7 +69,8 @@ enum EventData<'a> {
 }
 
 pub(super) fn stream(mut response: ResponseObject) -> HttpResponse {
-    let (mut body, mut sequence_number) = (Vec::new(), 0);
+    let mut body = Vec::new();
+    let mut sequence_number = 0;
     let mut send = |name: &str, output_index, data: EventData<'_>| {
         let name = format!("response.{name}");
         body.extend(format!("event: {name}\ndata: ").bytes());

@@ -149,8 +149,8 @@ impl Outcome {
                 arguments: call.function.arguments,
             },
         });
-        let (input_tokens, output_tokens) =
-            (generated.input.tokens as usize, generated.tokens as usize);
+        let input_tokens = generated.input.tokens as usize;
+        let output_tokens = generated.tokens as usize;
         let usage = Some(ResponseUsage {
             input_tokens,
             output_tokens,

@@ -80,7 +80,8 @@ fn shards_are_joined_and_names_are_normalised() {
 
 #[test]
 fn a_matrix_is_transposed_across_pieces_and_bands() {
-    let (rows, columns) = (PIECE_ELEMENTS / 5 + 3, 5);
+    let rows = PIECE_ELEMENTS / 5 + 3;
+    let columns = 5;
     let fixture = Fixture::new(Value::Null, &[("x".into(), vec![rows, columns])]);
     let matrix = Checkpoint::open(&fixture.source(), "", "").unwrap().take("x", &[rows, columns]);
     let mut found = Vec::new();

@@ -45,7 +45,8 @@ impl Architecture {
         let family =
             family::find(config.model_type()).ok_or_else(|| config.refuse("model_type"))?;
         refuse_unimplemented(config, family)?;
-        let (width, heads) = (config.size("hidden_size")?, config.size("num_attention_heads")?);
+        let width = config.size("hidden_size")?;
+        let heads = config.size("num_attention_heads")?;
         let key_value_heads =
             nullable_size(config, "num_key_value_heads", family.key_value_heads)?.unwrap_or(heads);
         if !heads.is_multiple_of(key_value_heads) {

@@ -74,7 +74,8 @@ impl Costs {
     fn new(architecture: &Architecture, precision: Precision) -> Self {
         let Architecture { width, mlp_width, heads, key_value_heads, head_size, .. } =
             *architecture;
-        let (queries, keys) = (heads * head_size, key_value_heads * head_size);
+        let queries = heads * head_size;
+        let keys = key_value_heads * head_size;
         let attention = [[queries, width], [keys, width], [keys, width], [width, queries]];
         let mlp = [[mlp_width, width], [mlp_width, width], [width, mlp_width]];
         let count = architecture.windows.len();
@@ -87,7 +88,8 @@ impl Costs {
         let token = count * (elementwise + lines) + angles + 16 * width + activations;
 
         let score = 0.08 * head_size as f64 + architecture.attention_cap.map_or(2.0, |_| 4.0);
-        let (mut query, mut key) = (SPARE_KEYS * score * count as f64, 0.0);
+        let mut query = SPARE_KEYS * score * count as f64;
+        let mut key = 0.0;
         // A polynomial cannot level off at the window. One that is cheap beside the products is counted as
         // always full, and any other as unlimited.
         let cheap = layers.row / (8 * count * heads) as f64;
@@ -128,7 +130,8 @@ pub(super) fn of_generation(architecture: &Architecture, precision: Precision) -
         (key_value_heads * (heads / key_value_heads).next_multiple_of(QUERY_TILE)) as f64;
 
     // What each step costs for each token in the cache.
-    let (keys, context) = (key_value_heads * head_size, architecture.context());
+    let keys = key_value_heads * head_size;
+    let context = architecture.context();
     let count = architecture.windows.len();
     let surcharge = if keys.saturating_mul(context) < LARGE_TENSOR { 0 } else { 2 * keys * count };
     let scratch = if 256 * (context + 2 * head_size + 8) < LARGE_TENSOR { 0 } else { 256 };

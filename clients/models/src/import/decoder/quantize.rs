@@ -27,14 +27,16 @@ pub(super) struct Quantized {
 impl Quantized {
     /// The matrix is read only when the model is written, a few rows at a time.
     pub(super) fn new(builder: &mut Builder, matrix: Tensor, bits: u8) -> Self {
-        let (rows, columns) = (matrix.shape()[0], matrix.shape()[1]);
+        let rows = matrix.shape()[0];
+        let columns = matrix.shape()[1];
         let blocks = columns.div_ceil(BLOCK);
         // The scales follow the numbers in the file. Keeping them saves a second pass.
         let kept = Rc::new(RefCell::new(Vec::new()));
         let scales = Rc::clone(&kept);
         let dims = [rows, blocks, BLOCK * usize::from(bits) / 8];
         let numbers = builder.weight(U8, &dims, move |sink| {
-            let (mut scales, mut bytes) = (scales.borrow_mut(), Vec::new());
+            let mut scales = scales.borrow_mut();
+            let mut bytes = Vec::new();
             scales.reserve_exact(rows * blocks * size_of::<f32>());
             matrix.for_each_rows(|weights| {
                 bytes.clear();
@@ -73,7 +75,8 @@ impl Quantized {
 /// Appends the numbers of up to [`BLOCK`] finite weights to `bytes`, and returns their scale.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "rounds and saturates")]
 fn quantize(block: &[f32], bits: u8, bytes: &mut Vec<u8>) -> f32 {
-    let (mut least, mut most) = (0.0, 0.0);
+    let mut least = 0.0;
+    let mut most = 0.0;
     for &weight in block {
         least = if weight < least { weight } else { least };
         most = if weight > most { weight } else { most };
@@ -109,7 +112,8 @@ mod tests {
             (8, [f32::MAX, 1.0, 0.0, 0.0], f32::MIN / 128.0, &[0], 128),
             (8, [0.0, -0.0, 1e-45, 0.0], 0.0, &[], 128),
         ] {
-            let (mut bytes, mut expected) = (Vec::new(), start.to_vec());
+            let mut bytes = Vec::new();
+            let mut expected = start.to_vec();
             expected.resize(4 * usize::from(bits), padding);
             assert_eq!((quantize(&block, bits, &mut bytes), bytes), (scale, expected), "{block:?}");
         }

@@ -32,10 +32,11 @@ impl Rope {
         family: &Family,
         head_size: usize,
     ) -> Result<(Self, Option<Self>)> {
-        let (scaling, parameters) =
-            (section(config, "rope_scaling")?, section(config, "rope_parameters")?);
+        let scaling = section(config, "rope_scaling")?;
+        let parameters = section(config, "rope_parameters")?;
         let nested = |kind| parameters.as_ref().map_or(Ok(None), |all| section(all, kind));
-        let (full, sliding) = (nested("full_attention")?, nested("sliding_attention")?);
+        let full = nested("full_attention")?;
+        let sliding = nested("sliding_attention")?;
         let is_nested = full.is_some() || sliding.is_some();
         let is_ambiguous = is_nested && scaling.is_some();
         if is_ambiguous || parameters.is_some() && is_nested != family.sliding_rope_theta.is_some()
@@ -101,7 +102,8 @@ impl Rope {
             }
             (Some("linear"), _) => self.slow_down(required("factor")?, |_, _| 1.0),
             (Some("llama3"), _) => {
-                let (low, high) = (required("low_freq_factor")?, required("high_freq_factor")?);
+                let low = required("low_freq_factor")?;
+                let high = required("high_freq_factor")?;
                 if high < low {
                     return Err(own.refuse("high_freq_factor"));
                 }
@@ -141,9 +143,11 @@ impl Rope {
         let mut low = pair_with(nonzero("beta_fast")?.unwrap_or(32.0));
         let mut high = pair_with(nonzero("beta_slow")?.unwrap_or(1.0));
         if own.get("truncate")?.unwrap_or(true) {
-            (low, high) = (low.floor(), high.ceil());
+            low = low.floor();
+            high = high.ceil();
         }
-        let (low, high) = (low.max(0.0), high.min(2.0 * pairs - 1.0));
+        let low = low.max(0.0);
+        let high = high.min(2.0 * pairs - 1.0);
         let span = if low == high { 0.001 } else { high - low };
         self.slow_down(factor, |pair, _| (pair - low) / span);
         let gain = |weight: f32| 1.0 + 0.1 * weight * logf(factor.max(1.0));

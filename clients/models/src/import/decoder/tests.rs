@@ -35,7 +35,8 @@ fn read(config: &Value) -> Result<Architecture> {
 fn tensors(config: &Value) -> Vec<(String, Vec<usize>)> {
     let model = read(config).unwrap();
     let Architecture { family, vocabulary, width, mlp_width, head_size, .. } = model;
-    let (queries, keys) = (model.heads * head_size, model.key_value_heads * head_size);
+    let queries = model.heads * head_size;
+    let keys = model.key_value_heads * head_size;
     let is_fused = family.fuses_projections;
     let modules = [
         ("self_attn.qkv_proj", vec![queries + 2 * keys, width], is_fused),
@@ -79,7 +80,9 @@ fn fixture(config: &Value) -> Fixture {
 }
 
 fn imported(config: &Value, task: Task, precision: Precision) -> Model {
-    let (task, precision, recipe) = (Some(task), Some(precision), Some(1));
+    let task = Some(task);
+    let precision = Some(precision);
+    let recipe = Some(1);
     let options = ImportOptions { task, precision, recipe, ..ImportOptions::default() };
     fixture(config).import(&options).unwrap()
 }
@@ -147,7 +150,8 @@ fn scores_have_the_same_bits_in_one_pass_in_pieces_and_token_by_token() {
     {
         let model = imported(&config(family, Value::Null), GENERATION, precision);
         let alone = generate(&model, scoring("b", 170));
-        let (text, expected) = (format!("b{}", alone.text), scores(alone));
+        let text = format!("b{}", alone.text);
+        let expected = scores(alone);
         for length in [1, 129, 130, 171] {
             let found = scores(generate(&model, scoring(&text[..length], 0)));
             assert!(found == expected[..length], "{family} {precision} {length}");
@@ -177,7 +181,8 @@ fn going_back_in_the_cache_scores_a_choice_as_separate_requests_do() {
         });
         let format = Some(Format::Choices(values.to_vec()));
         let choice = &generate(&model, Generation { format, ..greedy(&text(140), 3) }).choices[0];
-        let (own, all) = (expected[choice.chosen as usize], expected.iter().sum::<f32>());
+        let own = expected[choice.chosen as usize];
+        let all = expected.iter().sum::<f32>();
         assert!((choice.unconstrained_probability / own - 1.0).abs() < 1e-4, "{choice:?}");
         assert!((0.995..1.0001).contains(&(choice.probability * all / own)), "{choice:?}");
     }
@@ -214,8 +219,8 @@ fn the_formula_covers_the_fuel() {
         let [generator, embedder] =
             [GENERATION, Task::Embedding].map(|task| imported(&config, task, precision));
         let check = |model: &Model, request: &Request| {
-            let (card, (response, fuel)) =
-                (model.card().unwrap(), ask(model, request.clone()).unwrap());
+            let card = model.card().unwrap();
+            let (response, fuel) = ask(model, request.clone()).unwrap();
             let limit =
                 card.fuel.setup + request.fuel(&card, &[response.input().unwrap().tokens]).0;
             assert!(
@@ -236,7 +241,8 @@ fn the_formula_covers_the_fuel() {
 
 #[test]
 fn the_import_names_the_settings_for_generation_that_it_does_not_apply() {
-    let (fixture, folder) = (fixture(&config("llama", Value::Null)), tempfile::tempdir().unwrap());
+    let fixture = fixture(&config("llama", Value::Null));
+    let folder = tempfile::tempdir().unwrap();
     let notices = |settings: Value| {
         fixture.write("generation_config.json", settings.to_string());
         let options = ImportOptions { task: Some(GENERATION), ..ImportOptions::default() };

@@ -24,7 +24,8 @@ fn checkpoint(family: &Family, task: Task, width: usize) -> (Value, Tensors) {
         Task::TokenClassification => ("ForTokenClassification", 5),
         _ => ("Model", 2),
     };
-    let (Family { keys, layer, prefix, .. }, heads) = (family, (width / 32).max(2));
+    let Family { keys, layer, prefix, .. } = family;
+    let heads = (width / 32).max(2);
     let config = json!({
         "model_type": family.model_type, "architectures": [format!("Tiny{class}")], "num_labels": labels,
         "vocab_size": 16, "max_position_embeddings": 130,
@@ -100,7 +101,8 @@ fn import(fixture: &Fixture) -> Result<Model> {
 
 /// The first output for rows of these lengths, and the fuel. A row's tokens follow from its length.
 fn run_rows(model: &Model, lengths: &[usize]) -> (Tensor, u64) {
-    let (manifest, longest) = (&model.manifest, *lengths.iter().max().unwrap());
+    let manifest = &model.manifest;
+    let longest = *lengths.iter().max().unwrap();
     let inputs = manifest.inputs.iter().map(|input| {
         let element = |length: usize, at: usize| match input.name.as_str() {
             _ if at >= length => 0,
@@ -149,7 +151,8 @@ fn a_row_has_the_same_bits_alone_and_in_a_padded_batch() {
     let fixtures =
         FAMILIES.iter().flat_map(|family| TASKS.map(|task| fixture(family, task, WIDTH)));
     for fixture in fixtures.chain([bert_with_modules(&["Dense", "Normalize"])]) {
-        let (model, lengths) = (import(&fixture).unwrap(), [1, 9, 70, 17]);
+        let model = import(&fixture).unwrap();
+        let lengths = [1, 9, 70, 17];
         let batch = run_rows(&model, &lengths).0.elements;
         for (length, row) in lengths.into_iter().zip(batch.chunks(batch.len() / lengths.len())) {
             let alone = run_rows(&model, &[length]).0.elements;
@@ -167,7 +170,8 @@ fn the_fuel_formula_bounds_the_fuel_of_encoders() {
     let tiny = tiny.chain([bert_with_modules(&["Dense"])]).map(|fixture| (fixture, 600));
     for (fixture, percent_max) in tiny.chain([(fixture(&FAMILIES[0], Task::Embedding, 256), 150)]) {
         let model = import(&fixture).unwrap();
-        let (card, name) = (model.card().unwrap(), &model.manifest.name);
+        let card = model.card().unwrap();
+        let name = &model.manifest.name;
         let facts = crate::engine::inspect(&*InProcess.load(&model).unwrap()).unwrap();
         let setup =
             facts.graph_fuel + facts.text_fuel + model.manifest.card.len() as u64 * JSON_BYTE_FUEL;
@@ -202,9 +206,11 @@ fn each_task_answers_a_text_within_the_limits_that_its_card_gives() {
         let answer = trial_answer(&model, &*InProcess.load(&model).unwrap()).unwrap();
         assert!(answer.contains(trial), "{answer}");
 
-        let (card, text) = (model.card().unwrap(), "a b unknown c ".repeat(10));
+        let card = model.card().unwrap();
+        let text = "a b unknown c ".repeat(10);
         let request = Request::of_text(&card, &text, 0).unwrap_or_else(|| {
-            let (query, documents) = (text.clone(), vec![text; 9]);
+            let query = text.clone();
+            let documents = vec![text; 9];
             RequestBody::Reranking { query, documents, truncate: None, document_tokens: None }
                 .into()
         });
@@ -229,7 +235,9 @@ fn the_same_files_and_options_give_the_same_root() {
         assert_eq!(names, ["config.json", "model.safetensors", "tokenizer.json"]);
         assert_eq!(first.manifest.name, format!("roberta {task} (f32)"));
         assert_eq!(first.manifest.origin, None, "a folder is not public");
-        let (task, precision, recipe) = (Some(task), Some(Precision::F32), Some(1));
+        let task = Some(task);
+        let precision = Some(Precision::F32);
+        let recipe = Some(1);
         let options = ImportOptions { task, precision, recipe, ..ImportOptions::default() };
         assert_eq!(copy.import(&options).unwrap().root(), first.root());
 
@@ -271,8 +279,8 @@ fn settings_that_change_an_encoder_are_refused_by_name() {
 
 #[test]
 fn options_that_do_not_fit_the_model_are_refused() {
-    let (fixture, usual) =
-        (fixture(&FAMILIES[2], Task::Classification, WIDTH), ImportOptions::default);
+    let fixture = fixture(&FAMILIES[2], Task::Classification, WIDTH);
+    let usual = ImportOptions::default;
     for (options, expected) in [
         (ImportOptions { recipe: Some(2), ..usual() }, "no recipe 2"),
         (ImportOptions { precision: Some(Precision::Int8), ..usual() }, "stays in f32"),

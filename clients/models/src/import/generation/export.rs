@@ -39,7 +39,8 @@ pub(in crate::import) fn wrap(
     let head_size = count(&genai["decoder"]["head_size"])
         .or_else(|| count(&config["head_dim"]))
         .or_else(|| Some(count(&config["hidden_size"])? / count(&config["num_attention_heads"])?));
-    let (mut builder, graph) = (model.builder(), &mut model.graph);
+    let mut builder = model.builder();
+    let graph = &mut model.graph;
     let mut caches = Vec::new();
     for port in &graph.input {
         match port.name.starts_with(CACHE) {
@@ -76,7 +77,8 @@ fn cache(port: &Port, head_size: Option<u32>) -> Result<Cache> {
     let (Some(heads), Some(head_size)) = (port.length(1), head_size) else {
         return Err(unsupported(format!("the shape of {} is not known", port.name)));
     };
-    let (past, present) = (port.name.clone(), port.name.replace(CACHE, "present"));
+    let past = port.name.clone();
+    let present = port.name.replace(CACHE, "present");
     Ok(Cache { past, present, element: port.element(), heads, head_size })
 }
 

@@ -50,7 +50,8 @@ pub(in crate::import) fn ignored_settings(source: &Source) -> Result<Option<Stri
     settings.extend(entries(&source.json("genai_config.json")?["search"]));
     settings.extend(entries(&source.json("generation_config.json")?));
     let named = settings.iter().filter_map(|(name, value)| {
-        let (name, value) = (name.as_str(), value.to_string());
+        let name = name.as_str();
+        let value = value.to_string();
         let is_off = value == "null" || KNOWN.contains(&(name, value.trim_end_matches(".0")));
         let matters = !is_off && !name.starts_with('_') && !HARMLESS.contains(&name);
         matters.then(|| format!("{name:.60}={value:.60}"))

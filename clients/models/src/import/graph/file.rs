@@ -135,7 +135,8 @@ fn split(
 ) -> io::Result<(Vec<u8>, Vec<Range<u64>>)> {
     let mut reader = BufReader::new(file.reader());
     reader.seek(SeekFrom::Start(range.start))?;
-    let (mut kept, mut skipped) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut skipped = Vec::new();
     while reader.stream_position()? < range.end {
         let field = kept.len();
         let key = copy_varint(&mut reader, &mut kept)?;
@@ -162,7 +163,8 @@ fn split(
 }
 
 fn copy_varint(reader: &mut impl Read, copy: &mut Vec<u8>) -> io::Result<u64> {
-    let (start, mut byte) = (copy.len(), [0x80]);
+    let start = copy.len();
+    let mut byte = [0x80];
     while byte[0] >= 0x80 && copy.len() < start + 10 {
         reader.read_exact(&mut byte)?;
         copy.extend(byte);
@@ -180,7 +182,8 @@ mod tests {
     use super::*;
 
     fn written(model: ModelProto) -> Result<Vec<u8>> {
-        let (expected, mut file) = (model.file_bytes(), Vec::new());
+        let expected = model.file_bytes();
+        let mut file = Vec::new();
         model.write(&mut |bytes| {
             file.extend_from_slice(bytes);
             Ok(())

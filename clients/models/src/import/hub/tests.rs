@@ -251,7 +251,8 @@ fn recipe_1_keeps_the_roots_of_a_published_model() {
         }));
         let hub = Hub::new(&fake.url, fake.cache.path().into(), None).unwrap();
         let repository = Repository { name: "a/b".into(), commit: COMMIT.into(), files, hub };
-        let (source, store) = (Source::of(repository, &quiet()), Store::at(fake.cache.path()));
+        let source = Source::of(repository, &quiet());
+        let store = Store::at(fake.cache.path());
         import(&source, &options, &store, &InProcess, &quiet()).unwrap().model.root().to_string()
     });
     let expected = [

@@ -133,8 +133,8 @@ impl Class {
 
     /// The normaliser, the pre-tokenizer and the decoder.
     pub(super) fn steps(self, settings: &Settings) -> (Option<Step<'_>>, Step<'_>, Step<'_>) {
-        let (add_prefix_space, use_regex) =
-            (settings.add_prefix_space == Some(true), self != Self::Qwen2);
+        let add_prefix_space = settings.add_prefix_space == Some(true);
+        let use_regex = self != Self::Qwen2;
         let bytes = || Step::ByteLevel { add_prefix_space, trim_offsets: true, use_regex };
         match self {
             Self::Bert | Self::Mpnet => {
@@ -171,7 +171,8 @@ impl Class {
         let with_id = |role| needed(role).map(|token| (token.content.as_str(), token.id));
         Ok(match self {
             Self::Bert => {
-                let (start, end) = (Some(needed("cls_token")?), Some(needed("sep_token")?));
+                let start = Some(needed("cls_token")?);
+                let end = Some(needed("sep_token")?);
                 Some(template([start, None], end))
             }
             Self::Mpnet | Self::Roberta => Some(Step::RobertaProcessing {

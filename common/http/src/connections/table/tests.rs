@@ -23,7 +23,8 @@ fn after(now: Instant, seconds: u64) -> Instant {
 /// Goal: idle connections of one address evict each other, but no connection of another address.
 #[test]
 fn idle_connections_of_an_address_replace_each_other() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let (other, _) = table.register(address(2), LIMIT, now).unwrap();
     for number in 0..1_000 {
         let now = after(now, number);
@@ -38,7 +39,8 @@ fn idle_connections_of_an_address_replace_each_other() {
 /// limited.
 #[test]
 fn new_connections_are_not_evicted() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let registered = (0..1_000).filter_map(|_| table.register(address(1), LIMIT, now));
     let evictions = registered.filter(|(_, evicted)| evicted.is_some()).count();
     assert_eq!((evictions, Some(table.live().count())), (0, LIMIT));
@@ -51,7 +53,8 @@ fn new_connections_are_not_evicted() {
 /// being served.
 #[test]
 fn stalled_connections_are_evicted_but_not_busy_ones() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let register = |table: &mut ConnectionTable, activity, now| {
         let (id, evicted) = table.register(address(1), Some(20), now)?;
         table.set(id, activity, now);
@@ -74,7 +77,8 @@ fn stalled_connections_are_evicted_but_not_busy_ones() {
 /// evicts those of an address with many, and anybody evicts a stalled one.
 #[test]
 fn a_budget_is_taken_from_the_largest_holder() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let quarter = RESPONSES.bytes / 4;
     let send = |table: &mut ConnectionTable, client, bytes, now| {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
@@ -99,7 +103,8 @@ fn a_budget_is_taken_from_the_largest_holder() {
 
 #[test]
 fn a_flood_does_not_take_the_budget_of_a_download_that_it_delays() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let [download, _, _, flooder] =
         [1, 2, 2, 2].map(|client| table.register(address(client), LIMIT, now).unwrap().0);
     table.set(download, Activity::Sending, now);
@@ -112,7 +117,8 @@ fn a_flood_does_not_take_the_budget_of_a_download_that_it_delays() {
 /// Goal: addresses that have one busy connection or one event stream each do not lock out another.
 #[test]
 fn many_addresses_do_not_lock_out_a_new_one() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     for client in 0..1_000 {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
         match client % 2 {
@@ -128,7 +134,8 @@ fn many_addresses_do_not_lock_out_a_new_one() {
 /// most.
 #[test]
 fn full_table_evicts_from_the_largest_holder() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let single = table.register(address(0), LIMIT, now).unwrap().0;
     for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
         table.register(address(1 + number / 8), LIMIT, now).unwrap();
@@ -143,7 +150,8 @@ fn full_table_evicts_from_the_largest_holder() {
 
 #[test]
 fn ipv6_addresses_are_counted_by_network() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     for number in 0..100_u16 {
         let peer: IpAddr = format!("2001:db8::{number:x}").parse().unwrap();
         table.register(peer, Some(CONNECTIONS_PER_NETWORK), now);
@@ -154,7 +162,8 @@ fn ipv6_addresses_are_counted_by_network() {
 /// Goal: every activity has a timeout, and a client that reads steadily keeps its stream.
 #[test]
 fn overdue_connections_are_found() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let limits = Limits::default();
     let mut ids = (0..6).map(|_| table.register(address(1), LIMIT, now).unwrap().0);
     let [silent, idle, serving, slow, unread_stream, read_stream] =
@@ -180,7 +189,8 @@ fn overdue_connections_are_found() {
 /// Goal: a new address gets an event stream even when all streams are in use.
 #[test]
 fn event_streams_are_shared_fairly() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let mut open = |client: u32| {
         let (id, _) = table.register(address(client), LIMIT, now).unwrap();
         let opened = table.open_stream(id, now);
@@ -203,7 +213,8 @@ fn event_streams_are_shared_fairly() {
 /// if it looks idle. On a busy machine, a connection looks idle until its request is read.
 #[test]
 fn large_holders_do_not_evict_the_only_connection_of_others() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let single = table.register(address(0), LIMIT, now).unwrap().0;
     let later = now + IDLE_AGE_MIN;
     for number in 1..u32::try_from(CONNECTIONS_MAX).unwrap() {
@@ -223,7 +234,8 @@ fn large_holders_do_not_evict_the_only_connection_of_others() {
 
 #[test]
 fn a_flood_displaces_neither_the_owner_nor_another_address() {
-    let (mut table, now) = (ConnectionTable::new(4), palisade_clock::now());
+    let mut table = ConnectionTable::new(4);
+    let now = palisade_clock::now();
     let [owner, _other] = [1, 2].map(|client| table.register_always(address(client), now).0);
     assert_eq!(table.authenticate(owner), Some(None));
     let flood = [1; 4].map(|client| table.register_always(address(client), now));
@@ -232,7 +244,8 @@ fn a_flood_displaces_neither_the_owner_nor_another_address() {
 
 #[test]
 fn a_connection_that_is_being_answered_is_never_displaced() {
-    let (mut table, now) = (ConnectionTable::new(3), palisade_clock::now());
+    let mut table = ConnectionTable::new(3);
+    let now = palisade_clock::now();
     let [first, second, third] = [1; 3].map(|client| table.register_always(address(client), now).0);
     for id in [first, second] {
         assert_eq!(table.authenticate(id), Some(None));
@@ -245,7 +258,8 @@ fn a_connection_that_is_being_answered_is_never_displaced() {
 
 #[test]
 fn a_client_that_waits_for_the_server_is_not_stalled() {
-    let (mut table, now) = (ConnectionTable::new(CONNECTIONS_MAX), palisade_clock::now());
+    let mut table = ConnectionTable::new(CONNECTIONS_MAX);
+    let now = palisade_clock::now();
     let ids = [Activity::Reading, Activity::Sending, Activity::Queued, Activity::Serving].map(
         |activity| {
             let (id, _) = table.register_always(address(1), now);

@@ -49,7 +49,8 @@ fn multi_head(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let (key, present_key) = append_to_cache(call, [1, 6, 1], Some(heads))?;
     let (value, present_value) = append_to_cache(call, [2, 7, 2], Some(heads))?;
     let past_length = call.optional(6).map_or(0, |past| past.dims()[2]);
-    let (keys, causal) = (key.dims[2], call.flag("unidirectional", false));
+    let keys = key.dims[2];
+    let causal = call.flag("unidirectional", false);
     let mut masks: Vec<Tensor> = call.optional(5).cloned().into_iter().collect();
     if call.optional(4).is_some() {
         masks.push(padding_mask(call, keys)?);
@@ -106,7 +107,8 @@ fn add_biases(call: &mut Call<'_>) -> Result<()> {
 /// Converts `key_padding_mask` to an additive mask `[batch, 1, 1, keys]`. The input is either `[batch, keys]`, positive
 /// for valid keys, or `[batch]`, the number of valid keys in each sequence.
 fn padding_mask(call: &Call<'_>, keys: usize) -> Result<Tensor> {
-    let (mask_elements, dims) = (call.input(4)?.len(), call.input(4)?.dims());
+    let mask_elements = call.input(4)?.len();
+    let dims = call.input(4)?.dims();
     let batch = dims.first().copied().unwrap_or(0);
     let elements = batch.saturating_mul(keys);
     // Charged separately: with no queries there are no scores whose price would cover this work.
@@ -137,7 +139,8 @@ mod tests {
     #[test]
     fn masks_are_charged_even_without_queries() {
         let empty = |length: usize| Some(tensor(&[1, length, 0], Vec::<f32>::new()));
-        let (keys, mask) = (empty(1 << 20), tensor(&[1], [1_i32]));
+        let keys = empty(1 << 20);
+        let mask = tensor(&[1], [1_i32]);
         let case = node("MultiHeadAttention").domain("com.microsoft");
         let inputs = vec![empty(0), keys.clone(), keys, None, Some(mask)];
         assert!(case.int("num_heads", 1).fuel(inputs) > 1 << 20);

@@ -111,8 +111,10 @@ fn group_query(call: &mut Call<'_>, angles: Option<(Tensor, Tensor)>) -> Result<
         let past = call.inputs.get_mut(past).and_then(Option::take);
         appended(call, past, &new, |batch| cache.kept(batch), cache.length)
     });
-    let (keys, values) = (keys?, values?);
-    let (causal, seqlens) = (call.flag("causal", true), call.ints(SEQLENS)?);
+    let keys = keys?;
+    let values = values?;
+    let causal = call.flag("causal", true);
+    let seqlens = call.ints(SEQLENS)?;
     let sinks = sinks(call, heads)?;
     let attention = TiledAttention {
         query: &query,
@@ -264,7 +266,8 @@ fn copy_heads(
 /// minus 1, including the new tokens. `new` holds the query, key and value from [`copy_heads`].
 fn cached_lengths(call: &Call<'_>, new: [&Tensor; 3]) -> Result<Vec<usize>> {
     call.charge(call.input(SEQLENS)?.len(), LENGTH_MILLIFUEL)?;
-    let (seqlens, total) = (call.ints(SEQLENS)?, call.scalar::<i32>(TOTAL_LENGTH)?);
+    let seqlens = call.ints(SEQLENS)?;
+    let total = call.scalar::<i32>(TOTAL_LENGTH)?;
     if new.iter().any(|new| new.dims()[0] != seqlens.len()) {
         return Err(trap("query, key, value and seqlens_k must have the same batch size"));
     }
@@ -306,7 +309,8 @@ mod tests {
         let element = |at: usize| if at / 50 == 20 { f32::NAN } else { libm::sinf(at as f32) };
         let tokens: Vec<f32> = (0..40 * 50).map(element).collect();
         let mut cache = vec![tensor(&[1, 2, rows, 5], vec![0.0_f32; rows * 10]); 2];
-        let (mut bits, mut total) = (Vec::new(), 0);
+        let mut bits = Vec::new();
+        let mut total = 0;
         for piece in tokens.chunks(piece * 50) {
             total += i32::try_from(piece.len() / 50).unwrap();
             let mut inputs = vec![Some(tensor(&[1, piece.len() / 50, 50], piece)), None, None];

@@ -59,7 +59,8 @@ impl Heads {
     /// `group_size` is set, the heads are split into groups for grouped-query attention: `h` then
     /// indexes the group, and an extra axis `g` after it indexes the head within the group.
     pub(crate) fn view(&self, group_size: Option<usize>, [length, size]: [char; 2]) -> View<char> {
-        let ([batch, heads, rows, columns], steps) = (self.dims, self.steps);
+        let [batch, heads, rows, columns] = self.dims;
+        let steps = self.steps;
         let heads_per_group = group_size.unwrap_or(1);
         let axis = |label, length, step| Axis { label, length, step };
         let mut axes = vec![
@@ -135,7 +136,8 @@ fn spread<T: Element + Copy>(
     let past_stride = past.len() / heads;
     let source = |head: usize| head * past_stride..head * past_stride + kept(head);
     if past.data().is_shared() {
-        let (past, mut out) = (past.elements::<T>()?, Vec::with_capacity(elements));
+        let past = past.elements::<T>()?;
+        let mut out = Vec::with_capacity(elements);
         for head in 0..heads {
             out.extend_from_slice(&past[source(head)]);
             out.resize((head + 1) * stride, T::default());

@@ -81,7 +81,8 @@ struct HeadVectors<'a> {
 impl<'a> HeadVectors<'a> {
     /// Reads the input at position `at`, which must have the batch size and length of the query.
     fn new(call: &'a Call<'_>, at: usize, heads: usize) -> Result<Self> {
-        let (dims, query) = (call.input(at)?.dims(), call.input(0)?.dims());
+        let dims = call.input(at)?.dims();
+        let query = call.input(0)?.dims();
         let mismatch = || {
             trap(format!("shape {dims:?} is invalid for {heads} heads and query shape {query:?}"))
         };
@@ -158,7 +159,8 @@ impl<'a> Tokens<'a> {
     /// `change` is scratch space for one value vector.
     #[inline(always)]
     fn apply(&self, index: [usize; 3], matrix: &mut [f32], change: &mut [f32]) {
-        let (heads, columns) = (self.value.heads, change.len());
+        let heads = self.value.heads;
+        let columns = change.len();
         if let Some(decay) = &self.decay {
             let decay = decay.vector(index, heads).iter().cycle();
             for (row, decay) in matrix.chunks_exact_mut(columns).zip(decay) {
@@ -193,8 +195,11 @@ fn add_rows(sums: &mut [f32], matrix: &[f32], factors: &[f32]) {
 /// Returns the output, the state after the last token and, if the third output is used, the state after each token.
 fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let tokens = Tokens::new(call)?;
-    let (batch, length) = (call.input(0)?.dims()[0], tokens.query.length);
-    let (heads, rows, columns) = (tokens.value.heads, tokens.key.size, tokens.value.size);
+    let batch = call.input(0)?.dims()[0];
+    let length = tokens.query.length;
+    let heads = tokens.value.heads;
+    let rows = tokens.key.size;
+    let columns = tokens.value.size;
     // Several query heads can share a state matrix, or several matrices can share a query head.
     let output_heads = heads.max(tokens.query.heads);
     let per_state = output_heads / heads;
@@ -224,7 +229,8 @@ fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let mut change = vec![0.0; columns];
     let size = rows.saturating_mul(columns);
     for (at, matrix) in state.chunks_exact_mut(size).enumerate() {
-        let (batch, head) = (at / heads, at % heads);
+        let batch = at / heads;
+        let head = at % heads;
         for token in 0..length {
             vectorised(
                 #[inline(always)]

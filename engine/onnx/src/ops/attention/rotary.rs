@@ -63,7 +63,8 @@ fn run(
     [cosines_at, sines_at]: [usize; 2],
     positions_at: usize,
 ) -> Result<Vec<Tensor>> {
-    let (cosines, sines) = (call.take(cosines_at)?, call.take(sines_at)?);
+    let cosines = call.take(cosines_at)?;
+    let sines = call.take(sines_at)?;
     let interleaved = call.flag("interleaved", false);
     let angles = Angles { cosines: &cosines, sines: &sines, interleaved };
     call.run_widened(|call| embedding(call, &angles, positions_at))
@@ -119,12 +120,15 @@ impl Angles<'_> {
         heads: Option<usize>,
         angle_row: impl Fn(usize, usize) -> Result<usize>,
     ) -> Result<Tensor> {
-        let (pairs, layout) = (self.pairs(), Heads::new(&input, heads)?);
-        let ([batches, heads, length, size], strides) = (layout.dims, layout.steps);
+        let pairs = self.pairs();
+        let layout = Heads::new(&input, heads)?;
+        let [batches, heads, length, size] = layout.dims;
+        let strides = layout.steps;
         // `layout` holds a reference to the elements, which would force a copy instead of an update in place.
         drop(layout);
         if self.sines.dims() != self.cosines.dims() || pairs > size / 2 {
-            let (cosines, sines) = (self.cosines.dims(), self.sines.dims());
+            let cosines = self.cosines.dims();
+            let sines = self.sines.dims();
             return Err(trap(format!(
                 "cos and sin shapes {cosines:?} and {sines:?} are invalid for head size {size}"
             )));
@@ -138,9 +142,11 @@ impl Angles<'_> {
         let dims = input.dims().to_vec();
         let mut elements = input.into_elements::<f32>()?;
         call.reserve_scratch(2 * pairs, Dtype::F32)?;
-        let (mut cosines, mut sines) = (vec![0.0; pairs], vec![0.0; pairs]);
+        let mut cosines = vec![0.0; pairs];
+        let mut sines = vec![0.0; pairs];
         for at in 0..batches * length {
-            let (batch, token) = (at / length, at % length);
+            let batch = at / length;
+            let token = at % length;
             let row = angle_row(batch, token)?;
             read_row(self.cosines, row, &mut cosines)?;
             read_row(self.sines, row, &mut sines)?;

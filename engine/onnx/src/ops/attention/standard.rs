@@ -135,7 +135,9 @@ pub(crate) fn attend(
     call: &Call<'_>,
     attention: Attention<'_>,
 ) -> Result<(Tensor, Option<Tensor>)> {
-    let (query, key, value) = (&attention.query, &attention.key, &attention.value);
+    let query = &attention.query;
+    let key = &attention.key;
+    let value = &attention.value;
     let [batch, heads, queries, size] = query.dims;
     let [_, kv_heads, keys, _] = key.dims;
     let fits = key.dims == [batch, kv_heads, keys, size]
@@ -179,7 +181,8 @@ fn weights(
     dims: [usize; 4],
     attention: &Attention<'_>,
 ) -> Result<(Tensor, Option<Tensor>)> {
-    let (elements, keys) = (products.len(), dims[3]);
+    let elements = products.len();
+    let keys = dims[3];
     call.charge(1, SETUP_MILLIFUEL)?;
     call.charge(elements, SCORE_MILLIFUEL)?;
     charge_exponentials(call, products.dtype(), elements)?;
@@ -212,7 +215,8 @@ fn weights_in_place<T: Real>(
     let [batch, heads, queries, keys] = dims;
     let size = attention.query.dims[3] as f64;
     let scale = attention.scale.map_or(1.0 / size.sqrt(), f64::from);
-    let (scale, cap) = (T::from_f64(scale), T::from_f64(attention.softcap.into()));
+    let scale = T::from_f64(scale);
+    let cap = T::from_f64(attention.softcap.into());
     let neg_infinity = T::from_f64(f64::NEG_INFINITY);
     let covered = [batch, heads, queries, attention.mask_length];
     let masks = attention
@@ -227,8 +231,10 @@ fn weights_in_place<T: Real>(
         }
     };
     for (at, row) in scores.chunks_exact_mut(keys.max(1)).enumerate() {
-        let (query, at) = (at % queries, at / queries);
-        let (head, batch) = (at % heads, at / heads);
+        let query = at % queries;
+        let at = at / queries;
+        let head = at % heads;
+        let batch = at / heads;
         map_in_place(row, |x| x * scale);
         save(0, row);
         if cap > T::default() {

@@ -73,10 +73,12 @@ impl TiledAttention<'_> {
         let mask = |bias| additive_mask::<f32>(call, bias, [batch, heads, tokens, length]);
         let bias = self.bias.map(mask).transpose()?;
         let (threads, scratch_rows) = self.reserve(call, sizes, softcap)?;
-        let (queries, keys) = (self.query.elements::<f32>()?, self.keys.elements::<f32>()?);
+        let queries = self.query.elements::<f32>()?;
+        let keys = self.keys.elements::<f32>()?;
         let values = self.values.elements::<f32>()?;
         let query = |cache: usize, row: usize| {
-            let (entry, token) = (cache / kv_heads, row / group);
+            let entry = cache / kv_heads;
+            let token = row / group;
             let head = cache % kv_heads * group + row % group;
             let bias = bias.as_ref().filter(|_| length > 0).map(|(bias, steps)| {
                 let first = entry * steps[0] + head * steps[1] + token * steps[2];
@@ -114,7 +116,8 @@ impl TiledAttention<'_> {
             + SCORE_MILLIFUEL
             + if softcap > 0.0 { CAP_MILLIFUEL } else { 0 }
             + if self.bias.is_some() { BIAS_MILLIFUEL } else { 0 };
-        let (mut all_scores, mut keys_max) = (0_usize, 0);
+        let mut all_scores = 0_usize;
+        let mut keys_max = 0;
         for entry in 0..sizes.batch {
             for rows in sizes.tiles() {
                 let visible = |row: usize| (self.visible)(entry, row / sizes.group);
@@ -122,7 +125,8 @@ impl TiledAttention<'_> {
                 let lanes = sizes.kv_heads * QueryTile::lanes(rows.len());
                 let scores = lanes.saturating_mul(keys + KEYS_PER_START);
                 call.charge(scores, price)?;
-                (all_scores, keys_max) = (all_scores.saturating_add(scores), keys_max.max(keys));
+                all_scores = all_scores.saturating_add(scores);
+                keys_max = keys_max.max(keys);
             }
         }
         let rows = QueryTile::scratch_rows(keys_max, sizes.size);

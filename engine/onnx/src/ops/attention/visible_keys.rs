@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn queries_see_the_keys_around_their_position() {
-        let (attention, lengths) = (|| node("Attention"), || Some(tensor(&[2], [3_i64, 1])));
+        let attention = || node("Attention");
+        let lengths = || Some(tensor(&[2], [3_i64, 1]));
         let causal = || attention().int("is_causal", 1);
         let left = |case: Case, size| case.int("left_window_size", size);
         let cases = [

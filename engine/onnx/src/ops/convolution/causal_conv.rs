@@ -57,7 +57,8 @@ struct Sizes {
 impl Sizes {
     fn new(call: &Call<'_>) -> Result<Self> {
         let dilation = to_usize(call.int("dilation").unwrap_or(1))?;
-        let (input, weights) = (call.input(0)?.dims(), call.input(1)?.dims());
+        let input = call.input(0)?.dims();
+        let weights = call.input(1)?.dims();
         let misfit = || trap(format!("invalid shapes: input {input:?}, weights {weights:?}"));
         let (&[batch, channels, length], &[filters, 1, taps]) = (input, weights) else {
             return Err(misfit());
@@ -79,7 +80,9 @@ impl Sizes {
 /// Sums in the same order as `Conv`: fused multiply-adds from 0 over the taps, then the bias.
 fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let sizes = Sizes::new(call)?;
-    let (length, taps, history) = (sizes.length, sizes.taps, sizes.history);
+    let length = sizes.length;
+    let taps = sizes.taps;
+    let history = sizes.history;
     let activated = match call.text("activation").unwrap_or("none") {
         "none" => false,
         "silu" | "swish" => true,
@@ -97,10 +100,12 @@ fn convolve(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.charge(lines.saturating_mul(taps), TAP_MILLIFUEL)?;
     call.charge(elements.saturating_mul(taps), PRODUCT_MILLIFUEL)?;
     call.charge(if activated { elements } else { 0 }, ACTIVATION_MILLIFUEL)?;
-    let (input, weights): (&[f32], &[f32]) = (call.elements(0)?, call.elements(1)?);
+    let input: &[f32] = call.elements(0)?;
+    let weights: &[f32] = call.elements(1)?;
     let bias = call.optional(2).map(Tensor::elements::<f32>).transpose()?;
     let past = call.optional(3).map(Tensor::elements::<f32>).transpose()?;
-    let (mut out, mut state) = (vec![0.0; elements], Vec::with_capacity(state_elements));
+    let mut out = vec![0.0; elements];
+    let mut state = Vec::with_capacity(state_elements);
     // One channel: its past state (zeros if there is none), followed by its input.
     let mut line = vec![0.0; line_length];
     for at in 0..lines {

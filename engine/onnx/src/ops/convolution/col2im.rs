@@ -33,9 +33,11 @@ fn col2im(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         let lengths = call.short_list(at)?.elements::<i64>()?.iter();
         lengths.map(|length| to_usize(*length)).collect()
     };
-    let (image, kernel) = (lengths(1)?, lengths(2)?);
+    let image = lengths(1)?;
+    let kernel = lengths(2)?;
     let window = Window::new(call, &image, &kernel)?;
-    let (taps, windows) = (volume(&kernel)?, window.output());
+    let taps = volume(&kernel)?;
+    let windows = window.output();
     let input = call.input(0)?;
     let &[batch, rows, columns] = input.dims() else {
         return Err(trap(format!("the input must have rank 3, got shape {:?}", input.dims())));
@@ -80,8 +82,11 @@ fn add_tap<'a, T: Number>(
     tap: Vec<usize>,
     images: impl Iterator<Item = (&'a [T], &'a mut [T])>,
 ) {
-    let (source_strides, mut target_strides) = (strides(windows), strides(image));
-    let (mut dims, mut source_start, mut target_start) = (Vec::new(), 0, 0);
+    let source_strides = strides(windows);
+    let mut target_strides = strides(image);
+    let mut dims = Vec::new();
+    let mut source_start = 0;
+    let mut target_start = 0;
     for (at, (axis, tap)) in window.axes.iter().zip(tap).enumerate() {
         let inside = axis.windows(tap);
         dims.push(inside.len());
@@ -92,7 +97,8 @@ fn add_tap<'a, T: Number>(
     }
     for (source, target) in images {
         walk(&dims, [&source_strides, &target_strides], |Run { at, step, len }| {
-            let (from, to) = (source_start + at[0], target_start + at[1]);
+            let from = source_start + at[0];
+            let to = target_start + at[1];
             for nth in 0..len {
                 let sum = &mut target[to + nth * step[1]];
                 *sum = sum.plus(source[from + nth * step[0]]);

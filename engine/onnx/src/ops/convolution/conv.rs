@@ -252,7 +252,9 @@ impl Convolution<'_> {
         let outs = out.chunks_exact_mut(self.group.filters * windows);
         self.call.reserve_list::<(GroupInput<'_, T>, &[T])>(outs.len())?;
         let groups: Vec<_> = self.inputs(input)?.zip(outs).collect();
-        let (layout, filters, steps) = (&self.layout, self.group.filters, self.steps);
+        let layout = &self.layout;
+        let filters = self.group.filters;
+        let steps = self.steps;
         let threads = threads_for(elements.saturating_mul(steps), self.call.budget().threads());
         share_pieces(groups, threads, |groups| {
             let mut copy = vec![T::default(); layout.copy_elements()];

@@ -91,7 +91,8 @@ fn transposed<T: MatrixElement>(call: &Call<'_>, elements: &[T]) -> Result<Vec<T
 
 /// The dimensions of the output, and the windows over it.
 fn sizes(call: &Call<'_>) -> Result<(Vec<usize>, Window)> {
-    let (input, weights) = (call.input(0)?.dims(), call.input(1)?.dims());
+    let input = call.input(0)?.dims();
+    let weights = call.input(1)?.dims();
     let groups = to_usize(call.int("group").unwrap_or(1))?;
     match (input, weights) {
         ([batch, channels, spatial @ ..], [weight_channels, outputs, ..])
@@ -137,7 +138,8 @@ impl Shape {
     /// working memory. The caller charges `ADD_MILLIFUEL`; `add` reserves the buffer of products.
     fn charge(&self, call: &Call<'_>, input_elements: usize) -> Result<()> {
         let [slices, slice_length] = self.block();
-        let (channels, outputs) = (self.in_channels, self.out_channels);
+        let channels = self.in_channels;
+        let outputs = self.out_channels;
         // The number of groups, counted over all images of the batch.
         let groups = input_elements / (channels * self.input);
         let blocks = groups * self.window.axes[0].output.div_ceil(slices);
@@ -159,7 +161,8 @@ impl Shape {
         weights: &[T],
         out: &mut [T],
     ) -> Result<()> {
-        let (channels, outputs) = (self.in_channels, self.out_channels);
+        let channels = self.in_channels;
+        let outputs = self.out_channels;
         let products = outputs * self.kernel;
         let weights = weights.chunks_exact(channels * products).cycle();
         let input = input.chunks_exact(channels * self.input);

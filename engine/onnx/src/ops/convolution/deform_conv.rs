@@ -149,7 +149,8 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
         let mut products = vec![T::default(); group.filters * block_windows];
         let mut corners = Vec::with_capacity(self.corners(block_windows));
         for (at, out) in out.chunks_exact_mut(group.filters * self.windows).enumerate() {
-            let (image, first_channel) = (at / groups, at % groups * group.channels);
+            let image = at / groups;
+            let first_channel = at % groups * group.channels;
             let weights = &weights[at % groups * group.filters * steps..];
             let weights = Matrix::new(weights, group.filters, steps);
             for from in (0..self.windows).step_by(block_windows) {
@@ -190,14 +191,16 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
             for window in windows.clone() {
                 let mut neighbours = [Neighbours::default(); AXES_MAX];
                 // Split the row-major indices of the tap and the window into one index per axis.
-                let (mut tap, mut at) = (tap, window);
+                let mut tap = tap;
+                let mut at = window;
                 for (axis_index, axis) in axes.iter().enumerate().rev() {
                     let padded = at % axis.output * axis.stride + tap % axis.kernel * axis.dilation;
                     let offset =
                         self.offsets[(row * axes.len() + axis_index) * self.windows + window];
                     let coordinate = T::from_f64(padded as f64 - axis.before as f64) + offset;
                     neighbours[axis_index] = Neighbours::new(coordinate, axis.input);
-                    (tap, at) = (tap / axis.kernel, at / axis.output);
+                    tap = tap / axis.kernel;
+                    at = at / axis.output;
                 }
                 let mask =
                     self.mask.get(row * self.windows + window).copied().unwrap_or(T::from_f64(1.0));

@@ -140,7 +140,8 @@ impl Window {
             let pads = lengths(call, "pads", 2 * input.len(), 0)?;
             let (before, after) = pads.split_at(input.len());
             for (axis, (before, after)) in window.axes.iter_mut().zip(before.iter().zip(after)) {
-                (axis.before, axis.after) = (*before, *after);
+                axis.before = *before;
+                axis.after = *after;
             }
         }
         for axis in &mut window.axes {

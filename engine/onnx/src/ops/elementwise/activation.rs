@@ -191,7 +191,8 @@ fn relu(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 fn prelu(pair: Pair) -> Result<Tensor> {
     if pair.dims != pair.left.dims() {
-        let (slopes, dims) = (pair.right.dims(), pair.left.dims());
+        let slopes = pair.right.dims();
+        let dims = pair.left.dims();
         return Err(trap(format!("slope shape {slopes:?} does not broadcast to {dims:?}")));
     }
     // Only f32 gets the vectorised loop; the result is the same as with `map_each`.
@@ -273,7 +274,8 @@ mod tests {
 
     #[test]
     fn slopes_do_not_enlarge_the_input() {
-        let (input, slopes) = (tensor(&[2], [-1.0_f32, 1.0]), tensor(&[2, 1], [0.5_f32; 2]));
+        let input = tensor(&[2], [-1.0_f32, 1.0]);
+        let slopes = tensor(&[2, 1], [0.5_f32; 2]);
         let result = node("PRelu").run(vec![Some(input), Some(slopes)]);
         assert_eq!(result.unwrap_err().kind, ErrorKind::Trap);
     }

@@ -114,7 +114,8 @@ fn remainder<T: Number>(x: T, y: T) -> T {
 
 /// The remainder of floored division. It has the sign of `y`, even if it is 0.
 fn floored_remainder<T: Number>(x: T, y: T) -> T {
-    let (truncated, zero) = (remainder(x, y), T::default());
+    let truncated = remainder(x, y);
+    let zero = T::default();
     if truncated == zero {
         return T::from_f64(0.0_f64.copysign(y.to_f64()));
     }
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn sums_are_broadcast_and_wrap_around() {
-        let (left, right) = (tensor(&[2, 1], [250_u8, 1]), tensor(&[2], [5_u8, 10]));
+        let left = tensor(&[2, 1], [250_u8, 1]);
+        let right = tensor(&[2], [5_u8, 10]);
         let sum = node("Add").output(&[left, right]);
         assert_eq!(sum, tensor(&[2, 2], [255_u8, 4, 6, 11]));
     }
@@ -145,7 +147,8 @@ mod tests {
         };
         for left in shapes {
             for right in shapes {
-                let (a, b) = (numbers(left, 1), numbers(right, 100));
+                let a = numbers(left, 1);
+                let b = numbers(right, 100);
                 let to_f32 =
                     |numbers: &[i64]| numbers.iter().map(|x| *x as f32).collect::<Vec<_>>();
                 let exact =
@@ -171,7 +174,8 @@ mod tests {
 
     #[test]
     fn integer_division_never_fails() {
-        let (left, right) = (tensor(&[3], [i32::MIN, 5, -7]), tensor(&[3], [-1, 0, 2]));
+        let left = tensor(&[3], [i32::MIN, 5, -7]);
+        let right = tensor(&[3], [-1, 0, 2]);
         let quotient = node("Div").output(&[left.clone(), right.clone()]);
         assert_eq!(quotient, tensor(&[3], [i32::MIN, 0, -3]));
         let remainder = node("Mod").output(&[left.clone(), right.clone()]);
@@ -206,17 +210,16 @@ mod tests {
         let run = |operator, left, right| {
             node(operator).run(vec![Some(left), Some(right)]).unwrap_err().kind
         };
-        let (two, three) = (tensor(&[2], [0.0_f32; 2]), tensor(&[3], [0.0_f32; 3]));
+        let two = tensor(&[2], [0.0_f32; 2]);
+        let three = tensor(&[3], [0.0_f32; 3]);
         assert_eq!(run("Add", two.clone(), three), ErrorKind::Trap);
         assert_eq!(run("Add", two.clone(), tensor(&[2], [0_i64; 2])), ErrorKind::UnsupportedType);
         let halves = tensor(&[2], [crate::f16::ONE; 2]);
         for other in [two.clone(), tensor(&[2], [crate::bf16::ONE; 2])] {
             assert_eq!(run("Add", halves.clone(), other), ErrorKind::UnsupportedType);
         }
-        let (row, column) = (
-            tensor(&[1, 1 << 20], vec![0_u8; 1 << 20]),
-            tensor(&[1 << 20, 1], vec![0_u8; 1 << 20]),
-        );
+        let row = tensor(&[1, 1 << 20], vec![0_u8; 1 << 20]);
+        let column = tensor(&[1 << 20, 1], vec![0_u8; 1 << 20]);
         assert_eq!(run("Add", row, column), ErrorKind::MemoryExceeded);
     }
 

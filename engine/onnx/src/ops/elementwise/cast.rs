@@ -82,7 +82,8 @@ fn convert_input(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
 
 /// Reinterprets the bytes of each element as another type of the same width.
 fn bit_cast(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (to, input) = (target_type(call)?, call.take(0)?);
+    let to = target_type(call)?;
+    let input = call.take(0)?;
     let from = input.dtype();
     if from.width() != to.width() {
         return Err(trap(format!("{from} and {to} have different bit widths")));
@@ -202,7 +203,8 @@ mod tests {
 
     #[test]
     fn bf16_exists_since_operator_set_13() {
-        let (one, one_bf16) = (tensor(&[1], [1.0_f32]), tensor(&[1], [crate::bf16::ONE]));
+        let one = tensor(&[1], [1.0_f32]);
+        let one_bf16 = tensor(&[1], [crate::bf16::ONE]);
         let run = |opset, input: &Tensor, to: Dtype| {
             let cast = node("Cast").opset(opset).int("to", to.code());
             cast.run(vec![Some(input.clone())]).map_err(|error| error.kind)

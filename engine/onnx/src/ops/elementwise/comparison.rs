@@ -40,7 +40,8 @@ macro_rules! compared {
 }
 
 fn run_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (left, right) = (call.input(0)?, call.input(1)?);
+    let left = call.input(0)?;
+    let right = call.input(1)?;
     if let (Data::String(left_texts), Data::String(right_texts)) = (left.data(), right.data()) {
         // Only strings of equal length are compared byte by byte, so a comparison reads at most
         // the smaller of the two inputs' maximum string lengths.
@@ -98,8 +99,8 @@ fn apply_predicate(call: &mut Call<'_>, predicate: impl Fn(f64) -> bool) -> Resu
 }
 
 fn is_inf(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (negative, positive) =
-        (call.flag("detect_negative", true), call.flag("detect_positive", true));
+    let negative = call.flag("detect_negative", true);
+    let positive = call.flag("detect_positive", true);
     apply_predicate(call, |x| positive && x == f64::INFINITY || negative && x == f64::NEG_INFINITY)
 }
 
@@ -109,7 +110,8 @@ mod tests {
 
     #[test]
     fn comparisons_with_nan_are_false() {
-        let (left, right) = (tensor(&[3], [f32::NAN, 1.0, 2.0]), tensor(&[], [1.0_f32]));
+        let left = tensor(&[3], [f32::NAN, 1.0, 2.0]);
+        let right = tensor(&[], [1.0_f32]);
         let run = |operator| node(operator).output(&[left.clone(), right.clone()]);
         assert_eq!(run("Greater"), tensor(&[3], [false, false, true]));
         assert_eq!(run("GreaterOrEqual"), tensor(&[3], [false, true, true]));
@@ -119,8 +121,8 @@ mod tests {
 
     #[test]
     fn a_prefix_does_not_equal_the_whole_string() {
-        let (left, right) =
-            (tensor(&[2], ["a", "ab"].map(String::from)), tensor(&[], ["ab".to_owned()]));
+        let left = tensor(&[2], ["a", "ab"].map(String::from));
+        let right = tensor(&[], ["ab".to_owned()]);
         assert_eq!(node("Equal").output(&[left, right]), tensor(&[2], [false, true]));
     }
 }

@@ -107,7 +107,9 @@ fn shifted_right<T: Number>(x: T, amount: T) -> T {
 /// `Where`: selects the element of the second input where the first input is true, and that of the
 /// third input elsewhere. The output starts as the broadcast third input and is then overwritten.
 pub(crate) fn select(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (condition, if_true, if_false) = (call.take(0)?, call.take(1)?, call.take(2)?);
+    let condition = call.take(0)?;
+    let if_true = call.take(1)?;
+    let if_false = call.take(2)?;
     let dims = broadcast(condition.dims(), if_true.dims())?;
     let dims = broadcast(&dims, if_false.dims())?;
     let if_false = if if_false.dims() == dims {
@@ -167,7 +169,8 @@ mod tests {
 
     #[test]
     fn shifts_beyond_the_width_shift_out_all_bits() {
-        let (bits, amount) = (tensor(&[3], [0x81_u8; 3]), tensor(&[3], [1_u8, 8, 200]));
+        let bits = tensor(&[3], [0x81_u8; 3]);
+        let amount = tensor(&[3], [1_u8, 8, 200]);
         let shift = |direction| node("BitShift").text("direction", direction);
         assert_eq!(
             shift("LEFT").output(&[bits.clone(), amount.clone()]),
@@ -192,7 +195,8 @@ mod tests {
     #[test]
     fn all_three_inputs_of_a_selection_are_broadcast() {
         let condition = tensor(&[2, 1], [true, false]);
-        let (if_true, if_false) = (tensor(&[3], [1_i32, 2, 3]), tensor(&[2, 1, 1], [0_i32, 9]));
+        let if_true = tensor(&[3], [1_i32, 2, 3]);
+        let if_false = tensor(&[2, 1, 1], [0_i32, 9]);
         let output = node("Where").output(&[condition, if_true, if_false]);
         assert_eq!(output, tensor(&[2, 2, 3], [1_i32, 2, 3, 0, 0, 0, 1, 2, 3, 9, 9, 9]));
     }

@@ -160,9 +160,11 @@ impl Pair {
         let mut out = Vec::with_capacity(volume(&dims)?);
         for run in rows {
             for from in (0..run.len).step_by(PIECE) {
-                let (start, len) = (out.len(), PIECE.min(run.len - from));
+                let start = out.len();
+                let len = PIECE.min(run.len - from);
                 let [target, other] = [(target, 0), (other, 1)].map(|(elements, tensor)| {
-                    let (at, step) = (run.at[tensor], run.step[tensor]);
+                    let at = run.at[tensor];
+                    let step = run.step[tensor];
                     row_elements(elements, at + from * step, step, len)
                 });
                 match target {

@@ -109,7 +109,9 @@ fn power_of_integer<T: Number>(x: T, y: i64) -> T {
     if y < 0 {
         return T::from_f64(libm::pow(x.to_f64(), y as f64));
     }
-    let (mut power, mut square, mut remaining_bits) = (T::from_i64(1), x, y);
+    let mut power = T::from_i64(1);
+    let mut square = x;
+    let mut remaining_bits = y;
     while remaining_bits > 0 {
         if remaining_bits & 1 == 1 {
             power = power.times(square);

@@ -115,7 +115,8 @@ mod tests {
     #[test]
     fn clip_keeps_nans_and_applies_the_upper_limit_last() {
         let input = tensor(&[3], [f32::NAN, 5.0, f32::NEG_INFINITY]);
-        let (two, one) = (tensor(&[], [2.0_f32]), tensor(&[], [1.0_f32]));
+        let two = tensor(&[], [2.0_f32]);
+        let one = tensor(&[], [1.0_f32]);
         let clipped = node("Clip").output(&[input.clone(), two, one]);
         let clipped = clipped.elements::<f32>().unwrap();
         assert!(clipped[0].is_nan() && clipped[1..] == [1.0, 1.0]);

@@ -31,7 +31,8 @@ const LOOP: Operator = operator("Loop", run_loop)
 fn check_branches(node: &Node) -> Result<Prepared> {
     for name in ["then_branch", "else_branch"] {
         let branch = node.attributes.graph(name)?;
-        let (inputs, outputs) = (branch.inputs.len(), branch.outputs.len());
+        let inputs = branch.inputs.len();
+        let outputs = branch.outputs.len();
         if inputs != 0 || outputs != node.outputs.len() {
             let why = format!("{name}: wrong number of inputs ({inputs}) or outputs ({outputs})");
             return Err(bad_model(why));
@@ -49,7 +50,8 @@ fn run_if(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// outputs are the next condition, the next states, and a slice for each scan output.
 fn check_loop(node: &Node) -> Result<Prepared> {
     let body = node.attributes.graph("body")?;
-    let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
+    let inputs = body.inputs.len();
+    let outputs = body.outputs.len();
     if inputs != node.inputs.len().max(2)
         || outputs != node.outputs.len() + 1
         || outputs < inputs - 1
@@ -146,7 +148,8 @@ mod tests {
 
     #[test]
     fn peak_memory_counts_only_states_and_scan_outputs() {
-        let (width, trip_count) = (1_000, 200);
+        let width = 1_000;
+        let trip_count = 200;
         let budget = &mut Budget::new(1 << 30, 1 << 30);
         run(trip_count, tensor(&[width], vec![0.0_f32; width]), budget).unwrap();
         let slice_bytes = 4 * width as u64;

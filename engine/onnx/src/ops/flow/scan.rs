@@ -63,7 +63,8 @@ struct Plan {
 fn prepare_plan(node: &Node) -> Result<Prepared> {
     let attributes = &node.attributes;
     let body = attributes.graph("body")?;
-    let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
+    let inputs = body.inputs.len();
+    let outputs = body.outputs.len();
     let scan_inputs = to_usize(attributes.int("num_scan_inputs").unwrap_or(0))?;
     let states = inputs.checked_sub(scan_inputs);
     // Up to operator set 8, the first input of the node is `sequence_lens`.

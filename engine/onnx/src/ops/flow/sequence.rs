@@ -89,7 +89,8 @@ fn construct(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn insert(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (tensors, tensor) = (call.input(0)?.tensors()?, call.input(1)?);
+    let tensors = call.input(0)?.tensors()?;
+    let tensor = call.input(1)?;
     let length = tensors.len();
     let at = match call.optional(2) {
         Some(_) => position(call, 2, length, length + 1)?,
@@ -123,7 +124,8 @@ fn check_body(node: &Node) -> Result<Prepared> {
         return Err(bad_model(format!("input {at} is missing")));
     }
     let body = node.attributes.graph("body")?;
-    let (inputs, outputs) = (body.inputs.len(), body.outputs.len());
+    let inputs = body.inputs.len();
+    let outputs = body.outputs.len();
     if (inputs, outputs) != (node.inputs.len(), node.outputs.len()) {
         let why = format!("body: wrong number of inputs ({inputs}) or outputs ({outputs})");
         return Err(bad_model(why));

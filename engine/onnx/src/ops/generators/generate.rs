@@ -78,15 +78,19 @@ fn typed_range<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
 
 /// `ceil((limit - start) / delta)`, computed without overflow. `delta` must not be 0.
 fn integer_steps(start: i64, limit: i64, delta: i64) -> i64 {
-    let (span, delta) = (i128::from(limit) - i128::from(start), i128::from(delta));
-    let (span, delta) = (span * delta.signum(), delta.abs());
+    let span = i128::from(limit) - i128::from(start);
+    let delta = i128::from(delta);
+    let span = span * delta.signum();
+    let delta = delta.abs();
     i64::try_from((span + delta - 1).div_euclid(delta)).unwrap_or(i64::MAX)
 }
 
 /// Inserts an axis of length `depth`, on which each index selects the position of the on value.
 /// A negative index counts from the end.
 fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (indices, depth, values) = (call.input(0)?, call.input(1)?, call.input(2)?);
+    let indices = call.input(0)?;
+    let depth = call.input(1)?;
+    let values = call.input(2)?;
     let depth = by_type!(depth.data(), numbers, depth => match depth.as_slice() {
         [depth] => depth.to_i64(),
         other => return Err(trap(format!("depth must have one element, not {}", other.len()))),
@@ -142,7 +146,8 @@ mod tests {
 
     #[test]
     fn range_handles_extreme_bounds_and_steps() {
-        let (min, max) = (i64::MIN, i64::MAX);
+        let min = i64::MIN;
+        let max = i64::MAX;
         assert_eq!(range([min, max, max]), Ok(tensor(&[3], [min, -1, max - 1])));
         assert_eq!(range([5, 0, -2]), Ok(tensor(&[3], [5, 3, 1])));
         assert_eq!(range([0_i16, 5, -2]), Ok(tensor::<i16>(&[0], [])));

@@ -49,7 +49,8 @@ fn affine_grid(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Appends `matrix · (x, y, …, 1)` for each pixel of an image, where x is the coordinate on the last axis.
 fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, out: &mut Vec<T>) {
-    let (axes, steps) = (lengths.len(), strides(lengths));
+    let axes = lengths.len();
+    let steps = strides(lengths);
     for pixel in 0..lengths.iter().product() {
         let coordinate_on =
             |at: usize| coordinate(pixel / steps[at] % lengths[at], lengths[at], aligned);
@@ -66,7 +67,8 @@ fn transform_pixels<T: Number>(matrix: &[T], lengths: &[usize], aligned: bool, o
 /// The coordinate of a pixel's centre. -1 and 1 are the outer edges of the first and last pixel or, if
 /// `aligned`, their centres. A single pixel lies in the middle.
 fn coordinate(index: usize, length: usize, aligned: bool) -> f64 {
-    let (index, length) = (index as f64, length as f64);
+    let index = index as f64;
+    let length = length as f64;
     match aligned {
         true if length == 1.0 => 0.0,
         true => 2.0 * index / (length - 1.0) - 1.0,

@@ -53,7 +53,8 @@ struct Sampler<'a> {
 }
 
 fn grid_sample(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, grid) = (call.input(0)?, call.input(1)?);
+    let input = call.input(0)?;
+    let grid = call.input(1)?;
     let misfit = || {
         trap(format!(
             "grid shape {:?} is incompatible with input shape {:?}",
@@ -140,7 +141,8 @@ impl Sampler<'_> {
     fn apply_padding(&self, pixel: f64, length: usize) -> f64 {
         let last = length as f64 - 1.0;
         let margin = if self.align_corners { 0.0 } else { 0.5 };
-        let (start, end) = (-margin, last + margin);
+        let start = -margin;
+        let end = last + margin;
         match self.padding {
             Padding::Border if !(start..=end).contains(&pixel) => pixel.clamp(0.0, last),
             Padding::Reflection if !(start..=end).contains(&pixel) => reflected(pixel, start, end),
@@ -212,7 +214,8 @@ impl Sampler<'_> {
 
 impl Interpolation for Sampler<'_> {
     fn apply<T: Number>(&self, elements: &[T]) -> Result<Vec<T>> {
-        let (plane, axes) = (volume(self.lengths)?, self.lengths.len());
+        let plane = volume(self.lengths)?;
+        let axes = self.lengths.len();
         // `grid_sample` interpolates only if there is a filter, so the default is never used.
         let filter = self.filter.unwrap_or(Filter::Linear);
         let samples = self.grid.len() / axes;
@@ -289,8 +292,8 @@ mod tests {
     #[test]
     fn mode_names_and_ranks_depend_on_the_operator_set() {
         let image = |opset: i64, mode: &str| {
-            let (input, grid) =
-                (tensor(&[1, 1, 1, 1], [3_u8]), tensor(&[1, 1, 1, 2], [0.0_f32; 2]));
+            let input = tensor(&[1, 1, 1, 1], [3_u8]);
+            let grid = tensor(&[1, 1, 1, 2], [0.0_f32; 2]);
             let case = node("GridSample").opset(opset).text("mode", mode);
             let outputs = case.run(vec![Some(input), Some(grid)]);
             outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)

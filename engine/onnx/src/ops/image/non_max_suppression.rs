@@ -41,7 +41,8 @@ const BOX_WORDS: usize = 13;
 ///
 /// Boxes are `[batch, box, 4]`, scores `[batch, class, box]`. An output row holds a batch, class and box index.
 fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (boxes, scores) = (call.input(BOXES)?.dims(), call.input(SCORES)?.dims());
+    let boxes = call.input(BOXES)?.dims();
+    let scores = call.input(SCORES)?.dims();
     let shape_error =
         || trap(format!("boxes shape {boxes:?} is incompatible with scores shape {scores:?}"));
     let (&[batches, count, 4], &[score_batches, classes, score_count]) = (boxes, scores) else {
@@ -51,7 +52,8 @@ fn non_max_suppression(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(shape_error());
     }
     let settings = NmsSettings::of(call)?;
-    let (boxes, scores) = (call.elements::<f32>(BOXES)?, call.elements::<f32>(SCORES)?);
+    let boxes = call.elements::<f32>(BOXES)?;
+    let scores = call.elements::<f32>(SCORES)?;
     call.reserve_scratch(count.saturating_mul(BOX_WORDS), Dtype::F32)?;
     call.charge(batches.saturating_mul(classes), CLASS_MILLIFUEL)?;
     let mut selected = Vec::new();
@@ -122,7 +124,8 @@ impl NmsSettings {
     fn edges_of(&self, coordinates: [f32; 4]) -> BoxEdges {
         let ([left, right], [top, bottom]) = if self.center_point_box {
             let [x, y, width, height] = coordinates;
-            let (dx, dy) = (width / 2.0, height / 2.0);
+            let dx = width / 2.0;
+            let dy = height / 2.0;
             ([x - dx, x + dx], [y - dy, y + dy])
         } else {
             let [y1, x1, y2, x2] = coordinates;

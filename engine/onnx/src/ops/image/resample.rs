@@ -105,8 +105,9 @@ pub(crate) fn resampled(
 
 impl Interpolation for Passes<'_> {
     fn apply<T: Number>(&self, elements: &[T]) -> Result<Vec<T>> {
-        let (call, mut dims, mut elements) =
-            (self.call, self.dims.to_vec(), Cow::Borrowed(elements));
+        let call = self.call;
+        let mut dims = self.dims.to_vec();
+        let mut elements = Cow::Borrowed(elements);
         for (pass, axis) in self.axes.iter().enumerate() {
             let taps = taps(call, axis, self.filter)?;
             let lines = Lines::along(&dims, axis.at);
@@ -156,7 +157,8 @@ fn sums_of_elements<T: Number>(from: &[T], out: &mut [T], taps: &[Tap<T>]) {
 fn sums_of_rows<T: Number>(from: &[T], out: &mut [T], inner: usize, taps: &[Tap<T>]) {
     for (at, out) in out.chunks_exact_mut(inner).enumerate() {
         for tap in taps {
-            let (row, weight) = (&from[tap.indices[at] * inner..][..inner], tap.weights[at]);
+            let row = &from[tap.indices[at] * inner..][..inner];
+            let weight = tap.weights[at];
             for (sum, element) in out.iter_mut().zip(row) {
                 *sum = sum.plus(element.times(weight));
             }

@@ -35,7 +35,8 @@ const SCAN_MILLIFUEL: u64 = 1_000;
 /// Keeps the slices along `axis` whose condition is true. Without `axis`, selects from the
 /// flattened input.
 fn compress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, condition) = (call.input(0)?, call.elements::<bool>(1)?);
+    let input = call.input(0)?;
+    let condition = call.elements::<bool>(1)?;
     call.charge(condition.len(), SCAN_MILLIFUEL)?;
     let indices = non_zero_indices(call, condition)?;
     let check_bounds = |length: usize| match indices.last() {
@@ -84,7 +85,8 @@ fn non_zero_indices<T: Element>(call: &Call<'_>, elements: &[T]) -> Result<Vec<u
 
 /// Reverses the first `sequence_lens[b]` time steps of each batch entry `b`.
 fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, lengths) = (call.input(0)?, call.elements::<i64>(1)?);
+    let input = call.input(0)?;
+    let lengths = call.elements::<i64>(1)?;
     let batch_axis = call.int("batch_axis").unwrap_or(1);
     let time_axis = call.int("time_axis").unwrap_or(0);
     if !matches!((batch_axis, time_axis), (0, 1) | (1, 0)) {
@@ -113,7 +115,8 @@ fn reverse_sequence(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     // A block is one time step of one batch entry. The table has the input offset of each block.
     let table = offset_tables::build_table(call, rows * columns, |index| {
-        let (row, column) = (index / columns, index % columns);
+        let row = index / columns;
+        let column = index % columns;
         let (row, column) = match batch_axis {
             0 => (row, reversed(column, lengths[row])),
             _ => (reversed(row, lengths[column]), column),

@@ -24,7 +24,8 @@ pub(crate) const OPERATORS: &[Operator] = &[
 ];
 
 fn gather(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (data, indices) = (call.input(0)?, call.input(1)?);
+    let data = call.input(0)?;
+    let indices = call.input(1)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), data.rank())?;
     Ok(vec![gather_slices(call, data, indices, axis)?])
 }
@@ -52,7 +53,8 @@ pub(crate) fn gather_slices(
 }
 
 fn gather_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (data, indices) = (call.input(0)?, call.input(1)?);
+    let data = call.input(0)?;
+    let indices = call.input(1)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), data.rank())?;
     let offsets = index_offsets::offsets_along_axis(call, indices, data.dims(), axis)?;
     let block_len = 1;
@@ -63,7 +65,8 @@ fn gather_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Copies the slice that each tuple of indices addresses. The first `batch_dims` axes are shared
 /// by `data` and `indices`, and are not indexed.
 fn gather_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (data, indices) = (call.input(0)?, call.input(1)?);
+    let data = call.input(0)?;
+    let indices = call.input(1)?;
     let batch_dims = to_usize(call.int("batch_dims").unwrap_or(0))?;
     let misfit = || {
         trap(format!(
@@ -82,7 +85,8 @@ fn gather_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(misfit());
     }
     let strides = strides(data.dims());
-    let (indexed_dims, steps) = (&data.dims()[batch_dims..end], &strides[batch_dims..end]);
+    let indexed_dims = &data.dims()[batch_dims..end];
+    let steps = &strides[batch_dims..end];
     let mut offsets = index_offsets::offsets_of_tuples(call, indices, indexed_dims, steps)?;
     let dims = [outer_dims, &data.dims()[end..]].concat();
     if dims.contains(&0) {
@@ -90,7 +94,8 @@ fn gather_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     // The offsets are relative to their batch entry so far; add the start of that entry.
     let batches = volume(&dims[..batch_dims])?;
-    let (tuples_per_batch, batch_stride) = (offsets.len() / batches, data.len() / batches);
+    let tuples_per_batch = offsets.len() / batches;
+    let batch_stride = data.len() / batches;
     for (index, offsets) in offsets.chunks_exact_mut(tuples_per_batch).enumerate() {
         for offset in offsets {
             *offset += index * batch_stride;

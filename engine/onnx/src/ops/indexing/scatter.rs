@@ -50,7 +50,9 @@ const MEAN_MILLIFUEL: u64 = 30_000;
 /// `ScatterElements`, formerly `Scatter`. An update is written at its own coordinates in `updates`,
 /// except that the coordinate along `axis` comes from the matching element of `indices`.
 fn scatter_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
+    let data = call.input(0)?;
+    let indices = call.input(1)?;
+    let updates = call.input(2)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(0), data.rank())?;
     if indices.dims() != updates.dims() {
         return Err(shape_mismatch(indices, updates));
@@ -62,7 +64,9 @@ fn scatter_elements(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// `ScatterND`: the last axis of `indices` holds tuples of `width` coordinates. Each tuple selects
 /// one block, which spans the remaining axes of the data.
 fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (data, indices, updates) = (call.input(0)?, call.input(1)?, call.input(2)?);
+    let data = call.input(0)?;
+    let indices = call.input(1)?;
+    let updates = call.input(2)?;
     let (width, tuple_dims) =
         indices.dims().split_last().ok_or_else(|| shape_mismatch(indices, updates))?;
     let block_dims = data
@@ -87,14 +91,16 @@ fn scatter_nd(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// `write_indices[batch]`. Axis 0 is the batch, so it cannot be `axis`. In `circular` mode, indices
 /// wrap around, negative ones too.
 fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (cache, update) = (call.input(0)?, call.input(1)?);
+    let cache = call.input(0)?;
+    let update = call.input(1)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(-2), cache.rank())?;
     let lines = Lines::along(cache.dims(), axis);
     let update_length = update.dims().get(axis).copied().unwrap_or(0);
     let mut dims = cache.dims().to_vec();
     dims[axis] = update_length;
     if axis == 0 || update_length > lines.length || update.dims() != dims {
-        let (update, cache) = (update.dims(), cache.dims());
+        let update = update.dims();
+        let cache = cache.dims();
         return Err(trap(format!(
             "update shape {update:?} is incompatible with cache shape {cache:?}"
         )));
@@ -105,7 +111,8 @@ fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         mode => return Err(unsupported(format!("the mode {mode:?}"))),
     };
     let starts = call.optional(2).map(|_| call.ints(2)).transpose()?;
-    let (length, last_start) = (to_i64(lines.length)?, to_i64(lines.length - update_length)?);
+    let length = to_i64(lines.length)?;
+    let last_start = to_i64(lines.length - update_length)?;
     let fits = |start: &i64| circular || (0..=last_start).contains(start);
     if let Some(starts) = &starts
         && (starts.len() != dims[0] || !starts.iter().all(fits))
@@ -116,27 +123,31 @@ fn update_cache(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let rows = update.len() / lines.inner.max(1);
     call.charge(rows, OFFSET_MILLIFUEL)?;
     let offsets = build_table(call, rows, |row| {
-        let (outer, at) = (row / update_length, row % update_length);
+        let outer = row / update_length;
+        let at = row % update_length;
         let batch = outer / (lines.outer / dims[0]);
         let start = starts.as_ref().map_or(0, |starts| starts[batch]);
         let start = usize::try_from(start.rem_euclid(length)).unwrap_or(0);
         (outer * lines.length + (start + at) % lines.length) * lines.inner
     })?;
-    let (cache, update) = (call.take(0)?, call.take(1)?);
+    let cache = call.take(0)?;
+    let update = call.take(1)?;
     // `scatter_blocks` expects the updates as the third input.
     call.inputs = vec![Some(cache), None, Some(update)];
     scatter_blocks(call, &offsets, lines.inner)
 }
 
 fn shape_mismatch(indices: &Tensor, other: &Tensor) -> crate::ModelError {
-    let (indices, other) = (indices.dims(), other.dims());
+    let indices = indices.dims();
+    let other = other.dims();
     trap(format!("indices shape {indices:?} is incompatible with data or updates shape {other:?}"))
 }
 
 /// Writes the updates (input 2) into the data (input 0), `block` elements at each of `offsets`, and
 /// applies the node's `reduction`.
 fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Result<Vec<Tensor>> {
-    let (data, updates) = (call.take(0)?, call.take(2)?);
+    let data = call.take(0)?;
+    let updates = call.take(2)?;
     call.reserve_copies(data.dims(), &data)?;
     call.reserve_texts(updates.len(), &updates)?;
     if updates.is_empty() {
@@ -252,7 +263,8 @@ mod tests {
 
     fn run<T: Element>(reduction: &str, data: &[T], updates: &[T]) -> Result<Tensor, ErrorKind> {
         let indices = tensor(&[updates.len(), 1], vec![-1_i64; updates.len()]);
-        let (data, updates) = (tensor(&[data.len()], data), tensor(&[updates.len()], updates));
+        let data = tensor(&[data.len()], data);
+        let updates = tensor(&[updates.len()], updates);
         let outputs = node("ScatterND").text("reduction", reduction).run(vec![
             Some(data),
             Some(indices),
@@ -339,7 +351,8 @@ mod tests {
     #[test]
     fn scatter_is_rejected_after_operator_set_10() {
         let inputs = || {
-            let (data, indices) = (tensor(&[3], [1_u8, 2, 3]), tensor(&[1], [-1_i64]));
+            let data = tensor(&[3], [1_u8, 2, 3]);
+            let indices = tensor(&[1], [-1_i64]);
             vec![Some(data), Some(indices), Some(tensor(&[1], [9_u8]))]
         };
         let output = node("Scatter").opset(9).run(inputs()).unwrap().swap_remove(0);

@@ -32,7 +32,8 @@ pub(crate) fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             *length = first.dims()[axis];
         }
         if input_dims != first.dims() {
-            let (first, other) = (first.dims(), input.dims());
+            let first = first.dims();
+            let other = input.dims();
             return Err(trap(format!(
                 "cannot concatenate shapes {first:?} and {other:?} along axis {axis}"
             )));

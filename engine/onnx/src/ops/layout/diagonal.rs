@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn k_may_lie_outside_the_matrix() {
-        let (all, none) = ([1, 2, 3, 4, 5, 6], [0; 6]);
+        let all = [1, 2, 3, 4, 5, 6];
+        let none = [0; 6];
         let cases = [
             (0, [1, 0, 0, 0, 1, 0], [1, 2, 3, 0, 5, 6], [1, 0, 0, 4, 5, 0]),
             (-1, [0, 0, 0, 1, 0, 0], all, [0, 0, 0, 4, 0, 0]),

@@ -41,7 +41,9 @@ fn tile(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         )));
     }
     // Each axis becomes two: one of stride 0 for the repeats, and the original one.
-    let (mut split_dims, mut steps, mut dims) = (Vec::new(), Vec::new(), Vec::new());
+    let mut split_dims = Vec::new();
+    let mut steps = Vec::new();
+    let mut dims = Vec::new();
     let axes = input.dims().iter().zip(strides(input.dims()));
     for ((length, stride), repeats) in axes.zip(repeats) {
         let repeats = to_usize(*repeats)?;

@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn training_is_refused_unless_it_drops_nothing() {
         let run = |ratio: f32| {
-            let (input, training) = (tensor(&[2], [1.0_f32, 2.0]), tensor(&[], [true]));
+            let input = tensor(&[2], [1.0_f32, 2.0]);
+            let training = tensor(&[], [true]);
             let inputs = [input, tensor(&[], [ratio]), training].map(Some);
             node("Dropout").outputs(2).run(inputs.into())
         };

@@ -72,7 +72,8 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         None => (0..to_i64(input.rank())?).collect(),
     };
     if pad_list.len() != axes.len().saturating_mul(2) {
-        let (pads, axes) = (pad_list.len(), axes.len());
+        let pads = pad_list.len();
+        let axes = axes.len();
         return Err(trap(format!("pads has {pads} values for {axes} axes")));
     }
     let mut pads = vec![Pads::default(); input.rank()];
@@ -100,13 +101,15 @@ fn pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// `CenterCropPad`: crops or pads both ends of each axis equally, to the length given in input 1.
 fn center_crop_pad(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, lengths) = (call.input(0)?, call.ints(1)?);
+    let input = call.input(0)?;
+    let lengths = call.ints(1)?;
     let axes = match call.short_int_list("axes")? {
         Some(axes) => axes.to_vec(),
         None => (0..to_i64(input.rank())?).collect(),
     };
     if lengths.len() != axes.len() {
-        let (lengths, axes) = (lengths.len(), axes.len());
+        let lengths = lengths.len();
+        let axes = axes.len();
         return Err(trap(format!("shape has {lengths} values for {axes} axes")));
     }
     let mut pads = vec![Pads::default(); input.rank()];
@@ -140,7 +143,9 @@ fn pad_with_value(
     }
     // The kept elements form a block at the offset `from` in the input and `to` in the output. The
     // offsets can wrap only if the block is empty, and are then unused.
-    let (mut from, mut to, mut kept) = (0_usize, 0_usize, Vec::new());
+    let mut from = 0_usize;
+    let mut to = 0_usize;
+    let mut kept = Vec::new();
     let steps = [strides(input.dims()), strides(&dims)];
     for (at, (length, pads)) in input.dims().iter().zip(pads).enumerate() {
         let (first, length) = pads.kept(*length);
@@ -168,7 +173,8 @@ fn copy_block<T: Clone>(
     steps: &[Vec<usize>; 2],
 ) {
     walk(lengths, [&steps[0], &steps[1]], |Run { at, step, len }| {
-        let (from, to) = (from + at[0], to + at[1]);
+        let from = from + at[0];
+        let to = to + at[1];
         if step == [1, 1] {
             out[to..to + len].clone_from_slice(&elements[from..from + len]);
         } else {
@@ -210,7 +216,8 @@ fn pad_from_input(
     let mut tables = Vec::new();
     for (at, stride) in strides(input.dims()).into_iter().enumerate() {
         let (first, length) = pads[at].kept(input.dims()[at]);
-        let (kept, start) = (to_i64(length)?, to_i64(pads[at].start())?);
+        let kept = to_i64(length)?;
+        let start = to_i64(pads[at].start())?;
         call.reserve_scratch(dims[at], Dtype::I64)?;
         let mut table = Vec::with_capacity(dims[at]);
         for position in 0..to_i64(dims[at])? {

@@ -126,7 +126,8 @@ fn shape(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         Some(at) if at < 0 => normalize_axis(at, dims.len()).unwrap_or(0),
         Some(at) => normalize_axis(at, dims.len()).unwrap_or(dims.len()),
     };
-    let (start, end) = (position("start", 0), position("end", dims.len()));
+    let start = position("start", 0);
+    let end = position("end", dims.len());
     let lengths = dims
         .get(start..end)
         .unwrap_or_default()

@@ -45,8 +45,10 @@ fn slice(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if [ends.len(), axes.len(), steps.len()] != [starts.len(); 3] {
         return Err(trap("starts, ends, axes and steps differ in length"));
     }
-    let (mut dims, mut strides) = (input.dims().to_vec(), strides(input.dims()));
-    let (mut offset, mut is_sliced) = (0_usize, vec![false; dims.len()]);
+    let mut dims = input.dims().to_vec();
+    let mut strides = strides(input.dims());
+    let mut offset = 0_usize;
+    let mut is_sliced = vec![false; dims.len()];
     for (((start, end), axis), step) in starts.iter().zip(&ends).zip(&axes).zip(&steps) {
         let axis = normalize_axis(*axis, dims.len())?;
         if std::mem::replace(&mut is_sliced[axis], true) {
@@ -119,7 +121,8 @@ pub(crate) fn parts(
     axis: usize,
     lengths: &[usize],
 ) -> Result<Vec<Tensor>> {
-    let (mut dims, strides) = (tensor.dims().to_vec(), strides(tensor.dims()));
+    let mut dims = tensor.dims().to_vec();
+    let strides = strides(tensor.dims());
     let length = dims[axis];
     let sum = lengths.iter().fold(0, |sum: usize, part| sum.saturating_add(*part));
     if sum != length {
@@ -172,7 +175,8 @@ mod tests {
 
     #[test]
     fn slices_clamp_and_step() {
-        let (min, max) = (i64::MIN, i64::MAX);
+        let min = i64::MIN;
+        let max = i64::MAX;
         let cases: [(i64, i64, i64, &[u8]); 11] = [
             (1, max, 2, &[1, 3]),
             (max, min, -1, &[4, 3, 2, 1, 0]),

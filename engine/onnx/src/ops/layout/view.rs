@@ -75,15 +75,18 @@ fn gather_transposed<T: Clone + Default>(
     let mut out = vec![T::default(); lengths.iter().product()];
     let out_strides = strides(lengths);
     let last = lengths.len() - 1;
-    let (rows, columns) = (lengths[unit_axis], lengths[last]);
+    let rows = lengths[unit_axis];
+    let columns = lengths[last];
     let mut outer_lengths = lengths.to_vec();
-    (outer_lengths[unit_axis], outer_lengths[last]) = (1, 1);
+    outer_lengths[unit_axis] = 1;
+    outer_lengths[last] = 1;
     walk(&outer_lengths, [&out_strides, steps], |run: Run<2>| {
         for at in 0..run.len {
             // Index 0 of a run refers to the output, and index 1 to the input.
             let out_start = run.at[0] + at * run.step[0];
             let start = offset.wrapping_add(run.at[1].wrapping_add(at.wrapping_mul(run.step[1])));
-            let (from, to) = (&elements[start..], &mut out[out_start..]);
+            let from = &elements[start..];
+            let to = &mut out[out_start..];
             vectorised(
                 #[inline(always)]
                 || transpose(from, steps[last], to, out_strides[unit_axis], rows, columns),
@@ -106,8 +109,10 @@ fn transpose<T: Clone>(
 ) {
     for row in (0..rows).step_by(BLOCK) {
         for column in (0..columns).step_by(BLOCK) {
-            let (height, width) = (BLOCK.min(rows - row), BLOCK.min(columns - column));
-            let (from, to) = (&from[column * from_step + row..], &mut to[row * to_step + column..]);
+            let height = BLOCK.min(rows - row);
+            let width = BLOCK.min(columns - column);
+            let from = &from[column * from_step + row..];
+            let to = &mut to[row * to_step + column..];
             // With constant sizes the compiler unrolls the loops.
             if (height, width) == (BLOCK, BLOCK) {
                 transpose_block(from, from_step, to, to_step, BLOCK, BLOCK);
@@ -150,7 +155,8 @@ mod tests {
             let input = tensor(&[2, rows, columns], elements.clone());
             let output = node("Transpose").ints("perm", &[0, 2, 1]).output(&[input]);
             let offset = |at: usize| {
-                let (matrix, at) = (at / (rows * columns), at % (rows * columns));
+                let matrix = at / (rows * columns);
+                let at = at % (rows * columns);
                 (matrix * rows + at % rows) * columns + at / rows
             };
             let expected: Vec<i32> = (0..elements.len()).map(|at| elements[offset(at)]).collect();

@@ -133,7 +133,8 @@ impl Operand {
 
     /// The matrix of the batch whose first element is at offset `from`.
     fn matrix<'e, T>(&self, elements: &'e [T], from: usize) -> Matrix<'e, T> {
-        let ((rows, row_stride), (columns, column_stride)) = (self.rows, self.columns);
+        let (rows, row_stride) = self.rows;
+        let (columns, column_stride) = self.columns;
         Matrix { data: &elements[from..], rows, columns, row_stride, column_stride }
     }
 }

@@ -70,10 +70,12 @@ fn einsum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let equation = equation.replace(' ', "");
     let (terms, output) = terms_of(&equation);
     if terms.len() != call.inputs.len() {
-        let (terms, inputs) = (terms.len(), call.inputs.len());
+        let terms = terms.len();
+        let inputs = call.inputs.len();
         return Err(trap(format!("the equation has {terms} terms for {inputs} inputs")));
     }
-    let (mut labels, mut max_unnamed) = (Vec::new(), 0);
+    let mut labels = Vec::new();
+    let mut max_unnamed = 0;
     for (at, term) in terms.iter().enumerate() {
         let rank = call.input(at)?.rank();
         let named = term.chars().filter(|letter| *letter != '.').count();
@@ -174,7 +176,8 @@ mod tests {
 
     #[test]
     fn equations_of_every_kind() {
-        let (square, long) = (iota(&[2, 2]), iota(&[2, 3]));
+        let square = iota(&[2, 2]);
+        let long = iota(&[2, 3]);
         let cases: [(&str, Vec<Tensor>, Tensor); 10] = [
             ("->", vec![iota(&[])], tensor(&[], [1_i64])),
             ("ii", vec![square.clone()], tensor(&[], [5_i64])),

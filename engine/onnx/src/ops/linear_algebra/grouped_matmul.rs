@@ -25,7 +25,9 @@ const COPY_MILLIFUEL: u64 = 500;
 /// if `transB` is set), the indices of the chosen matrices `[rows, per_row]`, and an optional bias
 /// `[count, columns]`. The output is `[rows, per_row, columns]`.
 fn run(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, matrices, choices) = (call.input(0)?, call.input(1)?, call.input(2)?);
+    let input = call.input(0)?;
+    let matrices = call.input(1)?;
+    let choices = call.input(2)?;
     let dims = (input.dims(), matrices.dims(), choices.dims());
     let mismatch = || trap(format!("incompatible input shapes {dims:?}"));
     let (&[rows, inner], &[count, height, width], &[choice_rows, per_row]) = dims else {

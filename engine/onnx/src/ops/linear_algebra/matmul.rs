@@ -56,7 +56,8 @@ fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);
     // Skip an empty matrix: its size does not bound its number of columns.
     let tensor = right.as_ref().filter(|tensor| !tensor.is_empty())?;
-    let ([rows, columns], dtype) = (matrix_dims(tensor.dims(), transposed).ok()?, tensor.dtype());
+    let [rows, columns] = matrix_dims(tensor.dims(), transposed).ok()?;
+    let dtype = tensor.dtype();
     if columns < PACKED_COLUMNS_MIN || !matches!(dtype, Dtype::F32 | Dtype::F16 | Dtype::BF16) {
         return None;
     }
@@ -137,7 +138,8 @@ impl<'a> Batch<'a> {
     pub(crate) fn merge_products(&mut self, elements: usize) {
         if elements > 0 && self.right.outer.iter().all(|len| *len == 1) {
             self.left.rows = elements / self.right.columns;
-            (self.left.outer, self.right.outer) = (&[], &[]);
+            self.left.outer = &[];
+            self.right.outer = &[];
             self.outer.clear();
         }
     }
@@ -388,7 +390,8 @@ mod tests {
             (&[0], &[0, 17], &[17]),
             (&[2, 0], &[0], &[2]),
         ] {
-            let (left, right) = (tensor::<f32>(left, []), tensor::<f32>(right, []));
+            let left = tensor::<f32>(left, []);
+            let right = tensor::<f32>(right, []);
             let output = node("MatMul").output(&[left, right]);
             assert_eq!(output.dims(), expected);
             let elements = output.elements::<f32>().unwrap();

@@ -70,7 +70,8 @@ fn stft(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
             )));
         }
     };
-    let (step, window) = (size(call, 1)?, call.optional(2));
+    let step = size(call, 1)?;
+    let window = call.optional(2);
     let frame = match (call.optional(3), window) {
         (Some(_), _) => size(call, 3)?,
         (None, Some(window)) => window.len(),
@@ -152,8 +153,10 @@ fn dft(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         None => -2,
     };
     let axis = normalize_axis(axis, signal.rank())?;
-    let (last, input_length) = (signal.rank() - 1, signal.dims()[axis]);
-    let (inverse, onesided) = (call.flag("inverse", false), call.flag("onesided", false));
+    let last = signal.rank() - 1;
+    let input_length = signal.dims()[axis];
+    let inverse = call.flag("inverse", false);
+    let onesided = call.flag("onesided", false);
     // The inverse of a one-sided spectrum is a real signal.
     let to_real = inverse && onesided;
     let length = match call.optional(1) {

@@ -90,7 +90,8 @@ struct Encoding {
 
 impl Encoding {
     fn new(keys: &Tensor, values: &Tensor, default_value: &Tensor) -> Result<Self> {
-        let (key_count, value_count) = (keys.len(), values.len());
+        let key_count = keys.len();
+        let value_count = values.len();
         if key_count != value_count {
             return Err(bad_model(format!("there are {key_count} keys but {value_count} values")));
         }

@@ -39,7 +39,8 @@ pub(in crate::ops) const OPERATORS: &[Operator] = &[
 fn scale(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let columns = matrix_dims(input)?[1];
-    let (offset, scale) = (call.float_list("offset"), call.float_list("scale"));
+    let offset = call.float_list("offset");
+    let scale = call.float_list("scale");
     let offset = broadcast(offset.unwrap_or(&[0.0]), columns)?;
     let scale = broadcast(scale.unwrap_or(&[1.0]), columns)?;
     call.reserve_output(input.dims(), Dtype::F32)?;

@@ -191,11 +191,16 @@ impl ForestBuilder {
         let first = self.nodes.len();
         let mut tree = Tree { root: to_u32(first)?, depth: 0 };
         // `queue[at]` is the caller's index of the node that is stored at `first + at`.
-        let (mut queue, mut is_leaf) = (vec![root], Vec::new());
-        let (mut at, mut level_end, mut max_votes, mut has_shared) = (0, 1, 0, false);
+        let mut queue = vec![root];
+        let mut is_leaf = Vec::new();
+        let mut at = 0;
+        let mut level_end = 1;
+        let mut max_votes = 0;
+        let mut has_shared = false;
         while let Some(source) = queue.get(at) {
             if at == level_end {
-                (level_end, tree.depth) = (queue.len(), tree.depth + 1);
+                level_end = queue.len();
+                tree.depth = tree.depth + 1;
             }
             let spec = describe(*source, to_u32(first + at)?)?;
             is_leaf.push(match spec {
@@ -240,9 +245,11 @@ impl ForestBuilder {
             let next = self.nodes[first + at].next as usize;
             (!is_leaf[at]).then(|| [next - first, next - first + 1]).into_iter().flatten()
         };
-        let (mut parents, mut depths) = (vec![0_u32; count], vec![0_u32; count]);
+        let mut parents = vec![0_u32; count];
+        let mut depths = vec![0_u32; count];
         (0..count).flat_map(children).for_each(|child| parents[child] += 1);
-        let (mut ready, mut visited) = (vec![0], 0);
+        let mut ready = vec![0];
+        let mut visited = 0;
         while let Some(at) = ready.pop() {
             visited += 1;
             for child in children(at) {

@@ -147,7 +147,8 @@ impl Forest {
 
     /// Evaluates a branch on a feature value: the slow path, which handles NaNs and every kind of test.
     fn passes_test(&self, node_index: u32, number: f64) -> bool {
-        let (node, detail) = (self.nodes[node_index as usize], self.details[node_index as usize]);
+        let node = self.nodes[node_index as usize];
+        let detail = self.details[node_index as usize];
         match detail.kind {
             _ if number.is_nan() => detail.nan_result != 0,
             TestKind::AT_MOST => number <= node.split,

@@ -74,7 +74,8 @@ impl<'a> Nodes<'a> {
     fn of(attributes: &'a Attributes) -> Result<Self> {
         let list = |name: &str| attributes.int_list(name).unwrap_or_default();
         let modes = attributes.text_list("nodes_modes").unwrap_or_default();
-        let (trees, ids) = (list("nodes_treeids"), list("nodes_nodeids"));
+        let trees = list("nodes_treeids");
+        let ids = list("nodes_nodeids");
         let nodes = Self {
             trees,
             ids,
@@ -119,7 +120,8 @@ impl<'a> Nodes<'a> {
         let [if_true, if_false] = self.children.map(|ids| self.find(ids[node], at, tree));
         let flag = self.missing_tracks_true.get(node);
         let missing_is_true = flag.is_some_and(|flag| *flag != 0);
-        let (split, feature) = (self.splits[node], self.features[node]);
+        let split = self.splits[node];
+        let feature = self.features[node];
         Ok(NodeSpec::Branch(branch(mode, split, feature, missing_is_true, [if_true?, if_false?])))
     }
 
@@ -148,13 +150,16 @@ fn votes_of(
     nodes: &Nodes<'_>,
 ) -> Result<(Vec<Vote>, Vec<usize>)> {
     let list = |name: &str| attributes.int_list(name).unwrap_or_default();
-    let (trees, ids, targets) = (list(names.trees), list(names.nodes), list(names.targets));
+    let trees = list(names.trees);
+    let ids = list(names.nodes);
+    let targets = list(names.targets);
     let weights = numbers(attributes, names.weights)?;
     if [ids.len(), targets.len(), weights.len()] != [trees.len(); 3] {
         return Err(bad_model("the leaf weight attributes differ in length"));
     }
     let order = sorted_indices(trees, ids)?;
-    let (mut votes, mut vote_ends) = (Vec::with_capacity(trees.len()), Vec::new());
+    let mut votes = Vec::with_capacity(trees.len());
+    let mut vote_ends = Vec::new();
     let mut rest = order.iter().map(|at| *at as usize).peekable();
     for node in &nodes.order {
         let key = nodes.key(*node);

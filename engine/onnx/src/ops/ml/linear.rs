@@ -57,14 +57,16 @@ struct Linear {
 impl Linear {
     fn of(attributes: &Attributes, targets: usize, labels: Tensor) -> Result<Self> {
         let list = |name: &str| attributes.float_list(name).unwrap_or_default().to_vec();
-        let (coefficients, mut intercepts) = (list("coefficients"), list("intercepts"));
+        let coefficients = list("coefficients");
+        let mut intercepts = list("intercepts");
         if intercepts.is_empty() {
             // `min` bounds the allocation; a model with fewer coefficients than targets is rejected below.
             intercepts = vec![0.0; targets.min(coefficients.len())];
         }
         let fits = coefficients.len().is_multiple_of(targets.max(1));
         if targets == 0 || intercepts.len() != targets || !fits {
-            let (weights, biases) = (coefficients.len(), intercepts.len());
+            let weights = coefficients.len();
+            let biases = intercepts.len();
             let why = format!(
                 "{weights} coefficients and {biases} intercepts do not match {targets} targets"
             );
@@ -124,7 +126,8 @@ fn prepare_classifier(node: &Node) -> Result<Prepared> {
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let linear = call.prepared::<Linear>()?;
     let mut scores = linear.raw_scores(call)?;
-    let (targets, classes) = (linear.intercepts.len(), linear.labels.len());
+    let targets = linear.intercepts.len();
+    let classes = linear.labels.len();
     let dims = [scores.len() / targets, classes];
     call.reserve_scratch(dims[0], Dtype::I64)?;
     call.charge(scores.len(), TRANSFORM_MILLIFUEL)?;

@@ -44,7 +44,8 @@ pub(super) fn probabilities(
     let mut matrix = vec![0.0; classes * classes];
     for i in 0..classes {
         for j in (0..classes).filter(|j| *j != i) {
-            let (loses, wins) = (r[j * classes + i], r[i * classes + j]);
+            let loses = r[j * classes + i];
+            let wins = r[i * classes + j];
             matrix[i * classes + i] += loses * loses;
             matrix[i * classes + j] = -loses * wins;
         }

@@ -129,9 +129,11 @@ pub(super) fn argmax<T: PartialOrd>(scores: &[T]) -> usize {
 /// Reads the class labels. `numbers` and `texts` name the attributes for integer and string labels,
 /// exactly one of which must be non-empty.
 pub(super) fn labels_of(attributes: &Attributes, numbers: &str, texts: &str) -> Result<Tensor> {
-    let (numbers, texts) = (attributes.int_list(numbers), attributes.text_list(texts));
+    let numbers = attributes.int_list(numbers);
+    let texts = attributes.text_list(texts);
     // Some converters also write the unused attribute, as an empty list.
-    let (numbers, texts) = (numbers.unwrap_or_default(), texts.unwrap_or_default());
+    let numbers = numbers.unwrap_or_default();
+    let texts = texts.unwrap_or_default();
     match (numbers.len(), texts.len()) {
         (count, 0) if count > 0 => Tensor::new([count], numbers.to_vec()),
         (0, count) if count > 0 => Tensor::new([count], texts.to_vec()),

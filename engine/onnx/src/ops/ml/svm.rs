@@ -84,12 +84,14 @@ fn prepare_classifier(node: &Node) -> Result<Prepared> {
         let end = ends.last().copied().unwrap_or(0_usize).saturating_add(to_usize(*count)?);
         ends.push(end);
     }
-    let (classes, vectors) = (labels.len(), ends.last().copied().unwrap_or(0));
+    let classes = labels.len();
+    let vectors = ends.last().copied().unwrap_or(0);
     if vectors == 0 || Transform::of(attributes)? != Transform::None {
         return Err(unsupported("a model without support vectors or with a post_transform"));
     }
     let kernel = SvmKernel::of(attributes, floats(attributes, "support_vectors"), vectors)?;
-    let (coefficients, rho) = (floats(attributes, "coefficients"), floats(attributes, "rho"));
+    let coefficients = floats(attributes, "coefficients");
+    let rho = floats(attributes, "rho");
     let sigmoids: Vec<_> = floats(attributes, "prob_a")
         .iter()
         .zip(floats(attributes, "prob_b"))
@@ -121,7 +123,8 @@ fn prepare_classifier(node: &Node) -> Result<Prepared> {
 fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let classifier = call.prepared::<Classifier>()?;
     let values = classifier.kernel.values(call)?;
-    let (classes, pairs) = (classifier.labels.len(), classifier.rho.len());
+    let classes = classifier.labels.len();
+    let pairs = classifier.rho.len();
     let rows = values.len() / classifier.kernel.vector_count;
     let width = match classifier.sigmoids.len() {
         0 => pairs.max(2),
@@ -138,7 +141,8 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     if !classifier.sigmoids.is_empty() {
         reserve_matrices(call, classes)?;
     }
-    let (mut out, mut predicted) = (Vec::with_capacity(len), Vec::with_capacity(rows));
+    let mut out = Vec::with_capacity(len);
+    let mut predicted = Vec::with_capacity(rows);
     for values in values.chunks(classifier.kernel.vector_count) {
         let (scores, votes) = classifier.pairwise_scores(values);
         predicted.push(argmax(&votes));
@@ -158,7 +162,8 @@ impl Classifier {
     /// `values` are the kernel values of one input row, one for each support vector.
     fn pairwise_scores(&self, values: &[f32]) -> (Vec<f32>, Vec<usize>) {
         let classes = self.ends.len();
-        let (mut scores, mut votes) = (Vec::with_capacity(self.rho.len()), vec![0; classes]);
+        let mut scores = Vec::with_capacity(self.rho.len());
+        let mut votes = vec![0; classes];
         // The terms of the support vectors of `class`, weighted by one row of `coefficients`.
         let class_terms = |class: usize, row: usize| {
             let vectors =

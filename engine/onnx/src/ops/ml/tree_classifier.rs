@@ -91,7 +91,8 @@ pub(super) fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let len = call.reserve_output(&dims, Dtype::F32)?;
     call.charge(len, TRANSFORM_MILLIFUEL)?;
     call.reserve_scratch(dims[0], Dtype::I64)?;
-    let (mut out, mut predicted) = (Vec::with_capacity(len), Vec::with_capacity(dims[0]));
+    let mut out = Vec::with_capacity(len);
+    let mut predicted = Vec::with_capacity(dims[0]);
     for row in scores.chunks(forest.targets) {
         if let Some(single) = classifier.single_score {
             predicted.push(usize::from(row[0] > single.threshold));

@@ -37,7 +37,8 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
         weight,
     });
     let mut forest = ForestBuilder::new(votes.collect(), targets)?;
-    let (branch_count, leaf_count) = (branches.features.len(), leaf_targets.len());
+    let branch_count = branches.features.len();
+    let leaf_count = leaf_targets.len();
     let mut visited = vec![false; branch_count];
     for root in list("tree_roots") {
         forest.add_tree(to_usize(*root)?, |at, _| match at.checked_sub(branch_count) {
@@ -105,7 +106,8 @@ impl<'a> Branches<'a> {
         };
         let children = [child(self.children[0])?, child(self.children[1])?];
         let missing = self.missing.get(at).is_some_and(|missing| *missing != 0);
-        let (feature, mode) = (self.features[at], self.modes[at]);
+        let feature = self.features[at];
+        let mode = self.modes[at];
         if mode == MEMBER {
             return Ok(Branch {
                 test: Test::Among(self.members.get_mut(&at).map(take).unwrap_or_default()),

@@ -148,7 +148,8 @@ fn fold_rows<T: Copy>(
     let rows = from.chunks_exact(axis.input.max(1));
     for (from, to) in rows.zip(to.chunks_exact_mut(axis.output)) {
         for (windows, index) in taps {
-            let (to, from) = (&mut to[windows.clone()], &from[*index..]);
+            let to = &mut to[windows.clone()];
+            let from = &from[*index..];
             match axis.stride {
                 1 => combine_rows::<_, 1>(to, from, f),
                 2 => combine_rows::<_, 2>(to, from, f),

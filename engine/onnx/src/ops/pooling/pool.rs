@@ -138,8 +138,10 @@ fn indices_of_largest<T: Number>(
 
     let input_dims: Vec<usize> = window.axes.iter().map(|axis| axis.input).collect();
     let column_major = call.flag("storage_order", false);
-    let (output_strides, input_strides) = (strides(&output), strides(&input_dims));
-    let (plane_len, plane_windows) = (elements.len() / planes, largest.len() / planes);
+    let output_strides = strides(&output);
+    let input_strides = strides(&input_dims);
+    let plane_len = elements.len() / planes;
+    let plane_windows = largest.len() / planes;
     let index_of = |(at, largest): (usize, &T)| {
         let start = at / plane_windows * plane_len;
         let elements = &elements[start..start + plane_len];

@@ -48,7 +48,8 @@ struct FeatureMaps<'a, T> {
 
 impl<'a, T: Real> FeatureMaps<'a, T> {
     fn new(call: &Call<'_>, elements: &'a [T], output: [usize; 2]) -> Result<Self> {
-        let (input, regions) = (call.input(0)?.dims(), call.input(1)?.dims());
+        let input = call.input(0)?.dims();
+        let regions = call.input(1)?.dims();
         let (&[images, channels, height, width], &[count, _]) = (input, regions) else {
             return Err(trap(format!(
                 "rois must have rank 2 and the input rank 4, got {regions:?} and {input:?}"
@@ -96,7 +97,8 @@ fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tenso
             return Err(unsupported(format!("the coordinate_transformation_mode {other:?}")));
         }
     };
-    let (regions, images) = (call.elements::<T>(1)?, call.elements::<i64>(2)?);
+    let regions = call.elements::<T>(1)?;
+    let images = call.elements::<i64>(2)?;
     if (images.len(), regions.len()) != (maps.out_dims[0], maps.out_dims[0].saturating_mul(4)) {
         return Err(trap("each ROI needs 4 coordinates and a batch index"));
     }
@@ -116,7 +118,8 @@ fn roi_align_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Tenso
                 maps.sizes[axis],
             )
         };
-        let (rows, columns) = (axis_samples(0, top, bottom)?, axis_samples(1, left, right)?);
+        let rows = axis_samples(0, top, bottom)?;
+        let columns = axis_samples(1, left, right)?;
         let samples = rows.samples.len().saturating_mul(columns.samples.len());
         // A bin without samples is charged as one sample, because it is still written.
         let samples = samples.max(maps.out_dims[2].saturating_mul(maps.out_dims[3]));
@@ -165,7 +168,8 @@ impl<T: Real> AxisSamples<T> {
         call.reserve_scratch(total.saturating_mul(5), Dtype::F64)?;
         let half = T::from_f64(0.5);
         let sample = |at: usize| {
-            let (bin, at) = (number(at / per_bin), number(at % per_bin));
+            let bin = number(at / per_bin);
+            let at = number(at % per_bin);
             let position = start + bin * bin_size + (at + half) * bin_size / number(per_bin);
             sample(position, length)
         };
@@ -182,7 +186,8 @@ impl<T: Real> AxisSamples<T> {
 /// The sample at position `at` along an axis of `length` elements. A position within `-1..=length`
 /// is clamped to the image; any other gives `None`.
 fn sample<T: Real>(at: T, length: usize) -> Sample<T> {
-    let (one, end) = (T::from_f64(1.0), T::from_f64(length as f64));
+    let one = T::from_f64(1.0);
+    let end = T::from_f64(length as f64);
     if length == 0 || !(at >= -one && at <= end) {
         return None;
     }
@@ -208,7 +213,8 @@ fn pool_samples<T: Real>(
             return T::default();
         };
         let neighbour = |at: usize| {
-            let (row, column) = (at / 2, at % 2);
+            let row = at / 2;
+            let column = at % 2;
             row_weights[row] * column_weights[column] * plane[rows[row] * width + columns[column]]
         };
         let [a, b, c, d] = [0, 1, 2, 3].map(neighbour);
@@ -245,7 +251,8 @@ fn max_roi_pool_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Te
         let bins = maps.out_dims[2] + maps.out_dims[3];
         call.reserve_scratch(bins.saturating_mul(2), Dtype::U64)?;
         call.charge(bins.max(1), POSITION_MILLIFUEL)?;
-        let (rows, columns) = (axis_bins(0, *top, *bottom), axis_bins(1, *left, *right));
+        let rows = axis_bins(0, *top, *bottom);
+        let columns = axis_bins(1, *left, *right);
         // The rows of a bin are visited even if it has no columns.
         let length = |ranges: &[Range<usize>]| {
             let lengths = ranges.iter().map(|range| range.len().max(1));
@@ -276,8 +283,8 @@ fn bin_ranges([first, last]: [i64; 2], count: usize, length: usize) -> Vec<Range
         to_usize(index).unwrap_or(0).min(length)
     };
     let range = |at: usize| {
-        let (from, end) =
-            (index((at as f32 * bin_size).floor()), index(((at + 1) as f32 * bin_size).ceil()));
+        let from = index((at as f32 * bin_size).floor());
+        let end = index(((at + 1) as f32 * bin_size).ceil());
         from..end.max(from)
     };
     (0..count).map(range).collect()

@@ -136,10 +136,12 @@ impl PackedRight {
             _ => (tensor.len(), 1, tensor.dims().to_vec()),
         };
         if tensor.is_empty() {
-            let (rows, zeros) = (Vec::new().into(), vec![0].into());
+            let rows = Vec::new().into();
+            let zeros = vec![0].into();
             return Ok(Self { dims, rows, rows_per_matrix: 0, zeros });
         }
-        let (matrix_len, rows_per_matrix) = (steps * columns, byte_rows(steps, columns));
+        let matrix_len = steps * columns;
+        let rows_per_matrix = byte_rows(steps, columns);
         let row_count = (tensor.len() / matrix_len).saturating_mul(rows_per_matrix);
         claim(row_count.saturating_mul(size_of::<ByteRow>()), Dtype::U8)?;
         let mut rows = vec![ByteRow::default(); row_count];
@@ -299,7 +301,8 @@ fn multiply<T: Number, F: ConvertSums<T>>(
     };
     let mut batch = Batch::new(left.dims(), &right.dims)?;
     let elements = call.reserve_output(&batch.dims, T::DTYPE)?;
-    let (steps, columns) = (batch.right.rows, batch.right.columns);
+    let steps = batch.right.rows;
+    let columns = batch.right.columns;
     let (_, leading_dims) = left.dims().split_last().unzip();
     let total_rows = volume(leading_dims.unwrap_or_default())?;
     let zeros = read_zero_points(call, operands.left_zero_point, total_rows, left.dtype())?;
@@ -395,7 +398,8 @@ mod tests {
     #[test]
     fn zero_points_are_checked_even_for_empty_rows() {
         let run = |zeros: Tensor| {
-            let (left, right) = (tensor::<u8>(&[2, 0], []), tensor::<u8>(&[0, 3], []));
+            let left = tensor::<u8>(&[2, 0], []);
+            let right = tensor::<u8>(&[0, 3], []);
             let outputs = node("MatMulInteger").run(vec![Some(left), Some(right), Some(zeros)]);
             outputs.map_err(|error| error.kind)
         };

@@ -148,7 +148,8 @@ fn map_by_table(
     to: Quantization,
     f: impl Fn(f32) -> f32,
 ) -> Result<Tensor> {
-    let (input, from) = (call.input(at)?, Quantization::new(call, at + 1)?);
+    let input = call.input(at)?;
+    let from = Quantization::new(call, at + 1)?;
     call.charge(1, TABLE_MILLIFUEL)?;
     by_type!(input.data(), [I8 U8], elements => {
         let mapped = by_table(elements, |element| to.quantize(f(from.dequantize(element))));
@@ -171,7 +172,8 @@ fn run_dequantized(
     if call.flag("channels_last", false) {
         return Err(unsupported("channels_last"));
     }
-    let (from, to) = (Quantization::new(call, 1)?, Quantization::new(call, 3)?);
+    let from = Quantization::new(call, 1)?;
+    let to = Quantization::new(call, 3)?;
     let input = call.take(0)?;
     call.reserve_scratch(input.len(), Dtype::F32)?;
     call.charge(input.len(), READ_MILLIFUEL)?;
@@ -182,7 +184,8 @@ fn run_dequantized(
     let outputs = run(call)?;
     let output = outputs.first().ok_or_else(|| trap("the operator returned no output"))?;
     call.reserve_scratch(output.len(), input.dtype())?;
-    let (dims, values) = (output.dims(), output.elements::<f32>()?.iter());
+    let dims = output.dims();
+    let values = output.elements::<f32>()?.iter();
     Ok(vec![match input.dtype() {
         Dtype::I8 => Tensor::new(dims, values.map(|value| to.quantize::<i8>(*value)).collect()),
         _ => Tensor::new(dims, values.map(|value| to.quantize::<u8>(*value)).collect()),

@@ -116,7 +116,8 @@ fn packed(
         Ok(bytes) => Tensor::new([blocks], unpacked(bytes, zero_bytes, shape)),
         Err(_) => widen(zeros.clone()),
     });
-    let (scales, zeros) = (widen(scales.clone())?, zeros.transpose()?);
+    let scales = widen(scales.clone())?;
+    let zeros = zeros.transpose()?;
     let zeros = zeros.as_ref().map(Tensor::elements).transpose()?;
     let bytes = u8::shared(bytes.data()).cloned().ok_or_else(|| unsupported_type(bytes.dtype()))?;
     let scales = scales.elements()?;
@@ -144,7 +145,8 @@ fn multiply(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
                 call.reserve_scratch(elements.saturating_mul(2), dtype)?;
                 call.charge(elements, PACK_MILLIFUEL)
             };
-            let (numbers, scales) = (&mut Some(call.input(NUMBERS)?.clone()), call.input(SCALES)?);
+            let numbers = &mut Some(call.input(NUMBERS)?.clone());
+            let scales = call.input(SCALES)?;
             let zeros = call.optional(ZERO_POINTS);
             packed_now = packed(shape_of(call.node)?, numbers, scales, zeros, claim)?;
             &packed_now

@@ -66,7 +66,8 @@ const RANGE_LANES: usize = 32;
 /// `QuantizeLinear`: `round(x / scale) + zero`, clamped to the range of the output's type.
 /// Ties round to even, and a NaN becomes the minimum of the type.
 fn quantize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (input, scale_dtype) = (call.take(0)?, call.input(1)?.dtype());
+    let input = call.take(0)?;
+    let scale_dtype = call.input(1)?.dtype();
     let zero_dtype = call.optional(2).map(Tensor::dtype);
     let to = call.dtype("output_dtype")?.or(zero_dtype).unwrap_or(Dtype::U8);
     if !INTEGERS.contains(to) || zero_dtype.is_some_and(|dtype| dtype != to) {
@@ -183,7 +184,8 @@ pub(crate) fn scale_for_range(elements: &[f32]) -> (f32, i32) {
 /// The result does not depend on the order, so `RANGE_LANES` independent accumulators hide the comparison latency.
 #[inline(always)]
 fn range(elements: &[f32]) -> (f32, f32) {
-    let (mut low, mut high) = ([0.0_f32; RANGE_LANES], [0.0_f32; RANGE_LANES]);
+    let mut low = [0.0_f32; RANGE_LANES];
+    let mut high = [0.0_f32; RANGE_LANES];
     let (chunks, rest) = elements.as_chunks::<RANGE_LANES>();
     for chunk in chunks {
         for ((low, high), x) in low.iter_mut().zip(&mut high).zip(chunk) {

@@ -108,7 +108,8 @@ impl<'a, T: StateElement> Layer<'a, T> {
         activations: &[Activation<T>],
         all_states: &mut [T],
     ) {
-        let (sizes, width) = (self.sizes, self.sizes.hidden);
+        let sizes = self.sizes;
+        let width = self.sizes.hidden;
         match input_weights {
             [weights, ..] => weights.multiply(inputs, &mut self.sums, self.threads),
             // If the input has no features, `W` is empty and no matrix was packed.
@@ -182,7 +183,9 @@ impl<'a, T: StateElement> Layer<'a, T> {
         biases: &[T],
         gates: Gates<'_, T>,
     ) {
-        let (sizes, width, cell) = (self.sizes, self.sizes.hidden, self.cell);
+        let sizes = self.sizes;
+        let width = self.sizes.hidden;
+        let cell = self.cell;
         let rows = self.active_rows(step, reverse);
         // A GRU's hidden gate, from column `split` on, needs the reset gate and is computed later.
         let split = if cell == Cell::Gru { 2 * width } else { sizes.gates };
@@ -245,7 +248,8 @@ impl<'a, T: StateElement> Layer<'a, T> {
     pub(super) fn write_last_states(&self, direction: usize, states: &mut [T], cells: &mut [T]) {
         let width = self.sizes.hidden;
         for (sequence, _) in self.lengths.iter().enumerate().filter(|(_, length)| **length > 0) {
-            let (from, to) = (sequence * width, self.sizes.state(direction, sequence) * width);
+            let from = sequence * width;
+            let to = self.sizes.state(direction, sequence) * width;
             states[to..to + width].copy_from_slice(&self.states[from..from + width]);
             if let Some(cells) = cells.get_mut(to..to + width) {
                 cells.copy_from_slice(&self.cells[from..from + width]);

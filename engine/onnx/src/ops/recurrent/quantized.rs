@@ -69,7 +69,9 @@ pub(super) fn pack_quantized(
     claim: Claim<'_>,
 ) -> Result<Weights<f32>> {
     let scale_at = if at == W { W_SCALE } else { W_SCALE + 2 };
-    let (weights, scales, zeros) = (inputs(at)?, inputs(scale_at)?, inputs(scale_at + 1)?);
+    let weights = inputs(at)?;
+    let scales = inputs(scale_at)?;
+    let zeros = inputs(scale_at + 1)?;
     let &[directions @ 0..=2, depth, gates] = weights.dims() else {
         return Err(trap(format!(
             "weights must have rank 3 and at most 2 directions, got shape {:?}",
@@ -88,14 +90,16 @@ pub(super) fn pack_quantized(
             )));
         }
     }
-    let (dims, mut matrices) = ([directions, gates, depth], Vec::new());
+    let dims = [directions, gates, depth];
+    let mut matrices = Vec::new();
     if weights.is_empty() {
         return Ok(Weights { dims, matrices });
     }
     // Reserves memory for the zero points cast to i16, then for the `zeros` and `scales` fields.
     claim(zeros.len(), Dtype::I16)?;
     claim(zeros.len() + scales.len(), Dtype::I32)?;
-    let (scales, zeros) = (scales.elements::<f32>()?, cast(zeros.clone(), Dtype::I16)?);
+    let scales = scales.elements::<f32>()?;
+    let zeros = cast(zeros.clone(), Dtype::I16)?;
     let scales = scales.chunks_exact(scales.len() / directions);
     let zeros = zeros.elements::<i16>()?;
     let parameters = scales.zip(zeros.chunks_exact(zeros.len() / directions));
@@ -106,7 +110,8 @@ pub(super) fn pack_quantized(
         for (from, (scales, zeros)) in elements.chunks_exact(gates * depth).zip(parameters) {
             let mut rows = vec![ByteRow::default(); row_count];
             pack_bytes(Matrix::new(from, depth, gates), &mut rows);
-            let (zeros, scales) = (stored_zeros(from, zeros).into(), scales.to_vec().into());
+            let zeros = stored_zeros(from, zeros).into();
+            let scales = scales.to_vec().into();
             matrices.push(PackedForF32::Bytes(Quantized { rows: rows.into(), zeros, scales }));
         }
     });

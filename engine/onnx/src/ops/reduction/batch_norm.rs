@@ -47,7 +47,8 @@ fn batch_normalization(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         return Err(unsupported("training"));
     }
     let input = call.take(0)?;
-    let (dims, dtype) = (input.dims().to_vec(), input.dtype());
+    let dims = input.dims().to_vec();
+    let dtype = input.dtype();
     let spatial_dims = dims.get(2..).unwrap_or_default();
     let (channels, channel_size) = match call.flag("spatial", true) {
         true => (dims.get(1).copied().unwrap_or(1), volume(spatial_dims)?),
@@ -75,7 +76,10 @@ fn scale_channels<T: Number>(
 ) -> Result<()> {
     let [scale, bias, mean, variance] =
         [1, 2, 3, 4].map(|at| channel_parameters::<T>(call, at, channels));
-    let (scale, bias, mean, variance) = (scale?, bias?, mean?, variance?);
+    let scale = scale?;
+    let bias = bias?;
+    let mean = mean?;
+    let variance = variance?;
     let epsilon = f64::from(call.float("epsilon").unwrap_or(1e-5));
     let slope = |(scale, variance): (&T, &T)| {
         T::from_f64(scale.to_f64() / (variance.to_f64() + epsilon).sqrt())
@@ -170,7 +174,8 @@ fn divide_by_neighbours<T: Number>(
     (before, after): (usize, usize),
 ) -> Vec<T> {
     let parameter = |name, default| f64::from(call.float(name).unwrap_or(default));
-    let (bias, beta) = (parameter("bias", 1.0), parameter("beta", BETA_DEFAULT));
+    let bias = parameter("bias", 1.0);
+    let beta = parameter("beta", BETA_DEFAULT);
     let alpha = parameter("alpha", 1e-4) / (before + after + 1) as f64;
     let mut out = Vec::with_capacity(elements.len());
     for sample in elements.chunks_exact(channels.saturating_mul(inner).max(1)) {
@@ -212,7 +217,8 @@ mod tests {
     #[test]
     fn statistics_may_have_another_type_than_the_elements() {
         let half = |values: [f32; 2]| tensor(&[2], values.map(half::f16::from_f32));
-        let (one_two, ones) = (half([1.0, 2.0]), half([1.0, 1.0]));
+        let one_two = half([1.0, 2.0]);
+        let ones = half([1.0, 1.0]);
         let input = tensor(&[1, 2, 2], [1.0_f32, 2.0, 3.0, 4.0]);
         let inputs = [input, ones.clone(), one_two.clone(), one_two, ones];
         let output = node("BatchNormalization").float("epsilon", 0.0).output(&inputs);

@@ -43,7 +43,8 @@ fn accumulate_lines(call: &mut Call<'_>, operation: Operation) -> Result<Vec<Ten
     let [axis] = call.ints(1)?[..] else {
         return Err(trap("axis must have one element"));
     };
-    let (exclusive, reverse) = (call.flag("exclusive", false), call.flag("reverse", false));
+    let exclusive = call.flag("exclusive", false);
+    let reverse = call.flag("reverse", false);
     let (input, lines) = take_lines(call, axis)?;
     let (dims, data) = input.into_parts();
     by_type!(data, [F32 F64 I32 I64 U32 U64], elements => {
@@ -131,7 +132,8 @@ mod tests {
 
     #[test]
     fn logarithms_of_sums_overflow_only_with_an_infinity() {
-        let (inf, ln_2) = (f32::INFINITY, std::f32::consts::LN_2);
+        let inf = f32::INFINITY;
+        let ln_2 = std::f32::consts::LN_2;
         let input = [-inf, 0.0, -inf, 0.0, 1e3, -1e3, 1e3, inf];
         let output = node("LogCumSumExp").output(&[tensor(&[4, 2], input)]);
         let sums = [-inf, 0.0, -inf, ln_2, 1e3, ln_2, 1e3 + ln_2, inf];

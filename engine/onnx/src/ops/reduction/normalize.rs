@@ -128,9 +128,11 @@ fn epsilon(call: &Call<'_>) -> f32 {
 /// `LayerNormalization`. A row is the elements of the axes from `axis` on. Returns the result, and
 /// the mean and the inverse standard deviation of each row.
 fn layer_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (dims, epsilon) = (call.input(0)?.dims().to_vec(), epsilon(call));
+    let dims = call.input(0)?.dims().to_vec();
+    let epsilon = epsilon(call);
     let axis = normalize_axis(call.int("axis").unwrap_or(-1), dims.len())?;
-    let (rows, length) = (volume(&dims[..axis])?, volume(&dims[axis..])?);
+    let rows = volume(&dims[..axis])?;
+    let length = volume(&dims[axis..])?;
     let scale = broadcast_parameter(call, SCALE, &dims, axis)?;
     let bias = match call.optional(2) {
         Some(_) => broadcast_parameter(call, 2, &dims, axis)?,
@@ -147,15 +149,18 @@ fn layer_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     call.charge(rows, LINE_MILLIFUEL)?;
     let mut elements = call.take(0)?.into_elements::<f32>()?;
     // Rows without elements have no mean.
-    let (mut means, mut inv_std_devs) = (vec![f32::NAN; rows], vec![f32::NAN; rows]);
+    let mut means = vec![f32::NAN; rows];
+    let mut inv_std_devs = vec![f32::NAN; rows];
     vectorised(
         #[inline(always)]
         || {
             for (at, row) in elements.chunks_exact_mut(length.max(1)).enumerate() {
                 let (mean, variance) = centre(row);
                 let factor = inverse_sqrt(variance, epsilon);
-                (means[at], inv_std_devs[at]) = (mean, factor);
-                let (scale, bias) = (row_of(&scale, at, length), row_of(&bias, at, length));
+                means[at] = mean;
+                inv_std_devs[at] = factor;
+                let scale = row_of(&scale, at, length);
+                let bias = row_of(&bias, at, length);
                 for ((x, scale), bias) in row.iter_mut().zip(scale).zip(bias) {
                     *x = *x * factor * scale + bias;
                 }
@@ -199,7 +204,8 @@ fn row_of(rows: &[f32], at: usize, length: usize) -> &[f32] {
 
 /// `RMSNormalization`: divides each row by its root mean square, and multiplies it by the scale.
 fn rms_norm(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (dims, epsilon) = (call.input(0)?.dims().to_vec(), epsilon(call));
+    let dims = call.input(0)?.dims().to_vec();
+    let epsilon = epsilon(call);
     let axis = normalize_axis(call.int("axis").unwrap_or(-1), dims.len())?;
     let length = volume(&dims[axis..])?;
     let scale = broadcast_parameter(call, SCALE, &dims, axis)?;
@@ -241,14 +247,16 @@ fn normalize_groups(call: &mut Call<'_>, groups: usize) -> Result<Vec<Tensor>> {
     if channels.checked_rem(groups) != Some(0) {
         return Err(trap(format!("{channels} channels cannot be split into {groups} groups")));
     }
-    let (channels_per_group, epsilon) = (channels / groups, epsilon(call));
+    let channels_per_group = channels / groups;
+    let epsilon = epsilon(call);
     call.reserve_output(input.dims(), input.dtype())?;
     let channel_len = Lines::along(input.dims(), 1).inner;
     call.charge(input.dims()[0].saturating_mul(groups), LINE_MILLIFUEL)?;
     let (dims, data) = input.into_parts();
     by_type!(data, [F32 F64], elements => {
         let mut elements = unshared(elements);
-        let (scale, bias) = (call.elements(1)?, call.elements(2)?);
+        let scale = call.elements(1)?;
+        let bias = call.elements(2)?;
         // Up to operator set 20 a group has one scale and bias for all its channels.
         let channels_per_scale = if call.opset() < 21 { channels_per_group } else { 1 };
         if scale.len().saturating_mul(channels_per_scale) != channels || bias.len() != scale.len() {
@@ -261,7 +269,8 @@ fn normalize_groups(call: &mut Call<'_>, groups: usize) -> Result<Vec<Tensor>> {
                 let factor = inverse_sqrt(variance, epsilon);
                 for (nth, channel) in group.chunks_exact_mut(channel_len).enumerate() {
                     let scale_at = (at % groups * channels_per_group + nth) / channels_per_scale;
-                    let (slope, bias) = (factor.times(scale[scale_at]), bias[scale_at]);
+                    let slope = factor.times(scale[scale_at]);
+                    let bias = bias[scale_at];
                     for x in channel {
                         *x = x.times(slope).plus(bias);
                     }

@@ -115,7 +115,8 @@ pub(crate) fn softmax<T: Real>(line: &mut [T]) {
 /// close to 1.
 fn log_softmax<T: Real>(line: &mut [T]) {
     let index = arg_max(line);
-    let (largest, mut others) = (line[index], line.to_vec());
+    let largest = line[index];
+    let mut others = line.to_vec();
     others[index] = T::from_f64(f64::NEG_INFINITY);
     let rest = exponentiate_and_sum(&mut others, largest);
     let logarithm = T::from_f64(libm::log1p(rest.to_f64()));

@@ -113,7 +113,8 @@ fn top_k(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     };
     let k = to_usize(k)?;
     let axis = normalize_axis(call.int("axis").unwrap_or(-1), input.rank())?;
-    let (lines, mut dims) = (Lines::along(input.dims(), axis), input.dims().to_vec());
+    let lines = Lines::along(input.dims(), axis);
+    let mut dims = input.dims().to_vec();
     if k > lines.length {
         let length = lines.length;
         return Err(trap(format!("k is {k}, but axis {axis} has {length} elements")));
@@ -128,17 +129,21 @@ fn top_k(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let largest = call.flag("largest", true);
     // The offset in the outputs of a line's `nth` best element. Output lines have `k` elements.
     let output_offset = |line: usize, nth: usize| {
-        let (outer, inner) = (line / lines.inner, line % lines.inner);
+        let outer = line / lines.inner;
+        let inner = line % lines.inner;
         (outer * k + nth) * lines.inner + inner
     };
     by_type!(input.data(), numbers, elements => {
         let mut values = vec![Default::default(); count];
-        let (mut indices, mut line_number, mut best) = (vec![0; count], 0, Vec::new());
+        let mut indices = vec![0; count];
+        let mut line_number = 0;
+        let mut best = Vec::new();
         read_lines(elements, lines, |line| {
             best_indices(line, k, largest, &mut best);
             for (nth, index) in best.iter().enumerate() {
                 let to = output_offset(line_number, nth);
-                (values[to], indices[to]) = (line[*index], *index);
+                values[to] = line[*index];
+                indices[to] = *index;
             }
             line_number += 1;
         });

@@ -71,7 +71,9 @@ fn prepare_vocabulary(node: &Node) -> Result<Prepared> {
         .collect::<Result<Vec<_>>>()?;
     // Despite its name, `ngram_counts[i - 1]` is the pool offset at which n-grams of i items begin.
     let ends = starts.iter().skip(1).copied().chain([item_indices.len()]);
-    let (mut ngrams, mut lengths, mut count) = (HashMap::new(), Vec::new(), 0);
+    let mut ngrams = HashMap::new();
+    let mut lengths = Vec::new();
+    let mut count = 0;
     for (length, (start, end)) in (1..).zip(starts.iter().zip(ends)) {
         let part = item_indices
             .get(*start..end)

@@ -33,7 +33,8 @@ const _: () = assert!(matches!(char::UNICODE_VERSION, (17, 0, 0)), "the engine n
 
 /// `StringConcat`: concatenates the texts of two tensors element by element, with broadcasting.
 fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let (left, right) = (call.input(0)?, call.input(1)?);
+    let left = call.input(0)?;
+    let right = call.input(1)?;
     let dims = broadcast(left.dims(), right.dims())?;
     let len = call.reserve_output(&dims, Dtype::String)?;
     let reserve_and_strides = |side: &Tensor| -> Result<_> {
@@ -42,7 +43,8 @@ fn concat(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
         call.reserve_scratch(side.len() + len, Dtype::I64)?;
         Ok(broadcast_strides(side.dims(), &dims))
     };
-    let (left_steps, right_steps) = (reserve_and_strides(left)?, reserve_and_strides(right)?);
+    let left_steps = reserve_and_strides(left)?;
+    let right_steps = reserve_and_strides(right)?;
     let left: Vec<&String> = left.elements()?.iter().collect();
     let right: Vec<&String> = right.elements()?.iter().collect();
     let left = gather(&left, &dims, 0, &left_steps);

@@ -67,7 +67,8 @@ fn split_texts<'t>(
     call.reserve_scratch(filler_bytes, Dtype::U8)?;
     call.charge(fillers, TEXT_MILLIFUEL)?;
     call.charge(filler_bytes, BYTE_MILLIFUEL)?;
-    let (mut out, mut parts) = (Vec::with_capacity(len), parts.into_iter());
+    let mut out = Vec::with_capacity(len);
+    let mut parts = parts.into_iter();
     for count in &counts {
         out.extend(parts.by_ref().take(*count).map(str::to_owned));
         out.resize_with(out.len() + width - count, || filler.to_owned());

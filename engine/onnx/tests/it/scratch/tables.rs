@@ -68,7 +68,9 @@ fn sliding_window_operators_count_their_kernel_offsets() {
 fn integer_products_count_their_per_matrix_and_per_column_buffers() {
     let operands = vec![filled(&[256, 1, 1, 1], 1_u8), filled(&[256, 1, 1], 1_u8)];
     assert_counted(node("MatMulInteger", &["a", "b"], &["y"]), operands);
-    let (columns, zero, scale) = (1 << 18, Tensor::scalar(0_u8), Tensor::scalar(1.0_f32));
+    let columns = 1 << 18;
+    let zero = Tensor::scalar(0_u8);
+    let scale = Tensor::scalar(1.0_f32);
     let inputs = vec![
         filled(&[1, 1], 1_u8),
         scale.clone(),

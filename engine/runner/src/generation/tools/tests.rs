@@ -98,7 +98,8 @@ fn only_complete_calls_of_known_functions_are_calls() {
 
 #[test]
 fn each_choice_allows_only_what_it_promises() {
-    let (f, g) = (("f", r#"{"x": true}"#), ("g", "{}"));
+    let f = ("f", r#"{"x": true}"#);
+    let g = ("g", "{}");
     let auto = || tools(ToolChoice::Auto);
     for syntax in ["hermes", "llama", "mistral", "bare"].map(syntax) {
         let automata = [

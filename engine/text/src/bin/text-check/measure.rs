@@ -18,7 +18,8 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
         std::thread::yield_now();
         fs::read_to_string("/proc/self/schedstat").ok()?.split(' ').next()?.parse().ok()
     };
-    let (start, result) = (now(), work());
+    let start = now();
+    let result = work();
     (result, now().zip(start).map(|(end, start)| end - start).expect("this needs Linux"))
 }
 
@@ -32,11 +33,13 @@ pub(crate) fn run(tokenizer: &str, template: Option<&str>) -> Result<(), Box<dyn
     );
     let mut worst = 0.0_f64;
     let mut report = |name: &str, ns: f64, fuel: u64, bytes: usize| {
-        let (ratio, per_byte) = (ns / fuel as f64, fuel / bytes as u64);
+        let ratio = ns / fuel as f64;
+        let per_byte = fuel / bytes as u64;
         println!("{:9.3} ms {ratio:5.2} ns/fuel {per_byte:6} fuel/byte  {name}", ns / 1e6);
         worst = worst.max(ratio);
     };
-    let ((image, ns), bytes) = (timed(|| files.compile()), files.tokenizer.len());
+    let (image, ns) = timed(|| files.compile());
+    let bytes = files.tokenizer.len();
     // The protocol's `load_work` for a model without any weights.
     report("load", ns, 50_000_000 + 20 * bytes as u64, bytes);
     let image = image?;
@@ -46,7 +49,8 @@ pub(crate) fn run(tokenizer: &str, template: Option<&str>) -> Result<(), Box<dyn
     let truncate = Some(Truncate { tokens: 512, side: Side::Left });
     let limit = Limit { tokens_max: 512, truncate, second_tokens: None };
     for (name, prompt) in if template.is_some() { chats()? } else { texts(&text) } {
-        let (bytes, mut meter) = (serde_json::to_vec(&prompt)?.len(), Meter::new(1 << 31, 1 << 28));
+        let bytes = serde_json::to_vec(&prompt)?.len();
+        let mut meter = Meter::new(1 << 31, 1 << 28);
         let (result, ns) = timed(|| text.encode_prompt(&prompt, limit, &mut meter).map(drop));
         // The first request finds cold caches, which the setup has paid for.
         let setup = if name == "sentence" { text.setup_fuel() } else { 0 };
@@ -99,7 +103,8 @@ fn chats() -> serde_json::Result<Vec<(&'static str, Prompt)>> {
             (0..count).map(|at| format!(r#""{at}": {{"type": "string", "enum": [{value}]}}"#)),
         );
         let schema = format!(r#"{{"type": "object", "properties": {{{}}}}}"#, members.join(","));
-        let (name, description) = ("f".to_owned(), Some("d".to_owned()));
+        let name = "f".to_owned();
+        let description = Some("d".to_owned());
         let functions = vec![Function {
             name,
             description,

@@ -14,8 +14,11 @@ const NEIGHBOURS: [&str; 8] =
     ["\u{1100}", "", "\u{1161}", "\u{11a8}🙂\u{200d}", "\u{200d}🙂क", "क\u{94d}", "क", "\u{301}"];
 
 pub(crate) fn digest() -> String {
-    let (mut hasher, mut facts, mut text) = (Sha256::new(), String::new(), String::new());
-    let (mut firsts, mut seconds) = (BTreeSet::new(), BTreeSet::new());
+    let mut hasher = Sha256::new();
+    let mut facts = String::new();
+    let mut text = String::new();
+    let mut firsts = BTreeSet::new();
+    let mut seconds = BTreeSet::new();
     for one in '\0'..=char::MAX {
         facts.clear();
         unicode::decompose_canonical(one, |part| facts.push(part));

@@ -16,7 +16,8 @@ proptest! {
         let mut pool = Pool::new(4, SEATS);
         let mut granted = BTreeSet::new();
         for (action, worker, number) in steps {
-            let (job, reason) = (job(number), DeclineReason::InputMissing);
+            let job = job(number);
+            let reason = DeclineReason::InputMissing;
             match action {
                 0..=2 => granted.extend(pool.claim(worker, number).then_some((worker, number))),
                 3 => _ = pool.ask(worker, finish(number)),

@@ -32,7 +32,8 @@ fn the_last_worker_finishes_its_run_while_it_drains() {
 
 #[test]
 fn a_worker_with_another_digest_gets_nothing_and_is_logged_once() {
-    let (mut pool, required) = (Pool::new(1, 2), Digest([8; 32]));
+    let mut pool = Pool::new(1, 2);
+    let required = Digest([8; 32]);
     pool.claim(0, 0);
     pool.require(required, &[(model(), 1)]);
     pool.ask(0, finish(0));

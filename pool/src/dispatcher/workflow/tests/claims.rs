@@ -77,7 +77,8 @@ fn a_restarted_node_adopts_the_runs_of_seats_that_are_still_open() {
 
 #[test]
 fn a_seat_whose_model_no_worker_gets_blocks_no_other() {
-    let (mut pool, mut other) = (Pool::new(1, 0), order(0));
+    let mut pool = Pool::new(1, 0);
+    let mut other = order(0);
     other.spec.model.file_bytes = 2;
     pool.run(other);
     pool.run(order(1));

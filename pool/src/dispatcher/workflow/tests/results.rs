@@ -13,7 +13,8 @@ fn a_result_that_does_not_match_its_answer_goes_to_another_worker() {
         |part| part.answer.outcome = Outcome::EngineRefused,
     ];
     for forge in forgeries {
-        let (mut pool, mut part) = (Pool::new(2, 1), parts(0, 1).remove(0));
+        let mut pool = Pool::new(2, 1);
+        let mut part = parts(0, 1).remove(0);
         forge(&mut part);
         pool.claim(0, 0);
         assert_eq!(pool.ask(0, Ask::Finish(part)), Reply::Refused(Refusal::BadResult));
@@ -23,7 +24,8 @@ fn a_result_that_does_not_match_its_answer_goes_to_another_worker() {
 
 #[test]
 fn an_upload_continues_where_the_node_is() {
-    let (mut pool, parts) = (Pool::new(1, 1), parts(0, 2 * CHUNK_BYTES));
+    let mut pool = Pool::new(1, 1);
+    let parts = parts(0, 2 * CHUNK_BYTES);
     pool.claim(0, 0);
     for (sent, next) in [(1, 0), (0, 1), (0, 1), (2, 1), (1, 2)] {
         let offset = parts[next].offset;
@@ -35,7 +37,8 @@ fn an_upload_continues_where_the_node_is() {
 
 #[test]
 fn uploads_share_a_budget_that_small_outputs_do_not_need() {
-    let (mut pool, mut first) = (Pool::new(10, 10), parts(0, CHUNK_BYTES).remove(0));
+    let mut pool = Pool::new(10, 10);
+    let mut first = parts(0, CHUNK_BYTES).remove(0);
     first.answer.output_bytes = 16 << 20;
     let begin = |number| Ask::Finish(ResultPart { job: job(number), ..first.clone() });
     for number in 0..10 {

@@ -96,7 +96,8 @@ impl std::str::FromStr for SeedRange {
             let number = text.parse::<u64>();
             number.map_err(|error| format!("`{text}`: {error}; a range is written A..B"))
         };
-        let (first, end) = (number(first)?, number(end)?);
+        let first = number(first)?;
+        let end = number(end)?;
         if first >= end {
             return Err(format!("{first}..{end} holds no seed; the end is excluded"));
         }

@@ -90,8 +90,10 @@ impl Runs {
         if layers == [CONSORTIUM.name] {
             return format!("{seeds}, a year of a consortium");
         }
-        let (nodes, heights) = (self.setup.nodes, self.setup.heights);
-        let (profile, layers) = (self.setup.profile.name(), layers.join(" and "));
+        let nodes = self.setup.nodes;
+        let heights = self.setup.heights;
+        let profile = self.setup.profile.name();
+        let layers = layers.join(" and ");
         format!("{seeds}, {nodes} validators, profile {profile}, {heights} heights, layer {layers}")
     }
 }

@@ -208,7 +208,8 @@ impl SimulationReport {
         // A year takes many seconds.
         let layers = self.layers.iter().filter(|(name, _)| **name != CONSORTIUM.name);
         lines.extend(layers.map(|(name, totals)| {
-            let (count, per_s) = (totals.scenarios, totals.scenarios_per_cpu_s);
+            let count = totals.scenarios;
+            let per_s = totals.scenarios_per_cpu_s;
             format!("layer {name}: {count} scenarios, {per_s} per CPU second")
         }));
         lines.extend(Milestone::ALL.iter().filter_map(|milestone| {

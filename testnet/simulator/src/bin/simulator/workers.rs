@@ -42,7 +42,8 @@ pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
     let (sender, results) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..runs.threads {
-            let (sender, workers) = (sender.clone(), &workers);
+            let sender = sender.clone();
+            let workers = &workers;
             scope.spawn(move || workers.run_seeds(&sender));
         }
         drop(sender);
@@ -79,7 +80,8 @@ impl Workers<'_> {
     }
 
     fn run_seed(&self, layer: Layer, seed: u64) -> RunResult {
-        let (cpu_before, setup) = (cpu_ns(), self.runs.setup);
+        let cpu_before = cpu_ns();
+        let setup = self.runs.setup;
         let outcome = (layer.run)(seed, setup, Tracing::Off);
         let rerun =
             seed.is_multiple_of(RERUN_EVERY).then(|| (layer.run)(seed, setup, Tracing::Off));

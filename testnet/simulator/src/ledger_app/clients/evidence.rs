@@ -55,7 +55,8 @@ pub(super) fn schedule_report(
 pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
     let key = cx.keys.secret(Purpose::Consensus, member);
     let forger = cx.keys.secret(Purpose::Client, 0);
-    let (chain, height) = (shared.genesis.chain_id, shared.newest.height());
+    let chain = shared.genesis.chain_id;
+    let height = shared.newest.height();
     let body = double_vote((key.public(), &forger), &chain, height, ROUND);
     super::send_without_retry(shared, cx, REPORTER, TxBody::SubmitEvidence(body));
 }

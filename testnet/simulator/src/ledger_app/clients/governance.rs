@@ -49,7 +49,8 @@ pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
     }
     for member in 0..shared.facts.validators.len() {
         let body = of_operator(shared, cx.rng, shared.facts.validators[member]);
-        let (state, wallet) = (&shared.newest, &mut shared.clients.operators[member]);
+        let state = &shared.newest;
+        let wallet = &mut shared.clients.operators[member];
         if let Some(body) = body.filter(|_| wallet.waiting(state).is_empty()) {
             let nonce = wallet.next_nonce(state);
             submit(cx, &wallet.sign_at(state, nonce, Amount::ZERO, body));

@@ -119,7 +119,8 @@ fn validator_at_risk(state: &State, action: &Action) -> Option<ValidatorId> {
 /// Whether faulty validators stay below a third after this action, whichever other proposals pass. Removing the
 /// last validator counts as safe, because the ledger must refuse it.
 fn is_safe(shared: &ClusterState, action: &Action) -> bool {
-    let (state, facts) = (&shared.newest, &shared.facts);
+    let state = &shared.newest;
+    let facts = &shared.facts;
     let Some(leaving) = validator_at_risk(state, action) else { return true };
     let others = open_actions(state).filter_map(|(_, other)| validator_at_risk(state, other));
     let honest_leaving: Vec<_> = others.filter(|id| facts.is_honest(id)).collect();
@@ -131,13 +132,15 @@ fn is_safe(shared: &ClusterState, action: &Action) -> bool {
 
 /// Any account but the richest.
 fn draw_account(shared: &ClusterState, rng: &mut Rng) -> Address {
-    let (clients, operators) = (&shared.clients.wallets[..RICH_CLIENT], &shared.clients.operators);
+    let clients = &shared.clients.wallets[..RICH_CLIENT];
+    let operators = &shared.clients.operators;
     let wallets = if rng.chance_permille(800) { clients } else { operators };
     wallets[rng.index(wallets.len())].address()
 }
 
 fn draw_action(shared: &ClusterState, rng: &mut Rng) -> Option<Action> {
-    let (state, facts) = (&shared.newest, &shared.facts);
+    let state = &shared.newest;
+    let facts = &shared.facts;
     // The treasury may lack that much.
     let grant = Amount(rng.below(TREASURY.0));
     if let Some(index) = facts.membership.and_then(|membership| membership.newcomer)
@@ -153,7 +156,8 @@ fn draw_action(shared: &ClusterState, rng: &mut Rng) -> Option<Action> {
     let disputed = disputed.filter(|name| state.members.contains(name) && rng.chance_permille(700));
     let candidates = state.members.iter().filter(|(name, _)| disputed.is_none_or(|it| it == *name));
     let (name, row) = pick(rng, candidates)?;
-    let (name, account) = (name.clone(), draw_account(shared, rng));
+    let name = name.clone();
+    let account = draw_account(shared, rng);
     let may_validate = rng.chance_permille(500);
     Some(match rng.below(12) {
         0..3 => Action::Admit { name: client_name(rng.index(4)), account, may_validate, grant },
@@ -180,7 +184,8 @@ fn request_jobs_during(shared: &mut ClusterState, cx: &mut Context<'_>, action: 
 }
 
 fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) -> Option<TxBody> {
-    let (state, id) = (&shared.newest, shared.facts.validators[index]);
+    let state = &shared.newest;
+    let id = shared.facts.validators[index];
     let registrant = shared.clients.operators[index].registrant(state);
     let Some(row) = state.validators.get(&id) else {
         // The newcomer sends nothing else until it has registered, because its id depends on the nonce.
@@ -300,7 +305,8 @@ fn of_listed_model(state: &State, rng: &mut Rng, sender: Address) -> Option<TxBo
 fn of_outsider(shared: &mut ClusterState, cx: &mut Context<'_>) -> TxBody {
     let state = &shared.newest;
     let registrant = shared.clients.wallets[RICH_CLIENT].registrant(state);
-    let (account, amount) = (registrant.operator, state.balance(&registrant.operator).share(9, 10));
+    let account = registrant.operator;
+    let amount = state.balance(&registrant.operator).share(9, 10);
     match (cx.rng.below(6), open_actions(state).next()) {
         (0, _) => registration(cx, &registrant, NO_NODE, amount),
         (1, _) => TxBody::Bond(Bond { amount }),

@@ -31,7 +31,8 @@ fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(Valida
 /// Bonds `pal` more PAL, unless faulty validators would then hold a third of the stake.
 pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, pal: u64) {
     let amount = Amount::pal(pal);
-    let (state, id) = (&shared.newest, shared.facts.validators[member]);
+    let state = &shared.newest;
+    let id = shared.facts.validators[member];
     let Some(row) = state.validators.get(&id) else {
         return;
     };
@@ -50,7 +51,8 @@ pub(super) fn unbond(
     member: usize,
     permille: u64,
 ) {
-    let (state, id) = (&shared.newest, shared.facts.validators[member]);
+    let state = &shared.newest;
+    let id = shared.facts.validators[member];
     let Some(row) = state.validators.get(&id) else {
         return;
     };
@@ -74,7 +76,8 @@ const OLD_KEY_REPORT_BLOCKS: u64 = 10;
 /// Replaces the consensus key of a validator. A byzantine validator also signs two conflicting
 /// votes with its old key, which are reported after the rotation.
 pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
-    let (state, id) = (&shared.newest, shared.facts.validators[member]);
+    let state = &shared.newest;
+    let id = shared.facts.validators[member];
     let row = state.validators.get(&id);
     if row.is_none_or(|row| row.exit.is_some()) {
         return;

@@ -63,7 +63,8 @@ impl Balances {
             };
             let compartment = actual.keys().chain(self.replayed.keys()).find(differs);
             let text = compartment.map(|compartment| {
-                let (actual, replayed) = (actual.get(compartment), self.replayed.get(compartment));
+                let actual = actual.get(compartment);
+                let replayed = self.replayed.get(compartment);
                 format!("{compartment:?} holds {actual:?}, its movements give {replayed:?}")
             });
             return Err(Violation::new("M", text.unwrap_or_default()));

@@ -56,7 +56,8 @@ const fn subject(action: &Action) -> Option<&MemberName> {
 impl Ballot {
     /// Records a vote. Returns whether the validator may cast it.
     fn vote(&mut self, view: &BlockView<'_>, validator: ValidatorId, yes: bool) -> bool {
-        let (newest, state) = (set_at(view, view.height().next()), view.before);
+        let newest = set_at(view, view.height().next());
+        let state = view.before;
         let is_voter = self.set.contains_key(&validator)
             || newest.contains_key(&validator)
             || self.votes.contains_key(&validator);
@@ -78,20 +79,24 @@ impl Ballot {
         action: &Action,
         state: ProposalState,
     ) -> bool {
-        let (header, params) = (view.block.header, view.before.params());
+        let header = view.block.header;
+        let params = view.before.params();
         let sets =
             std::iter::once(current).chain((params.access == Access::Open).then_some(&self.set));
         let is_urgent = matches!(
             action,
             Action::CancelUpgrade | Action::CancelSlashes { .. } | Action::SetPause { .. }
         );
-        let (mut passes, mut is_vetoed) = (true, false);
+        let mut passes = true;
+        let mut is_vetoed = false;
         for set in sets {
             let power = |vote| {
                 let voters = set.iter().filter(|(id, _)| self.votes.get(*id) == Some(&vote));
                 voters.map(|(_, power)| power).sum::<u64>()
             };
-            let (yes, no, total) = (power(true), power(false), set.values().sum::<u64>());
+            let yes = power(true);
+            let no = power(false);
+            let total = set.values().sum::<u64>();
             passes &= if is_urgent { 2 * yes > total } else { 3 * yes > 2 * total };
             is_vetoed |= 2 * no > total;
         }
@@ -122,7 +127,8 @@ impl Governance {
         if current.is_empty() {
             current = set_at(view, view.height().next());
         }
-        let (mut executed, mut removed) = (Vec::new(), Vec::new());
+        let mut executed = Vec::new();
+        let mut removed = Vec::new();
         for event in &view.applied.events {
             match *event {
                 Event::Proposed { proposal, .. } => {
@@ -243,8 +249,9 @@ fn check_treasury(view: &BlockView<'_>, executed: &[&Action]) -> CheckResult {
 }
 
 fn check_effects(view: &BlockView<'_>, executed: &[&Action]) -> CheckResult {
-    let (mut changes, mut cancelled, mut pauses) =
-        (Vec::new(), BTreeSet::<ValidatorId>::new(), false);
+    let mut changes = Vec::new();
+    let mut cancelled = BTreeSet::<ValidatorId>::new();
+    let mut pauses = false;
     for action in executed {
         match action {
             Action::SetParams { changes: more } => changes.extend(more.iter().cloned()),

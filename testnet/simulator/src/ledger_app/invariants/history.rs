@@ -51,8 +51,8 @@ impl Tree {
             return *root;
         }
         let split = length.next_power_of_two() / 2;
-        let (left, right) =
-            (self.root_of(start, split), self.root_of(start + split, length - split));
+        let left = self.root_of(start, split);
+        let right = self.root_of(start + split, length - split);
         let root = sha256(&[&[1][..], &left.0, &right.0].concat());
         self.roots.insert((start, length), root);
         root
@@ -131,7 +131,8 @@ impl Decision {
         members: &Members,
     ) -> Result<Statement, Violation> {
         let Self { job, outcome, answer } = self;
-        let (head, spec) = (view.head(&job)?, view.spec(&job)?);
+        let head = view.head(&job)?;
+        let spec = view.spec(&job)?;
         let attesters =
             head.seats.iter().filter(|seat| answer.is_some() && seat.answer() == answer);
         Ok(Statement {

@@ -132,7 +132,8 @@ impl Jobs {
     }
 
     pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
-        let (state, height) = (view.after(), view.height());
+        let state = view.after();
+        let height = view.height();
         for (job, head) in state.jobs.iter() {
             let before = view.before.jobs.get(job);
             let params = state.params();
@@ -327,7 +328,9 @@ fn is_allowed(
     seat: &Seat,
 ) -> Result<bool, Violation> {
     use SeatState::*;
-    let (head, height, params) = (view.head(job)?, view.height(), view.after().params());
+    let head = view.head(job)?;
+    let height = view.height();
+    let params = view.after().params();
     let Some(old) = old else {
         return Ok(seat.is_open()
             && seat.called == height

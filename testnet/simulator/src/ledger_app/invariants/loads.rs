@@ -44,7 +44,8 @@ impl Loads {
 
     /// The load of a job that starts in this block.
     pub(super) fn due(&self, view: &BlockView<'_>, head: &JobHead) -> u64 {
-        let (now, warm_ms) = (view.before.head().time_ms.0, view.before.params().model_warm_ms.0);
+        let now = view.before.head().time_ms.0;
+        let warm_ms = view.before.params().model_warm_ms.0;
         let mut recent = self.recent.get(&head.lane).into_iter().flatten();
         let is_warm = recent.any(|(model, at)| *model == head.model_root && now < at + warm_ms);
         if is_warm { 0 } else { LOAD_WORK }

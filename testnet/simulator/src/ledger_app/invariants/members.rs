@@ -73,7 +73,8 @@ impl Members {
         for member in &genesis.members {
             let founder = genesis.validators.iter().find(|it| it.operator == member.account);
             let validator = founder.map(|founder| founder.id(&genesis.chain_id));
-            let (may_validate, addresses) = (member.may_validate, member.addresses().collect());
+            let may_validate = member.may_validate;
+            let addresses = member.addresses().collect();
             list.put(
                 &member.name,
                 Member { may_validate, validator, addresses, ..Member::default() },
@@ -148,7 +149,8 @@ impl Members {
 
     /// Applies a transaction to the list. Returns whether the rules for members allow it.
     fn follow(&mut self, view: &BlockView<'_>, tx: &Tx) -> bool {
-        let (sender, chain) = (tx.signer.address(), view.before.chain_id());
+        let sender = tx.signer.address();
+        let chain = view.before.chain_id();
         let name = self.name_of(sender);
         // The member whose account the sender is.
         let own = name.as_ref().map(|name| (name, self.members[name].clone()));
@@ -260,8 +262,9 @@ impl Members {
         if self.members.is_empty() {
             return;
         }
-        let (params, height, now) =
-            (view.after().params(), view.height(), view.block.header.time_ms);
+        let params = view.after().params();
+        let height = view.height();
+        let now = view.block.header.time_ms;
         let mut active = powers::after_transactions(view);
         active.retain(|id, _| !losses.validators.contains(id));
         let end = (height.plus(params.voting_blocks), now.saturating_add(params.voting_ms));
@@ -276,7 +279,8 @@ impl Members {
             let is_over = member.right_ends.is_some_and(|(at, time)| at <= height && time <= now);
             if can_end && (is_gone || is_over) {
                 losses.validators.extend(member.validator.take());
-                (member.may_validate, member.right_ends) = (false, None);
+                member.may_validate = false;
+                member.right_ends = None;
             } else if is_gone {
                 member.validator = None;
             }

@@ -76,7 +76,8 @@ fn check_next<'a>(
     else {
         return Ok(None);
     };
-    let (head, spec) = (view.head(job)?, view.spec(job)?);
+    let head = view.head(job)?;
+    let spec = view.spec(job)?;
     let is_released = is_paused || head.place.lacks_holders;
     let holds = match head.phase {
         Phase::Running => true,
@@ -137,7 +138,8 @@ fn check_waiting(view: &BlockView<'_>) -> CheckResult {
 fn check_length(view: &BlockView<'_>, lane: Lane) -> CheckResult {
     let queued =
         view.before.jobs.iter().filter(|(_, it)| (it.phase, it.lane) == (Phase::Queued, lane));
-    let (mut length, max) = (queued.count() as u64, view.before.params().queue_jobs_max);
+    let mut length = queued.count() as u64;
+    let max = view.before.params().queue_jobs_max;
     for event in &view.applied.events {
         let (job, is_allowed, change) = match event {
             Event::Queued { job, .. } => (job, length < max, 1),
@@ -155,7 +157,8 @@ fn check_length(view: &BlockView<'_>, lane: Lane) -> CheckResult {
 
 /// Checks the holder of a new first seat. The later calls of this block may exceed its capacity.
 fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Seat) -> CheckResult {
-    let (mut work, mut models) = (0, BTreeSet::new());
+    let mut work = 0;
+    let mut models = BTreeSet::new();
     for head in heads {
         if let Some(seat) = head.seat(&new.validator).filter(|seat| seat.is_open())
             && (seat.called < view.height() || head.started() == Some(view.height()))

@@ -159,7 +159,8 @@ impl Settlement {
 
         let held = view.after().held_slashes.iter().map(|(key, row)| (*key, row.amount.0));
         let rule = self.held.iter().map(|(key, row)| (*key, self.amount(&expected, key.0, row)));
-        let (held, rule): (Vec<_>, Vec<_>) = (held.collect(), rule.collect());
+        let held: Vec<_> = held.collect();
+        let rule: Vec<_> = rule.collect();
         ensure(held == rule, "S1", || format!("held {held:?}, the rules say {rule:?}"))?;
         ensure(slashes == expected.slashes, "S1", || {
             format!("slashed {slashes:?}, the rules say {:?}", expected.slashes)
@@ -174,7 +175,8 @@ impl Settlement {
         validator: ValidatorId,
         reporter: Address,
     ) {
-        let (first, last) = (view.before.evidence_height_min().0, view.height().0 + 1);
+        let first = view.before.evidence_height_min().0;
+        let last = view.height().0 + 1;
         let parts = (first..=last).filter_map(|height| {
             let set = view.before.set_at(Height(height))?;
             let others = set.total_power() - set.get(&validator)?.power;
@@ -211,8 +213,8 @@ impl Settlement {
     /// Refunds what the job cannot cost any more, and holds a slash for each wrong attestation.
     fn add_final(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
-        let (head, (_, price)) =
-            (view.head(job)?, expected.reward_and_price(job, &self.terms[job])?);
+        let head = view.head(job)?;
+        let (_, price) = expected.reward_and_price(job, &self.terms[job])?;
         let spec = view.spec(job)?;
         let unused = spec.fuel_limit.0 - correct_result(job, spec).answer.fuel.0;
         let reservation = u64::from(head.first_call)
@@ -244,8 +246,9 @@ impl Settlement {
     /// Pays the correct seats, and holds a slash for each false seal.
     fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
-        let (head, spec, (reward, price)) =
-            (view.head(job)?, view.spec(job)?, expected.reward_and_price(job, &self.terms[job])?);
+        let head = view.head(job)?;
+        let spec = view.spec(job)?;
+        let (reward, price) = expected.reward_and_price(job, &self.terms[job])?;
         let has_trace = view.applied.events.iter().any(
             |event| matches!(event, Event::TraceRevealed { job: revealed, .. } if revealed == job),
         );
@@ -269,7 +272,8 @@ impl Settlement {
                 .collect()
         };
         let (first, later) = head.seats.split_at(head.first_call.into());
-        let (first, later) = (correct(first), correct(later));
+        let first = correct(first);
+        let later = correct(later);
         let unearned = reward * (u64::from(head.first_call) - first.len() as u64);
         let later_pay = share(unearned, 1, later.len() as u64).min(reward);
         let mut paid = 0;
@@ -291,7 +295,8 @@ impl Settlement {
     /// Executes the slashes whose hold has ended in blocks and in time.
     fn add_ended_holds(&mut self, expected: &mut Expected<'_>) {
         let view = expected.view;
-        let (params, height) = (view.after().params(), view.height());
+        let params = view.after().params();
+        let height = view.height();
         let ended = self.held.extract_if(.., |(_, verdict, _), held| {
             verdict.plus(params.slash_hold_blocks) <= height
                 && held.verdict_ms.saturating_add(params.slash_hold_ms) <= view.block.header.time_ms
@@ -344,7 +349,8 @@ impl<'a> Expected<'a> {
 
     /// The reward of a seat of a final job, and the most that the job can cost.
     fn reward_and_price(&self, job: &JobId, terms: &Params) -> Result<(u64, u64), Violation> {
-        let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
+        let head = self.view.head(job)?;
+        let spec = self.view.spec(job)?;
         let answer = correct_result(job, spec).answer;
         let bytes = spec.input.file_bytes + u64::from(answer.output_bytes);
         let reward = seat_price(terms, answer.fuel.0 + head.load.0, bytes);
@@ -363,7 +369,8 @@ impl<'a> Expected<'a> {
 
     /// Keeps the priority fee, burns what the job is to blame for, and refunds the rest.
     fn add_job_without_result(&mut self, job: &JobId, params: &Params) -> CheckResult {
-        let (head, spec) = (self.view.head(job)?, self.view.spec(job)?);
+        let head = self.view.head(job)?;
+        let spec = self.view.spec(job)?;
         let is_at_fault = matches!(JobKind::of(spec), JobKind::Endless | JobKind::HiddenInput);
         ensure(is_at_fault || head.cost() <= spec.priority_fee, "E4", || {
             format!("job {job} is not at fault, and pays {} without a result", head.cost())
@@ -394,7 +401,8 @@ impl<'a> Expected<'a> {
             *actual.entry((movement.to.clone(), movement.reason)).or_default() += movement.amount.0;
         }
         actual.keys().chain(self.flows.keys()).try_for_each(|flow| {
-            let (moved, rule) = (actual.get(flow), self.flows.get(flow));
+            let moved = actual.get(flow);
+            let rule = self.flows.get(flow);
             ensure(moved == rule, "E1", || {
                 format!("{flow:?}: moved {moved:?}, the rules say {rule:?}")
             })

@@ -86,7 +86,8 @@ impl Stakes {
         ensure(self.accepted_evidence.insert(evidence), "S3", || {
             format!("evidence {evidence} is punished twice")
         })?;
-        let (state, params) = (view.after(), view.after().params());
+        let state = view.after();
+        let params = view.after().params();
         let missing = || {
             let detail = format!("no record of evidence {evidence}, its height or its offender");
             Violation::new("S3", detail)
@@ -109,7 +110,8 @@ impl Stakes {
     /// Checks that unbonding stake is paid out only after both `unbonding_blocks` and
     /// `unbonding_ms` have passed.
     fn check_unbonding(&mut self, view: &BlockView<'_>) -> CheckResult {
-        let (height, time) = (view.block.header.height, view.block.header.time_ms);
+        let height = view.block.header.height;
+        let time = view.block.header.time_ms;
         let params = view.after().params();
         for movement in &view.applied.moves {
             if movement.reason == Reason::Unbond {
@@ -143,7 +145,8 @@ impl Stakes {
             let row = state.validators.get(&proof.validator);
             let is_punished = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));
             ensure(is_punished || proof.late, "S5", || {
-                let (id, height) = (proof.validator, proof.height);
+                let id = proof.validator;
+                let height = proof.height;
                 format!("{id} equivocated at height {height}, which is proved and not punished")
             })?;
         }
@@ -207,7 +210,8 @@ fn check_voting_power(view: &BlockView<'_>) -> CheckResult {
 /// Checks that the stake of each honest validator changes only by the amounts that are
 /// bonded and withdrawn.
 fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
-    let (before, after) = (totals(view.before), totals(view.after()));
+    let before = totals(view.before);
+    let after = totals(view.after());
     let mut requested: BTreeMap<ValidatorId, i128> = BTreeMap::new();
     for movement in &view.applied.moves {
         let amount = i128::from(movement.amount.0);

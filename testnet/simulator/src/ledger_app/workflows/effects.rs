@@ -81,7 +81,8 @@ impl LedgerApp {
             jobs::Intent::Store { job, client, started, result }
                 if workflows.attestations.get(&job).is_none() =>
             {
-                let (answer, trace) = (result.answer, result.trace);
+                let answer = result.answer;
+                let trace = result.trace;
                 let attestation = Attestation { job, started, client, answer, trace };
                 let record = encode(&attestation);
                 let operation = Operation::StoreAttestation(attestation);
@@ -103,7 +104,8 @@ impl LedgerApp {
 
     /// Downloads a file. If no peer serves it, the fetch fails after `file_wait_blocks`.
     fn fetch(&mut self, shared: &ClusterState, cx: &mut Context<'_>, artifact: Artifact) {
-        let (state, params) = (self.executor.state(), &shared.genesis.params);
+        let state = self.executor.state();
+        let params = &shared.genesis.params;
         if let Artifact::Input { job, .. } = artifact
             && state
                 .requests
@@ -134,7 +136,8 @@ impl LedgerApp {
             }
             execution::Intent::Unload(_) => {}
             execution::Intent::Start(order, Attempt::Trial) => {
-                let (job, end) = (order.job, Err(DeclineReason::CpuLimit));
+                let job = order.job;
+                let end = Err(DeclineReason::CpuLimit);
                 queue
                     .push_back(WorkflowMessage::Execution(execution::Input::RunEnded { job, end }));
             }
@@ -182,7 +185,8 @@ impl LedgerApp {
                     return;
                 }
                 let state = &shared.newest;
-                let (height, head) = (proof.pair.height(), state.head());
+                let height = proof.pair.height();
+                let head = state.head();
                 let offence = ProvenOffence {
                     validator: proof.validator,
                     height,

@@ -11,8 +11,10 @@ use crate::ledger_app::scenario::JobKind;
 impl LedgerApp {
     /// Deletes the files of dropped models, loses some others, and downloads those that are missing.
     pub(super) fn follow_registry(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
-        let (state, workflows) = (self.executor.state(), &mut self.workflows);
-        let (plan, stored) = (workflows.plan, &mut shared.stored_models[cx.node]);
+        let state = self.executor.state();
+        let workflows = &mut self.workflows;
+        let plan = workflows.plan;
+        let stored = &mut shared.stored_models[cx.node];
         let loss_permille = if cx.now.ms() < plan.loses_models_until_ms { 200 } else { 0 };
         stored.retain(|root| state.models.contains(root) && !cx.rng.chance_permille(loss_permille));
         for (root, row) in state.models.iter().filter(|(root, _)| !stored.contains(*root)) {

@@ -18,8 +18,10 @@ const VALIDITY_BLOCKS: u64 = 16;
 impl LedgerApp {
     /// Sends the heartbeat that activates the validator's stake.
     pub(super) fn activate(&mut self, shared: &ClusterState, cx: &mut Context<'_>) {
-        let (chain, head) = (shared.genesis.chain_id, self.executor.state().head());
-        let (member, session) = (self.workflows.member, &self.workflows.session);
+        let chain = shared.genesis.chain_id;
+        let head = self.executor.state().head();
+        let member = self.workflows.member;
+        let session = &self.workflows.session;
         let serial = key_serial(self.executor.state(), &self.own);
         let consensus = cx.keys.consensus(member, serial);
         let block = (head.height, head.block);
@@ -73,7 +75,8 @@ impl LedgerApp {
     /// Signs a validator transaction and submits it to the node's mempool. A byzantine host also gossips
     /// the transactions that its own mempool refuses.
     pub(super) fn submit(&mut self, shared: &ClusterState, cx: &mut Context<'_>, body: TxBody) {
-        let (state, chain) = (self.executor.state(), shared.genesis.chain_id);
+        let state = self.executor.state();
+        let chain = shared.genesis.chain_id;
         let until = state.height().plus(VALIDITY_BLOCKS);
         let signed = sign_validator_tx(&self.workflows.session, &chain, body, until, None);
         // The mempool takes only `Verified` transactions. A fresh signature always passes.

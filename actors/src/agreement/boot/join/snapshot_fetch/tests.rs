@@ -196,7 +196,8 @@ fn join(servers: &[Server], capacity: usize) -> Joined {
     let servers: BTreeMap<PeerId, Server> = (1..).map(peer).zip(servers.iter().copied()).collect();
     let lists = servers.values().flat_map(|server| chunks(server.tag, server.count));
     let contents: BTreeMap<Digest, Vec<u8>> = lists.map(|chunk| (sha256(&chunk), chunk)).collect();
-    let (mut in_flight, mut disk) = (Vec::new(), BTreeSet::new());
+    let mut in_flight = Vec::new();
+    let mut disk = BTreeSet::new();
     for now in 0..600 * SECOND {
         for (peer, server) in servers.iter().filter(|(_, server)| server.connects_at == now) {
             fetch.add_peer(*peer, server.validator);
@@ -294,7 +295,8 @@ fn false_lists_give_way_on_a_full_disk() {
     let validator = Server { validator: Some(set(1).members()[0].id), ..HONEST };
     let mut servers = vec![validator, Server { tag: 200, count: 4_000, ..HONEST }];
     servers.extend((101..109).map(|tag| Server { tag, count: 390, connects_at: 0, ..HONEST }));
-    let (usual, joined) = (join(&[validator], 800), join(&servers, 800));
+    let usual = join(&[validator], 800);
+    let joined = join(&servers, 800);
     assert!(joined.ticks <= usual.ticks + usual.ticks / 10, "{joined:?}, {usual:?}");
 }
 
@@ -332,7 +334,8 @@ fn peers_that_send_little_are_replaced() {
     let mut fetch = new_fetch(&[1, 2, 3, 4]);
     receive(&mut fetch, 2, &encode(&SnapshotResponse::Unavailable));
     let bytes = vec![0; SNAPSHOT_CHUNK_BYTES_MAX];
-    let (hash, mut listed) = (sha256(&bytes), snapshot(1));
+    let hash = sha256(&bytes);
+    let mut listed = snapshot(1);
     listed.manifest.chunks = vec![hash];
     for seed in [3, 4] {
         receive(&mut fetch, seed, &offer(listed.clone()));
@@ -471,7 +474,8 @@ fn a_peer_with_a_false_offer_is_not_asked_again() {
     let mut other_root = snapshot(1);
     other_root.manifest.root = Digest::ZERO;
     let mut other_past = older_snapshot(5);
-    (other_past.manifest.root, other_past.next.header.state_root) = (Digest::ZERO, Digest::ZERO);
+    other_past.manifest.root = Digest::ZERO;
+    other_past.next.header.state_root = Digest::ZERO;
     for offer in [
         offer(SnapshotOffer { checkpoint_block: checkpoint_block(2), ..snapshot(2) }),
         offer(snapshot_of(2, CHECKPOINT.0, TRUE, 1)),

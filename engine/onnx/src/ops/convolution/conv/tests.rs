@@ -90,14 +90,16 @@ fn unravel(at: usize, dims: &[usize]) -> Vec<usize> {
 
 /// Computes the output element at the index `output`: batch, filter, then the spatial axes.
 fn reference(geometry: &Geometry, input: &[f32], weights: &[f32], output: &[usize]) -> f32 {
-    let (dims, weight_dims) = (geometry.input_dims, geometry.weight_dims);
+    let dims = geometry.input_dims;
+    let weight_dims = geometry.weight_dims;
     let group = output[1] / (weight_dims[0] / geometry.groups);
     let steps = weight_dims[1..].iter().product::<usize>();
     (0..steps).fold(0.0, |sum, step| {
         // The input channel within the group, then the position within the kernel.
         let tap = unravel(step, &weight_dims[1..]);
         let position = (2..dims.len()).map(|axis| {
-            let (stride, dilation) = (geometry.strides[axis - 2], geometry.dilations[axis - 2]);
+            let stride = geometry.strides[axis - 2];
+            let dilation = geometry.dilations[axis - 2];
             output[axis] as i64 * stride + tap[axis - 1] as i64 * dilation - geometry.pads[axis - 2]
         });
         let position: Vec<i64> = position.collect();
@@ -117,12 +119,14 @@ fn reference(geometry: &Geometry, input: &[f32], weights: &[f32], output: &[usiz
 #[test]
 fn outputs_match_the_reference() {
     for geometry in GEOMETRIES {
-        let (dims, weight_dims) = (geometry.input_dims, geometry.weight_dims);
+        let dims = geometry.input_dims;
+        let weight_dims = geometry.weight_dims;
         let numbers = |dims: &[usize]| -> Vec<f32> {
             let numbers = 0..dims.iter().product::<usize>();
             numbers.map(|at| (at * 7919 % 1013) as f32 / 512.0 - 1.0).collect()
         };
-        let (input, weights) = (numbers(dims), numbers(weight_dims));
+        let input = numbers(dims);
+        let weights = numbers(weight_dims);
         let conv = || {
             node("Conv")
                 .ints("strides", geometry.strides)

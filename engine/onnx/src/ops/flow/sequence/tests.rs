@@ -73,7 +73,8 @@ fn split_takes_one_length_or_a_list_of_lengths() {
     };
     let each = |length: i64| Some(Tensor::scalar(length));
     let listed = |lengths: &[i64]| Some(tensor(&[lengths.len()], lengths));
-    let (rows, lists) = (vec![vec![1, 2]; 3], vec![vec![2]; 3]);
+    let rows = vec![vec![1, 2]; 3];
+    let lists = vec![vec![2]; 3];
     assert_eq!(split(None, 1), Ok(rows.clone()));
     assert_eq!(split(None, 0), Ok(lists.clone()));
     // PyTorch exports `unbind` like this.

@@ -251,13 +251,15 @@ where
     i32: From<B>,
 {
     // `slide` reads past the last window, and only a copy has spare elements there.
-    let (channels, force_copy) = (1, true);
+    let channels = 1;
+    let force_copy = true;
     let layout = WindowLayout::new(call, &sizes.window, channels, force_copy)?;
     let total_groups = sizes.dims[0].saturating_mul(sizes.groups);
     layout.charge(call, total_groups)?;
     charge_slides(call, Dtype::I32, total_groups * sizes.group.filters, sizes.steps, &layout)?;
     call.charge(total_groups, GROUP_MILLIFUEL)?;
-    let (windows, group_filters) = (layout.count(), sizes.group.filters);
+    let windows = layout.count();
+    let group_filters = sizes.group.filters;
     let plane = sizes.window.input_elements();
     let threads = threads_for(out.len().saturating_mul(sizes.steps), call.budget().threads());
     let scratch = (layout.copy_elements() + plane).saturating_add(windows);
@@ -266,7 +268,8 @@ where
     let groups: Vec<_> = out.chunks_exact_mut(group_filters * windows).enumerate().collect();
     share_pieces(groups, threads, |groups| {
         let mut copy = vec![0; layout.copy_elements()];
-        let (mut channel, mut sums) = (vec![0; plane], vec![0; windows]);
+        let mut channel = vec![0; plane];
+        let mut sums = vec![0; windows];
         for (at, out) in groups {
             subtract_zero_point(&input[at * plane..][..plane], zero.into(), &mut channel);
             let input_windows = layout.windows(&channel, &mut copy);

@@ -117,8 +117,8 @@ impl Requantization {
         // Fast path: all columns share one scale and one bias.
         if let ([column_scale], [column_bias]) = (&self.column_scales[..], &self.column_biases[..])
         {
-            let (scale, bias) =
-                (row_scale * column_scale / self.output_scale, bias.wrapping_add(*column_bias));
+            let scale = row_scale * column_scale / self.output_scale;
+            let bias = bias.wrapping_add(*column_bias);
             for (out, sum) in out.iter_mut().zip(sums) {
                 *out = element(sum.wrapping_add(bias), scale);
             }
@@ -188,7 +188,8 @@ mod tests {
     #[test]
     fn gemm_bias_follows_its_shape() {
         let run = |rows: usize, bias_dims: &[usize]| {
-            let (one, zero) = (|| Tensor::scalar(1.0_f32), || Tensor::scalar(0_u8));
+            let one = || Tensor::scalar(1.0_f32);
+            let zero = || Tensor::scalar(0_u8);
             let left = tensor(&[rows, 2], vec![1_u8; rows * 2]);
             let right = tensor(&[2, 2], [1_u8, 0, 0, 2]);
             let bias = tensor(bias_dims, [10_i32, 20]);
