@@ -3,6 +3,7 @@
 mod controls;
 mod determinism;
 mod files;
+#[cfg(feature = "reference")]
 mod reference;
 mod support;
 mod templates;
