@@ -6,6 +6,9 @@
 //! As in BLAS libraries, the left operand is packed in strips of rows and the right one in panels
 //! of columns (`packed`). The loops here walk over cache-sized blocks of both, and pass one strip
 //! and a few panels at a time to the micro-kernel (`tile`).
+//!
+//! A model's weights are packed once, and are too large to stay in the caches between two runs. So
+//! while the strips pass over one group of their panels, the next group is prefetched.
 
 use std::ops::Range;
 
@@ -13,7 +16,7 @@ use super::packed::{
     AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Panels, Row, STRIP_HEIGHT, Strips,
 };
 use super::threads::{Part, fill_in_parallel};
-use super::tile::{Tile, leftover_panels_per_tile, panels_per_tile};
+use super::tile::{Prefetch, Tile, leftover_panels_per_tile, panels_per_tile};
 use super::{Instructions, Matrix, Windows, vectorised};
 
 /// Steps (indices of the inner dimension) per block, chosen so that a block stays in the L1 and L2 caches.
@@ -22,6 +25,9 @@ const STEPS_PER_BLOCK: usize = 256;
 const PACKED_STEPS_PER_BLOCK: usize = 384;
 /// Maximum number of strips in a block; they are read again for every group of panels.
 const STRIPS_PER_BLOCK: usize = 100;
+/// Panels in a group of a right operand that is already packed, unless a tile is wider. Nothing prefetches the first
+/// group, so it should be small; but with a single panel, tall products spend more time on reading the strips again.
+const PREFETCHED_PANELS: usize = 2;
 
 /// Writes `left × right` row by row.
 pub(super) fn multiply_f32(
@@ -109,7 +115,12 @@ impl<C: Columns> Product<'_, C> {
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
         let steps_max = if C::IS_PACKED { PACKED_STEPS_PER_BLOCK } else { STEPS_PER_BLOCK };
         let block_steps = self.left.steps.min(steps_max);
-        let group_size = panels.clamp(1, PACKED_PANELS_MAX);
+        let group_size_max = if C::IS_PACKED {
+            PREFETCHED_PANELS.max(panels_per_tile(instructions, self.left.rows))
+        } else {
+            PACKED_PANELS_MAX
+        };
+        let group_size = panels.clamp(1, group_size_max);
         // `Columns::panels` needs one spare row per panel.
         let scratch_rows = group_size * (block_steps + 1);
         let mut scratch = AlignedRows::new(if C::IS_PACKED { 0 } else { scratch_rows });
@@ -150,7 +161,9 @@ impl<C: Columns> Product<'_, C> {
         let bias = self.bias.filter(|_| steps.end == self.left.steps);
         let per_tile = panels_per_tile(instructions, self.left.rows);
         let (whole_tiles, rest) = panels.split_at(panels.len() / per_tile * per_tile);
+        let strips = rows.len().div_ceil(STRIP_HEIGHT);
         for (at, rows) in (strip..).zip(rows.chunks_mut(STRIP_HEIGHT)) {
+            let prefetch = self.prefetch_share(panels.len(), steps.len(), at - strip, strips);
             let (height, left) = self.left.strip(at, steps);
             let bias = bias.map(|bias| &bias[at * STRIP_HEIGHT..]);
             let mut column = column;
@@ -165,10 +178,24 @@ impl<C: Columns> Product<'_, C> {
                     column,
                     is_first_block,
                     bias,
+                    prefetch,
                 };
                 tile.write();
                 column += right.len() * PANEL_WIDTH;
             }
         }
+    }
+
+    /// The part of the next group of `panels` panels that strip `index` of `strips` prefetches. Equal shares keep the
+    /// memory busy for as long as the group is multiplied, and no strip waits for it.
+    fn prefetch_share(&self, panels: usize, steps: usize, index: usize, strips: usize) -> Prefetch {
+        if !C::IS_PACKED {
+            // Packing has just brought the panels into the cache, and the next group replaces them.
+            return Prefetch::default();
+        }
+        // Each panel of `Panels` has one spare row.
+        let next_group = panels * (self.left.steps + 1) * PANEL_WIDTH;
+        let share = steps * PANEL_WIDTH * index / strips;
+        Prefetch { start: next_group + share, stride: PANEL_WIDTH.div_ceil(strips) }
     }
 }

@@ -2,7 +2,7 @@
 //! registers. A tile is the product of one strip (up to six rows of the left operand) and up to
 //! four panels (16 columns each of the right operand). A step is one index of the inner dimension.
 
-use super::instructions::{Instructions, vectorised_with, widest_with};
+use super::instructions::{Instructions, prefetch, vectorised_with, widest_with};
 use super::packed::{PANEL_WIDTH, Row, STRIP_HEIGHT};
 
 /// The number of panels in a tile if the left operand has `rows` rows. A tile needs enough sums to
@@ -24,6 +24,14 @@ pub(super) fn leftover_panels_per_tile(instructions: Instructions, height: usize
     }
 }
 
+/// What a tile prefetches: in each step, the element `start + step · stride` after the first of each of its panels.
+/// That address need not be valid, and no result depends on it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Prefetch {
+    pub(super) start: usize,
+    pub(super) stride: usize,
+}
+
 /// The output elements of one strip and a few panels.
 pub(super) struct Tile<'a, 'o> {
     pub(super) instructions: Instructions,
@@ -39,6 +47,7 @@ pub(super) struct Tile<'a, 'o> {
     pub(super) is_first_block: bool,
     /// One bias per row; set only for the last block of steps.
     pub(super) bias: Option<&'a [f32]>,
+    pub(super) prefetch: Prefetch,
 }
 
 /// Runs [`Tile::add`] compiled for a number of rows and panels. `$run` selects the instruction
@@ -90,7 +99,7 @@ impl Tile<'_, '_> {
         }
         let mut right: [&[Row]; P] = [&[]; P];
         right.copy_from_slice(&self.right[..P]);
-        let mut sums = add_products(self.left.as_chunks::<R>().0, right, sums);
+        let mut sums = add_products(self.left.as_chunks::<R>().0, right, sums, self.prefetch);
         if let Some(bias) = self.bias {
             for (sums, bias) in sums.iter_mut().zip(bias) {
                 let sums = sums.as_flattened_mut().iter_mut();
@@ -119,9 +128,15 @@ fn add_products<const R: usize, const P: usize>(
     left: &[[f32; R]],
     right: [&[Row]; P],
     mut sums: [[Row; P]; R],
+    ahead: Prefetch,
 ) -> [[Row; P]; R] {
     let right = right.map(|panel| &panel[..left.len()]);
     for (step, factors) in left.iter().enumerate() {
+        // Overflow checks would add branches to this loop.
+        let distance = ahead.start.wrapping_add(step.wrapping_mul(ahead.stride));
+        for panel in right {
+            prefetch(&panel[0][0], distance);
+        }
         let rows = right.map(|panel| panel[step]);
         for (factor, sums) in factors.iter().zip(&mut sums) {
             for (row, sums) in rows.iter().zip(sums) {
