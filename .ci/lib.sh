@@ -47,6 +47,23 @@ need() {
     done
 }
 
+# Calls each of these functions in a subshell, also after one has failed, so that one failure hides no other.
+run_parts() {
+    local part failed=
+    set +e
+    for part; do
+        (
+            set -e
+            "$part"
+        )
+        # In a condition, the subshell would ignore `set -e`.
+        # shellcheck disable=SC2181
+        [ $? = 0 ] || failed+=" $part"
+    done
+    set -e
+    [ -z "$failed" ] || fail "these parts failed:$failed"
+}
+
 need_python() {
     cmp -s .ci/requirements.txt "$tools/python/requirements.txt" ||
         cannot_run "the pinned Python packages are missing; see .ci/run setup"
