@@ -1,5 +1,5 @@
 //! One suite for both databases. `cargo test` runs it against SQLite. The tests whose names end in
-//! `postgres` start a real server, and run in `.ci/run records`.
+//! `postgres` start a real server, and run in `.ci/run privileged`.
 
 #[macro_use]
 mod harness;
