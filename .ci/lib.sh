@@ -35,7 +35,7 @@ fail() {
 
 # Ends the stage for a reason that lies with this machine. In continuous integration that is a failure.
 cannot_run() {
-    if [ "${CI:-}" = true ]; then fail "$*"; fi
+    if [ "${CI:-}" = true ] && [[ " ${CI_OPTIONAL_STAGES:-} " != *" $stage "* ]]; then fail "$*"; fi
     echo "$*" | tee "$CI_RUN/$stage.not-run"
     exit 0
 }
