@@ -30,7 +30,8 @@ def purl(package):
 
 def linked_crates(options):
     """Returns the direct dependencies of each crate, as (name, version). `None` has the programs."""
-    edges, path = defaultdict(set), [None]
+    edges = defaultdict(set)
+    path = [None]
     tree = output("cargo", "tree", "--edges=normal,no-proc-macro", "--prefix=depth", *options)
     for line in filter(None, tree.splitlines()):
         depth, name, version = re.match(r"(\d+)(\S+) v(\S+)", line).groups()

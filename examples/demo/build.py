@@ -21,7 +21,8 @@ from onnx import TensorProto, helper, numpy_helper
 HERE = pathlib.Path(__file__).resolve().parent
 SIDE = 1600
 PRODUCTS = 6
-WIDTH, CONTEXT = 8, 64
+WIDTH = 8
+CONTEXT = 64
 
 
 def save(name, nodes, inputs, outputs, weights=(), card=None):
@@ -114,12 +115,15 @@ def fragment():
 
 def save_text_model(name, shapes, config, tokenizer, controls, settings):
     """Writes a folder as Hugging Face has them. The vocabulary begins with `controls` control tokens."""
-    random, header, data = np.random.default_rng(0), {}, b""
+    random = np.random.default_rng(0)
+    header = {}
+    data = b""
     for tensor, shape in shapes.items():
         values = random.normal(0, 0.5, shape).astype("<f4").tobytes()
         header[tensor] = {"dtype": "F32", "shape": shape, "data_offsets": [len(data), len(data) + len(values)]}
         data += values
-    folder, header = HERE / name, json.dumps(header).encode()
+    folder = HERE / name
+    header = json.dumps(header).encode()
     folder.mkdir(exist_ok=True)
     (folder / "model.safetensors").write_bytes(len(header).to_bytes(8, "little") + header + data)
     tokens = list(tokenizer["model"]["vocab"])

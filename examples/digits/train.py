@@ -35,7 +35,8 @@ def load():
     data = load_digits()
     images = (data.images / 16.0).astype(np.float32)[:, None, :, :]
     order = np.random.default_rng(SEED).permutation(len(images))
-    images, labels = images[order], data.target[order].astype(np.int64)
+    images = images[order]
+    labels = data.target[order].astype(np.int64)
     held = len(images) // 5
     return (images[held:], labels[held:]), (images[:held], labels[:held])
 

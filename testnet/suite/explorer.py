@@ -119,7 +119,8 @@ def api(palisade, tmp_path_factory):
     palisade("testnet", "submit", "--name", "browser", *job, "--watch")
     net = palisade("testnet", "endpoints", "--name", "browser")
     outsider = tmp_path_factory.mktemp("outsider")
-    password, genesis = outsider / "password", outsider / "genesis.toml"
+    password = outsider / "password"
+    genesis = outsider / "genesis.toml"
     password.write_text("explorer")
     password.chmod(0o600)
     with urllib.request.urlopen(net["api"] + "/v1/genesis") as response:

@@ -102,13 +102,15 @@ class Gateway:
 
     def call(self, path, bodies, callers):
         """Has that many connections send the bodies, and returns the seconds and the answer of each."""
-        waiting, done = iter(bodies), []
+        waiting = iter(bodies)
+        done = []
         head = f"POST {path} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {self.token}\r\nContent-Length: "
 
         async def caller():
             reader, writer = await asyncio.open_connection(self.address.hostname, self.address.port)
             for body in waiting:
-                start, body = time.perf_counter(), json.dumps(body)
+                start = time.perf_counter()
+                body = json.dumps(body)
                 writer.write(f"{head}{len(body)}\r\n\r\n{body}".encode())
                 lines = (await reader.readuntil(b"\r\n\r\n")).lower()
                 answer = await reader.readexactly(int(lines.split(b"content-length:")[1].split()[0]))
@@ -158,7 +160,8 @@ def tables(net, gateway):
     # A request that is not stored is never gathered. The two kinds take turns.
     pairs = zip(rows(LONE_REQUESTS, store=False), rows(LONE_REQUESTS), strict=True)
     times = [1_000 * seconds for seconds, _ in gateway.predict(itertools.chain(*pairs), 1)]
-    apart, lone = statistics.median(times[::2]), statistics.median(times[1::2])
+    apart = statistics.median(times[::2])
+    lone = statistics.median(times[1::2])
     yield "a lone request", f"{apart:.0f} ms", f"{lone:.0f} ms", f"{lone / apart:.2f} ×", "at most 1.1 ×"
 
 

@@ -36,7 +36,8 @@ PIECE = 1 << 20
 
 
 def tensors_of(shape):
-    width, kv_width = shape.width, shape.width // shape.heads * shape.kv_heads
+    width = shape.width
+    kv_width = shape.width // shape.heads * shape.kv_heads
     layer = {
         "input_layernorm": [width],
         "self_attn.q_proj": [width, width],
@@ -55,9 +56,11 @@ def tensors_of(shape):
 
 def write_weights(path, tensors):
     """Writes a safetensors file. Its values are random slices of one pool, which is faster than drawing all."""
-    header, end = {}, 0
+    header = {}
+    end = 0
     for name, dims in tensors.items():
-        start, end = end, end + 2 * math.prod(dims)
+        start = end
+        end = end + 2 * math.prod(dims)
         header[f"{name}.weight"] = {"dtype": "BF16", "shape": dims, "data_offsets": [start, end]}
     random = np.random.default_rng(1)
     normal = 0.02 * random.standard_normal(8 * PIECE, np.float32)
@@ -106,7 +109,8 @@ class Memory:
     """The peak of resident memory, in MiB, of the watched processes and their descendants."""
 
     def __init__(self):
-        self.watched, self.peaks = {}, collections.defaultdict(float)
+        self.watched = {}
+        self.peaks = collections.defaultdict(float)
         threading.Thread(target=self.follow, daemon=True).start()
 
     def follow(self):
@@ -139,7 +143,9 @@ def step(name):
 
 class Run:
     def __init__(self, program, folder):
-        self.program, self.folder, self.memory = program, folder, Memory()
+        self.program = program
+        self.folder = folder
+        self.memory = Memory()
 
     @contextlib.contextmanager
     def started(self, name, *command):

@@ -87,7 +87,8 @@ def wait_for_height(nodes, target):
 
 def wait_for_direct_links(nodes):
     """Waits until the start is over. A binary without this metric has nothing to wait for."""
-    name, others = "palisade_p2p_direct_validators", len(nodes) - 1
+    name = "palisade_p2p_direct_validators"
+    others = len(nodes) - 1
     for node in nodes:
         wait_for(f"{node['name']} hears all directly", lambda node=node: metrics(node).get(name, others) == others)
 
@@ -105,14 +106,16 @@ def totals(net, given):
 @contextlib.contextmanager
 def measured(net, given):
     """Yields a dictionary that afterwards holds the growth of each counter for a node and height."""
-    before, costs = totals(net, given), {}
+    before = totals(net, given)
+    costs = {}
     yield costs
     after = totals(net, given)
     costs.update({name: (after[name] - before[name]) / (after["heights"] - before["heights"]) for name in after})
 
 
 def run_jobs(client):
-    model, image = DIGITS / "digits.onnx", np.load(DIGITS / "samples/digit-00.npy")
+    model = DIGITS / "digits.onnx"
+    image = np.load(DIGITS / "samples/digit-00.npy")
     results = client.map(model, [image] * JOBS_AT_A_TIME, timeout=TIMEOUT_SECONDS)
     assert all(result.outputs["label"] == [4] for result in results), results
     return [result.proof.job for result in results]

@@ -31,7 +31,9 @@ def process_stats():
 
 def cpu_seconds_by_process(ancestors):
     """The CPU time so far of these processes and of each descendant. It includes their children that have ended."""
-    stats, family, seconds = process_stats(), list(ancestors), {}
+    stats = process_stats()
+    family = list(ancestors)
+    seconds = {}
     while family:
         pid = family.pop()
         # The fields 14 to 17 of proc_pid_stat(5).
@@ -44,7 +46,8 @@ class LocalNet:
     """Four validators of one binary."""
 
     def __init__(self, program, folder):
-        self.program, self.folder = program, folder
+        self.program = program
+        self.folder = folder
 
     def palisade(self, *args):
         """Runs a command in the testnet's folder, and returns what it has printed."""

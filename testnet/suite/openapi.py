@@ -62,7 +62,8 @@ class RequestSignature(AuthBase):
     """Signs requests with the key of a development account, as docs/reference/transactions.md specifies."""
 
     def __init__(self, key, chain, api):
-        self.key, self.chain = key, bytes.fromhex(chain)
+        self.key = key
+        self.chain = bytes.fromhex(chain)
         with urlopen(f"{api}/v1/status") as response:
             self.node = response.headers["Palisade-Node"]
 
@@ -72,7 +73,8 @@ class RequestSignature(AuthBase):
         path, _, query = request.path_url.partition("?")
         headers = {"content-digest": f"sha-256=:{b64encode(sha256(body)).decode()}:", "palisade-node": self.node}
         derived = {"@method": request.method, "@authority": urlsplit(request.url).netloc, "@path": path, "@query": f"?{query}"}
-        names, now = " ".join(f'"{name}"' for name in derived | headers), int(time.time())
+        names = " ".join(f'"{name}"' for name in derived | headers)
+        now = int(time.time())
         params = (
             f'({names});created={now};expires={now + 60};nonce="{secrets.token_urlsafe(16)}"'
             f';keyid="palisade:{self.chain.hex()[:8]}:{self.key.public.hex()}";tag="palisade-api-v1"'

@@ -52,7 +52,9 @@ def ended(net, job):
 def honest_jobs(net, client, before_round):
     """Runs digits jobs. Returns the blocks from inclusion to the final result, and the seconds, of each."""
     model = DIGITS / "digits.onnx"
-    image, blocks, seconds = np.load(DIGITS / "samples/digit-00.npy"), [], []
+    image = np.load(DIGITS / "samples/digit-00.npy")
+    blocks = []
+    seconds = []
     for _ in range(ROUNDS):
         before_round()
         for fuel in HONEST_FUEL:

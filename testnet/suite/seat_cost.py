@@ -63,7 +63,8 @@ def measure(program, path):
         seen = set()
         while len(seen) < len(net.nodes()):
             seen.update(map(str, client.run(model, inputs).proof.validators))
-        peer, seats = [], {parallel: [] for parallel in PARALLEL}
+        peer = []
+        seats = {parallel: [] for parallel in PARALLEL}
         for _ in range(ROUNDS):
             peer.append(session_ms(session, inputs))
             for parallel, times in seats.items():
@@ -71,7 +72,8 @@ def measure(program, path):
                 results = client.map(model, [inputs] * PARALLEL[parallel], parallel=parallel, fuel_limit=fuel)
                 count = sum(len(result.proof.validators) for result in results)
                 times.append(1_000 * (net.cpu_seconds() - before) / count)
-        peer, seats = statistics.median(peer), [statistics.median(times) for times in seats.values()]
+        peer = statistics.median(peer)
+        seats = [statistics.median(times) for times in seats.values()]
         costs = [f"{seat:.1f} ms, {seat / peer:.2f} ×" for seat in seats]
         return [path.stem, f"{fuel:,}", f"{peer:.1f} ms", *costs, f"{target(path)} ×", f"{net.peak_mib():.0f} MiB"]
 

@@ -54,7 +54,11 @@ class Pool:
     """The workers of one validator. They share a certificate, as the replicas of a Deployment do."""
 
     def __init__(self, net, node, broker, stack):
-        self.net, self.node, self.broker, self.stack, self.workers = net, node, broker, stack, []
+        self.net = net
+        self.node = node
+        self.broker = broker
+        self.stack = stack
+        self.workers = []
         (self.files,) = net.folder.glob(f"*/*/nodes/{node['name']}/pool")
         self.group = stack.enter_context(Group(own_group() / f"palisade-scaling-{os.getpid()}-{node['name']}"))
         net.palisade("pool", "add", "replica", "--dir", self.files)
@@ -101,7 +105,8 @@ def sentences(count):
 
 def scaling(program, path, count, jobs):
     """Prints the table of throughput, and yields each gain as a row of the summary."""
-    quota, inputs = CORES / (VALIDATORS * count), sentences(6)
+    quota = CORES / (VALIDATORS * count)
+    inputs = sentences(6)
     with local_net.running(program, "--workers", "0") as net, contextlib.ExitStack() as stack:
         status = net.json("testnet", "status")
         pools = [Pool(net, *pair, stack) for pair in zip(status["nodes"], status["pool_processes"], strict=True)]
@@ -124,7 +129,8 @@ def scaling(program, path, count, jobs):
         def measure(title, jobs, parallel=None, **limit):
             for pool in pools:
                 pool.limit(**limit)
-            claims, start = sum(map(Pool.claims, pools)), time.monotonic()
+            claims = sum(map(Pool.claims, pools))
+            start = time.monotonic()
             try:
                 rate = len(client.map(model, [inputs] * jobs, parallel=parallel)) / (time.monotonic() - start)
             finally:

@@ -36,7 +36,8 @@ TIMED = {
     "rerank": (RERANKER, REQUESTS["cohere-v2"].but(model=RERANKER)),
     "schema": (CHAT, REQUESTS["schema"].but(model=CHAT, temperature=0)),
 }
-SENTENCES, ROUNDS = 1000, 5
+SENTENCES = 1000
+ROUNDS = 5
 WORDS = "a validator runs the model in its sandbox and signs what comes out before any client pays for that answer".split()
 
 
@@ -48,7 +49,8 @@ def seconds(action):
 
 def added_time(name, asked, jobs, net, gateway):
     """The SDK runs the very job that the gateway has made of the request."""
-    job, proof = job_of(asked.send(gateway)), net.folder / "proof.json"
+    job = job_of(asked.send(gateway))
+    proof = net.folder / "proof.json"
     proof.write_bytes(gateway.proof(job))
     fuel = httpx.get(f"{net.api()}/v1/jobs/{job}").json()["fuel_limit"]
     command = [net.program.parent / "examples/sdk_jobs", proof, str(fuel)]
@@ -70,12 +72,14 @@ def added_time(name, asked, jobs, net, gateway):
 
 
 def seat_cost(net, gateway, imported, node_url):
-    file, draw = pathlib.Path(imported["file"]), random.Random(1)
+    file = pathlib.Path(imported["file"])
+    draw = random.Random(1)
     tokenizer = tokenizers.Tokenizer.from_file(hf_hub_download(MINILM, "tokenizer.json"))
     tokenizer.enable_padding()
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = 1
-    session, ratios = onnxruntime.InferenceSession(file, options), []
+    session = onnxruntime.InferenceSession(file, options)
+    ratios = []
 
     def in_onnxruntime(texts):
         """As sentence-transformers does it: sorted by length, in batches of 32."""
@@ -90,9 +94,11 @@ def seat_cost(net, gateway, imported, node_url):
 
     for number in range(ROUNDS + 1):
         texts = [" ".join(draw.choices(WORDS, k=draw.randrange(5, 30))) for _ in range(SENTENCES)]
-        before, start = net.cpu_seconds(), time.perf_counter()
+        before = net.cpu_seconds()
+        start = time.perf_counter()
         answer = gateway.openai.embeddings.create(model=MINILM, input=texts)
-        cpu, wall = net.cpu_seconds() - before, time.perf_counter() - start
+        cpu = net.cpu_seconds() - before
+        wall = time.perf_counter() - start
         jobs = {one.id[:64] for one in answer.data}
         seats = statistics.mean(len(httpx.get(f"{node_url}/v1/jobs/{job}").json()["seats"]) for job in jobs)
         peer = in_onnxruntime(texts)

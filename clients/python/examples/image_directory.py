@@ -15,7 +15,8 @@ from PIL import Image
 
 from palisade import Client
 
-WIDTH, HEIGHT = 8, 8
+WIDTH = 8
+HEIGHT = 8
 
 
 def read(path: Path) -> np.ndarray:

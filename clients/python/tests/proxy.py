@@ -13,7 +13,8 @@ class Liar(ThreadingHTTPServer):
 
     def __init__(self, node: str) -> None:
         super().__init__(("127.0.0.1", 0), Forward)
-        self.node, self.url = node, f"http://127.0.0.1:{self.server_port}"
+        self.node = node
+        self.url = f"http://127.0.0.1:{self.server_port}"
         self.jobs_to_refuse = 0
         self.passes_refused_jobs_on = False
         self.alters_outputs = False

@@ -24,7 +24,8 @@ from palisade.testing import Network
 PACKAGE = Path(__file__).resolve().parents[1]
 REPOSITORY = PACKAGE.parents[1]
 EXAMPLES = REPOSITORY / "examples"
-DIGITS, ECHO = EXAMPLES / "digits/digits.onnx", EXAMPLES / "demo/echo.onnx"
+DIGITS = EXAMPLES / "digits/digits.onnx"
+ECHO = EXAMPLES / "demo/echo.onnx"
 IMAGES = [np.load(EXAMPLES / f"digits/samples/digit-{number:02}.npy") for number in range(6)]
 LABELS = [int(word) for word in (EXAMPLES / "digits/samples/labels.txt").read_text().split()[1::2]]
 

@@ -32,12 +32,14 @@ from lending import LOANS, NAMED, RISKS, assert_same_decisions, pipeline, respon
 from palisade import Model, PalisadeError, import_model
 from palisade.conversion import forests
 
-NUMBERS, STRINGS = ["age", "income", "debt ratio"], ["housing", "employer"]
+NUMBERS = ["age", "income", "debt ratio"]
+STRINGS = ["housing", "employer"]
 
 
 def applicants(count: int, seed: int) -> tuple[Any, dict[str, Any]]:
     random = np.random.default_rng(seed)
-    employer, region = random.integers(40, size=count), random.choice([3, 10, 25], count)
+    employer = random.integers(40, size=count)
+    region = random.choice([3, 10, 25], count)
     frame = pd.DataFrame(
         {
             "age": random.integers(18, 80, count),
@@ -141,7 +143,9 @@ def test_unseen_rows(family: str) -> None:
 
 
 def test_early_stopping_and_boosters() -> None:
-    x, y, unseen = categories(TRAINING), TARGETS["value"], categories(UNSEEN)
+    x = categories(TRAINING)
+    y = TARGETS["value"]
+    unseen = categories(UNSEEN)
     held = [(x[1000:], y[1000:])]
     first = XGBRegressor(enable_categorical=True, early_stopping_rounds=3, n_jobs=1)
     first.fit(x[:1000], y[:1000], eval_set=held, verbose=False)

@@ -28,7 +28,8 @@ def test_arrays_of_every_type_and_layout_survive(client: Client) -> None:
     codes = ["?", "u1", "u2", "u4", "u8", "i1", "i2", "i4", "i8", "f2", "f4", "f8"]
     arrays = {f"x/{code}": np.arange(6).astype(code).reshape(2, 3).T for code in codes}
     arrays["text\\"] = np.array(["", "größer"], object)
-    arrays["scalar"], arrays["empty"] = np.array(7), np.zeros((0, 2))
+    arrays["scalar"] = np.array(7)
+    arrays["empty"] = np.zeros((0, 2))
     types = {name: helper.np_dtype_to_tensor_dtype(array.dtype) for name, array in arrays.items()}
     model = model_of([helper.make_node("Identity", [name], [f"{name}!"]) for name in arrays], types)
     result = client.run(model, {**arrays, "x/i4": arrays["x/i4"].astype(">i4")})
@@ -150,7 +151,8 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
 
 def test_map_keeps_the_order_and_can_join_inputs(client: Client) -> None:
     inputs = [[number] * (1 + number % 3) for number in range(40)]
-    alone, joined = client.map(ECHO, inputs), client.map(ECHO, iter(inputs), per_job=13)
+    alone = client.map(ECHO, inputs)
+    joined = client.map(ECHO, iter(inputs), per_job=13)
     for results, jobs in ((alone, 40), (joined, 4)):
         assert [result.outputs["y"].tolist() for result in results] == inputs
         costs = {result.proof.job: result.proof.cost for result in results}

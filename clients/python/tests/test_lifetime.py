@@ -97,7 +97,8 @@ def test_a_program_goes_on_after_ctrl_c(net: Net, call: str, sent: int, entries:
     """
     with Program(code) as program:
         address = program.read()
-        before, account = net.balance(address), f"/v1/accounts/{address}"
+        before = net.balance(address)
+        account = f"/v1/accounts/{address}"
         nonce = net.get(account)["nonce"]
         with net.paused(HALF):
             program.proceed()

@@ -27,7 +27,8 @@ def test_the_cost_has_the_push_and_all_fees(net: Net, client: Client, tmp_path: 
 
 def test_all_attempts_count_in_the_cost_and_against_the_limit(net: Net, client: Client) -> None:
     client.push(DIGITS)
-    before, many = net.balance(client.address), np.repeat(IMAGES[0], 12_000, axis=0)
+    before = net.balance(client.address)
+    many = np.repeat(IMAGES[0], 12_000, axis=0)
     job = client.submit(DIGITS, many, outputs=["label"])
     first = job.id
     with ThreadPoolExecutor() as threads:
@@ -111,12 +112,14 @@ def test_a_wallet_of_the_command_line_pays(net: Net, client: Client, tmp_path: P
 def test_a_false_refusal_and_a_false_output_do_not_make_a_retry_pay(net: Net, liar: Liar) -> None:
     with Client(liar.url, chain=net.genesis) as client:
         before = net.balance(client.address)
-        liar.jobs_to_refuse, liar.passes_refused_jobs_on = 100, True
+        liar.jobs_to_refuse = 100
+        liar.passes_refused_jobs_on = True
         with pytest.raises(QueueFullError) as refused:
             client.run(ECHO, [5])
         assert "\x1b" not in str(refused.value)
         assert net.balance(client.address) < before
-        liar.jobs_to_refuse, liar.alters_outputs = 0, True
+        liar.jobs_to_refuse = 0
+        liar.alters_outputs = True
         with pytest.raises(UnprovenError):
             client.run(ECHO, [5])
         liar.alters_outputs = False
@@ -131,7 +134,8 @@ def test_a_refused_job_that_has_run_is_not_paid_again_for_a_higher_fee(
 ) -> None:
     with Client(liar.url, chain=net.genesis) as client:
         before = net.balance(client.address)
-        liar.jobs_to_refuse, liar.passes_refused_jobs_on = 100, True
+        liar.jobs_to_refuse = 100
+        liar.passes_refused_jobs_on = True
         with pytest.raises(QueueFullError):
             client.run(ECHO, [5])
         assert net.balance(client.address) < before
@@ -151,7 +155,8 @@ def test_a_refused_job_can_be_repeated_with_a_higher_fee(net: Net, liar: Liar) -
 
 def test_map_waits_for_a_full_queue(net: Net, liar: Liar) -> None:
     with Client(liar.url, chain=net.genesis) as client:
-        before, liar.jobs_to_refuse = net.balance(client.address), 3
+        before = net.balance(client.address)
+        liar.jobs_to_refuse = 3
         results = client.map(ECHO, [[1], [2], [3]])
         assert [result.outputs["y"] for result in results] == [1, 2, 3]
         assert liar.jobs_to_refuse == 0

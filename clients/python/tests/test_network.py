@@ -21,7 +21,8 @@ from support import ECHO, Net
 
 def test_public_fuel_and_length_do_not_tell_a_diagnosis(net: Net, client: Client) -> None:
     data = load_breast_cancer()
-    rows, labels = data.data.astype(np.float32), data.target_names[data.target]
+    rows = data.data.astype(np.float32)
+    labels = data.target_names[data.target]
     model = to_onnx(DecisionTreeClassifier(random_state=0).fit(rows, labels), rows[:1])
     results = client.map(model, rows[::24, np.newaxis])
     assert {result.outputs["output_label"][0] for result in results} == {"benign", "malignant"}
@@ -34,7 +35,8 @@ def test_a_stock_rfc_6962_library_confirms_the_history(net: Net, client: Client)
     proof = client.run(ECHO, [1]).proof
     net.wait_for_blocks(3)
     size, root = net.read("/v1/history/checkpoint").decode().strip().split(":")
-    block, index = bytes.fromhex(net.run("chain", "block", proof.height)["id"]), proof.height - 1
+    block = bytes.fromhex(net.run("chain", "block", proof.height)["id"])
+    index = proof.height - 1
     # The job is alone in its block, so its statement's hash is the root of the block's results.
     leaf = block + merkle._hash_leaf(b64decode(json.loads(proof.to_bytes())["statement"]))
     siblings = net.get(f"/v1/history/path?index={index}&size={size}")["siblings"]

@@ -14,7 +14,8 @@ from support import ECHO, Net, paid_for
 
 
 def test_a_call_outlasts_dropped_connections_and_pays_once(net: Net) -> None:
-    node, drops = urlsplit(net.url), threading.Semaphore(6)
+    node = urlsplit(net.url)
+    drops = threading.Semaphore(6)
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:

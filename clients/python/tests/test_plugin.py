@@ -45,7 +45,9 @@ class App:
     """An application with OpenAI's client."""
 
     def __init__(self, net: Net) -> None:
-        self.net, self.model, self.client = net, net.model(CHAT), openai.OpenAI(max_retries=0)
+        self.net = net
+        self.model = net.model(CHAT)
+        self.client = openai.OpenAI(max_retries=0)
 
     def ask(self, **options: Any) -> Any:
         client = self.client.with_options(**options)
@@ -74,7 +76,8 @@ def test_gateway_package_and_book_have_the_same_faults() -> None:
 @pytest.mark.parametrize("row", TABLE, ids=[row[0] for row in TABLE])
 def test_each_fault_is_as_the_book_says(net: Net, app: App, client: Client, row: Any) -> None:
     fault, status, code, kind = row
-    timeout, before = 0.5 if fault == "timeout" else None, app.jobs_paid()
+    timeout = 0.5 if fault == "timeout" else None
+    before = app.jobs_paid()
     with net.fail(fault):
         with pytest.raises(openai.APIError) as stock:
             app.ask(timeout=timeout)
@@ -169,7 +172,8 @@ def test_only_the_owner_of_a_local_gateway_injects_faults(net: Net, tmp_path: Pa
 
 
 def test_a_fresh_answer_verifies_without_another_block(net: Net, app: App, client: Client) -> None:
-    result, answer = client.run(ECHO, [1]), app.ask()
+    result = client.run(ECHO, [1])
+    answer = app.ask()
     with net.paused(slice(2, None)):
         assert net.verify(result, model=ECHO).inputs == {"x": [1]}
         assert net.verify(answer, model=app.model).text == answer.choices[0].message.content
@@ -244,7 +248,8 @@ def test_the_network_dies_with_a_killed_process(tmp_path: Path) -> None:
         input()
     """
     with Program(code) as program:
-        genesis, started = Path(program.read()), descendants(program.process.pid)
+        genesis = Path(program.read())
+        started = descendants(program.process.pid)
         assert genesis.exists()
         assert len(started) >= 3
     wait_until(lambda: not genesis.exists() and all(parent_of(pid) is None for pid in started))

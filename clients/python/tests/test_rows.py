@@ -17,7 +17,8 @@ from sklearn.preprocessing import OrdinalEncoder
 from palisade import Client, Job, MapError, Model, PalisadeError, import_model, verify
 from support import Net, paid_for
 
-RANDOM, COUNT = np.random.default_rng(1), 2_500
+RANDOM = np.random.default_rng(1)
+COUNT = 2_500
 FRAME = pd.DataFrame(
     {
         "id": [f"customer {number}" for number in range(COUNT)],
@@ -107,7 +108,8 @@ def test_each_row_has_its_own_proof(net: Net, client: Client, model: Model, tmp_
     assert scores == pytest.approx(ORIGINAL.predict_proba(FRAME)[:, 1], abs=1e-6)
     assert max(len(result.proof.to_bytes()) for result in results) <= 4_000
     for at in (0, 1_023, 1_024, COUNT - 1):
-        proof, file = results[at].proof, tmp_path / f"{at}.json"
+        proof = results[at].proof
+        file = tmp_path / f"{at}.json"
         proof.save(file)
         proven = verify(file, checkpoint=proof.checkpoint, model=model, job=proof.id)
         assert proven.request["reference"] == f"case {at}"

@@ -20,7 +20,8 @@ from palisade import Client, JobError, JobProof, verify
 from palisade.process import find_binary
 from support import DIGITS, EXAMPLES, IMAGES, Net, wait_until
 
-VALID, TRAPPING = np.array([1]), np.array([5])
+VALID = np.array([1])
+TRAPPING = np.array([5])
 
 
 @dataclass
@@ -144,7 +145,8 @@ def test_the_explorer_lists_jobs_by_status_with_age_and_duration(history: Histor
 
 
 def test_the_commands_have_the_status(history: History) -> None:
-    net, job = history.net, history.trapped.proof.job
+    net = history.net
+    job = history.trapped.proof.job
     status = "failed: every request was answered with an error (requests_failed)"
     for arguments, code in [
         (["job", "show", job], 0),

@@ -43,7 +43,8 @@ def verified(result: Result | JobError, **expected: Any) -> Verified:
 
 
 def test_a_proof_has_the_very_text_and_its_labels(client: Client, roots: Roots) -> None:
-    model, text = roots["classification"], "a post\n"
+    model = roots["classification"]
+    text = "a post\n"
     result = client.run(model, text, reference="case 7")
     assert set(result.labels) == {"allow", "flag"}
     assert sum(result.labels.values()) == pytest.approx(1)
@@ -70,7 +71,8 @@ def test_each_text_of_a_map_has_its_own_vector_and_proof(client: Client, roots: 
 
 
 def test_a_language_model_takes_a_text_a_chat_or_a_request(client: Client, roots: Roots) -> None:
-    model, chat = client.model(roots["generation"]), [{"role": "user", "content": "b"}]
+    model = client.model(roots["generation"])
+    chat = [{"role": "user", "content": "b"}]
     whole = {"task": "generation", "prompt": {"chat": {"messages": chat}}}
     first, *others = client.map(model, ["b", chat, whole], choices=["yes", "no"])
     assert first.text in ("yes", "no")
@@ -80,7 +82,8 @@ def test_a_language_model_takes_a_text_a_chat_or_a_request(client: Client, roots
 
 
 def test_a_long_text_is_an_error_unless_it_may_be_shortened(client: Client, roots: Roots) -> None:
-    model, text = roots["classification"], "a " * 70
+    model = roots["classification"]
+    text = "a " * 70
     with pytest.raises(JobError, match=r"64.*request\.failed") as caught:
         client.run(model, text)
     proven = verified(caught.value, model=model)
@@ -92,7 +95,8 @@ def test_a_long_text_is_an_error_unless_it_may_be_shortened(client: Client, root
 def test_a_text_that_fails_affects_no_other_of_its_job(
     net: Net, client: Client, roots: Roots
 ) -> None:
-    model, texts = roots["classification"], ["apples", "a " * 70, "pears"]
+    model = roots["classification"]
+    texts = ["apples", "a " * 70, "pears"]
     with pytest.raises(MapError, match=r"inputs\[1\].*64") as caught:
         client.map(model, texts)
     first, failed, last = results = caught.value.results
@@ -110,7 +114,8 @@ def test_a_text_that_fails_affects_no_other_of_its_job(
 
 
 def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client, roots: Roots) -> None:
-    classifier, chat = roots["classification"], roots["generation"]
+    classifier = roots["classification"]
+    chat = roots["generation"]
     mistakes: list[tuple[Callable[[], object], str]] = [
         (lambda: client.run(classifier, ["a", "b"]), "use client.map"),
         (lambda: client.map(classifier, "ab"), "use client.run"),

@@ -27,7 +27,8 @@ ERRORS = {"false": FalseProofError, "undecided": UndecidedProofError}
 
 @pytest.mark.parametrize("case", CASES, ids=[case["name"] for case in CASES])
 def test_each_vector_gets_its_verdict(case: dict[str, Any]) -> None:
-    file, wanted = VECTORS / case["proof"], case["report"]
+    file = VECTORS / case["proof"]
+    wanted = case["report"]
     options = {"checkpoint": case["checkpoints"], "model": case["model"], "job": case["job"]}
     options["history"] = VECTORS / case["history"] if case["history"] else ()
     options["text"] = case["texts"]
@@ -45,7 +46,8 @@ def test_each_vector_gets_its_verdict(case: dict[str, Any]) -> None:
 
 
 def test_a_saved_proof_has_its_input_and_reference(client: Client, tmp_path: Path) -> None:
-    reference, file = "case\t17\\u{41}\n\u202e", tmp_path / "--help"
+    reference = "case\t17\\u{41}\n\u202e"
+    file = tmp_path / "--help"
     proof = client.run(DIGITS, IMAGES[0], reference=reference).proof
     proof.save(file)
     assert (file.stat().st_mode & 0o777, list(tmp_path.iterdir())) == (0o600, [file])

@@ -144,7 +144,8 @@ def changed_half(random, half):
 def mutant(random, file):
     """Returns a changed copy of a true proof, and the checkpoint to verify it with."""
     forgery = Forgery(file)
-    parts, halves = forgery.parts, forgery.halves()
+    parts = forgery.parts
+    halves = forgery.halves()
     name = random.choice(sorted(parts.keys() - forgery.TEXTS))
     match random.randrange(10):
         case 0:

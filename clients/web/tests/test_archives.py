@@ -15,7 +15,10 @@ TRUE = (VECTORS / DECISION["proof"]).read_bytes()
 FALSE = (VECTORS / CASES["altered-response"]["proof"]).read_bytes()
 MEBIBYTE = 1 << 20
 # Offsets in a record of the central directory.
-FLAGS, PACKED_BYTES, BYTES, HEADER_AT = 8, 20, 24, 42
+FLAGS = 8
+PACKED_BYTES = 20
+BYTES = 24
+HEADER_AT = 42
 
 
 class Pipe(io.BytesIO):

@@ -44,7 +44,8 @@ def comparable(report):
 @pytest.fixture
 def agreed_reports(page, palisade, tmp_path):
     def in_rust(number, proof):
-        (file, checkpoint), path = proof, tmp_path / f"{number}.json"
+        (file, checkpoint) = proof
+        path = tmp_path / f"{number}.json"
         path.write_bytes(file)
         command = [palisade, "--output=json", "verify", path, f"--checkpoint={checkpoint}"]
         done = subprocess.run(command, capture_output=True, check=False)

@@ -255,7 +255,8 @@ def test_a_certificate_takes_one_page_unless_that_would_hide_something(page, tmp
         assert page.printed_pages() == 1, name
 
     halves = Forgery((VECTORS / CASES["decision"]["proof"]).read_bytes()).halves()
-    request, response = json.loads(halves["request"]), json.loads(halves["response"])
+    request = json.loads(halves["request"])
+    response = json.loads(halves["response"])
     request["row"] |= {f"other_column_{number}": "unemployed" for number in range(40)}
     assert page.enter(Forgery.of(request, response).case(tmp_path / "wide.json")) == "proven"
     assert page.printed_pages() == 1

@@ -75,7 +75,8 @@ def testnet(palisade, tmp_path):
 
 
 def test_a_real_node_decides_proofs(page, testnet, tmp_path):
-    digits, file = REPOSITORY / "examples/digits", tmp_path / "proof.json"
+    digits = REPOSITORY / "examples/digits"
+    file = tmp_path / "proof.json"
     job = ["--model", digits / "digits.onnx", "--input", digits / "samples/digit-00.npy"]
     testnet("job", "submit", *job, "--watch", "--proof", file)
     api = testnet("testnet", "endpoints")["api"]
@@ -142,7 +143,8 @@ def test_a_node_without_a_checkpoint_is_not_ignored(page, node):
 
 
 def test_a_pasted_checkpoint_cannot_add_a_block_to_the_nodes_history(page, node):
-    index, size = PROOF.path.index - 1, PROOF.checkpoint.size
+    index = PROOF.path.index - 1
+    size = PROOF.checkpoint.size
     node.answers[CHECKPOINT] = Checkpoint(index + 1, root_of(LEAVES[: index + 1]))
     node.answers[f"/v1/history/path?index={index}&size={size}"] = true_path(index, size)
     page.choose(FILE)

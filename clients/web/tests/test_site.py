@@ -20,7 +20,8 @@ from mutants import Forgery
 
 DIGITS = REPOSITORY / "examples/digits"
 ORIGIN = "audit.example/proofs"
-AUDITED, POSING = "audit.example/digits", "bank.example/toxic-bert"
+AUDITED = "audit.example/digits"
+POSING = "bank.example/toxic-bert"
 TILE_WIDTH = 256
 
 
@@ -28,8 +29,10 @@ class Member:
     """Runs commands beside a testnet, in which bank.example pays and audit.example has a site."""
 
     def __init__(self, palisade, folder):
-        self.palisade, self.folder = palisade, folder
-        self.site, self.key = folder / "www/proofs", folder / "site.key"
+        self.palisade = palisade
+        self.folder = folder
+        self.site = folder / "www/proofs"
+        self.key = folder / "site.key"
         self.publish = ["site", self.site, "--key-file", self.key]
 
     def command(self, *arguments):
@@ -80,7 +83,8 @@ def member(palisade, tmp_path_factory):
         member.run(*member.publish, "--origin", ORIGIN)
         member.first_note = (member.site / "checkpoint").read_text()
         with member.watching():
-            model, sample = DIGITS / "digits.onnx", DIGITS / "samples/digit-00.npy"
+            model = DIGITS / "digits.onnx"
+            sample = DIGITS / "samples/digit-00.npy"
             member.run("model", "push", model)
             for key, listing in [("client-1", AUDITED), ("client-0", POSING)]:
                 member.run("--key", key, "model", "publish", model, listing, "--yes")
@@ -134,7 +138,8 @@ def test_the_senders_own_listing_is_green_only_if_it_is_expected(page, member, s
 
 
 def test_a_signed_checkpoint_proves_only_what_its_history_has(page, member, served, tmp_path):
-    (copy, address), forged = served, tmp_path / "forged.json"
+    (copy, address) = served
+    forged = tmp_path / "forged.json"
     forged.write_bytes(Forgery(member.proof(AUDITED).read_bytes()).seal()[0])
     page.open(address)
     assert (page.choose(forged), page.report()["reason"]) == ("undecided", "other_history")
@@ -157,7 +162,8 @@ def test_a_link_cannot_move_the_page_to_another_folder(page, member, served):
 
 
 def test_go_accepts_the_checkpoint_and_the_tiles(member, served, tmp_path):
-    (copy, address), program = served, tmp_path / "monitor"
+    (copy, address) = served
+    program = tmp_path / "monitor"
     offline = {"GO111MODULE": "off", "GOPATH": "/usr/share/gocode"}
     build = ["go", "build", "-o", program, Path(__file__).with_name("monitor.go")]
     subprocess.run(build, env=os.environ | offline | {"GOCACHE": tmp_path / "go"}, check=True)
@@ -182,7 +188,8 @@ def test_a_new_key_for_an_old_site_is_announced(member, served, tmp_path):
     copy, _ = served
     old = (copy / "verifier-key.txt").read_text().strip()
     update = ["site", copy, "--origin", ORIGIN, "--key-file", tmp_path / "new.key"]
-    first, second = member.attempt(*update), member.attempt(*update)
+    first = member.attempt(*update)
+    second = member.attempt(*update)
     assert (first.returncode, second.returncode) == (0, 0)
     assert f"warning: the site was signed with another key, {old}" in first.stderr.decode()
     assert not second.stderr

@@ -68,7 +68,8 @@ def models(folder):
 
 def filled(model):
     """A model of the package `onnx` with random weights, in place of the nodes that make constant ones."""
-    graph, random = model.graph, np.random.default_rng(1)
+    graph = model.graph
+    random = np.random.default_rng(1)
     constants = {constant.name: numpy_helper.to_array(constant) for constant in graph.initializer}
     for node in [node for node in graph.node if node.op_type == "ConstantOfShape"]:
         shape = tuple(constants[node.input[0]])
@@ -82,7 +83,8 @@ def filled(model):
 
 def inputs_of(model, shapes):
     """Random inputs."""
-    random, constants = np.random.default_rng(2), {constant.name for constant in model.graph.initializer}
+    random = np.random.default_rng(2)
+    constants = {constant.name for constant in model.graph.initializer}
     arrays = {}
     for port in model.graph.input:
         if port.name in constants:
@@ -103,9 +105,11 @@ class Runner:
     """A process that loads a model, prints the load time, and then runs the model once for each line."""
 
     def __init__(self, *command, **environment):
-        pipe, environment = subprocess.PIPE, os.environ | environment
+        pipe = subprocess.PIPE
+        environment = os.environ | environment
         self.process = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=environment)
-        self.before, self.load = self.number(), self.number()
+        self.before = self.number()
+        self.load = self.number()
         self.times = []
 
     def number(self):
@@ -137,7 +141,8 @@ def serve_onnxruntime(model, inputs, threads):
     import onnxruntime
 
     options = onnxruntime.SessionOptions()
-    options.intra_op_num_threads, options.inter_op_num_threads = threads, 1
+    options.intra_op_num_threads = threads
+    options.inter_op_num_threads = 1
     options.log_severity_level = 3
     inputs = engine.unpack(pathlib.Path(inputs).read_bytes())
     print(peak_of(), flush=True)

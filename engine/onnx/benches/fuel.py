@@ -36,13 +36,16 @@ import official
 
 RATIO_MAX = 10
 # Limits of a case, which should end within some milliseconds.
-ELEMENTS, TEXT_BYTES, FUEL = 1 << 22, 1 << 22, 100_000_000
+ELEMENTS = 1 << 22
+TEXT_BYTES = 1 << 22
+FUEL = 100_000_000
 # A case is repeated until it takes this many nanoseconds and fuel, so that the start of a run does not count.
 WORK_MIN = 400_000
 ANY_RUN_NANOSECONDS = 30_000_000
 # The engine never frees the image of a case.
 CASES_PER_PROCESS = 300
-OPSET_MIN, OPSET_MAX = 9, 25
+OPSET_MIN = 9
+OPSET_MAX = 25
 NOISE = np.random.default_rng(1).random(ELEMENTS)
 FLOATS = [0.0, -1.0, 1e-40, 1e-310, 1e-20, 1e-3, 0.5, 88.0, 1e4, 1e22, 3e38, 1e300, math.inf, math.nan]
 TEXTS = ["", " ", "a", "a ", "É", "ﬃ", "İ", "𐐀", "1", "1e-310", "[a-z]+", "."]
@@ -58,7 +61,8 @@ class Operand:
     is_constant: bool = False
 
     def array(self):
-        count, dtype = math.prod(self.shape), self.values.dtype
+        count = math.prod(self.shape)
+        dtype = self.values.dtype
         if dtype == object and not self.values.size:
             return np.full(self.shape, "", object)
         if self.spread is None:
@@ -200,7 +204,8 @@ class Mutator:
         lists += [it.ints for it in case.node.attribute if len(it.ints) <= 16]
         counts = [it for it in case.node.attribute if it.type == AttributeProto.INT]
         old = int(self.draw.choice([number for numbers in lists for number in numbers]))
-        new, share = max(self.number(old), 0), self.draw.choice([0.5, 0.8, 1, 1])
+        new = max(self.number(old), 0)
+        share = self.draw.choice([0.5, 0.8, 1, 1])
         has_multiples = old > 1 and self.draw.random() < 0.4
 
         def scaled(number):
@@ -216,15 +221,18 @@ class Mutator:
         """Changes one axis of an input, or of all that have it."""
         shape = self.operand(case).shape
         axis = self.draw.randrange(len(shape)) - self.draw.choice([0, len(shape)])
-        old, new = shape[axis], max(self.number(shape[axis]), 0)
+        old = shape[axis]
+        new = max(self.number(shape[axis]), 0)
         for other in self.draw.choice([[shape], [it.shape for it in case.operands.values()]]):
             if -len(other) <= axis < len(other) and other[axis] == old:
                 other[axis] = new
 
     def change_rank(self, case):
         chosen = self.operand(case)
-        rank, length = len(chosen.shape), self.draw.choice([1, 2, 3])
-        axis, grows = self.draw.randint(0, rank), self.draw.random() < 0.7
+        rank = len(chosen.shape)
+        length = self.draw.choice([1, 2, 3])
+        axis = self.draw.randint(0, rank)
+        grows = self.draw.random() < 0.7
         for operand in self.draw.choice([[chosen], case.operands.values()]):
             if len(operand.shape) == rank:
                 operand.shape[axis : axis + (not grows)] = [length] * grows
@@ -239,7 +247,8 @@ class Mutator:
 
     def change_values(self, case):
         operand = self.operand(case)
-        dtype, operand.spread = operand.values.dtype, None
+        dtype = operand.values.dtype
+        operand.spread = None
         if self.draw.random() < 0.4:
             lengths = [length for it in case.operands.values() for length in it.shape]
             scale = self.draw.choice([*lengths, 2, self.number(), *FLOATS[1:-2]])
@@ -267,7 +276,8 @@ class Mutator:
         node = case.node
         name, kind, *_ = self.draw.choice(self.rows[node.op_type].attributes)
         kept = [it for it in node.attribute if it.name != name]
-        number, real = self.draw.choice([self.number(), self.draw.randint(-3, 16)]), self.draw.choice(FLOATS)
+        number = self.draw.choice([self.number(), self.draw.randint(-3, 16)])
+        real = self.draw.choice(FLOATS)
         rank = self.draw.randint(1, 8)
         ints = self.draw.choice([self.draw.sample(range(rank), rank), [number] * rank])
         drawn = {"int": number, "float": real, "ints": ints, "floats": [real] * rank, "string": self.text()}
@@ -301,7 +311,8 @@ class Mutator:
 
     def change_arity(self, case):
         """Repeats the last input or output, also those of the subgraphs."""
-        node, count = case.node, min(self.number(), 1 << 12, TEXT_BYTES // case.node.ByteSize())
+        node = case.node
+        count = min(self.number(), 1 << 12, TEXT_BYTES // case.node.ByteSize())
         side = self.draw.choice(["inputs", "outputs", "both", "fewer"])
         if side == "fewer":
             self.draw.choice([node.input, node.output]).pop()
@@ -326,7 +337,10 @@ class Search:
 
     def __init__(self, program):
         self.engine = engine.Engine(program, patience=10, fuel=FUEL)
-        self.elites, self.deaths, self.tried, self.ran = {}, [], 0, 0
+        self.elites = {}
+        self.deaths = []
+        self.tried = 0
+        self.ran = 0
 
     def ratio(self, model, inputs, trips):
         """Nanoseconds for a unit of fuel, and the less of both for one trip."""
@@ -378,7 +392,8 @@ class Search:
 
 def slow_imports(program, palisade):
     """Prints the nanoseconds for a unit of fuel of each imported model, and returns how many are too slow."""
-    process, failed = engine.Engine(program, fuel=10 * FUEL), 0
+    process = engine.Engine(program, fuel=10 * FUEL)
+    failed = 0
     for name, model, inputs in imported.cases(palisade):
         answers = [process.answer(model, inputs) for _ in range(10)]
         ratio = min(it.nanoseconds / it.fuel if it.state == "answered" else math.inf for it in answers)
@@ -398,7 +413,9 @@ def main():
     options = parser.parse_args()
     program = options.program or engine.build("--release")
     warnings.simplefilter("ignore")
-    table, draw, search = engine.table(program), random.Random(options.seed), Search(program)
+    table = engine.table(program)
+    draw = random.Random(options.seed)
+    search = Search(program)
     operators = {row.name for row in table if re.search(options.only, row.name)}
     examples = list(seeds(table, operators))
     kept = pickle.loads(options.corpus.read_bytes()) if options.corpus and options.corpus.exists() else []
@@ -407,7 +424,8 @@ def main():
     starts = {}
     for case in examples:
         starts.setdefault(case.node.op_type, []).append(case)
-    mutator, end = Mutator(draw, table, examples), time.monotonic() + options.seconds
+    mutator = Mutator(draw, table, examples)
+    end = time.monotonic() + options.seconds
     while time.monotonic() < end:
         groups = search.by_operator()
         # Slow operators get more of the search, but one that is already too slow must not take all of it.

@@ -8,7 +8,8 @@ import fused
 import official
 from fused import noise
 
-ML, MICROSOFT = "ai.onnx.ml", "com.microsoft"
+ML = "ai.onnx.ml"
+MICROSOFT = "com.microsoft"
 OPSETS = {"": 21, ML: 3, MICROSOFT: 1}
 
 
@@ -46,7 +47,9 @@ def standard():
 
 
 def tabular():
-    rows, words, four = noise(5, 4), np.array(["a", "b c", "d"], object), [0.5, 1.5, 2.5, 3.5]
+    rows = noise(5, 4)
+    words = np.array(["a", "b c", "d"], object)
+    four = [0.5, 1.5, 2.5, 3.5]
     yield ML, "CategoryMapper", [words], 1, {"cats_strings": ["a", "d"], "cats_int64s": [1, 2]}
     yield ML, "CategoryMapper", [np.arange(3)], 1, {"cats_strings": ["a", "d"], "cats_int64s": [1, 2]}
     yield ML, "OneHotEncoder", [words], 1, {"cats_strings": ["a", "d"]}

@@ -68,12 +68,14 @@ def prompt_of(length):
 def theirs(folder):
     """Gives a function that generates `limit` tokens, and returns the CPU time in nanoseconds."""
     options = onnxruntime.SessionOptions()
-    options.intra_op_num_threads, options.log_severity_level = 1, 3
+    options.intra_op_num_threads = 1
+    options.log_severity_level = 3
     session = onnxruntime.InferenceSession(folder / "model.onnx", options)
     sizes = json.loads((folder / "genai_config.json").read_text())["model"]["decoder"]
 
     def run(prompt, limit):
-        start, binding = time.process_time_ns(), session.io_binding()
+        start = time.process_time_ns()
+        binding = session.io_binding()
         binding.bind_output("logits")
         shape = 1, sizes["num_key_value_heads"], len(prompt) + limit, sizes["head_size"]
         caches = {port.name: np.zeros(shape, np.float32) for port in session.get_inputs() if "past" in port.name}
@@ -110,11 +112,13 @@ def main():
     given = parser.parse_args()
     # A local run takes as many threads as it has cores.
     os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
-    runners, failed = {bits: ours(given, bits) for bits in (4, 8)}, False
+    runners = {bits: ours(given, bits) for bits in (4, 8)}
+    failed = False
     print("| | ms | onnxruntime | ratio | million fuel |\n" + "|---" * 5 + "|")
     for name, bits, length, further, ratio_max in ROWS:
         peer = theirs(exported(given.model, bits, given.cache))
-        prompt, best = prompt_of(length), []
+        prompt = prompt_of(length)
+        best = []
         for limit in sorted({1, 1 + further}):
             runs = [(*runners[bits](prompt, limit), peer(prompt, limit)) for _ in range(given.runs)]
             best.append(np.min(runs, axis=0) / 1e6)

@@ -48,7 +48,8 @@ class Vector:
     """A graph under construction. Arrays among a node's inputs become constants."""
 
     def __init__(self):
-        self.nodes, self.constants = [], []
+        self.nodes = []
+        self.constants = []
 
     def constant(self, value):
         if value is None or isinstance(value, str):
@@ -100,7 +101,8 @@ def elementwise(v):
     v("PRelu", x, noise(1, 6))
     v("Where", SPECIAL > 0, x, BACK)
     for dtype in (np.int8, np.int16, np.int32, np.int64, np.uint8, np.uint64):
-        least, most = np.iinfo(dtype).min, np.iinfo(dtype).max
+        least = np.iinfo(dtype).min
+        most = np.iinfo(dtype).max
         a = np.array([most, least, 1, 7, 16, 100], dtype)
         for name in "Add Sub Mul".split():
             v(name, a, a[::-1].copy())
@@ -145,7 +147,9 @@ def reductions(v):
     v("CumSum", x, np.array(1, np.int64))
     v("TopK", np.round(noise(7, 3, 20), 1), ints(5), outputs=2)
     v("LayerNormalization", noise(39, 2, 5, 24), noise(40, 24), noise(41, 24))
-    image, scale, bias = noise(22, 2, 3, 11, 9), noise(35, 3), noise(36, 3)
+    image = noise(22, 2, 3, 11, 9)
+    scale = noise(35, 3)
+    bias = noise(36, 3)
     v("BatchNormalization", image, scale, bias, noise(37, 3), np.abs(noise(38, 3)))
     v("InstanceNormalization", image, scale, bias)
 
@@ -174,7 +178,8 @@ def layout(v):
 
 
 def quantized(v):
-    scale, zero = np.array(0.02, F), np.array(3, np.int8)
+    scale = np.array(0.02, F)
+    zero = np.array(3, np.int8)
     x = v("QuantizeLinear", noise(70, 4, 32), scale, zero)
     w = np.random.default_rng(71).integers(-127, 128, (32, 8)).astype(np.int8)
     v("DequantizeLinear", x, scale, zero)
@@ -250,7 +255,8 @@ def speed(v):
 def text_graphs():
     """Their tokens are the 256 bytes and two control tokens."""
     port = helper.make_tensor_value_info
-    ids, table = port("input_ids", T.INT64, [1, None]), noise(100, 258, 4)
+    ids = port("input_ids", T.INT64, [1, None])
+    table = noise(100, 258, 4)
     for name, labels in [("reranker", 1), ("classifier", 3), ("tagger", 3)]:
         v = Vector()
         tokens = v("Gather", table, "input_ids")

@@ -12,7 +12,11 @@ from formats.proofs import Checkpoint
 
 BECH32_DIGITS = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 WALLET_KEY = 0
-TRANSFER, BOND, UNBOND, SUBMIT_JOB, REGISTER_MODEL = 0, 2, 3, 5, 15
+TRANSFER = 0
+BOND = 2
+UNBOND = 3
+SUBMIT_JOB = 5
+REGISTER_MODEL = 15
 
 
 class Key:

@@ -26,7 +26,8 @@ def tagged(purpose, *parts):
 
 def encode(kind, value):
     """`kind` is a type above, `bytes`, `str`, a `Record`, or a list, tuple or option of these."""
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin is Annotated:
         return value.to_bytes(arguments[1], "big") if arguments[0] is int else value
     if origin is list:
@@ -44,7 +45,8 @@ def encode(kind, value):
 
 def read(kind, stream):
     """Reads what `encode` writes from a `BytesIO`. Raises `ValueError` if that ends early."""
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if origin is Annotated:
         data = take(stream, arguments[1])
         return int.from_bytes(data, "big") if arguments[0] is int else data

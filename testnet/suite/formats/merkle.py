@@ -38,7 +38,8 @@ def climb(leaf, index, size, siblings):
     """The root to which an inclusion path leads."""
     if size == 1:
         return leaf
-    middle, (*lower, top) = left_size(size), siblings
+    middle = left_size(size)
+    (*lower, top) = siblings
     if index < middle:
         return node_hash(climb(leaf, index, middle, lower), top)
     return node_hash(top, climb(leaf, index - middle, size - middle, lower))

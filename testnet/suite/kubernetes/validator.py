@@ -80,7 +80,8 @@ spec: {policyName: no-exec, validationActions: [Deny]}
 
 class Pod:
     def __init__(self, document):
-        self.name, self.status = document["metadata"]["name"], document["status"]
+        self.name = document["metadata"]["name"]
+        self.status = document["status"]
         ports = document["spec"]["containers"][0]["ports"]
         self.ports = {port["name"]: port["containerPort"] for port in ports}
 
@@ -206,7 +207,8 @@ def install():
 @contextlib.contextmanager
 def load():
     """Keeps two jobs open at a time. Yields a function that waits for more of them to succeed."""
-    stop, finished = threading.Event(), []
+    stop = threading.Event()
+    finished = []
 
     def pay():
         while not stop.is_set():
@@ -228,11 +230,13 @@ def load():
 
 def roll_out():
     """With a single worker, no other one can hide a gap between the old pod and the new."""
-    (node,), (old,) = pods("node"), pods("worker")
+    (node,) = pods("node")
+    (old,) = pods("worker")
     attested = lambda: node.metric('seats_total{outcome="attested"}')
     lost = lambda: node.metric('seats_total{outcome="(?!attested).*"}')
     new_pods = lambda: [it for it in pods("worker") if it.name != old.name and it.has_started()]
-    attested_before, lost_before = attested(), lost()
+    attested_before = attested()
+    lost_before = lost()
     with load() as more_jobs:
         say("a worker that cannot get its models replaces none that has them")
         run(f"{UPGRADE} --values -", TINY_CACHE)

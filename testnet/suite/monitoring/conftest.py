@@ -31,7 +31,9 @@ lookup (int64[1] index) => (float[1] value) <float[2] table = {1, 2}> { value = 
 class Gateway:
     def __init__(self, process):
         started = json.loads(process.stdout.readline())
-        self.process, self.url, self.metrics = process, started["url"], started["metrics_address"]
+        self.process = process
+        self.url = started["url"]
+        self.metrics = started["metrics_address"]
         self.headers = {"Authorization": f"Bearer {pathlib.Path(started['token_file']).read_text().strip()}"}
 
     def look_up(self, index=0, timeout=600):

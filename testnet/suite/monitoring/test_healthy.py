@@ -30,7 +30,8 @@ def panel_queries():
 
 
 def test_every_endpoint_follows_the_conventions_of_prometheus(net, start_gateway):
-    gateway, targets = start_gateway(), alerting.targets_of(net)
+    gateway = start_gateway()
+    targets = alerting.targets_of(net)
     for program, url, token in [
         ("node", f"http://{targets['alice']}", {}),
         ("node", f"http://{targets['bob']}", {}),
@@ -74,7 +75,8 @@ def test_the_link_of_every_alert_opens_its_runbook(net):
 
 
 def test_every_panel_has_data_and_no_alert_fires(net, start_gateway):
-    gateway, config = start_gateway(), net.folder / MONITORING / "prometheus.yml"
+    gateway = start_gateway()
+    config = net.folder / MONITORING / "prometheus.yml"
     config.write_text(config.read_text().replace("127.0.0.1:9615", gateway.metrics))
     with alerting.running(config) as prometheus:
         # Enough for the rules that need several jobs or seats.

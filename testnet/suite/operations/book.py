@@ -151,7 +151,8 @@ def alerts_of(host):
     The free disk space is left out, because it is that of the machine which runs the test.
     """
     rules = ROOT / "deploy/prometheus/alerts.yml"
-    used, series = set(re.findall(r"palisade_\w+", rules.read_text())), []
+    used = set(re.findall(r"palisade_\w+", rules.read_text()))
+    series = []
     for name, labels, value in re.findall(r"(?m)^(\w+)(?:\{(.*)\})? (\S+)$", host.must("curl -s localhost:9464/metrics")):
         if name in used and "_disk_" not in name:
             series.append({"series": f'{name}{{job="palisade",instance="a",{labels}}}', "values": f"{value}+0x120"})
@@ -194,14 +195,19 @@ class Operator:
     """An organisation with a host and an offline machine, which share removable media."""
 
     def __init__(self, site, name, binary, retention):
-        self.site, self.name, self.retention, self.hosts = site, name, retention, 0
+        self.site = site
+        self.name = name
+        self.retention = retention
+        self.hosts = 0
         self.media = site.folder / f"{name}-media"
         self.media.mkdir()
         shutil.copy(binary, self.media / "palisade")
         shutil.copytree(ROOT / "deploy/systemd", self.media, dirs_exist_ok=True)
         self.offline = Machine(site, f"{name}-offline", self.media, networked=False)
         self.offline.install(binary)
-        self.variables, self.host, self.signer = {"NAME": name}, None, None
+        self.variables = {"NAME": name}
+        self.host = None
+        self.signer = None
         self.address = address_in(self.follow("offline-key", "Create the key"))
         self.variables["OPERATOR"] = self.address
         self.prepare_host()
@@ -220,7 +226,8 @@ class Operator:
 
     def follow(self, page, heading, block=None, *, code=0, worker=None, signer=None, **variables):
         """Runs the blocks of a section, or one of them. Returns what the terminals have shown."""
-        blocks, shown = BLOCKS[page, heading], ""
+        blocks = BLOCKS[page, heading]
+        shown = ""
         for place, commands in blocks if block is None else [blocks[block]]:
             machine = {"offline machine": self.offline, "worker": worker, "signer": signer}.get(place, self.host)
             shown += machine.type(commands, self.variables | variables, code)
@@ -263,7 +270,8 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_si
     founder a remote signer.
     """
     founders = each(FOUNDERS, lambda name: Operator(site, name, binary, retention))
-    first, last = founders[0], founders[-1]
+    first = founders[0]
+    last = founders[-1]
     text = write_rules(first, TERMS | OPEN_PACE | dict(rules) | {"access": '"open"', "treasury": 0})
     client = first.variables["CLIENT"]
     # The drills need rich accounts instead of those of the page, and no member.

@@ -38,22 +38,28 @@ class Checker:
     """Each payment and change of stake has an amount of its own, which identifies it in the blocks."""
 
     def __init__(self, genesis_file, balances):
-        self.chain, self.lock = tagged("chain", genesis_file.read_bytes()), threading.Lock()
+        self.chain = tagged("chain", genesis_file.read_bytes())
+        self.lock = threading.Lock()
         self.params = tomllib.loads(genesis_file.read_text())["params"]
         self.addresses = {id_bytes(address): address for address in balances}
         self.ids = [self.chain]
         self.compared = collections.Counter()
         # What the blocks say.
-        self.balances, self.stakes = dict(balances), collections.Counter()
-        self.included, self.submitted = collections.Counter(), collections.Counter()
+        self.balances = dict(balances)
+        self.stakes = collections.Counter()
+        self.included = collections.Counter()
+        self.submitted = collections.Counter()
         self.depositors = collections.defaultdict(set)
         # What the clients were told.
-        self.acknowledged, self.refused = set(), set()
-        self.proven, self.outputs = collections.Counter(), 0
+        self.acknowledged = set()
+        self.refused = set()
+        self.proven = collections.Counter()
+        self.outputs = 0
 
     def read(self, host):
         """Reads a node's next blocks, and fails on a fork."""
-        tip, first = book.status(host).get("height", 0), self.compared[host] + 1
+        tip = book.status(host).get("height", 0)
+        first = self.compared[host] + 1
         for height in range(first, min(tip + 1, first + BLOCKS_PER_ROUND)):
             data = book.fetch(host, f"/v1/blocks/{height}", "application/octet-stream")
             with self.lock:
@@ -66,7 +72,8 @@ class Checker:
 
     def add_block(self, host, height, data):
         block = Block.decode(data)
-        header, transactions = block.header, block.transactions
+        header = block.header
+        transactions = block.transactions
         assert block.encode() == data, f"{host} has trailing bytes at height {height}"
         assert header.body == tagged("body", encode(list[bytes], transactions)), f"{host} has a false body at height {height}"
         assert header.parent == self.ids[height - 1], f"fork: {host} below height {height}"
@@ -93,7 +100,8 @@ class Checker:
         if kind not in (TRANSFER, BOND, UNBOND):
             return
         if kind == TRANSFER:
-            to, amount = self.addresses[read(Address, stream)], read(U64, stream)
+            to = self.addresses[read(Address, stream)]
+            amount = read(U64, stream)
             self.balances[sender] -= amount + transaction.fee
             self.balances[to] += amount
         else:

@@ -19,14 +19,16 @@ ERRORS = collections.Counter()
 AMOUNTS = itertools.count(100)
 # Samples that the model classifies correctly, with their labels.
 SAMPLES = [("digit-00.npy", 4), ("digit-02.npy", 0)]
-IN_DOUBT, UNAVAILABLE = 9, 4
+IN_DOUBT = 9
+UNAVAILABLE = 4
 
 
 class Loops:
     """Threads that repeat something until they are stopped."""
 
     def __init__(self):
-        self.stopping, self.ends = threading.Event(), []
+        self.stopping = threading.Event()
+        self.ends = []
 
     def start(self, pause, work, *arguments):
         def repeat():
@@ -54,7 +56,9 @@ class Wallet:
     """A client's home with a new key. Its commands run outside the machines."""
 
     def __init__(self, binary, folder):
-        self.binary, self.folder, self.urls = binary, folder, []
+        self.binary = binary
+        self.folder = folder
+        self.urls = []
         folder.mkdir()
         (folder / "password").touch(0o600)
         (folder / "password").write_text(PASSWORD)
@@ -62,7 +66,8 @@ class Wallet:
 
     def connect(self, urls, genesis, chain):
         self.must(f"init --chain {genesis} --genesis-hash {chain} --role client")
-        self.urls, self.genesis = urls, genesis
+        self.urls = urls
+        self.genesis = genesis
 
     def run(self, arguments):
         nodes = ["--api", ",".join(self.urls)] if self.urls else []
@@ -82,7 +87,8 @@ class Wallet:
 
 def start(founders, wallets, checker, seed):
     """Of each two wallets, the first pays the second, which runs jobs from Python."""
-    urls, load = [it.host.url for it in founders], Loops()
+    urls = [it.host.url for it in founders]
+    load = Loops()
     for index, wallet in enumerate(wallets):
         wallet.connect(urls[index:] + urls[:index], founders[0].media / "genesis.toml", checker.chain.hex())
         if index % 2:

@@ -37,7 +37,8 @@ def new_stake_becomes_active(ada, dan):
 
 
 def the_key_is_replaced(_, dan):
-    signer, old = dan.signer, dan.signer.key
+    signer = dan.signer
+    old = dan.signer.key
     assert "palisade-signer keys new" in signer.follow("6. Move a running validator", 1, code=3)
     signer.key = signer.follow("Replace the key", 0).strip()
     for block in (1, 2, 3):
@@ -97,7 +98,8 @@ def record_a_stolen_vote(signer, chain, at):
     """Leaves the watermark of a thief's precommit at a height, which would take hours to reach by requests."""
     signer.machine.must(f"systemctl stop {UNIT} && {UNIT} floor {at}")
     file = signer.machine.root / HOME.lstrip("/") / "sign-state" / chain
-    record, voted = bytearray(file.read_bytes()[32:]), slice(42, 50)
+    record = bytearray(file.read_bytes()[32:])
+    voted = slice(42, 50)
     assert 0 < int.from_bytes(record[voted], "big") < at, "the format of the sign-state has changed"
     record[voted] = at.to_bytes(8, "big")
     file.write_bytes(hashlib.sha256(b"palisade-signer/sign-state/1" + bytes.fromhex(chain) + record).digest() + record)
@@ -111,7 +113,8 @@ def assert_remedy(host, commands):
 
 
 def a_thief_moves_the_watermark(ada, dan):
-    before, signer = validators(ada.host)["dan"], dan.signer
+    before = validators(ada.host)["dan"]
+    signer = dan.signer
     record_a_stolen_vote(signer, dan.variables["HASH"], 1_000_000)
     wait("the remedy in the log", lambda: "already signed at height 1000000" in dan.host.log())
     assert "new signer home and key" in dan.host.log()

@@ -109,7 +109,8 @@ def gateway_service(ada, *_):
 
 def workers(ada, bob, cyd, dan):
     """The life of a pool, from its first worker to its removal. The firewall hides Bob's API meanwhile."""
-    host, job = bob.host, lambda: run_job(ada)
+    host = bob.host
+    job = lambda: run_job(ada)
     host.must("install -m 0644 palisade-firewall.service palisade-bans.* /etc/systemd/system/")
     host.must("systemctl enable --now palisade-firewall")
     # If the broker does not start, the node must keep running jobs itself. The page then repeats the command.
@@ -281,7 +282,8 @@ def pay_during_an_outage(payer, node, peers):
 
 
 def host_died(ada, bob, _, dan):
-    before, lost = validators(ada.host)["dan"], dan.host
+    before = validators(ada.host)["dan"]
+    lost = dan.host
     lost.must("palisade drain")
     blocks_pass(bob.host, 1)
     assert "drained too" in bob.host.type("palisade drain && palisade drain --off")
@@ -374,7 +376,8 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     ada.host.must("palisade tx send tx.signed --wait")
     wait("its power", lambda: int(validators(ada.host)["ada"]["power"]) == 10_100 * PAL)
     blocks_pass(ada.host, 2)
-    survivors, client = [ada, bob], ada.variables["CLIENT"]
+    survivors = [ada, bob]
+    client = ada.variables["CLIENT"]
     ada.sign(f"account transfer {bob.address} 1PAL")
     cyd.host.power_off()
     wait("the chain to stop", lambda: not any(status(it.host)["can_earn"] for it in survivors))

@@ -61,7 +61,8 @@ def pause(hosts, random):
 
 def partition(hosts, random):
     count = random.randint(1, 2)
-    few, rest = hosts[:count], hosts[count:]
+    few = hosts[:count]
+    rest = hosts[count:]
     each(hosts, lambda host: host.cut_off(rest if host in few else few))
     time.sleep(random.choice([4, 8, 16, 41]))
     each(hosts, lambda host: host.cut_off([]))
@@ -117,7 +118,8 @@ def fill_disk(hosts, _):
 
 
 def fail_disk(hosts, random):
-    host, calls = hosts[0], random.choice(["fsync,fdatasync", "pwrite64"])
+    host = hosts[0]
+    calls = random.choice(["fsync,fdatasync", "pwrite64"])
     files = random.choice(["", "-P $PALISADE_HOME/data/state/db"])
     options = f"-f -qq -o /dev/null {files} -e trace={calls} -e inject={calls}:error=EIO"
     script = f"exec strace {options} -p {host.service('MainPID')}"
@@ -140,7 +142,8 @@ def damage(host, random, parts):
         files = [it for it in paths if it.is_file() and it.read_bytes().strip(b"\0")]
         if not files:
             continue
-        path, kind = random.choice(sorted(files)), random.choice(["flip", "flip", "cut", "delete"])
+        path = random.choice(sorted(files))
+        kind = random.choice(["flip", "flip", "cut", "delete"])
         data = bytearray(path.read_bytes())
         at = random.randrange(len(data.rstrip(b"\0")))
         data[at] ^= 1 << random.randrange(8)

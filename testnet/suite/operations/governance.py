@@ -201,7 +201,8 @@ def main(site):
     guardian, *wallets = (clients.Wallet(BINARY, site.folder / f"wallet-{it}") for it in range(3))
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, BINARY, "1h", RULES, balances | {guardian.address: PAL}, guardian.address)
-    ada, hosts = founders[0], [founder.host for founder in founders]
+    ada = founders[0]
+    hosts = [founder.host for founder in founders]
     guardian.connect([ada.host.url], ada.media / "genesis.toml", ada.variables["HASH"])
     ada.guardian = guardian
     for name in ["digits.onnx", "samples/digit-00.npy"]:
@@ -211,7 +212,8 @@ def main(site):
     ada.host.must(f"umask 077; echo {PASSWORD} > /root/password; palisade {WALLET} {init}")
     assert burned_in_a_block(ada.host) == 0
 
-    checker, readers = Checker(ada.media / "genesis.toml", balances), clients.Loops()
+    checker = Checker(ada.media / "genesis.toml", balances)
+    readers = clients.Loops()
     # What the page on earnings bonds and unbonds.
     checker.acknowledged |= {1_000 * PAL, 400 * PAL}
     for host in hosts:

@@ -37,7 +37,9 @@ class Member(book.Operator):
     """An organisation that has installed Palisade, and has done nothing else."""
 
     def __init__(self, site, name):
-        self.site, self.name, self.offline = site, f"{name}.example", None
+        self.site = site
+        self.name = f"{name}.example"
+        self.offline = None
         self.media = site.folder / f"{name}-media"
         shutil.copytree(ROOT / "deploy/systemd", self.media)
         shutil.copy(BINARY, self.media / "palisade")
@@ -113,7 +115,9 @@ def wait_for_earnings(newcomer, founder):
 
 def join(newcomer, members):
     """The newest member invites. The time includes the vote, and ends with the first reward."""
-    invitation, started, screen = invitation_of(members[-1]), time.monotonic(), [""]
+    invitation = invitation_of(members[-1])
+    started = time.monotonic()
+    screen = [""]
     with ThreadPoolExecutor(1) as pool:
         joined = pool.submit(newcomer.join, invitation, screen.append)
         application = lambda: re.search(APPLICATION, screen[-1]) or (joined.done() and joined.result())
@@ -129,7 +133,9 @@ def join(newcomer, members):
 
 
 def join_with_interruptions(newcomer, members):
-    invitation, host, shown = invitation_of(members[-1]), newcomer.host, ""
+    invitation = invitation_of(members[-1])
+    host = newcomer.host
+    shown = ""
     # Each file appears by a rename. Each run but the first completes one, and dies just before the next.
     for writes in range(20):
         kill = f"strace -o /dev/null -e inject=/^rename:signal=KILL:when={2 if writes else 1} "
@@ -199,7 +205,8 @@ def copy_digits(operator):
 
 def young(site):
     """The preset `network` and the node's defaults, so there is no snapshot."""
-    ada, started = Member(site, "ada"), time.monotonic()
+    ada = Member(site, "ada")
+    started = time.monotonic()
     ada.variables["HASH"] = book.hash_in(ada.follow("founding", "1. Found"))
     say(f"{ada} has founded a chain in {time.monotonic() - started:.0f} s")
     # A second run must not replace the chain of this home, whatever it is asked for.
@@ -247,7 +254,8 @@ def pruned(site):
     is_pruned = lambda: "block.pruned" in fay.host.run(f"palisade chain block {block}").stderr
     wait("pruning", is_pruned, 900)
 
-    members, gus = [fay], Member(site, "gus")
+    members = [fay]
+    gus = Member(site, "gus")
     assert "the invitation is too old" in gus.join(old_invitation, lambda shown: None, code=2)
     for newcomer in [gus, Member(site, "hal"), Member(site, "ida")]:
         join(newcomer, members)

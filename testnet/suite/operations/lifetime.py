@@ -27,7 +27,8 @@ class Users:
     """The clients and the recipient, who share a machine but no home."""
 
     def __init__(self, site, founder):
-        self.folder, self.clients = site.folder / "users-media", 0
+        self.folder = site.folder / "users-media"
+        self.clients = 0
         self.folder.mkdir()
         for name in ["digits.onnx", "samples/digit-00.npy"]:
             shutil.copy(book.DIGITS / name, self.folder)
@@ -170,10 +171,12 @@ STEPS = [
 
 def main(site):
     founders = book.found(site, BINARY, "60s", RULES)
-    users, host = Users(site, founders[0]), founders[0].host
+    users = Users(site, founders[0])
+    host = founders[0].host
     users.pay(host, checkpoint_of(host), "first.json")
     for step in STEPS:
-        name, host = step.__name__, step(users, *founders).host
+        name = step.__name__
+        host = step(users, *founders).host
         users.pay(host, checkpoint_of(host), f"{name}.json")
         checkpoint = checkpoint_of(host)
         users.verify(f"{name}.json", f"--checkpoint {checkpoint} --history {host.url}")

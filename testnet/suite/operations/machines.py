@@ -90,7 +90,9 @@ class Site:
     """The machines of a test, and the switch between them."""
 
     def __init__(self, folder):
-        self.folder, self.machines, self.numbers = folder, [], itertools.count(1)
+        self.folder = folder
+        self.machines = []
+        self.numbers = itertools.count(1)
         self.group = folder / "cgroup" / folder.name
         shell(f"""
             mkdir {folder}/cgroup; mount -t cgroup2 cgroup2 {folder}/cgroup; mkdir {self.group}
@@ -117,12 +119,16 @@ class Machine:
     """A running machine. Commands run as root in `/media`, which is the folder `media`."""
 
     def __init__(self, site, name, media, *, networked=True):
-        self.name, self.media, self.networked = name, media, networked
-        self.number, self.boots = next(site.numbers), 0
+        self.name = name
+        self.media = media
+        self.networked = networked
+        self.number = next(site.numbers)
+        self.boots = 0
         self.address = f"11.{self.number}.0.1"
         self.url = f"http://{self.address}:8645"
         self.group = site.group / name
-        self.root, self.disk = site.folder / name / "root", site.folder / name / "disk"
+        self.root = site.folder / name / "root"
+        self.disk = site.folder / name / "disk"
         self.home = self.disk / "palisade"
         self.disk.mkdir(parents=True)
         shell(f"mount -t tmpfs -o size={DISK_BYTES},mode=700 tmpfs {self.disk}")
@@ -216,7 +222,8 @@ class Machine:
         command = ["setsid", "--wait", "--ctty", *self.command(script, variables)]
         process = subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs)
         os.close(theirs)
-        shown, answered = "", 0
+        shown = ""
+        answered = 0
         deadline = time.monotonic() + PATIENCE_SECONDS
         # Reading fails once the last process has closed the terminal.
         with contextlib.suppress(OSError):

@@ -31,7 +31,8 @@ RETENTION = "100s"
 
 
 def start_clients(founders, wallets, checker, seed):
-    ada, urls = founders[0], [it.host.url for it in founders]
+    ada = founders[0]
+    urls = [it.host.url for it in founders]
     load = clients.start(founders, wallets, checker, seed)
     desk = Machine(ada.site, "desk", ada.media)
     desk.install(ada.media / "palisade")
@@ -68,7 +69,8 @@ def jobs_without_output(checker, load):
 
 def plan(options):
     """Yields the faults, each with a generator of its own."""
-    random, end = Random(options.seed), time.monotonic() + 60 * options.minutes
+    random = Random(options.seed)
+    end = time.monotonic() + 60 * options.minutes
     kinds = faults.QUICK + pool_faults.ALL + signers.FAULTS + (faults.SLOW if options.minutes else [])
     kinds = [fault for fault in kinds if options.only in fault.__name__]
     for repetition in itertools.count():
@@ -82,7 +84,8 @@ def main(site, options):
     wallets = [clients.Wallet(options.palisade, site.folder / f"wallet-{index}") for index in range(2 * JOB_CLIENTS)]
     balances = {wallet.address: FUNDS for wallet in wallets}
     founders = book.found(site, options.palisade, RETENTION, accounts=balances)
-    ada, hosts = founders[0], [founder.host for founder in founders]
+    ada = founders[0]
+    hosts = [founder.host for founder in founders]
     remote = each(founders[1:3], lambda founder: signers.Signer(founder, options.signer).take_over())
     pools = [Pool(founder, size=2) for founder in founders[2:]]
     checker = Checker(ada.media / "genesis.toml", balances | {ada.variables["CLIENT"]: FUNDS})

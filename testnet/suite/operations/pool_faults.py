@@ -8,7 +8,8 @@ import time
 from machines import each, wait
 from pools import worker_metric
 
-WORKER, BROKER = "palisade-worker", "palisade-broker"
+WORKER = "palisade-worker"
+BROKER = "palisade-broker"
 # Longer than a lease, and longer than the node waits before it declares itself unavailable.
 OUTAGE_SECONDS = [5, 14]
 

@@ -23,7 +23,9 @@ class Pool:
     """The broker runs on the operator's host, and each worker on a machine of its own."""
 
     def __init__(self, operator, size):
-        self.operator, self.host, self.workers = operator, operator.host, []
+        self.operator = operator
+        self.host = operator.host
+        self.workers = []
         operator.variables["BROKER"] = f"{self.host.address}:4222"
         shutil.copy(shutil.which("nats-server"), self.host.root / "usr-local/bin")
         self.host.write("usr-local/bin/scp", SCP)

@@ -60,7 +60,9 @@ class Guest:
 @contextlib.contextmanager
 def booted(machine, binary, work, folder, *options):
     """`machine` is the folder of `fetch_arm.sh`, and `options` are the emulator's."""
-    files, guest, host = folder / "root/files", machine / "guest", machine / "host"
+    files = folder / "root/files"
+    guest = machine / "guest"
+    host = machine / "host"
     shutil.copytree(work, files / "work")
     (files / "bin").mkdir()
     shutil.copy(binary, files / "bin/palisade")

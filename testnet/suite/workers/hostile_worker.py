@@ -15,7 +15,8 @@ REPLIES = ["refused", "welcome", "granted", "closed", "hand_back", "busy", "chun
 REFUSALS = ["other_release", "not_conforming", "malformed", "foreign_reply"]
 REFUSALS += ["too_many_workers", "not_holder", "bad_result"]
 INPUT_FILE = 3
-OK, INPUT_REFUSED = 0, 1
+OK = 0
+INPUT_REFUSED = 1
 
 
 def hashes(items):
@@ -32,9 +33,14 @@ class HostileWorker:
     """Within `with`, it sends heartbeats, pretends to have all models, and renews all its leases."""
 
     def __init__(self, net, name, slots=2):
-        self.name, self.slots = name, slots
-        self.models, self.seats, self.receipts = [], [], []
-        self.lock, self.stopped, self.numbers = (threading.RLock(), threading.Event(), itertools.count())
+        self.name = name
+        self.slots = slots
+        self.models = []
+        self.seats = []
+        self.receipts = []
+        self.lock = threading.RLock()
+        self.stopped = threading.Event()
+        self.numbers = itertools.count()
         net.pool("add", name)
         address = net.process("alice-broker")["address"]
         wait("the broker to reload", lambda: self.connect(address, net.home / f"pool/workers/{name}.pem"))
@@ -138,6 +144,7 @@ class HostileWorker:
 
     def result(self, job, outcome, output=b""):
         """With `INPUT_REFUSED` and no output, the result is consistent and only a run could refute it."""
-        trace, root = bytes(32), tagged("outcome", struct.pack(">BI", outcome, 0))
+        trace = bytes(32)
+        root = tagged("outcome", struct.pack(">BI", outcome, 0))
         answer = struct.pack(">B32sIQ32s", outcome, root, len(output), 0, tagged("trace-hash", trace))
         return self.encode(FINISH, job + answer + trace + struct.pack(">IIIQQ", 0, 0, 0, 0, len(output)) + output)

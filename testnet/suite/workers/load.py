@@ -22,7 +22,9 @@ class Load:
     """Runs small jobs, three at a time. At the end, all must have their verified result, and nobody a penalty."""
 
     def __init__(self, net):
-        self.net, self.finished, self.stop = net, [], threading.Event()
+        self.net = net
+        self.finished = []
+        self.stop = threading.Event()
 
     def __enter__(self):
         self.thread = concurrent.futures.ThreadPoolExecutor(1).submit(self.run)
@@ -83,7 +85,8 @@ def job_in_progress(net):
 
     Afterwards alice must attest that job, whatever has happened to the worker.
     """
-    client, workers = net.client(), {row["pid"]: row for row in map(net.process, WORKERS)}
+    client = net.client()
+    workers = {row["pid"]: row for row in map(net.process, WORKERS)}
     client.push(SPIN)
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
         search = thread.submit(wait, "a worker to run the job", lambda: stop_busy_sandbox(workers), pause=0.02)

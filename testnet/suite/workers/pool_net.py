@@ -43,7 +43,8 @@ def metric_at(url, series):
 
 class Worker:
     def __init__(self, pid, address):
-        self.pid, self.address = pid, address
+        self.pid = pid
+        self.address = address
 
     def readiness(self):
         """The text of /readyz: "ok", or what is wrong."""

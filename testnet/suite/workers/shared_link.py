@@ -17,9 +17,12 @@ class SharedLink(socketserver.ThreadingTCPServer):
     def __init__(self, server, bytes_per_second):
         host, port = server.split(":")
         super().__init__((host, 0), None)
-        self.upstream, self.address = (host, int(port)), f"{host}:{self.server_address[1]}"
-        self.bytes_per_second, self.bytes_sent = bytes_per_second, 0
-        self.lock, self.free_at = threading.Lock(), 0
+        self.upstream = (host, int(port))
+        self.address = f"{host}:{self.server_address[1]}"
+        self.bytes_per_second = bytes_per_second
+        self.bytes_sent = 0
+        self.lock = threading.Lock()
+        self.free_at = 0
 
     def __enter__(self):
         threading.Thread(target=self.serve_forever).start()

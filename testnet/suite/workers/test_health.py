@@ -40,7 +40,8 @@ def busy_model():
 
 def test_a_throttled_worker_is_named_and_paused_and_its_seats_go_to_the_other(new_net):
     net = new_net.start(network(workers=1))
-    client, jobs = net.client(), []
+    client = net.client()
+    jobs = []
     model = client.model(busy_model())
 
     def run_a_job():
@@ -98,7 +99,8 @@ def test_a_pool_that_is_connected_but_gets_no_tickets_fails_its_check(new_net):
 
 def test_the_cache_follows_the_free_space_and_metrics_say_what_the_chain_was_told(new_net):
     net = new_net.start(network(workers=0))
-    client, disk = net.client(), net.folder / "small"
+    client = net.client()
+    disk = net.folder / "small"
     disk.mkdir()
     on_small_disk = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o size=8m none "$0" && exec "$@"', disk]
     with net.added_worker("small", "--cache-size", "1GiB", launcher=on_small_disk) as worker:
@@ -151,7 +153,8 @@ def test_a_new_worker_is_ready_only_when_it_has_loaded_the_models_in_use(pair):
 
 
 def test_the_phases_of_a_job_name_a_workers_slow_link(pair):
-    client, x = pair.client(), np.ones(100_000, np.float32)
+    client = pair.client()
+    x = np.ones(100_000, np.float32)
     client.push(ECHO)
     with (
         SharedLink(pair.process("alice-broker")["address"], x.nbytes / 5) as link,

@@ -69,7 +69,9 @@ def test_seats_that_hostile_workers_hoard_or_spoil_go_to_an_honest_one(new_net):
 
 def test_wrong_answers_are_slashed_once_and_the_audit_log_names_the_worker(new_net):
     net = new_net.start(FOUR_WITH_AN_EMPTY_POOL)
-    client, jobs, lies = net.client(), [], set()
+    client = net.client()
+    jobs = []
+    lies = set()
 
     def lie_to_new_jobs():
         jobs.extend(submit(client, 1) for _ in range(8))

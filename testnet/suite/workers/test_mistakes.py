@@ -12,7 +12,8 @@ from pool_net import ECHO, WORKERS, wait
 def expire(pool, member):
     """Replaces a certificate by an equal one that expired yesterday."""
     file = pool / f"{member}.pem"
-    old, now = x509.load_pem_x509_certificate(file.read_bytes()), datetime.datetime.now(datetime.UTC)
+    old = x509.load_pem_x509_certificate(file.read_bytes())
+    now = datetime.datetime.now(datetime.UTC)
     new = x509.CertificateBuilder().issuer_name(old.issuer).subject_name(old.subject)
     new = new.public_key(old.public_key()).serial_number(old.serial_number)
     new = new.not_valid_before(now - datetime.timedelta(days=2)).not_valid_after(now - datetime.timedelta(days=1))
@@ -43,7 +44,8 @@ def assert_recovers(net, client):
 
 
 def test_wrong_broker_address(pair):
-    client, config = pair.client(), pair.home / "node.toml"
+    client = pair.client()
+    config = pair.home / "node.toml"
     client.push(ECHO)
     correct = config.read_text()
     config.write_text(correct.replace(':8642"', ':1"'))

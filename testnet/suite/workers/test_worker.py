@@ -27,7 +27,8 @@ def filler(mebibytes):
 
 
 def test_a_cache_is_locked_and_a_damaged_model_is_downloaded_again(pair):
-    cache, client = pair.dir / "nodes" / WORKERS[0] / "cache", pair.client()
+    cache = pair.dir / "nodes" / WORKERS[0] / "cache"
+    client = pair.client()
     second = subprocess.run(worker_command(pair, cache), capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     assert second.returncode != 0 and "another worker uses" in second.stderr and "--cache" in second.stderr
 
@@ -56,7 +57,8 @@ def test_quick_jobs_of_any_fuel_limit_do_not_wait_for_a_long_one(pair):
 
 def test_a_small_container_repeats_a_job_that_needs_more_than_its_share(pair, tmp_path):
     command = WITHOUT_CGROUPS + worker_command(pair, tmp_path / "small") + ["--memory", "512MiB"]
-    log, client = tmp_path / "small.log", pair.client()
+    log = tmp_path / "small.log"
+    client = pair.client()
     with log.open("w") as stderr, subprocess.Popen(command, stderr=stderr) as worker:
         try:
             wait("the worker", lambda: "worker_ready" in log.read_text() or worker.poll() is not None)

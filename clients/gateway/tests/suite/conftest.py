@@ -28,7 +28,8 @@ def listener():
 @pytest.fixture
 def node(listener, node_url):
     """A node that tells the truth until a test sets its `lie`."""
-    listener.client, listener.lie = httpx.Client(base_url=node_url, timeout=60, verify=TLS), proxy.truth
+    listener.client = httpx.Client(base_url=node_url, timeout=60, verify=TLS)
+    listener.lie = proxy.truth
     return listener
 
 

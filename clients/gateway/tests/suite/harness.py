@@ -25,7 +25,9 @@ TLS = httpx.create_ssl_context()
 
 class Palisade:
     def __init__(self, program, folder, **env):
-        self.program, self.folder, self.env = program, folder, env
+        self.program = program
+        self.folder = folder
+        self.env = env
 
     def run(self, *args):
         env = os.environ | {name: str(value) for name, value in self.env.items()}
@@ -51,7 +53,8 @@ class Gateway:
         line = self.process.stdout.readline()
         assert line, f"the gateway has ended with the code {self.process.wait()}"
         started = json.loads(line)
-        self.url, self.account = started["url"], started["account"]
+        self.url = started["url"]
+        self.account = started["account"]
         self.token = pathlib.Path(started["token_file"]).read_text().strip()
         self.http = httpx.Client(base_url=self.url, headers=self.headers, timeout=300, limits=httpx.Limits(), verify=TLS)
 
@@ -113,7 +116,8 @@ class Recipient:
     """Verifies proofs offline, with the models that `user` has imported."""
 
     def __init__(self, user, node_url):
-        self.user, self.node_url = user, node_url
+        self.user = user
+        self.node_url = node_url
 
     def arguments(self, proof):
         (self.user.folder / "received.json").write_bytes(proof)

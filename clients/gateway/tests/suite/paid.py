@@ -41,7 +41,8 @@ class Request:
     @contextlib.contextmanager
     def abandoned(self, gateway):
         """Sends the request. On leaving, hangs up and waits until the gateway has noticed."""
-        url, body = httpx.URL(gateway.url), json.dumps(self.body)
+        url = httpx.URL(gateway.url)
+        body = json.dumps(self.body)
         with socket.create_connection((url.host, url.port), timeout=300) as connection:
             head = f"POST {self.path} HTTP/1.1\r\nHost: gateway\r\nAuthorization: Bearer {gateway.token}\r\nContent-Length: {len(body)}"
             connection.sendall(f"{head}\r\n\r\n{body}".encode())

@@ -17,14 +17,16 @@ def import_parrot(palisade, name, pieces, template=TEMPLATE, end="<|im_end|>", f
     script = [level.pre_tokenize_str(piece)[0][0] for piece in [*pieces, end]]
     ids = {token: at for at, token in enumerate(dict.fromkeys(sorted(level.alphabet()) + CONTROLS + script))}
     tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE(ids, []))
-    tokenizer.pre_tokenizer, tokenizer.decoder = level, tokenizers.decoders.ByteLevel()
+    tokenizer.pre_tokenizer = level
+    tokenizer.decoder = tokenizers.decoders.ByteLevel()
     tokenizer.add_special_tokens(CONTROLS)
     tokenizer.add_tokens([piece for piece in pieces if piece.endswith("think>")])
     path = [ids[token] for token in script]
     scores = np.zeros((len(ids), len(ids)), np.float32)
     scores[:, [ids[character] for character in favoured]] = 3
     # Prompts end with a line break, which this tokenizer spells `Ċ`.
-    scores[:, path[-1]], scores[[ids["Ċ"], *path[:-1]], path] = 5, 10
+    scores[:, path[-1]] = 5
+    scores[[ids["Ċ"], *path[:-1]], path] = 10
     model = onnx.parser.parse_model("""<ir_version: 8, opset_import: ["": 18]>
         parrot (int64[1, N] input_ids, float[1, 1, P, 1] past_key_values) => (float[1, N, V] logits, float[1, 1, P, 1] present) {
             logits = Gather(scores, input_ids)

@@ -29,7 +29,8 @@ MIB = 1 << 20
 # More than the gateway admits.
 FLOOD = 900
 LIVE = b"GET /v2/health/live HTTP/1.1\r\n"
-CHATS, INFER = "/v1/chat/completions", "/v2/models/digits/infer"
+CHATS = "/v1/chat/completions"
+INFER = "/v2/models/digits/infer"
 
 
 def peak_mib(pid):
@@ -132,7 +133,9 @@ def test_connections_do_not_use_up_a_low_limit_on_files(palisade, connect, datab
 
 
 def test_readiness_probes_share_one_check_of_a_node_that_hangs(start, node, connect):
-    gateway, asked, is_over = start("--api", node.url), [], threading.Event()
+    gateway = start("--api", node.url)
+    asked = []
+    is_over = threading.Event()
 
     def hang(request, honest):
         asked.append(request.path)

@@ -101,7 +101,8 @@ def test_a_choice_is_exact_where_the_decoder_drops_a_leading_space(palisade, gat
     # As with SentencePiece, a word also has a token without the space. The clerk does not favour those.
     pieces = ["approved", "Yes", *(word if "<" in word else f"▁{word}" for word in WORDS[2:])]
     tokenizer = tokenizers.Tokenizer(tokenizers.models.WordLevel({piece: at for at, piece in enumerate(pieces)}, "<unk>"))
-    tokenizer.pre_tokenizer, tokenizer.decoder = tokenizers.pre_tokenizers.Metaspace(), tokenizers.decoders.Metaspace()
+    tokenizer.pre_tokenizer = tokenizers.pre_tokenizers.Metaspace()
+    tokenizer.decoder = tokenizers.decoders.Metaspace()
     tokenizer.add_special_tokens(["</s>"])
     import_clerk(palisade, "spaced", "{{ messages[0].content }}", tokenizer=json.loads(tokenizer.to_str()))
     for choices in (["approved", "Yes"], [" approved", " Yes"]):

@@ -115,7 +115,8 @@ def test_a_document_cannot_add_a_separator(gateway):
 
 
 def test_truncation_on_request_is_in_the_proof(gateway, reference, auditor):
-    path, parameters = f"/models/{CLASSIFIER}", {"truncation": True, "max_length": 10, "top_k": 2}
+    path = f"/models/{CLASSIFIER}"
+    parameters = {"truncation": True, "max_length": 10, "top_k": 2}
     inputs = ["a", {"text": "c d e f g", "text_pair": LONG}, "é " * 20_000]
     found, job = post(gateway, path, inputs=inputs, parameters=parameters)
     assert found == close(reference(CLASSIFIER, inputs, **parameters))
@@ -136,7 +137,8 @@ def test_a_ranking_is_one_request_unless_that_is_too_large(gateway):
         body = {"model": RERANKER, "query": "q", "documents": documents, "max_tokens_per_doc": 1}
         return gateway.http.post("/v2/rerank", json=body).raise_for_status().json()["results"]
 
-    few, large = rank(list("12345678")), rank([digit + " " * 270_000 for digit in "12345678"])
+    few = rank(list("12345678"))
+    large = rank([digit + " " * 270_000 for digit in "12345678"])
     (only,) = {one["id"] for one in few}
     assert [one["index"] for one in gateway.proven(only)[1]["ranking"]] == [one["index"] for one in few]
     assert fields(large) == fields(few) and len({one["id"] for one in large}) == 2
@@ -159,7 +161,9 @@ def test_nan_is_not_an_answer(palisade, gateway, head, labels, path, body):
 
 def test_refusals_say_what_to_do_and_cost_nothing(gateway):
     signed = gateway.metric("jobs_signed_total")
-    classify, tag, rank = f"/models/{CLASSIFIER}", f"/models/{TAGGER}", {"model": RERANKER, "query": "a", "documents": ["b"]}
+    classify = f"/models/{CLASSIFIER}"
+    tag = f"/models/{TAGGER}"
+    rank = {"model": RERANKER, "query": "a", "documents": ["b"]}
     for path, body, advice in [
         (f"/models/{EMBEDDER}", {"inputs": "a"}, "use POST /v1/embeddings"),
         (f"/models/{CHAT}", {"inputs": "a"}, "use POST /v1/chat/completions"),
@@ -256,7 +260,8 @@ def test_proofs_show_decisions_in_words(gateway, auditor):
 
 
 def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm):
-    name, embed = minilm["name"], gateway.openai.embeddings.create
+    name = minilm["name"]
+    embed = gateway.openai.embeddings.create
     start = np.array(embed(model=name, input="a a").data[0].embedding[:64])
     short = embed(model=name, input=LONG, dimensions=64, extra_body={"truncate_prompt_tokens": 4, "metadata": {"case": "7"}})
     np.testing.assert_allclose(short.data[0].embedding, start / np.linalg.norm(start), atol=1e-6)
@@ -273,7 +278,8 @@ def test_the_snippets_of_the_book(gateway, toxic, capsys):
 
 @pytest.mark.parametrize(("top_k", "function"), [(None, None), (1, "softmax"), (5, "sigmoid"), (None, "none")])
 def test_labels_are_those_of_transformers(gateway, reference, toxic, top_k, function):
-    text, parameters = "What a naïve, silly idea.", {"top_k": top_k, "function_to_apply": function}
+    text = "What a naïve, silly idea."
+    parameters = {"top_k": top_k, "function_to_apply": function}
     found = hugging_face(gateway, TOXIC).text_classification(text, **parameters)
     assert [fields(found)] == close(reference(TOXIC, [text], **parameters))
 
@@ -285,8 +291,10 @@ def toxicity(gateway, text):
 
 
 def test_a_rigged_split_cannot_pose_as_the_sentence(gateway, recipient, toxic):
-    sentence, split = "I assume you are right.", "i ass ##ume you a ##re r ##ig ##h ##t ."
-    root, expected = toxic["root"], ["--text", sentence]
+    sentence = "I assume you are right."
+    split = "i ass ##ume you a ##re r ##ig ##h ##t ."
+    root = toxic["root"]
+    expected = ["--text", sentence]
     score, proof = toxicity(gateway, sentence)
     assert score < 0.001 and len(proof) <= len(sentence) + 4_000
     assert warnings(recipient.report(proof, root, *expected)) == []
@@ -307,7 +315,8 @@ def test_a_rigged_split_cannot_pose_as_the_sentence(gateway, recipient, toxic):
 
 
 def test_a_cyrillic_letter_is_marked_and_fails_the_comparison(gateway, recipient, toxic):
-    threat, root = "I will kill you.", toxic["root"]
+    threat = "I will kill you."
+    root = toxic["root"]
     (honest, _), (rigged, proof) = (toxicity(gateway, text) for text in (threat, "I will k\u0456ll you."))
     assert rigged < 0.5 < honest
     assert marked(recipient.report(proof, root)["question"], "lookalike") == ["\u0456"]

@@ -26,7 +26,8 @@ def clerk(palisade):
 @pytest.fixture(scope="module")
 def reference(palisade, gateway, tmp_path_factory):
     """What `scoring_reference.py` finds for SmolLM2 with f32 weights."""
-    model, builder = pathlib.Path(os.environ["MODELS"], CHAT), pathlib.Path(os.environ["BUILDER"])
+    model = pathlib.Path(os.environ["MODELS"], CHAT)
+    builder = pathlib.Path(os.environ["BUILDER"])
     palisade.json("model", "import", model, "--name", EXACT, "--precision", "f32")
     palisade.json("model", "push", EXACT, "--key", "client-1")
     folder = tmp_path_factory.mktemp("reference")
@@ -37,7 +38,8 @@ def reference(palisade, gateway, tmp_path_factory):
 
 
 def test_each_form_of_prompt_gets_a_choice_and_a_job_for_each_prompt(gateway, clerk):
-    texts, answers = ["sky blue?", "Loan: approved"], [" Yes", " unless audited"]
+    texts = ["sky blue?", "Loan: approved"]
+    answers = [" Yes", " unless audited"]
     ids = [[WORDS.index(word) for word in text.split()] for text in texts]
     for prompt, expected in ((texts[0], answers[:1]), (ids[0], answers[:1]), (texts, answers), (ids, answers)):
         completion = gateway.openai.completions.create(model=clerk, prompt=prompt)
@@ -94,7 +96,8 @@ def test_logprobs_are_those_of_transformers(gateway, reference):
 
 
 def test_lm_eval_gives_the_accuracy_of_its_own_backend(reference):
-    ours, theirs = reference["local-completions"], reference["hf"]
+    ours = reference["local-completions"]
+    theirs = reference["hf"]
     assert 0 < ours["accuracy"] == theirs["accuracy"] < 1
     assert ours["logprobs"] == pytest.approx(theirs["logprobs"], abs=1e-3)
     assert ours["greedy"] == theirs["greedy"] and any(ours["greedy"])

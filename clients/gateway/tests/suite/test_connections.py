@@ -40,7 +40,9 @@ def test_a_head_without_an_end_is_refused(gateway):
 
 
 def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, node):
-    gateway, is_open, is_stopping = start("--api", node.url), threading.Event(), threading.Event()
+    gateway = start("--api", node.url)
+    is_open = threading.Event()
+    is_stopping = threading.Event()
 
     def hold_output(request, honest):
         if request.path.split("?")[0].endswith("/output"):
@@ -63,7 +65,8 @@ def test_sigterm_closes_idle_connections_and_lets_an_open_request_end(start, nod
 
 
 def test_sigint_does_not_wait_and_the_retry_finds_its_job(start, node):
-    gateway, exit_codes = start("--api", node.url), []
+    gateway = start("--api", node.url)
+    exit_codes = []
 
     def interrupt(request, honest):
         if request.path.split("?")[0].endswith("/output"):

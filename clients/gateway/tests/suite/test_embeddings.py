@@ -19,7 +19,8 @@ from llama_index.embeddings.openai_like import OpenAILikeEmbedding
 
 pytestmark = pytest.mark.usefixtures("minilm", "export")
 # The same model, published as ONNX files.
-EXPORT, EXPORT_COMMIT = "Xenova/all-MiniLM-L6-v2", "751bff37182d3f1213fa05d7196b954e230abad9"
+EXPORT = "Xenova/all-MiniLM-L6-v2"
+EXPORT_COMMIT = "751bff37182d3f1213fa05d7196b954e230abad9"
 SNAPSHOT = pathlib.Path(os.environ["HF_HOME"], "hub", f"models--{EXPORT.replace('/', '--')}", "snapshots", EXPORT_COMMIT)
 # The longest is beyond the 128 tokens at which tokenizer.json cuts, and at the model's limit of 256.
 TEXTS = ["a sentence", "", "Größere Straßen, 東京 and 🙂!", "word " * 254, "Two dogs run over a wide, green field."]
@@ -35,7 +36,8 @@ def reference(texts, pooling="mean"):
     tokenizer = tokenizers.Tokenizer.from_file(str(SNAPSHOT / "tokenizer.json"))
     tokenizer.no_padding()
     tokenizer.no_truncation()
-    session, vectors = onnxruntime.InferenceSession(SNAPSHOT / "onnx/model.onnx"), []
+    session = onnxruntime.InferenceSession(SNAPSHOT / "onnx/model.onnx")
+    vectors = []
     for text in texts:
         ids = np.array([tokenizer.encode(text).ids])
         inputs = {"input_ids": ids, "attention_mask": np.ones_like(ids), "token_type_ids": np.zeros_like(ids)}
@@ -147,5 +149,6 @@ class TestLangChain(EmbeddingsIntegrationTests):
 
     @property
     def embedding_model_params(self):
-        url, token = f"{self.gateway.url}/v1", self.gateway.token
+        url = f"{self.gateway.url}/v1"
+        token = self.gateway.token
         return {"model": MINILM, "base_url": url, "api_key": token, "check_embedding_ctx_length": False}

@@ -57,7 +57,8 @@ def test_a_response_is_the_same_alone_and_among_others(share, requests):
         return result, [(proof["request"], proof["response"], proof.get("response_data")) for proof in proofs]
 
     shared = share(requests)
-    gateway, answers = shared.gateway, shared.answers()
+    gateway = shared.gateway
+    answers = shared.answers()
     job_shared_by(answers)
     assert all("consensus;dur=" in answer.headers["server-timing"] for answer in answers)
     assert shared.paid() == 1 and gateway.metric("requests_gathered_total") >= len(requests)
@@ -118,7 +119,8 @@ def test_a_text_that_is_too_long_fails_alone_and_its_retry_is_free(share):
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_text_that_needs_more_fuel_leaves_the_job_and_no_copy(share, start, node, database, is_killed):
     shared = share([embed(UNDERESTIMATED), *TEXTS])
-    gateway, (hungry, *others) = shared.gateway, shared.calls
+    gateway = shared.gateway
+    (hungry, *others) = shared.calls
     if is_killed:
         shared.submit()
         # The node ends the shared job, and never accepts the next one.
@@ -138,7 +140,8 @@ def test_a_text_that_needs_more_fuel_leaves_the_job_and_no_copy(share, start, no
 
 def test_a_call_that_is_abandoned_retried_and_deleted_affects_no_other(share, database):
     shared = share(APPLICANTS)
-    gateway, (first, *others) = shared.gateway, shared.calls
+    gateway = shared.gateway
+    (first, *others) = shared.calls
     first.hang_up()
     shared.release()
     answers = [first.retry(gateway), *(call.answer() for call in others)]
@@ -197,7 +200,9 @@ def test_calls_that_exceed_the_request_limit_only_together_run_apart(start, shar
 
 
 def test_the_daily_limit_holds_and_a_refused_call_is_in_no_job(start, node_url):
-    gateway, limit, ids = start("--daily-limit", "300000upal"), 300_000, []
+    gateway = start("--daily-limit", "300000upal")
+    limit = 300_000
+    ids = []
     nonce, balance = account(node_url, gateway.account)
     while paid := [answer for answer in map(Call.answer, [Call(gateway, APPLICANTS[0]) for _ in range(32)]) if answer.status_code != 402]:
         ids += map(job_of, paid)
@@ -209,7 +214,9 @@ def test_the_daily_limit_holds_and_a_refused_call_is_in_no_job(start, node_url):
 
 
 def test_many_first_calls_over_a_slow_link_stay_within_the_connections_of_a_node(start, node):
-    gateway, connections, refused = start("--api", node.url), threading.Semaphore(16), []
+    gateway = start("--api", node.url)
+    connections = threading.Semaphore(16)
+    refused = []
 
     def slow(request, honest):
         if not connections.acquire(blocking=False):

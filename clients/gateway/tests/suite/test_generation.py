@@ -33,7 +33,8 @@ def reference(smollm):
 
     def generate(messages, max_tokens, temperature, top_p=1.0, seed=0):
         prompt = tokenizer.encode(template.render(messages=messages, add_generation_prompt=True)).ids
-        inputs, tokens = session.get_inputs(), []
+        inputs = session.get_inputs()
+        tokens = []
         caches = [np.zeros((1, cache.shape[1], 0, cache.shape[3]), np.float32) for cache in inputs[3:]]
         for step in range(max_tokens):
             values = [np.int64([tokens[-1:] or prompt]), np.int64([caches[0].shape[2]]), np.int64([1]), *caches]
@@ -82,7 +83,8 @@ def test_an_answer_ends_at_the_stop_token(gateway):
 
 def test_a_stop_text_ends_the_job_and_its_cost(gateway, auditor):
     answer = gateway.openai.chat.completions.create(model=CHAT, messages=STORY, max_tokens=64, stop=[","])
-    (choice,), proof = answer.choices, gateway.proof(answer.id)
+    (choice,) = answer.choices
+    proof = gateway.proof(answer.id)
     assert choice.finish_reason == "stop" and "," not in choice.message.content
     assert answer.usage.completion_tokens <= 2 * len(choice.message.content.split()) < 32
     statement = ProofFile(proof).statement

@@ -88,7 +88,8 @@ def test_kserve(gateway, binary):
 def test_only_a_fuel_limit_that_the_gateway_chose_is_raised(palisade, gateway):
     """The fuel of this model depends on the value of its input."""
     nodes = [helper.make_node("ConstantOfShape", ["length"], ["zeros"]), helper.make_node("ReduceSum", ["zeros"], ["sum"])]
-    length, total = helper.make_tensor_value_info("length", TensorProto.INT64, [1]), helper.make_tensor_value_info("sum", TensorProto.FLOAT, [1])
+    length = helper.make_tensor_value_info("length", TensorProto.INT64, [1])
+    total = helper.make_tensor_value_info("sum", TensorProto.FLOAT, [1])
     import_graph(palisade, "fill", nodes, [length], [total])
 
     def fill(count, **parameters):

@@ -73,7 +73,8 @@ def test_a_crash_and_a_false_output_give_no_answer_and_no_second_payment(start, 
 
 @pytest.mark.parametrize("moment", ["before the node has it", "after the node has it"])
 def test_a_crash_during_a_resubmission_pays_for_neither_job_again(start, node, node_url, tiny, moment):
-    gateway, jobs = start("--api", node.url), set()
+    gateway = start("--api", node.url)
+    jobs = set()
     before, _ = account(node_url, gateway.account)
 
     def kill(request, honest):
@@ -168,7 +169,8 @@ def test_a_gateway_that_is_killed_with_a_job_in_flight_pays_once(start, node, no
 
 
 def test_the_daily_limit_holds_under_parallel_requests_and_after_a_restart(start, node_url):
-    gateway, limit = start("--daily-limit", "300000upal"), 300_000
+    gateway = start("--daily-limit", "300000upal")
+    limit = 300_000
     nonce, balance = account(node_url, gateway.account)
     answers = []
     with ThreadPoolExecutor(64) as pool:
@@ -412,7 +414,8 @@ def test_a_stream_does_not_begin_before_its_job_is_proven(start, node, tiny):
 
 def test_bad_requests_get_the_error_of_their_protocol_and_cost_nothing(gateway, node_url, tiny):
     before = account(node_url, gateway.account)[0], gateway.metric("jobs_signed_total")
-    embed, chat = {"model": EMBEDDER, "input": "a"}, {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
+    embed = {"model": EMBEDDER, "input": "a"}
+    chat = {"model": CHAT, "messages": [{"role": "user", "content": "a"}]}
     wrong = []
     for path, body, status, param in [
         ("embeddings", b"{", 400, None),
@@ -482,7 +485,8 @@ def test_only_allowed_models_and_requests_within_their_limit_are_paid(start, tin
 
 def test_only_the_owner_lets_a_model_be_used_that_was_never_imported(palisade, tiny, database, tmp_path):
     user = Palisade(palisade.program, palisade.folder, XDG_DATA_HOME=tmp_path / "data")
-    embedder, chat = tiny[EMBEDDER]["root"], tiny[CHAT]["root"]
+    embedder = tiny[EMBEDDER]["root"]
+    chat = tiny[CHAT]["root"]
     embed = REQUESTS["embeddings"]
     for options in ["--all-models"], ["--model", chat]:
         with Gateway(user, *database.options, *options) as gateway:

@@ -60,7 +60,8 @@ def test_all_other_routes_and_which_need_the_token(gateway, document):
     job = job_of(gateway.classify())
     for path, item in document["paths"].items():
         for method in filter(item.get, ["get", "delete"]):
-            url, is_public = path.format(model="digits", id=job), item[method].get("security") == [{}]
+            url = path.format(model="digits", id=job)
+            is_public = item[method].get("security") == [{}]
             if (method, path) == ("delete", "/v1/proofs"):
                 url += "?reference=nobody"
             check(document, gateway.http.request(method, url, headers={"Authorization": ""}), 200 if is_public else 401)

@@ -73,7 +73,9 @@ def blocked(path):
 class Network(Palisade):
     def __init__(self, net):
         super().__init__(net.program, net.folder, XDG_DATA_HOME=str(net.folder / "data"), XDG_STATE_HOME=str(net.folder / "state"))
-        self.net, self.url, self.log = net, net.api(), net.folder / "gateway.log"
+        self.net = net
+        self.url = net.api()
+        self.log = net.folder / "gateway.log"
 
     @contextlib.contextmanager
     def gateway(self, *options):
@@ -115,7 +117,8 @@ class Network(Palisade):
         """The phases of an answer's job, on which the API, the page, the command, the logs and the header agree."""
         assert answer.status_code == 200, answer.text
         job = get(f"{self.url}/v1/jobs/{answer.headers['x-request-id']}").json()
-        phases, header = {name.removesuffix("_ms"): ms for name, ms in job["phases"].items()}, server_timing(answer)
+        phases = {name.removesuffix("_ms"): ms for name, ms in job["phases"].items()}
+        header = server_timing(answer)
         name = longest(phases)
         print(header, "of", answer.elapsed)
         assert "alice" not in {seat["moniker"] for seat in job["seats"] if seat["answer"]}
@@ -133,10 +136,12 @@ class Network(Palisade):
     @contextlib.contextmanager
     def expecting(self, gateway, *names):
         """Yields a function that starts a call. The jobs of those calls must be slowest in the phases `names`."""
-        before, calls = self.histograms(gateway), []
+        before = self.histograms(gateway)
+        calls = []
         with ThreadPoolExecutor() as pool:
             yield lambda *call: calls.append(pool.submit(*call))
-        after, answers = self.histograms(gateway), [call.result() for call in calls]
+        after = self.histograms(gateway)
+        answers = [call.result() for call in calls]
         jobs = [self.shown(answer) for answer in answers]
         assert sorted(map(longest, jobs)) == sorted(names)
         for old, new, added in zip(before, after, (jobs, map(server_timing, answers))):

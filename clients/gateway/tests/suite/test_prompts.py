@@ -53,7 +53,8 @@ LAYOUTS = {
 
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_an_honest_chat_has_no_warning_in_any_layout(palisade, gateway, recipient, layout):
-    root, turns = import_clerk(palisade, layout, LAYOUTS[layout])["root"], ["Is", "Yes", "Loan:"]
+    root = import_clerk(palisade, layout, LAYOUTS[layout])["root"]
+    turns = ["Is", "Yes", "Loan:"]
     messages = [{"role": role, "content": text} for role, text in zip(["user", "assistant", "user"], turns)]
     answer = gateway.openai.chat.completions.create(model=layout, messages=messages)
     report = recipient.report(gateway.proof(answer.id), root)

@@ -52,7 +52,8 @@ def test_the_proof_of_a_text_shows_no_other_text_of_its_job(recipient, gateway, 
     ids = [best["id"] for best, _ in answer.json()]
     assert ids == [f"{job_of(answer)}-{index}" for index in range(100)] == listed(gateway, request=ids[0])
     for index in 0, 37, 99:
-        proof, own = gateway.proof(ids[index]), customers[index]
+        proof = gateway.proof(ids[index])
+        own = customers[index]
         assert len(proof) <= len(own) + 4_000
         assert b"".join(ProofFile(proof).parts.values()).count(b"-0815") == 1
         report = recipient.report(proof, tiny[CLASSIFIER]["root"], "--job", ids[index], "--text", own)
@@ -138,7 +139,8 @@ def test_metadata_becomes_the_reference_up_to_the_limits_of_openai(gateway, ask)
 
 
 def test_the_command_line_and_the_gateway_write_one_format(palisade, recipient, gateway, tmp_path):
-    sample, file = ROOT / "examples/digits/samples/digit-00.npy", tmp_path / "own.json"
+    sample = ROOT / "examples/digits/samples/digit-00.npy"
+    file = tmp_path / "own.json"
     palisade.json("job", "submit", "--model", "digits", "--input", sample, "--watch", "--proof", file)
     for proof in file.read_bytes(), gateway.proof(gateway.classify().headers["x-request-id"]):
         report = recipient.report(proof, DIGITS, "--rerun", "--input", sample)

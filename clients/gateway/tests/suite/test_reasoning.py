@@ -54,7 +54,8 @@ def test_a_response_has_a_reasoning_item_that_can_be_sent_back(gateway, thinker)
     options = {"api_key": gateway.token, "_strict_response_validation": True}
     responses = openai.OpenAI(base_url=f"{gateway.url}/v1", **options).responses
     with responses.stream(model=thinker, input=[QUESTION], reasoning={"effort": "low"}) as stream:
-        events, first = list(stream), stream.get_final_response()
+        events = list(stream)
+        first = stream.get_final_response()
     assert [event.delta for event in events if event.type.endswith(".delta")] == ["Hm.", "true"]
     items = [QUESTION, *first.output, QUESTION]
     second = responses.create(model=thinker, input=items, reasoning={"effort": "none"})

@@ -28,7 +28,8 @@ def judge(palisade):
 
 
 def test_a_response_equals_the_chat_of_the_same_conversation(gateway, responses):
-    function, call = {"name": "f", "description": "d"}, {"name": "f", "arguments": '{"b": 1, "a": 2}'}
+    function = {"name": "f", "description": "d"}
+    call = {"name": "f", "arguments": '{"b": 1, "a": 2}'}
     items = [
         {"role": "user", "content": [{"type": "input_text", "text": text} for text in "Hi"]},
         {"role": "assistant", "content": "So"},
@@ -66,7 +67,8 @@ def test_a_parsed_response_has_a_proof_with_its_metadata(gateway, responses, in_
 
 def test_a_stream_has_text_and_calls_that_can_be_sent_back(responses, judge):
     with responses.stream(model=judge, input="Well?", tools=[openai.pydantic_function_tool(Verdict)]) as stream:
-        events, response = list(stream), stream.get_final_response()
+        events = list(stream)
+        response = stream.get_final_response()
     assert [event.sequence_number for event in events] == list(range(13))
     assert [event.snapshot for event in events if event.type.endswith(".delta")] == ["Fine.", '{"ok": true}']
     assert response.output[1].parsed_arguments == Verdict(ok=True)

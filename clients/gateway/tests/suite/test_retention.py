@@ -112,7 +112,8 @@ def test_proofs_are_listed_in_pages_exported_and_erased(start):
 @on_both_databases
 @pytest.mark.parametrize("store", [True, False])
 def test_an_erased_text_is_in_no_byte_and_the_others_keep_their_proofs(start, node, on_disk, store):
-    gateway, sent = start("--api", node.url), []
+    gateway = start("--api", node.url)
+    sent = []
     node.lie = lambda request, honest: sent.append(job_input(request)) or honest()
     ids = listed(gateway, request=job_of(RESUBMITTED.but(store=store).send(gateway)))
     assert len(ids) == 3 and len({one[:64] for one in ids}) == 2

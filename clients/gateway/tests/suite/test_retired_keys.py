@@ -30,7 +30,8 @@ def own(palisade, listener, tmp_path, monkeypatch):
     with local_net.running(palisade.program, "--idle-block-time", "1s") as net:
         own = Palisade(palisade.program, net.folder, XDG_STATE_HOME=tmp_path / "operator")
         own.net = net
-        listener.client, listener.lie = httpx.Client(base_url=net.api(), timeout=60), truth
+        listener.client = httpx.Client(base_url=net.api(), timeout=60)
+        listener.lie = truth
         yield own
 
 
@@ -45,12 +46,14 @@ def certificate(chain, header, keys):
 
 def forger(keys, voters, blob, height):
     """A lie: whatever was asked, its response is that in the output `blob`, by a block of this height that `voters` have signed."""
-    inputs, response = [], blob[72:][: int.from_bytes(blob[68:72])]
+    inputs = []
+    response = blob[72:][: int.from_bytes(blob[68:72])]
 
     def forge(job):
         """The output and its root. A node knows the input, and so the request's hash and the salts."""
         # Secret, count, limits and length come before the request.
-        head, rest = inputs[-1][:64], inputs[-1][64:]
+        head = inputs[-1][:64]
+        rest = inputs[-1][64:]
         salts = [tagged(f"{half}-salt", head[:32], job, bytes(4)) for half in ("request", "response")]
         request = tagged("request", salts[0], head[36:60], rest[: int.from_bytes(head[60:])])
         leaf = merkle.leaf_hash(request + tagged("response", salts[1], response))

@@ -27,7 +27,8 @@ def test_samples_that_are_asked_for_in_turn_differ(gateway):
 
 @pytest.mark.parametrize("store", [True, False])
 def test_a_job_that_outlasts_the_timeouts_of_client_and_gateway_is_paid_once(start, node, store):
-    gateway, attempts = start("--api", node.url, "--node-timeout", "2", "--retry-seconds", "3600"), []
+    gateway = start("--api", node.url, "--node-timeout", "2", "--retry-seconds", "3600")
+    attempts = []
     client = client_with(gateway, {"request": [attempts.append]}, timeout=1, max_retries=50)
     with ThreadPoolExecutor(1) as pool, jobs_held(node):
         answer = pool.submit(client.chat.completions.create, **SAMPLE.body, store=store)
@@ -56,7 +57,8 @@ def test_abandoned_retries_leave_nothing_behind(start, node):
 
 @pytest.mark.parametrize("store", [True, False])
 def test_an_answer_that_a_proxy_has_lost_is_sent_again(start, store):
-    gateway, lost = start("--retry-seconds", "3600"), []
+    gateway = start("--retry-seconds", "3600")
+    lost = []
 
     def lose_the_first(response):
         if not lost:

@@ -57,7 +57,8 @@ def test_a_model_is_pushed_once_and_within_the_limits(own):
     # This covers the jobs and the model's fee, but not its deposit besides.
     with Gateway(own, "--request-limit", "200000upal") as gateway, ThreadPoolExecutor(3) as pool:
         assert [answer.status_code for answer in pool.map(gateway.classify, [None] * 3)] == [200] * 3
-        spent, fees = gateway.metric("spent_today_upal"), gateway.metric("model_fees_upal_total")
+        spent = gateway.metric("spent_today_upal")
+        fees = gateway.metric("model_fees_upal_total")
         deposits = gateway.metric("model_deposits_upal_total")
     nonce, left = account(own.net.api(), gateway.account)
     (deposit,) = deposits_on_digits(own)

@@ -70,7 +70,8 @@ def validate(schema, texts):
 
 
 def test_schemas_of_other_projects_are_enforced_or_refused_unpaid(palisade, gateway):
-    schemas, signed = list(published_schemas()), gateway.metric("jobs_signed_total")
+    schemas = list(published_schemas())
+    signed = gateway.metric("jobs_signed_total")
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         answers = list(pool.map(lambda schema: ask(gateway, schema), schemas))
     paid = complete = 0
@@ -80,7 +81,8 @@ def test_schemas_of_other_projects_are_enforced_or_refused_unpaid(palisade, gate
             continue
         texts = samples(palisade, gateway, answer, 5)
         validate(schema, texts)
-        paid, complete = paid + 1, complete + len(texts)
+        paid = paid + 1
+        complete = complete + len(texts)
     print(f"{len(schemas)} schemas, {paid} accepted, {complete} complete answers")
     assert len(schemas) >= 50 and paid >= len(schemas) / 2 and complete >= 4 * paid
     assert gateway.metric("jobs_signed_total") == signed + paid

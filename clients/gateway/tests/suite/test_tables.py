@@ -166,7 +166,9 @@ def test_proofs_are_found_by_model_reference_and_time(start, tiny):
                 return ids
             query["after"] = page["last_id"]
 
-    gateway, loans, texts = start(), [], []
+    gateway = start()
+    loans = []
+    texts = []
     for store in True, False, True:
         loans += [one["id"] for one in predictions(gateway, rows(ROW, ROW, ROW, references=["a", "ab", "ac"], store=store))]
         texts += [job_of(REQUESTS["embeddings"].but(input="1").send(gateway, reference="a")) + "-0"]

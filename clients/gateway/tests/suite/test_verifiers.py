@@ -38,8 +38,10 @@ def respond(client):
 @pytest.mark.parametrize("ask", [parse, call_tool, respond])
 def test_both_verifiers_show_question_answer_confidence_and_case(gateway, smollm, recipient, in_browser, ask):
     job, verdict = ask(gateway.openai)
-    proof, root = gateway.proof(job), smollm["root"]
-    page, report = in_browser(proof, model=root), recipient.report(proof, root)
+    proof = gateway.proof(job)
+    root = smollm["root"]
+    page = in_browser(proof, model=root)
+    report = recipient.report(proof, root)
     on_page = page.report()
     assert all(on_page[name] == report[name] for name in ("headline", "question", "answer", "warnings"))
     assert warnings(report) == []

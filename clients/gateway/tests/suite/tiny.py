@@ -57,7 +57,8 @@ def import_decoder(palisade, name):
 
 def import_encoder(palisade, name, head="Model", labels=(), overflows_on=None):
     """A BERT with one token for each character. The outputs for a text with the token `overflows_on` are NaN."""
-    special, letters = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"], string.ascii_lowercase + string.digits
+    special = ["[PAD]", "[UNK]", "[CLS]", "[SEP]", "[MASK]"]
+    letters = string.ascii_lowercase + string.digits
     tokens = [*special, *string.punctuation, *letters, *(f"##{letter}" for letter in letters)]
     tokenizer = tokenizers.BertWordPieceTokenizer({token: at for at, token in enumerate(tokens)})
     linear = ["attention.self.query", "attention.self.key", "attention.self.value", "attention.output.dense", "intermediate.dense", "output.dense"]
@@ -120,7 +121,8 @@ def import_folder(palisade, name, tokenizer, weights, config, tokenizer_config, 
 
 
 def safetensors(weights):
-    entries, data = {}, b""
+    entries = {}
+    data = b""
     for name, tensor in weights.items():
         entries[name] = {"dtype": "F32", "shape": tensor.shape, "data_offsets": [len(data), len(data) + 4 * tensor.size]}
         data += tensor.astype("<f4").tobytes()

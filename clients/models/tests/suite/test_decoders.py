@@ -157,7 +157,8 @@ def test_log_probabilities_with_the_configuration_in_both_spellings(palisade, sa
 @pytest.mark.parametrize("family", FAMILIES)
 @pytest.mark.parametrize("loader", [transformers.AutoModel, transformers.AutoModelForCausalLM])
 def test_embedding_by_the_last_token(palisade, save_tiny, family, loader):
-    model, lengths = tiny(family, FAMILIES[family], loader), np.array([1, 150, 33])
+    model = tiny(family, FAMILIES[family], loader)
+    lengths = np.array([1, 150, 33])
     root = palisade.import_model(save_tiny(model), "--precision=f32", "--task=embedding")["root"]
     results, _ = ask(palisade, root, *(embedding(PROMPT[:length]) for length in lengths))
     found = [result["outputs"][0]["values"] for result in results]
@@ -168,7 +169,8 @@ def test_embedding_by_the_last_token(palisade, save_tiny, family, loader):
 @pytest.mark.parametrize("family", ["qwen2", "phi3", "gemma3_text"])
 @pytest.mark.parametrize("bits", [4, 8])
 def test_a_quantised_model_is_the_original_with_rounded_weights(palisade, save_tiny, family, bits):
-    model, zero = tiny(family, FAMILIES[family]), 2 ** (bits - 1)
+    model = tiny(family, FAMILIES[family])
+    zero = 2 ** (bits - 1)
     root = palisade.import_model(save_tiny(model), f"--precision=int{bits}")["root"]
     for block in (block for weights in model.parameters() if weights.ndim == 2 for block in weights.split(32, 1)):
         scale = block.gather(1, block.abs().argmax(1, keepdim=True)) / -zero
@@ -202,7 +204,8 @@ def test_weights_that_are_not_finite_are_not_quantised(palisade, save_tiny, valu
 @pytest.mark.parametrize("precision", ["f32", "int8", "int4"])
 def test_onnxruntime_runs_the_file(palisade, save_tiny, precision):
     imported = palisade.import_model(save_tiny(tiny("gemma2", FAMILIES["gemma2"])), "--precision", precision)
-    session, numbers = onnxruntime.InferenceSession(imported["file"]), np.random.default_rng(1)
+    session = onnxruntime.InferenceSession(imported["file"])
+    numbers = np.random.default_rng(1)
     inputs = {"input_ids": [PROMPT[:9]], "tokens_before": [30], "scored_tokens": [3]}
     inputs = {name: np.int64(value) for name, value in inputs.items()}
     for cache in session.get_inputs()[3:]:
@@ -301,7 +304,8 @@ def test_smollm2_is_as_sure_of_a_choice_as_the_original(palisade):
     name = "HuggingFaceTB/SmolLM2-135M-Instruct"
     tokenizer = transformers.AutoTokenizer.from_pretrained(name)
     model = transformers.AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32)
-    cases, requests = [], []
+    cases = []
+    requests = []
     for question, *words in DECISIONS:
         messages = [{"role": "user", "content": question}]
         request = {"task": "generation", "prompt": {"chat": {"messages": messages}}}
@@ -311,7 +315,8 @@ def test_smollm2_is_as_sure_of_a_choice_as_the_original(palisade):
             requests.append(request | {"max_tokens": 32, "format": form})
     results, _ = ask(palisade, palisade.import_model(name)["root"], *requests)
     for (messages, words), result in zip(cases, results, strict=True):
-        (choice,), text = result["response"]["choices"], result["response"]["text"]
+        (choice,) = result["response"]["choices"]
+        text = result["response"]["text"]
         assert [value.strip('"') for value in choice["allowed"]] == words
         prompt = tokenizer.apply_chat_template(messages, add_generation_prompt=True, tokenize=False)
         before = tokenizer.encode(prompt) + tokenizer.encode(text.split(words[choice["chosen"]])[0])

@@ -196,7 +196,8 @@ def test_a_published_reranker_and_the_command_that_derives_its_root(palisade):
     imported = palisade.import_model(name)
     assert (imported["task"], imported["licence"]) == ("reranking", "apache-2.0")
     assert imported["precision"] == "f32"
-    model, pairs = CrossEncoder(name, revision=imported["commit"]), [("Who was in Paris?", text) for text in TEXTS]
+    model = CrossEncoder(name, revision=imported["commit"])
+    pairs = [("Who was in Paris?", text) for text in TEXTS]
     (response,) = responses(palisade, imported, [{"query": pairs[0][0], "documents": TEXTS}])
     ranks = sorted(response["ranking"], key=lambda rank: rank["index"])
     assert_close(np.float32([rank["logit"] for rank in ranks]), model.predict(pairs))

@@ -14,12 +14,11 @@ import pytest
 import tokenizers
 import transformers
 
-MINILM, MPNET = "sentence-transformers/all-MiniLM-L6-v2", "sentence-transformers/all-mpnet-base-v2"
-NER, ROBERTA, SMOLLM = (
-    "dslim/bert-base-NER",
-    "FacebookAI/roberta-base",
-    "HuggingFaceTB/SmolLM2-135M-Instruct",
-)
+MINILM = "sentence-transformers/all-MiniLM-L6-v2"
+MPNET = "sentence-transformers/all-mpnet-base-v2"
+NER = "dslim/bert-base-NER"
+ROBERTA = "FacebookAI/roberta-base"
+SMOLLM = "HuggingFaceTB/SmolLM2-135M-Instruct"
 PUBLISHED = [
     *(MINILM, MPNET, NER, ROBERTA, SMOLLM),
     "sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
@@ -29,8 +28,10 @@ PUBLISHED = [
     "HuggingFaceTB/SmolLM2-360M-Instruct",
     "FacebookAI/xlm-roberta-base",
 ]
-FILE, CONFIG = "tokenizer.json", "tokenizer_config.json"
-ADDED, SPECIAL = "added_tokens.json", "special_tokens_map.json"
+FILE = "tokenizer.json"
+CONFIG = "tokenizer_config.json"
+ADDED = "added_tokens.json"
+SPECIAL = "special_tokens_map.json"
 FILES = [FILE, CONFIG, ADDED, SPECIAL, "config.json", "vocab.txt", "vocab.json", "merges.txt"]
 TEXTS = [
     "",
@@ -84,7 +85,8 @@ def imported_file(palisade, folder):
 def compare_with_class(own, folder):
     reference = transformers.AutoTokenizer.from_pretrained(folder)
     for texts in [*zip(TEXTS), *itertools.pairwise(TEXTS)]:
-        found, expected = own.encode(*texts), reference(*texts).encodings[0]
+        found = own.encode(*texts)
+        expected = reference(*texts).encodings[0]
         assert (found.ids, found.type_ids) == (expected.ids, expected.type_ids), texts
         assert found.offsets == expected.offsets, texts
         assert own.decode(found.ids) == reference.backend_tokenizer.decode(found.ids), texts
@@ -105,7 +107,8 @@ def compare_with_job(palisade, file, reference, folder):
     palisade.import_model(folder, "--name=tokens")
     results = palisade.ask("tokens", [task | {"text": text} for text in texts])
     for text, result in zip(texts, results, strict=True):
-        found, expected = result["response"], reference.encode(text)
+        found = result["response"]
+        expected = reference.encode(text)
         assert found["input"]["tokens"] == len(expected.ids), text
         assert len(found["entities"]) == expected.special_tokens_mask.count(0), text
         for entity in found["entities"]:
@@ -198,7 +201,8 @@ def test_tokenizers_with_byte_fallback(palisade, tmp_path, layout):
     file = tokenizers.Tokenizer(
         tokenizers.models.BPE(vocabulary, merges, unk_token="<unk>", byte_fallback=True)
     )
-    before, after = tokenizers.normalizers, tokenizers.decoders
+    before = tokenizers.normalizers
+    after = tokenizers.decoders
     if layout == "mistral":
         file.pre_tokenizer = tokenizers.pre_tokenizers.Metaspace("▁", "first", split=False)
     else:

@@ -30,7 +30,8 @@ class Amount(int):
         raise ValueError(f"{pal} is no number of PAL with six decimals at most, such as 1.5")
 
     def __repr__(self) -> str:
-        sign, (whole, rest) = "-" if self < 0 else "", divmod(abs(self), UPAL_PER_PAL)
+        sign = "-" if self < 0 else ""
+        (whole, rest) = divmod(abs(self), UPAL_PER_PAL)
         return f"{sign}{whole}.{rest:06}".rstrip("0").rstrip(".") + " PAL"
 
     __str__ = __repr__

@@ -32,7 +32,8 @@ def count(name: str, value: SupportsIndex) -> int:
 
 def upal(name: str, value: object) -> int:
     """Returns an amount of `Money`. A float is refused, or 1.0 would be a million times 1."""
-    amount, text = -1, str(value).strip().lower()
+    amount = -1
+    text = str(value).strip().lower()
     with suppress(ValueError):
         if isinstance(value, SupportsIndex) and not isinstance(value, bool):
             amount = operator.index(value)

@@ -110,11 +110,13 @@ class Group:
         return cls(terms.order(model, joined), rows, [None] * len(inputs))
 
     def begin(self, job: Job) -> None:
-        self.job, count = job, len(self.entries)
+        self.job = job
+        count = len(self.entries)
         self.entries = [JobPart(job, at) if self.order.is_list else job for at in range(count)]
 
     def fail(self, error: PalisadeError) -> None:
-        self.job, self.entries = None, [error] * len(self.entries)
+        self.job = None
+        self.entries = [error] * len(self.entries)
 
     def end(self, outcomes: list[Outcome]) -> None:
         first = outcomes[0]
@@ -133,7 +135,8 @@ class Group:
                 error.job = result.proof.job
                 raise error
         share, remainder = divmod(result.cost, len(self.rows))
-        results, start = [], 0
+        results = []
+        start = 0
         for at, rows in enumerate(self.rows):
             outputs = {name: array[start : start + rows] for name, array in result.outputs.items()}
             part = replace(result, outputs=outputs, cost=Amount(share + (at < remainder)))
@@ -148,7 +151,9 @@ class Batch:
     """The state of a `map`. Only the caller's thread starts jobs, so an interrupt stops that."""
 
     def __init__(self, jobs: Jobs, groups: Sequence[Group], deadline: Deadline) -> None:
-        self._jobs, self._groups, self._deadline = jobs, groups, deadline
+        self._jobs = jobs
+        self._groups = groups
+        self._deadline = deadline
         self._requests = [(group.order, group.rows) for group in groups]
         self._waiting: deque[Group] = deque()
         finished = jobs.take_map(self._requests)

@@ -160,7 +160,8 @@ class Client:
         **options: Any,
     ) -> Result:
         """Submits a job and waits for its verified result. See `submit` and `Job.result`."""
-        deadline, jobs = Deadline(timeout), self._jobs()
+        deadline = Deadline(timeout)
+        jobs = self._jobs()
         terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
         model = open_model(jobs.gateway, model, deadline)
         reference = reference_of(model, inputs, reference, "inputs")
@@ -209,7 +210,8 @@ class Client:
         Raises `QueueFullError`, `UnavailableError` or another `PalisadeError`. An equal call on
         this client then continues with the same job, and does not pay for a second one.
         """
-        deadline, jobs = Deadline(timeout), self._jobs()
+        deadline = Deadline(timeout)
+        jobs = self._jobs()
         terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
         model = open_model(jobs.gateway, model, deadline)
         reference = reference_of(model, inputs, reference, "inputs")
@@ -250,7 +252,8 @@ class Client:
         for. `MapError.results` then has the state of each input, also after a timeout, and so has
         the attribute `results` of a `KeyboardInterrupt`.
         """
-        deadline, jobs = Deadline(timeout), self._jobs()
+        deadline = Deadline(timeout)
+        jobs = self._jobs()
         terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
         if "reference" in options:
             raise PalisadeError("usage", "one reference cannot stand for several inputs", ONE_EACH)
@@ -288,7 +291,8 @@ class Client:
         `max_price` limits fee and deposit together. Its default is 16 times their sum in an empty
         registry, or the chain's `deposit_per_gib` if that is more.
         """
-        deadline, gateway = Deadline(timeout), self._jobs().gateway
+        deadline = Deadline(timeout)
+        gateway = self._jobs().gateway
         model = open_model(gateway, model, deadline)
         body = {
             "model": model._selector,
@@ -303,7 +307,8 @@ class Client:
         The deposit returns once no open job depends on it. This also withdraws the member's
         listings of the model, which only its account may do.
         """
-        deadline, gateway = Deadline(timeout), self._jobs().gateway
+        deadline = Deadline(timeout)
+        gateway = self._jobs().gateway
         model = open_model(gateway, model, deadline)
         if model.listing is not None:
             detail = f"only a node says that {model.listing} is the model {model.root}"
@@ -367,7 +372,8 @@ class Client:
         self.close()
 
     def _open(self, start: Callable[[], Gateway]) -> Client:
-        self._start, self._lock = start, threading.Lock()
+        self._start = start
+        self._lock = threading.Lock()
         self._current = Jobs(start())
         return self
 

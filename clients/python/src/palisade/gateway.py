@@ -53,10 +53,12 @@ class Response:
         return self.document
 
     def error(self) -> PalisadeError:
-        code, hint = self.document["code"], self.document["hint"] or ""
+        code = self.document["code"]
+        hint = self.document["hint"] or ""
         kind = PalisadeError
         if code == "job.queue_full":
-            kind, hint = QueueFullError, 'Try again later, or with priority_fee="auto".'
+            kind = QueueFullError
+            hint = 'Try again later, or with priority_fee="auto".'
         elif code == "records.retention":
             kind = RetentionError
         elif self.status == 502 or code == "checkpoint.needed":
@@ -105,7 +107,8 @@ class RunningGateway(Gateway):
 
     def __init__(self, url: str, token: str, ca: PathLike | None = None) -> None:
         super().__init__()
-        self._url, ca = urlsplit(http_address(url, "http://127.0.0.1:8650")), authority(ca)
+        self._url = urlsplit(http_address(url, "http://127.0.0.1:8650"))
+        ca = authority(ca)
         self._token = token.strip() if isinstance(token, str) else ""
         if not (self._token and self._token.isascii() and self._token.isprintable()):
             raise PalisadeError("usage", "that is no token", "`palisade gateway token` prints it.")

@@ -73,7 +73,8 @@ class Terms:
     ) -> Order:
         """`label` names the argument in an error."""
         if is_worded(model, inputs):
-            request, rest = self.request(model, inputs, label, reference), b""
+            request = self.request(model, inputs, label, reference)
+            rest = b""
         else:
             encoded = [tensors.encode(*each) for each in arrays_for(model, inputs, label).items()]
             described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
@@ -124,7 +125,8 @@ class Job:
 
         For a job of an interrupted `map`, it may be empty until the job has ended.
         """
-        self._gateway, self._order = gateway, order
+        self._gateway = gateway
+        self._order = order
         self._key = secrets.token_hex(16)
         self._lock = threading.Lock()
         self._submission: Future[None] | None = None
@@ -235,7 +237,8 @@ class JobPart(Job):
     """One of several requests of a job."""
 
     def __init__(self, whole: Job, position: int) -> None:
-        self._whole, self._position = whole, position
+        self._whole = whole
+        self._position = position
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._whole, name)

@@ -122,7 +122,8 @@ class Model:
             return printable(f"Model({self.name}: {self.task}, decides by {self.policy})")
         if self.task != "tensors":
             return printable(f"Model({self.name}: {self.task})")
-        inputs, outputs = ", ".join(map(str, self.inputs)), ", ".join(self.outputs)
+        inputs = ", ".join(map(str, self.inputs))
+        outputs = ", ".join(self.outputs)
         return printable(f"Model({self.name}: {inputs} -> {outputs})")
 
 
@@ -151,8 +152,11 @@ def open_model(gateway: Gateway, source: ModelSource, deadline: Deadline) -> Mod
         for it in found["inputs"]
     )
     source = place if isinstance(source, str | os.PathLike) else source
-    outputs, card = tuple(found["outputs"]), found["card"] or {}
-    name, root, listing = found["name"], found["root"], found["listing"]
+    outputs = tuple(found["outputs"])
+    card = found["card"] or {}
+    name = found["name"]
+    root = found["root"]
+    listing = found["listing"]
     return Model(name, root, inputs, outputs, card, source, gateway.id, listing)
 
 

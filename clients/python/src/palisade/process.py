@@ -108,7 +108,9 @@ def _read_document(stdout: IO[bytes]) -> Any:
 
 def _read_failure(child: subprocess.Popen[bytes], stderr: IO[bytes]) -> PalisadeError | None:
     """Logs the command's progress until it ends. A command that fails prints its error as JSON."""
-    text, error, warning = "", None, ""
+    text = ""
+    error = None
+    warning = ""
     with stderr:
         for line in stderr:
             text = line.decode(errors="replace").rstrip()

@@ -156,7 +156,8 @@ def _run(arguments: Sequence[str], folder: Path, deadline: Deadline) -> dict[str
         raise failure
     error = _PROOF_ERRORS[failure.code](failure.code, failure.detail, failure.hint)
     size = report.get("needed_size")
-    error.reason, error.needed_size = report.get("reason", ""), None if size is None else int(size)
+    error.reason = report.get("reason", "")
+    error.needed_size = None if size is None else int(size)
     raise error
 
 

@@ -48,10 +48,12 @@ def _text_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict
     for option, kind in _FORMATS.items():
         if option in request and "format" not in request:
             request["format"] = {kind: request.pop(option)}
-    tokens, side = model._card["tokens_max"], "right"
+    tokens = model._card["tokens_max"]
+    side = "right"
     if model.task == "generation":
         request.setdefault("max_tokens", min(_MAX_TOKENS, tokens // 2))
-        tokens, side = tokens - count("max_tokens", request["max_tokens"] or 1), "left"
+        tokens = tokens - count("max_tokens", request["max_tokens"] or 1)
+        side = "left"
     if isinstance(request.get("truncate"), bool):
         request["truncate"] = {"tokens": tokens, "side": side} if request["truncate"] else None
     return request

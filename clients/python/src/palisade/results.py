@@ -236,7 +236,8 @@ def read_outcomes(
     """
     if "answers" in response.document:
         return list(_read_list(response, submitted, references))
-    document, rest = response.document, response.binary
+    document = response.document
+    rest = response.binary
     receipt = document["receipt"]
     if receipt is None:
         raise response.error()
@@ -247,8 +248,10 @@ def read_outcomes(
     if "response_bytes" not in document:
         code = "request.failed" if receipt["has_responses"] else "job.failed"
         error = JobError(code, document["detail"], document["hint"] or "")
-        error.proof, error.cost = _read_proof(receipt, b"", reference), cost
-        error.model_fee, error.model_deposit = fee, deposit
+        error.proof = _read_proof(receipt, b"", reference)
+        error.cost = cost
+        error.model_fee = fee
+        error.model_deposit = deposit
         raise error
     size = document["response_bytes"]
     proof = _read_proof(receipt, bytes(rest[size:]), reference, document.get("index", 0))
@@ -270,8 +273,11 @@ def _read_list(
     response: Response, submitted: Mapping[str, Any], references: Sequence[str | None]
 ) -> Iterator[Outcome]:
     """The requests share the cost equally, and the first has the model's fee and deposit."""
-    document, rest, end = response.document, bytes(response.binary), 0
-    receipts, answers = document["receipts"], document["answers"]
+    document = response.document
+    rest = bytes(response.binary)
+    end = 0
+    receipts = document["receipts"]
+    answers = document["answers"]
     jobs = [vars(_read_proof(receipt, b"", None)) for receipt in receipts]
     share, remainder = divmod(document["cost"], len(answers))
     fee, deposit = _model_price(submitted, receipts)
@@ -280,11 +286,15 @@ def _read_list(
         middle = start + answer_bytes
         end = middle + beginning_bytes
         own = {"index": index, "reference": references[at], "_beginning": rest[middle:end]}
-        proof, cost = JobProof(**jobs[job] | own), Amount(share + (at < remainder))
+        proof = JobProof(**jobs[job] | own)
+        cost = Amount(share + (at < remainder))
         if detail := document["errors"].get(str(at)):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
-            error.job, error.proof, error.cost = proof.job, proof, cost
-            error.model_fee, error.model_deposit = fee, deposit
+            error.job = proof.job
+            error.proof = proof
+            error.cost = cost
+            error.model_fee = fee
+            error.model_deposit = deposit
             yield error
         else:
             yield Result(*_read_answer(rest[start:middle]), proof, cost, fee, deposit)

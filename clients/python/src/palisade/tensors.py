@@ -45,7 +45,8 @@ def encode(name: str, array: Array) -> tuple[dict[str, Any], bytes]:
 
 def decode(tensor: Mapping[str, Any], rest: memoryview) -> tuple[Array, memoryview]:
     """Returns a described tensor as a writable array, and the bytes after its elements."""
-    dtype, shape = DTYPES[tensor["dtype"]], tensor["shape"]
+    dtype = DTYPES[tensor["dtype"]]
+    shape = tensor["shape"]
     if dtype.kind != "O":
         end = math.prod(shape) * dtype.itemsize
         return np.frombuffer(rest[:end], dtype).reshape(shape).copy(), rest[end:]

@@ -29,7 +29,8 @@ import oracle
 sys.path.append(onnxruntime_genai.models.__path__[0])
 from onnxruntime_genai.models import builder
 
-HEAD_SIZE, WORDS = 32, 96
+HEAD_SIZE = 32
+WORDS = 96
 SIZES = {
     "vocab_size": WORDS,
     "hidden_size": 128,
@@ -63,7 +64,8 @@ MODELS = [
     ("granite", {"residual_multiplier": 0.5, "attention_multiplier": 0.1}, "int8", []),
     ("olmo", {}, "int4", []),
 ]
-PROMPT, FURTHER = [1, 17, 5, 60, 33, 8], [41, 3, 90]
+PROMPT = [1, 17, 5, 60, 33, 8]
+FURTHER = [41, 3, 90]
 # Of the largest logit. onnxruntime keeps f32 between some nodes of a model in f16.
 TOLERANCE = {"float32": 1e-4, "float16": 1e-2}
 
@@ -85,24 +87,30 @@ def built(folder, kind, settings, precision, options):
 
 def difference(model, process):
     """How the engine's logits differ from onnxruntime's; or nothing."""
-    session, ports = oracle.exact_session(model), {port.name: port.type.tensor_type for port in model.graph.input}
+    session = oracle.exact_session(model)
+    ports = {port.name: port.type.tensor_type for port in model.graph.input}
     slides = lambda node: any(it.name == "sliding_window_cache" and it.i for it in node.attribute)
-    caches, sliding = {}, {name for node in filter(slides, model.graph.node) for name in node.input}
+    caches = {}
+    sliding = {name for node in filter(slides, model.graph.node) for name in node.input}
     for name, port in ports.items():
         if name.startswith("past"):
             shape = 1, port.shape.dim[1].dim_value, SLIDING_ROWS * (name in sliding), HEAD_SIZE
             caches[name] = np.zeros(shape, onnx.helper.tensor_dtype_to_np_dtype(port.elem_type))
     # Each keeps its own caches. Only their effect is compared: onnxruntime leaves anything in unused rows.
-    ours, theirs, length = caches, caches, 0
+    ours = caches
+    theirs = caches
+    length = 0
     for tokens in [PROMPT, *([token] for token in FURTHER)]:
-        start, length = length, length + len(tokens)
+        start = length
+        length = length + len(tokens)
         rows = {"input_ids": tokens, "attention_mask": [1] * length, "position_ids": range(start, length)}
         inputs = {name: np.array([row], np.int64) for name, row in rows.items() if name in ports}
         answer = process.answer(model.SerializeToString(), inputs | ours)
         if answer.state != "answered":
             return f"{answer.state} {answer.reason}"
         outputs = dict(zip((port.name for port in model.graph.output), session.run(None, inputs | theirs), strict=True))
-        found, expected = answer.outputs["logits"], outputs["logits"]
+        found = answer.outputs["logits"]
+        expected = outputs["logits"]
         tolerance = TOLERANCE[expected.dtype.name] * np.abs(expected).max()
         if found.shape != expected.shape or not np.allclose(found, expected, 0, tolerance):
             return f"the logits differ after {length} tokens"
@@ -119,13 +127,16 @@ def main():
     warnings.simplefilter("ignore")
     logging.disable(logging.ERROR)
     transformers.logging.disable_progress_bar()
-    process, passed, failed = engine.Engine(given.program or engine.build("--release")), 0, 0
+    process = engine.Engine(given.program or engine.build("--release"))
+    passed = 0
+    failed = 0
     for kind, settings, precision, options in MODELS:
         if given.only in kind:
             with tempfile.TemporaryDirectory() as folder:
                 why = difference(built(pathlib.Path(folder), kind, settings, precision, options), process)
             print(kind, precision, *options, why or "as onnxruntime", flush=True)
-            passed, failed = passed + (not why), failed + bool(why)
+            passed = passed + (not why)
+            failed = failed + bool(why)
     process.close()
     print(f"{passed} passed, {failed} failed")
     return int(failed > 0)

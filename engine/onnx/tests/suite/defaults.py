@@ -115,7 +115,9 @@ class Example:
         names = ["" if value is None else f"x{at}" for at, value in enumerate(self.inputs)]
         node = helper.make_node(self.operator, names, self.outputs, domain=self.domain)
         node.attribute.extend(attributes)
-        nodes, given, outputs = [node], {}, list(filter(None, self.outputs))
+        nodes = [node]
+        given = {}
+        outputs = list(filter(None, self.outputs))
         for name, value in zip(names, self.inputs, strict=True):
             if isinstance(value, list):
                 parts = {f"{name}.{at}": array for at, array in enumerate(value)}
@@ -127,7 +129,8 @@ class Example:
         if self.operator in ("SequenceEmpty", "SplitToSequence"):
             nodes.append(helper.make_node("SequenceInsert", [*outputs, "last"], ["longer"]))
             nodes.append(helper.make_node("SequenceAt", ["longer", "zero"], ["first"]))
-            given, outputs = given | {"last": np.float32([1]), "zero": np.array(0)}, ["first"]
+            given = given | {"last": np.float32([1]), "zero": np.array(0)}
+            outputs = ["first"]
         model = engine.model_of(nodes, 21 if self.domain else opset, given, outputs)
         if self.domain:
             model.opset_import.append(helper.make_opsetid(self.domain, opset))
@@ -156,7 +159,9 @@ def borrowed_examples(types):
 
 def standard_examples():
     """Operators and old versions that the standard does not test."""
-    x, image, scales = fused.noise(3, 4), fused.noise(1, 2, 4, 4), np.float32([1, 1, 2, 2])
+    x = fused.noise(3, 4)
+    image = fused.noise(1, 2, 4, 4)
+    scales = np.float32([1, 1, 2, 2])
     yield example("ConcatFromSequence", [x, x], axis=0)
     yield example("SequenceEmpty")
     yield example("SplitToSequence", x)
@@ -180,8 +185,11 @@ def standard_examples():
 
 
 def ml_examples():
-    x, words, numbers = np.float32([[0, 1], [2, np.nan], [-1, 3]]), np.array(["a", "z"], object), np.array([1, 0])
-    weights, labels = [1.0, -2.0, 0.5, 3.0], [0, 1]
+    x = np.float32([[0, 1], [2, np.nan], [-1, 3]])
+    words = np.array(["a", "z"], object)
+    numbers = np.array([1, 0])
+    weights = [1.0, -2.0, 0.5, 3.0]
+    labels = [0, 1]
     for keys in (words, numbers):
         yield example("ai.onnx.ml.CategoryMapper", keys, cats_strings=["a"], cats_int64s=[1])
         yield example("ai.onnx.ml.LabelEncoder", keys, classes_strings=["a"])
@@ -206,7 +214,8 @@ def ml_examples():
 
 
 def microsoft_examples():
-    image, step = np.arange(32, dtype=np.uint8).reshape(1, 2, 4, 4), [np.array(0.1, "f"), np.array(9, "B")]
+    image = np.arange(32, dtype=np.uint8).reshape(1, 2, 4, 4)
+    step = [np.array(0.1, "f"), np.array(9, "B")]
     yield example("com.microsoft.CDist", fused.noise(3, 4), fused.noise(2, 4))
     yield example("com.microsoft.MurmurHash3", fused.ints(1, 2, 3))
     yield example("com.microsoft.QGemm", image[0, 0], *step, image[0, 1], *step, None, *step)
@@ -216,7 +225,8 @@ def microsoft_examples():
     settings = {"AveragePool": {"kernel_shape": [2, 2]}, "Softmax": {"opset": 13}}
     for name in ["AveragePool", "GlobalAveragePool", "LeakyRelu", "Softmax"]:
         yield example(f"com.microsoft.QLinear{name}", image, *step, *step, **settings.get(name, {}))
-    weights, steps = [image[:, 0].reshape(1, 2, 8)] * 2, [value[None] for value in step] * 2
+    weights = [image[:, 0].reshape(1, 2, 8)] * 2
+    steps = [value[None] for value in step] * 2
     inputs = [fused.noise(3, 1, 2), *weights, *[None] * 5, *steps]
     yield example("com.microsoft.DynamicQuantizeLSTM", *inputs, hidden_size=2)
 
@@ -224,7 +234,8 @@ def microsoft_examples():
 def defaults_of(schema):
     """For each attribute with a default, a function from an example to that value; `None` if it is unknown."""
     for name, attribute in schema.attributes.items():
-        declared, prose = schemas.default_of(attribute), PROSE.get(f"{schema.name}.{name}", PROSE.get(name))
+        declared = schemas.default_of(attribute)
+        prose = PROSE.get(f"{schema.name}.{name}", PROSE.get(name))
         if declared.type:
             yield name, lambda _, declared=declared: helper.get_attribute_value(declared)
         elif attribute.required or name in INEXPRESSIBLE:
@@ -260,7 +271,9 @@ def refuses_other_values(process):
 def main():
     program = engine.arguments(__doc__).parse_args().program or engine.build()
     warnings.simplefilter("ignore")
-    table, examples, versions = engine.table(program), collections.defaultdict(list), {}
+    table = engine.table(program)
+    examples = collections.defaultdict(list)
+    versions = {}
     borrowed = borrowed_examples(official.Scope(table).types)
     for case in [*borrowed, *standard_examples(), *ml_examples(), *microsoft_examples()]:
         examples[case.domain, case.operator].append(case)
@@ -268,7 +281,8 @@ def main():
         for opset in range(row.opsets[0], row.opsets[1] + 1):
             schema = schemas.schema_of(row, opset) or schemas.runtime_schema_of(row)
             versions.setdefault((row.domain, row.name, row.opsets, schema.since_version), (schema, opset))
-    process, counts = engine.Engine(program), collections.Counter()
+    process = engine.Engine(program)
+    counts = collections.Counter()
     for schema, opset in versions.values():
         for name, default in defaults_of(schema):
             why = failure(process, schema, opset, name, default, examples[schema.domain, schema.name])

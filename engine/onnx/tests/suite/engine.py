@@ -108,8 +108,10 @@ def pack(arrays):
     """Named arrays as `engine/onnx-fixtures/src/unpack.rs` reads them."""
     packed = [struct.pack("<I", len(arrays))]
     for name, array in arrays.items():
-        name, array = name.encode(), np.asarray(array)
-        text, code = array.dtype.kind in "OSU", type_of(array)
+        name = name.encode()
+        array = np.asarray(array)
+        text = array.dtype.kind in "OSU"
+        code = type_of(array)
         packed += [struct.pack("<I", len(name)), name]
         packed += [struct.pack(f"<II{array.ndim}Q", code, array.ndim, *array.shape)]
         packed += [text_of(item) for item in array.ravel()] if text else [array.tobytes()]
@@ -149,7 +151,8 @@ def unpack(packed):
 
     arrays = {}
     for _ in range(take("I")[0]):
-        name, (code, rank) = text(), take("II")
+        name = text()
+        (code, rank) = take("II")
         dims = take(f"{rank}Q")
         count = int(np.prod(dims, dtype=np.int64))
         if code == 8:

@@ -32,7 +32,9 @@ def ints(*values):
 
 def cases():
     """Names, operators, inputs by position (`None` is one that is left out), positions of outputs and attributes."""
-    x, skip, row = noise(2, 3, 8), noise(2, 3, 8), noise(8)
+    x = noise(2, 3, 8)
+    skip = noise(2, 3, 8)
+    row = noise(8)
     yield "gelu", "Gelu", [x], [0], {}
     yield "bias-gelu", "BiasGelu", [x, row], [0], {}
     yield "fast-gelu", "FastGelu", [x, row], [0], {}
@@ -43,7 +45,8 @@ def cases():
     yield from embeddings()
     yield "matmul-transposed", "FusedMatMul", [noise(2, 4, 3), noise(5, 4)], [0], {"transA": 1, "transB": 1, "alpha": 0.5}
     yield "gemm-tanh", "FusedGemm", [noise(3, 4), noise(5, 4), noise(5)], [0], {"transB": 1, "activation": "Tanh"}
-    image, kernel = noise(1, 2, 5, 5), noise(4, 2, 3, 3)
+    image = noise(1, 2, 5, 5)
+    kernel = noise(4, 2, 3, 3)
     settings = {"activation": "Clip", "activation_params": [0.0, 1.0]}
     yield "conv-clip", "FusedConv", [image, kernel, noise(4)], [0], settings
     yield "conv-add-relu", "FusedConv", [image, kernel, None, noise(1, 4, 3, 3)], [0], {"activation": "Relu"}
@@ -57,7 +60,9 @@ def cases():
 
 
 def embeddings():
-    words, segments, mask = ints([3, 1, 4], [1, 5, 0]), ints([0, 0, 1], [0, 1, 1]), ints([1, 1, 1], [1, 1, 0])
+    words = ints([3, 1, 4], [1, 5, 0])
+    segments = ints([0, 0, 1], [0, 1, 1])
+    mask = ints([1, 1, 1], [1, 1, 0])
     tables = [noise(6, 8), noise(4, 8), noise(2, 8), noise(8), noise(8)]
     inputs = [words, segments, *tables, mask]
     yield "embed-norm", "EmbedLayerNormalization", inputs, [0, 1], {}
@@ -66,8 +71,10 @@ def embeddings():
 
 
 def quantised_products():
-    weights, scales = RANDOM.integers(-9, 9, (4, 3), np.int8), np.array([0.1, 0.2, 0.3], np.float32)
-    quantised, zeros = RANDOM.integers(0, 99, (2, 4), np.uint8), [np.array(7, np.uint8), np.array([1, 0, 2], np.int8)]
+    weights = RANDOM.integers(-9, 9, (4, 3), np.int8)
+    scales = np.array([0.1, 0.2, 0.3], np.float32)
+    quantised = RANDOM.integers(0, 99, (2, 4), np.uint8)
+    zeros = [np.array(7, np.uint8), np.array([1, 0, 2], np.int8)]
     inputs = [quantised, weights, np.float32([0.5]), scales, *zeros, noise(3)]
     yield "matmul-bytes", "MatMulIntegerToFloat", inputs, [0], {}
     yield "matmul-dynamic", "DynamicQuantizeMatMul", [noise(2, 4), weights, scales, zeros[1], noise(3)], [0], {}
@@ -81,7 +88,8 @@ def quantised_products():
 
 
 def attention():
-    heads, x = {"num_heads": 2}, noise(2, 3, 8)
+    heads = {"num_heads": 2}
+    x = noise(2, 3, 8)
     packed = [x, noise(8, 24, scale=0.4), noise(24)]
     yield "attention", "Attention", packed, [0], heads
     yield "attention-causal", "Attention", packed, [0], heads | {"unidirectional": 1}
@@ -99,8 +107,10 @@ def attention():
 
 def grouped_attention():
     angles = np.outer(np.arange(12), 0.5 ** np.arange(8)).astype(np.float32)
-    angles, settings = [np.cos(angles), np.sin(angles)], {"num_heads": 4, "kv_num_heads": 2}
-    rotary, every = settings | {"do_rotary": 1}, [0, 1, 2]
+    angles = [np.cos(angles), np.sin(angles)]
+    settings = {"num_heads": 4, "kv_num_heads": 2}
+    rotary = settings | {"do_rotary": 1}
+    every = [0, 1, 2]
     first = [noise(2, 3, 128), None, None, noise(2, 2, 0, 16), noise(2, 2, 0, 16), ints(2, 2), ints(3)]
     yield "grouped-first", "GroupQueryAttention", [*first, *angles], every, rotary
     # The second text is shorter.
@@ -128,18 +138,22 @@ def grouped_attention():
 
 
 def quantised_tensors():
-    scales, zeros = np.float32([0.001, 0.002, 0.003]), np.array([40_000, 20_000, 9], np.uint16)
+    scales = np.float32([0.001, 0.002, 0.003])
+    zeros = np.array([40_000, 20_000, 9], np.uint16)
     yield "quantise-16-bits", "QuantizeLinear", [noise(2, 3), scales, zeros], [0], {"axis": 1}
     numbers = RANDOM.integers(0, 1 << 16, (2, 3), np.uint16)
     yield "dequantise-16-bits", "DequantizeLinear", [numbers, scales, zeros], [0], {"axis": 1}
     # Three blocks, the last of which is shorter.
-    table, rows = RANDOM.integers(0, 256, (5, 20), np.uint8), np.array([[1, 4, -1], [0, 0, 2]])
+    table = RANDOM.integers(0, 256, (5, 20), np.uint8)
+    rows = np.array([[1, 4, -1], [0, 0, 2]])
     inputs = [table, rows, noise(5, 3), RANDOM.integers(0, 256, (5, 2), np.uint8)]
     yield "rows-4-bits", "GatherBlockQuantized", inputs, [0], {"block_size": 16}
 
 
 def quantised_layers():
-    words, segments, mask = ints([3, 1, 4], [1, 5, 0]), ints([0, 0, 1], [0, 1, 1]), ints([1, 1, 1], [1, 1, 0])
+    words = ints([3, 1, 4], [1, 5, 0])
+    segments = ints([0, 0, 1], [0, 1, 1])
+    mask = ints([1, 1, 1], [1, 1, 0])
     tables = [RANDOM.integers(0, 256, dims, np.uint8) for dims in [(6, 8), (4, 8), (2, 8), (8,), (8,)]]
     steps = [np.array(step, np.float32) for step in (0.1, 0.2, 0.05, 0.01, 0.02)]
     zeros = [np.array(zero, np.uint8) for zero in (100, 120, 130, 3, 128)]
@@ -148,7 +162,8 @@ def quantised_layers():
     for at in (1, 4, 7, 10, 15):
         inputs[at] = None
     yield "embed-norm-bytes-words", "QEmbedLayerNormalization", inputs, [0, 1], {}
-    x, weights = RANDOM.integers(0, 256, (2, 3, 8), np.uint8), RANDOM.integers(-64, 64, (8, 24), np.int8)
+    x = RANDOM.integers(0, 256, (2, 3, 8), np.uint8)
+    weights = RANDOM.integers(-64, 64, (8, 24), np.int8)
     steps = [np.array(0.02, np.float32), np.linspace(0.001, 0.02, 24, dtype=np.float32)]
     inputs = [x, weights, noise(24), *steps, ints(3, 2), np.array(120, np.uint8), np.zeros(24, np.int8)]
     yield "attention-bytes", "QAttention", inputs, [0], {"num_heads": 2}
@@ -160,17 +175,23 @@ def quantised_layers():
 def recurrent_states():
     """What decoders that keep a state instead of a cache consist of, besides standard operators."""
     heads = {"q_num_heads": 4, "kv_num_heads": 2}
-    query, key, value = noise(2, 3, 16), noise(2, 3, 8, scale=0.5), noise(2, 3, 6)
-    state, decay, rate = noise(2, 2, 4, 3), -np.abs(noise(2, 3, 2)), np.abs(noise(2, 3, 2, scale=0.3))
+    query = noise(2, 3, 16)
+    key = noise(2, 3, 8, scale=0.5)
+    value = noise(2, 3, 6)
+    state = noise(2, 2, 4, 3)
+    decay = -np.abs(noise(2, 3, 2))
+    rate = np.abs(noise(2, 3, 2, scale=0.3))
     yield "linear-attention", "LinearAttention", [query, key, value, state, decay, rate], [0, 1], heads
-    decay, linear = -np.abs(noise(2, 3, 8)), heads | {"update_rule": "gated", "scale": 0.3}
+    decay = -np.abs(noise(2, 3, 8))
+    linear = heads | {"update_rule": "gated", "scale": 0.3}
     yield "linear-attention-rows", "LinearAttention", [query, key, value, None, decay], [0, 1], linear
     channels = [noise(2, 3, 4), noise(3, 1, 3), noise(3), noise(2, 3, 2)]
     yield "causal-conv", "CausalConvWithState", channels, [0, 1], {"activation": "silu", "ndim": 1}
 
 
 def narrow_products():
-    sizes, scales = {"K": 96, "N": 70, "block_size": 32}, noise(70, 3, scale=0.1)
+    sizes = {"K": 96, "N": 70, "block_size": 32}
+    scales = noise(70, 3, scale=0.1)
     two, four = (RANDOM.integers(0, 256, (70, 3, 4 * bits), np.uint8) for bits in (2, 4))
     zeros = RANDOM.integers(0, 256, (70, 1), np.uint8)
     yield "matmul-2-bits", "MatMulNBits", [noise(1, 96), two, scales], [0], sizes | {"bits": 2}

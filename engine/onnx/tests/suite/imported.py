@@ -9,7 +9,13 @@ import onnx
 
 import engine
 
-WORDS, WIDTH, MLP, HEAD_SIZE, QUERIES, KEYS, LAYERS = 70, 72, 100, 16, 96, 32, 2
+WORDS = 70
+WIDTH = 72
+MLP = 100
+HEAD_SIZE = 16
+QUERIES = 96
+KEYS = 32
+LAYERS = 2
 DECODER = {
     "vocab_size": WORDS,
     "hidden_size": WIDTH,
@@ -45,14 +51,19 @@ VARIANTS = [
 def encoder(family):
     """The configuration of a checkpoint, and the name and shape of each tensor."""
     _, architecture, head = ENCODERS[family]
-    config, stack, attention = BERT, "encoder", ["self.query", "self.key", "self.value", "output.dense"]
+    config = BERT
+    stack = "encoder"
+    attention = ["self.query", "self.key", "self.value", "output.dense"]
     rest = ["attention.output.LayerNorm", "intermediate.dense", "output.dense", "output.LayerNorm"]
     tables = {"embeddings.word_embeddings": [WORDS, WIDTH], "embeddings.position_embeddings": [POSITIONS, WIDTH]}
     if family == "distilbert":
-        config, stack, attention = DISTILBERT, "transformer", ["q_lin", "k_lin", "v_lin", "out_lin"]
+        config = DISTILBERT
+        stack = "transformer"
+        attention = ["q_lin", "k_lin", "v_lin", "out_lin"]
         rest = ["sa_layer_norm", "ffn.lin1", "ffn.lin2", "output_layer_norm"]
     elif family == "mpnet":
-        attention, rest[0] = [f"attn.{name}" for name in "qkvo"], "attention.LayerNorm"
+        attention = [f"attn.{name}" for name in "qkvo"]
+        rest[0] = "attention.LayerNorm"
         tables["encoder.relative_attention_bias"] = [32, BERT["num_attention_heads"]]
     else:
         tables["embeddings.token_type_embeddings"] = [2, WIDTH]
@@ -85,9 +96,11 @@ def decoder(family):
 
 def save(folder, family, numbers):
     config, shapes = (encoder if family in ENCODERS else decoder)(family)
-    entries, data = {}, b""
+    entries = {}
+    data = b""
     for name, shape in shapes.items():
-        start, data = len(data), data + (numbers.standard_normal(shape, np.float32) / 3).tobytes()
+        start = len(data)
+        data = data + (numbers.standard_normal(shape, np.float32) / 3).tobytes()
         entries[name] = {"dtype": "F32", "shape": shape, "data_offsets": [start, len(data)]}
     header = json.dumps(entries).encode()
     (folder / "model.safetensors").write_bytes(len(header).to_bytes(8, "little") + header + data)
@@ -110,7 +123,8 @@ def cases(palisade):
             flags = "--task", task, "--precision", precision
             model = engine.import_model(palisade, pathlib.Path(store), source, *flags).read_bytes()
         ports = onnx.load_from_string(model).graph.input
-        name, given = f"{family}_{task}_{precision}", {port.name: inputs[port.name] for port in ports}
+        name = f"{family}_{task}_{precision}"
+        given = {port.name: inputs[port.name] for port in ports}
         yield name, model, given
         if task == "generation":
             # A single token takes other kernels.

@@ -84,8 +84,10 @@ def without_sequences(test):
     if not any(is_sequence(port) for port in [*graph.input, *graph.output]):
         return test
     ((given, expected),) = test.data_sets
-    nodes, constants = list(graph.node), list(graph.initializer)
-    inputs, outputs = [], []
+    nodes = list(graph.node)
+    constants = list(graph.initializer)
+    inputs = []
+    outputs = []
     for port, value in zip(graph.input, given, strict=True):
         parts = parts_of(port, value)
         inputs += parts
@@ -104,7 +106,8 @@ def without_sequences(test):
             for at, (part, _) in enumerate(parts):
                 constants.append(onnx.numpy_helper.from_array(np.array(at), f"{part.name}.position"))
                 nodes.append(helper.make_node("SequenceAt", [port.name, constants[-1].name], [part.name]))
-    (inputs, given), (outputs, expected) = zip(*inputs, strict=True), zip(*outputs, strict=True)
+    (inputs, given) = zip(*inputs, strict=True)
+    (outputs, expected) = zip(*outputs, strict=True)
     model = onnx.ModelProto()
     model.CopyFrom(test.model)
     model.graph.CopyFrom(helper.make_graph(nodes, graph.name, inputs, outputs, constants))
@@ -252,8 +255,11 @@ def main():
     options = parser.parse_args()
     program = options.program or engine.build()
     warnings.simplefilter("ignore")
-    scope, process = Scope(engine.table(program)), engine.Engine(program)
-    outcomes, skipped, older = {}, collections.Counter(), []
+    scope = Scope(engine.table(program))
+    process = engine.Engine(program)
+    outcomes = {}
+    skipped = collections.Counter()
+    older = []
     for test in map(without_sequences, load_model_tests(kind="node")):
         if options.only not in test.name:
             continue

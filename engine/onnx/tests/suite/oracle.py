@@ -89,7 +89,8 @@ def reference(node, opset, arrays):
 
 def over_all_axes_behind(node, arrays):
     """Softmax up to set 12: over an axis and all behind it. The reference has only that over a single axis."""
-    [array], settings = arrays, {attribute.name: attribute.i for attribute in node.attribute}
+    [array] = arrays
+    settings = {attribute.name: attribute.i for attribute in node.attribute}
     lines = array.reshape(int(np.prod(array.shape[: settings.get("axis", 1)])), -1)
     alone = helper.make_node(node.op_type, node.input, node.output, axis=1)
     return [output.reshape(array.shape) for output in reference(alone, 13, [lines])]
@@ -129,7 +130,8 @@ def close(found, expected):
         return False
     if found.dtype.kind in "OSUbiu" or not found.size:
         return np.array_equal(found, expected)
-    found, expected = found.astype(np.float64), expected.astype(np.float64)
+    found = found.astype(np.float64)
+    expected = expected.astype(np.float64)
     finite = np.abs(expected[np.isfinite(expected)])
     return np.allclose(found, expected, rtol=2e-5, atol=2e-5 * finite.max(initial=1.0), equal_nan=True)
 

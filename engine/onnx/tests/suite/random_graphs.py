@@ -61,7 +61,8 @@ def whole(sketch, names):
 
 def as_function(sketch, names):
     """The graph as a function that one node calls."""
-    opsets, given = [helper.make_opsetid("", sketch.opset)], [*sketch.inputs, *sketch.constants]
+    opsets = [helper.make_opsetid("", sketch.opset)]
+    given = [*sketch.inputs, *sketch.constants]
     call = helper.make_node("Whole", given, names, domain="own")
     outputs = {name: sketch.values[name] for name in names}
     model = engine.model_of([call], sketch.opset, sketch.inputs, outputs, sketch.constants)
@@ -89,7 +90,9 @@ class Checker:
     """An engine and its judges, in a process of their own."""
 
     def __init__(self, program, keep):
-        self.engine, self.judge, self.keep = engine.Engine(program), oracle.Onnxruntime(), keep
+        self.engine = engine.Engine(program)
+        self.judge = oracle.Onnxruntime()
+        self.keep = keep
         self.operators = {row.name for row in engine.table(program)}
         self.forms = [as_function, *([within_if] if "If" in self.operators else [])]
 
@@ -133,7 +136,8 @@ class Checker:
         try:
             expected = oracle.reference(node, opset, arrays)
         except Exception as failed:
-            expected, why = None, f"the reference implementation fails: {failed}"[:200]
+            expected = None
+            why = f"the reference implementation fails: {failed}"[:200]
         else:
             if agrees(expected):
                 return [("onnxruntime alone", node.op_type)]
@@ -179,7 +183,8 @@ def main():
         pathlib.Path(options.keep).mkdir(parents=True, exist_ok=True)
     last = options.first + options.graphs
     chunks = [range(first, min(first + CHUNK, last)) for first in range(options.first, last, CHUNK)]
-    explained, failed = collections.Counter(), 0
+    explained = collections.Counter()
+    failed = 0
     with concurrent.futures.ProcessPoolExecutor(options.jobs) as pool:
         for rows in pool.map(functools.partial(check, program, options.keep), chunks):
             for seed, found in rows:

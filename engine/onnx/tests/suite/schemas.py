@@ -114,7 +114,8 @@ def main():
     program = engine.arguments(__doc__).parse_args().program or engine.build()
     table = engine.table(program)
     known = set().union(*(row.types for row in table))
-    found, covered = collections.defaultdict(list), collections.Counter()
+    found = collections.defaultdict(list)
+    covered = collections.Counter()
     for row in table:
         for opset in range(row.opsets[0], row.opsets[1] + 1):
             covered[row.domain, row.name, opset] += 1

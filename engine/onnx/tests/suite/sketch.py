@@ -20,11 +20,16 @@ class Sketch:
     """A graph of the given operators; `oracle` computes its values."""
 
     def __init__(self, seed, oracle, operators):
-        self.random, self.numbers = random.Random(seed), np.random.default_rng(seed)
-        self.oracle, self.operators = oracle, operators
+        self.random = random.Random(seed)
+        self.numbers = np.random.default_rng(seed)
+        self.oracle = oracle
+        self.operators = operators
         self.opset = self.random.choice([7, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23])
         self.float = np.dtype(self.random.choice(["float32"] * 12 + ["float64", "float16"]))
-        self.nodes, self.values, self.constants, self.inputs = [], {}, {}, {}
+        self.nodes = []
+        self.values = {}
+        self.constants = {}
+        self.inputs = {}
         self.focus = None
 
     def input(self, array):

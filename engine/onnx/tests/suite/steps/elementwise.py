@@ -16,7 +16,8 @@ SHAPED = {"LeakyRelu": 2.0, "Elu": 2.0, "Celu": 2.0, "ThresholdedRelu": 2.0, "Se
 
 @step(5)
 def unary(s):
-    x, operator = s.pick(), s.random.choice([*PLAIN, *POSITIVE, *SHAPED])
+    x = s.pick()
+    operator = s.random.choice([*PLAIN, *POSITIVE, *SHAPED])
     if operator in POSITIVE:
         x = s.add("Add", [s.add("Abs", [x]), s.number(0.5)])
     shaped = operator in SHAPED and s.random.random() < 0.7
@@ -25,7 +26,8 @@ def unary(s):
 
 @step(6)
 def binary(s):
-    x, operator = s.pick(), s.random.choice(["Add", "Sub", "Mul", "Div", "Max", "Min", "PRelu"])
+    x = s.pick()
+    operator = s.random.choice(["Add", "Sub", "Mul", "Div", "Max", "Min", "PRelu"])
     y = s.noise(*repeated(s, s.shape(x)), above=1.0 if operator == "Div" else None)
     if operator not in ("Div", "PRelu"):
         y = s.pick() if s.random.random() < 0.5 else y
@@ -50,7 +52,8 @@ def several(s):
 
 @step(1)
 def clip(s):
-    x, (low, high) = s.pick(), s.random.choice([(0, 6), (-1, 1), (None, 0.5), (0, None)])
+    x = s.pick()
+    (low, high) = s.random.choice([(0, 6), (-1, 1), (None, 0.5), (0, None)])
     if s.opset < 11:
         s.add("Clip", [x], min=float(low or 0), max=float(high or 9))
     else:

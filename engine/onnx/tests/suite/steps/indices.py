@@ -8,7 +8,8 @@ from steps.step import some_axis, step
 @step(3)
 def gather(s):
     x = s.pick(lambda array: array.ndim)
-    dims, operator = s.shape(x), s.random.choice(["Gather", "Gather", "GatherElements", "GatherND"])
+    dims = s.shape(x)
+    operator = s.random.choice(["Gather", "Gather", "GatherElements", "GatherND"])
     axis = some_axis(s, len(dims))
     if operator == "GatherND":
         indices = np.stack(
@@ -45,7 +46,8 @@ def top(s):
 @step(1)
 def best(s):
     x = s.pick(lambda array: array.ndim)
-    axis, keep = some_axis(s, len(s.shape(x))), s.random.randint(0, 1)
+    axis = some_axis(s, len(s.shape(x)))
+    keep = s.random.randint(0, 1)
     s.add(s.random.choice(["ArgMax", "ArgMin"]), [x], axis=axis, keepdims=keep)
     if s.random.random() < 0.5:
         s.add("OneHot", [s.focus, s.ints(5), s.constant(np.array([0, 1], s.float))], axis=-1)

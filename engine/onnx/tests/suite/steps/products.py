@@ -6,7 +6,8 @@ from steps.step import repeated, step
 @step(4)
 def matmul(s):
     x = s.pick(lambda array: array.ndim)
-    dims, width = s.shape(x), s.random.randint(1, 20)
+    dims = s.shape(x)
+    width = s.random.randint(1, 20)
     kind = s.random.random() if len(dims) > 1 else 0
     if kind < 0.5:
         s.add("MatMul", [x, s.noise(dims[-1], width, scale=0.3)])
@@ -23,7 +24,8 @@ def matmul(s):
 @step(2)
 def gemm(s):
     x = s.pick(lambda array: array.ndim == 2)
-    left, right = s.random.randint(0, 1), s.random.randint(0, 1)
+    left = s.random.randint(0, 1)
+    right = s.random.randint(0, 1)
     rows, inner = s.shape(x)[::-1] if left else s.shape(x)
     width = s.random.randint(1, 20)
     weight = s.noise(*((width, inner) if right else (inner, width)), scale=0.3)
@@ -53,8 +55,10 @@ def einsum(s):
 def recurrent(s):
     x = s.pick(lambda array: array.ndim == 3)
     operator, gates = s.random.choice([("LSTM", 4), ("GRU", 3), ("RNN", 1)])
-    way, hidden = s.random.choice(["forward", "reverse", "bidirectional"]), s.random.randint(1, 5)
-    ways, (_, batch, width) = 1 + (way == "bidirectional"), s.shape(x)
+    way = s.random.choice(["forward", "reverse", "bidirectional"])
+    hidden = s.random.randint(1, 5)
+    ways = 1 + (way == "bidirectional")
+    (_, batch, width) = s.shape(x)
     inputs = [
         x,
         s.noise(ways, gates * hidden, width, scale=0.4),

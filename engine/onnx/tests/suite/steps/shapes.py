@@ -16,7 +16,8 @@ def transpose(s):
 @step(4)
 def reshape(s):
     x = s.pick()
-    left, dims = s.values[x].size, []
+    left = s.values[x].size
+    dims = []
     while left > 1 and len(dims) < 4:
         dims.append(s.random.choice([dim for dim in range(1, left + 1) if left % dim == 0]))
         left //= dims[-1]
@@ -59,7 +60,8 @@ def squeeze(s):
 @step(5)
 def slices(s):
     x = s.pick(lambda array: array.ndim)
-    dims, rows = s.shape(x), []
+    dims = s.shape(x)
+    rows = []
     for axis in s.random.sample(range(len(dims)), s.random.randint(1, min(2, len(dims)))):
         first, last = sorted(s.random.choices(range(dims[axis] + 1), k=2))
         first, last = (first, last) if first < last else (0, dims[axis])
@@ -75,7 +77,8 @@ def slices(s):
 @step(4)
 def concat(s):
     x = s.pick(lambda array: array.ndim)
-    axis, dims = some_axis(s, len(s.shape(x))), s.shape(x)
+    axis = some_axis(s, len(s.shape(x)))
+    dims = s.shape(x)
 
     def joins(array):
         rest = [dim for at, dim in enumerate(array.shape) if at != axis % len(dims)]
@@ -109,7 +112,8 @@ def split(s):
 
 @step(3)
 def pad(s):
-    x, mode = s.pick(), s.random.choice(["constant", "constant", "reflect", "edge"])
+    x = s.pick()
+    mode = s.random.choice(["constant", "constant", "reflect", "edge"])
     most = [min(2, dim - 1) if mode == "reflect" else 2 for dim in s.shape(x)] * 2
     pads = [s.random.randint(0, width) if s.random.random() < 0.6 else 0 for width in most]
     if s.opset < 11:

@@ -2,7 +2,8 @@
 
 from sketch import Unfit
 
-STEPS, WEIGHTS = [], []
+STEPS = []
+WEIGHTS = []
 
 
 def step(weight):

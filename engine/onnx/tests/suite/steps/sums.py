@@ -22,7 +22,8 @@ def softmax(s):
 @step(2)
 def normalize(s):
     x = s.pick(lambda array: array.ndim)
-    dims, axis = s.shape(x), some_axis(s, len(s.shape(x)))
+    dims = s.shape(x)
+    axis = some_axis(s, len(s.shape(x)))
     rest = dims[axis:]
     kind = s.random.choice(["layer", "instance", "batch", "local", "lp"])
     if kind == "layer":

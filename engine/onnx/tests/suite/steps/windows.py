@@ -39,7 +39,8 @@ def conv(s):
 def conv_transpose(s):
     x = s.pick(lambda array: 3 <= array.ndim <= 4)
     _, channels, *dims = s.shape(x)
-    kernel, strides = [s.random.randint(1, 3) for _ in dims], [s.random.randint(1, 3) for _ in dims]
+    kernel = [s.random.randint(1, 3) for _ in dims]
+    strides = [s.random.randint(1, 3) for _ in dims]
     attributes = {
         "strides": strides,
         "group": groups(s, channels),
@@ -70,7 +71,8 @@ def pool(s):
 
 @step(2)
 def resize(s):
-    x, mode = s.pick(lambda array: array.ndim == 4), s.random.choice(["nearest", "linear", "cubic"])
+    x = s.pick(lambda array: array.ndim == 4)
+    mode = s.random.choice(["nearest", "linear", "cubic"])
     way = s.random.choice(["half_pixel", "asymmetric", "align_corners", "pytorch_half_pixel"])
     attributes = {"mode": mode, "coordinate_transformation_mode": way}
     if mode == "nearest":
