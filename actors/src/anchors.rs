@@ -16,13 +16,13 @@ use palisade_metrics::{IntGauge, Registry};
 use palisade_net::NetHandle;
 use palisade_protocol::audit::{Anchor, AnchorUpdate};
 use palisade_protocol::digest::{ChainId, Digest};
-use palisade_storage::audit::read::{Reading, prove_prefix};
+use palisade_storage::audit::read::{ReadExtent, prove_prefix};
 use palisade_storage::handle::StorageHandle;
 use tokio::sync::watch;
 
 use crate::audit::AuditTrail;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 /// Shortest time between two comparisons. Each reads up to a segment of the log.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -58,12 +58,13 @@ impl Comparisons {
         &mut self,
         anchored: Option<Anchor>,
         newest: Anchor,
-        prove: impl FnOnce(Anchor, Reading) -> io::Result<Option<Vec<Digest>>>,
+        prove: impl FnOnce(Anchor, ReadExtent) -> io::Result<Option<Vec<Digest>>>,
     ) -> io::Result<Option<AnchorUpdate>> {
         let mut proof = None;
         if let Some(older) = anchored.filter(|older| self.lost != Some(*older)) {
             let is_own = self.offered.contains(&older);
-            let reading = if is_own || self.has_matched { Reading::Tail } else { Reading::Whole };
+            let reading =
+                if is_own || self.has_matched { ReadExtent::Tail } else { ReadExtent::Whole };
             proof = prove(older, reading)?;
             if is_own && proof.is_none() {
                 // Each further anchor would be a gap too. The old one stays, and shows the change.
@@ -90,7 +91,7 @@ pub(crate) struct Anchoring {
     pub(crate) chain: ChainId,
     /// Directory of the audit log.
     pub(crate) dir: PathBuf,
-    pub(crate) keys: ValidatorKeys,
+    pub(crate) keys: SharedKeyring,
     pub(crate) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     pub(crate) storage: StorageHandle,
     pub(crate) audit: AuditTrail,
@@ -187,7 +188,7 @@ mod tests {
     fn compare(
         comparisons: &mut Comparisons,
         (anchored, newest): (u8, u8),
-        expected: Option<Reading>,
+        expected: Option<ReadExtent>,
         found: Option<[Digest; 1]>,
     ) -> io::Result<Vec<Digest>> {
         let prove = |_, reading| {
@@ -202,18 +203,18 @@ mod tests {
     #[test]
     fn a_gap_is_offered_until_the_chain_has_it_and_only_once() {
         let it = &mut Comparisons::default();
-        assert!(compare(it, (11, 3), Some(Reading::Whole), None).unwrap().is_empty());
+        assert!(compare(it, (11, 3), Some(ReadExtent::Whole), None).unwrap().is_empty());
         assert!(compare(it, (11, 12), None, Some(PROOF)).unwrap().is_empty());
         assert_eq!(it.lost, Some(anchor(11)));
-        assert_eq!(compare(it, (3, 12), Some(Reading::Tail), Some(PROOF)).unwrap(), PROOF);
+        assert_eq!(compare(it, (3, 12), Some(ReadExtent::Tail), Some(PROOF)).unwrap(), PROOF);
         assert_eq!(it.lost, None);
     }
 
     #[test]
     fn a_node_that_catches_up_compares_each_anchor() {
         let it = &mut Comparisons::default();
-        assert_eq!(compare(it, (2, 5), Some(Reading::Whole), Some(PROOF)).unwrap(), PROOF);
-        assert!(compare(it, (11, 5), Some(Reading::Tail), None).unwrap().is_empty());
+        assert_eq!(compare(it, (2, 5), Some(ReadExtent::Whole), Some(PROOF)).unwrap(), PROOF);
+        assert!(compare(it, (11, 5), Some(ReadExtent::Tail), None).unwrap().is_empty());
         assert_eq!(it.lost, Some(anchor(11)));
     }
 
@@ -222,8 +223,8 @@ mod tests {
         let it = &mut Comparisons::default();
         let unreadable = |_, _| Err(io::Error::other("too many open files"));
         assert!(it.compare(Some(anchor(2)), anchor(5), unreadable).is_err());
-        assert_eq!(compare(it, (2, 5), Some(Reading::Whole), Some(PROOF)).unwrap(), PROOF);
-        assert!(compare(it, (5, 6), Some(Reading::Tail), None).is_err());
+        assert_eq!(compare(it, (2, 5), Some(ReadExtent::Whole), Some(PROOF)).unwrap(), PROOF);
+        assert!(compare(it, (5, 6), Some(ReadExtent::Tail), None).is_err());
         assert_eq!(it.lost, None);
     }
 }

@@ -23,7 +23,7 @@ use palisade_protocol::digest::{Digest, JobId};
 use palisade_storage::blobs::BlobClass;
 
 pub use access::may_read_models;
-pub use inputs::{InputError, Inputs};
+pub use inputs::{SharedInputs, SmallInputError};
 
 /// The transfer of an input is too slow only below the expected rate divided by this.
 pub(crate) const SLOW_DIVISOR: u32 = 8;

@@ -16,7 +16,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use palisade_executor::SeatResult;
-use palisade_net::{ConsensusEvent, DecidedBlock};
+use palisade_net::{ConsensusEvent, EncodedDecision};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{BlockId, ChainId, Digest, JobId, ValidatorId};
 use palisade_protocol::keys::{PublicKey, SecretKey};
@@ -27,7 +27,7 @@ use palisade_protocol::vote::{Proposal, RelayedCertificate, Vote};
 
 /// A consensus message for the network. Honest nodes use this type as well.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outgoing {
+pub enum OutgoingConsensus {
     Vote(Signed<Vote>),
     Proposal {
         proposal: Signed<Proposal>,
@@ -84,7 +84,7 @@ impl fmt::Debug for ByzantineContext {
 pub trait ByzantineSender: Send + Sync {
     /// Publishes up to 64 transactions of wallets in one message to all peers.
     fn publish_txs(&self, txs: &[Signed<Tx>]);
-    fn publish(&self, message: Outgoing);
+    fn publish(&self, message: OutgoingConsensus);
 }
 
 /// The chain after a commit, for profiles that act at certain heights.
@@ -104,7 +104,11 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
     fn name(&self) -> &'static str;
 
     /// Replaces an outgoing consensus message by any number of messages.
-    fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        context: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
         let _ = context;
         vec![message]
     }
@@ -154,7 +158,7 @@ pub trait ByzantineProfile: Send + Sync + fmt::Debug {
     }
 
     /// Replaces the decided blocks that answer a peer's request. Runs on a thread that may block.
-    fn decided_blocks(&self, blocks: Vec<DecidedBlock>) -> Vec<DecidedBlock> {
+    fn decided_blocks(&self, blocks: Vec<EncodedDecision>) -> Vec<EncodedDecision> {
         blocks
     }
 

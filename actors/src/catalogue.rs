@@ -8,7 +8,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use palisade_consensus::{Load, TimerId, WalSeq};
+use palisade_consensus::{ChainLoad, TimerId, WalSeq};
 use palisade_executor::{ModelKey, RunEnd, RunOrder, SeatResult};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::deposit::FileClaim;
@@ -87,7 +87,7 @@ messages! {
         Vital PendingTxs { height: Height, round: Round, txs: Vec<Arc<Verified<Tx>>> },
         /// Whether the chain has work to do, which decides how long the next block interval is.
         /// mempool -> consensus; Vital
-        Vital Load(Load),
+        Vital Load(ChainLoad),
         /// If it is dropped, the machine asks again.
         /// signer -> consensus; Shed
         Shed Signed(Box<Signed<Signable>>),

@@ -10,11 +10,11 @@ use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
 
-use self::workflow::{Committed, Escrow, Intent};
+use self::workflow::{Escrow, EscrowCommit, Intent};
 use crate::catalogue::{DomainEvents, EscrowMessage};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 #[derive(Debug)]
 pub(crate) struct EscrowActor {
@@ -26,7 +26,7 @@ impl EscrowActor {
     fn committed(&mut self, committed: DomainEvents) {
         self.workflow.set_own(self.effects.own(&committed.snapshot));
         self.effects.measure(&committed);
-        let input = Committed { height: committed.height, events: committed.events };
+        let input = EscrowCommit { height: committed.height, events: committed.events };
         for intent in self.workflow.step(&input) {
             self.effects.perform(intent);
         }
@@ -75,7 +75,7 @@ impl EscrowMetrics {
 
 #[derive(Debug)]
 pub(crate) struct EscrowEffects {
-    pub(crate) keys: ValidatorKeys,
+    pub(crate) keys: SharedKeyring,
     pub(crate) metrics: EscrowMetrics,
 }
 

@@ -33,18 +33,18 @@ pub(crate) const EVENTS_MAX: usize = 48 << 10;
 /// the buffer.
 #[derive(Clone, Debug)]
 pub struct EventFeed {
-    ring: Arc<RwLock<Ring>>,
+    ring: Arc<RwLock<EventRing>>,
     newest: watch::Sender<Height>,
 }
 
 #[derive(Debug, Default)]
-struct Ring {
+struct EventRing {
     entries: VecDeque<HeightEvents>,
     /// Number of events in all entries.
     events: usize,
 }
 
-impl Ring {
+impl EventRing {
     fn push(&mut self, entry: HeightEvents) {
         self.events += entry.events.len();
         self.entries.push_back(entry);
@@ -64,7 +64,7 @@ impl EventFeed {
     /// Creates a feed with events from storage, oldest first.
     #[must_use]
     pub fn new(history: Vec<HeightEvents>, newest: Height) -> Self {
-        let mut ring = Ring::default();
+        let mut ring = EventRing::default();
         history.into_iter().for_each(|entry| ring.push(entry));
         Self { ring: Arc::new(RwLock::new(ring)), newest: watch::Sender::new(newest) }
     }

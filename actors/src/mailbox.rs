@@ -116,27 +116,27 @@ impl MailboxState {
     }
 }
 
-enum Content<M> {
+enum MailContent<M> {
     Message(M),
-    /// A barrier that [`Shell`] answers without calling the actor, after all earlier messages.
+    /// A barrier that [`ActorShell`] answers without calling the actor, after all earlier messages.
     Flush(oneshot::Sender<()>),
 }
 
 /// A message in a mailbox. Stops the node if a vital message is dropped without being opened.
-struct Envelope<M: ActorMessage> {
-    content: Option<Content<M>>,
+struct MailEnvelope<M: ActorMessage> {
+    content: Option<MailContent<M>>,
     state: Arc<MailboxState>,
     /// Held until the envelope is opened.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl<M: ActorMessage> Message for Envelope<M> {
+impl<M: ActorMessage> Message for MailEnvelope<M> {
     type Result = ();
 }
 
-impl<M: ActorMessage> Envelope<M> {
+impl<M: ActorMessage> MailEnvelope<M> {
     fn new(
-        content: Content<M>,
+        content: MailContent<M>,
         state: &Arc<MailboxState>,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Self {
@@ -145,10 +145,10 @@ impl<M: ActorMessage> Envelope<M> {
     }
 }
 
-impl<M: ActorMessage> Drop for Envelope<M> {
+impl<M: ActorMessage> Drop for MailEnvelope<M> {
     fn drop(&mut self) {
         self.state.depth.dec();
-        if let Some(Content::Message(message)) = &self.content
+        if let Some(MailContent::Message(message)) = &self.content
             && message.class() == MessageClass::Vital
         {
             self.state.fatal("lost", message.name());
@@ -157,13 +157,13 @@ impl<M: ActorMessage> Drop for Envelope<M> {
 }
 
 /// The actix actor around a [`Receive`] implementation.
-struct Shell<A> {
+struct ActorShell<A> {
     actor: A,
     state: Arc<MailboxState>,
     inbound: Vec<Box<dyn InboundQueue<A>>>,
 }
 
-impl<A: Receive> Actor for Shell<A> {
+impl<A: Receive> Actor for ActorShell<A> {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Self::Context) {
@@ -174,10 +174,10 @@ impl<A: Receive> Actor for Shell<A> {
     }
 }
 
-impl<A: Receive> Handler<Envelope<A::Message>> for Shell<A> {
+impl<A: Receive> Handler<MailEnvelope<A::Message>> for ActorShell<A> {
     type Result = ();
 
-    fn handle(&mut self, mut envelope: Envelope<A::Message>, _: &mut Self::Context) {
+    fn handle(&mut self, mut envelope: MailEnvelope<A::Message>, _: &mut Self::Context) {
         let Some(content) = envelope.content.take() else {
             return;
         };
@@ -186,13 +186,13 @@ impl<A: Receive> Handler<Envelope<A::Message>> for Shell<A> {
             return;
         }
         match content {
-            Content::Message(message) => {
+            MailContent::Message(message) => {
                 let timer = self.state.handle_seconds.start_timer();
                 self.actor.receive(message);
                 timer.observe_duration();
                 self.read_inbound(None);
             }
-            Content::Flush(reply) => {
+            MailContent::Flush(reply) => {
                 // Sending fails only if the requester has timed out.
                 let _gone = reply.send(());
             }
@@ -200,7 +200,7 @@ impl<A: Receive> Handler<Envelope<A::Message>> for Shell<A> {
     }
 }
 
-impl<A> Drop for Shell<A> {
+impl<A> Drop for ActorShell<A> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.state.fatal("panicked", "while handling a message");
@@ -210,15 +210,15 @@ impl<A> Drop for Shell<A> {
 
 trait EnvelopeSender<M: ActorMessage>: Send + Sync {
     /// Sends the envelope, or drops it if the receiver is closed.
-    fn push(&self, envelope: Envelope<M>);
+    fn push(&self, envelope: MailEnvelope<M>);
 }
 
-impl<A: Receive> EnvelopeSender<A::Message> for Addr<Shell<A>> {
+impl<A: Receive> EnvelopeSender<A::Message> for Addr<ActorShell<A>> {
     #[expect(
         clippy::disallowed_methods,
         reason = "the permit bounds the queue; a closed mailbox drops the envelope, which reports it"
     )]
-    fn push(&self, envelope: Envelope<A::Message>) {
+    fn push(&self, envelope: MailEnvelope<A::Message>) {
         self.do_send(envelope);
     }
 }
@@ -264,7 +264,7 @@ impl<M: ActorMessage> Outbox<M> {
         let permits = self.state.permits(message.class()).clone();
         match permits.try_acquire_owned() {
             Ok(permit) => {
-                self.push(Content::Message(message), Some(permit));
+                self.push(MailContent::Message(message), Some(permit));
                 Ok(())
             }
             Err(_) => Err(message),
@@ -281,7 +281,7 @@ impl<M: ActorMessage> Outbox<M> {
         if self.state.supervisor.is_closed() {
             return Err(AskError::Gone);
         }
-        self.push(Content::Message(message), Some(permit));
+        self.push(MailContent::Message(message), Some(permit));
         Ok(())
     }
 
@@ -305,19 +305,19 @@ impl<M: ActorMessage> Outbox<M> {
     /// [`AskError::Gone`] if the actor is gone.
     pub(crate) async fn flush(&self) -> Result<(), AskError> {
         let (reply, answer) = oneshot::channel();
-        self.push(Content::Flush(reply), None);
+        self.push(MailContent::Flush(reply), None);
         answer.await.map_err(|_| AskError::Gone)
     }
 
-    fn push(&self, content: Content<M>, permit: Option<OwnedSemaphorePermit>) {
-        self.sender.push(Envelope::new(content, &self.state, permit));
+    fn push(&self, content: MailContent<M>, permit: Option<OwnedSemaphorePermit>) {
+        self.sender.push(MailEnvelope::new(content, &self.state, permit));
     }
 }
 
 /// A mailbox whose actor has not started. All mailboxes are created before the first actor, so that
 /// actors can have each other's outboxes.
 pub(crate) struct Mailbox<A: Receive> {
-    receiver: AddressReceiver<Shell<A>>,
+    receiver: AddressReceiver<ActorShell<A>>,
     state: Arc<MailboxState>,
 }
 
@@ -335,7 +335,7 @@ impl<A: Receive> Mailbox<A> {
     {
         let Self { receiver, state } = self;
         arbiter.spawn_fn(move || {
-            let shell = Shell { actor, state, inbound };
+            let shell = ActorShell { actor, state, inbound };
             Context::with_receiver(receiver).run(shell);
         })
     }
@@ -386,7 +386,7 @@ impl MailboxFactory {
         }
         // Zero means unbounded: the permits are the bound.
         let (sender, receiver) = channel(0);
-        let address: Addr<Shell<A>> = Addr::new(sender);
+        let address: Addr<ActorShell<A>> = Addr::new(sender);
         (Outbox { state: state.clone(), sender: Arc::new(address) }, Mailbox { receiver, state })
     }
 }

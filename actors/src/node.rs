@@ -19,4 +19,4 @@ pub use metrics::register_metrics;
 pub use crate::mailbox::AskError;
 pub use crate::network::outputs::{FoundOutput, OutputError};
 pub use crate::network::passes::Invitations;
-pub use crate::validator_keys::NodeKeys;
+pub use crate::validator_keys::NodeKeyring;

@@ -20,10 +20,10 @@ const OVERDUE_MAX: Duration = Duration::from_secs(20);
 
 /// The consensus actor writes it. Clones share it.
 #[derive(Clone, Debug)]
-pub struct SeenVotes(Arc<Mutex<Votes>>);
+pub struct SeenVotes(Arc<Mutex<NewestVotes>>);
 
 #[derive(Debug)]
-struct Votes {
+struct NewestVotes {
     newest: BTreeMap<PublicKey, SignPoint>,
     /// When the newest vote of a key arrived, or since when this node could have received one.
     heard_at: BTreeMap<PublicKey, Instant>,
@@ -33,7 +33,7 @@ struct Votes {
 
 impl SeenVotes {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Votes {
+        Self(Arc::new(Mutex::new(NewestVotes {
             newest: BTreeMap::new(),
             heard_at: BTreeMap::new(),
             started_at: palisade_clock::now(),
@@ -41,7 +41,7 @@ impl SeenVotes {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Votes> {
+    fn lock(&self) -> MutexGuard<'_, NewestVotes> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -19,7 +19,7 @@ use crate::byzantine::ByzantineSwitch;
 use crate::catalogue::MempoolMessage;
 use crate::mailbox::Outbox;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 use crate::validator_tx::sign_validator_tx;
 
 /// The least value of [`validity_blocks`]: eight seconds of an open chain.
@@ -42,7 +42,7 @@ fn validity_blocks(params: &Params) -> u64 {
 #[derive(Clone, Debug)]
 pub(crate) struct Submitter {
     pub(crate) chain: ChainId,
-    pub(crate) keys: ValidatorKeys,
+    pub(crate) keys: SharedKeyring,
     pub(crate) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     pub(crate) mempool: Outbox<MempoolMessage>,
     pub(crate) storage: StorageHandle,

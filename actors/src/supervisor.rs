@@ -155,11 +155,11 @@ pub(crate) fn check_release(state: &State) -> Result<(), Fatal> {
 /// Handle to stop the node. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
-    inner: Arc<Inner>,
+    inner: Arc<SupervisorState>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct SupervisorState {
     first_fatal: watch::Sender<Option<Fatal>>,
     /// Whether mailboxes discard their messages: after a fatal error and during an orderly shutdown.
     closed: AtomicBool,
@@ -175,7 +175,10 @@ impl Supervisor {
     /// Creates the supervisor of one node.
     #[must_use]
     pub fn new() -> Self {
-        let inner = Inner { first_fatal: watch::Sender::new(None), closed: AtomicBool::new(false) };
+        let inner = SupervisorState {
+            first_fatal: watch::Sender::new(None),
+            closed: AtomicBool::new(false),
+        };
         Self { inner: Arc::new(inner) }
     }
 

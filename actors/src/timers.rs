@@ -29,7 +29,7 @@ pub(crate) enum TimerKey {
     ReportDue,
 }
 
-enum Command<K> {
+enum TimerCommand<K> {
     Set { key: K, at: Instant },
     Cancel { key: K },
 }
@@ -37,7 +37,7 @@ enum Command<K> {
 /// Sets and cancels timers. There is one timer per key; setting it again replaces its deadline.
 #[derive(Debug)]
 pub struct Timers<K> {
-    commands: SyncSender<Command<K>>,
+    commands: SyncSender<TimerCommand<K>>,
     supervisor: Supervisor,
 }
 
@@ -67,15 +67,15 @@ impl<K: Clone + Eq + Hash + Send + 'static> Timers<K> {
     /// Sets the timer to expire after this duration.
     pub fn set(&self, key: K, after: Duration) {
         let now = palisade_clock::now();
-        self.command(Command::Set { key, at: now.checked_add(after).unwrap_or(now) });
+        self.command(TimerCommand::Set { key, at: now.checked_add(after).unwrap_or(now) });
     }
 
     /// Cancels the timer if it is set.
     pub fn cancel(&self, key: K) {
-        self.command(Command::Cancel { key });
+        self.command(TimerCommand::Cancel { key });
     }
 
-    fn command(&self, command: Command<K>) {
+    fn command(&self, command: TimerCommand<K>) {
         if self.commands.try_send(command).is_err() {
             self.supervisor.raise(Fatal::new(HaltReason::Stuck, "the clock thread is stuck"));
         }
@@ -97,7 +97,7 @@ impl<K> Default for Deadlines<K> {
 }
 
 impl<K: Clone + Eq + Hash> Deadlines<K> {
-    fn run(&mut self, inbox: &Receiver<Command<K>>, mut fire: impl FnMut(K)) {
+    fn run(&mut self, inbox: &Receiver<TimerCommand<K>>, mut fire: impl FnMut(K)) {
         loop {
             let command = match self.queue.first_key_value() {
                 None => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
@@ -106,8 +106,8 @@ impl<K: Clone + Eq + Hash> Deadlines<K> {
                 }
             };
             match command {
-                Ok(Command::Set { key, at }) => self.set(key, at),
-                Ok(Command::Cancel { key }) => self.cancel(&key),
+                Ok(TimerCommand::Set { key, at }) => self.set(key, at),
+                Ok(TimerCommand::Cancel { key }) => self.cancel(&key),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }

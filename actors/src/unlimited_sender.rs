@@ -8,7 +8,7 @@ use palisade_protocol::envelope::{EnvelopeKind, seal_tx};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::Tx;
 
-use crate::byzantine::{ByzantineSender, Outgoing};
+use crate::byzantine::{ByzantineSender, OutgoingConsensus};
 use crate::network::sender::NetworkSender;
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl ByzantineSender for UnlimitedSender {
         let _dropped = self.publish_sealed(&Vec::from_iter(txs.iter().map(seal)));
     }
 
-    fn publish(&self, message: Outgoing) {
+    fn publish(&self, message: OutgoingConsensus) {
         self.network.broadcast(&message);
     }
 }

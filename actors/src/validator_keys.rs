@@ -26,7 +26,7 @@ const RETIRED_KEY_BLOCKS: u64 = 64;
 
 /// The validator's keys that this host can use.
 #[derive(Debug, Default)]
-pub struct NodeKeys {
+pub struct NodeKeyring {
     /// Signs proposals and votes; `None` on a non-validator.
     pub consensus: Option<ConsensusKey>,
     /// Signs blocks, validator transactions and peer proofs; `None` on a non-validator.
@@ -40,12 +40,12 @@ pub struct NodeKeys {
 
 /// The identity and keys with which this validator builds a block. Owns the keys that
 /// [`BuilderKeys`] borrows.
-pub(crate) struct Builder {
+pub(crate) struct BlockBuilderIdentity {
     id: ValidatorId,
     session: Arc<SecretKey>,
 }
 
-impl Builder {
+impl BlockBuilderIdentity {
     pub(crate) fn keys(&self) -> BuilderKeys<'_> {
         BuilderKeys { id: self.id, session: &self.session }
     }
@@ -57,9 +57,9 @@ struct SecretKeys {
     session: BTreeMap<PublicKey, Arc<SecretKey>>,
 }
 
-/// The keys of [`NodeKeys`], shared by the actors.
+/// The keys of [`NodeKeyring`], shared by the actors.
 #[derive(Clone, Debug)]
-pub(crate) struct ValidatorKeys {
+pub(crate) struct SharedKeyring {
     /// The consensus key with which the node started. It identifies the validator in the ledger
     /// even after a rotation.
     consensus: Option<PublicKey>,
@@ -69,7 +69,7 @@ pub(crate) struct ValidatorKeys {
     secrets: Arc<RwLock<SecretKeys>>,
 }
 
-impl ValidatorKeys {
+impl SharedKeyring {
     /// Creates the context for byzantine profiles. It holds the keys that are current in `state`,
     /// so after a later rotation a profile still signs with the old keys.
     pub(crate) fn byzantine_context(
@@ -89,7 +89,7 @@ impl ValidatorKeys {
         }
     }
 
-    pub(crate) fn new(keys: NodeKeys) -> Self {
+    pub(crate) fn new(keys: NodeKeyring) -> Self {
         let shared = Self {
             consensus: keys.consensus.as_ref().map(ConsensusKey::public),
             session: keys.session.as_ref().map(SecretKey::public),
@@ -218,8 +218,8 @@ impl ValidatorKeys {
     }
 
     /// The identity and keys that sign the next block.
-    pub(crate) fn builder(&self, state: &State) -> Option<Builder> {
-        Some(Builder { id: self.validator(state)?, session: self.session(state)? })
+    pub(crate) fn builder(&self, state: &State) -> Option<BlockBuilderIdentity> {
+        Some(BlockBuilderIdentity { id: self.validator(state)?, session: self.session(state)? })
     }
 
     /// Prepares a heartbeat over the last block. Returns the consensus key, what it has to sign, and the
@@ -235,7 +235,7 @@ impl ValidatorKeys {
         let block = snapshot.block;
         let chain = state.chain_id();
         let key = self.consensus(state)?;
-        let Builder { id, session } = self.builder(state)?;
+        let BlockBuilderIdentity { id, session } = self.builder(state)?;
         let message = Signable::Heartbeat { key: key.public(), validator: id, block };
         let complete =
             move |signature| Heartbeat::complete(&chain, &id, (height, block), signature, &session);
@@ -297,7 +297,7 @@ mod tests {
     fn retired_keys_leave_the_memory() {
         let (mut state, _) = chain_of_one();
         let chain = state.chain_id();
-        let keys = ValidatorKeys::new(NodeKeys {
+        let keys = SharedKeyring::new(NodeKeyring {
             consensus: Some(secret(1).into()),
             session: Some(secret(2)),
             next_consensus: Some(secret(5).into()),
@@ -346,12 +346,12 @@ mod tests {
     fn seats_are_served_by_the_host_with_both_keys() {
         let (state, id) = chain_of_one();
         let serving = |consensus, session| {
-            let keys = NodeKeys {
+            let keys = NodeKeyring {
                 consensus: Some(secret(consensus).into()),
                 session: Some(secret(session)),
-                ..NodeKeys::default()
+                ..NodeKeyring::default()
             };
-            ValidatorKeys::new(keys).serving_validator(&state)
+            SharedKeyring::new(keys).serving_validator(&state)
         };
         assert_eq!(serving(1, 2), Some(id));
         assert_eq!(serving(5, 2), None);

@@ -45,7 +45,7 @@ mod tests {
     use palisade_protocol::limits::{
         ANCHOR_PROOF_HASHES_MAX, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
     };
-    use palisade_protocol::tx::{Report, ReportEntry, Statement};
+    use palisade_protocol::tx::{Report, ReportEntry, SeatStatement};
     use palisade_protocol::units::Fuel;
 
     use super::*;
@@ -61,8 +61,10 @@ mod tests {
             fuel: Fuel::ZERO,
             trace_hash: hash,
         };
-        let entry =
-            ReportEntry { job: JobId::ZERO, statement: Statement::Attest { answer, seal: hash } };
+        let entry = ReportEntry {
+            job: JobId::ZERO,
+            statement: SeatStatement::Attest { answer, seal: hash },
+        };
         for (count, has_anchor) in [(1, true), (REPORT_ENTRIES_MAX, false)] {
             let entries = vec![entry; count];
             let body = TxBody::Report(Report {

@@ -18,7 +18,7 @@ const ENTRIES_MAX: usize = 24_000;
 const UNPOOLED_MAX: usize = 512;
 
 #[derive(Debug, Default)]
-struct Inner {
+struct TxCache {
     cached: HashMap<TxId, Arc<Verified<Tx>>>,
     /// Ids in order of insertion. Ids of removed transactions stay until they are the oldest.
     order: VecDeque<TxId>,
@@ -27,7 +27,7 @@ struct Inner {
 /// The cache of verified transactions. Clones share their data.
 #[derive(Clone, Debug, Default)]
 pub struct VerifiedTxs {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<TxCache>>,
 }
 
 impl VerifiedTxs {
@@ -75,7 +75,7 @@ impl VerifiedTxs {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, TxCache> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,11 +11,11 @@ use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;
 use palisade_sdk::requests::RequestError;
-use palisade_sdk::{Input, Model, Request, Response, Result};
+use palisade_sdk::{JobInput, ModelHandle, Request, Response, Result};
 
 use crate::cmd::Context;
 use crate::cmd::job::answer;
-use crate::local::{self, Usage};
+use crate::local::{self, MeasuredUsage};
 
 /// Result and resource usage of a trial run.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct Estimate {
     /// The length of the job's input and output together.
     pub(crate) file_bytes: u64,
     /// `None` without a sandbox.
-    pub(crate) usage: Option<Usage>,
+    pub(crate) usage: Option<MeasuredUsage>,
 }
 
 impl Estimate {
@@ -56,7 +56,7 @@ impl Estimate {
 /// how much fuel a job needs that exceeds its own limit.
 pub(crate) fn run(
     context: &Context,
-    model: &Model,
+    model: &ModelHandle,
     requests: &[Request],
     params: &Params,
 ) -> Result<Estimate> {
@@ -65,7 +65,7 @@ pub(crate) fn run(
         output_bytes: params.output_bytes_max,
         memory_bytes: params.job_mem_bytes_max,
     };
-    let Input { bundle, .. } = Input::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
+    let JobInput { bundle, .. } = JobInput::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
     let (report, usage) = local::measure(context, model, &bundle, limits)?;
     let (outcome, fuel, output_bytes, responses) = match (&report.result, report.responses()) {
         (RunnerResult::Completed { fuel, blob }, Some(all)) if all.len() == requests.len() => {

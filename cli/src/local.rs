@@ -13,20 +13,20 @@ use std::sync::{Mutex, Once, PoisonError};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_models::{Engine, LoadedModel};
+use palisade_models::{ImportEngine, LoadedModel};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
-use palisade_sdk::{Model, Result};
+use palisade_sdk::{ModelHandle, Result};
 
 use crate::cmd::Context;
 use crate::output::Output;
 
 /// What the sandbox has measured of a run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Usage {
+pub(crate) struct MeasuredUsage {
     /// CPU time on this machine, including the start of the engine.
     pub(crate) cpu: Duration,
     /// Peak memory.
@@ -39,12 +39,12 @@ pub(crate) struct Usage {
 pub(crate) struct LocalEngine {
     output: Output,
     /// The models that have run, by their roots. They are only those that the user has imported or named.
-    loaded: Mutex<BTreeMap<Digest, Loaded>>,
+    loaded: Mutex<BTreeMap<Digest, LocalModel>>,
 }
 
-enum Loaded {
+enum LocalModel {
     #[cfg(node)]
-    Sandboxed(sandboxed::Image),
+    Sandboxed(sandboxed::LoadedImage),
     InProcess(Box<Trial>),
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn missing_sandbox() -> Result<Option<String>> {
 }
 
 /// Checks that this host has the memory and the processor for a model.
-pub(crate) fn check_host(model: &Model) -> Result<()> {
+pub(crate) fn check_host(model: &ModelHandle) -> Result<()> {
     palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
         Problem::new(ErrorCode::CheckMemory, error).hint(
             "Use a host with more memory, or a smaller model. To submit a job without a run on this \
@@ -71,28 +71,28 @@ pub(crate) fn check_host(model: &Model) -> Result<()> {
 /// Loads a model, and runs the input file of a job. Returns what the run has used if there is a sandbox.
 pub(crate) fn measure(
     context: &Context,
-    model: &Model,
+    model: &ModelHandle,
     bundle: &[u8],
     limits: JobLimits,
-) -> Result<(RunnerReport, Option<Usage>)> {
-    let loaded = Loaded::new(context.output, model)?;
+) -> Result<(RunnerReport, Option<MeasuredUsage>)> {
+    let loaded = LocalModel::new(context.output, model)?;
     let task = run_task(model, bundle, limits);
     context.output.while_busy("running the model", || loaded.measure(&task, bundle))
 }
 
-fn run_task(model: &Model, bundle: &[u8], limits: JobLimits) -> RunnerTask {
+fn run_task(model: &ModelHandle, bundle: &[u8], limits: JobLimits) -> RunnerTask {
     RunnerTask::Run(Box::new(RunRequest::local(&model.manifest, bundle, limits)))
 }
 
-impl Loaded {
-    fn new(output: Output, model: &Model) -> Result<Self> {
+impl LocalModel {
+    fn new(output: Output, model: &ModelHandle) -> Result<Self> {
         static ANNOUNCED: Once = Once::new();
         check_host(model)?;
         let missing = missing_sandbox()?;
         #[cfg(node)]
         if missing.is_none() {
             ANNOUNCED.call_once(|| sandboxed::announce(output));
-            let load = || sandboxed::Image::load(model).map(Self::Sandboxed);
+            let load = || sandboxed::LoadedImage::load(model).map(Self::Sandboxed);
             return output.while_busy("loading the model", load);
         }
         ANNOUNCED.call_once(|| {
@@ -106,7 +106,11 @@ impl Loaded {
         }
     }
 
-    fn measure(&self, task: &RunnerTask, bundle: &[u8]) -> Result<(RunnerReport, Option<Usage>)> {
+    fn measure(
+        &self,
+        task: &RunnerTask,
+        bundle: &[u8],
+    ) -> Result<(RunnerReport, Option<MeasuredUsage>)> {
         let (report, usage) = match self {
             #[cfg(node)]
             Self::Sandboxed(image) => {
@@ -121,7 +125,7 @@ impl Loaded {
     }
 }
 
-impl LoadedModel for Loaded {
+impl LoadedModel for LocalModel {
     fn perform(&self, task: &RunnerTask, bundle: &[u8]) -> Result<RunnerReport> {
         Ok(self.measure(task, bundle)?.0)
     }
@@ -135,31 +139,36 @@ impl LocalEngine {
     /// Runs the input file of a job. The model stays loaded for later runs.
     pub(crate) fn run_loaded(
         &self,
-        model: &Model,
+        model: &ModelHandle,
         bundle: &[u8],
         limits: JobLimits,
     ) -> Result<RunnerReport> {
         let mut models = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let loaded = match models.entry(model.root()) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Loaded::new(self.output, model)?),
+            Entry::Vacant(entry) => entry.insert(LocalModel::new(self.output, model)?),
         };
         loaded.perform(&run_task(model, bundle, limits), bundle)
     }
 }
 
-impl Engine for LocalEngine {
-    fn load(&self, model: &Model) -> Result<Box<dyn LoadedModel + '_>> {
-        Ok(Box::new(Loaded::new(self.output, model)?))
+impl ImportEngine for LocalEngine {
+    fn load(&self, model: &ModelHandle) -> Result<Box<dyn LoadedModel + '_>> {
+        Ok(Box::new(LocalModel::new(self.output, model)?))
     }
 }
 
-impl palisade_gateway::Engine for LocalEngine {
-    fn check(&self, model: &Model) -> Result<()> {
+impl palisade_gateway::TrialEngine for LocalEngine {
+    fn check(&self, model: &ModelHandle) -> Result<()> {
         palisade_models::check_runnable(&model.file)
     }
 
-    fn run(&self, model: &Model, bundle: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)> {
+    fn run(
+        &self,
+        model: &ModelHandle,
+        bundle: &[u8],
+        limits: JobLimits,
+    ) -> Result<(Fuel, Vec<u8>)> {
         let report = self.run_loaded(model, bundle, limits)?;
         match report.result {
             RunnerResult::Completed { fuel, blob } => Ok((fuel, blob)),

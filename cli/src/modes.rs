@@ -13,7 +13,7 @@ use palisade_api::Exit;
 use palisade_executor::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE};
 use palisade_node::modes::{SUPERVISOR_MODE, TIED_MODE};
 use palisade_runner::entry::{AttackResult, RunnerFiles};
-use palisade_sandbox::attacks::Attempt;
+use palisade_sandbox::attacks::AttackOutcome;
 
 /// Runs an internal mode if the arguments select one.
 pub(crate) fn run(args: &[OsString]) -> Option<ExitCode> {
@@ -129,8 +129,8 @@ fn exit_code(result: io::Result<()>) -> u8 {
 fn attack(request: &str) -> AttackResult {
     let (name, target) = request.split_once(' ').unwrap_or((request, ""));
     match palisade_sandbox::attacks::perform(name, target.trim()) {
-        Some(attempt @ Attempt::Refused(_)) => AttackResult::Blocked(attempt.to_string()),
-        Some(attempt @ Attempt::Allowed(_)) => AttackResult::NotBlocked(attempt.to_string()),
+        Some(attempt @ AttackOutcome::Refused(_)) => AttackResult::Blocked(attempt.to_string()),
+        Some(attempt @ AttackOutcome::Allowed(_)) => AttackResult::NotBlocked(attempt.to_string()),
         None => AttackResult::NotBlocked(format!("no attack named {name}")),
     }
 }

@@ -134,7 +134,7 @@ fn configuration() {
     assert_current("configuration.md", &page);
 }
 
-struct Field<'a> {
+struct ConfigField<'a> {
     name: &'a str,
     type_name: &'a str,
     doc: String,
@@ -142,7 +142,7 @@ struct Field<'a> {
 
 /// The public fields of the public structs in formatted Rust source, by the name of the struct.
 /// Fails if one has no doc comment.
-fn documented_fields(source: &str) -> BTreeMap<&str, Vec<Field<'_>>> {
+fn documented_fields(source: &str) -> BTreeMap<&str, Vec<ConfigField<'_>>> {
     let mut structs = BTreeMap::new();
     for item in source.split("\npub struct ").skip(1) {
         let (struct_name, body) = item.split_once("\n}").unwrap().0.split_once(" {").unwrap();
@@ -154,7 +154,11 @@ fn documented_fields(source: &str) -> BTreeMap<&str, Vec<Field<'_>>> {
             } else if let Some(field) = line.strip_prefix("pub ") {
                 let (name, type_name) = field.trim_end_matches(',').split_once(": ").unwrap();
                 assert!(!doc.is_empty(), "{struct_name}::{name} has no doc comment");
-                fields.push(Field { name, type_name, doc: std::mem::take(&mut doc).join(" ") });
+                fields.push(ConfigField {
+                    name,
+                    type_name,
+                    doc: std::mem::take(&mut doc).join(" "),
+                });
             }
         }
         structs.insert(struct_name, fields);

@@ -17,7 +17,7 @@ use crate::rate_limits::{Rate, RateLimits};
 
 /// Settings of the network, passed to [`crate::start()`].
 #[derive(Clone, Debug)]
-pub struct Config {
+pub struct NetConfig {
     /// Peers of other chains are refused.
     pub chain: ChainId,
     /// Authenticates this node; its public key determines the peer id.
@@ -30,7 +30,7 @@ pub struct Config {
     /// [`crate::NetHandle::set_pass_issuers`] replaces them. With `None`, it serves every peer.
     pub pass_issuers: Option<PassIssuers>,
     /// Renewed by [`crate::NetHandle::set_passes`].
-    pub passes: Passes,
+    pub passes: OwnPasses,
     /// For a validator that is not public: its sentries. If there are any, the node connects only
     /// to them. Their addresses must be in `static_peers`.
     pub sentries: HashSet<PeerId>,
@@ -75,7 +75,7 @@ pub struct Config {
 /// The passes that a node has signed. It shows one from each of its keys, because a node that is behind
 /// cannot know which of them the chain accepts now.
 #[derive(Clone, Debug, Default)]
-pub struct Passes {
+pub struct OwnPasses {
     pub own: Vec<Pass>,
     /// Each sentry gets its passes in the handshake.
     pub of_sentries: HashMap<PeerId, Vec<Pass>>,
@@ -92,7 +92,7 @@ pub enum TcpSecurity {
     Tls,
 }
 
-impl Config {
+impl NetConfig {
     /// Default settings, without listen addresses and static peers.
     #[must_use]
     pub fn new(chain: ChainId, node_key: NodeKey, role: Role) -> Self {
@@ -102,7 +102,7 @@ impl Config {
             role,
             proof: None,
             pass_issuers: None,
-            passes: Passes::default(),
+            passes: OwnPasses::default(),
             sentries: HashSet::new(),
             sentry_proofs: Vec::new(),
             private_peers: HashSet::new(),
@@ -125,7 +125,7 @@ impl Config {
     }
 
     /// Whether peers need a pass.
-    pub(crate) const fn has_door(&self) -> bool {
+    pub(crate) const fn requires_passes(&self) -> bool {
         self.pass_issuers.is_some()
     }
 

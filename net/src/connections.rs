@@ -4,9 +4,9 @@
 //! [`crate::swarm`] decides which inbound connections are accepted, and
 //! [`dialer`] which peers are dialled.
 
+pub(crate) mod access_control;
 mod dialer;
 mod dns;
-pub(crate) mod door;
 pub(crate) mod validator_peers;
 
 use std::collections::HashSet;
@@ -24,21 +24,22 @@ use libp2p::{Multiaddr, PeerId, Swarm};
 use self::dialer::Dialer;
 use crate::environment::Environment;
 use crate::identity::node_address::{host_prefix, ip_address};
-use crate::identity::pass::Refusal;
+use crate::identity::pass::PassRefusal;
 use crate::identity::role::Role;
 use crate::interface::event::ConsensusEvent;
 use crate::metrics::{INBOUND, OUTBOUND};
 use crate::peers::address_book::KnownPeer;
 use crate::peers::dial_targets::Dial;
-use crate::peers::eviction::{Candidate, least_useful};
+use crate::peers::eviction::{EvictionCandidate, least_useful};
 use crate::peers::{
-    Connection, Direction, Handshake, Peer, Peers, peer_transport_label, transport_label,
+    ConnectedPeer, Direction, Handshake, PeerConnection, Peers, peer_transport_label,
+    transport_label,
 };
-use crate::rate_limits::unstaked_budget::Origin;
+use crate::rate_limits::unstaked_budget::PeerOrigin;
 use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
 use crate::swarm::gossip_settings::application_score;
 use crate::swarm::ip_guard::IpRefused;
-use crate::wire::messages::Tip;
+use crate::wire::messages::PeerTip;
 use crate::wire::topic::Topic;
 
 /// Both sides may dial at once, and a peer that restarts needs one more connection to say so.
@@ -171,9 +172,10 @@ impl Connections {
         };
         let address = endpoint.get_remote_address().clone();
         let now = self.env.now();
-        self.peers.add_connection(peer, Connection { id, address, direction }, now);
-        let is_surplus =
-            |entry: &Peer| entry.is_closing || entry.connections.len() > CONNECTIONS_PER_PEER_MAX;
+        self.peers.add_connection(peer, PeerConnection { id, address, direction }, now);
+        let is_surplus = |entry: &ConnectedPeer| {
+            entry.is_closing || entry.connections.len() > CONNECTIONS_PER_PEER_MAX
+        };
         if self.peers.get(&peer).is_some_and(is_surplus) {
             self.env.metrics.connections_refused.with_label_values(&["limit"]).inc();
             self.swarm.close_connection(id);
@@ -195,12 +197,14 @@ impl Connections {
                 && peer.our_refusal.is_none() == is_recognised
                 && !peer.is_closing
             {
-                candidates.extend(peer.opened(Direction::Inbound).map(|connection| Candidate {
-                    peer: *id,
-                    host: ip_address(&connection.address).map(host_prefix),
-                    useful_at: peer.useful_at,
-                    discarded: self.behaviour().gossip_filter.discarded(id),
-                    since: peer.since,
+                candidates.extend(peer.opened(Direction::Inbound).map(|connection| {
+                    EvictionCandidate {
+                        peer: *id,
+                        host: ip_address(&connection.address).map(host_prefix),
+                        useful_at: peer.useful_at,
+                        discarded: self.behaviour().gossip_filter.discarded(id),
+                        since: peer.since,
+                    }
                 }));
             }
         }
@@ -293,7 +297,7 @@ impl Connections {
     }
 
     /// Records the last block that a peer claims to have, and reports it to consensus.
-    pub(crate) fn update_tip(&mut self, peer: PeerId, tip: Tip) {
+    pub(crate) fn update_tip(&mut self, peer: PeerId, tip: PeerTip) {
         if let Some(handshake) = self.peers.get_mut(&peer).and_then(|peer| peer.handshake.as_mut())
         {
             handshake.tip = tip;
@@ -302,9 +306,9 @@ impl Connections {
     }
 
     /// Records whether a peer refuses this node. Returns whether that is news.
-    pub(crate) fn update_refusal(&mut self, peer: PeerId, refusal: Option<Refusal>) -> bool {
+    pub(crate) fn update_refusal(&mut self, peer: PeerId, refusal: Option<PassRefusal>) -> bool {
         let Some(entry) = self.peers.get_mut(&peer) else { return false };
-        if !self.env.config.has_door() || entry.their_refusal == refusal {
+        if !self.env.config.requires_passes() || entry.their_refusal == refusal {
             return false;
         }
         entry.their_refusal = refusal;
@@ -324,7 +328,7 @@ impl Connections {
         let is_static = self.dialer.targets().is_static(&peer);
         let role = entry.handshake.as_ref().map(Handshake::role);
         let score = role.map_or(0.0, |role| application_score(role, is_static));
-        let origin = self.is_unstaked(&peer).then(|| Origin {
+        let origin = self.is_unstaked(&peer).then(|| PeerOrigin {
             is_dialled: entry.opened(Direction::Outbound).count() > 0,
             host: entry.ip().map(host_prefix),
         });
@@ -408,7 +412,7 @@ impl Connections {
     }
 
     /// Disconnects validators that send no gossip while other validators do. The normal redial
-    /// logic then opens a new connection. This check runs once per `Config::silence_window`.
+    /// logic then opens a new connection. This check runs once per `NetConfig::silence_window`.
     ///
     /// Gossip can stop working on a connection that still answers requests: gossipsub disables itself
     /// on a connection once it has had to open five streams there.

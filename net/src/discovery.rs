@@ -22,8 +22,8 @@ use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_address
 use crate::identity::node_key::WirePeerId;
 use crate::identity::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::identity::role::Role;
-use crate::peers::Peer;
-use crate::peers::address_book::Sender;
+use crate::peers::ConnectedPeer;
+use crate::peers::address_book::RecordSender;
 use crate::requests::outbound::{OutboundRequests, RequestKind};
 use crate::wire::WireError;
 use crate::wire::messages::{PeersRequest, PeersResponse};
@@ -204,10 +204,10 @@ impl Discovery {
         if self.env.config.private_peers.contains(&peer) || peer == self.env.local {
             return Ok(());
         }
-        let Some(ip) = connections.peers().get(&sender).and_then(Peer::ip) else {
+        let Some(ip) = connections.peers().get(&sender).and_then(ConnectedPeer::ip) else {
             return Ok(());
         };
-        if connections.dialer_mut().add_record(record, Sender { peer: sender, ip })? {
+        if connections.dialer_mut().add_record(record, RecordSender { peer: sender, ip })? {
             self.request_soon();
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
-use crate::config::Config;
+use crate::config::NetConfig;
 use crate::identity::role::Role;
 use crate::interface::event::ConsensusEvent;
 use crate::interface::event_queues::EventSenders;
@@ -14,7 +14,7 @@ use crate::wire::topic::Topics;
 
 /// The settings of the network, and the ways to reach the rest of the node.
 pub(crate) struct Environment {
-    pub(crate) config: Config,
+    pub(crate) config: NetConfig,
     /// The peer id of this node.
     pub(crate) local: PeerId,
     pub(crate) topics: Topics,

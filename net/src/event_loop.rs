@@ -27,9 +27,9 @@ use libp2p::{PeerId, Swarm, gossipsub};
 use palisade_protocol::codec::{decode_canonical, encode};
 use tokio::sync::{mpsc, watch};
 
-use self::ticks::{Task, Ticks};
+use self::ticks::{PeriodicTask, Ticks};
 use crate::connections::Connections;
-use crate::connections::door::{self, Door};
+use crate::connections::access_control::{self, AccessControl};
 use crate::connections::validator_peers::ValidatorPeers;
 use crate::discovery::Discovery;
 use crate::environment::Environment;
@@ -40,7 +40,7 @@ use crate::identity::role::Role;
 use crate::interface::event::{ConsensusEvent, FetchFailure};
 use crate::interface::handle::{BulkCommand, NetworkView, UrgentCommand};
 use crate::metrics::INBOUND;
-use crate::peers::Peer;
+use crate::peers::ConnectedPeer;
 use crate::peers::address_book::KnownPeer;
 use crate::peers::bans::Ban;
 use crate::peers::peer_score::{Offence, Violation};
@@ -52,9 +52,9 @@ use crate::requests::input_batches::InputBatches;
 use crate::requests::outbound::{OutboundRequests, RequestKind, is_malformed};
 use crate::swarm::behaviour::{Behaviour, BehaviourEvent};
 use crate::swarm::gossip_filter::FilterEvent;
-use crate::wire::frame::Request;
+use crate::wire::frame::RequestFrame;
 use crate::wire::messages::{
-    Envelopes, Hello, PeersResponse, Status, decode_hello, decode_input_batch,
+    Envelopes, Hello, PeersResponse, StatusMessage, decode_hello, decode_input_batch,
 };
 use crate::wire::request_protocol::RequestProtocol;
 use crate::wire::{WireError, decode};
@@ -77,7 +77,7 @@ pub(crate) struct EventLoop {
     ticks: Ticks,
     handshakes: Handshakes,
     validators: ValidatorPeers,
-    door: Door,
+    access_control: AccessControl,
     penalties: Penalties,
     discovery: Discovery,
     gossip: Gossip,
@@ -110,7 +110,7 @@ impl EventLoop {
             ticks: Ticks::new(env.config.silence_window),
             handshakes: Handshakes::new(Arc::clone(&env)),
             validators,
-            door: Door::new(Arc::clone(&env)),
+            access_control: AccessControl::new(Arc::clone(&env)),
             penalties,
             discovery: Discovery::new(Arc::clone(&env)),
             gossip,
@@ -182,7 +182,7 @@ impl EventLoop {
         while served < ITEMS_PER_TURN
             && let Some((responder, request)) = self.inbound.next_of_unstaked_peers()
         {
-            self.serve_request(responder, &Request::Bytes(request));
+            self.serve_request(responder, &RequestFrame::Bytes(request));
             served += 1;
         }
         served > 0
@@ -220,7 +220,7 @@ impl EventLoop {
                 self.recheck_proofs();
             }
             UrgentCommand::SetPassIssuers(issuers) => {
-                self.door.set_issuers(issuers);
+                self.access_control.set_issuers(issuers);
                 self.recheck_proofs();
             }
             UrgentCommand::SetPasses(passes) => {
@@ -301,10 +301,10 @@ impl EventLoop {
         let (relay, mut links) = self.relay();
         relay.on_tick(&mut links);
         self.connections.dial_due_peers(now, |peer| self.penalties.is_banned(peer));
-        if self.ticks.take_due(Task::Repair, now) {
+        if self.ticks.take_due(PeriodicTask::Repair, now) {
             self.gossip.direct_mut().send_requests(&mut self.connections, &mut self.outbound);
         }
-        if self.ticks.take_due(Task::Housekeeping, now) {
+        if self.ticks.take_due(PeriodicTask::Housekeeping, now) {
             self.penalties.expire_bans(&mut self.connections);
             self.penalties.update_protected_peers(&mut self.connections, &self.validators);
             self.discovery.discover_peers(&mut self.connections, &mut self.outbound, now);
@@ -314,14 +314,14 @@ impl EventLoop {
             self.penalties.store_changes();
             self.connections.store_changes();
         }
-        if self.ticks.take_due(Task::Status, now) {
+        if self.ticks.take_due(PeriodicTask::Status, now) {
             self.outbound.request_status(&mut self.connections);
             self.handshakes.update_outdated(&mut self.connections, &mut self.outbound);
         }
-        if self.ticks.take_due(Task::SilenceCheck, now) {
+        if self.ticks.take_due(PeriodicTask::SilenceCheck, now) {
             self.connections.redial_silent_validators();
         }
-        if self.ticks.take_due(Task::Prune, now) {
+        if self.ticks.take_due(PeriodicTask::Prune, now) {
             self.connections.prune();
             self.gossip.prune(now);
             self.inbound.prune();
@@ -427,7 +427,7 @@ impl EventLoop {
     fn on_request_event(
         &mut self,
         protocol: RequestProtocol,
-        event: request_response::Event<Request, Vec<u8>>,
+        event: request_response::Event<RequestFrame, Vec<u8>>,
     ) {
         match event {
             request_response::Event::Message { peer, message, .. } => match message {
@@ -455,7 +455,7 @@ impl EventLoop {
         }
     }
 
-    fn on_request(&mut self, responder: Responder, request: Request) {
+    fn on_request(&mut self, responder: Responder, request: RequestFrame) {
         let Responder { protocol, peer, .. } = responder;
         match self.inbound.admit(&self.connections, protocol, peer, &request) {
             RequestAdmission::Admitted => {}
@@ -465,21 +465,23 @@ impl EventLoop {
             }
         }
         match request {
-            Request::Bytes(bytes) if responder.is_charged => self.inbound.enqueue(responder, bytes),
+            RequestFrame::Bytes(bytes) if responder.is_charged => {
+                self.inbound.enqueue(responder, bytes)
+            }
             request => self.serve_request(responder, &request),
         }
     }
 
-    fn serve_request(&mut self, responder: Responder, request: &Request) {
+    fn serve_request(&mut self, responder: Responder, request: &RequestFrame) {
         let Responder { protocol, peer, .. } = responder;
         let served = match request {
-            Request::Bytes(bytes) => self.dispatch_request(responder, bytes),
-            Request::Malformed(error) => Err(WireError::Frame(*error)),
+            RequestFrame::Bytes(bytes) => self.dispatch_request(responder, bytes),
+            RequestFrame::Malformed(error) => Err(WireError::Frame(*error)),
         };
         if let Err(error) = served {
             self.env.metrics.count_request(protocol, "broken");
             let detail = format!("{} request: {error}", protocol.name());
-            self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
+            self.penalize(peer, Offence::BrokenRequest.with_detail(detail), 1);
         }
     }
 
@@ -503,7 +505,7 @@ impl EventLoop {
                 if let Some(entry) = connections.peers_mut().get_mut(&peer) {
                     entry.has_asked_status = true;
                 }
-                let own = door::status_for(&self.env, connections.peers(), &peer);
+                let own = access_control::status_for(&self.env, connections.peers(), &peer);
                 inbound.respond(connections, responder, encode(&own));
                 self.on_status(peer, status);
             }
@@ -564,7 +566,7 @@ impl EventLoop {
             Ok(()) => "ok",
             Err(error) => {
                 let detail = format!("{} response: {error}", protocol.name());
-                self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
+                self.penalize(peer, Offence::BrokenRequest.with_detail(detail), 1);
                 self.dispatch_failure(peer, kind, FetchFailure::Malformed);
                 "broken"
             }
@@ -630,7 +632,7 @@ impl EventLoop {
             OutboundFailure::Timeout => "timeout",
             error if is_malformed(error) => {
                 let detail = format!("{} response: {error}", protocol.name());
-                self.penalize(peer, Offence::BrokenRequest.because(detail), 1);
+                self.penalize(peer, Offence::BrokenRequest.with_detail(detail), 1);
                 "broken"
             }
             _ => "failed",
@@ -688,14 +690,14 @@ impl EventLoop {
             return self.handshakes.on_wrong_chain(&mut self.connections, peer);
         }
         if hello.proof.as_ref().is_some_and(|proof| proof.peer.0 != peer) {
-            let violation = Offence::ForeignProof.because("its Hello proves another peer id");
+            let violation = Offence::ForeignProof.with_detail("its Hello proves another peer id");
             return self.penalize(peer, violation, 1);
         }
         let sentry_proof = hello.sentry_proof.take();
         let sentry_passes = std::mem::take(&mut hello.sentry_passes.0);
         let is_first = !self.connections.peers().is_handshaked(&peer);
         if is_first {
-            // Later changes arrive as a `Status`, which has a rate limit even for validators.
+            // Later changes arrive as a `StatusMessage`, which has a rate limit even for validators.
             self.connections.update_refusal(peer, hello.status.refusal);
         }
         Handshakes::record(&mut self.connections, peer, hello);
@@ -710,7 +712,7 @@ impl EventLoop {
         self.update_own_limits();
     }
 
-    fn on_status(&mut self, peer: PeerId, status: Status) {
+    fn on_status(&mut self, peer: PeerId, status: StatusMessage) {
         self.connections.update_tip(peer, status.tip);
         if self.connections.update_refusal(peer, status.refusal) {
             self.on_peer_up(peer);
@@ -720,7 +722,7 @@ impl EventLoop {
 
     /// On a members' chain, sends a peer the reason for its refusal, or the tip that it could not see before.
     fn send_decision(&mut self, peer: PeerId) {
-        if self.env.config.has_door() {
+        if self.env.config.requires_passes() {
             self.outbound.send_status(&mut self.connections, peer);
         }
     }
@@ -736,7 +738,7 @@ impl EventLoop {
         let peers = self.connections.peers_mut();
         let was_recognised = peers.is_recognised(&peer);
         let has_new_validator = self.validators.check_proofs(peers, peer);
-        let has_new_decision = self.door.check(peers, peer);
+        let has_new_decision = self.access_control.check(peers, peer);
         if was_recognised && !peers.is_recognised(&peer) {
             // That discards the gossip and the responses that wait for it. Its next dial gets the reason.
             self.connections.disconnect(&peer);
@@ -770,7 +772,7 @@ impl EventLoop {
         self.refresh_view();
     }
 
-    fn check_proofs(&mut self, is_due: impl Fn(&Peer) -> bool) {
+    fn check_proofs(&mut self, is_due: impl Fn(&ConnectedPeer) -> bool) {
         let due = self.connections.peers().iter().filter(|(_, peer)| is_due(peer));
         for peer in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             if self.check_peer(peer) {
@@ -824,7 +826,7 @@ impl EventLoop {
         // Others can push a validator over a limit, because it must forward their votes.
         if !self.validators.belongs_to_validator(self.connections.peers(), &peer) {
             let detail = format!("{count} above the {scope} limit");
-            self.penalize(peer, Offence::Overflow.because(detail), count);
+            self.penalize(peer, Offence::Overflow.with_detail(detail), count);
         }
     }
 

@@ -41,7 +41,7 @@ use self::direct::DirectDelivery;
 use self::forwarding::{Forward, Forwarder, report_validation};
 use self::message_history::{MessageHistory, message_digest};
 use self::missing_votes::MissingVotes;
-use self::publish::Publisher;
+use self::publish::GossipPublisher;
 use self::verify::{
     EnvelopeSource, VerifiedMessage, VerifyJob, VerifyOutcome, VerifyPool, VerifyResult, decode_tx,
     parse_envelope,
@@ -51,7 +51,7 @@ use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::interface::event::{ConsensusEvent, EvidenceEvent, TxEvent};
 use crate::interface::event_queues::SendResult;
-use crate::interface::node_interface::{Admission, TxPrecheck};
+use crate::interface::node_interface::{GossipAdmission, TxPrecheck};
 use crate::metrics::INBOUND;
 use crate::peers::peer_score::{Offence, Violation};
 use crate::rate_limits::Rate;
@@ -101,7 +101,7 @@ pub(crate) struct Gossip {
     unpayable_limits: TokenBuckets<Option<PeerId>>,
     /// By signer; see [`LATE_VOTE_RATE`].
     forwarded_votes: TokenBuckets<[u8; 33]>,
-    publisher: Publisher,
+    publisher: GossipPublisher,
     forwarder: Forwarder,
     direct: DirectDelivery,
     missing_votes: MissingVotes,
@@ -123,7 +123,7 @@ impl Gossip {
                 .map(|topic| SignerBuckets::new(limits.topic(topic).signer_messages, clock)),
             unpayable_limits: TokenBuckets::new(limits.unpayable_txs, clock),
             forwarded_votes: TokenBuckets::new(LATE_VOTE_RATE, clock),
-            publisher: Publisher::new(Arc::clone(&env)),
+            publisher: GossipPublisher::new(Arc::clone(&env)),
             forwarder: Forwarder::default(),
             direct: DirectDelivery::new(Arc::clone(&env)),
             missing_votes: MissingVotes::new(Arc::clone(&env)),
@@ -205,7 +205,7 @@ impl Gossip {
         id: MessageId,
         message: Message,
     ) -> Vec<Violation> {
-        // This is from `Publisher::forward_bundle`.
+        // This is from `GossipPublisher::forward_bundle`.
         if peer == self.env.local {
             return Vec::new();
         }
@@ -333,16 +333,16 @@ impl Gossip {
         let header = check_header(topic, &bytes).map_err(PartResult::rejected)?;
         let rejected = |violation: Violation| PartResult::rejected(violation.in_envelope(&header));
         let admission = match self.env.node.admission.admit(&header) {
-            Admission::Admit if topic == Topic::Tx => self
+            GossipAdmission::Admit if topic == Topic::Tx => self
                 .precheck_tx((!connections.is_unstaked(&peer)).then_some(peer), &bytes)
                 .map_err(rejected)?,
             admission => admission,
         };
         match admission {
-            Admission::Admit | Admission::Late => {}
-            Admission::Duplicate => return Err(PartResult::without_offence("duplicate")),
-            Admission::Ignore => return Err(PartResult::without_offence("ignored")),
-            Admission::FutureHeight => {
+            GossipAdmission::Admit | GossipAdmission::Late => {}
+            GossipAdmission::Duplicate => return Err(PartResult::without_offence("duplicate")),
+            GossipAdmission::Ignore => return Err(PartResult::without_offence("ignored")),
+            GossipAdmission::FutureHeight => {
                 self.report_peer_ahead(connections, peer, header.height);
                 return Err(PartResult::without_offence("ignored"));
             }
@@ -350,8 +350,9 @@ impl Gossip {
         if !self.signer_limits[topic.index()].may_send(&header.signer, self.env.now()) {
             return Err(self.signer_limit_exceeded(&header));
         }
-        let digest = message_digest(&header, &bytes)
-            .ok_or_else(|| rejected(Offence::BadEnvelope.because("its payload is cut short")))?;
+        let digest = message_digest(&header, &bytes).ok_or_else(|| {
+            rejected(Offence::BadEnvelope.with_detail("its payload is cut short"))
+        })?;
         let requested = matches!(source, EnvelopeSource::Request);
         match self.history.lookup(&header, digest) {
             SlotState::Open => {}
@@ -378,16 +379,20 @@ impl Gossip {
 
     /// Admits a wallet's transaction by the state of its account. Anybody can
     /// sign transactions, so only those that can pay a fee get the high limits of [`Topic::Tx`].
-    fn precheck_tx(&self, peer: Option<PeerId>, bytes: &[u8]) -> Result<Admission, Violation> {
+    fn precheck_tx(
+        &self,
+        peer: Option<PeerId>,
+        bytes: &[u8],
+    ) -> Result<GossipAdmission, Violation> {
         let tx = decode_tx(&parse_envelope(bytes)?)?;
         match self.env.node.admission.precheck_tx(&tx.message) {
-            TxPrecheck::Payable => Ok(Admission::Admit),
+            TxPrecheck::Payable => Ok(GossipAdmission::Admit),
             // This node may lack the block that funds the account.
             TxPrecheck::Unpayable if self.unpayable_limits.take(&peer, 1) == Taken::Yes => {
-                Ok(Admission::Late)
+                Ok(GossipAdmission::Late)
             }
             // The peer may lack the block that has emptied it.
-            TxPrecheck::Unpayable | TxPrecheck::Ignore => Ok(Admission::Ignore),
+            TxPrecheck::Unpayable | TxPrecheck::Ignore => Ok(GossipAdmission::Ignore),
         }
     }
 
@@ -517,7 +522,7 @@ impl Gossip {
             self.env.metrics.pull_repairs.inc();
         }
         match job.admission {
-            Admission::Late => PartResult::without_offence("late"),
+            GossipAdmission::Late => PartResult::without_offence("late"),
             _ => PartResult::ACCEPTED,
         }
     }
@@ -562,7 +567,7 @@ impl Gossip {
 fn unpack_bundle(bundle: &[u8]) -> Result<Vec<Vec<u8>>, PartResult> {
     tx_bundle::unpack(bundle).map_err(|error| {
         let detail = format!("bundle of {} bytes: {error}", bundle.len());
-        PartResult::rejected(Offence::BadBundle.because(detail))
+        PartResult::rejected(Offence::BadBundle.with_detail(detail))
     })
 }
 
@@ -570,12 +575,13 @@ fn unpack_bundle(bundle: &[u8]) -> Result<Vec<Vec<u8>>, PartResult> {
 fn check_header(topic: Topic, bytes: &[u8]) -> Result<EnvelopeHeader, Violation> {
     let subject = || format!("{} bytes on the topic {}", bytes.len(), topic.name());
     if bytes.len() > PAYLOAD_BYTES_MAX {
-        return Err(Offence::OversizedMessage.because(subject()));
+        return Err(Offence::OversizedMessage.with_detail(subject()));
     }
-    let header = EnvelopeHeader::parse(bytes)
-        .map_err(|error| Offence::BadEnvelope.because(format_args!("{}: {error}", subject())))?;
+    let header = EnvelopeHeader::parse(bytes).map_err(|error| {
+        Offence::BadEnvelope.with_detail(format_args!("{}: {error}", subject()))
+    })?;
     if topic_of(header.kind) != topic {
-        return Err(Offence::WrongTopic.because(subject()).in_envelope(&header));
+        return Err(Offence::WrongTopic.with_detail(subject()).in_envelope(&header));
     }
     Ok(header)
 }

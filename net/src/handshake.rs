@@ -17,13 +17,13 @@ use libp2p::request_response::OutboundFailure;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::ValidatorId;
 
-use crate::config::Passes;
-use crate::connections::{Connections, door};
+use crate::config::OwnPasses;
+use crate::connections::{Connections, access_control};
 use crate::environment::Environment;
 use crate::identity::pass::Pass;
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
-use crate::peers::{Direction, Handshake, Peer, Peers, peer_transport_label};
+use crate::peers::{ConnectedPeer, Direction, Handshake, Peers, peer_transport_label};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
 use crate::wire::messages::{FURTHER_PROOFS_MAX, HELLO_VERSION, Hello, PASSES_MAX, SessionId};
 
@@ -37,7 +37,7 @@ pub(crate) struct Handshakes {
     /// At a sentry of several validators: the proofs of those that `proof` does not name. Without
     /// them, peers would not send the inputs of their jobs here.
     further_proofs: BTreeMap<ValidatorId, PeerProof>,
-    passes: Passes,
+    passes: OwnPasses,
     /// At a sentry: the passes that each validator behind it has sent.
     received_passes: BTreeMap<PeerId, Vec<Pass>>,
     /// Peers that lack the newest proofs or passes.
@@ -69,9 +69,9 @@ impl Handshakes {
             version: HELLO_VERSION,
             chain: self.env.config.chain,
             session: entry.map_or_else(SessionId::random, |entry| entry.session),
-            observed_ip: entry.and_then(Peer::ip),
+            observed_ip: entry.and_then(ConnectedPeer::ip),
             role: self.env.config.role,
-            status: door::status_for(&self.env, peers, peer),
+            status: access_control::status_for(&self.env, peers, peer),
             agent: self.env.config.agent.bytes().collect(),
             proof: self.proof.clone(),
             sentry_proof: self.sentry_proofs.get(peer).cloned(),
@@ -237,7 +237,7 @@ impl Handshakes {
         &mut self,
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
-        passes: Passes,
+        passes: OwnPasses,
     ) {
         self.passes = passes;
         self.update_all(connections, outbound);

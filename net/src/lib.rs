@@ -18,14 +18,14 @@
 //! parts:   penalties, requests, handshake, discovery, gossip
 //! loop:    event_loop, start
 //! ```
-//! Reading order: [`Config`], [`NodeInterface`], [`ConsensusEvent`] and the other events,
+//! Reading order: [`NetConfig`], [`NodeInterface`], [`ConsensusEvent`] and the other events,
 //! [`NetHandle`]; then `event_loop`, `gossip`, `penalties`.
 //!
 //! Invariants: messages in event queues are `Verified<..>` unless their documentation says
 //! otherwise; the event loop never awaits; every queue and table is bounded; every topic and
 //! request protocol has rate limits; gossipsub gets one validation result for each message.
 //!
-//! On a members' chain, a node serves only peers that it recognises: `connections::door`.
+//! On a members' chain, a node serves only peers that it recognises: `connections::access_control`.
 //!
 //! Nodes find each other by exchanging signed address records: `discovery`.
 //!
@@ -60,11 +60,11 @@ mod wire;
 pub use libp2p::{Multiaddr, PeerId};
 
 pub use clock::Clock;
-pub use config::{Config, ConnectionLimits, IpGuardLimits, Passes, TcpSecurity};
+pub use config::{ConnectionLimits, IpGuardLimits, NetConfig, OwnPasses, TcpSecurity};
 pub use identity::node_address::NODE_ADDRESSES_MAX;
 pub use identity::node_key::{NodeKey, NodeKeyError};
 pub use identity::pass::{
-    INVITATION_LIFETIME_MS, PASS_LIFETIME_MS, Pass, PassIssuers, PassKey, Refusal,
+    INVITATION_LIFETIME_MS, PASS_LIFETIME_MS, Pass, PassIssuers, PassKey, PassRefusal,
 };
 pub use identity::peer_proof::{PROOF_LIFETIME_MS_MAX, PeerProof};
 pub use identity::peer_record::PeerRecord;
@@ -75,7 +75,8 @@ pub use interface::event::{
 };
 pub use interface::handle::{CommandError, NetHandle, NetworkView};
 pub use interface::node_interface::{
-    Admission, AdmissionPolicy, BlobAccess, Blobs, Chain, NodeInterface, PeerStore, TxPrecheck,
+    AdmissionPolicy, BlobAccess, Blobs, ChainAccess, GossipAdmission, NodeInterface, PeerStore,
+    TxPrecheck,
 };
 pub use interface::peer_store::JsonPeerStore;
 pub use metrics::Metrics;
@@ -84,10 +85,10 @@ pub use peers::bans::{Ban, banned_addresses};
 pub use peers::peer_score::{Offence, Violation};
 pub use peers::{Direction, PeerInfo, ValidatorIdentity};
 pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
-pub use start::{StartError, start};
+pub use start::{NetStartError, start};
 pub use wire::messages::{
-    BlobRequest, CHUNK_BYTES, Chunk, DecidedBlock, InputMessage, InputPush, InputWant,
-    OutputRequest, SYNC_BLOCKS_MAX, Tip,
+    BlobChunk, BlobRequest, CHUNK_BYTES, EncodedDecision, InputMessage, InputPush, InputWant,
+    OutputRequest, PeerTip, SYNC_BLOCKS_MAX,
 };
 pub use wire::request_protocol::RequestProtocol;
 pub use wire::topic::{PAYLOAD_BYTES_MAX, Topic};

@@ -22,10 +22,10 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::keys::PublicKey;
 
 use crate::identity::node_address::ip_address;
-use crate::identity::pass::{Pass, Refusal};
+use crate::identity::pass::{Pass, PassRefusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
-use crate::wire::messages::{SessionId, Tip};
+use crate::wire::messages::{PeerTip, SessionId};
 use crate::wire::topic::Topic;
 
 /// The data by which the network recognises the peers of a validator. The node passes it to
@@ -66,7 +66,7 @@ pub struct PeerInfo {
     /// Agent string, as received: printable ASCII.
     pub agent: String,
     /// The last block that it claims to have.
-    pub tip: Tip,
+    pub tip: PeerTip,
     pub connected_seconds: u64,
     /// Peer score: 0, or less after offences.
     pub score: f64,
@@ -87,7 +87,7 @@ impl PeerInfo {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Connection {
+pub(crate) struct PeerConnection {
     pub(crate) id: ConnectionId,
     pub(crate) address: Multiaddr,
     pub(crate) direction: Direction,
@@ -99,7 +99,7 @@ pub(crate) struct Handshake {
     pub(crate) session: SessionId,
     pub(crate) claimed_role: Role,
     pub(crate) agent: String,
-    pub(crate) tip: Tip,
+    pub(crate) tip: PeerTip,
     pub(crate) proof: Option<PeerProof>,
     /// The first validator that `proof` or `further_proofs` name and that is among those passed to
     /// [`crate::NetHandle::set_validators`]. It is set only if its proof was valid at the last check.
@@ -124,15 +124,15 @@ impl Handshake {
 
 /// State of a connected peer.
 #[derive(Debug)]
-pub(crate) struct Peer {
-    pub(crate) connections: Vec<Connection>,
+pub(crate) struct ConnectedPeer {
+    pub(crate) connections: Vec<PeerConnection>,
     /// Time of the first connection.
     pub(crate) since: Duration,
     pub(crate) handshake: Option<Handshake>,
     /// Why this node does not serve the peer. It is set until the peer's first `Hello` is checked.
-    pub(crate) our_refusal: Option<Refusal>,
+    pub(crate) our_refusal: Option<PassRefusal>,
     /// Why the peer says that it does not serve this node.
-    pub(crate) their_refusal: Option<Refusal>,
+    pub(crate) their_refusal: Option<PassRefusal>,
     /// If the peer is recognised by a pass: its expiry, in milliseconds since 1970.
     pub(crate) pass_expires_ms: Option<u64>,
     /// This node's id of the session. That of the peer is in `handshake`.
@@ -150,7 +150,7 @@ pub(crate) struct Peer {
     pub(crate) rate_limited: u64,
     /// Number of responses to this peer that are being read from disk, unless it is an unstaked peer.
     pub(crate) disk_reads: usize,
-    /// Number of consecutive silence windows without gossip ([`crate::Config::silence_window`]).
+    /// Number of consecutive silence windows without gossip ([`crate::NetConfig::silence_window`]).
     pub(crate) silent_windows: u32,
     /// The gossip topics that the peer subscribes to.
     pub(crate) topics: BTreeSet<Topic>,
@@ -164,13 +164,13 @@ pub(crate) struct Peer {
     pub(crate) direct_links_sent: Option<BTreeSet<PeerId>>,
 }
 
-impl Peer {
+impl ConnectedPeer {
     pub(crate) fn ip(&self) -> Option<IpAddr> {
         ip_address(&self.connections.first()?.address)
     }
 
     /// Its connections that were opened in this direction.
-    pub(crate) fn opened(&self, direction: Direction) -> impl Iterator<Item = &Connection> {
+    pub(crate) fn opened(&self, direction: Direction) -> impl Iterator<Item = &PeerConnection> {
         self.connections.iter().filter(move |connection| connection.direction == direction)
     }
 
@@ -180,7 +180,7 @@ impl Peer {
     }
 
     /// The peer's refusal of this node, unless it comes from a stranger that has dialled in.
-    pub(crate) fn credible_refusal(&self) -> Option<Refusal> {
+    pub(crate) fn credible_refusal(&self) -> Option<PassRefusal> {
         let is_dialled = self.opened(Direction::Outbound).next().is_some();
         self.their_refusal.filter(|_| is_dialled || self.our_refusal.is_none())
     }
@@ -208,16 +208,21 @@ impl Peer {
 
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    connected: HashMap<PeerId, Peer>,
+    connected: HashMap<PeerId, ConnectedPeer>,
 }
 
 impl Peers {
-    pub(crate) fn add_connection(&mut self, peer: PeerId, connection: Connection, now: Duration) {
-        let entry = self.connected.entry(peer).or_insert_with(|| Peer {
+    pub(crate) fn add_connection(
+        &mut self,
+        peer: PeerId,
+        connection: PeerConnection,
+        now: Duration,
+    ) {
+        let entry = self.connected.entry(peer).or_insert_with(|| ConnectedPeer {
             connections: Vec::new(),
             since: now,
             handshake: None,
-            our_refusal: Some(Refusal::NoPass),
+            our_refusal: Some(PassRefusal::NoPass),
             their_refusal: None,
             pass_expires_ms: None,
             session: SessionId::random(),
@@ -243,7 +248,7 @@ impl Peers {
         &mut self,
         peer: &PeerId,
         connection: ConnectionId,
-    ) -> Option<Peer> {
+    ) -> Option<ConnectedPeer> {
         let entry = self.connected.get_mut(peer)?;
         entry.connections.retain(|open| open.id != connection);
         if !entry.connections.is_empty() {
@@ -252,19 +257,19 @@ impl Peers {
         self.connected.remove(peer)
     }
 
-    pub(crate) fn get(&self, peer: &PeerId) -> Option<&Peer> {
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&ConnectedPeer> {
         self.connected.get(peer)
     }
 
-    pub(crate) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut Peer> {
+    pub(crate) fn get_mut(&mut self, peer: &PeerId) -> Option<&mut ConnectedPeer> {
         self.connected.get_mut(peer)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &Peer)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &ConnectedPeer)> {
         self.connected.iter()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut Peer)> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&PeerId, &mut ConnectedPeer)> {
         self.connected.iter_mut()
     }
 
@@ -289,17 +294,17 @@ impl Peers {
         self.connected.get(peer).is_some_and(|peer| peer.handshake.is_some())
     }
 
-    /// Whether this node serves the peer (`crate::connections::door`).
+    /// Whether this node serves the peer (`crate::connections::access_control`).
     pub(crate) fn is_recognised(&self, peer: &PeerId) -> bool {
         self.get(peer).is_some_and(|peer| peer.our_refusal.is_none())
     }
 
-    /// See [`Peer::is_mutual`].
+    /// See [`ConnectedPeer::is_mutual`].
     pub(crate) fn is_mutual(&self, peer: &PeerId) -> bool {
-        self.get(peer).is_some_and(Peer::is_mutual)
+        self.get(peer).is_some_and(ConnectedPeer::is_mutual)
     }
 
-    /// The [mutually recognised](Peer::is_mutual) peers, in the order of [`Self::handshaked`].
+    /// The [mutually recognised](ConnectedPeer::is_mutual) peers, in the order of [`Self::handshaked`].
     pub(crate) fn mutual(&self) -> Vec<PeerId> {
         self.handshaked().into_iter().filter(|peer| self.is_mutual(peer)).collect()
     }
@@ -307,7 +312,7 @@ impl Peers {
     /// Peers whose handshake is complete, those that belong to validators first. Otherwise they have
     /// the order of the hash map, which a peer cannot influence by its choice of an id.
     pub(crate) fn handshaked(&self) -> Vec<PeerId> {
-        let mut peers: Vec<(&PeerId, &Peer)> =
+        let mut peers: Vec<(&PeerId, &ConnectedPeer)> =
             self.connected.iter().filter(|(_, peer)| peer.handshake.is_some()).collect();
         peers.sort_by_key(|(_, peer)| peer.validator().is_none());
         peers.into_iter().map(|(id, _)| *id).collect()
@@ -330,7 +335,7 @@ impl Peers {
 
     /// Whether any mutually recognised peer subscribes to a topic.
     pub(crate) fn has_subscriber(&self, topic: Topic) -> bool {
-        let subscribes = |peer: &Peer| peer.is_mutual() && peer.topics.contains(&topic);
+        let subscribes = |peer: &ConnectedPeer| peer.is_mutual() && peer.topics.contains(&topic);
         self.connected.values().any(subscribes)
     }
 
@@ -357,7 +362,7 @@ impl Peers {
 }
 
 /// Label of a peer's transport in metrics.
-pub(crate) fn peer_transport_label(peer: &Peer) -> &'static str {
+pub(crate) fn peer_transport_label(peer: &ConnectedPeer) -> &'static str {
     peer.connections.first().map_or("tcp", |connection| transport_label(&connection.address))
 }
 

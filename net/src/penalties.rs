@@ -20,7 +20,7 @@ use crate::connections::Connections;
 use crate::connections::validator_peers::ValidatorPeers;
 use crate::environment::Environment;
 use crate::identity::node_address::host_prefix;
-use crate::peers::Peer;
+use crate::peers::ConnectedPeer;
 use crate::peers::bans::{Ban, BanTable, OPERATOR, Sanction};
 use crate::peers::peer_score::{Offence, PeerScores, Violation};
 use crate::rate_limits::Rate;
@@ -134,7 +134,7 @@ impl Penalties {
 
     /// Disconnects a banned peer, and counts it towards a ban of its IP address.
     fn enforce_ban(&mut self, connections: &mut Connections, peer: PeerId, reason: &str) {
-        let ip = connections.peers().get(&peer).and_then(Peer::ip);
+        let ip = connections.peers().get(&peer).and_then(ConnectedPeer::ip);
         if let Some(ip) = ip.filter(|ip| !self.env.config.ip_exempt.contains(ip)) {
             self.bans.set_ip(&peer, host_prefix(ip));
         }
@@ -179,7 +179,7 @@ impl Penalties {
         protected.extend(&self.env.config.private_peers);
         for peer in &protected {
             let entry = connections.peers().get(peer).filter(|entry| entry.handshake.is_some());
-            if let Some(ip) = entry.and_then(Peer::ip) {
+            if let Some(ip) = entry.and_then(ConnectedPeer::ip) {
                 self.protected_ips.insert(*peer, host_prefix(ip));
             }
         }

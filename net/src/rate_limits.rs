@@ -70,7 +70,7 @@ impl Rate {
     /// The rate at which a node sends to peers that enforce `self`: four fifths of it, to leave a
     /// margin. Votes, proposals and this node's own certificates are sent regardless of this rate.
     #[must_use]
-    pub const fn sending(self) -> Self {
+    pub const fn for_sender(self) -> Self {
         let burst = self.burst / 5 * 4;
         Self {
             count: self.count.saturating_mul(4),

@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, TransportError};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 
-use crate::config::Config;
+use crate::config::NetConfig;
 use crate::environment::Environment;
 use crate::event_loop::{Channels, EventLoop};
 use crate::interface::event::EventQueues;
@@ -31,7 +31,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why the network did not start.
 #[derive(Debug, Error)]
 #[non_exhaustive]
-pub enum StartError {
+pub enum NetStartError {
     #[error("cannot start a thread: {0}")]
     Thread(#[source] io::Error),
     #[error("cannot set up the transport: {0}")]
@@ -47,30 +47,30 @@ pub enum StartError {
 /// When this function returns, all listeners are bound.
 ///
 /// # Errors
-/// Returns a [`StartError`] if a step fails. No thread or listener is left running then.
+/// Returns a [`NetStartError`] if a step fails. No thread or listener is left running then.
 pub fn start(
-    config: Config,
+    config: NetConfig,
     node: NodeInterface,
     metrics: Metrics,
-) -> Result<(NetHandle, EventQueues), StartError> {
+) -> Result<(NetHandle, EventQueues), NetStartError> {
     let store = &node.peer_store;
-    let bans = store.load_bans().map_err(StartError::PeerStore)?;
-    let known = store.load_peers().map_err(StartError::PeerStore)?;
+    let bans = store.load_bans().map_err(NetStartError::PeerStore)?;
+    let known = store.load_peers().map_err(NetStartError::PeerStore)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
         .thread_name("net-worker")
         .enable_all()
         .build()
-        .map_err(StartError::Thread)?;
+        .map_err(NetStartError::Thread)?;
     let runtime_guard = runtime.enter();
     let topics = Topics::new(&config.chain);
     let latest_upgrade = LatestUpgrade::default();
     let behaviour = Behaviour::new(&config, latest_upgrade.clone(), &topics, &metrics)
-        .map_err(|error| StartError::Transport(error.to_string()))?;
+        .map_err(|error| NetStartError::Transport(error.to_string()))?;
     let mut swarm = transport::swarm(&config, latest_upgrade, behaviour)
-        .map_err(|error| StartError::Transport(error.to_string()))?;
+        .map_err(|error| NetStartError::Transport(error.to_string()))?;
     for address in &config.listen {
-        swarm.listen_on(address.clone()).map_err(|error| StartError::Listen {
+        swarm.listen_on(address.clone()).map_err(|error| NetStartError::Listen {
             address: address.clone(),
             source: os_error(error),
         })?;
@@ -84,7 +84,7 @@ pub fn start(
     let (events, queues) = EventSenders::new(&metrics);
     let env = Environment { config, local: peer_id, topics, node, events, metrics };
     let mut event_loop =
-        EventLoop::new(env, swarm, channels, bans, known).map_err(StartError::Thread)?;
+        EventLoop::new(env, swarm, channels, bans, known).map_err(NetStartError::Thread)?;
     drop(runtime_guard);
     let runtime_handle = runtime.handle().clone();
     // The loop shares the workers with the connection tasks, which saves a wake-up for each event.
@@ -102,7 +102,7 @@ pub fn start(
             }
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         })
-        .map_err(StartError::Thread)?;
+        .map_err(NetStartError::Thread)?;
     let handle = NetHandle {
         runtime: runtime_handle,
         peer_id,

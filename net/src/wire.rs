@@ -32,12 +32,12 @@ pub(crate) enum WireError {
 /// Decodes a message whose length is within the limit of its protocol or topic.
 pub(crate) fn decode<T: Encode + Decode<()>>(bytes: &[u8]) -> Result<T, WireError> {
     #[derive(Encode, Decode)]
-    struct Payload<T>(T);
-    impl<T: Encode + Decode<()>> Canonical for Payload<T> {
+    struct WirePayload<T>(T);
+    impl<T: Encode + Decode<()>> Canonical for WirePayload<T> {
         const BYTES_MAX: usize = RequestProtocol::Sync.response_bytes_max();
     }
     // A false length in a short message must not allocate what the longest response needs.
-    let Payload(message) = if bytes.len() <= 64 << 10 {
+    let WirePayload(message) = if bytes.len() <= 64 << 10 {
         decode_within::<_, { 128 << 10 }>(bytes)?
     } else {
         decode_within::<_, { 5 << 20 }>(bytes)?

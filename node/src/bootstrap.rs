@@ -12,8 +12,8 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_metrics::Registry;
 use palisade_net::{
-    Ban, BlobRequest, CHUNK_BYTES, Chunk, ConsensusEvent, EventQueues, KnownPeer, NetHandle,
-    NodeInterface, NodeKey, PassIssuers, PassKey, PeerId, PeerStore, Refusal, Role, Tip,
+    Ban, BlobChunk, BlobRequest, CHUNK_BYTES, ConsensusEvent, EventQueues, KnownPeer, NetHandle,
+    NodeInterface, NodeKey, PassIssuers, PassKey, PassRefusal, PeerId, PeerStore, PeerTip, Role,
 };
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::limits::GENESIS_BYTES_MAX;
@@ -27,16 +27,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A connection to one node, made with a key that is never used again.
 #[derive(Debug)]
-pub struct Contact {
+pub struct BootstrapConnection {
     runtime: Runtime,
     net: NetHandle,
     queues: EventQueues,
     chain: ChainId,
     peer: PeerId,
-    tip: Tip,
+    tip: PeerTip,
 }
 
-impl Contact {
+impl BootstrapConnection {
     /// Connects to the first node of the chain that answers at one of these multiaddresses. An address
     /// need not end in a peer id. On a members' chain, it gets only the genesis without an `invitation`.
     pub fn open(
@@ -45,13 +45,13 @@ impl Contact {
         invitation: Option<&PassKey>,
     ) -> Result<Self> {
         let key = NodeKey::from_bytes(palisade_keystore::format::random()?)?;
-        let mut config = palisade_net::Config::new(chain, key, Role::Client);
+        let mut config = palisade_net::NetConfig::new(chain, key, Role::Client);
         let own_id = config.node_key.peer_id();
         config
             .passes
             .own
             .extend(invitation.map(|key| key.sign(&chain, own_id, palisade_clock::wall().0)));
-        // Only a node that has a door takes note of refusals.
+        // Only a node that requires passes takes note of refusals.
         config.pass_issuers = Some(PassIssuers::default());
         config.static_peers =
             addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
@@ -82,12 +82,12 @@ impl Contact {
     }
 
     /// The blocks that the node claims to have.
-    pub const fn tip(&self) -> Tip {
+    pub const fn tip(&self) -> PeerTip {
         self.tip
     }
 
     /// Why the node would give nothing but the genesis. It is known once that has arrived.
-    pub fn refusal(&self) -> Option<Refusal> {
+    pub fn refusal(&self) -> Option<PassRefusal> {
         let view = self.net.view();
         view.refusals.iter().find(|(peer, _)| *peer == self.peer).map(|(_, refusal)| *refusal)
     }
@@ -103,7 +103,7 @@ impl Contact {
         Ok(bytes)
     }
 
-    fn chunk(&mut self, offset: u64) -> Result<Chunk> {
+    fn chunk(&mut self, offset: u64) -> Result<BlobChunk> {
         let request = BlobRequest { key: self.chain.0, offset };
         let deadline = Deadline::after(PATIENCE);
         while !deadline.passed() {
@@ -122,7 +122,7 @@ impl Contact {
     }
 }
 
-impl Drop for Contact {
+impl Drop for BootstrapConnection {
     fn drop(&mut self) {
         self.net.shutdown();
     }
@@ -130,12 +130,12 @@ impl Drop for Contact {
 
 /// Puts a file together from the chunks at each offset. Memory grows only with the bytes that have arrived,
 /// and a sender cannot prolong the download with short chunks, or by changing the length of the file.
-fn join_chunks(mut chunk_at: impl FnMut(u64) -> Result<Chunk>) -> Result<Vec<u8>> {
+fn join_chunks(mut chunk_at: impl FnMut(u64) -> Result<BlobChunk>) -> Result<Vec<u8>> {
     let mut file = Vec::new();
     let mut announced = None;
     loop {
         let offset = file.len() as u64;
-        let Chunk { size, bytes } = chunk_at(offset)?;
+        let BlobChunk { size, bytes } = chunk_at(offset)?;
         let expected = size.saturating_sub(offset).min(CHUNK_BYTES as u64);
         let is_same_file = size == *announced.get_or_insert(size);
         if size > GENESIS_BYTES_MAX || !is_same_file || bytes.len() as u64 != expected {
@@ -179,7 +179,7 @@ mod tests {
         let mut chunks = chunks.iter();
         let file = join_chunks(|_| {
             let &(size, length) = chunks.next().expect("a request after the end");
-            Ok(Chunk { size, bytes: vec![0; length] })
+            Ok(BlobChunk { size, bytes: vec![0; length] })
         });
         file.ok().map(|file| file.len())
     }

@@ -33,7 +33,7 @@ pub struct Authority {
 
 /// The PEM files of an issued certificate.
 #[derive(Debug)]
-pub struct Issued {
+pub struct IssuedCertificate {
     pub certificate: PathBuf,
     pub private_key: PathBuf,
 }
@@ -66,7 +66,7 @@ impl Authority {
 
     /// Issues the certificate of the API for `names`, loopback and the address `listen`, and saves
     /// `names` for [`previous_names`].
-    pub fn issue_server(&self, names: &[String], listen: IpAddr) -> Result<Issued> {
+    pub fn issue_server(&self, names: &[String], listen: IpAddr) -> Result<IssuedCertificate> {
         let issued = self.issue("server", server_params(names, listen)?)?;
         write_private(&self.dir.join(NAMES_FILE), names.join("\n").as_bytes())?;
         Ok(issued)
@@ -74,7 +74,7 @@ impl Authority {
 
     /// Issues a certificate that names a role. It overwrites the files of the role's previous
     /// certificate. Copies of that one stay valid: there is no revocation.
-    pub fn issue_client(&self, role: ClientRole) -> Result<Issued> {
+    pub fn issue_client(&self, role: ClientRole) -> Result<IssuedCertificate> {
         let mut params = params_valid_for(LEAF_DAYS, Vec::new())?;
         params.subject_alt_names = vec![SanType::URI(role.uri().try_into()?)];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -82,7 +82,7 @@ impl Authority {
     }
 
     /// Generates a key and its certificate, and writes them to `NAME.key` and `NAME.pem`.
-    fn issue(&self, name: &str, params: CertificateParams) -> Result<Issued> {
+    fn issue(&self, name: &str, params: CertificateParams) -> Result<IssuedCertificate> {
         let (signed, key) = x509::issue(params, AUTHORITY_NAME, &self.key)?;
         let certificate = self.dir.join(format!("{name}.pem"));
         let private_key = certificate.with_extension("key");
@@ -90,7 +90,7 @@ impl Authority {
         // its old certificate.
         write_private(&private_key, key.serialize_pem().as_bytes())?;
         write_private(&certificate, signed.pem().as_bytes())?;
-        Ok(Issued { certificate, private_key })
+        Ok(IssuedCertificate { certificate, private_key })
     }
 }
 

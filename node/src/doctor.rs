@@ -10,7 +10,7 @@ pub mod signer;
 
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum DoctorVerdict {
     Pass,
     /// The requirement is not met, but the configuration accepts that.
     Waived,
@@ -21,7 +21,7 @@ pub enum Verdict {
     Fail,
 }
 
-impl Verdict {
+impl DoctorVerdict {
     /// The name in text and JSON output.
     pub const fn name(self) -> &'static str {
         match self {
@@ -49,14 +49,14 @@ pub struct CheckRow {
     /// The requirement for passing the check.
     pub needed: String,
     pub remedy: String,
-    pub verdict: Verdict,
+    pub verdict: DoctorVerdict,
 }
 
 impl CheckRow {
     /// Creates the row of a finished check, with the requirement and how to meet it.
     fn new(
         check: &str,
-        verdict: Verdict,
+        verdict: DoctorVerdict,
         found: impl Into<String>,
         (needed, remedy): (&str, &str),
     ) -> Self {
@@ -71,7 +71,7 @@ impl CheckRow {
 
     /// A row that the operator has to check manually.
     fn manual(check: &str, needed: &str, remedy: &str) -> Self {
-        Self::new(check, Verdict::Manual, "cannot be checked by a program", (needed, remedy))
+        Self::new(check, DoctorVerdict::Manual, "cannot be checked by a program", (needed, remedy))
     }
 }
 
@@ -83,9 +83,9 @@ impl From<palisade_sandbox::HostCheck> for CheckRow {
             needed: row.needed,
             remedy: row.remedy.to_owned(),
             verdict: match row.verdict {
-                palisade_sandbox::CheckVerdict::Pass => Verdict::Pass,
-                palisade_sandbox::CheckVerdict::Degraded => Verdict::Degraded,
-                palisade_sandbox::CheckVerdict::Fail => Verdict::Fail,
+                palisade_sandbox::CheckVerdict::Pass => DoctorVerdict::Pass,
+                palisade_sandbox::CheckVerdict::Degraded => DoctorVerdict::Degraded,
+                palisade_sandbox::CheckVerdict::Fail => DoctorVerdict::Fail,
             },
         }
     }

@@ -20,11 +20,11 @@ use std::net::IpAddr;
 
 use palisade_api::{ErrorCode, Problem};
 
-use self::rule::{FAMILIES, Family, Part, Rate, Rule};
-use self::table::{AddressSet, Chain, Content, Hook};
+use self::rule::{AddressFamily, ConnectionRate, FAMILIES, Rule, RuleExpression};
+use self::table::{AddressSet, NetfilterHook, RuleChain, SetContent};
 use crate::config::Config;
 use crate::config::values::parse_multiaddr;
-use crate::port_holder::Transport;
+use crate::port_holder::PortProtocol;
 
 pub use self::rule::{ServicePort, Subnet};
 pub use self::table::Firewall;
@@ -33,9 +33,9 @@ pub use self::table::Firewall;
 // makes it cheaper to refuse a flood.
 
 /// Limit on new peer connections from one subnet (IPv4 /24, IPv6 /48).
-const NETWORK_RATE: Rate = Rate { per_second: 64, burst: 128 };
+const NETWORK_RATE: ConnectionRate = ConnectionRate { per_second: 64, burst: 128 };
 /// Limit on new peer connections from one host.
-const HOST_RATE: Rate = Rate { per_second: 5, burst: 20 };
+const HOST_RATE: ConnectionRate = ConnectionRate { per_second: 5, burst: 20 };
 /// Maximum number of open TCP connections from one host to the P2P ports.
 const PEER_CONNECTIONS_MAX: u32 = 8;
 /// Maximum number of open connections from one host to the public API ports.
@@ -73,8 +73,8 @@ fn peer_ports(config: &Config) -> Result<Ports, Problem> {
     parsed
         .map(|(address, transport)| {
             let protocol = match transport {
-                Transport::Tcp => "tcp",
-                Transport::Udp => "udp",
+                PortProtocol::Tcp => "tcp",
+                PortProtocol::Udp => "udp",
             };
             service_port("net.listen", protocol, address.port())
         })
@@ -112,23 +112,23 @@ fn peer_addresses(config: &Config) -> impl Iterator<Item = Option<IpAddr>> {
 }
 
 /// Builds the address sets that the rules refer to, for one address family.
-fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSet> {
+fn sets(config: &Config, family: &AddressFamily, client_ports: &Ports) -> Vec<AddressSet> {
     let exempt = config.net.exempt.iter();
     let exempt = exempt.filter_map(|text| text.parse::<IpAddr>().ok());
     let allowed: BTreeSet<IpAddr> = peer_addresses(config).flatten().chain(exempt).collect();
     let is_of_family = |ip: &IpAddr| family.contains(*ip);
     let mut contents = vec![
-        ("allowed", Content::Fixed(allowed.into_iter().filter(is_of_family).collect())),
-        ("banned", Content::Banned),
+        ("allowed", SetContent::Fixed(allowed.into_iter().filter(is_of_family).collect())),
+        ("banned", SetContent::Banned),
     ];
     if !accepts_only_sentries(config) {
         contents.extend([
-            ("networks", Content::Rates),
-            ("hosts", Content::Rates),
-            ("peers", Content::Connections),
+            ("networks", SetContent::Rates),
+            ("hosts", SetContent::Rates),
+            ("peers", SetContent::Connections),
         ]);
     }
-    contents.extend((!client_ports.is_empty()).then_some(("clients", Content::Connections)));
+    contents.extend((!client_ports.is_empty()).then_some(("clients", SetContent::Connections)));
     let set = |(name, content)| AddressSet { name: family.set(name), family: *family, content };
     contents.into_iter().map(set).collect()
 }
@@ -136,27 +136,29 @@ fn sets(config: &Config, family: &Family, client_ports: &Ports) -> Vec<AddressSe
 /// Rules that accept the configured peers and the addresses in `net.exempt`. They are not limited,
 /// because an attacker could exhaust their limits with spoofed packets.
 fn accept_allowed() -> Vec<Rule> {
-    let allow = |family: &Family| {
-        let parts = [Part::from_set(family, "allowed"), Part::verdict("accept")];
+    let allow = |family: &AddressFamily| {
+        let parts =
+            [RuleExpression::from_set(family, "allowed"), RuleExpression::verdict("accept")];
         Rule::new("peers in node.toml", parts)
     };
     FAMILIES.iter().map(allow).collect()
 }
 
 /// Drops packets of banned addresses before their connections are tracked.
-fn banned(peer_ports: &Ports) -> Chain {
-    let ban = |family: &Family| {
-        let banned = Part::from_set(family, "banned");
-        let parts = [Part::for_ports(peer_ports), banned, Part::verdict("drop")];
+fn banned(peer_ports: &Ports) -> RuleChain {
+    let ban = |family: &AddressFamily| {
+        let banned = RuleExpression::from_set(family, "banned");
+        let parts =
+            [RuleExpression::for_ports(peer_ports), banned, RuleExpression::verdict("drop")];
         Rule::new("bans of the node", parts)
     };
     let mut rules = accept_allowed();
     if !peer_ports.is_empty() {
         rules.extend(FAMILIES.iter().map(ban));
     }
-    Chain {
+    RuleChain {
         name: "banned",
-        hook: Some(Hook { name: "prerouting", priority: ("raw", -300), policy: "accept" }),
+        hook: Some(NetfilterHook { name: "prerouting", priority: ("raw", -300), policy: "accept" }),
         rules,
     }
 }
@@ -169,23 +171,23 @@ fn input(
     client_ports: &Ports,
     kept_ports: Option<&Ports>,
     workers: &[Subnet],
-) -> Result<Chain, Problem> {
-    let accept = || Part::verdict("accept");
+) -> Result<RuleChain, Problem> {
+    let accept = || RuleExpression::verdict("accept");
     let api = service_port("api.listen", "tcp", config.api.listen.port())?;
     let metrics = service_port("metrics.listen", "tcp", config.metrics.listen.port())?;
     let http_ports = Ports::from([api, metrics]);
     let private_ports: Ports = http_ports.difference(client_ports).copied().collect();
-    let mut rules = vec![Rule::new("this host", [Part::from_this_host(), accept()])];
+    let mut rules = vec![Rule::new("this host", [RuleExpression::from_this_host(), accept()])];
     if !private_ports.is_empty() {
-        let parts = [Part::for_ports(&private_ports), Part::reset()];
+        let parts = [RuleExpression::for_ports(&private_ports), RuleExpression::reset()];
         rules.push(Rule::new("for this host only", parts));
     }
     // These come first, so that the open connections of a removed worker are cut too.
     rules.extend(broker_rules(config, workers)?);
-    let known = [Part::of_known_connection(), accept()];
+    let known = [RuleExpression::of_known_connection(), accept()];
     rules.push(Rule::new("known connections", known));
     let mut jump = |ports: &Ports, chain: &'static str| {
-        let parts = [Part::for_ports(ports), Part::jump(chain)];
+        let parts = [RuleExpression::for_ports(ports), RuleExpression::jump(chain)];
         rules.push(Rule::new(chain, parts));
     };
     if !client_ports.is_empty() {
@@ -197,17 +199,17 @@ fn input(
     if let Some(kept_ports) = kept_ports {
         // The host needs ICMP and the DHCPv6 client port to keep its network configuration.
         let dhcp = Ports::from([ServicePort { protocol: "udp", port: 546 }]);
-        let icmp = Part::of_protocols(&["icmp", "ipv6-icmp"]);
+        let icmp = RuleExpression::of_protocols(&["icmp", "ipv6-icmp"]);
         rules.extend([
             Rule::new("ICMP", [icmp, accept()]),
-            Rule::new("DHCPv6", [Part::for_ports(&dhcp), accept()]),
-            Rule::new("kept", [Part::for_ports(kept_ports), accept()]),
+            Rule::new("DHCPv6", [RuleExpression::for_ports(&dhcp), accept()]),
+            Rule::new("kept", [RuleExpression::for_ports(kept_ports), accept()]),
         ]);
     }
     let is_locked_down = kept_ports.is_some();
-    Ok(Chain {
+    Ok(RuleChain {
         name: "input",
-        hook: Some(Hook {
+        hook: Some(NetfilterHook {
             name: "input",
             priority: ("filter", 0),
             policy: if is_locked_down { "drop" } else { "accept" },
@@ -226,14 +228,18 @@ fn broker_rules(config: &Config, workers: &[Subnet]) -> Result<Vec<Rule>, Proble
         return Err(Problem::new(ErrorCode::ConfigInvalid, text));
     };
     let port = ServicePort { protocol: "tcp", port: section.broker.port() };
-    let for_broker = Part::for_ports(&Ports::from([port]));
+    let for_broker = RuleExpression::for_ports(&Ports::from([port]));
     let admit = |subnet: &Subnet| {
         Rule::new(
             "workers",
-            [for_broker.clone(), Part::from_subnet(*subnet), Part::verdict("accept")],
+            [
+                for_broker.clone(),
+                RuleExpression::from_subnet(*subnet),
+                RuleExpression::verdict("accept"),
+            ],
         )
     };
-    let others = Rule::new("for workers only", [for_broker.clone(), Part::reset()]);
+    let others = Rule::new("for workers only", [for_broker.clone(), RuleExpression::reset()]);
     Ok(workers.iter().map(admit).chain([others]).collect())
 }
 
@@ -244,53 +250,57 @@ fn accepts_only_sentries(config: &Config) -> bool {
 }
 
 /// Limits new connections of peers.
-fn peers(config: &Config) -> Chain {
+fn peers(config: &Config) -> RuleChain {
     let mut rules = accept_allowed();
     if accepts_only_sentries(config) {
-        rules.push(Rule::new("only sentries", [Part::verdict("drop")]));
+        rules.push(Rule::new("only sentries", [RuleExpression::verdict("drop")]));
     } else {
         rules.extend(FAMILIES.iter().flat_map(limits));
-        rules.push(Rule::new("within the limits", [Part::verdict("accept")]));
+        rules.push(Rule::new("within the limits", [RuleExpression::verdict("accept")]));
     }
-    Chain { name: "peers", hook: None, rules }
+    RuleChain { name: "peers", hook: None, rules }
 }
 
 /// The three rules that limit peers: rate per subnet, rate per host and open connections per host.
-fn limits(family: &Family) -> [Rule; 3] {
-    let drop = || Part::verdict("drop");
-    let network = Part::exceeds_rate(family, Some(family.network_mask), "networks", NETWORK_RATE);
-    let host = Part::exceeds_rate(family, family.host_mask, "hosts", HOST_RATE);
-    let open = Part::exceeds_connections(family, "peers", PEER_CONNECTIONS_MAX);
-    let tcp = Part::of_protocols(&["tcp"]);
+fn limits(family: &AddressFamily) -> [Rule; 3] {
+    let drop = || RuleExpression::verdict("drop");
+    let network =
+        RuleExpression::exceeds_rate(family, Some(family.network_mask), "networks", NETWORK_RATE);
+    let host = RuleExpression::exceeds_rate(family, family.host_mask, "hosts", HOST_RATE);
+    let open = RuleExpression::exceeds_connections(family, "peers", PEER_CONNECTIONS_MAX);
+    let tcp = RuleExpression::of_protocols(&["tcp"]);
     [
-        Rule::new("rate of a network", [Part::of_family(family), network, drop()]),
-        Rule::new("rate of a host", [Part::of_family(family), host, drop()]),
-        Rule::new("open connections", [Part::of_family(family), tcp, open, Part::reset()]),
+        Rule::new("rate of a network", [RuleExpression::of_family(family), network, drop()]),
+        Rule::new("rate of a host", [RuleExpression::of_family(family), host, drop()]),
+        Rule::new(
+            "open connections",
+            [RuleExpression::of_family(family), tcp, open, RuleExpression::reset()],
+        ),
     ]
 }
 
 /// Limits the open connections of each host to the public API ports.
-fn clients() -> Chain {
-    let limit = |family: &Family| {
-        let open = Part::exceeds_connections(family, "clients", CLIENT_CONNECTIONS_MAX);
-        let parts = [Part::of_family(family), open, Part::reset()];
+fn clients() -> RuleChain {
+    let limit = |family: &AddressFamily| {
+        let open = RuleExpression::exceeds_connections(family, "clients", CLIENT_CONNECTIONS_MAX);
+        let parts = [RuleExpression::of_family(family), open, RuleExpression::reset()];
         Rule::new("open connections", parts)
     };
     let mut rules: Vec<Rule> = FAMILIES.iter().map(limit).collect();
-    rules.push(Rule::new("within the limits", [Part::verdict("accept")]));
-    Chain { name: "clients", hook: None, rules }
+    rules.push(Rule::new("within the limits", [RuleExpression::verdict("accept")]));
+    RuleChain { name: "clients", hook: None, rules }
 }
 
 /// Rejects outbound packets of the user ids that run jobs. The sandbox already denies network
 /// access; this chain also stops a job that has escaped from it. Jobs have these user ids only if
 /// the node runs as root. Otherwise they run as the node's user, and this chain does not stop them.
-fn output(config: &Config) -> Chain {
+fn output(config: &Config) -> RuleChain {
     let first = config.sandbox.uid_base;
     let last = first.saturating_add(palisade_executor::sandboxes(config.sandbox.slots) - 1);
-    let parts = [Part::of_users(first, last), Part::reject()];
-    Chain {
+    let parts = [RuleExpression::of_users(first, last), RuleExpression::reject()];
+    RuleChain {
         name: "output",
-        hook: Some(Hook { name: "output", priority: ("filter", 0), policy: "accept" }),
+        hook: Some(NetfilterHook { name: "output", priority: ("filter", 0), policy: "accept" }),
         rules: vec![Rule::new("users of jobs", parts)],
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_storage::home::{HomeError, HomeLock};
 
 use crate::config::load::{self, LoadedConfig};
@@ -52,7 +52,7 @@ impl NodeHome for Home {
 
 /// The conformance digest that the chain requires, for callers that do not have its state: a release that
 /// is newer than the genesis is taken to be that of the last upgrade.
-pub(crate) const fn likely_conformance(chain: &Chain) -> palisade_protocol::digest::Digest {
+pub(crate) const fn likely_conformance(chain: &ChainGenesis) -> palisade_protocol::digest::Digest {
     if chain.genesis.protocol < palisade_ledger::PROTOCOL_VERSION {
         palisade_protocol::engine::CONFORMANCE_DIGEST
     } else {

@@ -8,12 +8,12 @@ const COMMAND_CHARS_MAX: usize = 120;
 
 /// Transport protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Transport {
+pub enum PortProtocol {
     Tcp,
     Udp,
 }
 
-impl Transport {
+impl PortProtocol {
     /// The files in which the kernel lists sockets.
     const fn tables(self) -> [&'static str; 2] {
         match self {
@@ -35,7 +35,7 @@ impl Transport {
 /// Describes who uses a port: `port 8645 is taken by pid 4711 (palisade node run)`. Leaves the process out if
 /// this user cannot see it.
 #[must_use]
-pub fn describe_taken(transport: Transport, port: u16) -> String {
+pub fn describe_taken(transport: PortProtocol, port: u16) -> String {
     match holder(transport, port) {
         Some((pid, name)) => format!("port {port} is taken by pid {pid} ({name})"),
         None => format!("port {port} is taken"),
@@ -44,7 +44,7 @@ pub fn describe_taken(transport: Transport, port: u16) -> String {
 
 /// Finds the process that uses a port, by the inode of the socket among all open descriptors. IP
 /// addresses are not compared: if several sockets have this port, the first one listed is taken.
-fn holder(transport: Transport, port: u16) -> Option<(u32, String)> {
+fn holder(transport: PortProtocol, port: u16) -> Option<(u32, String)> {
     let tables = transport.tables();
     let inode = tables
         .iter()
@@ -126,8 +126,8 @@ mod tests {
         let stream = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let datagrams = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         for (transport, address) in [
-            (Transport::Tcp, stream.local_addr().unwrap()),
-            (Transport::Udp, datagrams.local_addr().unwrap()),
+            (PortProtocol::Tcp, stream.local_addr().unwrap()),
+            (PortProtocol::Udp, datagrams.local_addr().unwrap()),
         ] {
             let text = describe_taken(transport, address.port());
             let pid = format!("pid {}", std::process::id());

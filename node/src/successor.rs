@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::{KeyRole, file};
 use palisade_ledger::State;
 use palisade_protocol::block::Block;
@@ -21,7 +21,7 @@ use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::paths::{BLOBS, BLOCKS, HISTORY, MODELS, SIGN_STATE, STATE, STATEMENTS};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
-use palisade_storage::state::{Backend, StateStore};
+use palisade_storage::state::{StateBackend, StateStore};
 use palisade_storage::{HomeLock, history};
 
 use crate::config::Config;
@@ -45,7 +45,7 @@ pub struct Adoption {
 #[derive(Debug)]
 pub struct StoppedChain<'a> {
     home: &'a Home,
-    pub chain: Chain,
+    pub chain: ChainGenesis,
     pub state: State,
     /// The end of the history, which the tiles may lack after a crash.
     last_leaves: Vec<Digest>,
@@ -64,7 +64,7 @@ impl<'a> StoppedChain<'a> {
         let stored =
             BlockLog::open(Arc::new(OsFileSystem), &data.join(BLOCKS), chain.id, sizes.blocks);
         let blocks = stored.map_err(|error| Problem::from_storage_error(&error))?.0.reader();
-        let stored = StateStore::open(&data.join(STATE), Backend::Sled);
+        let stored = StateStore::open(&data.join(STATE), StateBackend::Sled);
         let (store, image, _) = stored.map_err(|error| Problem::from_storage_error(&error))?;
         let unusable = |cause: &dyn std::fmt::Display| {
             Problem::new(ErrorCode::StorageFailed, format!("the stored state is unusable: {cause}"))
@@ -145,7 +145,7 @@ impl<'a> StoppedChain<'a> {
     }
 
     /// The successor with this name, in which the validators `without` do not go on.
-    pub fn successor(&self, name: &str, without: &BTreeSet<ValidatorId>) -> Result<Chain> {
+    pub fn successor(&self, name: &str, without: &BTreeSet<ValidatorId>) -> Result<ChainGenesis> {
         let predecessor = &self.chain.genesis;
         let bytes = self.state.successor_genesis(predecessor, name, without)?.into_bytes();
         let genesis = Genesis::parse(&bytes).map_err(|error| {
@@ -159,7 +159,7 @@ impl<'a> StoppedChain<'a> {
                 predecessor.chain_name
             );
         }
-        Ok(Chain { id: genesis.chain_id, genesis, bytes })
+        Ok(ChainGenesis { id: genesis.chain_id, genesis, bytes })
     }
 
     /// Moves the home to `successor`, if that follows from this node's own state. The history
@@ -167,7 +167,11 @@ impl<'a> StoppedChain<'a> {
     ///
     /// The genesis is replaced last. After a crash before that, a validator does not start, and this can
     /// be repeated.
-    pub fn adopt(self, successor: &Chain, progress: &mut dyn FnMut(u64)) -> Result<Adoption> {
+    pub fn adopt(
+        self,
+        successor: &ChainGenesis,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Adoption> {
         let founders = &successor.genesis.validators;
         let rows = self.state.validators.iter();
         let gone =
@@ -190,7 +194,7 @@ impl<'a> StoppedChain<'a> {
             if String::from_utf8_lossy(&successor.bytes).contains(&next.label.public_key) {
                 rotation::replace(&keys, role)?;
             } else {
-                rotation::give_up(&keys, role, Height::MAX)?;
+                rotation::abandon_if_expired(&keys, role, Height::MAX)?;
             }
         }
         let data = self.home.data_dir();
@@ -235,6 +239,6 @@ impl<'a> StoppedChain<'a> {
     }
 }
 
-fn old_data_dir(home: &Home, chain: &Chain) -> PathBuf {
+fn old_data_dir(home: &Home, chain: &ChainGenesis) -> PathBuf {
     home.root().join(format!("data.of-{}", chain.genesis.chain_name))
 }

@@ -56,7 +56,7 @@ impl ClientRole {
 
     /// The role that a certificate names; if it names both, the less privileged `Auditor`. The
     /// caller must have verified the certificate's issuer.
-    pub fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let mut roles = [Self::Auditor, Self::Operator].into_iter();
         roles.find(|role| certificate.valid_uri_names().any(|name| name == role.uri()))
@@ -65,13 +65,13 @@ impl ClientRole {
 
 /// The certificate of the API, which can be reloaded from its files.
 #[derive(Debug)]
-pub struct Certificate {
+pub struct ApiCertificate {
     chain: PathBuf,
     key: PathBuf,
     current: RwLock<Arc<CertifiedKey>>,
 }
 
-impl Certificate {
+impl ApiCertificate {
     /// Loads the configured certificate; `None` if the API does not use TLS.
     pub fn open(home: &Home, config: &ApiSection) -> Result<Option<Arc<Self>>, Problem> {
         let (Some(chain), Some(key)) = (&config.certificate, &config.private_key) else {
@@ -138,7 +138,7 @@ impl Certificate {
     }
 }
 
-impl ResolvesServerCert for Certificate {
+impl ResolvesServerCert for ApiCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
         Some(current.clone())
@@ -218,7 +218,7 @@ mod tests {
             private_key: Some("key".into()),
             ..ApiSection::default()
         };
-        let certificate = Certificate::open(&Home::at(dir), &config).unwrap().unwrap();
+        let certificate = ApiCertificate::open(&Home::at(dir), &config).unwrap().unwrap();
         let served = || certificate.current.read().unwrap().cert[0].clone();
         let first = served();
         let old_chain = std::fs::read(dir.join("chain")).unwrap();

@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
 use palisade_api::pool::WorkerPool;
-use palisade_executor::{Backend, NodeLink, Offer, Pool, Requirements, RunOrder, SeatOutcome};
+use palisade_executor::{
+    Backend, NodeLink, Offer, PoolBackend, Requirements, RunOrder, SeatOutcome,
+};
 use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
@@ -24,17 +26,17 @@ use palisade_protocol::tx::HostStatus;
 use tokio::sync::{mpsc, watch};
 
 use self::metrics::Metrics;
-use self::queue::Queue;
-use self::shell::Shell;
+use self::queue::TicketQueue;
+use self::shell::DispatcherShell;
 use self::workflow::Input;
-use crate::access::{BrokerAddress, Connection};
+use crate::access::{BrokerAddress, BrokerConnection};
 
 /// Capacity of the queue from the jobs actor: a few messages for each open seat.
 const INPUTS_MAX: usize = 65_536;
 
 /// The node's configuration of its pool.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct DispatcherSettings {
     pub broker: BrokerAddress,
     /// The file with the node's certificate and key.
     pub credentials: PathBuf,
@@ -44,14 +46,14 @@ pub struct Settings {
 
 /// What the dispatcher's thread shows to the others.
 #[derive(Debug, Default)]
-struct Published {
+struct PublishedStatus {
     host: Option<HostStatus>,
     offer: Option<Offer>,
     status: WorkerPool,
 }
 
 #[derive(Debug)]
-struct Running {
+struct RunningDispatcher {
     /// The thread exits when this sender is dropped.
     inputs: mpsc::Sender<Input>,
     node: Arc<dyn NodeLink>,
@@ -61,10 +63,10 @@ struct Running {
 /// The backend of a node with workers. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Dispatcher {
-    settings: Settings,
+    settings: DispatcherSettings,
     metrics: Metrics,
-    published: watch::Sender<Published>,
-    running: Arc<Mutex<Option<Running>>>,
+    published: watch::Sender<PublishedStatus>,
+    running: Arc<Mutex<Option<RunningDispatcher>>>,
 }
 
 /// Registers the pool's metrics without a pool, so that they can be listed.
@@ -80,7 +82,10 @@ impl Dispatcher {
     ///
     /// # Errors
     /// As [`register_metrics`].
-    pub fn new(settings: Settings, registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+    pub fn new(
+        settings: DispatcherSettings,
+        registry: &Registry,
+    ) -> Result<Self, palisade_metrics::Error> {
         let metrics = Metrics::new(registry)?;
         let published = watch::Sender::default();
         Ok(Self { settings, metrics, published, running: Arc::default() })
@@ -92,7 +97,7 @@ impl Dispatcher {
         self.published.borrow().status.clone()
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<Running>> {
+    fn running(&self) -> MutexGuard<'_, Option<RunningDispatcher>> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -133,30 +138,31 @@ impl Backend for Dispatcher {
     }
 }
 
-impl Pool for Dispatcher {
+impl PoolBackend for Dispatcher {
     fn start(&self, node: Arc<dyn NodeLink>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .thread_name("pool-files")
             .enable_all()
             .build()?;
         // Neither call waits for the broker.
-        let connect = Box::pin(Connection::node(&self.settings.broker, &self.settings.credentials));
+        let connect =
+            Box::pin(BrokerConnection::node(&self.settings.broker, &self.settings.credentials));
         let connection = runtime.block_on(connect).map_err(io::Error::other)?;
         let subscribe = connection.client().subscribe(crate::subjects::REQUESTS);
         let requests = runtime.block_on(subscribe).map_err(io::Error::other)?;
         let (inputs, receiver) = mpsc::channel(INPUTS_MAX);
-        let queue = Queue::start(&runtime, &connection);
-        let shell = Shell::new(self, connection, queue, node.clone());
+        let queue = TicketQueue::start(&runtime, &connection);
+        let shell = DispatcherShell::new(self, connection, queue, node.clone());
         let thread = Builder::new()
             .name("pool".to_owned())
             .spawn(move || runtime.block_on(shell.run(receiver, requests)))?;
-        *self.running() = Some(Running { inputs, node, thread });
+        *self.running() = Some(RunningDispatcher { inputs, node, thread });
         Ok(())
     }
 
     fn shut_down(&self) {
         let running = self.running().take();
-        if let Some(Running { inputs, thread, .. }) = running {
+        if let Some(RunningDispatcher { inputs, thread, .. }) = running {
             drop(inputs);
             thread.join().ok();
         }

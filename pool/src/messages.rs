@@ -1,7 +1,7 @@
 //! What node and workers say to each other.
 //!
-//! A message is a line with the sender's [`Release`], followed by the canonical encoding of a
-//! [`Ticket`], a [`Request`] or a [`Reply`]. The line has the same form in every release, so both
+//! A message is a line with the sender's [`PoolRelease`], followed by the canonical encoding of a
+//! [`Ticket`], a [`WorkerRequest`] or a [`NodeReply`]. The line has the same form in every release, so both
 //! sides can name a mismatch without understanding the rest.
 //!
 //! Every request can be retried, because its reply may be lost.
@@ -29,16 +29,16 @@ pub const HEARTBEAT_MS: u64 = 1_000;
 pub const LEASE_MS: u64 = 3_000;
 /// Maximum number of slots of one worker.
 pub const SLOTS_MAX: u16 = 512;
-/// Maximum number of models in a [`Catalog`] or a [`Heartbeat`].
+/// Maximum number of models in a [`ModelCatalog`] or a [`WorkerHeartbeat`].
 pub const MODELS_MAX: usize = 12_000;
 const _: () = assert!(MODELS_MAX * 40 + (32 << 10) <= BODY_BYTES_MAX);
 
 /// The major and minor version of a program and its message format, such as `1.4/1`. Node and workers
 /// must have the same, so a patch release can be rolled out one process at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Release(String);
+pub struct PoolRelease(String);
 
-impl Release {
+impl PoolRelease {
     /// The release of this program.
     #[must_use]
     pub fn own() -> Self {
@@ -48,7 +48,7 @@ impl Release {
     }
 }
 
-impl fmt::Display for Release {
+impl fmt::Display for PoolRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -59,22 +59,22 @@ impl fmt::Display for Release {
 pub enum MessageError {
     #[error(
         "the other side runs release {0} and this side runs {own}; install the node's release on its workers",
-        own = Release::own()
+        own = PoolRelease::own()
     )]
-    OtherRelease(Release),
+    OtherRelease(PoolRelease),
     #[error("the message does not start with a release")]
     NoRelease,
     #[error("malformed message: {0}")]
     Malformed(#[from] CodecError),
 }
 
-/// Encodes a [`Ticket`], a [`Request`] or a [`Reply`].
+/// Encodes a [`Ticket`], a [`WorkerRequest`] or a [`NodeReply`].
 #[must_use]
 pub fn encode<T: Canonical>(message: &T) -> Vec<u8> {
-    [Release::own().0.as_bytes(), b"\n", &codec::encode(message)].concat()
+    [PoolRelease::own().0.as_bytes(), b"\n", &codec::encode(message)].concat()
 }
 
-/// Decodes a [`Ticket`], a [`Request`] or a [`Reply`].
+/// Decodes a [`Ticket`], a [`WorkerRequest`] or a [`NodeReply`].
 ///
 /// # Errors
 /// If the sender has another release, or the message is malformed or too long.
@@ -83,8 +83,8 @@ pub fn decode<T: Canonical>(bytes: &[u8]) -> Result<T, MessageError> {
         bytes.iter().take(RELEASE_BYTES_MAX).take_while(|it| it.is_ascii_graphic()).count();
     let (release, rest) = bytes.split_at(length);
     let body = rest.strip_prefix(b"\n").ok_or(MessageError::NoRelease)?;
-    let release = Release(String::from_utf8_lossy(release).into_owned());
-    if release != Release::own() {
+    let release = PoolRelease(String::from_utf8_lossy(release).into_owned());
+    if release != PoolRelease::own() {
         return Err(MessageError::OtherRelease(release));
     }
     Ok(codec::decode_within::<T, { 2 * BODY_BYTES_MAX }>(body)?)
@@ -94,21 +94,21 @@ pub fn decode<T: Canonical>(bytes: &[u8]) -> Result<T, MessageError> {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Ticket {
     pub order: Box<RunOrder>,
-    pub purpose: Purpose,
+    pub purpose: TicketPurpose,
 }
 
 impl Ticket {
     /// The lane in which the ticket waits.
     #[must_use]
     pub fn lane(&self) -> Lane {
-        if self.purpose == Purpose::Trial { Lane::Short } else { self.order.lane }
+        if self.purpose == TicketPurpose::Trial { Lane::Short } else { self.order.lane }
     }
 }
 
 /// What a ticket asks for. Only the ticket of the seat itself is leased and delivered again. A worker
 /// acknowledges the others on arrival, and ignores them if it cannot start them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Purpose {
+pub enum TicketPurpose {
     Seat,
     /// A run of a few milliseconds for a job that waits in the long or the large lane.
     Trial,
@@ -118,34 +118,34 @@ pub enum Purpose {
 
 /// A request of a worker to the node.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Request {
+pub struct WorkerRequest {
     /// A random number for each process, because replicas may share a certificate.
     pub instance: u64,
     pub ask: Ask,
 }
 
-/// What a worker asks. The reply to any of them can be [`Reply::Refused`].
+/// What a worker asks. The reply to any of them can be [`NodeReply::Refused`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Ask {
-    /// The reply is [`Reply::Welcome`]. A worker pulls tickets only while it gets that.
-    Heartbeat(Heartbeat),
-    /// The reply is [`Reply::Granted`], [`Reply::Closed`] or [`Reply::HandBack`].
+    /// The reply is [`NodeReply::Welcome`]. A worker pulls tickets only while it gets that.
+    Heartbeat(WorkerHeartbeat),
+    /// The reply is [`NodeReply::Granted`], [`NodeReply::Closed`] or [`NodeReply::HandBack`].
     Claim(JobId),
     /// Reads up to `length` bytes, but not past the next multiple of `CHUNK_BYTES`. The reply is
-    /// [`Reply::Chunk`], [`Reply::Busy`], [`Reply::Missing`] or, for an input, [`Reply::Closed`].
+    /// [`NodeReply::Chunk`], [`NodeReply::Busy`], [`NodeReply::Missing`] or, for an input, [`NodeReply::Closed`].
     Read { file: FileId, offset: u64, length: u32 },
-    /// The reply is [`Reply::Continue`], [`Reply::Busy`], [`Reply::Closed`] or [`Reply::HandBack`].
+    /// The reply is [`NodeReply::Continue`], [`NodeReply::Busy`], [`NodeReply::Closed`] or [`NodeReply::HandBack`].
     Finish(ResultPart),
-    /// Ends a claim without a result. The reply is [`Reply::Closed`] or [`Reply::HandBack`].
+    /// Ends a claim without a result. The reply is [`NodeReply::Closed`] or [`NodeReply::HandBack`].
     Decline { job: JobId, reason: DeclineReason },
     /// Gives a seat back because its trial needs a full attempt, for which the worker has no slot. This
-    /// does not count as a failed claim. The reply is [`Reply::Closed`] or [`Reply::HandBack`].
+    /// does not count as a failed claim. The reply is [`NodeReply::Closed`] or [`NodeReply::HandBack`].
     GiveBack(JobId),
 }
 
 /// The state of a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Heartbeat {
+pub struct WorkerHeartbeat {
     /// The digest of the conformance vectors on this worker; `None` if they have not given one.
     pub conformance: Option<Digest>,
     /// How many jobs the worker can run at once, at most [`SLOTS_MAX`]. Zero while the worker
@@ -160,7 +160,7 @@ pub struct Heartbeat {
     /// The roots of the models on its disk. `None` if they have not changed since the last heartbeat
     /// that was welcomed, unless the node has asked for them.
     pub models: Option<Vec<Digest>>,
-    /// The version of the newest [`Catalog`] that it has; zero at first.
+    /// The version of the newest [`ModelCatalog`] that it has; zero at first.
     pub catalog: Digest,
 }
 
@@ -180,16 +180,16 @@ pub struct ResultPart {
     pub answer: Answer,
     pub trace: Trace,
     pub times: RunTimes,
-    /// The position of the piece in the output: zero, or what [`Reply::Continue`] has asked for.
+    /// The position of the piece in the output: zero, or what [`NodeReply::Continue`] has asked for.
     pub offset: u64,
-    pub output: Data,
+    pub output: PrivateBytes,
 }
 
-/// The node's reply to a [`Request`].
+/// The node's reply to a [`WorkerRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Reply {
+pub enum NodeReply {
     /// Hand the ticket back, if the request was about one.
-    Refused(Refusal),
+    Refused(WorkerRefusal),
     Welcome(Welcome),
     /// Run the seat. A large input is not included, and must be read.
     Granted {
@@ -205,7 +205,7 @@ pub enum Reply {
     /// `size` is the length of the whole file.
     Chunk {
         size: u64,
-        bytes: Data,
+        bytes: PrivateBytes,
     },
     /// The node cannot read that chunk.
     Missing,
@@ -225,12 +225,12 @@ pub struct Welcome {
     /// Whether the worker should pull no tickets for now, because it is too slow.
     pub is_paused: bool,
     /// Present if the worker has another version.
-    pub catalog: Option<Catalog>,
+    pub catalog: Option<ModelCatalog>,
 }
 
 /// The registered models that the node stores.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Catalog {
+pub struct ModelCatalog {
     pub version: Digest,
     /// The most used first.
     pub models: Vec<CatalogEntry>,
@@ -247,15 +247,15 @@ pub struct CatalogEntry {
 /// The encoded manifest and the bundle of a small input.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct InlineInput {
-    pub manifest: Data,
-    pub bundle: Data,
+    pub manifest: PrivateBytes,
+    pub bundle: PrivateBytes,
 }
 
 /// Bytes that may be private, and are therefore left out of `Debug`.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Data(pub Vec<u8>);
+pub struct PrivateBytes(pub Vec<u8>);
 
-impl fmt::Debug for Data {
+impl fmt::Debug for PrivateBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Data({} bytes)", self.0.len())
     }
@@ -263,7 +263,7 @@ impl fmt::Debug for Data {
 
 /// Why the node refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Error)]
-pub enum Refusal {
+pub enum WorkerRefusal {
     #[error("the worker runs another release; install the node's release on it")]
     OtherRelease,
     #[error(
@@ -282,7 +282,7 @@ pub enum Refusal {
     BadResult,
 }
 
-impl Refusal {
+impl WorkerRefusal {
     /// All values of [`Self::label`].
     pub const LABELS: [&'static str; 7] = [
         "other_release",
@@ -313,11 +313,11 @@ impl Canonical for Ticket {
     const BYTES_MAX: usize = BODY_BYTES_MAX;
 }
 
-impl Canonical for Request {
+impl Canonical for WorkerRequest {
     const BYTES_MAX: usize = BODY_BYTES_MAX;
 }
 
-impl Canonical for Reply {
+impl Canonical for NodeReply {
     const BYTES_MAX: usize = BODY_BYTES_MAX;
 }
 
@@ -329,7 +329,7 @@ mod tests {
     fn body<T: Canonical + PartialEq + fmt::Debug>(message: &T) -> String {
         let bytes = encode(message);
         assert_eq!(decode::<T>(&bytes).as_ref(), Ok(message));
-        hex::encode(bytes.strip_prefix(format!("{}\n", Release::own()).as_bytes()).unwrap())
+        hex::encode(bytes.strip_prefix(format!("{}\n", PoolRelease::own()).as_bytes()).unwrap())
     }
 
     /// `H` stands for a hash of bytes 0xaa.
@@ -342,7 +342,7 @@ mod tests {
     fn the_encodings_of_format_2() {
         let hash = Digest([0xaa; 32]);
         let job = JobId(hash);
-        let heartbeat = Heartbeat {
+        let heartbeat = WorkerHeartbeat {
             conformance: Some(hash),
             slots: 2,
             memory_bytes: 3,
@@ -365,23 +365,26 @@ mod tests {
             (Ask::GiveBack(job), "00000005 H"),
         ] {
             let expected = expand(&format!("0000000000000009 {vector}"));
-            assert_eq!(body(&Request { instance: 9, ask }), expected);
+            assert_eq!(body(&WorkerRequest { instance: 9, ask }), expected);
         }
         let models = vec![CatalogEntry { root: hash, file_bytes: 7 }];
-        let catalog = Some(Catalog { version: hash, models, in_use: vec![] });
+        let catalog = Some(ModelCatalog { version: hash, models, in_use: vec![] });
         let welcome = Welcome { stop: vec![], wants_models: true, is_paused: false, catalog };
         for (reply, vector) in [
-            (Reply::Refused(Refusal::NotConforming { required: hash }), "00000000 00000001H"),
             (
-                Reply::Welcome(welcome),
+                NodeReply::Refused(WorkerRefusal::NotConforming { required: hash }),
+                "00000000 00000001H",
+            ),
+            (
+                NodeReply::Welcome(welcome),
                 "00000001 0000000000000000 01 00 01H 0000000000000001 H0000000000000007 0000000000000000",
             ),
-            (Reply::Closed, "00000003"),
+            (NodeReply::Closed, "00000003"),
             (
-                Reply::Chunk { size: 2, bytes: Data(vec![8]) },
+                NodeReply::Chunk { size: 2, bytes: PrivateBytes(vec![8]) },
                 "00000006 0000000000000002 000000000000000108",
             ),
-            (Reply::Continue { offset: 1 }, "00000008 0000000000000001"),
+            (NodeReply::Continue { offset: 1 }, "00000008 0000000000000001"),
         ] {
             assert_eq!(body(&reply), expand(vector));
         }
@@ -389,27 +392,28 @@ mod tests {
 
     #[test]
     fn another_release_is_named_whatever_follows_it() {
-        let error = decode::<Reply>(b"99.0/7\n\xff\xff").unwrap_err().to_string();
+        let error = decode::<NodeReply>(b"99.0/7\n\xff\xff").unwrap_err().to_string();
         assert!(
             error.contains("99.0/7") && error.contains("install the node's release"),
             "{error}"
         );
         for garbage in [&b""[..], b"\x1b[2J\n", &[b'1'; 100]] {
-            assert_eq!(decode::<Reply>(garbage), Err(MessageError::NoRelease));
+            assert_eq!(decode::<NodeReply>(garbage), Err(MessageError::NoRelease));
         }
     }
 
     #[test]
     fn the_longest_catalog_decodes_and_a_longer_message_does_not() {
         let models = vec![CatalogEntry { root: Digest::ZERO, file_bytes: 1 }; MODELS_MAX];
-        let catalog = Some(Catalog { version: Digest::ZERO, models, in_use: vec![] });
-        body(&Reply::Welcome(Welcome {
+        let catalog = Some(ModelCatalog { version: Digest::ZERO, models, in_use: vec![] });
+        body(&NodeReply::Welcome(Welcome {
             stop: vec![],
             wants_models: false,
             is_paused: false,
             catalog,
         }));
-        let long = encode(&Reply::Chunk { size: 0, bytes: Data(vec![0; BODY_BYTES_MAX]) });
-        assert!(matches!(decode::<Reply>(&long), Err(MessageError::Malformed(_))));
+        let long =
+            encode(&NodeReply::Chunk { size: 0, bytes: PrivateBytes(vec![0; BODY_BYTES_MAX]) });
+        assert!(matches!(decode::<NodeReply>(&long), Err(MessageError::Malformed(_))));
     }
 }

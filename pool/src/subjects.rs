@@ -10,7 +10,7 @@
 
 use palisade_protocol::params::Lane;
 
-use crate::messages::{Purpose, Ticket};
+use crate::messages::{Ticket, TicketPurpose};
 
 /// The stream of tickets. It has a pull consumer for each lane, named after it.
 pub const STREAM: &str = "SEATS";
@@ -23,9 +23,9 @@ pub const REQUESTS: &str = "ask.*.*";
 #[must_use]
 pub fn ticket(ticket: &Ticket) -> String {
     let suffix = match ticket.purpose {
-        Purpose::Seat => String::new(),
-        Purpose::Trial => "-trial".to_owned(),
-        Purpose::Backup(number) => format!("-backup-{number}"),
+        TicketPurpose::Seat => String::new(),
+        TicketPurpose::Trial => "-trial".to_owned(),
+        TicketPurpose::Backup(number) => format!("-backup-{number}"),
     };
     format!("seat.{}.{}{suffix}", ticket.lane().name(), ticket.order.job)
 }
@@ -50,7 +50,7 @@ pub fn inbox(member: &str) -> String {
 
 /// The name of the worker that sent a request on this subject.
 #[must_use]
-pub fn asker(subject: &str) -> Option<&str> {
+pub fn requester_name(subject: &str) -> Option<&str> {
     let (worker, _) = subject.strip_prefix("ask.")?.split_once('.')?;
     is_plain(worker).then_some(worker)
 }
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_reply_goes_only_into_the_askers_inbox() {
-        assert_eq!(asker(&request("a")), Some("a"));
+        assert_eq!(requester_name(&request("a")), Some("a"));
         assert!(is_in_inbox("a", "inbox.a.X1.y2"));
         let long = format!("inbox.a.{}", "x".repeat(4_000));
         let foreign = ["inbox.b.x", "inbox.ab.x", "$JS.API.STREAM.DELETE.SEATS", "seat.long.x"];

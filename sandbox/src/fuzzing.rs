@@ -11,14 +11,14 @@ use crate::jail::plan::{self, CStringArray};
 use crate::job::spec::Scratch;
 use crate::seccomp;
 use crate::supervisor::collect::collect;
-use crate::wire::{self, Reply, Request};
+use crate::wire::{self, LauncherReply, LauncherRequest};
 
 /// Decodes the bytes as messages between the node and its launcher process (`wire.rs`). A message
 /// may be shorter when encoded again, because bincode also accepts overlong integers.
 pub fn launcher_wire(bytes: &[u8]) {
-    if let Ok(request) = wire::decode::<Request>(bytes) {
+    if let Ok(request) = wire::decode::<LauncherRequest>(bytes) {
         assert!(wire::encode(&request).is_ok_and(|encoded| encoded.len() <= bytes.len()));
-        if let Request::Start(start) = &request {
+        if let LauncherRequest::Start(start) = &request {
             // A job's process derives these values from the request, which must not panic. Eleven
             // resource limits apply to every job.
             drop(CStringArray::new(&start.args));
@@ -28,7 +28,7 @@ pub fn launcher_wire(bytes: &[u8]) {
             assert!(plan::rlimits(start).len() >= 11);
         }
     }
-    if let Ok(reply) = wire::decode::<Reply>(bytes) {
+    if let Ok(reply) = wire::decode::<LauncherReply>(bytes) {
         assert!(wire::encode(&reply).is_ok_and(|encoded| encoded.len() <= bytes.len()));
     }
 }

@@ -41,7 +41,7 @@ pub(crate) const MESSAGE_FDS_MAX: usize = JOB_FDS + INPUTS_MAX + 1;
 
 /// A message from the slot to the launcher or its spare.
 #[derive(Debug, Encode, Decode)]
-pub(crate) enum Request {
+pub(crate) enum LauncherRequest {
     /// The first message. Carries the empty root and the root with a scratch directory.
     Setup(LauncherSetup),
     /// Starts a job. Carries program, stdin, stdout, stderr and inputs. The job's own control group
@@ -106,7 +106,7 @@ pub(crate) enum LimitedBy {
 
 /// A message from the launcher to the slot.
 #[derive(Debug, Encode, Decode)]
-pub(crate) enum Reply {
+pub(crate) enum LauncherReply {
     /// The launcher has applied `Setup` and accepts jobs.
     Ready,
     /// The launcher could not apply `Setup`, and exits.
@@ -284,7 +284,7 @@ mod tests {
         /// The decoder does not panic on arbitrary bytes.
         #[test]
         fn arbitrary_bytes_decode_or_fail(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
-            if let Ok(request) = decode::<Request>(&bytes) {
+            if let Ok(request) = decode::<LauncherRequest>(&bytes) {
                 let encoded = bincode::encode_to_vec(&request, config()).unwrap();
                 prop_assert!(encoded.len() <= bytes.len());
             }
@@ -295,13 +295,14 @@ mod tests {
     fn descriptors_travel_with_their_message() {
         let (a, b) = socket_pair().unwrap();
         let null = std::fs::File::open("/dev/null").unwrap();
-        send(a.as_fd(), &Reply::Started { pid: 7 }, &[null.as_fd()]).unwrap();
+        send(a.as_fd(), &LauncherReply::Started { pid: 7 }, &[null.as_fd()]).unwrap();
         let mut buffer = Vec::new();
-        let (reply, fds) = receive::<Reply>(b.as_fd(), &mut buffer, MsgFlags::empty()).unwrap();
-        assert!(matches!(reply, Reply::Started { pid: 7 }));
+        let (reply, fds) =
+            receive::<LauncherReply>(b.as_fd(), &mut buffer, MsgFlags::empty()).unwrap();
+        assert!(matches!(reply, LauncherReply::Started { pid: 7 }));
         assert_eq!(fds.len(), 1);
         drop(a);
-        let closed = receive::<Reply>(b.as_fd(), &mut buffer, MsgFlags::empty());
+        let closed = receive::<LauncherReply>(b.as_fd(), &mut buffer, MsgFlags::empty());
         assert!(matches!(closed, Err(WireError::Closed)), "{closed:?}");
     }
 
@@ -310,6 +311,6 @@ mod tests {
         // Variant 1 (Start), then a vector claiming 2^62 arguments. 253 is bincode's u64 marker.
         let mut bytes = vec![1u8, 253];
         bytes.extend_from_slice(&(1u64 << 62).to_le_bytes());
-        assert!(matches!(decode::<Request>(&bytes), Err(WireError::Invalid(_))));
+        assert!(matches!(decode::<LauncherRequest>(&bytes), Err(WireError::Invalid(_))));
     }
 }

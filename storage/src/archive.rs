@@ -34,10 +34,10 @@ use palisade_protocol::units::{Height, TimeMs};
 use crate::blocks::BlockReader;
 use crate::chain_index::BlockResults;
 use crate::kv::StoreError;
-use folder::Folder;
+use folder::PageFolder;
 pub(crate) use folder::files_to_copy;
-pub(crate) use page::Page;
-use pages::{Pages, Progress};
+pub(crate) use page::StoredPage;
+use pages::{ArchiveProgress, Pages};
 pub use stopped::{StoppedBlocks, carry_over};
 
 /// How long a read adds new blocks to the archive before it looks for its page.
@@ -75,7 +75,7 @@ type Result<T> = std::result::Result<T, ArchiveError>;
 /// What a node knows without its archive. Blocks are named by their index in the history.
 pub(crate) trait BlockSource {
     /// The blocks that the chain index has.
-    fn kept(&self) -> Result<Range<u64>>;
+    fn indexed_range(&self) -> Result<Range<u64>>;
 
     /// `None` if the block is not kept.
     fn results(&self, index: u64) -> Result<Option<BlockResults>>;
@@ -102,7 +102,7 @@ pub(crate) struct Archive(Mutex<Pages>);
 impl Archive {
     /// Lists the pages in `dir`, which need not exist. Files that are added later count after the next call.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
-        Ok(Self(Mutex::new(Pages::list(Folder(dir))?)))
+        Ok(Self(Mutex::new(Pages::list(PageFolder(dir))?)))
     }
 
     fn pages(&self) -> MutexGuard<'_, Pages> {
@@ -120,7 +120,7 @@ impl Archive {
         limit: Duration,
     ) -> Result<()> {
         let deadline = Deadline::after(limit);
-        while self.pages().add_batch(source, size)? == Progress::Unfinished {
+        while self.pages().add_batch(source, size)? == ArchiveProgress::Unfinished {
             if deadline.passed() {
                 return Err(ArchiveError::Behind);
             }
@@ -147,7 +147,7 @@ impl Archive {
         source: &impl BlockSource,
         start: PageStart,
         size: u64,
-    ) -> Result<Page> {
+    ) -> Result<StoredPage> {
         for _ in 0..READ_ATTEMPTS {
             // A failure to write must not keep a reader from the pages that exist.
             let extended = self.extend(source, size, CATCH_UP_TIME_MAX);

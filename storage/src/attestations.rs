@@ -30,7 +30,7 @@ pub(crate) use store::read_newest;
 
 /// What this validator attests for a job.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Attestation {
+pub struct StoredAttestation {
     pub job: JobId,
     /// The height at which the job started.
     pub started: Height,
@@ -41,6 +41,6 @@ pub struct Attestation {
     pub trace: Trace,
 }
 
-impl Canonical for Attestation {
+impl Canonical for StoredAttestation {
     const BYTES_MAX: usize = 32 + 8 + 20 + Answer::LEN + 32;
 }

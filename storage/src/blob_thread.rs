@@ -9,32 +9,32 @@ use std::thread::{Builder, Scope};
 
 use crate::blobs::BlobStore;
 
-type Work = Box<dyn FnOnce(&BlobStore) + Send>;
+type BlobWork = Box<dyn FnOnce(&BlobStore) + Send>;
 
-pub(crate) enum BlobRequest {
-    Run(Work),
+pub(crate) enum BlobThreadRequest {
+    Run(BlobWork),
     /// Work that later requests do not wait for.
-    Spawn(Work),
+    Spawn(BlobWork),
     Stop,
 }
 
 /// Serves requests in order, until `Stop` arrives or all senders are dropped. Returns when the
 /// spawned work has ended, too.
-pub(crate) fn run(store: &BlobStore, requests: &Receiver<BlobRequest>) {
+pub(crate) fn run(store: &BlobStore, requests: &Receiver<BlobThreadRequest>) {
     std::thread::scope(|scope| {
         for request in requests {
             match request {
-                BlobRequest::Run(work) => work(store),
-                BlobRequest::Spawn(work) => spawn(scope, store, work),
-                BlobRequest::Stop => break,
+                BlobThreadRequest::Run(work) => work(store),
+                BlobThreadRequest::Spawn(work) => spawn(scope, store, work),
+                BlobThreadRequest::Stop => break,
             }
         }
     });
 }
 
 /// If no thread can be started, the work runs on this one: an actor waits for its reply.
-fn spawn<'a>(scope: &'a Scope<'a, '_>, store: &'a BlobStore, work: Work) {
-    let (sender, receiver) = sync_channel::<Work>(1);
+fn spawn<'a>(scope: &'a Scope<'a, '_>, store: &'a BlobStore, work: BlobWork) {
+    let (sender, receiver) = sync_channel::<BlobWork>(1);
     let run = move || receiver.recv().map(|work| work(store));
     drop(Builder::new().name("blob-assembly".to_owned()).spawn_scoped(scope, run));
     if let Err(SendError(work)) = sender.send(work) {

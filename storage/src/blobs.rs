@@ -33,9 +33,9 @@ use palisade_protocol::digest::{Address, Digest, Tag, sha256};
 use palisade_protocol::manifest::verify_manifest;
 
 pub use eviction::{capacity_for_models, store_capacity};
-pub use retention::{DisputedInput, Retention, UPLOAD_RETENTION};
+pub use retention::{BlobRetention, DisputedInput, UPLOAD_RETENTION};
 pub use store::{BlobConfig, BlobStore, FileChunk};
-pub use uploads::Receipt;
+pub use uploads::ChunkReceipt;
 
 /// Size of the chunks in which files are transferred and verified.
 pub const CHUNK_BYTES: usize = palisade_protocol::manifest::CHUNK_BYTES;
@@ -53,7 +53,7 @@ pub enum BlobClass {
 
 /// Where chunks come from. The chunks of different senders are kept apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Sender {
+pub enum ChunkSender {
     /// An account that uploads through the API.
     Client(Address),
     /// The peers from which this node fetches the file of the manifest with this root. If that is a

@@ -26,7 +26,7 @@ use palisade_protocol::limits::{BLOCK_BYTES_MAX, CERTIFICATE_BYTES_MAX};
 use palisade_protocol::units::Height;
 
 use crate::exit::ExitKind;
-use crate::record::format::{FileKind, Identity, take_array};
+use crate::record::format::{RecordFileIdentity, RecordFileKind, take_array};
 use crate::record::log::{LogConfig, LogError, OnDamage};
 
 pub use log::BlockLog;
@@ -73,7 +73,7 @@ pub struct Tip {
 
 /// A range of heights whose blocks are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Gap {
+pub struct BlockGap {
     /// The lowest missing height.
     pub first: Height,
     /// The highest missing height.
@@ -83,7 +83,7 @@ pub struct Gap {
 /// Why a block cannot be committed or read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum BlockError {
+pub enum BlockLogError {
     /// The log holds another block at this height.
     #[error("height {height} holds block {held}, not {offered}")]
     OtherBlock { height: Height, held: BlockId, offered: BlockId },
@@ -98,7 +98,7 @@ pub enum BlockError {
     Io { height: Height, source: io::Error },
 }
 
-impl BlockError {
+impl BlockLogError {
     /// The kind of process exit that this error requires; `None` if only the request fails.
     #[must_use]
     pub const fn exit(&self) -> Option<ExitKind> {
@@ -122,8 +122,12 @@ pub struct BlockLogReport {
 
 /// The file kind, chain and payload limit of the block log's segment files.
 #[must_use]
-pub const fn identity(chain: ChainId) -> Identity {
-    Identity { kind: FileKind::Blocks, genesis: chain.0, payload_bytes_max: BLOCK_RECORD_BYTES_MAX }
+pub const fn identity(chain: ChainId) -> RecordFileIdentity {
+    RecordFileIdentity {
+        kind: RecordFileKind::Blocks,
+        genesis: chain.0,
+        payload_bytes_max: BLOCK_RECORD_BYTES_MAX,
+    }
 }
 
 pub(crate) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogConfig {

@@ -48,12 +48,12 @@ use palisade_protocol::units::Height;
 
 pub use earnings::{DailyEarning, EarningsPage};
 pub(crate) use history_log::HistoryLog;
-use history_log::LogEnd;
+use history_log::HistoryLogEnd;
 pub use reader::ChainIndex;
 pub(crate) use reader::IndexProgress;
 pub use results::BlockResults;
 pub use rows::IndexRows;
-use runs::Runs;
+use runs::SortedRuns;
 
 /// First byte of every key of the index. It sorts after the keys of the state, so the scan that
 /// loads the state at startup can stop before the index.
@@ -171,10 +171,10 @@ pub(crate) struct Coverage {
 /// The sorted runs of each kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 struct IndexRuns {
-    txs: Runs,
-    accounts: Runs,
-    jobs: Runs,
-    blocks: Runs,
+    txs: SortedRuns,
+    accounts: SortedRuns,
+    jobs: SortedRuns,
+    blocks: SortedRuns,
 }
 
 /// The first row of the index.
@@ -182,7 +182,7 @@ struct IndexRuns {
 pub(crate) struct IndexHeader {
     pub(crate) coverage: Coverage,
     runs: IndexRuns,
-    log_end: LogEnd,
+    log_end: HistoryLogEnd,
 }
 
 impl Canonical for IndexHeader {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use palisade_protocol::digest::{ChainId, Digest};
 
 use crate::file_system::FileSystem;
-use crate::record::format::{FileKind, Identity, array_at};
+use crate::record::format::{RecordFileIdentity, RecordFileKind, array_at};
 use crate::record::log::{LogConfig, LogError, OnDamage, RecordLog};
 
 /// Maximum length of an encoded pair.
@@ -43,8 +43,8 @@ impl EvidenceLog {
         segment_bytes: u64,
     ) -> Result<Self, LogError> {
         let config = LogConfig {
-            identity: Identity {
-                kind: FileKind::Evidence,
+            identity: RecordFileIdentity {
+                kind: RecordFileKind::Evidence,
                 genesis: chain.0,
                 payload_bytes_max: PAIR_BYTES_MAX + ID_BYTES,
             },

@@ -18,18 +18,18 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{ByteLen, Height};
 
 use crate::attestations::thread::{ATTESTATION_QUEUE, AttestationRequest, AttestationThread};
-use crate::attestations::{Attestation, AttestationReader, AttestationStore};
+use crate::attestations::{AttestationReader, AttestationStore, StoredAttestation};
 use crate::audit::record::AuditEntry;
-use crate::blob_thread::{self, BlobRequest};
+use crate::blob_thread::{self, BlobThreadRequest};
 use crate::blobs::BlobStore;
 use crate::blocks::{BlockReader, CommittedBlock};
 use crate::chain_index::ChainIndex;
-use crate::history::History;
+use crate::history::HistoryStore;
 use crate::home::HomeLock;
 use crate::journal::{Durability, Journal, JournalRequest};
-use crate::request::{JournalError, QueueError, Reply, StorageThread};
-use crate::shared_status::SharedStatus;
-use crate::snapshot_thread::{Retention, SnapshotRequest, SnapshotThread};
+use crate::request::{JournalError, QueueError, ReplyCallback, StorageThread};
+use crate::shared_status::StorageStatus;
+use crate::snapshot_thread::{PastRetention, SnapshotThread, SnapshotThreadRequest};
 use crate::snapshots::{LeafSource, SnapshotStore};
 use crate::state::{StateCommit, StateMeta, StateStore};
 use crate::state_thread::{StateRequest, StateThread};
@@ -48,16 +48,16 @@ const SNAPSHOT_QUEUE: usize = 1;
 pub struct StorageHandle {
     journal: SyncSender<JournalRequest>,
     state: SyncSender<StateRequest>,
-    blob_requests: SyncSender<BlobRequest>,
+    blob_requests: SyncSender<BlobThreadRequest>,
     blobs: BlobStore,
-    snapshot_requests: SyncSender<SnapshotRequest>,
+    snapshot_requests: SyncSender<SnapshotThreadRequest>,
     attestation_requests: SyncSender<AttestationRequest>,
     attestations: AttestationReader,
     snapshots: SnapshotStore,
-    history: History,
+    history: HistoryStore,
     reader: BlockReader,
     index: ChainIndex,
-    status: Arc<SharedStatus>,
+    status: Arc<StorageStatus>,
 }
 
 /// The open store. [`Storage::close`] or a drop stops it. The lock is released only after all threads
@@ -88,7 +88,7 @@ impl Storage {
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
-        (snapshots, history, retention): (SnapshotStore, History, Retention),
+        (snapshots, history, retention): (SnapshotStore, HistoryStore, PastRetention),
         blobs: BlobStore,
         (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,
@@ -197,8 +197,8 @@ impl Storage {
             thread.join().is_ok()
         });
         // A send fails only if the thread has ended already, so the errors are ignored.
-        drop(self.handle.snapshot_requests.send(SnapshotRequest::Stop));
-        drop(self.handle.blob_requests.send(BlobRequest::Stop));
+        drop(self.handle.snapshot_requests.send(SnapshotThreadRequest::Stop));
+        drop(self.handle.blob_requests.send(BlobThreadRequest::Stop));
         drop(self.handle.attestation_requests.send(AttestationRequest::Stop));
         // That thread writes audit records, so it ends before the journal.
         let attestations_ok = self.attestation_thread.take().is_none_or(|it| it.join().is_ok());
@@ -237,7 +237,7 @@ impl StorageHandle {
         &self,
         work: impl FnOnce(&BlobStore) + Send + 'static,
     ) -> Result<(), QueueError> {
-        enqueue(&self.blob_requests, StorageThread::Blobs, BlobRequest::Run(Box::new(work)))
+        enqueue(&self.blob_requests, StorageThread::Blobs, BlobThreadRequest::Run(Box::new(work)))
     }
 
     /// Runs `work` on a thread of its own, after what [`Self::with_blobs`] was given before. It is
@@ -246,7 +246,7 @@ impl StorageHandle {
         &self,
         work: impl FnOnce(&BlobStore) + Send + 'static,
     ) -> Result<(), QueueError> {
-        enqueue(&self.blob_requests, StorageThread::Blobs, BlobRequest::Spawn(Box::new(work)))
+        enqueue(&self.blob_requests, StorageThread::Blobs, BlobThreadRequest::Spawn(Box::new(work)))
     }
 
     fn enqueue_journal(&self, request: JournalRequest) -> Result<(), QueueError> {
@@ -261,7 +261,7 @@ impl StorageHandle {
         &self,
         entries: Vec<WalEntry>,
         durability: Durability,
-        reply: Reply<u64, JournalError>,
+        reply: ReplyCallback<u64, JournalError>,
     ) -> Result<(), QueueError> {
         let request = JournalRequest::Wal { entries, durability, reply };
         self.enqueue_journal(request)
@@ -283,7 +283,7 @@ impl StorageHandle {
         &self,
         block: CommittedBlock,
         state: StateCommit,
-        reply: Reply<(), JournalError>,
+        reply: ReplyCallback<(), JournalError>,
     ) -> Result<(), QueueError> {
         let block = Box::new(block);
         let state = Box::new(state);
@@ -295,7 +295,7 @@ impl StorageHandle {
     pub fn restore_block(
         &self,
         block: CommittedBlock,
-        reply: Reply<(), JournalError>,
+        reply: ReplyCallback<(), JournalError>,
     ) -> Result<(), QueueError> {
         let request = JournalRequest::RestoreBlock { block: Box::new(block), reply };
         self.enqueue_journal(request)
@@ -306,9 +306,9 @@ impl StorageHandle {
     /// take the disk reserve.
     pub fn store_attestation(
         &self,
-        attestation: Attestation,
+        attestation: StoredAttestation,
         output: Vec<u8>,
-        reply: Reply<Option<Attestation>, JournalError>,
+        reply: ReplyCallback<Option<StoredAttestation>, JournalError>,
     ) -> Result<(), QueueError> {
         let attestation = Box::new(attestation);
         let request = AttestationRequest::Insert { attestation, output, reply };
@@ -320,7 +320,7 @@ impl StorageHandle {
         &self,
         job: JobId,
         started: Height,
-        reply: Reply<Option<Attestation>, JournalError>,
+        reply: ReplyCallback<Option<StoredAttestation>, JournalError>,
     ) -> Result<(), QueueError> {
         let request = AttestationRequest::Get { job, started, reply };
         enqueue(&self.attestation_requests, StorageThread::Attestations, request)
@@ -342,7 +342,7 @@ impl StorageHandle {
     pub fn change_key(
         &self,
         public_key: PublicKey,
-        reply: Reply<(), JournalError>,
+        reply: ReplyCallback<(), JournalError>,
     ) -> Result<(), QueueError> {
         self.enqueue_journal(JournalRequest::ChangeKey { public_key, reply })
     }
@@ -352,7 +352,7 @@ impl StorageHandle {
         &self,
         id: Digest,
         bytes: Vec<u8>,
-        reply: Reply<(), JournalError>,
+        reply: ReplyCallback<(), JournalError>,
     ) -> Result<(), QueueError> {
         self.enqueue_journal(JournalRequest::StoreEvidence { id, bytes, reply })
     }
@@ -361,7 +361,7 @@ impl StorageHandle {
     pub fn close_evidence(
         &self,
         id: Digest,
-        reply: Reply<(), JournalError>,
+        reply: ReplyCallback<(), JournalError>,
     ) -> Result<(), QueueError> {
         self.enqueue_journal(JournalRequest::CloseEvidence { id, reply })
     }
@@ -370,7 +370,7 @@ impl StorageHandle {
     pub fn append_audit(
         &self,
         entry: AuditEntry,
-        reply: Reply<u64, JournalError>,
+        reply: ReplyCallback<u64, JournalError>,
     ) -> Result<(), QueueError> {
         self.enqueue_journal(JournalRequest::Audit { entry, reply })
     }
@@ -382,7 +382,7 @@ impl StorageHandle {
         meta: StateMeta,
         source: Box<dyn LeafSource>,
     ) -> Result<(), QueueError> {
-        let request = SnapshotRequest::Write { meta, source };
+        let request = SnapshotThreadRequest::Write { meta, source };
         enqueue(&self.snapshot_requests, StorageThread::Snapshots, request)
     }
 
@@ -394,7 +394,7 @@ impl StorageHandle {
 
     /// The hashes of all blocks, including pruned ones.
     #[must_use]
-    pub const fn history(&self) -> &History {
+    pub const fn history(&self) -> &HistoryStore {
         &self.history
     }
 

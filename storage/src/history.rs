@@ -33,10 +33,10 @@ use crate::archive::{Archive, ArchiveError};
 use crate::blocks::BlockReader;
 use crate::chain_index::ChainIndex;
 use crate::kv::StoreError;
-use folder::Folder;
+use folder::TileFolder;
 use kept_blocks::KeptBlocks;
-use view::{Position, View};
-use writer::Writer;
+use view::{TilePosition, TileView};
+use writer::TileWriter;
 
 /// Why hashes of the history cannot be read or stored.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ pub enum HistoryError {
     /// The tile is absent or damaged, or cannot be checked without one that is.
     #[error("{0} of the history is missing")]
     Missing(Tile),
-    /// Only [`History::insert`] returns this.
+    /// Only [`HistoryStore::insert`] returns this.
     #[error("{0} does not match the history")]
     Mismatch(Tile),
     #[error(transparent)]
@@ -63,25 +63,25 @@ type Result<T> = std::result::Result<T, HistoryError>;
 /// Reads the history and fills its gaps. Cheap to clone. All methods but [`Self::size`] and
 /// [`Self::missing_tiles`] may block on the disk.
 #[derive(Clone, Debug)]
-pub struct History(Arc<Shared>);
+pub struct HistoryStore(Arc<HistoryStoreState>);
 
 #[derive(Debug)]
-struct Shared {
-    folder: Folder,
+struct HistoryStoreState {
+    folder: TileFolder,
     archive: Archive,
     blocks: KeptBlocks,
     /// The tree that the files are meant to hold.
     flushed: Mutex<Frontier>,
-    missing: Mutex<BTreeSet<Position>>,
+    missing: Mutex<BTreeSet<TilePosition>>,
     /// Held while files change. Readers do not take it.
-    writer: Mutex<Writer>,
+    writer: Mutex<TileWriter>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl History {
+impl HistoryStore {
     /// The history is empty until [`Self::start`].
     pub(crate) fn new(
         dir: PathBuf,
@@ -89,8 +89,8 @@ impl History {
         blocks: BlockReader,
         index: ChainIndex,
     ) -> Self {
-        Self(Arc::new(Shared {
-            folder: Folder(dir),
+        Self(Arc::new(HistoryStoreState {
+            folder: TileFolder(dir),
             archive,
             blocks: KeptBlocks::new(blocks, index),
             flushed: Mutex::default(),
@@ -99,12 +99,12 @@ impl History {
         }))
     }
 
-    fn view(&self) -> View<'_> {
-        View::new(&self.0.folder, Some(&self.0.blocks), lock(&self.0.flushed).clone())
+    fn view(&self) -> TileView<'_> {
+        TileView::new(&self.0.folder, Some(&self.0.blocks), lock(&self.0.flushed).clone())
     }
 
     /// Reads from the first `size` leaves, and notes the tiles that turn out to be unusable.
-    fn read<T>(&self, size: u64, read: impl FnOnce(&mut View<'_>) -> Result<T>) -> Result<T> {
+    fn read<T>(&self, size: u64, read: impl FnOnce(&mut TileView<'_>) -> Result<T>) -> Result<T> {
         if !self.0.blocks.reaches(size) {
             return Err(HistoryError::Unknown { size: self.size() });
         }
@@ -156,14 +156,14 @@ impl History {
 /// The checkpoint that the tiles in a folder claim to reach.
 #[must_use]
 pub fn checkpoint_in(dir: &Path) -> Option<Checkpoint> {
-    Folder(dir.to_owned()).checkpoint()
+    TileFolder(dir.to_owned()).checkpoint()
 }
 
 /// Completes the copy of a running node's folder. That node may have replaced the partial tiles since
 /// its checkpoint, of the size `since`, was copied.
 pub(crate) fn copy_newest(from: &Path, to: &Path, since: u64) -> io::Result<()> {
-    let from = Folder(from.to_owned());
-    let to = Folder(to.to_owned());
+    let from = TileFolder(from.to_owned());
+    let to = TileFolder(to.to_owned());
     let Some(checkpoint) = from.checkpoint() else {
         return Ok(());
     };
@@ -190,9 +190,9 @@ pub fn copy_verified(
     last_leaves: &[Digest],
     progress: &mut dyn FnMut(u64),
 ) -> Result<u64> {
-    let from = Folder(from.to_owned());
-    let to = Folder(to.to_owned());
-    let mut view = View::new(&from, None, frontier.clone());
+    let from = TileFolder(from.to_owned());
+    let to = TileFolder(to.to_owned());
+    let mut view = TileView::new(&from, None, frontier.clone());
     view.last_leaves = last_leaves;
     let mut copied = 0;
     let mut missing = 0;

@@ -31,7 +31,7 @@ const FILE_BYTES_MAX: usize = FULL_BYTES + 4 + CHECKSUM_BYTES + SavedInput::BYTE
 
 /// What identifies the job of an input, and lets the input be verified.
 #[derive(Clone, Debug, bincode::Encode, bincode::Decode)]
-pub struct Submission {
+pub struct InputSubmission {
     pub client: Address,
     pub nonce: u64,
     pub spec: JobSpec,
@@ -43,7 +43,7 @@ pub struct Submission {
 #[expect(missing_debug_implementations)]
 #[derive(bincode::Encode, bincode::Decode)]
 pub struct SavedInput {
-    pub submission: Submission,
+    pub submission: InputSubmission,
     pub manifest: Vec<u8>,
     pub bundle: Vec<u8>,
 }
@@ -54,7 +54,7 @@ impl Canonical for SavedInput {
 
 /// The bytes of a file that hold an input and its checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extent {
+pub struct InputExtent {
     offset: usize,
     pub bytes: usize,
 }
@@ -91,7 +91,7 @@ impl InputFiles {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub fn read(&self, number: u64) -> io::Result<Vec<(Extent, Option<SavedInput>)>> {
+    pub fn read(&self, number: u64) -> io::Result<Vec<(InputExtent, Option<SavedInput>)>> {
         let mut file = Vec::new();
         File::open(self.path(number))?.take(FILE_BYTES_MAX as u64).read_to_end(&mut file)?;
         let decode = |record: &[u8]| {
@@ -106,7 +106,7 @@ impl InputFiles {
             let record = Some(length as usize).filter(|length| *length > CHECKSUM_BYTES);
             let record = record.and_then(|length| rest.split_off(..length));
             let record = record.unwrap_or_else(|| std::mem::take(&mut rest));
-            records.push((Extent { offset, bytes: record.len() }, decode(record)));
+            records.push((InputExtent { offset, bytes: record.len() }, decode(record)));
         }
         Ok(records)
     }
@@ -119,7 +119,7 @@ impl InputFiles {
         &self,
         number: u64,
         mut inputs: impl Iterator<Item = SavedInput>,
-    ) -> io::Result<Vec<Extent>> {
+    ) -> io::Result<Vec<InputExtent>> {
         let mut file = Vec::new();
         let mut extents = Vec::new();
         while file.len() < FULL_BYTES
@@ -128,7 +128,7 @@ impl InputFiles {
             let input = encode(&input);
             let bytes = CHECKSUM_BYTES + input.len();
             file.extend(u32::try_from(bytes).map_err(io::Error::other)?.to_be_bytes());
-            extents.push(Extent { offset: file.len(), bytes });
+            extents.push(InputExtent { offset: file.len(), bytes });
             file.extend(sha256(&input).0);
             file.extend(input);
         }
@@ -146,8 +146,8 @@ impl InputFiles {
 
     /// Overwrites inputs with zeroes. Returns whether they are gone.
     #[must_use]
-    pub fn erase(&self, number: u64, extents: impl IntoIterator<Item = Extent>) -> bool {
-        extents.into_iter().all(|Extent { offset, bytes }| {
+    pub fn erase(&self, number: u64, extents: impl IntoIterator<Item = InputExtent>) -> bool {
+        extents.into_iter().all(|InputExtent { offset, bytes }| {
             let file = File::options().write(true).open(self.path(number));
             file.and_then(|file| file.write_all_at(&vec![0; bytes], offset as u64)).is_ok()
         })

@@ -27,8 +27,8 @@ use crate::audit::log::AuditLog;
 use crate::blocks::BlockLog;
 use crate::evidence::EvidenceLog;
 use crate::request::{JournalError, Observer, StorePart};
-use crate::shared_status::SharedStatus;
-use crate::sign::presence::Presence;
+use crate::shared_status::StorageStatus;
+use crate::sign::presence::PresenceRecord;
 use crate::sign::state::SignState;
 use crate::state::StateCommit;
 use crate::state_thread::StateRequest;
@@ -50,7 +50,7 @@ pub(crate) struct Journal {
     pub(crate) wal: Wal,
     /// `None` on a node without a consensus key.
     pub(crate) sign_state: Option<SignState>,
-    pub(crate) presence: Option<Presence>,
+    pub(crate) presence: Option<PresenceRecord>,
     pub(crate) blocks: BlockLog,
     pub(crate) evidence: EvidenceLog,
     pub(crate) audit: AuditLog,
@@ -58,7 +58,7 @@ pub(crate) struct Journal {
     pub(crate) state: SyncSender<StateRequest>,
     /// Number of blocks that were passed to the state thread and are not committed there yet.
     pub(crate) state_lag: Arc<AtomicU64>,
-    pub(crate) status: Arc<SharedStatus>,
+    pub(crate) status: Arc<StorageStatus>,
     pub(crate) observer: Arc<dyn Observer>,
     /// State changes that the state thread has no capacity for yet, oldest first.
     pub(crate) queued_commits: VecDeque<QueuedCommit>,

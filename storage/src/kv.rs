@@ -83,11 +83,11 @@ impl StoreError {
 
 /// Changes that are committed atomically. A later change of a key replaces an earlier one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Batch {
+pub struct WriteBatch {
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
-impl Batch {
+impl WriteBatch {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -137,7 +137,7 @@ const fn check_key(key: &[u8]) -> Result<(), StoreError> {
 }
 
 /// Whether a scan continues with the next pair.
-pub type Flow = ControlFlow<()>;
+pub type ScanFlow = ControlFlow<()>;
 
 /// An ordered map of byte strings. One thread commits while any number of threads read.
 pub trait Kv: Send + Sync {
@@ -156,7 +156,7 @@ pub trait Kv: Send + Sync {
         &self,
         prefix: &[u8],
         first: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Flow,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError>;
 
     /// Visits every pair whose key starts with `prefix`, as [`Kv::scan_from`].
@@ -166,7 +166,7 @@ pub trait Kv: Send + Sync {
     fn scan(
         &self,
         prefix: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Flow,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError> {
         self.scan_from(prefix, prefix, visit)
     }
@@ -175,7 +175,7 @@ pub trait Kv: Send + Sync {
     ///
     /// # Errors
     /// When the backend fails. The database must not be used afterwards.
-    fn commit(&self, batch: &Batch) -> Result<(), StoreError>;
+    fn commit(&self, batch: &WriteBatch) -> Result<(), StoreError>;
 }
 
 #[cfg(test)]

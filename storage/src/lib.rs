@@ -74,5 +74,5 @@ pub use exit::ExitKind;
 pub use handle::{Storage, StorageHandle};
 pub use home::HomeLock;
 pub use journal::Durability;
-pub use open::{OpenError, Recovered, StorageConfig, open};
-pub use request::{JournalError, Observer, QueueError, Reply};
+pub use open::{OpenError, RecoveredData, StorageConfig, open};
+pub use request::{JournalError, Observer, QueueError, ReplyCallback};

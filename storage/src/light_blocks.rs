@@ -8,7 +8,7 @@ use palisade_protocol::codec::{CodecError, decode_canonical};
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
 use palisade_protocol::units::Height;
 
-use crate::blocks::BlockError;
+use crate::blocks::BlockLogError;
 use crate::chain_index::{BlockResults, ChainIndex};
 use crate::handle::StorageHandle;
 use crate::kv::StoreError;
@@ -26,7 +26,7 @@ pub enum LightBlockError {
     #[error("block {height} is missing")]
     BlockMissing { height: Height },
     #[error(transparent)]
-    Block(#[from] BlockError),
+    Block(#[from] BlockLogError),
     #[error(transparent)]
     Index(#[from] StoreError),
     #[error("header or certificate of height {height}: {error}")]

@@ -40,7 +40,7 @@ const DIVERGED: &str = "DIVERGED";
 /// # Errors
 /// When a file cannot be read or written.
 pub fn back_up(data: &Path, to: &Path, progress: &mut dyn FnMut(u64)) -> Result<u64, HomeError> {
-    let mut copy = Copier { bytes: 0, progress };
+    let mut copy = BackupCopier { bytes: 0, progress };
     // The history comes after the blocks, so that it has all that were pruned meanwhile.
     for name in CHAIN_DATA.into_iter().chain([HISTORY, AUDIT]) {
         copy.tree(&data.join(name), &to.join(name))?;
@@ -69,7 +69,7 @@ pub fn copy_chain(
         let text = format!("{} MiB would not leave storage.reserve free", bytes >> 20);
         return Err(io_error("copy to", to)(io::Error::new(io::ErrorKind::StorageFull, text)));
     }
-    let mut copy = Copier { bytes: 0, progress };
+    let mut copy = BackupCopier { bytes: 0, progress };
     CHAIN_DATA.into_iter().try_for_each(|name| copy.tree(&data.join(name), &to.join(name)))
 }
 
@@ -134,7 +134,7 @@ impl StoppedData<'_> {
         backup: &Path,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Option<Height>, HomeError> {
-        let mut copy = Copier { bytes: 0, progress };
+        let mut copy = BackupCopier { bytes: 0, progress };
         for name in CHAIN_DATA.into_iter().chain([HISTORY]) {
             copy.tree(&backup.join(name), &self.dir.join(name))?;
         }
@@ -181,12 +181,12 @@ pub(crate) fn discard_diverged(
     fs::remove_file(&mark).map_err(io_error("delete", &mark))
 }
 
-struct Copier<'a> {
+struct BackupCopier<'a> {
     bytes: u64,
     progress: &'a mut dyn FnMut(u64),
 }
 
-impl Copier<'_> {
+impl BackupCopier<'_> {
     /// Copies a directory durably. Files that a running node deletes meanwhile are left out.
     fn tree(&mut self, from: &Path, to: &Path) -> Result<(), HomeError> {
         let entries = match fs::read_dir(from) {

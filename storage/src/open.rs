@@ -26,7 +26,7 @@ use crate::evidence::EvidenceLog;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
-use crate::history::History;
+use crate::history::HistoryStore;
 use crate::home::{HomeError, HomeLock, check_store, io_error};
 use crate::input_files::InputFiles;
 use crate::journal::Journal;
@@ -38,13 +38,13 @@ use crate::paths::{
 };
 use crate::record::log::LogError;
 use crate::request::Observer;
-use crate::shared_status::SharedStatus;
-use crate::sign::presence::Presence;
+use crate::shared_status::StorageStatus;
+use crate::sign::presence::PresenceRecord;
 use crate::sign::slot::SignerIdentity;
 use crate::sign::state::{SignState, SignStateError};
-use crate::snapshot_thread::Retention;
+use crate::snapshot_thread::PastRetention;
 use crate::snapshots::SnapshotStore;
-use crate::state::{Backend, RebuildCause, StateImage, StateStore};
+use crate::state::{RebuildCause, StateBackend, StateImage, StateStore};
 use crate::wal::{Wal, WalRecord, complete_from, last_signed};
 
 /// Settings of the store.
@@ -74,7 +74,7 @@ pub struct StorageConfig {
     /// How long the output of a job is served after this node has attested it.
     pub output_retention: Duration,
     /// The database of the state.
-    pub backend: Backend,
+    pub backend: StateBackend,
     /// File system calls; tests inject faults here.
     pub fs: Arc<dyn FileSystem>,
     pub observer: Arc<dyn Observer>,
@@ -91,7 +91,7 @@ impl fmt::Debug for StorageConfig {
 
 /// Stored data and results of the recovery at start.
 #[derive(Clone, Debug)]
-pub struct Recovered {
+pub struct RecoveredData {
     /// The saved inputs of waiting jobs, which the node reads and writes itself.
     pub input_files: InputFiles,
     /// The highest committed block.
@@ -160,7 +160,7 @@ impl OpenError {
 /// # Errors
 /// When the sign-state is lost, or files cannot be used. Other files that are lost or damaged are no
 /// error: they are set aside.
-pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered), OpenError> {
+pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, RecoveredData), OpenError> {
     let StorageConfig { data, chain, segments, fs, .. } = &config;
     check_store(data, *chain, &config.release)?;
     let (blocks, block_report) =
@@ -177,7 +177,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let logged = logged.into_iter().flatten().reduce(LastSigned::max);
     let sign_state = open_sign_state(&config, logged, wal.durable_seq())?;
     let attestations = open_attestations(&config)?;
-    let presence = sign_state.as_ref().and_then(|sign_state| Presence::of(&lock, sign_state));
+    let presence = sign_state.as_ref().and_then(|sign_state| PresenceRecord::of(&lock, sign_state));
     // Only committed heights are deleted from the WAL, so it has all of the next one. If blocks were
     // lost, it may have only a part of a later height.
     let next = committed.unwrap_or_default().next();
@@ -196,7 +196,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     })?;
     let statements = data.join(STATEMENTS);
     let archive = Archive::open(statements.clone()).map_err(io_error("list", &statements))?;
-    let history = History::new(data.join(HISTORY), archive, blocks.reader(), state_store.index());
+    let history =
+        HistoryStore::new(data.join(HISTORY), archive, blocks.reader(), state_store.index());
     // With a margin for the next blocks, because a node with less than the reserve takes no jobs.
     let kept_free = config.disk_reserve.saturating_add(ByteLen(config.disk_reserve.0 / 16));
     let input_files = InputFiles::new(data.join(INPUTS), kept_free);
@@ -209,7 +210,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         config.checkpoint_signer,
         palisade_clock::steady_wall(),
     )?;
-    let recovered = Recovered {
+    let recovered = RecoveredData {
         input_files,
         tip,
         wal: records,
@@ -226,8 +227,9 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
             .zip(sign_state.as_ref())
             .and_then(|(it, state)| it.age(state)),
     };
-    let retention = Retention { blocks: config.blocks_kept, statements: config.statements_kept };
-    let status = Arc::new(SharedStatus::new(&audit));
+    let retention =
+        PastRetention { blocks: config.blocks_kept, statements: config.statements_kept };
+    let status = Arc::new(StorageStatus::new(&audit));
     let reader = blocks.reader();
     let (state_sender, state_requests) = crate::state_thread::state_queue();
     let journal = Journal {

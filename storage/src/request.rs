@@ -6,14 +6,14 @@ use std::time::Duration;
 use palisade_protocol::signing::SignRefused;
 
 use crate::audit::log::AuditError;
-use crate::blocks::BlockError;
+use crate::blocks::BlockLogError;
 use crate::exit::ExitKind;
 use crate::record::log::LogError;
 use crate::sign::state::SignStateError;
 
 /// Callback for the outcome of a request. It runs on the thread that handled the request and must
 /// not block. If that thread ends before handling it, the callback is dropped without being called.
-pub type Reply<T, E> = Box<dyn FnOnce(Result<T, E>) + Send>;
+pub type ReplyCallback<T, E> = Box<dyn FnOnce(Result<T, E>) + Send>;
 
 /// Why a request could not be queued. Its reply is never called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -108,7 +108,7 @@ pub enum JournalError {
     Refused(#[from] SignRefused),
     /// The block log could not be read or written, or holds another block at this height.
     #[error(transparent)]
-    Block(#[from] BlockError),
+    Block(#[from] BlockLogError),
     #[error(transparent)]
     Audit(#[from] AuditError),
     /// The request records a signature, but this node has no consensus key.

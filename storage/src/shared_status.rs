@@ -9,7 +9,7 @@ use palisade_protocol::units::Height;
 use crate::audit::log::AuditLog;
 
 #[derive(Debug)]
-pub(crate) struct SharedStatus {
+pub(crate) struct StorageStatus {
     /// The durable records of the audit log.
     anchor: Mutex<Anchor>,
     /// See `StorageHandle::set_sole_signer`.
@@ -18,7 +18,7 @@ pub(crate) struct SharedStatus {
     oldest_open_job: AtomicU64,
 }
 
-impl SharedStatus {
+impl StorageStatus {
     pub(crate) fn new(audit: &AuditLog) -> Self {
         Self {
             anchor: Mutex::new(audit.anchor()),

@@ -14,7 +14,7 @@ use palisade_protocol::units::{Height, TimeMs};
 
 use crate::blocks::{BlockReader, BlockRetention};
 use crate::chain_index::ChainIndex;
-use crate::history::History;
+use crate::history::HistoryStore;
 use crate::light_blocks::INDEX_WAIT_MAX;
 use crate::request::{Observer, SnapshotOutcome};
 use crate::snapshots::{LeafSource, SnapshotStore, SnapshotStoreError};
@@ -25,33 +25,33 @@ use crate::state::StateMeta;
 /// heights in quick succession, would spend its disk and CPU time on snapshots.
 const PAUSE_FACTOR: u32 = 9;
 
-pub(crate) enum SnapshotRequest {
+pub(crate) enum SnapshotThreadRequest {
     Write { meta: StateMeta, source: Box<dyn LeafSource> },
     Stop,
 }
 
 /// What a node keeps of its past. `None` keeps all.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retention {
+pub(crate) struct PastRetention {
     pub(crate) blocks: Option<BlockRetention>,
     pub(crate) statements: Option<TimeMs>,
 }
 
 pub(crate) struct SnapshotThread {
     pub(crate) store: SnapshotStore,
-    pub(crate) history: History,
+    pub(crate) history: HistoryStore,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
-    pub(crate) retention: Retention,
+    pub(crate) retention: PastRetention,
     /// Becomes true when the store is closed. The thread then ends without finishing its snapshot.
     pub(crate) is_stopping: Arc<AtomicBool>,
     pub(crate) observer: Arc<dyn Observer>,
 }
 
 impl SnapshotThread {
-    pub(crate) fn run(self, requests: &Receiver<SnapshotRequest>) {
+    pub(crate) fn run(self, requests: &Receiver<SnapshotThreadRequest>) {
         let mut paused_until = palisade_clock::now();
-        while let Ok(SnapshotRequest::Write { meta, source }) = requests.recv() {
+        while let Ok(SnapshotThreadRequest::Write { meta, source }) = requests.recv() {
             let started = palisade_clock::now();
             if started < paused_until {
                 continue;

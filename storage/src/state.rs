@@ -29,7 +29,7 @@ use crate::kv::guard::guarded;
 use crate::kv::mem::MemKv;
 use crate::kv::shared_kv::SharedKv;
 use crate::kv::sled::SledKv;
-use crate::kv::{Batch, Kv, StoreError};
+use crate::kv::{Kv, StoreError, WriteBatch};
 use image::{encode_meta, read_image};
 use job_leaves::JobLeaves;
 
@@ -80,7 +80,7 @@ pub struct StateImage {
 
 /// Which database holds the state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Backend {
+pub enum StateBackend {
     /// A sled database on disk. If sled panics at start, the state is rebuilt.
     #[default]
     Sled,
@@ -101,7 +101,7 @@ pub enum RebuildCause {
 pub struct StateStore {
     kv: SharedKv,
     dir: PathBuf,
-    backend: Backend,
+    backend: StateBackend,
     /// The heights that the chain index covers, shared with its readers.
     progress: Arc<IndexProgress>,
     /// The header of the chain index as of the last commit.
@@ -124,7 +124,7 @@ impl StateStore {
     /// When the disk is full, or an empty database cannot be created either.
     pub fn open(
         dir: &Path,
-        backend: Backend,
+        backend: StateBackend,
     ) -> Result<(Self, StateImage, Option<RebuildCause>), StoreError> {
         match Self::open_and_scan(dir, backend) {
             Ok((store, image)) => Ok((store, image, None)),
@@ -142,7 +142,7 @@ impl StateStore {
         }
     }
 
-    fn open_and_scan(dir: &Path, backend: Backend) -> Result<(Self, StateImage), StoreError> {
+    fn open_and_scan(dir: &Path, backend: StateBackend) -> Result<(Self, StateImage), StoreError> {
         let kv = open_kv(dir, backend)?;
         let (job_leaves, leaves) = guarded(|| JobLeaves::open(dir, kv.as_ref()))??;
         let (image, header) = guarded(|| read_image(kv.as_ref(), leaves))??;
@@ -177,7 +177,7 @@ impl StateStore {
         commits: Vec<StateCommit>,
         processed_heights: &BTreeMap<ActorId, Height>,
     ) -> Result<(), StoreError> {
-        let mut batch = Batch::new();
+        let mut batch = WriteBatch::new();
         let mut rows = IndexRows::default();
         let mut coverage = self.progress.get();
         let mut changes = Vec::new();
@@ -200,7 +200,7 @@ impl StateStore {
     /// # Errors
     /// When the database fails, or a leaf has a reserved key or is too long.
     pub fn load(&mut self, leaves: Vec<Leaf>, meta: Option<StateMeta>) -> Result<(), StoreError> {
-        let mut batch = Batch::new();
+        let mut batch = WriteBatch::new();
         self.put_leaves(&mut batch, leaves.into_iter().map(|(key, value)| (key, Some(value))))?;
         let Some(meta) = meta else {
             return self.kv.with(|kv| kv.commit(&batch));
@@ -221,12 +221,12 @@ impl StateStore {
         missing_through: Height,
     ) -> Result<(), StoreError> {
         let coverage = Coverage { missing_through, ..self.progress.get() };
-        self.commit_indexed(Batch::new(), rows, coverage)
+        self.commit_indexed(WriteBatch::new(), rows, coverage)
     }
 
     fn put_leaves(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
         changes: impl IntoIterator<Item = LeafChange>,
     ) -> Result<(), StoreError> {
         let mut of_jobs = Vec::new();
@@ -243,7 +243,7 @@ impl StateStore {
 
     fn commit_indexed(
         &mut self,
-        mut batch: Batch,
+        mut batch: WriteBatch,
         rows: IndexRows,
         coverage: Coverage,
     ) -> Result<(), StoreError> {
@@ -266,7 +266,7 @@ impl StateStore {
     /// When the database fails.
     pub fn prune_index(&mut self, first: Height) -> Result<bool, StoreError> {
         let mut header = self.header.clone();
-        let mut batch = Batch::new();
+        let mut batch = WriteBatch::new();
         self.kv.with(|kv| header.prune(first, kv, &self.log, &mut batch))?;
         if batch.is_empty() {
             return Ok(false);
@@ -318,10 +318,10 @@ fn set_aside(dir: &Path) -> Result<(), StoreError> {
     crate::set_aside::set_aside(dir).map_err(failed)
 }
 
-fn open_kv(dir: &Path, backend: Backend) -> Result<Box<dyn Kv>, StoreError> {
+fn open_kv(dir: &Path, backend: StateBackend) -> Result<Box<dyn Kv>, StoreError> {
     Ok(match backend {
-        Backend::Sled => Box::new(SledKv::open(dir)?),
-        Backend::Memory => Box::new(MemKv::new()),
+        StateBackend::Sled => Box::new(SledKv::open(dir)?),
+        StateBackend::Memory => Box::new(MemKv::new()),
     })
 }
 
@@ -333,7 +333,7 @@ fn check_leaf_key(key: &[u8]) -> Result<(), StoreError> {
 }
 
 fn put_processed_heights(
-    batch: &mut Batch,
+    batch: &mut WriteBatch,
     processed_heights: &BTreeMap<ActorId, Height>,
 ) -> Result<(), StoreError> {
     for (actor, height) in processed_heights {

@@ -18,7 +18,7 @@ use palisade_protocol::units::Height;
 use crate::chain_index::IndexRows;
 use crate::journal::{JournalRequest, STATE_LAG_MAX};
 use crate::kv::StoreError;
-use crate::request::{Observer, Reply, StorePart};
+use crate::request::{Observer, ReplyCallback, StorePart};
 use crate::state::{ActorId, StateCommit, StateMeta, StateStore};
 
 /// Capacity of the state thread's queue. At most [`STATE_LAG_MAX`] of its requests
@@ -35,7 +35,7 @@ const GROUP_BLOCKS: usize = 4;
 // While one group is committed, the journal thread can send the next one.
 const _: () = assert!(GROUP_BLOCKS as u64 * 2 <= STATE_LAG_MAX);
 
-type StateReply<T> = Reply<T, StoreError>;
+type StateReply<T> = ReplyCallback<T, StoreError>;
 
 pub(crate) enum StateRequest {
     /// The state change of a block. `reply` is `None` if the journal thread sends it, and is set
@@ -114,7 +114,7 @@ pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>
 impl StateThread {
     pub(crate) fn run(&mut self, requests: &Receiver<StateRequest>) {
         while let Ok(first) = requests.recv() {
-            let group = gather(first, requests);
+            let group = collect_group(first, requests);
             // The journal thread may have found the queue full. A full queue yields a full group.
             if group.len() == GROUP_REQUESTS_MAX {
                 self.wake_journal();
@@ -217,7 +217,7 @@ impl StateThread {
 }
 
 /// Waits for requests that can share a commit with the first one.
-fn gather(first: StateRequest, requests: &Receiver<StateRequest>) -> Vec<StateRequest> {
+fn collect_group(first: StateRequest, requests: &Receiver<StateRequest>) -> Vec<StateRequest> {
     let deadline = palisade_clock::now() + GROUP_DELAY;
     let mut group = vec![first];
     while group.len() < GROUP_REQUESTS_MAX && !is_urgent(&group) {
@@ -249,7 +249,7 @@ fn is_urgent(group: &[StateRequest]) -> bool {
 mod tests {
     use super::*;
     use crate::exit::ExitKind;
-    use crate::state::Backend;
+    use crate::state::StateBackend;
 
     struct PanicOnFatal;
 
@@ -263,7 +263,8 @@ mod tests {
     #[test]
     fn draining_a_full_queue_wakes_the_journal() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
+        let (store, _, _) =
+            StateStore::open(&dir.path().join("state"), StateBackend::Memory).unwrap();
         let (sender, requests) = state_queue();
         for _ in 0..STATE_QUEUE {
             let request = StateRequest::ProcessedHeight {

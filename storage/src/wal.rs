@@ -19,7 +19,7 @@ use palisade_protocol::signing::{LastSigned, SignMark, SignPoint, Step};
 use palisade_protocol::units::{Height, Round};
 
 use crate::file_system::FileSystem;
-use crate::record::format::{FileKind, Identity, array_at, take_array};
+use crate::record::format::{RecordFileIdentity, RecordFileKind, array_at, take_array};
 use crate::record::log::{FoundRecord, LogConfig, LogError, LogReport, OnDamage, RecordLog};
 use crate::record::{last_intact_records, read_records};
 use crate::set_aside::set_aside;
@@ -163,9 +163,9 @@ pub struct Wal {
 
 /// The values that every segment header of this chain's write-ahead log must contain.
 #[must_use]
-pub const fn identity(chain: ChainId) -> Identity {
-    Identity {
-        kind: FileKind::Wal,
+pub const fn identity(chain: ChainId) -> RecordFileIdentity {
+    RecordFileIdentity {
+        kind: RecordFileKind::Wal,
         genesis: chain.0,
         payload_bytes_max: BODY_BYTES_MAX + ENTRY_HEADER_BYTES_MAX,
     }

@@ -185,11 +185,11 @@ pub struct Accounts {
     /// Mnemonic from which the keys of wallets and operators are derived.
     pub mnemonic: String,
     /// Clients, operators and the faucet.
-    pub accounts: Vec<Account>,
+    pub accounts: Vec<AccountEntry>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Account {
+pub struct AccountEntry {
     /// Name of the account, such as `client-0`, `operator-alice` or `faucet`.
     pub name: String,
     /// Account address, starting with `pal1`.

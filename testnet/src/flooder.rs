@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use palisade_net::{
-    Ban, Config, EventQueues, KnownPeer, Metrics, NetHandle, NodeInterface, NodeKey, PeerStore,
+    Ban, EventQueues, KnownPeer, Metrics, NetConfig, NetHandle, NodeInterface, NodeKey, PeerStore,
     Rate, Role, Topic,
 };
 use palisade_protocol::codec::encode;
@@ -45,7 +45,7 @@ impl Flooder {
         let chain: ChainId = net.plan.chain_id.parse()?;
         let seed = tagged_hash(Tag::DevKey, &[b"flooder"]);
         let key = SecretKey::from_bytes(seed.as_bytes())?;
-        let mut config = Config::new(chain, NodeKey::from_secret(&key)?, Role::Client);
+        let mut config = NetConfig::new(chain, NodeKey::from_secret(&key)?, Role::Client);
         config.listen =
             vec![format!("/ip4/127.{}.{HOST}.1/udp/{P2P_PORT}/quic-v1", net.plan.slot).parse()?];
         // Remove the limits that an honest peer applies to its own messages.

@@ -8,7 +8,7 @@ use crate::files::write_atomically;
 
 /// A model with one example input.
 #[derive(Debug, Clone, Copy)]
-pub struct Model {
+pub struct ExampleModel {
     /// Name on the command line, such as `demo/digits`.
     pub name: &'static str,
     onnx: &'static [u8],
@@ -17,25 +17,25 @@ pub struct Model {
 
 /// All included models, from `examples/`. `digits` classifies an image of a digit, `echo` returns
 /// its input, and `spin` computes for about a second.
-const MODELS: [Model; 3] = [
-    Model {
+const MODELS: [ExampleModel; 3] = [
+    ExampleModel {
         name: "demo/digits",
         onnx: include_bytes!("../../examples/digits/digits.onnx"),
         input: include_bytes!("../../examples/digits/samples/digit-00.npy"),
     },
-    Model {
+    ExampleModel {
         name: "demo/echo",
         onnx: include_bytes!("../../examples/demo/echo.onnx"),
         input: include_bytes!("../../examples/demo/echo-x.npy"),
     },
-    Model {
+    ExampleModel {
         name: "demo/spin",
         onnx: include_bytes!("../../examples/demo/spin.onnx"),
         input: include_bytes!("../../examples/demo/spin-x.npy"),
     },
 ];
 
-impl Model {
+impl ExampleModel {
     /// The model with this name.
     #[must_use]
     pub fn by_name(name: &str) -> Option<&'static Self> {

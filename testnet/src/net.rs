@@ -1,6 +1,6 @@
 //! Handle with which commands start, stop and query a testnet.
 //!
-//! A testnet is a folder with a [`Plan`]. While the testnet runs, a [`crate::supervisor`] process
+//! A testnet is a folder with a [`NetPlan`]. While the testnet runs, a [`crate::supervisor`] process
 //! owns its nodes, and [`Net`] sends requests to that process.
 
 use std::fs::File;
@@ -15,15 +15,15 @@ use anyhow::{Context, Result};
 use palisade_api::Problem;
 use palisade_api::status::Readiness;
 use palisade_clock::poll;
-use palisade_sdk::{Options, Timeouts, Transport};
+use palisade_sdk::{Timeouts, Transport, TransportOptions};
 use palisade_terminal::Task;
 
 use crate::error;
 use crate::files::{Endpoints, NetDir};
-use crate::plan::Plan;
+use crate::plan::NetPlan;
 use crate::supervisor::{
-    NodeReport, NodeState, PoolRole, Request, Response, SupervisorFailure, running_pid,
-    send_to_supervisor,
+    ControlRequest, ControlResponse, NodeReport, NodeState, PoolRole, SupervisorFailure,
+    running_pid, send_to_supervisor,
 };
 use crate::view::LiveView;
 
@@ -55,7 +55,7 @@ pub enum Lifetime {
 #[derive(Debug, Clone)]
 pub struct Net {
     pub dir: NetDir,
-    pub plan: Plan,
+    pub plan: NetPlan,
 }
 
 impl Net {
@@ -64,7 +64,7 @@ impl Net {
     /// # Errors
     /// A [`Problem`] if the folder contains no testnet.
     pub fn open(dir: NetDir) -> Result<Self> {
-        let plan: Plan = dir.read("plan.json")?.ok_or_else(|| no_net_error(&dir))?;
+        let plan: NetPlan = dir.read("plan.json")?.ok_or_else(|| no_net_error(&dir))?;
         if plan.nodes.is_empty() {
             return Err(error::unreadable_file(&dir.file("plan.json"), &"it has no nodes").into());
         }
@@ -141,7 +141,7 @@ impl Net {
     ///
     /// # Errors
     /// A [`Problem`] if the testnet does not run, or the supervisor returns an error.
-    pub fn request(&self, request: &Request) -> Result<Response> {
+    pub fn request(&self, request: &ControlRequest) -> Result<ControlResponse> {
         send_request(&self.dir, request)
     }
 
@@ -150,7 +150,7 @@ impl Net {
     /// # Errors
     /// As [`Self::request`].
     pub fn nodes(&self) -> Result<Vec<NodeReport>> {
-        Ok(self.request(&Request::Status)?.nodes)
+        Ok(self.request(&ControlRequest::Status)?.nodes)
     }
 
     /// Returns a client for the API of one node.
@@ -170,7 +170,7 @@ impl Net {
     /// One line about what the sandbox of the running nodes lacks, or why they decline jobs. All
     /// share one host, so the first worker or node that answers speaks for them.
     pub(crate) fn sandbox_warning(&self) -> Option<String> {
-        let reports = self.request(&Request::Status).ok()?;
+        let reports = self.request(&ControlRequest::Status).ok()?;
         let mut workers =
             reports.pool_processes.iter().filter(|member| member.role == PoolRole::Worker);
         if let Some(tier) = workers.find_map(|worker| sandbox_tier(worker.address)) {
@@ -251,7 +251,7 @@ impl Net {
 /// If the URL is invalid.
 pub fn connect(url: &str) -> Result<Transport, Problem> {
     let timeouts = Timeouts::within(REQUEST_TIMEOUT);
-    Transport::new(&[url], Options { timeouts, ..Options::default() })
+    Transport::new(&[url], TransportOptions { timeouts, ..TransportOptions::default() })
 }
 
 /// The last height that a node has committed.
@@ -282,7 +282,7 @@ pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
     error::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 
-fn send_request(dir: &NetDir, request: &Request) -> Result<Response> {
+fn send_request(dir: &NetDir, request: &ControlRequest) -> Result<ControlResponse> {
     let response = send_to_supervisor(dir, request).map_err(|error| {
         error::unavailable(format!("{error:#}"), "run `palisade testnet up` first")
     })?;
@@ -300,7 +300,7 @@ pub(crate) fn stop_net(dir: &NetDir) -> Result<bool> {
     }
     let _task = Task::new("stopping the testnet");
     // The supervisor can exit before it responds, so check only its lock.
-    let response = send_request(dir, &Request::Down);
+    let response = send_request(dir, &ControlRequest::Down);
     let ended = poll(DOWN_TIMEOUT, || running_pid(dir).ok().filter(Option::is_none));
     ended.ok_or_else(|| {
         let cause = response

@@ -15,7 +15,7 @@ use crate::error;
 use crate::files::NetDir;
 use crate::lock;
 use crate::net::{Net, stop_net};
-use crate::setup::Setup;
+use crate::setup::NetSetup;
 
 /// Entries that a testnet's folder can have. A folder that lacks `plan.json` or `nodes` counts as a
 /// testnet, and may be removed, only if it has nothing but these entries and temporary files.
@@ -119,8 +119,8 @@ impl NetLock {
     /// Writes a new testnet into an empty folder. If that fails, removes the folder again.
     ///
     /// # Errors
-    /// As [`Setup::write`].
-    pub(crate) fn create_net(&self, setup: &Setup<'_>) -> Result<Net> {
+    /// As [`NetSetup::write`].
+    pub(crate) fn create_net(&self, setup: &NetSetup<'_>) -> Result<Net> {
         self.require_empty()?;
         let written = setup.write();
         if written.is_err() {

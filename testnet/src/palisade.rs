@@ -30,7 +30,7 @@ fn command_error(arguments: &[&str], stderr: &[u8]) -> anyhow::Error {
 
 /// A job that `palisade job submit` has submitted.
 #[derive(Debug)]
-pub struct Submission {
+pub struct CliSubmission {
     pub id: JobId,
     /// The whole output of the command, to be passed on.
     pub document: Value,
@@ -121,7 +121,7 @@ impl PalisadeCli {
     ///
     /// # Errors
     /// If the job is not accepted.
-    pub fn submit(&self, model: &Path, inputs: &[PathBuf], watch: bool) -> Result<Submission> {
+    pub fn submit(&self, model: &Path, inputs: &[PathBuf], watch: bool) -> Result<CliSubmission> {
         self.submit_with(model, inputs, watch, &[])
     }
 
@@ -135,7 +135,7 @@ impl PalisadeCli {
         inputs: &[PathBuf],
         watch: bool,
         flags: &[&str],
-    ) -> Result<Submission> {
+    ) -> Result<CliSubmission> {
         let model = model.display().to_string();
         let inputs: Vec<String> = inputs.iter().map(|path| path.display().to_string()).collect();
         let mut arguments = vec!["job", "submit", "--model", &model];
@@ -148,7 +148,7 @@ impl PalisadeCli {
         arguments.extend(flags);
         let document: Value = self.json(&arguments)?;
         let id = SubmitOutput::deserialize(&document)?.job.parse()?;
-        Ok(Submission { id, document })
+        Ok(CliSubmission { id, document })
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) const GATEWAY: &str = "gateway";
 
 /// The content of `plan.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct NetPlan {
     pub name: String,
     pub chain_name: String,
     /// Chain id as 64 hexadecimal digits.
@@ -113,7 +113,7 @@ impl PlannedPool {
     }
 }
 
-impl Plan {
+impl NetPlan {
     /// The node with this name.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&PlannedNode> {

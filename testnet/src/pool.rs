@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
 use palisade_api::Problem;
-use palisade_pool::access::{Authority, BrokerSettings, WorkerName};
+use palisade_pool::access::{BrokerSettings, PoolAuthority, WorkerName};
 
 use crate::error;
 use crate::plan::PlannedPool;
@@ -52,7 +52,7 @@ pub(crate) fn broker_at(ip: &str) -> Result<BrokerSettings> {
 
 /// Writes the certificates and the broker's configuration of one node into `folder`.
 pub(crate) fn write_pool(folder: &Path, broker: BrokerSettings, pool: &PlannedPool) -> Result<()> {
-    let mut authority = Authority::init(folder, broker)?;
+    let mut authority = PoolAuthority::init(folder, broker)?;
     for name in &pool.workers {
         authority.add(&name.parse::<WorkerName>().map_err(|error| anyhow!("{error}"))?)?;
     }

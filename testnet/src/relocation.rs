@@ -7,7 +7,7 @@
 use std::fs;
 
 use anyhow::Result;
-use palisade_pool::access::Authority;
+use palisade_pool::access::PoolAuthority;
 
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::error;
@@ -39,7 +39,7 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
         }
         // The credentials of a pool name its broker's address.
         if node.pool.is_some() {
-            let mut pool = Authority::open(&net.dir.pool(&node.name))?;
+            let mut pool = PoolAuthority::open(&net.dir.pool(&node.name))?;
             let broker = broker_at(&node.p2p_socket()?.ip().to_string())?;
             if pool.broker().address != broker.address {
                 pool.renew(broker)?;

@@ -1,5 +1,5 @@
 //! Writes the files of a testnet from its [`Manifest`]: genesis, home directories, accounts and the
-//! [`Plan`]. It starts no process; [`crate::supervisor`] later starts the nodes of the plan.
+//! [`NetPlan`]. It starts no process; [`crate::supervisor`] later starts the nodes of the plan.
 
 use anyhow::{Context, Result};
 use palisade_keystore::dev::{self, FAUCET_INDEX};
@@ -15,12 +15,12 @@ use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::error;
-use crate::files::{Account, Accounts, NetDir, write_atomically};
+use crate::files::{AccountEntry, Accounts, NetDir, write_atomically};
 use crate::home::{HomeSpec, KeySource, NodeKeys, write_client, write_error, write_home};
 use crate::manifest::Manifest;
 use crate::members::{AUDITOR, BANK, genesis_members};
 use crate::net_namespace::NetNamespace;
-use crate::plan::{Isolation, Listeners, Plan, PlannedNode, PlannedPool};
+use crate::plan::{Isolation, Listeners, NetPlan, PlannedNode, PlannedPool};
 use crate::pool::{broker_at, find_broker, write_pool};
 
 /// Balance of every funded client at genesis.
@@ -59,7 +59,7 @@ pub enum Addresses {
 
 /// Everything that determines the files of a testnet.
 #[derive(Debug)]
-pub struct Setup<'a> {
+pub struct NetSetup<'a> {
     pub name: &'a str,
     pub dir: &'a NetDir,
     pub manifest: &'a Manifest,
@@ -79,7 +79,7 @@ pub struct Setup<'a> {
 }
 
 /// A client with a random key.
-struct Client<'a> {
+struct GeneratedClient<'a> {
     name: &'a str,
     key: SecretKey,
 }
@@ -88,7 +88,7 @@ struct Client<'a> {
 struct NetFiles<'a> {
     nodes: Vec<NodeSetup>,
     accounts: Accounts,
-    client: Option<Client<'a>>,
+    client: Option<GeneratedClient<'a>>,
     /// Content of the file `genesis.toml`.
     genesis: String,
     chain_id: ChainId,
@@ -104,7 +104,7 @@ struct NodeSetup {
     stake: Amount,
 }
 
-impl<'a> Setup<'a> {
+impl<'a> NetSetup<'a> {
     /// A testnet with development keys and the addresses of a slot, whose chain begins now.
     #[must_use]
     pub fn local(name: &'a str, dir: &'a NetDir, manifest: &'a Manifest, slot: u8) -> Self {
@@ -127,7 +127,7 @@ impl<'a> Setup<'a> {
     ///
     /// # Errors
     /// If the folder contains a testnet already, or a file cannot be written.
-    pub fn write(&self) -> Result<Plan> {
+    pub fn write(&self) -> Result<NetPlan> {
         if self.dir.file("plan.json").exists() {
             let detail = format!("{} already contains a testnet", self.dir.path().display());
             let hint = "`testnet up --fresh` replaces it, `testnet init --if-missing` leaves it";
@@ -137,7 +137,7 @@ impl<'a> Setup<'a> {
         let plan = self.plan(&chain_id, &nodes)?;
         let write = || -> Result<()> {
             self.write_homes(&nodes, genesis.as_bytes())?;
-            if let Some(Client { name, key }) = &client {
+            if let Some(GeneratedClient { name, key }) = &client {
                 let dir = self.dir.client(name);
                 write_client(&dir, name, genesis.as_bytes(), key)
                     .map_err(|error| write_error(error, &dir))?;
@@ -211,9 +211,9 @@ impl<'a> Setup<'a> {
         Ok(nodes)
     }
 
-    fn client(&self) -> Result<Option<Client<'_>>> {
+    fn client(&self) -> Result<Option<GeneratedClient<'_>>> {
         let with_random_key =
-            |name| palisade_keystore::format::random_key().map(|key| Client { name, key });
+            |name| palisade_keystore::format::random_key().map(|key| GeneratedClient { name, key });
         self.client
             .map(with_random_key)
             .transpose()
@@ -252,7 +252,7 @@ impl<'a> Setup<'a> {
         &self,
         nodes: &[NodeSetup],
         accounts: &Accounts,
-        client: Option<&Client<'_>>,
+        client: Option<&GeneratedClient<'_>>,
     ) -> Result<Genesis> {
         let mut funded = Vec::new();
         for account in &accounts.accounts {
@@ -356,7 +356,7 @@ impl<'a> Setup<'a> {
         Ok(())
     }
 
-    fn plan(&self, chain: &ChainId, nodes: &[NodeSetup]) -> Result<Plan> {
+    fn plan(&self, chain: &ChainId, nodes: &[NodeSetup]) -> Result<NetPlan> {
         let planned = |node: &NodeSetup| {
             let section = &self.manifest.node[&node.name];
             let operator = node.keys.operator.public().address();
@@ -379,7 +379,7 @@ impl<'a> Setup<'a> {
                     .map(|pool| PlannedPool { allow_degraded: self.waived_layers(), ..pool }),
             }
         };
-        Ok(Plan {
+        Ok(NetPlan {
             name: self.name.to_owned(),
             chain_name: self.manifest.chain_name.clone(),
             chain_id: chain.to_string(),
@@ -398,7 +398,7 @@ impl<'a> Setup<'a> {
 fn members(
     nodes: &[NodeSetup],
     accounts: &Accounts,
-    client: Option<&Client<'_>>,
+    client: Option<&GeneratedClient<'_>>,
 ) -> Result<Vec<GenesisMember>> {
     let operators = nodes.iter().map(|node| (&*node.name, node.keys.operator.public().address()));
     let mut clients = Vec::new();
@@ -415,8 +415,8 @@ fn loopback_ip(slot: u8, index: usize) -> String {
     format!("127.{slot}.{}.1", index + 1)
 }
 
-fn account(name: String, path: String, key: &SecretKey, balance: Amount) -> Account {
-    Account {
+fn account(name: String, path: String, key: &SecretKey, balance: Amount) -> AccountEntry {
+    AccountEntry {
         name,
         address: key.public().address().to_string(),
         path,

@@ -27,7 +27,7 @@ use crate::files::NetDir;
 use crate::histogram::{integer_part, percentile_ms};
 use crate::log_line::is_event;
 use crate::net::{connect, metrics_page};
-use crate::plan::Plan;
+use crate::plan::NetPlan;
 use crate::supervisor::{NodeReport, NodeState};
 
 /// `agree` compares the last height that all nodes have, and this many heights below it.
@@ -42,7 +42,7 @@ const FINALITY_METRIC: &str = "palisade_consensus_commit_interval_seconds";
 #[derive(Debug)]
 pub struct LiveView<'a> {
     dir: &'a NetDir,
-    plan: &'a Plan,
+    plan: &'a NetPlan,
     nodes: BTreeMap<String, NodeReport>,
     byzantine_nodes: Vec<String>,
     /// Clients of the running nodes.
@@ -60,7 +60,7 @@ impl<'a> LiveView<'a> {
     #[must_use]
     pub fn new(
         dir: &'a NetDir,
-        plan: &'a Plan,
+        plan: &'a NetPlan,
         nodes: Vec<NodeReport>,
         byzantine_nodes: &[String],
     ) -> Self {
@@ -101,7 +101,7 @@ impl<'a> LiveView<'a> {
 
     /// Sends a request to a node's API, unless it was sent with this `argument` before. Returns `None`
     /// if the node did not answer.
-    fn ask<T: 'static>(
+    fn query_node<T: 'static>(
         &self,
         node: &str,
         argument: &str,
@@ -118,16 +118,16 @@ impl<'a> LiveView<'a> {
         argument: &str,
         request: impl Fn(&Transport) -> Result<T, Problem>,
     ) -> Option<Rc<T>> {
-        self.running_honest().iter().find_map(|node| self.ask(node, argument, &request))
+        self.running_honest().iter().find_map(|node| self.query_node(node, argument, &request))
     }
 
     /// The status of a node; `None` if it does not answer.
     pub(crate) fn status(&self, node: &str) -> Option<Rc<Status>> {
-        self.ask(node, "", Transport::status)
+        self.query_node(node, "", Transport::status)
     }
 
     fn block(&self, node: &str, height: u64) -> Option<Rc<Block>> {
-        self.ask(node, &height.to_string(), |api| api.block(Height(height)))
+        self.query_node(node, &height.to_string(), |api| api.block(Height(height)))
     }
 
     fn height_of(&self, node: &str) -> Option<u64> {
@@ -177,7 +177,7 @@ impl<'a> LiveView<'a> {
         };
         self.metric(node, "pool_workers") >= Some(count)
             && self
-                .ask(node, "", Transport::validators)
+                .query_node(node, "", Transport::validators)
                 .is_some_and(|list| !list.validators.iter().any(lacks_workers))
     }
 
@@ -226,7 +226,7 @@ impl<'a> LiveView<'a> {
         let id = self.plan.node(peer).map_or(peer, |node| &node.peer_id);
         let mut is_banned = false;
         for node in self.nodes_to_check()? {
-            let peers = self.ask(&node, "", Transport::peers)?;
+            let peers = self.query_node(&node, "", Transport::peers)?;
             is_banned |= peers.bans.iter().any(|ban| ban.peer_id == id);
         }
         Some(is_banned)
@@ -244,7 +244,7 @@ impl<'a> LiveView<'a> {
     /// supply on every running honest node.
     fn supply_conserved(&self) -> Option<bool> {
         for node in self.nodes_to_check()? {
-            let chain = self.ask(&node, "", Transport::chain)?;
+            let chain = self.query_node(&node, "", Transport::chain)?;
             if compartments_total(&chain) != Some(chain.genesis_supply.0) {
                 return Some(false);
             }
@@ -449,7 +449,7 @@ mod tests {
             pool: None,
             byzantine: (*name == "mallory").then(|| ("flood".to_owned(), 0)),
         };
-        let plan = Plan {
+        let plan = NetPlan {
             name: "default".into(),
             chain_name: "palisade-local-1".into(),
             chain_id: String::new(),

@@ -31,11 +31,11 @@ use palisade_storage::blocks::CommittedBlock;
 use tokio::sync::watch;
 
 use crate::agreement::block_executor::{BlockExecutor, ExecutedBlock, InvalidBlock};
-use crate::agreement::inbound::{self, InboundMessage};
-use crate::agreement::journal::Journal;
+use crate::agreement::inbound::{self, MachineInputs};
+use crate::agreement::journal::JournalClient;
 use crate::agreement::metrics::ConsensusMetrics;
 use crate::agreement::outbound;
-use crate::agreement::publish::Publisher;
+use crate::agreement::publish::CommitPublisher;
 use crate::agreement::refetch::Refetch;
 use crate::agreement::snapshot_schedule::SnapshotSchedule;
 use crate::byzantine::ByzantineSwitch;
@@ -46,17 +46,17 @@ use crate::network::sender::NetworkSender;
 use crate::seen_votes::SeenVotes;
 use crate::supervisor::{Fatal, HaltReason, Supervisor, check_release};
 use crate::timers::{TimerKey, Timers};
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 /// The handles through which the actor performs effects.
 #[derive(Debug)]
 pub(crate) struct ConsensusParts {
     pub(crate) chain: ChainId,
-    pub(crate) keys: ValidatorKeys,
-    pub(crate) journal: Journal,
+    pub(crate) keys: SharedKeyring,
+    pub(crate) journal: JournalClient,
     pub(crate) mempool: Outbox<MempoolMessage>,
     pub(crate) network: NetworkSender,
-    pub(crate) publisher: Publisher,
+    pub(crate) publisher: CommitPublisher,
     /// Shares a view of the machine with the network, which uses it to admit and serve messages.
     pub(crate) window: watch::Sender<Arc<AdmissionWindow>>,
     pub(crate) seen_votes: SeenVotes,
@@ -176,7 +176,7 @@ impl ConsensusActor {
         Input::Verdict { height, id, verdict }
     }
 
-    fn append(&self, records: Vec<palisade_consensus::Record>, seq: WalSeq) {
+    fn append(&self, records: Vec<palisade_consensus::ConsensusRecord>, seq: WalSeq) {
         if let Err(error) = self.parts.journal.append(records, seq) {
             self.raise(HaltReason::Stuck, error.to_string());
         }
@@ -215,8 +215,8 @@ impl ConsensusActor {
 
     fn broadcast(
         &mut self,
-        message: palisade_consensus::Outgoing,
-        delivery: palisade_consensus::Delivery,
+        message: palisade_consensus::OutgoingMessage,
+        delivery: palisade_consensus::BroadcastKind,
     ) {
         if !outbound::can_gossip(&message, delivery) {
             // Instead, the network exchanges the votes and proposal of its round with peers directly.
@@ -227,7 +227,7 @@ impl ConsensusActor {
             }
             return;
         }
-        if let palisade_consensus::Outgoing::Vote(vote) = &message {
+        if let palisade_consensus::OutgoingMessage::Vote(vote) = &message {
             self.parts.seen_votes.add(&vote.message);
         }
         let session = self.parts.keys.session(self.executor.state());
@@ -358,7 +358,7 @@ impl ConsensusActor {
         if let ConsensusEvent::Vote { vote, .. } = &event {
             self.parts.seen_votes.add(vote.message());
         }
-        let InboundMessage { inputs, faulty } = inbound::to_inputs(event);
+        let MachineInputs { inputs, faulty } = inbound::to_inputs(event);
         if let Some((peer, violation)) = faulty {
             self.parts.network.send(|net| net.report_offence(peer, violation));
         }

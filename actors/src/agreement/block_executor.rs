@@ -46,7 +46,7 @@ pub struct BlockExecutor {
 
 /// A new block, and the transactions to remove from the mempool.
 #[derive(Debug)]
-pub struct BuiltBlock {
+pub struct ProposedBlock {
     pub block: Block,
     /// Transactions that failed while the block was built.
     pub dropped: Vec<TxId>,
@@ -75,7 +75,7 @@ impl BlockExecutor {
         (builder, round): (BuilderKeys<'_>, Round),
         clock: TimeMs,
         candidates: &[Arc<Verified<Tx>>],
-    ) -> Result<BuiltBlock, InvariantBroken> {
+    ) -> Result<ProposedBlock, InvariantBroken> {
         let offered: Vec<&Verified<Tx>> = candidates.iter().map(AsRef::as_ref).collect();
         let bytes_max = BLOCK_BYTES_MAX - HEADER_BYTES;
         let time = self.state.clamp_time(clock);
@@ -86,7 +86,7 @@ impl BlockExecutor {
         let body = Body(txs.map(|tx| tx.to_bytes()).collect());
         let header = self.state.header_for(&body, (builder, round), clock);
         let dropped = selection.dropped.iter().filter_map(|(index, _)| id_at(*index)).collect();
-        Ok(BuiltBlock { block: Block { header, body }, dropped })
+        Ok(ProposedBlock { block: Block { header, body }, dropped })
     }
 
     /// Validates and executes a block of the next height, or returns the cached result. `id` is

@@ -14,7 +14,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use palisade_consensus::Record;
+use palisade_consensus::ConsensusRecord;
 use palisade_ledger::State;
 use palisade_protocol::block::Block;
 use palisade_protocol::codec::decode_canonical;
@@ -23,12 +23,12 @@ use palisade_protocol::roster::Roster;
 use palisade_protocol::snapshot::Leaf;
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
-use palisade_storage::blocks::{BlockError, Tip};
+use palisade_storage::blocks::{BlockLogError, Tip};
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::journal::STATE_LAG_MAX;
 use palisade_storage::kv::StoreError;
-use palisade_storage::open::Recovered;
-use palisade_storage::request::{QueueError, Reply};
+use palisade_storage::open::RecoveredData;
+use palisade_storage::request::{QueueError, ReplyCallback};
 use palisade_storage::state::{EVENT_HEIGHTS, StateImage, StateMeta};
 use palisade_storage::wal::WalEntry;
 
@@ -48,7 +48,7 @@ const _: () = assert!(COMMITS_PENDING_MAX as u64 <= STATE_LAG_MAX);
 const PAST_ROSTERS: u64 = 128;
 
 #[derive(Debug)]
-pub(crate) struct Restored {
+pub(crate) struct RestoredChain {
     pub(crate) snapshot: ChainSnapshot,
     pub(crate) recent_events: Vec<HeightEvents>,
     /// Committed blocks that are missing from the block log.
@@ -64,9 +64,9 @@ fn storage_error(detail: impl Display) -> Fatal {
 }
 
 /// The next start sets a damaged segment aside, so that a restart recovers.
-fn block_error(error: BlockError) -> Fatal {
+fn block_error(error: BlockLogError) -> Fatal {
     match error {
-        BlockError::Damaged { .. } => Fatal::new(HaltReason::Stuck, error.to_string()),
+        BlockLogError::Damaged { .. } => Fatal::new(HaltReason::Stuck, error.to_string()),
         other => storage_error(other),
     }
 }
@@ -75,7 +75,7 @@ type PendingReply<T> = Receiver<Result<T, StoreError>>;
 
 /// Sends a request to the state thread.
 fn send_request<T: Send + 'static>(
-    send: impl FnOnce(Reply<T, StoreError>) -> Result<(), QueueError>,
+    send: impl FnOnce(ReplyCallback<T, StoreError>) -> Result<(), QueueError>,
 ) -> Result<PendingReply<T>, Fatal> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome: Result<T, StoreError>| {
@@ -92,7 +92,7 @@ fn wait_for_reply<T>(reply: &PendingReply<T>) -> Result<T, Fatal> {
 
 /// Sends a request to the state thread and waits for the reply.
 fn request_state<T: Send + 'static>(
-    send: impl FnOnce(Reply<T, StoreError>) -> Result<(), QueueError>,
+    send: impl FnOnce(ReplyCallback<T, StoreError>) -> Result<(), QueueError>,
 ) -> Result<T, Fatal> {
     wait_for_reply(&send_request(send)?)
 }
@@ -105,7 +105,7 @@ pub(crate) fn restore(
     storage: &StorageHandle,
     stored: &mut StateImage,
     join: &JoinSettings<'_>,
-) -> Result<Restored, Fatal> {
+) -> Result<RestoredChain, Fatal> {
     let loaded = load_state(genesis, stored).filter(|state| matches_block_log(storage, state));
     let state = match loaded.map(|state| replay_blocks(storage, state)) {
         Some(Ok(state)) if state.height() >= join.height_min() => state,
@@ -147,7 +147,7 @@ pub(crate) fn restore(
         tracing::warn!(blocks = missing_blocks.count(), tip = %state.height(), "blocks_missing");
     }
     let recent_events = recent_events(storage, state.height());
-    Ok(Restored {
+    Ok(RestoredChain {
         snapshot: ChainSnapshot::new(state, header, certificate),
         recent_events,
         missing_blocks,
@@ -215,10 +215,10 @@ fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fat
     Ok(state)
 }
 
-type Head = (Option<palisade_protocol::block::Header>, Option<Arc<CommitCertificate>>);
+type CertifiedHead = (Option<palisade_protocol::block::Header>, Option<Arc<CommitCertificate>>);
 
 /// Loads header and certificate of the last block; `None` if it is missing from the block log.
-fn load_head(storage: &StorageHandle, tip: Height) -> Result<Head, Fatal> {
+fn load_head(storage: &StorageHandle, tip: Height) -> Result<CertifiedHead, Fatal> {
     let stored = storage.blocks().block(tip).map_err(block_error)?;
     let Some(stored) = stored else {
         return Ok((None, None));
@@ -261,24 +261,26 @@ pub(crate) fn rosters(state: &State) -> Vec<(Height, Roster)> {
 }
 
 /// Converts the write-ahead log to records of the consensus machine.
-pub(crate) fn wal_records(recovered: &mut Recovered) -> Vec<Record> {
+pub(crate) fn wal_records(recovered: &mut RecoveredData) -> Vec<ConsensusRecord> {
     std::mem::take(&mut recovered.wal)
         .into_iter()
         .map(|record| match record.entry {
-            WalEntry::Input { height, bytes } => Record::Input { height, bytes },
-            WalEntry::Own { mark, bytes } => Record::Own { mark, bytes },
+            WalEntry::Input { height, bytes } => ConsensusRecord::Input { height, bytes },
+            WalEntry::Own { mark, bytes } => ConsensusRecord::Own { mark, bytes },
             WalEntry::Body { height, id, bytes } => {
-                Record::Block { height, id, block: bytes.into() }
+                ConsensusRecord::Block { height, id, block: bytes.into() }
             }
         })
         .collect()
 }
 
 /// Converts a record of the consensus machine to an entry of the write-ahead log.
-pub(crate) fn wal_entry(record: Record) -> WalEntry {
+pub(crate) fn wal_entry(record: ConsensusRecord) -> WalEntry {
     match record {
-        Record::Input { height, bytes } => WalEntry::Input { height, bytes },
-        Record::Own { mark, bytes } => WalEntry::Own { mark, bytes },
-        Record::Block { height, id, block } => WalEntry::Body { height, id, bytes: block.to_vec() },
+        ConsensusRecord::Input { height, bytes } => WalEntry::Input { height, bytes },
+        ConsensusRecord::Own { mark, bytes } => WalEntry::Own { mark, bytes },
+        ConsensusRecord::Block { height, id, block } => {
+            WalEntry::Body { height, id, bytes: block.to_vec() }
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! for each event, and reports peers whose blocks or certificates fail the checks here.
 
 use palisade_consensus::{CertifiedBlock, Input, Peer, ReceivedMessage};
-use palisade_net::{ConsensusEvent, DecidedBlock, Offence, PeerId, Violation};
+use palisade_net::{ConsensusEvent, EncodedDecision, Offence, PeerId, Violation};
 use palisade_protocol::block::is_block_with_id;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::BlockId;
@@ -11,7 +11,7 @@ use palisade_protocol::vote::CommitCertificate;
 
 /// The inputs for the machine that result from one event of the network.
 #[derive(Debug, Default)]
-pub(super) struct InboundMessage {
+pub(super) struct MachineInputs {
     pub(super) inputs: Vec<Input>,
     /// The sender, if it sent wrong or malformed data.
     pub(super) faulty: Option<(PeerId, Violation)>,
@@ -21,7 +21,7 @@ fn to_peer(peer: &PeerId) -> Peer {
     Peer::new(&peer.to_bytes())
 }
 
-pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
+pub(super) fn to_inputs(event: ConsensusEvent) -> MachineInputs {
     let inputs = match event {
         ConsensusEvent::Vote { peer, vote } => {
             vec![Input::Message(to_peer(&peer), ReceivedMessage::Vote(vote))]
@@ -52,35 +52,36 @@ pub(super) fn to_inputs(event: ConsensusEvent) -> InboundMessage {
             return blocks_received(peer, from, blocks);
         }
     };
-    InboundMessage { inputs, faulty: None }
+    MachineInputs { inputs, faulty: None }
 }
 
 /// Converts the response to a block request; `bytes` is `None` if the peer sent no block.
-fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> InboundMessage {
+fn block_received(peer: PeerId, id: BlockId, bytes: Option<Vec<u8>>) -> MachineInputs {
     let Some(bytes) = bytes else {
-        return InboundMessage::default();
+        return MachineInputs::default();
     };
     if is_block_with_id(&bytes, &id) {
         let inputs = vec![Input::Block(to_peer(&peer), id, bytes.into())];
-        return InboundMessage { inputs, faulty: None };
+        return MachineInputs { inputs, faulty: None };
     }
-    let violation = Offence::InvalidBlock.because(format_args!("its response is not block {id}"));
-    InboundMessage { inputs: Vec::new(), faulty: Some((peer, violation)) }
+    let violation =
+        Offence::InvalidBlock.with_detail(format_args!("its response is not block {id}"));
+    MachineInputs { inputs: Vec::new(), faulty: Some((peer, violation)) }
 }
 
 /// Converts synced blocks up to the first one whose certificate does not decode.
-fn blocks_received(peer: PeerId, from: Height, response: Vec<DecidedBlock>) -> InboundMessage {
+fn blocks_received(peer: PeerId, from: Height, response: Vec<EncodedDecision>) -> MachineInputs {
     let mut blocks = Vec::new();
     let mut faulty = None;
     for decided in response {
         let Ok(certificate) = decode_canonical::<CommitCertificate>(&decided.certificate) else {
             let detail = format!("a certificate of the blocks from height {from} does not decode");
-            faulty = Some((peer, Offence::InvalidBlock.because(detail)));
+            faulty = Some((peer, Offence::InvalidBlock.with_detail(detail)));
             break;
         };
         let block = decided.block.into();
         blocks.push(CertifiedBlock { block, certificate });
     }
     let inputs = vec![Input::BlocksResponse { peer: to_peer(&peer), from, blocks }];
-    InboundMessage { inputs, faulty }
+    MachineInputs { inputs, faulty }
 }

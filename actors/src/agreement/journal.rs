@@ -1,6 +1,6 @@
 //! Durable writes of the consensus actor. Storage reports their completion as messages.
 
-use palisade_consensus::{Record, WalSeq};
+use palisade_consensus::{ConsensusRecord, WalSeq};
 use palisade_storage::blocks::CommittedBlock;
 use palisade_storage::exit::ExitKind;
 use palisade_storage::handle::StorageHandle;
@@ -13,15 +13,19 @@ use crate::catalogue::ConsensusMessage;
 use crate::mailbox::Outbox;
 
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct JournalClient {
     pub(crate) storage: StorageHandle,
     /// The consensus actor's own mailbox, which receives the replies of storage.
     pub(crate) own: Outbox<ConsensusMessage>,
 }
 
-impl Journal {
+impl JournalClient {
     /// Appends to the write-ahead log. The result arrives as [`ConsensusMessage::WalDurable`].
-    pub(super) fn append(&self, records: Vec<Record>, seq: WalSeq) -> Result<(), QueueError> {
+    pub(super) fn append(
+        &self,
+        records: Vec<ConsensusRecord>,
+        seq: WalSeq,
+    ) -> Result<(), QueueError> {
         let entries = records.into_iter().map(boot::wal_entry).collect();
         let own = self.own.clone();
         let reply = Box::new(move |outcome: Result<u64, JournalError>| {

@@ -22,7 +22,7 @@ use crate::mailbox::Outbox;
 use crate::snapshot::ChainSnapshot;
 
 #[derive(Debug)]
-pub(crate) struct Publisher {
+pub(crate) struct CommitPublisher {
     pub(crate) snapshots: watch::Sender<Arc<ChainSnapshot>>,
     pub(crate) feed: EventFeed,
     pub(crate) staking: Outbox<StakingMessage>,
@@ -32,7 +32,7 @@ pub(crate) struct Publisher {
     pub(crate) evidence: Outbox<EvidenceMessage>,
 }
 
-impl Publisher {
+impl CommitPublisher {
     /// Replaces the shared `ChainSnapshot`, appends the block's events to the feed, and gives the
     /// mempool the new state.
     ///

@@ -7,7 +7,7 @@
 mod missing_blocks;
 
 use palisade_ledger::State;
-use palisade_net::{ConsensusEvent, DecidedBlock, Offence, PeerId};
+use palisade_net::{ConsensusEvent, EncodedDecision, Offence, PeerId};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
 use palisade_storage::handle::StorageHandle;
@@ -66,7 +66,7 @@ impl Refetch {
     }
 
     /// Checks the blocks of a response, highest first, and writes them to the block log.
-    fn restore(&mut self, peer: PeerId, from: Height, blocks: &[DecidedBlock], state: &State) {
+    fn restore(&mut self, peer: PeerId, from: Height, blocks: &[EncodedDecision], state: &State) {
         let chain = state.chain_id();
         let is_valid = |certificate: &CommitCertificate| {
             // The state knows the validator sets only as far back as its block records. The
@@ -83,7 +83,7 @@ impl Refetch {
                 Err(InvalidResponse) => {
                     self.missing.remove_peer(&peer);
                     let detail = format!("a false block or certificate from height {from} on");
-                    let violation = Offence::InvalidBlock.because(detail);
+                    let violation = Offence::InvalidBlock.with_detail(detail);
                     self.network.send(|net| net.report_offence(peer, violation));
                     break;
                 }

@@ -19,14 +19,14 @@ use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use tokio::sync::watch;
 
 use super::effects::{BlobFetchEffects, holders_of, witnesses};
-use super::exchange::Exchange;
-use super::job_files::JobFiles;
-use super::workflow::{Fetcher, Intent, ModelSpace, Moment, Patience};
-use super::{Artifact, Inputs, may_read_models, registry};
+use super::exchange::InputExchange;
+use super::job_files::JobFileRetention;
+use super::workflow::{Fetcher, InputDeadlines, Intent, ModelSpace, Moment};
+use super::{Artifact, SharedInputs, may_read_models, registry};
 use crate::catalogue::{BlobFetchMessage, DomainEvents};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 /// Number of validators that a node dials to offer its models, and the block time after which it tries others.
 const OFFER_PEERS: usize = 3;
@@ -35,12 +35,12 @@ const OFFER_MS: u64 = 8_000;
 #[derive(Debug)]
 pub(crate) struct BlobFetchActor {
     workflow: Fetcher,
-    exchange: Exchange,
-    files: JobFiles,
-    inputs: Inputs,
+    exchange: InputExchange,
+    files: JobFileRetention,
+    inputs: SharedInputs,
     effects: BlobFetchEffects,
     snapshots: watch::Receiver<Arc<ChainSnapshot>>,
-    keys: ValidatorKeys,
+    keys: SharedKeyring,
     /// This node's validator, as of the last block that this actor has handled.
     own: Option<ValidatorId>,
     /// Whether [`BlobFetchMessage::AskForInputs`] is in the mailbox.
@@ -55,10 +55,10 @@ pub(crate) struct BlobFetchActor {
 impl BlobFetchActor {
     pub(crate) fn new(
         effects: BlobFetchEffects,
-        exchange: Exchange,
-        inputs: Inputs,
+        exchange: InputExchange,
+        inputs: SharedInputs,
         snapshots: watch::Receiver<Arc<ChainSnapshot>>,
-        keys: ValidatorKeys,
+        keys: SharedKeyring,
     ) -> Self {
         effects.set_sweep_timer();
         let snapshot = snapshots.borrow().clone();
@@ -69,9 +69,12 @@ impl BlobFetchActor {
         let bytes_per_second =
             effects.uplink_bytes_per_second.min(expected.try_into().unwrap_or(u32::MAX));
         Self {
-            workflow: Fetcher::new(Patience { wait: Moment { time, blocks }, bytes_per_second }),
+            workflow: Fetcher::new(InputDeadlines {
+                wait: Moment { time, blocks },
+                bytes_per_second,
+            }),
             exchange,
-            files: JobFiles::new(&snapshot.state),
+            files: JobFileRetention::new(&snapshot.state),
             inputs,
             effects,
             snapshots,
@@ -177,7 +180,7 @@ impl BlobFetchActor {
                 }
                 Event::Declined { job, validator, reason: DeclineReason::InputMissing }
                     if self.accepted.contains(job)
-                        && self.effects.routes.towards(validator, job).is_none() =>
+                        && self.effects.routes.next_hop(validator, job).is_none() =>
                 {
                     let hint = "this node has accepted the job, and must be able to dial its seats: see net.allow_private and net.persistent";
                     tracing::warn!(%job, %validator, hint, "seat_not_reached");

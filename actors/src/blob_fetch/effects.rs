@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_ledger::State;
 use palisade_net::{BlobRequest, NetworkView, Offence, PeerId, PeerInfo, Role};
 use palisade_protocol::digest::{Digest, ValidatorId};
-use palisade_storage::blobs::{BlobError, BlobStore, Retention, Sender};
+use palisade_storage::blobs::{BlobError, BlobRetention, BlobStore, ChunkSender};
 use palisade_storage::handle::StorageHandle;
 
 use crate::audit::AuditTrail;
@@ -141,7 +141,7 @@ impl BlobFetchEffects {
                     .map_err(|_| (peer, request));
             }
             Intent::Store(artifact, key, ref bytes) => {
-                let sender = Sender::Peers(artifact.root());
+                let sender = ChunkSender::Peers(artifact.root());
                 let bytes = bytes.clone();
                 let put = move |blobs: &BlobStore| blobs.put_chunk(sender, key, &bytes);
                 let message = move |put: Option<()>| BlobFetchMessage::ChunkStored {
@@ -151,7 +151,7 @@ impl BlobFetchEffects {
                 self.write(artifact, intent, put, message);
             }
             Intent::PutManifest(artifact, ref bytes) => {
-                let sender = Sender::Peers(artifact.root());
+                let sender = ChunkSender::Peers(artifact.root());
                 let bytes = bytes.clone();
                 let put = move |blobs: &BlobStore| Ok(blobs.put_manifest(sender, &bytes)?.1);
                 let message = move |missing| BlobFetchMessage::ManifestPut { artifact, missing };
@@ -159,7 +159,7 @@ impl BlobFetchEffects {
             }
             Intent::Report(peer, key) => {
                 let detail = format!("a piece of {key} has the wrong length or hash");
-                let violation = Offence::InvalidChunk.because(detail);
+                let violation = Offence::InvalidChunk.with_detail(detail);
                 self.network.send(|net| net.report_offence(peer, violation));
             }
             Intent::Finished(artifact, held) => self.report(artifact, held),
@@ -174,7 +174,7 @@ impl BlobFetchEffects {
     }
 
     /// Tells storage what to keep, and audits what it deletes. Returns false if storage is busy.
-    pub(crate) fn retain(&self, retention: Retention) -> bool {
+    pub(crate) fn retain(&self, retention: BlobRetention) -> bool {
         let audit = self.audit.clone();
         self.storage.with_blobs(move |blobs| audit.inputs_deleted(blobs.retain(retention))).is_ok()
     }

@@ -17,8 +17,8 @@ use palisade_protocol::tx::{Tx, TxBody};
 
 use super::Artifact;
 use super::access::{has_open_seat, is_excluded};
-use super::held_inputs::{InputSource, JobStatus};
-use super::inputs::{Inputs, SmallInput, job_status};
+use super::held_inputs::{InputJobStatus, InputSource};
+use super::inputs::{SharedInputs, SmallInput, job_status};
 use crate::network::routes::{Routes, validators_relay_inputs};
 use crate::network::sender::NetworkSender;
 use crate::verified_txs::VerifiedTxs;
@@ -33,9 +33,9 @@ const EARLY_WANTS_MAX: usize = 8_192;
 
 /// Messages that are to be sent, by peer.
 #[derive(Debug, Default)]
-pub(crate) struct Outgoing(BTreeMap<PeerId, Vec<InputMessage>>);
+pub(crate) struct InputMessagesByPeer(BTreeMap<PeerId, Vec<InputMessage>>);
 
-impl Outgoing {
+impl InputMessagesByPeer {
     fn add(&mut self, peer: PeerId, message: InputMessage) {
         self.0.entry(peer).or_default().push(message);
     }
@@ -63,7 +63,7 @@ impl Outgoing {
 
 /// An input that a seat of this validator waits for.
 #[derive(Clone, Copy, Debug)]
-struct Wanted {
+struct WantedInput {
     root: Digest,
     asked: u32,
     ask_at: Duration,
@@ -71,7 +71,7 @@ struct Wanted {
 
 /// Why a push is dropped.
 #[derive(Debug, PartialEq, Eq)]
-enum Unproven {
+enum PushRejection {
     /// The job is not known, and its transaction is not admissible here. An honest peer with
     /// another height may send that.
     NoJob,
@@ -88,22 +88,22 @@ enum Forwarding {
 }
 
 #[derive(Debug)]
-pub(crate) struct Exchange {
-    inputs: Inputs,
+pub(crate) struct InputExchange {
+    inputs: SharedInputs,
     routes: Routes,
     network: NetworkSender,
     verified: VerifiedTxs,
-    outgoing: Outgoing,
-    wanted: BTreeMap<JobId, Wanted>,
+    outgoing: InputMessagesByPeer,
+    wanted: BTreeMap<JobId, WantedInput>,
     /// Requests of validators whose seats this node does not see yet.
     early_wants: BTreeSet<(JobId, ValidatorId)>,
     /// The seats that have got their input from or through this node since the last block, on request.
     answered_since_block: BTreeSet<(JobId, ValidatorId)>,
 }
 
-impl Exchange {
+impl InputExchange {
     pub(crate) fn new(
-        inputs: Inputs,
+        inputs: SharedInputs,
         routes: Routes,
         network: NetworkSender,
         verified: VerifiedTxs,
@@ -113,7 +113,7 @@ impl Exchange {
             routes,
             network,
             verified,
-            outgoing: Outgoing::default(),
+            outgoing: InputMessagesByPeer::default(),
             wanted: BTreeMap::new(),
             early_wants: BTreeSet::new(),
             answered_since_block: BTreeSet::new(),
@@ -122,7 +122,7 @@ impl Exchange {
 
     /// Notes that a seat lacks its input. [`Self::ask`] sends the request.
     pub(crate) fn want(&mut self, job: JobId, root: Digest) {
-        self.wanted.entry(job).or_insert(Wanted { root, asked: 0, ask_at: Duration::ZERO });
+        self.wanted.entry(job).or_insert(WantedInput { root, asked: 0, ask_at: Duration::ZERO });
     }
 
     pub(crate) fn forget(&mut self, artifact: &Artifact) {
@@ -175,7 +175,7 @@ impl Exchange {
     /// Answers the requests that came just before the block that gave their seats.
     pub(crate) fn committed(&mut self, state: &State) {
         self.answered_since_block.clear();
-        self.wanted.retain(|job, _| job_status(state, job, None) != JobStatus::Decided);
+        self.wanted.retain(|job, _| job_status(state, job, None) != InputJobStatus::Decided);
         for (job, validator) in std::mem::take(&mut self.early_wants) {
             self.answer(state, job, validator);
         }
@@ -203,9 +203,9 @@ impl Exchange {
                         true => self.accept(state, source, push),
                         false => self.forward_push(state, peer, source, push),
                     };
-                    if let Err(Unproven::Forged) = outcome {
+                    if let Err(PushRejection::Forged) = outcome {
                         let detail = "a pushed input lacks a valid transaction that matches it";
-                        let violation = Offence::ForgedInput.because(detail);
+                        let violation = Offence::ForgedInput.with_detail(detail);
                         self.network.send(|net| net.report_offence(peer, violation));
                         break;
                     }
@@ -223,7 +223,7 @@ impl Exchange {
                 InputMessage::Want(want)
                     if validators_relay_inputs(state)
                         && matches!(source, InputSource::Validator(_))
-                        && self.routes.towards(&want.validator, &want.job).is_none() =>
+                        && self.routes.next_hop(&want.validator, &want.job).is_none() =>
                 {
                     self.answer(state, want.job, want.validator);
                 }
@@ -233,11 +233,16 @@ impl Exchange {
         self.outgoing.send(&self.network);
     }
 
-    fn accept(&self, state: &State, source: InputSource, push: InputPush) -> Result<(), Unproven> {
+    fn accept(
+        &self,
+        state: &State,
+        source: InputSource,
+        push: InputPush,
+    ) -> Result<(), PushRejection> {
         let source = match job_status(state, &push.job, Some(push.validator)) {
-            JobStatus::Unknown | JobStatus::Queued => source,
-            JobStatus::Running { has_seat: true } => InputSource::Seat,
-            JobStatus::Running { has_seat: false } | JobStatus::Decided => return Ok(()),
+            InputJobStatus::Unknown | InputJobStatus::Queued => source,
+            InputJobStatus::Running { has_seat: true } => InputSource::Seat,
+            InputJobStatus::Running { has_seat: false } | InputJobStatus::Decided => return Ok(()),
         };
         let input = SmallInput { manifest: push.manifest, bundle: push.bundle };
         if !self.inputs.holds(&push.job)
@@ -258,15 +263,15 @@ impl Exchange {
         from: PeerId,
         source: InputSource,
         push: InputPush,
-    ) -> Result<(), Unproven> {
+    ) -> Result<(), PushRejection> {
         let status = job_status(state, &push.job, Some(push.validator));
         // The sender may lack the block that has removed the validator.
-        if matches!(status, JobStatus::Running { has_seat: false } | JobStatus::Decided)
+        if matches!(status, InputJobStatus::Running { has_seat: false } | InputJobStatus::Decided)
             || is_excluded(state, &push.validator)
         {
             return Ok(());
         }
-        let Some(next) = self.routes.towards(&push.validator, &push.job) else { return Ok(()) };
+        let Some(next) = self.routes.next_hop(&push.validator, &push.job) else { return Ok(()) };
         let seat = (push.job, push.validator);
         let forwarding = self.forwarding(state, (from, next), source, seat);
         if forwarding == Forwarding::Never {
@@ -325,27 +330,27 @@ impl Exchange {
         job: &JobId,
         tx: &[u8],
         input: &SmallInput,
-    ) -> Result<(), Unproven> {
+    ) -> Result<(), PushRejection> {
         if let (Some(head), Some(request)) = (state.jobs.get(job), state.requests.get(job)) {
-            return input.check(&head.client, &request.spec).map_err(|_| Unproven::Forged);
+            return input.check(&head.client, &request.spec).map_err(|_| PushRejection::Forged);
         }
         if tx.is_empty() {
-            return Err(Unproven::NoJob);
+            return Err(PushRejection::NoJob);
         }
-        let message = Signed::<Tx>::from_bytes(tx).map_err(|_| Unproven::Forged)?.message;
-        let TxBody::SubmitJob(submit) = &message.body else { return Err(Unproven::Forged) };
+        let message = Signed::<Tx>::from_bytes(tx).map_err(|_| PushRejection::Forged)?.message;
+        let TxBody::SubmitJob(submit) = &message.body else { return Err(PushRejection::Forged) };
         let chain = state.chain_id();
         let client = message.signer.address();
         if submit.spec.job_id(&chain, &client, message.nonce) != *job {
-            return Err(Unproven::Forged);
+            return Err(PushRejection::Forged);
         }
         // Keys that cannot submit a job cost no signature check.
         if state.balance(&client) < message.fee || state.check_client(client).is_err() {
-            return Err(Unproven::NoJob);
+            return Err(PushRejection::NoJob);
         }
-        input.check(&client, &submit.spec).map_err(|_| Unproven::Forged)?;
-        let verified = self.verified.verify(tx, &chain).ok_or(Unproven::Forged)?;
-        state.admit(&verified).map(drop).map_err(|_| Unproven::NoJob)
+        input.check(&client, &submit.spec).map_err(|_| PushRejection::Forged)?;
+        let verified = self.verified.verify(tx, &chain).ok_or(PushRejection::Forged)?;
+        state.admit(&verified).map(drop).map_err(|_| PushRejection::NoJob)
     }
 
     fn on_want(&mut self, state: &State, from: PeerId, want: InputWant, may_relay: bool) {
@@ -375,7 +380,7 @@ impl Exchange {
         let has_seat = has_open_seat(state, &job, &validator);
         if has_seat
             && let Some(input) = self.inputs.small(&job)
-            && let Some(peer) = (self.routes.towards(&validator, &job))
+            && let Some(peer) = (self.routes.next_hop(&validator, &job))
                 .or_else(|| self.routes.relay(state, &validator, &job))
             && self.answered_since_block.insert((job, validator))
         {
@@ -392,11 +397,11 @@ fn included_tx<'a>(
     chain: &ChainId,
     id: TxId,
     tx: &'a [u8],
-) -> Result<&'a [u8], Unproven> {
+) -> Result<&'a [u8], PushRejection> {
     if !Signed::<Tx>::from_bytes(tx).is_ok_and(|signed| signed.tx_id(chain) == id) {
         return Ok(&[]);
     }
-    verified.verify(tx, chain).map(|_| tx).ok_or(Unproven::Forged)
+    verified.verify(tx, chain).map(|_| tx).ok_or(PushRejection::Forged)
 }
 
 #[cfg(test)]
@@ -425,6 +430,6 @@ mod tests {
         }
         let mut badly_signed = genuine;
         *badly_signed.last_mut().unwrap() ^= 1;
-        assert_eq!(passed(&badly_signed), Err(Unproven::Forged));
+        assert_eq!(passed(&badly_signed), Err(PushRejection::Forged));
     }
 }

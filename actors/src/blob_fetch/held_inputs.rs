@@ -51,7 +51,7 @@ impl InputSource {
 
 /// What the chain says about the job of an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JobStatus {
+pub(crate) enum InputJobStatus {
     /// No block has included it.
     Unknown,
     Queued,
@@ -62,14 +62,14 @@ pub(crate) enum JobStatus {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct HeldInput {
     input: Arc<SmallInput>,
     source: InputSource,
     /// The last height for which it waits to be included or, if it was pushed, to start.
     until: Height,
 }
 
-impl Entry {
+impl HeldInput {
     fn bytes(&self) -> usize {
         self.input.bytes() + ENTRY_BYTES
     }
@@ -77,12 +77,12 @@ impl Entry {
 
 /// The bytes in use, by source and by pool.
 #[derive(Debug, Default)]
-struct Usage {
+struct BytesInUse {
     sources: BTreeMap<InputSource, usize>,
     pools: BTreeMap<u8, usize>,
 }
 
-impl Usage {
+impl BytesInUse {
     fn has_capacity(&self, source: &InputSource, bytes: usize) -> bool {
         let (pool, pool_max, source_max) = source.budget();
         let of_source = self.sources.get(source).unwrap_or(&0) + bytes;
@@ -91,7 +91,7 @@ impl Usage {
         of_source <= source_max && of_pool <= pool_max
     }
 
-    fn add(&mut self, entry: &Entry) {
+    fn add(&mut self, entry: &HeldInput) {
         let (pool, ..) = entry.source.budget();
         *self.sources.entry(entry.source).or_default() += entry.bytes();
         *self.pools.entry(pool).or_default() += entry.bytes();
@@ -100,8 +100,8 @@ impl Usage {
 
 #[derive(Debug, Default)]
 pub(crate) struct HeldInputs {
-    entries: BTreeMap<JobId, Entry>,
-    usage: Usage,
+    entries: BTreeMap<JobId, HeldInput>,
+    usage: BytesInUse,
 }
 
 impl HeldInputs {
@@ -156,7 +156,7 @@ impl HeldInputs {
         until: Height,
     ) -> bool {
         if self.is_charged_to(&job, &source) {
-            let entry = Entry { input, source, until };
+            let entry = HeldInput { input, source, until };
             self.usage.add(&entry);
             return self.entries.insert(job, entry).is_none();
         }
@@ -168,19 +168,19 @@ impl HeldInputs {
     }
 
     /// Drops what is not needed after the block at `height`.
-    pub(crate) fn retain(&mut self, height: Height, status: impl Fn(&JobId) -> JobStatus) {
+    pub(crate) fn retain(&mut self, height: Height, status: impl Fn(&JobId) -> InputJobStatus) {
         let seats = self.usage.sources.get(&InputSource::Seat).copied().unwrap_or_default();
         let (_, _, seats_max) = InputSource::Seat.budget();
         let mut free_for_seats = seats_max.saturating_sub(seats);
-        let mut usage = Usage::default();
+        let mut usage = BytesInUse::default();
         self.entries.retain(|job, entry| {
             let is_needed = match (status(job), entry.source) {
-                (JobStatus::Decided, _) => false,
-                (JobStatus::Unknown, _) => height < entry.until,
+                (InputJobStatus::Decided, _) => false,
+                (InputJobStatus::Unknown, _) => height < entry.until,
                 // The validators that are called later ask this node.
                 (_, InputSource::Client(_) | InputSource::Seat) => true,
-                (JobStatus::Queued, _) => height < entry.until,
-                (JobStatus::Running { has_seat }, _) => {
+                (InputJobStatus::Queued, _) => height < entry.until,
+                (InputJobStatus::Running { has_seat }, _) => {
                     if has_seat && let Some(rest) = free_for_seats.checked_sub(entry.bytes()) {
                         free_for_seats = rest;
                         entry.source = InputSource::Seat;
@@ -229,13 +229,13 @@ mod tests {
         assert_eq!(taken.iter().sum::<usize>(), 16 * MIB);
         assert_eq!(fill(&mut held, InputSource::Validator(PeerId::random())), 16 * MIB);
         assert_eq!(fill(&mut held, InputSource::Client(Address([1; 20]))), 32 * MIB);
-        held.retain(Height(9), |_| JobStatus::Unknown);
+        held.retain(Height(9), |_| InputJobStatus::Unknown);
         assert!(held.entries.is_empty() && held.usage.sources.is_empty());
     }
 
     #[test]
     fn inputs_are_held_only_while_they_are_needed() {
-        use JobStatus::{Decided, Queued, Running, Unknown};
+        use InputJobStatus::{Decided, Queued, Running, Unknown};
         let client = InputSource::Client(Address([1; 20]));
         let peer = InputSource::Validator(PeerId::random());
         for (status, height, by_client, by_peer) in [
@@ -283,7 +283,7 @@ mod tests {
         assert_eq!(flood.sum::<usize>(), 128 * MIB);
         assert!(held.insert_promised(JobId::ZERO, input(), honest, Height(9)));
         held.retain(Height(99), |job| {
-            if *job == JobId::ZERO { JobStatus::Queued } else { JobStatus::Decided }
+            if *job == JobId::ZERO { InputJobStatus::Queued } else { InputJobStatus::Decided }
         });
         assert_eq!(Vec::from_iter(held.entries.keys()), [&JobId::ZERO]);
     }
@@ -293,7 +293,7 @@ mod tests {
         let mut held = HeldInputs::default();
         let peer = InputSource::Unstaked(PeerId::random());
         fill(&mut held, peer);
-        held.retain(Height(1), |_| JobStatus::Running { has_seat: true });
+        held.retain(Height(1), |_| InputJobStatus::Running { has_seat: true });
         assert_eq!(fill(&mut held, peer), 4 * MIB);
     }
 }

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_ledger::State;
-use palisade_ledger::jobs::{Phase, SeatState};
-use palisade_net::Chunk;
+use palisade_ledger::jobs::{JobPhase, SeatState};
+use palisade_net::BlobChunk;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::job::JobSpec;
@@ -14,16 +14,16 @@ use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest};
 use palisade_storage::blobs::{BlobClass, FileChunk};
 use palisade_storage::handle::StorageHandle;
-use palisade_storage::input_files::Submission;
+use palisade_storage::input_files::InputSubmission;
 use thiserror::Error;
 
-use super::held_inputs::{HeldInputs, JobStatus};
+use super::held_inputs::{HeldInputs, InputJobStatus};
 
 const _: () = assert!(SMALL_INPUT_BYTES_MAX <= CHUNK_BYTES);
 
 /// Why bytes are not the small input of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum InputError {
+pub enum SmallInputError {
     #[error("manifest and input have {0} bytes, at most {SMALL_INPUT_BYTES_MAX} allowed")]
     TooLong(usize),
     #[error("input manifest: {0}")]
@@ -53,39 +53,41 @@ impl SmallInput {
     }
 
     /// Checks that this is the input of a job, and that its client had it.
-    pub(crate) fn check(&self, client: &Address, spec: &JobSpec) -> Result<(), InputError> {
+    pub(crate) fn check(&self, client: &Address, spec: &JobSpec) -> Result<(), SmallInputError> {
         if self.bytes() > SMALL_INPUT_BYTES_MAX {
-            return Err(InputError::TooLong(self.bytes()));
+            return Err(SmallInputError::TooLong(self.bytes()));
         }
         let manifest: InputManifest = decode_canonical(&self.manifest)
-            .map_err(|error| InputError::Manifest(error.to_string()))?;
-        manifest.check().map_err(|error| InputError::Manifest(error.to_string()))?;
+            .map_err(|error| SmallInputError::Manifest(error.to_string()))?;
+        manifest.check().map_err(|error| SmallInputError::Manifest(error.to_string()))?;
         if manifest.reference() != spec.input || manifest.bundle != FileDigest::of(&self.bundle) {
-            return Err(InputError::NotOfJob);
+            return Err(SmallInputError::NotOfJob);
         }
-        spec.proves_input(client, &self.bundle).then_some(()).ok_or(InputError::Proof)
+        spec.proves_input(client, &self.bundle).then_some(()).ok_or(SmallInputError::Proof)
     }
 }
 
 /// The status of a job for the node of validator `own`.
-pub(crate) fn job_status(state: &State, job: &JobId, own: Option<ValidatorId>) -> JobStatus {
-    let Some(head) = state.jobs.get(job) else { return JobStatus::Unknown };
+pub(crate) fn job_status(state: &State, job: &JobId, own: Option<ValidatorId>) -> InputJobStatus {
+    let Some(head) = state.jobs.get(job) else { return InputJobStatus::Unknown };
     match head.phase {
-        Phase::Queued => JobStatus::Queued,
-        Phase::Running => {
+        JobPhase::Queued => InputJobStatus::Queued,
+        JobPhase::Running => {
             let seat = own.and_then(|own| head.seat(&own));
-            JobStatus::Running { has_seat: seat.is_some_and(|it| it.state != SeatState::Dropped) }
+            InputJobStatus::Running {
+                has_seat: seat.is_some_and(|it| it.state != SeatState::Dropped),
+            }
         }
-        _ => JobStatus::Decided,
+        _ => InputJobStatus::Decided,
     }
 }
 
 /// The inputs that this node has. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Inputs {
+pub struct SharedInputs {
     held: Arc<Mutex<HeldInputs>>,
     /// Jobs of this node's clients that the thread which saves inputs has not seen yet.
-    accepted: Arc<Mutex<Vec<(JobId, Submission)>>>,
+    accepted: Arc<Mutex<Vec<(JobId, InputSubmission)>>>,
     /// Unfinished jobs of this node's clients whose input is on disk.
     uploaded: Arc<Mutex<BTreeSet<JobId>>>,
     /// For running jobs whose input was loaded, whether it matches their proof of possession.
@@ -96,7 +98,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Inputs {
+impl SharedInputs {
     /// Whether the input of a job is in memory.
     #[must_use]
     pub fn holds(&self, job: &JobId) -> bool {
@@ -105,7 +107,7 @@ impl Inputs {
 
     /// Whether this node has the input of a job that has not started in `state`.
     pub(crate) fn awaits_start(&self, state: &State, job: &JobId) -> bool {
-        matches!(job_status(state, job, None), JobStatus::Unknown | JobStatus::Queued)
+        matches!(job_status(state, job, None), InputJobStatus::Unknown | InputJobStatus::Queued)
             && (self.holds(job) || lock(&self.uploaded).contains(job))
     }
 
@@ -149,11 +151,11 @@ impl Inputs {
     }
 
     /// Notes that a client relies on this node for a held input.
-    pub(crate) fn note_accepted(&self, job: JobId, submission: Submission) {
+    pub(crate) fn note_accepted(&self, job: JobId, submission: InputSubmission) {
         lock(&self.accepted).push((job, submission));
     }
 
-    pub(super) fn take_accepted(&self) -> Vec<(JobId, Submission)> {
+    pub(super) fn take_accepted(&self) -> Vec<(JobId, InputSubmission)> {
         std::mem::take(&mut lock(&self.accepted))
     }
 
@@ -165,7 +167,7 @@ impl Inputs {
     pub(crate) fn retain(&self, state: &State, own: Option<ValidatorId>) {
         self.held().retain(state.height(), |job| job_status(state, job, own));
         lock(&self.proven)
-            .retain(|job, _| matches!(job_status(state, job, own), JobStatus::Running { .. }));
+            .retain(|job, _| matches!(job_status(state, job, own), InputJobStatus::Running { .. }));
     }
 
     /// Reads a piece of an input for a seat ([`palisade_net::BlobRequest::input`]). Anybody can name the root
@@ -176,8 +178,8 @@ impl Inputs {
         state: &State,
         job: &JobId,
         piece: u64,
-    ) -> Option<Chunk> {
-        let whole = |bytes: Vec<u8>| Some(Chunk { size: bytes.len() as u64, bytes });
+    ) -> Option<BlobChunk> {
+        let whole = |bytes: Vec<u8>| Some(BlobChunk { size: bytes.len() as u64, bytes });
         if let Some(input) = self.small(job) {
             return match piece {
                 0 => whole(input.manifest.clone()),
@@ -203,6 +205,6 @@ impl Inputs {
         };
         let offset = chunk.checked_mul(CHUNK_BYTES as u64)?;
         let FileChunk { size, bytes } = blobs.chunk(BlobClass::Input, root, offset).ok()?;
-        Some(Chunk { size, bytes })
+        Some(BlobChunk { size, bytes })
     }
 }

@@ -7,9 +7,9 @@ use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::units::{Height, TimeMs};
-use palisade_storage::blobs::{DisputedInput, Retention};
+use palisade_storage::blobs::{BlobRetention, DisputedInput};
 
-use super::inputs::Inputs;
+use super::inputs::SharedInputs;
 
 /// Interval at which storage looks for old uploads.
 pub(super) const SWEEP_INTERVAL: TimeMs = TimeMs(60_000);
@@ -30,7 +30,7 @@ impl NamedInput {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct JobFiles {
+pub(crate) struct JobFileRetention {
     /// The queued and running jobs, and when each was first seen.
     open: BTreeMap<JobId, (NamedInput, TimeMs)>,
     /// Jobs that were submitted through this node, and the expiry of their transactions. Their
@@ -42,15 +42,15 @@ pub(crate) struct JobFiles {
     /// The roots of the registry, which keeps a model until its jobs have ended.
     registered: Vec<Digest>,
     /// What storage has not been told yet.
-    untold: Retention,
+    unsent: BlobRetention,
     has_changed: bool,
     sweep_at: TimeMs,
 }
 
-impl JobFiles {
+impl JobFileRetention {
     pub(crate) fn new(state: &State) -> Self {
         let mut files = Self::default();
-        files.untold.block_time = state.head().time_ms;
+        files.unsent.block_time = state.head().time_ms;
         files.read_registry(state);
         for job in state.live_jobs() {
             if state.jobs.get(&job).is_some_and(|head| !head.phase.is_decided()) {
@@ -92,9 +92,9 @@ impl JobFiles {
         state: &State,
         events: &[Event],
         own: Option<ValidatorId>,
-        inputs: &Inputs,
+        inputs: &SharedInputs,
     ) {
-        self.untold.block_time = state.head().time_ms;
+        self.unsent.block_time = state.head().time_ms;
         if events
             .iter()
             .any(|it| matches!(it, Event::ModelRegistered { .. } | Event::ModelDropped { .. }))
@@ -114,7 +114,7 @@ impl JobFiles {
                         let small = inputs.small(job);
                         let bytes =
                             small.map(|input| (input.manifest.clone(), input.bundle.clone()));
-                        self.untold.disputed.push(DisputedInput { job: *job, root, bytes });
+                        self.unsent.disputed.push(DisputedInput { job: *job, root, bytes });
                     }
                 }
                 Event::Failed { job, .. }
@@ -129,10 +129,10 @@ impl JobFiles {
         self.submitted.retain(|job, (_, until)| open.contains_key(job) || state.height() < *until);
         self.has_changed |= self.submitted.len() != before;
         let is_slash_held = own.is_some_and(|own| state.held_slashes_of(&own).next().is_some());
-        if self.untold.is_slash_held && !is_slash_held {
+        if self.unsent.is_slash_held && !is_slash_held {
             self.sweep_at = TimeMs(0);
         }
-        self.untold.is_slash_held = is_slash_held;
+        self.unsent.is_slash_held = is_slash_held;
     }
 
     /// Releases the files of a job, and returns the root of its input. Anybody can name the root of
@@ -149,7 +149,7 @@ impl JobFiles {
 
     /// Passes the changes to `tell`, if there are any. If it returns false, they are kept for the
     /// next call.
-    pub(crate) fn tell_storage(&mut self, now: TimeMs, tell: impl FnOnce(Retention) -> bool) {
+    pub(crate) fn tell_storage(&mut self, now: TimeMs, tell: impl FnOnce(BlobRetention) -> bool) {
         let sweep_at = (self.sweep_at <= now).then_some(now);
         if !self.has_changed && sweep_at.is_none() {
             return;
@@ -163,9 +163,9 @@ impl JobFiles {
             still_named.extend(self.ended.get(&(named.root, named.client)).copied());
         }
         let ended = self.ended.difference(&still_named).map(|(root, _)| *root).collect();
-        if tell(Retention { pinned, ended, sweep_at, ..self.untold.clone() }) {
+        if tell(BlobRetention { pinned, ended, sweep_at, ..self.unsent.clone() }) {
             self.ended = still_named;
-            self.untold.disputed.clear();
+            self.unsent.disputed.clear();
             self.has_changed = false;
             if sweep_at.is_some() {
                 self.sweep_at = now.saturating_add(SWEEP_INTERVAL);
@@ -182,9 +182,9 @@ mod tests {
     fn only_a_job_with_proof_of_possession_ends_an_input() {
         let input = Digest([9; 32]);
         let job = |client| (NamedInput { root: input, client: Address([client; 20]) }, TimeMs(0));
-        let mut files = JobFiles::default();
+        let mut files = JobFileRetention::default();
         let [first, own, last_own, other] = [1, 2, 3, 4].map(|byte| JobId(Digest([byte; 32])));
-        let end = |files: &mut JobFiles, job, is_proven| {
+        let end = |files: &mut JobFileRetention, job, is_proven| {
             files.decided(&job, is_proven);
             let mut ended = None;
             files.tell_storage(TimeMs(0), |retention| ended.replace(retention.ended).is_none());

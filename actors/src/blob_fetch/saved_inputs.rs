@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use palisade_ledger::State;
 use palisade_protocol::digest::JobId;
-use palisade_storage::input_files::{Extent, InputFiles, SavedInput, Submission};
+use palisade_storage::input_files::{InputExtent, InputFiles, InputSubmission, SavedInput};
 
-use super::held_inputs::{InputSource, JobStatus};
-use super::inputs::{Inputs, SmallInput, job_status};
+use super::held_inputs::{InputJobStatus, InputSource};
+use super::inputs::{SharedInputs, SmallInput, job_status};
 use crate::audit::AuditTrail;
 
 /// An input is saved in the second round that sees it.
@@ -30,11 +30,11 @@ impl InputSaver {
     /// Loads the saved inputs into `inputs`, and starts the thread.
     pub(crate) fn start(
         disk: InputFiles,
-        inputs: Inputs,
+        inputs: SharedInputs,
         audit: AuditTrail,
         state: &State,
     ) -> io::Result<Self> {
-        let mut saved = Saved::new(disk, inputs);
+        let mut saved = SavedInputs::new(disk, inputs);
         saved.load(state);
         let (stop, stopped) = sync_channel(1);
         let thread = Builder::new().name("saved-inputs".into()).spawn(move || {
@@ -55,39 +55,39 @@ impl Drop for InputSaver {
     }
 }
 
-struct Job {
-    submission: Submission,
+struct SavedJob {
+    submission: InputSubmission,
     /// The file that has its input.
     file: Option<u64>,
 }
 
 #[derive(Default)]
-struct File {
+struct InputFileUsage {
     /// Length of all inputs that it ever had.
     bytes: usize,
     /// The inputs that are not erased yet.
-    copies: Vec<(JobId, Extent)>,
+    copies: Vec<(JobId, InputExtent)>,
 }
 
-impl File {
+impl InputFileUsage {
     fn is_sparse(&self) -> bool {
         self.copies.iter().map(|(_, extent)| extent.bytes).sum::<usize>() * 4 < self.bytes
     }
 }
 
-struct Saved {
+struct SavedInputs {
     disk: InputFiles,
-    inputs: Inputs,
+    inputs: SharedInputs,
     /// The jobs whose input was held in the last round.
-    jobs: BTreeMap<JobId, Job>,
-    files: BTreeMap<u64, File>,
+    jobs: BTreeMap<JobId, SavedJob>,
+    files: BTreeMap<u64, InputFileUsage>,
     next_file: u64,
     /// Whether the last round could not save its inputs.
     has_failed: bool,
 }
 
-impl Saved {
-    fn new(disk: InputFiles, inputs: Inputs) -> Self {
+impl SavedInputs {
+    fn new(disk: InputFiles, inputs: SharedInputs) -> Self {
         let (jobs, files) = Default::default();
         Self { disk, inputs, jobs, files, next_file: 0, has_failed: false }
     }
@@ -105,18 +105,18 @@ impl Saved {
             for (extent, input) in records {
                 file.bytes += extent.bytes;
                 let Some(SavedInput { submission, manifest, bundle }) = input else { continue };
-                let Submission { client, nonce, ref spec, valid_until } = submission;
+                let InputSubmission { client, nonce, ref spec, valid_until } = submission;
                 let job = spec.job_id(&state.chain_id(), &client, nonce);
                 file.copies.push((job, extent));
                 let is_needed = match job_status(state, &job, None) {
-                    JobStatus::Unknown => state.height() < valid_until,
-                    status => status != JobStatus::Decided,
+                    InputJobStatus::Unknown => state.height() < valid_until,
+                    status => status != InputJobStatus::Decided,
                 };
                 let input = Arc::new(SmallInput { manifest, bundle });
                 let source = InputSource::Client(client);
                 if is_needed && input.check(&client, spec).is_ok() {
                     self.inputs.held().insert_promised(job, input, source, valid_until);
-                    self.jobs.insert(job, Job { submission, file: Some(number) });
+                    self.jobs.insert(job, SavedJob { submission, file: Some(number) });
                 }
             }
         }
@@ -140,7 +140,7 @@ impl Saved {
         for (job, submission) in self.inputs.take_accepted() {
             let known = self.jobs.get(&job).map(|known| known.submission.valid_until);
             if known < Some(submission.valid_until) {
-                self.jobs.insert(job, Job { submission, file: None });
+                self.jobs.insert(job, SavedJob { submission, file: None });
             }
         }
     }
@@ -151,7 +151,7 @@ impl Saved {
         let jobs = &self.jobs;
         let mut deleted = Vec::new();
         self.files.retain(|number, file| {
-            let is_needed = |(job, _): &(JobId, Extent)| {
+            let is_needed = |(job, _): &(JobId, InputExtent)| {
                 jobs.get(job).is_some_and(|job| job.file.is_none_or(|newest| newest == *number))
             };
             let (needed, obsolete): (Vec<_>, Vec<_>) =
@@ -220,8 +220,9 @@ mod tests {
     }
 
     /// Holds the inputs of jobs 1 to 5. Each consists of the number of its job.
-    fn five_inputs(dir: &Path, reserve: ByteLen) -> Saved {
-        let mut saved = Saved::new(InputFiles::new(dir.to_owned(), reserve), Inputs::default());
+    fn five_inputs(dir: &Path, reserve: ByteLen) -> SavedInputs {
+        let mut saved =
+            SavedInputs::new(InputFiles::new(dir.to_owned(), reserve), SharedInputs::default());
         let client = Address([0; 20]);
         let file = ManifestRef::new(1, Digest::ZERO);
         let spec = JobSpec {
@@ -236,7 +237,7 @@ mod tests {
             expiry: Height(9),
             listing: None,
         };
-        let submission = Submission { client, nonce: 0, spec, valid_until: Height(9) };
+        let submission = InputSubmission { client, nonce: 0, spec, valid_until: Height(9) };
         for number in 1..=5 {
             let input = Arc::new(SmallInput { manifest: Vec::new(), bundle: vec![number; 16] });
             let source = InputSource::Client(client);
@@ -262,8 +263,9 @@ mod tests {
         assert!(saved.round().is_empty());
         let mut held = vec![1, 2, 3, 4, 5];
         for (ended, files) in [(2, &[0][..]), (5, &[0]), (1, &[0]), (3, &[1]), (4, &[])] {
-            let status =
-                |id: &JobId| if *id == job(ended) { JobStatus::Decided } else { JobStatus::Queued };
+            let status = |id: &JobId| {
+                if *id == job(ended) { InputJobStatus::Decided } else { InputJobStatus::Queued }
+            };
             saved.inputs.held().retain(Height(1), status);
             held.retain(|number| *number != ended);
             assert_eq!(saved.round(), [job(ended).to_string()]);

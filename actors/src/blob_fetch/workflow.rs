@@ -48,13 +48,13 @@ use palisade_net::{BlobRequest, PeerId};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 
-use self::blame::Blame;
-pub(crate) use self::blame::{Patience, Witnesses};
+use self::blame::InputBlame;
+pub(crate) use self::blame::{InputDeadlines, Witnesses};
 use self::link_speed::{ChunkTimes, is_chunk};
-use self::peer_backoff::{Failure, PeerBackoff};
+use self::peer_backoff::{PeerBackoff, PieceFailure};
 use self::peer_ranking::PeerRanking;
 use self::pending_requests::PendingRequests;
-use self::scheduling::Pace;
+use self::scheduling::TransferPace;
 use self::turns::ModelTurns;
 pub(crate) use self::turns::{MissingModel, ModelSpace};
 use self::unstaked::UnstakedPeers;
@@ -105,7 +105,7 @@ impl Intent {
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum TransferStage {
     FetchingManifest,
     Storing,
     FetchingChunks {
@@ -133,14 +133,14 @@ fn request_for(&(artifact, key, offset): &PieceKey) -> BlobRequest {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fetcher {
     now: Moment,
-    blame: Blame,
+    blame: InputBlame,
     models: ModelTurns,
-    paces: BTreeMap<Artifact, Pace>,
+    paces: BTreeMap<Artifact, TransferPace>,
     /// Number of all requests so far.
     request_count: u64,
     /// Number of requests to each peer since the last tick, for artifacts that no peer had.
     retries: BTreeMap<PeerId, usize>,
-    transfers: BTreeMap<Artifact, Stage>,
+    transfers: BTreeMap<Artifact, TransferStage>,
     /// Models that no seat of this node needs yet. They are fetched with low priority.
     background: BTreeSet<Artifact>,
     /// Missing pieces with their expected hashes; `None` for manifests, which are verified as a
@@ -157,8 +157,8 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(crate) fn new(patience: Patience) -> Self {
-        Self { blame: Blame::new(patience), ..Self::default() }
+    pub(crate) fn new(patience: InputDeadlines) -> Self {
+        Self { blame: InputBlame::new(patience), ..Self::default() }
     }
 
     pub(crate) fn set_witnesses(&mut self, witnesses: Witnesses) {
@@ -199,7 +199,7 @@ impl Fetcher {
 
     /// Fetches an artifact that a seat needs and that is not stored.
     pub(crate) fn fetch(&mut self, artifact: Artifact) -> Vec<Intent> {
-        if matches!(artifact, Artifact::Model(root) if self.models.is_hopeless(&root)) {
+        if matches!(artifact, Artifact::Model(root) if self.models.is_unfetchable(&root)) {
             return vec![Intent::Finished(artifact, false)];
         }
         self.background.remove(&artifact);
@@ -231,7 +231,7 @@ impl Fetcher {
         if artifact.is_input() {
             self.blame.begin(artifact, self.now, self.unstaked.peers.clone());
         }
-        self.transfers.insert(artifact, Stage::FetchingManifest);
+        self.transfers.insert(artifact, TransferStage::FetchingManifest);
         self.pieces.insert((artifact, artifact.root(), 0), None);
         self.unstaked.wait_for_validators(artifact, self.now.time);
         self.request_new_pieces(artifact)
@@ -243,7 +243,7 @@ impl Fetcher {
         artifact: Artifact,
         missing: Option<Vec<Digest>>,
     ) -> Vec<Intent> {
-        let (Some(Stage::Storing), Some((_, file))) =
+        let (Some(TransferStage::Storing), Some((_, file))) =
             (self.transfers.get(&artifact), self.manifests.get(&artifact))
         else {
             return Vec::new();
@@ -262,7 +262,7 @@ impl Fetcher {
             }
             offset = offset.saturating_add(CHUNK_LEN);
         }
-        self.transfers.insert(artifact, Stage::FetchingChunks { unstored });
+        self.transfers.insert(artifact, TransferStage::FetchingChunks { unstored });
         self.request_new_pieces(artifact)
     }
 
@@ -281,7 +281,8 @@ impl Fetcher {
 
     /// Called when storage has written a chunk, or has refused it.
     pub(crate) fn chunk_stored(&mut self, artifact: Artifact, stored: bool) -> Vec<Intent> {
-        let Some(Stage::FetchingChunks { unstored }) = self.transfers.get_mut(&artifact) else {
+        let Some(TransferStage::FetchingChunks { unstored }) = self.transfers.get_mut(&artifact)
+        else {
             return Vec::new();
         };
         if !stored {
@@ -304,7 +305,7 @@ impl Fetcher {
             }
             self.ranking.record_slow(peer);
             if self.transfers.contains_key(&artifact) {
-                self.backoff.record_failure(artifact, peer, Failure::NotServed);
+                self.backoff.record_failure(artifact, peer, PieceFailure::NotServed);
             }
         }
         self.retries.clear();
@@ -332,7 +333,7 @@ impl Fetcher {
     }
 
     fn put_manifest(&mut self, artifact: Artifact) -> Vec<Intent> {
-        self.transfers.insert(artifact, Stage::Storing);
+        self.transfers.insert(artifact, TransferStage::Storing);
         let manifest = self.manifests.get(&artifact);
         manifest
             .map(|(bytes, _)| Intent::PutManifest(artifact, bytes.clone()))

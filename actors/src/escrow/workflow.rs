@@ -19,7 +19,7 @@ use palisade_protocol::units::{Amount, Height};
 
 /// Input of the reducer: the events of a committed height, from consensus.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct EscrowCommit {
     pub height: Height,
     /// The block's escrow events, in order.
     pub events: Vec<Event>,
@@ -56,7 +56,7 @@ impl Escrow {
     }
 
     /// Returns the operator's payments in a height. Heights that were processed already are ignored.
-    pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
+    pub fn step(&mut self, input: &EscrowCommit) -> Vec<Intent> {
         if input.height <= self.height {
             return Vec::new();
         }
@@ -85,7 +85,7 @@ mod tests {
     use palisade_protocol::events::Event;
     use palisade_protocol::units::{Amount, Height};
 
-    use super::{Committed, Escrow, Intent};
+    use super::{Escrow, EscrowCommit, Intent};
 
     const OPERATOR: Address = Address([1; 20]);
     const OTHER_ACCOUNT: Address = Address([2; 20]);
@@ -121,7 +121,7 @@ mod tests {
         escrow.set_own(Some((validator, OPERATOR)));
         for (height, (event, expected)) in (1..).zip(cases) {
             let height = Height(height);
-            let intents = escrow.step(&Committed { height, events: vec![event.clone()] });
+            let intents = escrow.step(&EscrowCommit { height, events: vec![event.clone()] });
             assert_eq!(intents, expected, "{event:?}");
         }
     }
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_replayed_height_is_not_counted_again() {
         let event = Event::Refunded { job: job(), to: OPERATOR, amount: Amount(5) };
-        let input = |height| Committed { height: Height(height), events: vec![event.clone()] };
+        let input = |height| EscrowCommit { height: Height(height), events: vec![event.clone()] };
         let mut escrow = Escrow::new(Height(7));
         escrow.set_own(Some((ValidatorId::ZERO, OPERATOR)));
         assert_eq!(escrow.step(&input(7)), []);
@@ -141,7 +141,7 @@ mod tests {
     fn a_node_without_a_validator_counts_no_payments() {
         let mut escrow = Escrow::new(Height(0));
         let event = Event::Locked { job: job(), payer: OPERATOR, amount: Amount(5) };
-        let intents = escrow.step(&Committed { height: Height(1), events: vec![event] });
+        let intents = escrow.step(&EscrowCommit { height: Height(1), events: vec![event] });
         assert_eq!(intents, []);
     }
 }

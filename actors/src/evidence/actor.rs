@@ -12,13 +12,13 @@ use palisade_protocol::evidence::EvidenceKind;
 use crate::catalogue::{DomainEvents, EvidenceMessage};
 use crate::evidence::effects::EvidenceEffects;
 use crate::evidence::pairs;
-use crate::evidence::workflow::{Evidence, EvidenceSource, Input};
+use crate::evidence::workflow::{EvidenceSource, EvidenceWorkflow, Input};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 
 #[derive(Debug)]
 pub(crate) struct EvidenceActor {
-    pub(crate) workflow: Evidence,
+    pub(crate) workflow: EvidenceWorkflow,
     pub(crate) effects: EvidenceEffects,
     pub(crate) snapshot: Arc<ChainSnapshot>,
     /// Encoded pairs that were on disk at start.

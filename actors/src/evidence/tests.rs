@@ -11,7 +11,8 @@ use palisade_protocol::vote::{Vote, VoteKind};
 
 use super::workflow::EvidenceSource::{self, Consensus, Disk, Gossip};
 use super::workflow::{
-    EquivocationProof, Evidence, GOSSIP_BLOCKS, Input, Intent, PAIRS_MAX, PAIRS_PER_VALIDATOR,
+    EquivocationProof, EvidenceWorkflow, GOSSIP_BLOCKS, Input, Intent, PAIRS_MAX,
+    PAIRS_PER_VALIDATOR,
 };
 
 /// A proof that the validator with this key seed prevoted for two blocks at this height.
@@ -37,25 +38,25 @@ fn own() -> ValidatorId {
     proof(1, 9).validator
 }
 
-fn evidence() -> Evidence {
-    Evidence::new(Some(own()), Height(9))
+fn evidence() -> EvidenceWorkflow {
+    EvidenceWorkflow::new(Some(own()), Height(9))
 }
 
 fn add_proof(
-    evidence: &mut Evidence,
+    evidence: &mut EvidenceWorkflow,
     proof: &EquivocationProof,
     source: EvidenceSource,
 ) -> Vec<Intent> {
     evidence.step(Input::Found(Box::new(proof.clone()), source))
 }
 
-fn commit_block(evidence: &mut Evidence, height: u64, events: Vec<Event>) -> Vec<Intent> {
+fn commit_block(evidence: &mut EvidenceWorkflow, height: u64, events: Vec<Event>) -> Vec<Intent> {
     commit_block_with_min(evidence, height, 0, events)
 }
 
 /// Commits a block. `height_min` is the lowest height whose evidence the chain still accepts.
 fn commit_block_with_min(
-    evidence: &mut Evidence,
+    evidence: &mut EvidenceWorkflow,
     height: u64,
     height_min: u64,
     events: Vec<Event>,

@@ -4,7 +4,7 @@
 //!  proof found --> StorePair --pair is stored--> Gossip and Submit, repeated --on the chain--> RemovePair
 //! ```
 //! A *pair* is two conflicting votes or proposals that one validator signed. The evidence actor
-//! passes each [`Input`] to [`Evidence::step`] and performs the returned [`Intent`]s.
+//! passes each [`Input`] to [`EvidenceWorkflow::step`] and performs the returned [`Intent`]s.
 //!
 //! A pair is durable before it is gossiped, so that it cannot be lost after others have seen it.
 #![cfg_attr(
@@ -23,7 +23,7 @@
 use std::collections::BTreeMap;
 
 use palisade_ledger::State;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::{EvidenceId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::evidence::{Equivocation, evidence_id};
@@ -67,7 +67,7 @@ pub enum EvidenceSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     Found(Box<EquivocationProof>, EvidenceSource),
-    /// Evidence for which [`Evidence::is_redundant`] is true.
+    /// Evidence for which [`EvidenceWorkflow::is_redundant`] is true.
     Redundant(EvidenceId, EvidenceSource),
     /// From storage: the pair is durable.
     PairStored(EvidenceId),
@@ -109,14 +109,14 @@ struct PendingPair {
 
 /// State of the workflow. After a restart, the stored pairs return as [`EvidenceSource::Disk`].
 #[derive(Clone, Debug)]
-pub struct Evidence {
+pub struct EvidenceWorkflow {
     /// This node's validator, if it is registered.
     own: Option<ValidatorId>,
     pending: BTreeMap<EvidenceId, PendingPair>,
     height: Height,
 }
 
-impl Evidence {
+impl EvidenceWorkflow {
     /// Creates the state without pending pairs. `height` is the last height that was processed.
     #[must_use]
     pub const fn new(own: Option<ValidatorId>, height: Height) -> Self {
@@ -136,7 +136,7 @@ impl Evidence {
     pub fn is_redundant(&self, state: &State, proof: &EquivocationProof) -> bool {
         let record = state.validators.get(&proof.validator);
         let is_tombstoned =
-            record.is_some_and(|record| matches!(record.exit, Some(Exit::Tombstoned(_))));
+            record.is_some_and(|record| matches!(record.exit, Some(ExitReason::Tombstoned(_))));
         !self.is_own(proof) && (is_tombstoned || state.evidence.contains(&proof.id()))
     }
 
@@ -147,7 +147,7 @@ impl Evidence {
     /// Processes an input and returns the intents to perform, in order.
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
         match input {
-            Input::Found(proof, source) => self.found(*proof, source),
+            Input::Found(proof, source) => self.record_pair(*proof, source),
             // Only pairs on disk have to be removed.
             Input::Redundant(id, EvidenceSource::Disk) => vec![Intent::RemovePair(id)],
             Input::Redundant(..) => Vec::new(),
@@ -158,7 +158,7 @@ impl Evidence {
         }
     }
 
-    fn found(&mut self, proof: EquivocationProof, source: EvidenceSource) -> Vec<Intent> {
+    fn record_pair(&mut self, proof: EquivocationProof, source: EvidenceSource) -> Vec<Intent> {
         if self.is_own(&proof) {
             return vec![Intent::OwnKey(proof)];
         }

@@ -4,7 +4,7 @@
 //! loaded models. Consumes: requests of the jobs actor to start and stop runs, and the slots' reports.
 //! Emits: the results of runs to the jobs actor.
 
-use palisade_executor::{Executor, Progress, TaskEnd, abnormal_end};
+use palisade_executor::{Executor, RunProgress, TaskEnd, abnormal_end};
 use palisade_protocol::digest::sha256;
 
 use crate::audit::AuditTrail;
@@ -47,8 +47,8 @@ impl Receive for ExecutionActor {
         };
         for progress in progress {
             self.jobs.tell(match progress {
-                Progress::Started(job) => JobsMessage::RunStarted(job),
-                Progress::Ended { job, end } => JobsMessage::RunEnded { job, end },
+                RunProgress::Started(job) => JobsMessage::RunStarted(job),
+                RunProgress::Ended { job, end } => JobsMessage::RunEnded { job, end },
             });
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use palisade_executor::{
-    Backend, Engine, EngineStatus, Offer, POOL_TIER, Pool, Requirements, RunOrder, RunSlot,
+    Backend, Engine, EngineStatus, Offer, POOL_TIER, PoolBackend, Requirements, RunOrder, RunSlot,
 };
 use palisade_protocol::digest::JobId;
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
@@ -16,7 +16,7 @@ use crate::mailbox::Outbox;
 #[derive(Clone, Debug)]
 pub enum BackendChoice {
     Embedded(Arc<dyn Engine>),
-    Pool(Arc<dyn Pool>),
+    Pool(Arc<dyn PoolBackend>),
 }
 
 impl BackendChoice {
@@ -34,7 +34,7 @@ impl BackendChoice {
         storage: &StorageHandle,
     ) -> Arc<dyn Backend> {
         match self {
-            Self::Embedded(engine) => Arc::new(Embedded {
+            Self::Embedded(engine) => Arc::new(EmbeddedBackend {
                 engine: engine.clone(),
                 execution: execution.clone(),
                 storage: storage.clone(),
@@ -68,13 +68,13 @@ impl Engine for NoSandbox {
 
 /// The backend of a node without workers: the execution actor and its sandbox slots.
 #[derive(Debug)]
-struct Embedded {
+struct EmbeddedBackend {
     engine: Arc<dyn Engine>,
     execution: Outbox<ExecutionMessage>,
     storage: StorageHandle,
 }
 
-impl Backend for Embedded {
+impl Backend for EmbeddedBackend {
     fn run(&self, order: Box<RunOrder>) {
         self.execution.tell(ExecutionMessage::Run(order));
     }

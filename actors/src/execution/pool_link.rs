@@ -7,7 +7,7 @@ use palisade_storage::blobs::BlobClass;
 use palisade_storage::handle::StorageHandle;
 
 use crate::audit::AuditTrail;
-use crate::blob_fetch::Inputs;
+use crate::blob_fetch::SharedInputs;
 use crate::catalogue::JobsMessage;
 use crate::mailbox::Outbox;
 
@@ -15,7 +15,7 @@ use crate::mailbox::Outbox;
 #[derive(Debug)]
 pub(crate) struct PoolLink {
     pub(crate) jobs: Outbox<JobsMessage>,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: SharedInputs,
     pub(crate) storage: StorageHandle,
     pub(crate) audit: AuditTrail,
 }

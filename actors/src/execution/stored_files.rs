@@ -9,11 +9,11 @@ use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_storage::blobs::BlobClass;
 use palisade_storage::handle::StorageHandle;
 
-use crate::blob_fetch::Inputs;
+use crate::blob_fetch::SharedInputs;
 
 pub(crate) struct StoredFiles {
     pub(crate) storage: StorageHandle,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: SharedInputs,
 }
 
 impl SlotFiles for StoredFiles {

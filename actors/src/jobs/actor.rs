@@ -15,17 +15,17 @@ use palisade_protocol::params::Params;
 use crate::blob_fetch::Artifact;
 use crate::catalogue::{DomainEvents, JobsMessage};
 use crate::jobs::effects::JobsEffects;
-use crate::jobs::host::{Host, model_bytes_max};
+use crate::jobs::host::{HostAvailability, model_bytes_max};
 use crate::jobs::view::{ChainView, seat_outcome, urgent_seats};
-use crate::jobs::workflow::{Input, Jobs};
+use crate::jobs::workflow::{Input, JobsWorkflow};
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 
 #[derive(Debug)]
 pub(crate) struct JobsActor {
-    pub(crate) workflow: Jobs,
+    pub(crate) workflow: JobsWorkflow,
     pub(crate) effects: JobsEffects,
-    pub(crate) host: Host,
+    pub(crate) host: HostAvailability,
 }
 
 impl JobsActor {

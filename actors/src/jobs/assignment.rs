@@ -17,14 +17,14 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Lane;
-use palisade_protocol::tx::Statement;
+use palisade_protocol::tx::SeatStatement;
 use palisade_protocol::units::Height;
 
 use super::view::{SeatTask, SeatView};
 use crate::blob_fetch::Artifact;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum SeatStage {
     /// Nothing is in progress, and nothing is known.
     Idle,
     Fetching,
@@ -46,9 +46,9 @@ pub(super) enum Stage {
 pub(super) struct Assignment {
     /// The seat in the newest state.
     pub(super) seat: SeatView,
-    pub(super) stage: Stage,
+    pub(super) stage: SeatStage,
     /// What the newest report says about the seat.
-    pub(super) reported: Option<Statement>,
+    pub(super) reported: Option<SeatStatement>,
 }
 
 impl Assignment {
@@ -60,12 +60,12 @@ impl Assignment {
 
     /// Whether the seat has no result yet, and still tries to get one.
     pub(super) const fn is_working(&self) -> bool {
-        matches!(self.stage, Stage::Fetching | Stage::Queued | Stage::Running)
+        matches!(self.stage, SeatStage::Fetching | SeatStage::Queued | SeatStage::Running)
     }
 
     /// Whether a report should wait a moment for this seat.
     pub(super) fn is_about_to_finish(&self) -> bool {
-        self.stage == Stage::Storing || self.is_working() && self.seat.order.lane == Lane::Short
+        self.stage == SeatStage::Storing || self.is_working() && self.seat.order.lane == Lane::Short
     }
 
     pub(super) fn is_its_turn_to_reveal(&self, height: Height) -> bool {
@@ -84,15 +84,15 @@ impl Assignment {
     }
 
     /// What this node has to say about the seat that the chain does not show yet.
-    pub(super) fn statement(&self, height: Height) -> Option<Statement> {
+    pub(super) fn statement(&self, height: Height) -> Option<SeatStatement> {
         match (self.seat.task, self.stage) {
-            (SeatTask::Attest, Stage::Attested { answer, seal, .. }) => {
-                Some(Statement::Attest { answer, seal })
+            (SeatTask::Attest, SeatStage::Attested { answer, seal, .. }) => {
+                Some(SeatStatement::Attest { answer, seal })
             }
-            (SeatTask::Attest, Stage::Declined(reason)) => Some(Statement::Decline(reason)),
-            (SeatTask::SignOff, _) => Some(Statement::Decline(DeclineReason::Superseded)),
-            (_, Stage::Attested { trace, .. }) if self.is_its_turn_to_reveal(height) => {
-                Some(Statement::RevealTrace(trace))
+            (SeatTask::Attest, SeatStage::Declined(reason)) => Some(SeatStatement::Decline(reason)),
+            (SeatTask::SignOff, _) => Some(SeatStatement::Decline(DeclineReason::Superseded)),
+            (_, SeatStage::Attested { trace, .. }) if self.is_its_turn_to_reveal(height) => {
+                Some(SeatStatement::RevealTrace(trace))
             }
             _ => None,
         }

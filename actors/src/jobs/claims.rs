@@ -37,7 +37,7 @@ pub enum ClaimVerdict {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
+enum ClaimCheck {
     Unchecked { due: Height, pause_blocks: u64 },
     True,
     False,
@@ -46,7 +46,7 @@ enum Progress {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims {
     /// In the order of their turns.
-    queue: Vec<(FileClaim, Progress)>,
+    queue: Vec<(FileClaim, ClaimCheck)>,
     is_checking: bool,
 }
 
@@ -55,7 +55,7 @@ impl Claims {
     pub(super) fn follow(&mut self, awaiting: &[FileClaim]) {
         let mut new: BTreeSet<FileClaim> = awaiting.iter().copied().collect();
         self.queue.retain(|(claim, _)| new.remove(claim));
-        let unchecked = Progress::Unchecked { due: Height::ZERO, pause_blocks: PAUSE_BLOCKS_MIN };
+        let unchecked = ClaimCheck::Unchecked { due: Height::ZERO, pause_blocks: PAUSE_BLOCKS_MIN };
         self.queue.extend(new.into_iter().map(|claim| (claim, unchecked)));
     }
 
@@ -65,7 +65,7 @@ impl Claims {
             return None;
         }
         let (claim, _) = self.queue.iter().find(
-            |(_, progress)| matches!(progress, Progress::Unchecked { due, .. } if *due <= height),
+            |(_, progress)| matches!(progress, ClaimCheck::Unchecked { due, .. } if *due <= height),
         )?;
         self.is_checking = true;
         Some(*claim)
@@ -74,12 +74,12 @@ impl Claims {
     pub(super) fn end_check(&mut self, claim: &FileClaim, verdict: ClaimVerdict, height: Height) {
         self.is_checking = false;
         if let Some((_, progress)) = self.queue.iter_mut().find(|(other, _)| other == claim)
-            && let Progress::Unchecked { pause_blocks, .. } = *progress
+            && let ClaimCheck::Unchecked { pause_blocks, .. } = *progress
         {
             *progress = match verdict {
-                ClaimVerdict::True => Progress::True,
-                ClaimVerdict::False => Progress::False,
-                ClaimVerdict::Unreadable => Progress::Unchecked {
+                ClaimVerdict::True => ClaimCheck::True,
+                ClaimVerdict::False => ClaimCheck::False,
+                ClaimVerdict::Unreadable => ClaimCheck::Unchecked {
                     due: height.plus(pause_blocks),
                     pause_blocks: pause_blocks.saturating_mul(2).min(PAUSE_BLOCKS_MAX),
                 },
@@ -87,13 +87,13 @@ impl Claims {
         }
         // The member's other claims go last, so that one that makes many delays the others by one check.
         self.queue.sort_by_key(|(other, progress)| {
-            other.member == claim.member && matches!(progress, Progress::Unchecked { .. })
+            other.member == claim.member && matches!(progress, ClaimCheck::Unchecked { .. })
         });
     }
 
     /// The true claim to report. A report has space for one.
     pub(super) fn confirmed(&self) -> Option<FileClaim> {
-        let (claim, _) = self.queue.iter().find(|(_, progress)| *progress == Progress::True)?;
+        let (claim, _) = self.queue.iter().find(|(_, progress)| *progress == ClaimCheck::True)?;
         Some(*claim)
     }
 }

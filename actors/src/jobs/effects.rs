@@ -12,11 +12,11 @@ use palisade_protocol::deposit::FileClaim;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::tx::{Report, TxBody};
 use palisade_protocol::units::Amount;
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 use palisade_storage::blobs::BlobStore;
-use palisade_storage::{JournalError, QueueError, Reply};
+use palisade_storage::{JournalError, QueueError, ReplyCallback};
 
-use crate::blob_fetch::{Artifact, Inputs};
+use crate::blob_fetch::{Artifact, SharedInputs};
 use crate::catalogue::JobsMessage;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::metrics::JobsMetrics;
@@ -35,7 +35,7 @@ const FAR_BEHIND_BLOCKS: u64 = 10;
 pub(crate) struct JobsEffects {
     pub(crate) submitter: Submitter,
     pub(crate) fetches: FetchRequests,
-    pub(crate) inputs: Inputs,
+    pub(crate) inputs: SharedInputs,
     pub(crate) backend: Arc<dyn Backend>,
     /// This actor's own mailbox, for the replies of storage.
     pub(crate) own: Outbox<JobsMessage>,
@@ -90,7 +90,7 @@ impl JobsEffects {
                 let SeatResult { answer, trace, output, times } = self.falsified(&job, *result);
                 self.clocks.run_ended(job, times);
                 self.metrics.count_requests(&output);
-                let attestation = Attestation { job, started, client, answer, trace };
+                let attestation = StoredAttestation { job, started, client, answer, trace };
                 return self.ask_storage(job, |reply| {
                     storage.store_attestation(attestation, output, reply)
                 });
@@ -120,10 +120,12 @@ impl JobsEffects {
     fn ask_storage(
         &self,
         job: JobId,
-        send: impl FnOnce(Reply<Option<Attestation>, JournalError>) -> Result<(), QueueError>,
+        send: impl FnOnce(
+            ReplyCallback<Option<StoredAttestation>, JournalError>,
+        ) -> Result<(), QueueError>,
     ) -> Option<Input> {
         let own = self.own.clone();
-        let reply = move |outcome: Result<Option<Attestation>, JournalError>| {
+        let reply = move |outcome: Result<Option<StoredAttestation>, JournalError>| {
             let stored =
                 outcome.inspect_err(|error| tracing::warn!(%job, %error, "attestation_not_stored"));
             let attested = stored.ok().flatten().map(|it| (it.answer, it.trace));

@@ -16,13 +16,13 @@ pub(super) fn model_bytes_max(memory_bytes: u64, params: &Params) -> u64 {
 
 /// The reasons for which this host wants no seats, shared by the node's handle and the jobs actor.
 #[derive(Clone, Debug)]
-pub(crate) struct Host {
+pub(crate) struct HostAvailability {
     pub(crate) backend: Arc<dyn Backend>,
     /// Those that the backend does not know.
     problems: Arc<Mutex<BTreeSet<UnavailableReason>>>,
 }
 
-impl Host {
+impl HostAvailability {
     pub(crate) fn new(backend: Arc<dyn Backend>) -> Self {
         Self { backend, problems: Arc::default() }
     }

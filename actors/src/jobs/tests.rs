@@ -14,11 +14,11 @@ use palisade_protocol::events::Availability;
 use palisade_protocol::job::{JobParams, JobSpec, Outcome};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Lane;
-use palisade_protocol::tx::{Report, Statement};
+use palisade_protocol::tx::{Report, SeatStatement};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
 use super::view::{ChainView, ModelChanges, SeatTask, SeatView};
-use super::workflow::{Input, Intent, Jobs};
+use super::workflow::{Input, Intent, JobsWorkflow};
 use crate::blob_fetch::Artifact;
 
 const VALIDATOR: ValidatorId = ValidatorId(Digest([1; 32]));
@@ -92,9 +92,9 @@ fn stored(number: u16, output: &[u8]) -> Input {
     Input::Stored { job: job(number), attested: Some((answer, trace)) }
 }
 
-fn attest(output: &[u8]) -> Statement {
+fn attest(output: &[u8]) -> SeatStatement {
     let SeatResult { answer, trace, .. } = result(output);
-    Statement::Attest { answer, seal: trace.seal(&VALIDATOR) }
+    SeatStatement::Attest { answer, seal: trace.seal(&VALIDATOR) }
 }
 
 fn view(height: u64, availability: Availability, seats: Vec<SeatView>) -> Input {
@@ -117,8 +117,8 @@ fn block(height: u64, seats: Vec<SeatView>) -> Input {
 }
 
 /// A workflow with these open seats, whose runs are queued.
-fn queued(seats: Vec<SeatView>) -> Jobs {
-    let mut jobs = Jobs::new();
+fn queued(seats: Vec<SeatView>) -> JobsWorkflow {
+    let mut jobs = JobsWorkflow::new();
     for intent in jobs.step(block(START, seats)) {
         let Intent::Fetch(artifact) = intent else { panic!("{intent:?}") };
         jobs.step(Input::Fetched { artifact, held: true });
@@ -127,7 +127,7 @@ fn queued(seats: Vec<SeatView>) -> Jobs {
 }
 
 /// Ends a run with the output "a" and stores it. Returns the intents that follow.
-fn finish(jobs: &mut Jobs, number: u16) -> Vec<Intent> {
+fn finish(jobs: &mut JobsWorkflow, number: u16) -> Vec<Intent> {
     jobs.step(Input::RunEnded { job: job(number), end: Ok(Box::new(result(b"a"))) });
     jobs.step(stored(number, b"a"))
 }
@@ -140,7 +140,7 @@ fn report_in(intents: &[Intent]) -> Option<&Report> {
 }
 
 /// The entries of the report among the intents, with the numbers of their jobs.
-fn said(intents: &[Intent]) -> Vec<(u16, Statement)> {
+fn reported_statements(intents: &[Intent]) -> Vec<(u16, SeatStatement)> {
     let entries = report_in(intents).into_iter().flat_map(|report| &report.entries);
     entries.map(|entry| (number_of(entry.job), entry.statement)).collect()
 }

@@ -214,7 +214,7 @@ impl SeatView {
             model_memory: state.model_memory_of(&seat.validator, head.lane),
             deadline,
         };
-        Some(Self { task, order, started: head.started()?, input_due })
+        Some(Self { task, order, started: head.start_height()?, input_due })
     }
 }
 

@@ -1,5 +1,5 @@
 //! Serves the seats of this validator, and tells the chain its availability, its models and the
-//! claims of depositors that it has found true. The jobs actor passes each [`Input`] to [`Jobs::step`]
+//! claims of depositors that it has found true. The jobs actor passes each [`Input`] to [`JobsWorkflow::step`]
 //! and performs the returned [`Intent`]s. Pure.
 //!
 //! The chain's state says which seats there are and what each has to do ([`super::view`]). An open
@@ -45,7 +45,7 @@ use palisade_protocol::limits::REPORT_ENTRIES_MAX;
 use palisade_protocol::tx::{HostStatus, Report, ReportEntry, UnavailableReason};
 use palisade_protocol::units::Height;
 
-use super::assignment::{Assignment, Stage};
+use super::assignment::{Assignment, SeatStage};
 pub use super::claims::ClaimVerdict;
 use super::claims::Claims;
 pub use super::interface::{Input, Intent};
@@ -60,7 +60,7 @@ const REPEAT_BLOCKS: u64 = 2;
 
 /// The progress of this validator's seats. None of it is durable.
 #[derive(Clone, Debug, Default)]
-pub struct Jobs {
+pub struct JobsWorkflow {
     /// The newest view, without its seats and claims.
     chain: ChainView,
     host: Option<HostStatus>,
@@ -96,7 +96,7 @@ struct HostNews {
     claim: Option<FileClaim>,
 }
 
-impl Jobs {
+impl JobsWorkflow {
     /// Creates the workflow without seats.
     #[must_use]
     pub fn new() -> Self {
@@ -106,7 +106,7 @@ impl Jobs {
     /// Number of seats that wait for files or for a slot.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        let waits = |it: &&Assignment| matches!(it.stage, Stage::Fetching | Stage::Queued);
+        let waits = |it: &&Assignment| matches!(it.stage, SeatStage::Fetching | SeatStage::Queued);
         self.assignments.values().filter(waits).count()
     }
 
@@ -151,7 +151,7 @@ impl Jobs {
             self.assignments.insert(job, assignment);
         }
         for ended in previous.values_mut() {
-            self.stop_work(ended, Stage::Idle);
+            self.stop_work(ended, SeatStage::Idle);
         }
         self.reports.has_news |= self.chain.height >= self.reports.seen.plus(REPEAT_BLOCKS);
     }
@@ -160,13 +160,13 @@ impl Jobs {
     fn assign(&mut self, seat: SeatView) -> Assignment {
         let stage = match (seat.task, self.host) {
             (SeatTask::Attest, Some(HostStatus::Unavailable(reason))) => {
-                Stage::Declined(match reason {
+                SeatStage::Declined(match reason {
                     UnavailableReason::NotConforming => DeclineReason::NotConforming,
                     _ => DeclineReason::Unavailable,
                 })
             }
-            (SeatTask::Attest, _) => Stage::Fetching,
-            _ => Stage::Idle,
+            (SeatTask::Attest, _) => SeatStage::Fetching,
+            _ => SeatStage::Idle,
         };
         let assignment = Assignment { seat, stage, reported: None };
         for artifact in assignment.files().into_iter().filter(|_| assignment.is_working()) {
@@ -184,7 +184,7 @@ impl Jobs {
         let height = self.chain.height;
         if assignment.seat.task == SeatTask::Attest {
             let SeatView { order, input_due, .. } = &assignment.seat;
-            let is_input_overdue = assignment.stage == Stage::Fetching
+            let is_input_overdue = assignment.stage == SeatStage::Fetching
                 && height >= *input_due
                 && self.awaits(&order.job, &assignment.files()[1]);
             if is_input_overdue || assignment.must_give_up(height, self.chain.report_blocks) {
@@ -194,14 +194,14 @@ impl Jobs {
                 } else {
                     DeclineReason::OutOfTime
                 };
-                self.stop_work(assignment, Stage::Declined(reason));
+                self.stop_work(assignment, SeatStage::Declined(reason));
             }
-        } else if !matches!(assignment.stage, Stage::Storing | Stage::Attested { .. }) {
-            self.stop_work(assignment, Stage::Idle);
+        } else if !matches!(assignment.stage, SeatStage::Storing | SeatStage::Attested { .. }) {
+            self.stop_work(assignment, SeatStage::Idle);
             if assignment.is_its_turn_to_reveal(height) {
                 let SeatView { order, started, .. } = &assignment.seat;
                 self.intents.push(Intent::Load { job: order.job, started: *started });
-                assignment.stage = Stage::Storing;
+                assignment.stage = SeatStage::Storing;
             }
         }
         let statement = assignment.statement(height);
@@ -209,11 +209,11 @@ impl Jobs {
     }
 
     /// Ends the fetches or the run of a seat, and moves it to another stage.
-    fn stop_work(&mut self, assignment: &mut Assignment, next: Stage) {
+    fn stop_work(&mut self, assignment: &mut Assignment, next: SeatStage) {
         let job = assignment.seat.order.job;
         match mem::replace(&mut assignment.stage, next) {
-            Stage::Queued | Stage::Running => self.intents.push(Intent::Stop(job)),
-            Stage::Fetching => {
+            SeatStage::Queued | SeatStage::Running => self.intents.push(Intent::Stop(job)),
+            SeatStage::Fetching => {
                 for artifact in assignment.files() {
                     let seats = self.waiting.get_mut(&artifact);
                     if seats.is_some_and(|seats| seats.remove(&job) && seats.is_empty()) {
@@ -236,7 +236,7 @@ impl Jobs {
             if !files.any(|file| self.awaits(&job, &file))
                 && let Some(assignment) = self.assignments.get_mut(&job)
             {
-                assignment.stage = Stage::Queued;
+                assignment.stage = SeatStage::Queued;
                 self.intents.push(Intent::Run(Box::new(assignment.seat.order.clone())));
             }
         }
@@ -250,7 +250,7 @@ impl Jobs {
         };
         for job in self.waiting.get(&artifact).cloned().unwrap_or_default() {
             let Some(mut assignment) = self.assignments.remove(&job) else { continue };
-            self.stop_work(&mut assignment, Stage::Declined(reason));
+            self.stop_work(&mut assignment, SeatStage::Declined(reason));
             self.reports.has_news = true;
             self.assignments.insert(job, assignment);
         }
@@ -258,26 +258,26 @@ impl Jobs {
 
     fn run_started(&mut self, job: &JobId) {
         if let Some(assignment) =
-            self.assignments.get_mut(job).filter(|it| it.stage == Stage::Queued)
+            self.assignments.get_mut(job).filter(|it| it.stage == SeatStage::Queued)
         {
-            assignment.stage = Stage::Running;
+            assignment.stage = SeatStage::Running;
         }
     }
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(assignment) = self.assignments.get_mut(&job) else { return };
-        if !matches!(assignment.stage, Stage::Queued | Stage::Running) {
+        if !matches!(assignment.stage, SeatStage::Queued | SeatStage::Running) {
             return;
         }
         match end {
             Ok(result) => {
                 let client = assignment.seat.order.client;
                 let started = assignment.seat.started;
-                assignment.stage = Stage::Storing;
+                assignment.stage = SeatStage::Storing;
                 self.intents.push(Intent::Store { job, client, started, result });
             }
             Err(reason) => {
-                assignment.stage = Stage::Declined(reason);
+                assignment.stage = SeatStage::Declined(reason);
                 self.reports.has_news = true;
             }
         }
@@ -285,16 +285,16 @@ impl Jobs {
 
     fn stored(&mut self, job: &JobId, attested: Option<(Answer, Trace)>) {
         let Some(assignment) =
-            self.assignments.get_mut(job).filter(|it| it.stage == Stage::Storing)
+            self.assignments.get_mut(job).filter(|it| it.stage == SeatStage::Storing)
         else {
             return;
         };
         assignment.stage = match attested {
             // A seal of another trace than that of the answer would be slashed as false.
             Some((answer, trace)) if trace.hash() == answer.trace_hash => {
-                Stage::Attested { answer, seal: trace.seal(&self.chain.validator), trace }
+                SeatStage::Attested { answer, seal: trace.seal(&self.chain.validator), trace }
             }
-            _ => Stage::Declined(DeclineReason::Unavailable),
+            _ => SeatStage::Declined(DeclineReason::Unavailable),
         };
         self.reports.has_news |= assignment.statement(self.chain.height).is_some();
     }

@@ -11,7 +11,7 @@ use actix::Context;
 use actix::fut::ActorFuture;
 use tokio::sync::mpsc;
 
-use super::{MailboxState, Receive, Shell};
+use super::{ActorShell, MailboxState, Receive};
 
 /// Maximum number of items of each queue that are handled before the mailbox is read again.
 const BATCH: usize = 16;
@@ -28,7 +28,7 @@ pub(crate) trait InboundQueue<A>: Send {
     ) -> bool;
 }
 
-struct Reader<A, T> {
+struct InboundReader<A, T> {
     queue: mpsc::Receiver<T>,
     receive: fn(&mut A, T),
 }
@@ -38,10 +38,10 @@ pub(crate) fn inbound_queue<A: 'static, T: Send + 'static>(
     queue: mpsc::Receiver<T>,
     receive: fn(&mut A, T),
 ) -> Box<dyn InboundQueue<A>> {
-    Box::new(Reader { queue, receive })
+    Box::new(InboundReader { queue, receive })
 }
 
-impl<A, T: Send> InboundQueue<A> for Reader<A, T> {
+impl<A, T: Send> InboundQueue<A> for InboundReader<A, T> {
     fn handle_next(
         &mut self,
         actor: &mut A,
@@ -67,7 +67,7 @@ impl<A, T: Send> InboundQueue<A> for Reader<A, T> {
     }
 }
 
-impl<A> Shell<A> {
+impl<A> ActorShell<A> {
     /// Handles one item of each queue. Returns false if all are empty, or the node has stopped.
     pub(super) fn read_inbound(&mut self, mut task: Option<&mut TaskContext<'_>>) -> bool {
         let mut any_handled = false;
@@ -82,13 +82,13 @@ impl<A> Shell<A> {
 /// Future that reads the queues whenever they have items. Never completes.
 pub(super) struct ReadInbound;
 
-impl<A: Receive> ActorFuture<Shell<A>> for ReadInbound {
+impl<A: Receive> ActorFuture<ActorShell<A>> for ReadInbound {
     type Output = ();
 
     fn poll(
         self: Pin<&mut Self>,
-        shell: &mut Shell<A>,
-        _: &mut Context<Shell<A>>,
+        shell: &mut ActorShell<A>,
+        _: &mut Context<ActorShell<A>>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
         for _ in 0..BATCH {

@@ -13,7 +13,7 @@ use super::*;
 
 /// Test message, with one variant for each message class and two that control the handler.
 #[derive(Debug)]
-enum Probe {
+enum ProbeMessage {
     Vital(u32),
     Flow(u32),
     Shed(u32),
@@ -23,13 +23,13 @@ enum Probe {
     Panic,
 }
 
-impl fmt::Display for Probe {
+impl fmt::Display for ProbeMessage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
 }
 
-impl ActorMessage for Probe {
+impl ActorMessage for ProbeMessage {
     const VARIANTS: &'static [(&'static str, MessageClass)] = &[
         ("Vital", MessageClass::Vital),
         ("Flow", MessageClass::Flow),
@@ -66,25 +66,27 @@ struct Recorder {
 }
 
 impl Receive for Recorder {
-    type Message = Probe;
+    type Message = ProbeMessage;
 
-    fn receive(&mut self, message: Probe) {
+    fn receive(&mut self, message: ProbeMessage) {
         match message {
-            Probe::Vital(n) | Probe::Flow(n) | Probe::Shed(n) => self.handled.send(n).unwrap(),
-            Probe::Ask(n, reply) => {
+            ProbeMessage::Vital(n) | ProbeMessage::Flow(n) | ProbeMessage::Shed(n) => {
+                self.handled.send(n).unwrap()
+            }
+            ProbeMessage::Ask(n, reply) => {
                 self.handled.send(n).unwrap();
                 let _gone = reply.send(n + 1);
             }
-            Probe::Hold(release) => {
+            ProbeMessage::Hold(release) => {
                 let _done = release.recv();
             }
-            Probe::Panic => panic!("a handler's mistake"),
+            ProbeMessage::Panic => panic!("a handler's mistake"),
         }
     }
 }
 
-struct Fixture {
-    outbox: Outbox<Probe>,
+struct MailboxFixture {
+    outbox: Outbox<ProbeMessage>,
     handled: std_mpsc::Receiver<u32>,
     supervisor: Supervisor,
     metrics: MailboxMetrics,
@@ -96,7 +98,7 @@ struct Fixture {
 
 const CAPACITY: MailboxCapacity = MailboxCapacity { vital_messages: 4, other_messages: 3 };
 
-impl Fixture {
+impl MailboxFixture {
     fn new() -> Self {
         let metrics = MailboxMetrics::new(&Registry::new()).unwrap();
         let supervisor = Supervisor::new();
@@ -129,8 +131,8 @@ impl Fixture {
     }
 }
 
-fn run(test: impl AsyncFnOnce(Fixture)) {
-    System::new().block_on(async move { test(Fixture::new()).await });
+fn run(test: impl AsyncFnOnce(MailboxFixture)) {
+    System::new().block_on(async move { test(MailboxFixture::new()).await });
 }
 
 /// actix's `do_send` ignores the capacity, so a fast sender could exhaust memory.
@@ -138,7 +140,7 @@ fn run(test: impl AsyncFnOnce(Fixture)) {
 fn a_full_mailbox_sheds_and_counts() {
     run(async |mut fixture| {
         for n in 0..10 {
-            fixture.outbox.tell(Probe::Shed(n));
+            fixture.outbox.tell(ProbeMessage::Shed(n));
         }
         assert_eq!((fixture.shed(), fixture.depth()), (7, 3));
         fixture.start();
@@ -166,7 +168,7 @@ fn drops_are_counted_from_zero() {
 fn clones_share_one_bound() {
     run(async |fixture| {
         for n in 0..10 {
-            fixture.outbox.clone().tell(Probe::Shed(n));
+            fixture.outbox.clone().tell(ProbeMessage::Shed(n));
         }
         assert_eq!(fixture.shed(), 7);
     });
@@ -177,9 +179,12 @@ fn clones_share_one_bound() {
 fn a_full_mailbox_returns_flow_messages() {
     run(async |fixture| {
         for n in 0..3 {
-            assert!(fixture.outbox.try_tell(Probe::Flow(n)).is_ok());
+            assert!(fixture.outbox.try_tell(ProbeMessage::Flow(n)).is_ok());
         }
-        assert!(matches!(fixture.outbox.try_tell(Probe::Flow(3)), Err(Probe::Flow(3))));
+        assert!(matches!(
+            fixture.outbox.try_tell(ProbeMessage::Flow(3)),
+            Err(ProbeMessage::Flow(3))
+        ));
         assert_eq!(fixture.shed(), 0);
     });
 }
@@ -188,10 +193,10 @@ fn a_full_mailbox_returns_flow_messages() {
 fn tell_or_wait_waits_until_the_mailbox_has_capacity() {
     run(async |mut fixture| {
         for n in 0..3 {
-            fixture.outbox.tell_or_wait(Probe::Flow(n)).await.unwrap();
+            fixture.outbox.tell_or_wait(ProbeMessage::Flow(n)).await.unwrap();
         }
         let waiting = fixture.outbox.clone();
-        let waiter = actix::spawn(async move { waiting.tell_or_wait(Probe::Flow(3)).await });
+        let waiter = actix::spawn(async move { waiting.tell_or_wait(ProbeMessage::Flow(3)).await });
         tokio::task::yield_now().await;
         assert!(!waiter.is_finished());
         fixture.start();
@@ -207,9 +212,9 @@ fn tell_or_wait_waits_until_the_mailbox_has_capacity() {
 fn a_flood_leaves_capacity_for_vital_messages() {
     run(async |mut fixture| {
         for n in 0..1_000 {
-            fixture.outbox.tell(Probe::Shed(n));
+            fixture.outbox.tell(ProbeMessage::Shed(n));
         }
-        fixture.outbox.tell(Probe::Vital(7));
+        fixture.outbox.tell(ProbeMessage::Vital(7));
         assert_eq!(fixture.reason(), None);
         fixture.start();
         fixture.outbox.flush().await.unwrap();
@@ -222,7 +227,7 @@ fn a_flood_leaves_capacity_for_vital_messages() {
 fn a_full_vital_reserve_is_fatal() {
     run(async |fixture| {
         for n in 0..5 {
-            fixture.outbox.tell(Probe::Vital(n));
+            fixture.outbox.tell(ProbeMessage::Vital(n));
         }
         assert_eq!(fixture.reason(), Some(HaltReason::Stuck));
     });
@@ -233,9 +238,9 @@ fn a_full_vital_reserve_is_fatal() {
 fn a_vital_message_to_a_dead_actor_is_fatal() {
     run(async |mut fixture| {
         drop(fixture.mailbox.take());
-        fixture.outbox.tell(Probe::Shed(1));
+        fixture.outbox.tell(ProbeMessage::Shed(1));
         assert_eq!(fixture.reason(), None);
-        fixture.outbox.tell(Probe::Vital(1));
+        fixture.outbox.tell(ProbeMessage::Vital(1));
         assert_eq!(fixture.reason(), Some(HaltReason::Stuck));
         assert_eq!(fixture.outbox.flush().await, Err(AskError::Gone));
     });
@@ -247,13 +252,13 @@ fn a_vital_message_to_a_dead_actor_is_fatal() {
 fn a_dropped_ask_is_still_handled() {
     run(async |mut fixture| {
         let asking = fixture.outbox.clone();
-        let mut ask = Box::pin(asking.ask(|reply| Probe::Ask(5, reply)));
+        let mut ask = Box::pin(asking.ask(|reply| ProbeMessage::Ask(5, reply)));
         assert!(poll_once(ask.as_mut()).await.is_none());
         drop(ask);
         fixture.start();
         fixture.outbox.flush().await.unwrap();
         assert_eq!(fixture.handled.try_recv(), Ok(5));
-        assert_eq!(fixture.outbox.ask(|reply| Probe::Ask(6, reply)).await, Ok(7));
+        assert_eq!(fixture.outbox.ask(|reply| ProbeMessage::Ask(6, reply)).await, Ok(7));
     });
 }
 
@@ -264,10 +269,10 @@ fn messages_keep_their_order() {
     run(async |mut fixture| {
         fixture.start();
         let (release, hold) = std_mpsc::channel();
-        fixture.outbox.tell(Probe::Hold(hold));
-        fixture.outbox.tell(Probe::Shed(1));
-        fixture.outbox.tell(Probe::Vital(2));
-        assert!(fixture.outbox.try_tell(Probe::Flow(3)).is_ok());
+        fixture.outbox.tell(ProbeMessage::Hold(hold));
+        fixture.outbox.tell(ProbeMessage::Shed(1));
+        fixture.outbox.tell(ProbeMessage::Vital(2));
+        assert!(fixture.outbox.try_tell(ProbeMessage::Flow(3)).is_ok());
         release.send(()).unwrap();
         fixture.outbox.flush().await.unwrap();
         assert_eq!(fixture.handled.try_iter().collect::<Vec<_>>(), [1, 2, 3]);
@@ -281,7 +286,7 @@ fn queues_and_mailbox_take_turns() {
     run(async |mut fixture| {
         let (sender, queue) = mpsc::channel(8);
         for n in 0..3 {
-            fixture.outbox.tell(Probe::Vital(n));
+            fixture.outbox.tell(ProbeMessage::Vital(n));
             sender.try_send(n + 10).unwrap();
         }
         let write = |recorder: &mut Recorder, n: u32| recorder.handled.send(n).unwrap();
@@ -303,7 +308,7 @@ fn a_panicking_actor_stops_the_node() {
     run(async |mut fixture| {
         fixture.start();
         let mut watch = fixture.supervisor.watch();
-        fixture.outbox.tell(Probe::Panic);
+        fixture.outbox.tell(ProbeMessage::Panic);
         watch.changed().await.unwrap();
         assert_eq!(fixture.reason(), Some(HaltReason::Stuck));
     });
@@ -313,11 +318,11 @@ fn a_panicking_actor_stops_the_node() {
 #[test]
 fn no_message_is_handled_after_a_fatal_error() {
     run(async |mut fixture| {
-        fixture.outbox.tell(Probe::Vital(1));
+        fixture.outbox.tell(ProbeMessage::Vital(1));
         fixture.supervisor.raise(Fatal::new(HaltReason::Fork, "seen elsewhere"));
         fixture.start();
         assert_eq!(fixture.outbox.flush().await, Err(AskError::Gone));
-        assert_eq!(fixture.outbox.tell_or_wait(Probe::Flow(2)).await, Err(AskError::Gone));
+        assert_eq!(fixture.outbox.tell_or_wait(ProbeMessage::Flow(2)).await, Err(AskError::Gone));
         assert!(fixture.handled.try_recv().is_err());
     });
 }

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::Load;
+use palisade_consensus::ChainLoad;
 use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use palisade_net::TxEvent;
 use palisade_protocol::digest::TxId;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::catalogue::{ConsensusMessage, MempoolMessage};
 use crate::mailbox::{Outbox, Receive};
-use crate::mempool::admission::{Offered, TxAdmission, TxSource, view_of};
+use crate::mempool::admission::{OfferResult, TxAdmission, TxSource, view_of};
 use crate::mempool::repeats::Repeats;
 use crate::mempool::{AdmissionResult, MutedAccounts};
 use crate::network::sender::NetworkSender;
@@ -66,7 +66,7 @@ pub(crate) struct MempoolActor {
     verified: VerifiedTxs,
     muted: watch::Sender<MutedAccounts>,
     /// The load that was last reported to consensus.
-    load: Load,
+    load: ChainLoad,
     consensus: Outbox<ConsensusMessage>,
     network: NetworkSender,
     metrics: MempoolMetrics,
@@ -88,14 +88,14 @@ impl MempoolActor {
             verified,
             muted,
             // Consensus starts with the same value.
-            load: Load::Busy,
+            load: ChainLoad::Busy,
             consensus,
             network,
             metrics,
         }
     }
 
-    fn offer(&mut self, tx: Verified<Tx>, source: TxSource) -> Offered {
+    fn offer(&mut self, tx: Verified<Tx>, source: TxSource) -> OfferResult {
         let offered = self.admission.offer(&self.snapshot.state, tx, source);
         self.record(&offered);
         // The network itself forwards the transactions of peers, also those that are deferred here.
@@ -133,7 +133,7 @@ impl MempoolActor {
     }
 
     /// Counts an offer and, if it was admitted, caches the verified transaction.
-    fn record(&self, offered: &Offered) {
+    fn record(&self, offered: &OfferResult) {
         self.metrics.count(offered.source, &offered.admission);
         if let (Some(tx), AdmissionResult::Admitted(id)) =
             (&offered.admitted_tx, &offered.admission)
@@ -177,7 +177,7 @@ impl MempoolActor {
             self.muted.send_replace(muted.clone());
         }
         let is_busy = self.admission.is_busy(&self.snapshot.state);
-        let load = if is_busy { Load::Busy } else { Load::Idle };
+        let load = if is_busy { ChainLoad::Busy } else { ChainLoad::Idle };
         if std::mem::replace(&mut self.load, load) != load {
             self.consensus.tell(ConsensusMessage::Load(load));
         }

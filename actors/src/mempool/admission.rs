@@ -22,8 +22,8 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{KeyKind, Tx, TxBody};
 
-use crate::mempool::deferred::{Deferred, DeferredTx};
-use crate::mempool::pool::{AccountView, Pool, PoolError};
+use crate::mempool::deferred::{DeferredTx, DeferredTxs};
+use crate::mempool::pool::{PoolError, SenderAccount, TxPool};
 use crate::mempool::strikes::Strikes;
 use crate::mempool::{AdmissionResult, MutedAccounts};
 
@@ -55,7 +55,7 @@ impl TxSource {
 
 /// Result of offering one transaction.
 #[derive(Clone, Debug)]
-pub struct Offered {
+pub struct OfferResult {
     pub admission: AdmissionResult,
     pub source: TxSource,
     /// The transaction, if it was added to the pool.
@@ -67,8 +67,8 @@ pub struct Offered {
 /// The pool with the deferred transactions. Lost at a restart.
 #[derive(Debug)]
 pub struct TxAdmission {
-    pool: Pool,
-    deferred: Deferred,
+    pool: TxPool,
+    deferred: DeferredTxs,
     strikes: Strikes,
     chain: ChainId,
 }
@@ -83,8 +83,8 @@ impl TxAdmission {
     #[must_use]
     pub fn new(chain: ChainId) -> Self {
         Self {
-            pool: Pool::default(),
-            deferred: Deferred::default(),
+            pool: TxPool::default(),
+            deferred: DeferredTxs::default(),
             strikes: Strikes::default(),
             chain,
         }
@@ -92,7 +92,7 @@ impl TxAdmission {
 
     /// The transactions that wait for a block.
     #[must_use]
-    pub const fn pool(&self) -> &Pool {
+    pub const fn pool(&self) -> &TxPool {
         &self.pool
     }
 
@@ -107,14 +107,14 @@ impl TxAdmission {
     }
 
     /// Checks a transaction against the newest state, and adds, defers or refuses it.
-    pub fn offer(&mut self, state: &State, tx: Verified<Tx>, source: TxSource) -> Offered {
+    pub fn offer(&mut self, state: &State, tx: Verified<Tx>, source: TxSource) -> OfferResult {
         self.offer_since(state, DeferredTx { tx: Arc::new(tx), source, arrived: state.height() })
     }
 
     /// Updates the pool after a commit and offers the deferred transactions again; returns their
     /// results. Paid transactions in the pool are not executed again, except for jobs that the block may
     /// have shut out.
-    pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<Offered> {
+    pub fn included(&mut self, ids: &[TxId], state: &State) -> Vec<OfferResult> {
         self.strikes.next_block();
         // Advance the nonces first. Otherwise, removing an included transaction would leave a nonce
         // gap before the account's later transactions.
@@ -155,18 +155,19 @@ impl TxAdmission {
         }
     }
 
-    fn offer_since(&mut self, state: &State, offer: DeferredTx) -> Offered {
+    fn offer_since(&mut self, state: &State, offer: DeferredTx) -> OfferResult {
         let tx = offer.tx.clone();
         let source = offer.source;
         let id = tx.tx_id(&self.chain);
         let known = AdmissionResult::Known(id);
-        let unchanged = Offered { admission: known, source, admitted_tx: None, is_deferred: false };
+        let unchanged =
+            OfferResult { admission: known, source, admitted_tx: None, is_deferred: false };
         if self.pool.contains(&id) {
             return unchanged;
         }
         let Err(error) = self.admit(state, &tx) else {
             let admission = AdmissionResult::Admitted(id);
-            return Offered { admission, admitted_tx: Some(tx), ..unchanged };
+            return OfferResult { admission, admitted_tx: Some(tx), ..unchanged };
         };
         let (code, detail, is_deferred) = match &error {
             AdmissionError::Ledger(error) => {
@@ -191,7 +192,11 @@ impl TxAdmission {
                 _ => self.strikes.add(account),
             }
         }
-        Offered { admission: AdmissionResult::Refused { code, detail }, is_deferred, ..unchanged }
+        OfferResult {
+            admission: AdmissionResult::Refused { code, detail },
+            is_deferred,
+            ..unchanged
+        }
     }
 
     fn admit(&mut self, state: &State, tx: &Arc<Verified<Tx>>) -> Result<(), AdmissionError> {
@@ -241,7 +246,7 @@ const fn is_caused_by_others(error: &TxError) -> bool {
 
 /// Returns the nonce and balance of an account.
 #[must_use]
-pub(crate) fn view_of(state: &State, address: &Address) -> AccountView {
+pub(crate) fn view_of(state: &State, address: &Address) -> SenderAccount {
     let account = state.account(address);
-    AccountView { nonce: account.nonce, balance: account.balance }
+    SenderAccount { nonce: account.nonce, balance: account.balance }
 }

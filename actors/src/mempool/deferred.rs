@@ -30,14 +30,14 @@ pub(super) struct DeferredTx {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Deferred {
+pub(super) struct DeferredTxs {
     reports: BTreeMap<PublicKey, DeferredTx>,
     activations: BTreeMap<PublicKey, DeferredTx>,
     paid: Vec<DeferredTx>,
     paid_bytes: usize,
 }
 
-impl Deferred {
+impl DeferredTxs {
     /// Keeps a transaction that the ledger refused at `height`, if the next blocks may resolve the
     /// error. Returns whether it was kept.
     pub(super) fn add(&mut self, new: DeferredTx, error: &TxError, height: Height) -> bool {

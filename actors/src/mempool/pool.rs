@@ -54,7 +54,7 @@ const _: () = assert!(TX_SIZE_MIN < SIGNED_TX_BYTES_MAX);
 
 /// An account in the newest state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AccountView {
+pub struct SenderAccount {
     /// Nonce of its next transaction.
     pub nonce: u64,
     pub balance: Amount,
@@ -123,7 +123,7 @@ impl PoolEntry {
 
 /// The waiting transactions. Bounded by `POOL_BYTES_MAX` and `POOL_TXS_MAX`.
 #[derive(Clone, Debug, Default)]
-pub struct Pool {
+pub struct TxPool {
     entries: BTreeMap<TxId, PoolEntry>,
     /// The free transactions by key.
     free: BTreeMap<PoolKey, TxId>,
@@ -149,7 +149,7 @@ struct WalletTxs {
     spends: Amount,
 }
 
-impl Pool {
+impl TxPool {
     /// Whether the pool contains a transaction.
     #[must_use]
     pub fn contains(&self, id: &TxId) -> bool {
@@ -183,7 +183,7 @@ impl Pool {
     /// Returns the lowest nonce of an account that neither the chain nor the pool has used. `view`
     /// is of the state to which the pool was advanced.
     #[must_use]
-    pub fn next_nonce(&self, account: &Address, view: AccountView) -> u64 {
+    pub fn next_nonce(&self, account: &Address, view: SenderAccount) -> u64 {
         self.wallets.get(account).map_or(view.nonce, |wallet| wallet.missing)
     }
 
@@ -245,7 +245,7 @@ impl Pool {
     pub fn advance(
         &mut self,
         next: Height,
-        view: impl Fn(&Address) -> AccountView,
+        view: impl Fn(&Address) -> SenderAccount,
     ) -> Vec<Address> {
         let mut obsolete = Vec::new();
         let mut expired_gapped = Vec::new();

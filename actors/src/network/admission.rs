@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use palisade_clock::wall;
 use palisade_consensus::AdmissionWindow;
-use palisade_net::{Admission, TxPrecheck};
+use palisade_net::{GossipAdmission, TxPrecheck};
 use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
@@ -32,22 +32,22 @@ pub(crate) struct ChainViews {
 
 /// Admits consensus messages by the admission window, and others by expiry height and session keys.
 #[derive(Clone, Debug)]
-pub(crate) struct AdmissionPolicy(pub(crate) ChainViews);
+pub(crate) struct ChainAdmission(pub(crate) ChainViews);
 
-impl AdmissionPolicy {
+impl ChainAdmission {
     /// Admits a transaction if the next block can include it, and its expiry is not too far ahead.
-    fn check_expiry(&self, valid_until: Height) -> Admission {
+    fn check_expiry(&self, valid_until: Height) -> GossipAdmission {
         let snapshot = self.0.snapshots.borrow();
         let next = snapshot.height.next();
         if valid_until < next {
             // Most likely a late copy of a transaction that a block has included.
-            Admission::Duplicate
+            GossipAdmission::Duplicate
         } else if valid_until
             > next.plus(snapshot.state.params().scaled_blocks(VALID_UNTIL_BLOCKS_MAX))
         {
-            Admission::Ignore
+            GossipAdmission::Ignore
         } else {
-            Admission::Admit
+            GossipAdmission::Admit
         }
     }
 
@@ -63,8 +63,8 @@ impl AdmissionPolicy {
     }
 }
 
-impl palisade_net::AdmissionPolicy for AdmissionPolicy {
-    fn admit(&self, header: &EnvelopeHeader) -> Admission {
+impl palisade_net::AdmissionPolicy for ChainAdmission {
+    fn admit(&self, header: &EnvelopeHeader) -> GossipAdmission {
         match header.kind {
             EnvelopeKind::Prevote | EnvelopeKind::Precommit | EnvelopeKind::Proposal => {
                 from_consensus(self.0.window.borrow().admit(header))
@@ -72,15 +72,17 @@ impl palisade_net::AdmissionPolicy for AdmissionPolicy {
             // The validator that relays a certificate signs it with its session key.
             EnvelopeKind::Certificate => match from_consensus(self.0.window.borrow().admit(header))
             {
-                Admission::Admit | Admission::Late if !self.may_sign(header) => Admission::Ignore,
+                GossipAdmission::Admit | GossipAdmission::Late if !self.may_sign(header) => {
+                    GossipAdmission::Ignore
+                }
                 admission => admission,
             },
             // The header of a transaction contains its expiry height.
             EnvelopeKind::Tx => self.check_expiry(header.height),
             EnvelopeKind::ValidatorTx if self.may_sign(header) => self.check_expiry(header.height),
             // A pair is evidence of equivocation that a validator relays.
-            EnvelopeKind::Pair if self.may_sign(header) => Admission::Admit,
-            EnvelopeKind::ValidatorTx | EnvelopeKind::Pair => Admission::Ignore,
+            EnvelopeKind::Pair if self.may_sign(header) => GossipAdmission::Admit,
+            EnvelopeKind::ValidatorTx | EnvelopeKind::Pair => GossipAdmission::Ignore,
         }
     }
 
@@ -102,15 +104,15 @@ impl palisade_net::AdmissionPolicy for AdmissionPolicy {
 
 const fn from_consensus(
     admission: palisade_consensus::message_admission::MessageAdmission,
-) -> Admission {
+) -> GossipAdmission {
     use palisade_consensus::message_admission::MessageAdmission;
     match admission {
-        MessageAdmission::Admit => Admission::Admit,
-        MessageAdmission::Late => Admission::Late,
-        MessageAdmission::Ahead => Admission::FutureHeight,
-        MessageAdmission::UnknownSet | MessageAdmission::NotConsensus => Admission::Ignore,
-        MessageAdmission::Duplicate => Admission::Duplicate,
+        MessageAdmission::Admit => GossipAdmission::Admit,
+        MessageAdmission::Late => GossipAdmission::Late,
+        MessageAdmission::Ahead => GossipAdmission::FutureHeight,
+        MessageAdmission::UnknownSet | MessageAdmission::NotConsensus => GossipAdmission::Ignore,
+        MessageAdmission::Duplicate => GossipAdmission::Duplicate,
         // Only the state of this node says so, which is no proof against the peer.
-        MessageAdmission::NotAllowed => Admission::Ignore,
+        MessageAdmission::NotAllowed => GossipAdmission::Ignore,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_net::{Ban, NetHandle, PeerId, PeerStore, StartError};
+use palisade_net::{Ban, NetHandle, NetStartError, PeerId, PeerStore};
 use palisade_protocol::digest::sha256;
 
 use crate::audit::AuditTrail;
@@ -15,9 +15,9 @@ impl LoggedBans {
     /// Reads the stored bans, which an earlier process has logged.
     ///
     /// # Errors
-    /// [`StartError::PeerStore`] if they cannot be read.
-    pub(crate) fn load(store: &dyn PeerStore) -> Result<Self, StartError> {
-        let stored = store.load_bans().map_err(StartError::PeerStore)?;
+    /// [`NetStartError::PeerStore`] if they cannot be read.
+    pub(crate) fn load(store: &dyn PeerStore) -> Result<Self, NetStartError> {
+        let stored = store.load_bans().map_err(NetStartError::PeerStore)?;
         Ok(Self::from_bans(&stored))
     }
 

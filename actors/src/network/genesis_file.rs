@@ -6,18 +6,18 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use palisade_net::{BlobRequest, CHUNK_BYTES, Chunk};
+use palisade_net::{BlobChunk, BlobRequest, CHUNK_BYTES};
 use palisade_protocol::digest::ChainId;
 
 #[derive(Debug)]
-pub(crate) struct GenesisFile {
+pub(crate) struct ServedGenesis {
     pub(crate) chain: ChainId,
     pub(crate) path: PathBuf,
 }
 
-impl GenesisFile {
+impl ServedGenesis {
     /// `None` if the request is for another blob, or for bytes that the file does not have.
-    pub(crate) fn chunk(&self, BlobRequest { key, offset }: BlobRequest) -> Option<Chunk> {
+    pub(crate) fn chunk(&self, BlobRequest { key, offset }: BlobRequest) -> Option<BlobChunk> {
         if key != self.chain.0 {
             return None;
         }
@@ -26,7 +26,7 @@ impl GenesisFile {
         let left = usize::try_from(size.checked_sub(offset)?).unwrap_or(usize::MAX);
         let mut bytes = vec![0; left.min(CHUNK_BYTES)];
         file.read_exact_at(&mut bytes, offset).ok()?;
-        Some(Chunk { size, bytes })
+        Some(BlobChunk { size, bytes })
     }
 }
 
@@ -42,11 +42,11 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let chain = ChainId::of_genesis(&bytes);
         std::fs::write(&file, &bytes).unwrap();
-        let genesis = GenesisFile { chain, path: file.path().to_owned() };
+        let genesis = ServedGenesis { chain, path: file.path().to_owned() };
         let at = |offset| genesis.chunk(BlobRequest { key: chain.0, offset });
         let size = bytes.len() as u64;
-        assert_eq!(at(0), Some(Chunk { size, bytes: vec![1; CHUNK_BYTES] }));
-        assert_eq!(at(size - 3), Some(Chunk { size, bytes: vec![2; 3] }));
+        assert_eq!(at(0), Some(BlobChunk { size, bytes: vec![1; CHUNK_BYTES] }));
+        assert_eq!(at(size - 3), Some(BlobChunk { size, bytes: vec![2; 3] }));
         assert_eq!(at(u64::MAX), None);
         assert_eq!(genesis.chunk(BlobRequest { key: Digest::ZERO, offset: 0 }), None);
     }

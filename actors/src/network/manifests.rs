@@ -36,7 +36,7 @@ const KEPT_MAX: usize = 256;
 const KEPT_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug)]
-struct Search {
+struct ManifestSearch {
     /// Anybody can register a model whose manifest exists nowhere, so ready models go first.
     is_ready: bool,
     next_request_at: Instant,
@@ -48,7 +48,7 @@ struct Search {
     peer_order: RandomState,
 }
 
-impl Search {
+impl ManifestSearch {
     fn new(state: &State, root: &Digest, now: Instant) -> Self {
         Self {
             is_ready: state.is_ready(root),
@@ -76,12 +76,12 @@ impl Search {
 }
 
 #[derive(Debug, Default)]
-struct Table {
-    searches: BTreeMap<Digest, Search>,
+struct ManifestTable {
+    searches: BTreeMap<Digest, ManifestSearch>,
     kept: VecDeque<(Digest, Vec<u8>)>,
 }
 
-impl Table {
+impl ManifestTable {
     fn get(&self, root: &Digest) -> Option<Vec<u8>> {
         self.kept.iter().find(|(kept, _)| kept == root).map(|(_, bytes)| bytes.clone())
     }
@@ -103,7 +103,7 @@ impl Table {
     }
 
     /// The search whose turn it is to send a request.
-    fn next_search(&mut self, now: Instant) -> Option<(Digest, &mut Search)> {
+    fn next_search(&mut self, now: Instant) -> Option<(Digest, &mut ManifestSearch)> {
         let (root, search) = (self.searches.iter_mut())
             .filter(|(_, search)| (search.next_request_at..search.ends_at).contains(&now))
             .min_by_key(|(_, search)| (!search.is_ready, search.next_request_at))?;
@@ -114,7 +114,7 @@ impl Table {
 
 #[derive(Debug)]
 pub(crate) struct Manifests {
-    table: Mutex<Table>,
+    table: Mutex<ManifestTable>,
     started: Notify,
     found: Notify,
     waiting: Semaphore,
@@ -130,7 +130,7 @@ impl Manifests {
         })
     }
 
-    fn table(&self) -> MutexGuard<'_, Table> {
+    fn table(&self) -> MutexGuard<'_, ManifestTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -140,7 +140,7 @@ impl Manifests {
         if let Some(bytes) = self.get_or_search(state, root) {
             return Some(bytes);
         }
-        let _place = self.waiting.try_acquire().ok()?;
+        let _permit = self.waiting.try_acquire().ok()?;
         let arrival = async {
             loop {
                 let found = self.found.notified();
@@ -165,7 +165,7 @@ impl Manifests {
                 search.is_ready = state.is_ready(&root);
                 search.ends_at = now + SEARCH_TIME;
             }
-            None => _ = table.searches.insert(root, Search::new(state, &root, now)),
+            None => _ = table.searches.insert(root, ManifestSearch::new(state, &root, now)),
         }
         self.started.notify_one();
         None
@@ -177,7 +177,7 @@ impl Manifests {
         let now = palisade_clock::now();
         let kept = table.get(&root);
         if kept.is_none() && state.is_ready(&root) {
-            table.searches.entry(root).or_insert_with(|| Search::new(state, &root, now));
+            table.searches.entry(root).or_insert_with(|| ManifestSearch::new(state, &root, now));
             self.started.notify_one();
         }
         kept
@@ -232,14 +232,14 @@ impl Manifests {
 
 #[cfg(test)]
 mod tests {
-    use palisade_net::Chunk;
+    use palisade_net::BlobChunk;
     use palisade_protocol::codec::encode;
     use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, ModelKind};
 
     use super::*;
 
-    fn search(now: Instant) -> Search {
-        Search {
+    fn search(now: Instant) -> ManifestSearch {
+        ManifestSearch {
             is_ready: false,
             next_request_at: now,
             ends_at: now + SEARCH_TIME,
@@ -265,7 +265,7 @@ mod tests {
         let manifests = Manifests::new();
         manifests.table().searches.insert(wanted.root(), search(palisade_clock::now()));
         let respond = |key, bytes: Vec<u8>| {
-            let outcome = Ok(Chunk { size: bytes.len() as u64, bytes });
+            let outcome = Ok(BlobChunk { size: bytes.len() as u64, bytes });
             let request = BlobRequest { key, offset: 0 };
             manifests.received(&ChunkEvent { peer: PeerId::random(), request, outcome });
             manifests.table().get(&key)
@@ -281,12 +281,12 @@ mod tests {
 
     #[test]
     fn searches_for_ready_models_go_first_and_all_of_them_end() {
-        let mut table = Table::default();
+        let mut table = ManifestTable::default();
         let now = palisade_clock::now();
         let pending = Digest([1; 32]);
         let ready = Digest([2; 32]);
         table.searches.insert(pending, search(now));
-        table.searches.insert(ready, Search { is_ready: true, ..search(now) });
+        table.searches.insert(ready, ManifestSearch { is_ready: true, ..search(now) });
         let mut next = |time| table.next_search(time).map(|(root, _)| root);
         assert_eq!([next(now), next(now), next(now)], [Some(ready), Some(pending), None]);
         assert_eq!(next(now + SEARCH_TIME), None);

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! key      = TH("palisade/output-channel/v1", job ‖ E ‖ S ‖ ECDH(E, S))
-//! question = E ‖ box(Question), with the associated data "question"
-//! reply    =     box(Reply),    with the associated data "reply"
+//! question = E ‖ box(OutputQuestion), with the associated data "question"
+//! reply    =     box(OutputAnswer),   with the associated data "reply"
 //! ```
 
 use std::fmt;
@@ -23,39 +23,39 @@ use palisade_protocol::output_grant::OutputGrant;
 /// What a node asks a validator about a job.
 #[derive(Clone, Copy, Encode, Decode)]
 #[expect(missing_debug_implementations, reason = "the grant is private")]
-pub enum Question {
+pub enum OutputQuestion {
     /// Who has the output. The answer is public, so any validator may be asked.
     Holders,
     /// A chunk of the output. Only for attesters, because the receiver could use the grant itself.
     Chunk { grant: OutputGrant, index: u16 },
 }
 
-impl Canonical for Question {
+impl Canonical for OutputQuestion {
     const BYTES_MAX: usize = 4 + OutputGrant::BYTES_MAX + 2;
 }
 
 /// What the record of a job says about its output.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub struct Holders {
+pub struct OutputHolders {
     pub client: Address,
     pub result_root: Digest,
     pub output_bytes: u32,
     pub attesters: Vec<ValidatorId>,
 }
 
-/// A validator's answer to a [`Question`].
+/// A validator's answer to an [`OutputQuestion`].
 #[derive(Encode, Decode)]
 #[expect(missing_debug_implementations, reason = "the output is private")]
-pub enum Reply {
+pub enum OutputAnswer {
     /// The validator knows no output of the job, or has none for the signer of the grant.
     NotHeld,
-    Holders(Holders),
+    Holders(OutputHolders),
     Chunk(Vec<u8>),
     /// The job is still running at the height of this validator.
     NotFinal,
 }
 
-impl Canonical for Reply {
+impl Canonical for OutputAnswer {
     const BYTES_MAX: usize = 4 + 8 + CHUNK_BYTES;
 }
 
@@ -79,7 +79,11 @@ fn random<const N: usize>() -> Option<[u8; N]> {
 impl OutputChannel {
     /// Encrypts a question for the holder of a session key; `None` if the system has no randomness.
     #[must_use]
-    pub fn ask(job: &JobId, session: &PublicKey, question: &Question) -> Option<(Self, Vec<u8>)> {
+    pub fn ask(
+        job: &JobId,
+        session: &PublicKey,
+        question: &OutputQuestion,
+    ) -> Option<(Self, Vec<u8>)> {
         let secret = SecretKey::from_bytes(&random()?).ok()?;
         let asker = secret.public();
         let channel = Self::new(job, &asker, session, &*secret.shared_secret(session)?)?;
@@ -89,7 +93,11 @@ impl OutputChannel {
 
     /// Decrypts a question; `None` if it is for another key or job, or was changed.
     #[must_use]
-    pub fn accept(job: &JobId, session: &SecretKey, bytes: &[u8]) -> Option<(Self, Question)> {
+    pub fn accept(
+        job: &JobId,
+        session: &SecretKey,
+        bytes: &[u8],
+    ) -> Option<(Self, OutputQuestion)> {
         let (asker, encrypted) = bytes.split_first_chunk()?;
         let asker = PublicKey::from_bytes(*asker).ok()?;
         let channel = Self::new(job, &asker, &session.public(), &*session.shared_secret(&asker)?)?;
@@ -99,13 +107,13 @@ impl OutputChannel {
 
     /// Encrypts the reply; `None` if the system has no randomness.
     #[must_use]
-    pub fn reply(&self, reply: &Reply) -> Option<Vec<u8>> {
+    pub fn reply(&self, reply: &OutputAnswer) -> Option<Vec<u8>> {
         self.encrypt(REPLY, reply)
     }
 
     /// Decrypts a reply; `None` unless the validator has sent it for this question.
     #[must_use]
-    pub fn read_reply(&self, bytes: Vec<u8>) -> Option<Reply> {
+    pub fn read_reply(&self, bytes: Vec<u8>) -> Option<OutputAnswer> {
         self.decrypt(REPLY, bytes)
     }
 
@@ -138,7 +146,7 @@ mod tests {
     #[test]
     fn only_the_two_ends_can_read_or_write_a_channel() {
         let [session, other] = [1, 2].map(|byte| SecretKey::from_bytes(&[byte; 32]).unwrap());
-        let ask = || OutputChannel::ask(&JobId::ZERO, &session.public(), &Question::Holders);
+        let ask = || OutputChannel::ask(&JobId::ZERO, &session.public(), &OutputQuestion::Holders);
         let accept = |key, bytes: &[u8]| OutputChannel::accept(&JobId::ZERO, key, bytes);
         let changed = |bytes: &[u8]| -> Vec<Vec<u8>> {
             let flip = |at: usize| [&bytes[..at], &[bytes[at] ^ 1], &bytes[at + 1..]].concat();
@@ -150,12 +158,14 @@ mod tests {
         assert!(changed(&question).iter().all(|bytes| accept(&session, bytes).is_none()));
 
         let (validator, _) = accept(&session, &question).unwrap();
-        let reply = validator.reply(&Reply::Chunk(vec![7; 9])).unwrap();
-        assert_ne!(validator.reply(&Reply::Chunk(vec![7; 9])).unwrap(), reply);
+        let reply = validator.reply(&OutputAnswer::Chunk(vec![7; 9])).unwrap();
+        assert_ne!(validator.reply(&OutputAnswer::Chunk(vec![7; 9])).unwrap(), reply);
         assert!(ask().unwrap().0.read_reply(reply.clone()).is_none());
-        // A reflected `Question::Holders` would decode as `Reply::NotHeld`.
+        // A reflected `OutputQuestion::Holders` would decode as `OutputAnswer::NotHeld`.
         assert!(asker.read_reply(question[PublicKey::LEN..].to_vec()).is_none());
         assert!(changed(&reply).into_iter().all(|bytes| asker.read_reply(bytes).is_none()));
-        assert!(matches!(asker.read_reply(reply), Some(Reply::Chunk(bytes)) if bytes == [7; 9]));
+        assert!(
+            matches!(asker.read_reply(reply), Some(OutputAnswer::Chunk(bytes)) if bytes == [7; 9])
+        );
     }
 }

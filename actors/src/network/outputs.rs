@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use palisade_clock::wall;
-use palisade_ledger::jobs::{JobHead, Phase};
+use palisade_ledger::jobs::{JobHead, JobPhase};
 use palisade_net::{FetchFailure, OutputEvent, OutputRequest, PeerId};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::codec::decode_canonical;
@@ -30,10 +30,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
-use crate::network::output_channel::{Holders, OutputChannel, Question, Reply};
+use crate::network::output_channel::{OutputAnswer, OutputChannel, OutputHolders, OutputQuestion};
 use crate::network::routes::Routes;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 /// The longest way is from a client's node over a full node, a validator and a sentry.
 const HOPS_MAX: u8 = 3;
@@ -51,8 +51,8 @@ const FINAL_WAIT: Duration = Duration::from_secs(2);
 /// Time until an attester that lacks that block is asked again.
 const FINAL_POLL: Duration = Duration::from_millis(100);
 /// How long all validators are waited for, if they must be asked who has an output.
-const SURVEY_WAIT: Duration = Duration::from_secs(2);
-const SURVEYS_MAX: usize = 8;
+const HOLDERS_WAIT: Duration = Duration::from_secs(2);
+const HOLDER_QUERIES_MAX: usize = 8;
 /// Number of requests that are served at once for peers that belong to validators, and for others.
 const SERVED_MAX: (usize, usize) = (256, 64);
 
@@ -77,10 +77,10 @@ pub enum OutputError {
 pub(crate) struct Outputs {
     routes: Routes,
     storage: StorageHandle,
-    keys: ValidatorKeys,
+    keys: SharedKeyring,
     snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     chunks: Arc<Semaphore>,
-    surveys: Arc<Semaphore>,
+    holder_queries: Arc<Semaphore>,
 }
 
 /// An output that the holder of a grant may have, and the validators to ask for it.
@@ -88,7 +88,7 @@ pub(crate) struct Outputs {
 pub struct FoundOutput<'a> {
     outputs: &'a Outputs,
     grant: OutputGrant,
-    holders: Holders,
+    holders: OutputHolders,
 }
 
 impl FoundOutput<'_> {
@@ -111,7 +111,7 @@ impl Outputs {
     pub(crate) fn new(
         routes: &Routes,
         storage: &StorageHandle,
-        keys: &ValidatorKeys,
+        keys: &SharedKeyring,
         snapshots: &watch::Receiver<Arc<ChainSnapshot>>,
     ) -> Self {
         Self {
@@ -120,7 +120,7 @@ impl Outputs {
             keys: keys.clone(),
             snapshots: snapshots.clone(),
             chunks: Arc::new(Semaphore::new(CHUNKS_MAX)),
-            surveys: Arc::new(Semaphore::new(SURVEYS_MAX)),
+            holder_queries: Arc::new(Semaphore::new(HOLDER_QUERIES_MAX)),
         }
     }
 
@@ -184,9 +184,9 @@ impl Outputs {
             let key = this.keys.session(&this.snapshot().state)?;
             let (channel, question) = OutputChannel::accept(&request.job, &key, &request.question)?;
             let (reply, delay) = match (this.answer(&request.job, &question)?, profile) {
-                (Reply::Chunk(chunk), Some(profile)) => {
+                (OutputAnswer::Chunk(chunk), Some(profile)) => {
                     let (chunk, delay) = profile.output_chunk(chunk);
-                    (Reply::Chunk(chunk), Some(delay))
+                    (OutputAnswer::Chunk(chunk), Some(delay))
                 }
                 (reply, _) => (reply, None),
             };
@@ -200,18 +200,20 @@ impl Outputs {
     }
 
     /// Answers from this node's disk; `None` if that fails. Blocks.
-    fn answer(&self, job: &JobId, question: &Question) -> Option<Reply> {
+    fn answer(&self, job: &JobId, question: &OutputQuestion) -> Option<OutputAnswer> {
         let reply = match question {
-            Question::Holders => {
-                self.record(job).and_then(|head| holders_of(&head).ok()).map(Reply::Holders)
+            OutputQuestion::Holders => {
+                self.record(job).and_then(|head| holders_of(&head).ok()).map(OutputAnswer::Holders)
             }
-            Question::Chunk { grant, .. } if self.is_undecided(&grant.job) => Some(Reply::NotFinal),
-            Question::Chunk { grant, index } => (self.read(grant, *index))
+            OutputQuestion::Chunk { grant, .. } if self.is_undecided(&grant.job) => {
+                Some(OutputAnswer::NotFinal)
+            }
+            OutputQuestion::Chunk { grant, index } => (self.read(grant, *index))
                 .inspect_err(|error| tracing::warn!(%job, %error, "output_not_read"))
                 .ok()?
-                .map(Reply::Chunk),
+                .map(OutputAnswer::Chunk),
         };
-        Some(reply.unwrap_or(Reply::NotHeld))
+        Some(reply.unwrap_or(OutputAnswer::NotHeld))
     }
 
     fn is_undecided(&self, job: &JobId) -> bool {
@@ -250,12 +252,17 @@ impl Outputs {
         let peer = peer.or_else(|| from.is_none().then(registered)?);
         let peer = peer.filter(|peer| Some(*peer) != from);
         drop(snapshot);
-        let peer = peer.or_else(|| self.routes.detour(validator, job, from))?;
+        let peer = peer.or_else(|| self.routes.fallback_hop(validator, job, from))?;
         self.routes.net.fetch_output(peer, request).await.ok()
     }
 
     /// Returns the reply of a validator, which may be this node's; `None` if none arrives.
-    async fn ask(&self, job: JobId, validator: ValidatorId, question: Question) -> Option<Reply> {
+    async fn ask(
+        &self,
+        job: JobId,
+        validator: ValidatorId,
+        question: OutputQuestion,
+    ) -> Option<OutputAnswer> {
         if self.is_own(&validator) {
             return self.blocking(move |this| this.answer(&job, &question)).await;
         }
@@ -271,14 +278,14 @@ impl Outputs {
         let signer = self.verify(&grant)?;
         let mut snapshots = self.snapshots.clone();
         let is_worth_waiting =
-            |head: &JobHead| head.phase == Phase::Running && head.client == signer;
+            |head: &JobHead| head.phase == JobPhase::Running && head.client == signer;
         let decided = snapshots
             .wait_for(|snapshot| !snapshot.state.jobs.get(&job).is_some_and(is_worth_waiting));
         drop(timeout(FINAL_WAIT, decided).await);
         let holders = match self.blocking(move |this| this.record(&job)).await {
             Some(head) if head.client != signer => return Err(OutputError::NotClient),
             Some(head) => holders_of(&head)?,
-            None => self.survey(job).await?,
+            None => self.ask_for_holders(job).await?,
         };
         if holders.client != signer {
             return Err(OutputError::NotClient);
@@ -288,33 +295,34 @@ impl Outputs {
 
     /// Asks all validators about a job of which this node has no record. An answer counts only with
     /// more than a third of the stake, or a validator could get the grant by claiming to be an attester.
-    async fn survey(&self, job: JobId) -> Result<Holders, OutputError> {
-        let _permit = self.surveys.acquire().await;
+    async fn ask_for_holders(&self, job: JobId) -> Result<OutputHolders, OutputError> {
+        let _permit = self.holder_queries.acquire().await;
         let snapshot = self.snapshot();
         let set = snapshot.next_validator_set();
-        let ask = |id, power| async move { (power, self.ask(job, id, Question::Holders).await) };
+        let ask =
+            |id, power| async move { (power, self.ask(job, id, OutputQuestion::Holders).await) };
         let mut replies: FuturesUnordered<_> =
             set.members().iter().map(|member| ask(member.id, member.power)).collect();
-        let mut votes = BTreeMap::<Holders, u64>::new();
+        let mut votes = BTreeMap::<OutputHolders, u64>::new();
         let mut unknown = 0;
         let third = set.total_power() / 3;
         let count = async {
             while let Some((power, reply)) = replies.next().await {
                 match reply {
-                    Some(Reply::Holders(holders)) => {
+                    Some(OutputAnswer::Holders(holders)) => {
                         let stake = votes.entry(holders.clone()).or_default();
                         *stake += power;
                         if *stake > third {
                             return Some(holders);
                         }
                     }
-                    Some(Reply::NotHeld) => unknown += power,
-                    Some(Reply::Chunk(_) | Reply::NotFinal) | None => {}
+                    Some(OutputAnswer::NotHeld) => unknown += power,
+                    Some(OutputAnswer::Chunk(_) | OutputAnswer::NotFinal) | None => {}
                 }
             }
             None
         };
-        let agreed = timeout(SURVEY_WAIT, count).await.ok().flatten();
+        let agreed = timeout(HOLDERS_WAIT, count).await.ok().flatten();
         agreed.ok_or(if unknown > third { OutputError::Missing } else { OutputError::Unreachable })
     }
 
@@ -322,11 +330,11 @@ impl Outputs {
     async fn download_from_any(
         &self,
         grant: OutputGrant,
-        holders: &Holders,
+        holders: &OutputHolders,
     ) -> Result<Vec<u8>, OutputError> {
         let mut attesters = holders.attesters.clone();
         attesters.sort_by_cached_key(|id| {
-            (!self.is_own(id), self.routes.towards(id, &grant.job).is_none())
+            (!self.is_own(id), self.routes.next_hop(id, &grant.job).is_none())
         });
         let count = chunks(holders.output_bytes.into());
         let count = u16::try_from(count).map_err(|_| OutputError::Missing)?;
@@ -351,12 +359,14 @@ impl Outputs {
         grant: OutputGrant,
         attester: ValidatorId,
         index: u16,
-    ) -> Option<Reply> {
+    ) -> Option<OutputAnswer> {
         let mut patience = std::pin::pin!(tokio::time::sleep(FINAL_WAIT));
         loop {
-            match self.ask(grant.job, attester, Question::Chunk { grant, index }).await? {
-                Reply::NotFinal if timeout(FINAL_POLL, &mut patience).await.is_ok() => return None,
-                Reply::NotFinal => {}
+            match self.ask(grant.job, attester, OutputQuestion::Chunk { grant, index }).await? {
+                OutputAnswer::NotFinal if timeout(FINAL_POLL, &mut patience).await.is_ok() => {
+                    return None;
+                }
+                OutputAnswer::NotFinal => {}
                 reply => return Some(reply),
             }
         }
@@ -366,7 +376,7 @@ impl Outputs {
         &self,
         grant: OutputGrant,
         attester: ValidatorId,
-        holders: &Holders,
+        holders: &OutputHolders,
         count: u16,
     ) -> Result<Vec<u8>, FetchFailure> {
         let root = holders.result_root;
@@ -381,10 +391,12 @@ impl Outputs {
         let mut blob = Vec::new();
         while let Some(reply) = replies.next().await {
             match reply.ok_or(FetchFailure::NoAnswer)? {
-                Reply::Chunk(chunk) if chunk.len() == (size - blob.len()).min(CHUNK_BYTES) => {
+                OutputAnswer::Chunk(chunk)
+                    if chunk.len() == (size - blob.len()).min(CHUNK_BYTES) =>
+                {
                     blob.extend_from_slice(&chunk);
                 }
-                Reply::NotHeld => return Err(FetchFailure::NotHeld),
+                OutputAnswer::NotHeld => return Err(FetchFailure::NotHeld),
                 _ => return Err(FetchFailure::Malformed),
             }
         }
@@ -395,14 +407,14 @@ impl Outputs {
     }
 }
 
-fn holders_of(head: &JobHead) -> Result<Holders, OutputError> {
+fn holders_of(head: &JobHead) -> Result<OutputHolders, OutputError> {
     if !head.phase.is_decided() {
         return Err(OutputError::NotFinal);
     }
     let answer = head.answer.filter(|answer| answer.output_bytes > 0);
     let Answer { result_root, output_bytes, .. } = answer.ok_or(OutputError::NoOutput)?;
     let attesters = head.attesters().map(|seat| seat.validator).collect();
-    Ok(Holders { client: head.client, result_root, output_bytes, attesters })
+    Ok(OutputHolders { client: head.client, result_root, output_bytes, attesters })
 }
 
 const fn chunks(bytes: u64) -> u64 {

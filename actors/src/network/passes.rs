@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use palisade_clock::wall;
 use palisade_ledger::State;
-use palisade_ledger::staking::{Exit, Validator};
-use palisade_net::{NetHandle, PASS_LIFETIME_MS, PassIssuers, PassKey, Passes, PeerId};
+use palisade_ledger::staking::{ExitReason, Validator};
+use palisade_net::{NetHandle, OwnPasses, PASS_LIFETIME_MS, PassIssuers, PassKey, PeerId};
 use palisade_protocol::digest::{ChainId, ValidatorId};
 use palisade_protocol::governance::{Action, ProposalState};
 use palisade_protocol::params::Access;
 use palisade_protocol::units::TimeMs;
 
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 const RENEW_AFTER: TimeMs = TimeMs(PASS_LIFETIME_MS / 2);
 /// How often the node looks for new keys, and at the age of its passes.
@@ -50,10 +50,10 @@ pub(crate) fn issuers(state: &State) -> Option<PassIssuers> {
 fn may_issue(state: &State, id: &ValidatorId, row: &Validator) -> bool {
     match row.exit {
         None => true,
-        Some(Exit::Gone | Exit::Removed) => {
+        Some(ExitReason::Gone | ExitReason::Removed) => {
             state.name_of(&row.operator).is_some() && state.unbonding_of(id).next().is_some()
         }
-        Some(Exit::Tombstoned(_)) => false,
+        Some(ExitReason::Tombstoned(_)) => false,
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct PassSigner {
     chain: ChainId,
     peer: PeerId,
     sentries: Vec<PeerId>,
-    keys: ValidatorKeys,
+    keys: SharedKeyring,
     read_invitations: Invitations,
     invitations: Vec<PassKey>,
     signed_with: Vec<PassKey>,
@@ -73,9 +73,9 @@ pub(crate) struct PassSigner {
 
 impl PassSigner {
     pub(crate) fn new(
-        keys: ValidatorKeys,
+        keys: SharedKeyring,
         read_invitations: Invitations,
-        config: &palisade_net::Config,
+        config: &palisade_net::NetConfig,
     ) -> Self {
         Self {
             chain: config.chain,
@@ -94,12 +94,12 @@ impl PassSigner {
         own.chain(self.invitations.iter().cloned()).collect()
     }
 
-    pub(crate) fn sign(&mut self, now: TimeMs) -> Passes {
+    pub(crate) fn sign(&mut self, now: TimeMs) -> OwnPasses {
         self.signed_with = self.pass_keys();
         self.signed_at = now;
         let passes_of =
             |peer| self.signed_with.iter().map(|key| key.sign(&self.chain, peer, now.0)).collect();
-        Passes {
+        OwnPasses {
             own: passes_of(self.peer),
             of_sentries: self.sentries.iter().map(|peer| (*peer, passes_of(*peer))).collect(),
         }
@@ -134,18 +134,19 @@ impl PassSigner {
 
 #[cfg(test)]
 mod tests {
-    use palisade_net::{Config, NodeKey, Role};
+    use palisade_net::{NetConfig, NodeKey, Role};
     use palisade_protocol::keys::SecretKey;
 
     use super::*;
-    use crate::validator_keys::NodeKeys;
+    use crate::validator_keys::NodeKeyring;
 
     #[test]
     fn passes_are_renewed_before_they_expire_and_for_each_new_key() {
         let key = |seed| SecretKey::from_bytes(&[seed; 32]).unwrap();
-        let keys = ValidatorKeys::new(NodeKeys { session: Some(key(1)), ..NodeKeys::default() });
+        let keys =
+            SharedKeyring::new(NodeKeyring { session: Some(key(1)), ..NodeKeyring::default() });
         let node_key = NodeKey::from_secret(&key(2)).unwrap();
-        let mut config = Config::new(ChainId::of_genesis(b""), node_key, Role::Validator);
+        let mut config = NetConfig::new(ChainId::of_genesis(b""), node_key, Role::Validator);
         let sentry = PeerId::random();
         config.sentries.insert(sentry);
         let mut signer = PassSigner::new(keys.clone(), Arc::new(Vec::new), &config);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::network::sender::NetworkSender;
 use crate::snapshot::ChainSnapshot;
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 
 /// Interval of renewal. A proof is valid for 24 hours.
 const RENEW_AFTER: TimeMs = TimeMs(12 * 3_600 * 1_000);
@@ -22,14 +22,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct ProofSigner {
-    keys: ValidatorKeys,
+    keys: SharedKeyring,
     role: Role,
     peer: PeerId,
     sentries: Vec<PeerId>,
 }
 
 impl ProofSigner {
-    pub(crate) fn new(keys: ValidatorKeys, config: &palisade_net::Config) -> Self {
+    pub(crate) fn new(keys: SharedKeyring, config: &palisade_net::NetConfig) -> Self {
         Self {
             keys,
             role: config.role,
@@ -56,7 +56,7 @@ impl ProofSigner {
     }
 
     /// Adds the proofs to the network configuration, unless it already has a proof for this node.
-    pub(crate) fn add_to(&self, config: &mut palisade_net::Config, snapshot: &ChainSnapshot) {
+    pub(crate) fn add_to(&self, config: &mut palisade_net::NetConfig, snapshot: &ChainSnapshot) {
         if config.proof.is_none()
             && let Some((own, sentries)) = self.sign(snapshot)
         {

@@ -21,14 +21,14 @@ pub(crate) struct Routes {
 
 /// The roles of a node's peers in its configuration, which [`palisade_net::start`] consumes.
 #[derive(Debug)]
-pub(crate) struct Topology {
+pub(crate) struct PeerRoles {
     sentries: HashSet<PeerId>,
     private_peers: HashSet<PeerId>,
     role: Role,
 }
 
-impl Topology {
-    pub(crate) fn of(config: &palisade_net::Config) -> Self {
+impl PeerRoles {
+    pub(crate) fn of(config: &palisade_net::NetConfig) -> Self {
         let sentries = config.sentries.clone();
         let private_peers = config.private_peers.clone();
         Self { sentries, private_peers, role: config.role }
@@ -53,7 +53,7 @@ fn choose(
 }
 
 impl Routes {
-    pub(crate) fn new(net: NetHandle, topology: Topology) -> Self {
+    pub(crate) fn new(net: NetHandle, topology: PeerRoles) -> Self {
         Self {
             net,
             is_in_mesh: matches!(topology.role, Role::Validator | Role::Sentry),
@@ -72,7 +72,7 @@ impl Routes {
     }
 
     /// The node of a validator, else one of its sentries, else one of this node's sentries.
-    pub(crate) fn towards(&self, validator: &ValidatorId, job: &JobId) -> Option<PeerId> {
+    pub(crate) fn next_hop(&self, validator: &ValidatorId, job: &JobId) -> Option<PeerId> {
         let view = self.net.view();
         let turn = (job, validator);
         choose(&view.peers, turn, |row| row.belongs_to(validator) && row.role == Role::Validator)
@@ -80,14 +80,14 @@ impl Routes {
             .or_else(|| choose(&view.peers, turn, |row| self.is_own_sentry(&row.peer)))
     }
 
-    /// As [`Self::towards`]. If there is no such peer, dials the validator for the next time.
+    /// As [`Self::next_hop`]. If there is no such peer, dials the validator for the next time.
     pub(crate) fn reach(
         &self,
         state: &State,
         validator: &ValidatorId,
         job: &JobId,
     ) -> Option<PeerId> {
-        let peer = self.towards(validator, job);
+        let peer = self.next_hop(validator, job);
         if peer.is_none()
             && let Some(node) = state.validators.get(validator)
             && let Ok(node) = node.peer_id.parse()
@@ -126,7 +126,7 @@ impl Routes {
 
     /// For a node outside the validators' mesh: a peer that is closer to it, other than `except`.
     /// It may be anybody, so it must get nothing private that is not encrypted.
-    pub(crate) fn detour(
+    pub(crate) fn fallback_hop(
         &self,
         validator: &ValidatorId,
         job: &JobId,

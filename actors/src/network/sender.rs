@@ -2,7 +2,7 @@
 
 use palisade_net::{CommandError, NetHandle};
 
-use crate::byzantine::Outgoing;
+use crate::byzantine::OutgoingConsensus;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
 #[derive(Clone, Debug)]
@@ -34,11 +34,13 @@ impl NetworkSender {
         }
     }
 
-    pub(crate) fn broadcast(&self, message: &Outgoing) {
+    pub(crate) fn broadcast(&self, message: &OutgoingConsensus) {
         self.send(|net| match message {
-            Outgoing::Vote(vote) => net.broadcast_vote(vote),
-            Outgoing::Proposal { proposal, block } => net.broadcast_proposal(proposal, block),
-            Outgoing::Certificate(certificate) => net.broadcast_certificate(certificate),
+            OutgoingConsensus::Vote(vote) => net.broadcast_vote(vote),
+            OutgoingConsensus::Proposal { proposal, block } => {
+                net.broadcast_proposal(proposal, block)
+            }
+            OutgoingConsensus::Certificate(certificate) => net.broadcast_certificate(certificate),
         });
     }
 }

@@ -3,17 +3,19 @@
 
 use std::sync::{Arc, OnceLock};
 
-use palisade_net::{BlobAccess, BlobRequest, Chunk, DecidedBlock, NodeInterface, PeerStore, Tip};
+use palisade_net::{
+    BlobAccess, BlobChunk, BlobRequest, EncodedDecision, NodeInterface, PeerStore, PeerTip,
+};
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::{Height, Round};
 use palisade_storage::blobs::{BlobClass, FileChunk};
 use palisade_storage::handle::StorageHandle;
 
-use crate::blob_fetch::{Inputs, access};
+use crate::blob_fetch::{SharedInputs, access};
 use crate::byzantine::{ByzantineProfile, ByzantineSwitch};
-use crate::network::admission::{AdmissionPolicy, ChainViews};
-use crate::network::genesis_file::GenesisFile;
+use crate::network::admission::{ChainAdmission, ChainViews};
+use crate::network::genesis_file::ServedGenesis;
 use crate::network::manifests::Manifests;
 use crate::network::snapshot_offer;
 
@@ -26,9 +28,9 @@ pub(crate) struct ServedData {
     /// The current consensus messages and in-memory chain state, not the state-sync snapshots in `storage`.
     views: ChainViews,
     storage: StorageHandle,
-    inputs: Inputs,
+    inputs: SharedInputs,
     pub(crate) manifests: Arc<Manifests>,
-    genesis: GenesisFile,
+    genesis: ServedGenesis,
     /// Fault injection that makes this node misbehave. Set after the network has started, because
     /// it uses the network.
     pub(crate) byzantine: OnceLock<ByzantineSwitch>,
@@ -38,8 +40,8 @@ impl ServedData {
     pub(crate) fn new(
         views: &ChainViews,
         storage: &StorageHandle,
-        inputs: &Inputs,
-        genesis: GenesisFile,
+        inputs: &SharedInputs,
+        genesis: ServedGenesis,
     ) -> Arc<Self> {
         Arc::new(Self {
             views: views.clone(),
@@ -56,7 +58,7 @@ impl ServedData {
         peer_store: Arc<dyn PeerStore>,
     ) -> NodeInterface {
         NodeInterface {
-            admission: Arc::new(AdmissionPolicy(self.views.clone())),
+            admission: Arc::new(ChainAdmission(self.views.clone())),
             peer_store,
             blobs: self.clone(),
             chain: self.clone(),
@@ -70,11 +72,11 @@ impl ServedData {
     }
 }
 
-impl palisade_net::Chain for ServedData {
-    fn tip(&self) -> Tip {
+impl palisade_net::ChainAccess for ServedData {
+    fn tip(&self) -> PeerTip {
         let oldest = self.storage.blocks().first();
         let snapshot = self.views.snapshots.borrow();
-        Tip { height: snapshot.height, block: snapshot.block, oldest }
+        PeerTip { height: snapshot.height, block: snapshot.block, oldest }
     }
 
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>> {
@@ -92,7 +94,7 @@ impl palisade_net::Chain for ServedData {
         held.or_else(|| self.byzantine()?.own_block(block))
     }
 
-    fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock> {
+    fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<EncodedDecision> {
         let mut blocks = Vec::new();
         let mut bytes: usize = 0;
         let mut height = from;
@@ -102,7 +104,7 @@ impl palisade_net::Chain for ServedData {
             };
             bytes =
                 bytes.saturating_add(stored.block.len()).saturating_add(stored.certificate.len());
-            blocks.push(DecidedBlock { block: stored.block, certificate: stored.certificate });
+            blocks.push(EncodedDecision { block: stored.block, certificate: stored.certificate });
             height = height.next();
         }
         match self.byzantine() {
@@ -117,14 +119,14 @@ impl palisade_net::Chain for ServedData {
 }
 
 impl palisade_net::Blobs for ServedData {
-    fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk> {
+    fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<BlobChunk> {
         if let Some(chunk) = self.genesis.chunk(request) {
             return Some(chunk);
         }
         // Chunks of state-sync snapshots are public and always sent whole, so only offset 0 is valid.
         if let Some(bytes) = self.storage.snapshots().chunk(&request.key) {
             let size = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-            return (request.offset == 0).then_some(Chunk { size, bytes });
+            return (request.offset == 0).then_some(BlobChunk { size, bytes });
         }
         let is_allowed = match access {
             BlobAccess::Peer(validators) => self.may_read(request, &validators),
@@ -149,11 +151,11 @@ impl palisade_net::Blobs for ServedData {
             let stored = self.storage.blobs().manifest(BlobClass::Model, request.key).ok();
             let bytes =
                 stored.or_else(|| self.manifests.get_for_peer(&snapshot.state, request.key))?;
-            return Some(Chunk { size: bytes.len() as u64, bytes });
+            return Some(BlobChunk { size: bytes.len() as u64, bytes });
         }
         let FileChunk { size, bytes } =
             self.storage.blobs().model_chunk(request.key, request.offset).ok()?;
-        Some(Chunk { size, bytes })
+        Some(BlobChunk { size, bytes })
     }
 
     fn may_read(&self, request: BlobRequest, validators: &[ValidatorId]) -> bool {

@@ -1,5 +1,5 @@
 //! Fetches the tiles of the history that this node lacks, because it has joined by a snapshot or a file
-//! is damaged. [`History`] names them, each after the one above it, and checks them.
+//! is damaged. [`HistoryStore`] names them, each after the one above it, and checks them.
 //!
 //! Nothing waits for this task, so it is slow on purpose: one request at a time, and at most a MiB
 //! per second.
@@ -12,7 +12,7 @@ use palisade_net::{NetHandle, Offence, PeerId, Role, SnapshotEvent};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::snapshot::{REQUEST_TILES_MAX, SnapshotRequest, SnapshotResponse};
 use palisade_protocol::tiles::Tile;
-use palisade_storage::history::{History, HistoryError};
+use palisade_storage::history::{HistoryError, HistoryStore};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -24,14 +24,14 @@ const PROMPT_MAX: Duration = Duration::from_secs(3);
 const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(20);
 
 pub(crate) struct TileFetch {
-    pub(crate) history: History,
+    pub(crate) history: HistoryStore,
     pub(crate) net: NetHandle,
     pub(crate) responses: mpsc::Receiver<SnapshotEvent>,
     pub(crate) missing: IntGauge,
 }
 
 /// What a peer has made of a request.
-enum Supplied {
+enum TileOutcome {
     All,
     NotAll,
     Invalid(String),
@@ -81,11 +81,11 @@ impl TileFetch {
         let history = self.history.clone();
         let is_prompt = sent_at.elapsed() <= PROMPT_MAX;
         match spawn_blocking(move || store(&history, &wanted, &response)).await.ok()? {
-            Supplied::All if is_prompt => peers.push_front(peer),
-            Supplied::All | Supplied::NotAll => {}
-            Supplied::Invalid(detail) => {
+            TileOutcome::All if is_prompt => peers.push_front(peer),
+            TileOutcome::All | TileOutcome::NotAll => {}
+            TileOutcome::Invalid(detail) => {
                 tracing::warn!(%peer, detail, "false_tile");
-                let violation = Offence::InvalidChunk.because(format_args!("tile: {detail}"));
+                let violation = Offence::InvalidChunk.with_detail(format_args!("tile: {detail}"));
                 self.net.report_offence(peer, violation).ok()?;
             }
         }
@@ -102,23 +102,27 @@ impl TileFetch {
     }
 }
 
-fn store(history: &History, wanted: &[Tile], response: &[u8]) -> Supplied {
+fn store(history: &HistoryStore, wanted: &[Tile], response: &[u8]) -> TileOutcome {
     let tiles = match decode_canonical(response) {
         Ok(SnapshotResponse::Tiles(tiles)) if tiles.len() == wanted.len() => tiles,
-        Ok(SnapshotResponse::Unavailable) => return Supplied::NotAll,
-        _ => return Supplied::Invalid("the response does not list the requested tiles".to_owned()),
+        Ok(SnapshotResponse::Unavailable) => return TileOutcome::NotAll,
+        _ => {
+            return TileOutcome::Invalid(
+                "the response does not list the requested tiles".to_owned(),
+            );
+        }
     };
-    let mut supplied = Supplied::All;
+    let mut supplied = TileOutcome::All;
     for (tile, bytes) in wanted.iter().zip(tiles) {
         match bytes.map(|bytes| history.insert(*tile, &bytes)) {
             Some(Ok(())) => continue,
             Some(Err(error @ HistoryError::Mismatch(_))) => {
-                return Supplied::Invalid(error.to_string());
+                return TileOutcome::Invalid(error.to_string());
             }
             Some(Err(error)) => tracing::warn!(%error, "tile_not_stored"),
             None => {}
         }
-        supplied = Supplied::NotAll;
+        supplied = TileOutcome::NotAll;
     }
     supplied
 }

@@ -16,7 +16,7 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::KeyError;
 use palisade_protocol::params::Access;
 use palisade_storage::handle::{Storage, StorageHandle};
-use palisade_storage::open::Recovered;
+use palisade_storage::open::RecoveredData;
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -25,36 +25,36 @@ use super::domain_actors;
 use super::handle::NodeHandle;
 use super::mailboxes::{self, Mailboxes};
 use super::metrics::Metrics;
-use super::parts::{Node, Startup};
+use super::parts::{NodeContext, Startup};
 use super::threads::{self, ActorSystem};
 use crate::agreement::actor::ConsensusActor;
-use crate::agreement::boot::{self, JoinSettings, Restored};
+use crate::agreement::boot::{self, JoinSettings, RestoredChain};
 use crate::anchors::{AnchorStatus, Anchoring};
 use crate::audit::AuditTrail;
-use crate::blob_fetch::Inputs;
+use crate::blob_fetch::SharedInputs;
 use crate::blob_fetch::actor::BlobFetchActor;
 use crate::blob_fetch::saved_inputs::InputSaver;
 use crate::byzantine::{ByzantineSwitch, Profiles};
 use crate::evidence::actor::EvidenceActor;
 use crate::execution::BackendChoice;
 use crate::feed::EventFeed;
-use crate::jobs::host::Host;
+use crate::jobs::host::HostAvailability;
 use crate::mailbox::inbound_queue;
 use crate::mempool::actor::MempoolActor;
 use crate::network::ban_audit::LoggedBans;
-use crate::network::genesis_file::GenesisFile;
+use crate::network::genesis_file::ServedGenesis;
 use crate::network::outputs::Outputs;
 use crate::network::passes::{self, Invitations, PassSigner};
 use crate::network::peer_proof::ProofSigner;
-use crate::network::routes::{Routes, Topology};
+use crate::network::routes::{PeerRoles, Routes};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
 use crate::network::tile_fetch::TileFetch;
 use crate::seen_votes::SeenVotes;
-use crate::staking::workflow::ValidatorStatus;
+use crate::staking::workflow::OwnValidatorStatus;
 use crate::supervisor::{Fatal, Supervisor};
 use crate::unlimited_sender::UnlimitedSender;
-use crate::validator_keys::{NodeKeys, ValidatorKeys};
+use crate::validator_keys::{NodeKeyring, SharedKeyring};
 use crate::verified_txs::VerifiedTxs;
 
 /// Arguments of [`start`], provided by the binary.
@@ -62,13 +62,13 @@ pub struct NodeParts {
     pub genesis: Genesis,
     /// The file of that genesis, which newcomers download.
     pub genesis_file: PathBuf,
-    pub keys: NodeKeys,
+    pub keys: NodeKeyring,
     pub invitations: Invitations,
     /// The open storage. Its observer must be a [`crate::observer::StorageObserver`] with the same
     /// supervisor.
     pub storage: Storage,
     /// Data that was read when storage was opened.
-    pub recovered: Recovered,
+    pub recovered: RecoveredData,
     /// Number of blocks between two snapshots of the state.
     pub snapshot_interval: u64,
     /// Whether a validator on a local chain runs the doppelganger check, as it does on all others.
@@ -76,7 +76,7 @@ pub struct NodeParts {
     /// A checkpoint that the operator trusts. If neither the stored state nor the stored blocks
     /// reach it, the node fetches a snapshot from peers before it starts.
     pub checkpoint: Option<Checkpoint>,
-    pub net: palisade_net::Config,
+    pub net: palisade_net::NetConfig,
     /// Persistent bans and addresses of peers.
     pub peer_store: Arc<dyn PeerStore>,
     pub backend: BackendChoice,
@@ -99,7 +99,7 @@ pub enum StartError {
     #[error("{}: {}", .0.reason.name(), .0.detail)]
     Fatal(Fatal),
     #[error(transparent)]
-    Net(#[from] palisade_net::StartError),
+    Net(#[from] palisade_net::NetStartError),
     /// A metric is registered twice.
     #[error("metrics: {0}")]
     Metrics(#[from] palisade_metrics::Error),
@@ -122,7 +122,7 @@ impl From<Fatal> for StartError {
 /// [`StartError`], if any part of the node cannot start.
 pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let storage = parts.storage.handle();
-    let keys = ValidatorKeys::new(std::mem::take(&mut parts.keys));
+    let keys = SharedKeyring::new(std::mem::take(&mut parts.keys));
     let mut pass_signer = (parts.genesis.params.access == Access::Members)
         .then(|| PassSigner::new(keys.clone(), parts.invitations.clone(), &parts.net));
     let (restored, restore_time) = restore(&mut parts, &storage, pass_signer.as_ref())?;
@@ -135,9 +135,12 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     let supervisor = parts.supervisor;
     let metrics = Metrics::new(registry)?;
     let (actors, mailboxes) = mailboxes::create(registry, &supervisor)?;
-    let (status_sender, validator_status) =
-        watch::channel(ValidatorStatus::of(&snapshot.state, keys.validator(&snapshot.state), None));
-    let inputs = Inputs::default();
+    let (status_sender, validator_status) = watch::channel(OwnValidatorStatus::of(
+        &snapshot.state,
+        keys.validator(&snapshot.state),
+        None,
+    ));
+    let inputs = SharedInputs::default();
 
     let proofs = ProofSigner::new(keys.clone(), &parts.net);
     // With the proofs in the first handshake, peers recognise a restarted validator at once.
@@ -146,12 +149,12 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     if let Some(signer) = &mut pass_signer {
         parts.net.passes = signer.sign(palisade_clock::wall());
     }
-    let genesis = GenesisFile { chain: parts.genesis.chain_id, path: parts.genesis_file };
+    let genesis = ServedGenesis { chain: parts.genesis.chain_id, path: parts.genesis_file };
     let served = ServedData::new(&views, &storage, &inputs, genesis);
     let logged_bans = LoggedBans::load(parts.peer_store.as_ref())?;
     let interface = served.node_interface(parts.peer_store);
     let uplink_bytes_per_second = parts.net.uplink_bytes_per_second;
-    let topology = Topology::of(&parts.net);
+    let topology = PeerRoles::of(&parts.net);
     let (net, queues) = palisade_net::start(parts.net, interface, metrics.net.clone())?;
     let routes = Routes::new(net.clone(), topology);
     let network = NetworkSender::new(net.clone(), supervisor.clone());
@@ -170,7 +173,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         muted: views.muted,
     };
     let (anchor_sender, anchors) = watch::channel(AnchorStatus::default());
-    let node = Node {
+    let node = NodeContext {
         anchors,
         audit: AuditTrail::new(storage.clone(), supervisor.clone(), registry)?,
         feed: EventFeed::new(restored.recent_events, snapshot.height),
@@ -181,7 +184,7 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
         snapshots: views.snapshots,
         window: views.window,
         seen_votes: SeenVotes::new(),
-        host: Host::new(parts.backend.connect(&actors.execution, &storage)),
+        host: HostAvailability::new(parts.backend.connect(&actors.execution, &storage)),
         engine: parts.backend.engine(),
         backend: parts.backend,
         byzantine: byzantine.clone(),
@@ -216,7 +219,11 @@ pub fn start(mut parts: NodeParts) -> Result<NodeHandle, StartError> {
     Ok(NodeHandle::new(node, saver, parts.storage, system))
 }
 
-fn anchoring(node: &Node, startup: &Startup, status: watch::Sender<AnchorStatus>) -> Anchoring {
+fn anchoring(
+    node: &NodeContext,
+    startup: &Startup,
+    status: watch::Sender<AnchorStatus>,
+) -> Anchoring {
     Anchoring {
         chain: node.chain,
         dir: startup.recovered.audit_dir.clone(),
@@ -234,7 +241,7 @@ fn restore(
     parts: &mut NodeParts,
     storage: &StorageHandle,
     pass_signer: Option<&PassSigner>,
-) -> Result<(Restored, Duration), Fatal> {
+) -> Result<(RestoredChain, Duration), Fatal> {
     let began = palisade_clock::now();
     let join = JoinSettings {
         checkpoint: parts.checkpoint,
@@ -248,12 +255,12 @@ fn restore(
 }
 
 fn start_actors(
-    node: &Node,
+    node: &NodeContext,
     startup: &Startup,
     consensus: ConsensusStart,
     mailboxes: Mailboxes,
     queues: EventQueues,
-    status_sender: watch::Sender<ValidatorStatus>,
+    status_sender: watch::Sender<OwnValidatorStatus>,
 ) -> Result<ActorSystem, StartError> {
     node.audit.record("node", "start", node.chain.to_string(), node.chain.0);
     let staking = domain_actors::staking(node, startup, status_sender);

@@ -4,24 +4,24 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_consensus::{AdmissionWindow, Boot, Effect, Halt, Machine, Timing};
+use palisade_consensus::{AdmissionWindow, BootState, Effect, Halt, Machine, Timing};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use tokio::sync::watch;
 
 use super::build::NodeParts;
-use super::parts::{Node, Startup};
+use super::parts::{NodeContext, Startup};
 use super::short_downtime::was_down_briefly;
 use crate::agreement::actor::{ConsensusActor, ConsensusParts};
 use crate::agreement::block_executor::BlockExecutor;
 use crate::agreement::boot;
-use crate::agreement::journal::Journal;
-use crate::agreement::publish::Publisher;
+use crate::agreement::journal::JournalClient;
+use crate::agreement::publish::CommitPublisher;
 use crate::agreement::refetch::{MissingBlocks, Refetch};
 use crate::agreement::snapshot_schedule::SnapshotSchedule;
 use crate::blob_fetch::actor::BlobFetchActor;
 use crate::blob_fetch::effects::BlobFetchEffects;
-use crate::blob_fetch::exchange::Exchange;
+use crate::blob_fetch::exchange::InputExchange;
 use crate::mempool::actor::MempoolActor;
 use crate::network::admission::ChainViews;
 use crate::snapshot::ChainSnapshot;
@@ -46,7 +46,7 @@ pub(super) fn boot(
     missing: MissingBlocks,
     restore_time: Duration,
 ) -> Result<(ConsensusStart, ChainViews), Fatal> {
-    let boot = Boot {
+    let boot = BootState {
         chain: parts.genesis.chain_id,
         committed: snapshot.height,
         rosters: boot::rosters(&snapshot.state),
@@ -92,11 +92,12 @@ pub(super) fn boot(
     Ok((start, ChainViews { window, snapshots, muted: watch::Sender::default() }))
 }
 
-pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
+pub(super) fn blob_fetch(node: &NodeContext, startup: &Startup) -> BlobFetchActor {
     let inputs = node.inputs.clone();
     let routes = node.routes.clone();
     let verified = startup.verified.clone();
-    let exchange = Exchange::new(inputs.clone(), routes.clone(), node.network.clone(), verified);
+    let exchange =
+        InputExchange::new(inputs.clone(), routes.clone(), node.network.clone(), verified);
     let effects = BlobFetchEffects {
         routes,
         audit: node.audit.clone(),
@@ -115,7 +116,7 @@ pub(super) fn blob_fetch(node: &Node, startup: &Startup) -> BlobFetchActor {
     BlobFetchActor::new(effects, exchange, inputs, node.snapshots.clone(), node.keys.clone())
 }
 
-pub(super) fn mempool(node: &Node, startup: &Startup) -> MempoolActor {
+pub(super) fn mempool(node: &NodeContext, startup: &Startup) -> MempoolActor {
     MempoolActor::new(
         startup.snapshot.clone(),
         startup.verified.clone(),
@@ -126,15 +127,19 @@ pub(super) fn mempool(node: &Node, startup: &Startup) -> MempoolActor {
     )
 }
 
-pub(super) fn consensus(node: &Node, startup: &Startup, start: ConsensusStart) -> ConsensusActor {
+pub(super) fn consensus(
+    node: &NodeContext,
+    startup: &Startup,
+    start: ConsensusStart,
+) -> ConsensusActor {
     let actors = &node.actors;
     let parts = ConsensusParts {
         chain: node.chain,
         keys: node.keys.clone(),
-        journal: Journal { storage: node.storage.clone(), own: actors.consensus.clone() },
+        journal: JournalClient { storage: node.storage.clone(), own: actors.consensus.clone() },
         mempool: actors.mempool.clone(),
         network: node.network.clone(),
-        publisher: Publisher {
+        publisher: CommitPublisher {
             snapshots: start.snapshot_sender,
             feed: node.feed.clone(),
             staking: actors.staking.clone(),

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::digest::{ChainId, Digest, JobId};
 use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
-use palisade_storage::input_files::Submission;
+use palisade_storage::input_files::InputSubmission;
 use thiserror::Error;
 
 use super::handle::{NodeHandle, SubmitError};
-use crate::blob_fetch::InputError;
-use crate::blob_fetch::exchange::Outgoing;
+use crate::blob_fetch::SmallInputError;
+use crate::blob_fetch::exchange::InputMessagesByPeer;
 use crate::blob_fetch::held_inputs::InputSource;
 use crate::blob_fetch::inputs::SmallInput;
 use crate::blob_fetch::job_files::NamedInput;
@@ -26,7 +26,7 @@ pub enum SubmitJobError {
     #[error("the transaction does not submit a job")]
     NotAJob,
     #[error(transparent)]
-    Input(#[from] InputError),
+    Input(#[from] SmallInputError),
     #[error("the node holds too many inputs of unfinished jobs")]
     NoCapacity,
     #[error(transparent)]
@@ -71,7 +71,7 @@ impl NodeHandle {
         let valid_until = tx.valid_until;
         let bytes = signed.to_bytes();
         let submission =
-            Submission { client, nonce: tx.nonce, spec: submit.spec.clone(), valid_until };
+            InputSubmission { client, nonce: tx.nonce, spec: submit.spec.clone(), valid_until };
         let mut result = self.submit(signed).await?;
         if self.snapshot().state.requests.get(&job).is_some_and(|request| request.tx == id)
             && matches!(result, AdmissionResult::Refused { .. })
@@ -94,14 +94,14 @@ impl NodeHandle {
         let node = &self.node;
         let snapshot = self.snapshot();
         let state = &snapshot.state;
-        let seats = match state.jobs.get(&job).filter(|head| head.phase != Phase::Queued) {
+        let seats = match state.jobs.get(&job).filter(|head| head.phase != JobPhase::Queued) {
             Some(head) => {
                 head.seats.iter().filter(|seat| seat.is_open()).map(|seat| seat.validator).collect()
             }
             None => state.likely_seats(&job, model),
         };
         let own = node.keys.serving_validator(state);
-        let mut outgoing = Outgoing::default();
+        let mut outgoing = InputMessagesByPeer::default();
         for validator in seats.into_iter().filter(|validator| Some(*validator) != own) {
             let direct = node.routes.reach(state, &validator, &job);
             if let Some(peer) = direct.or_else(|| node.routes.relay(state, &validator, &job)) {

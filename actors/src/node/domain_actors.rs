@@ -10,14 +10,14 @@ use palisade_protocol::units::Height;
 use palisade_storage::state::ActorId;
 use tokio::sync::watch;
 
-use super::parts::{Node, Startup};
+use super::parts::{NodeContext, Startup};
 use crate::audit::actor_id;
 use crate::catalogue::DomainEvents;
 use crate::escrow::workflow::Escrow;
 use crate::escrow::{EscrowActor, EscrowEffects};
 use crate::evidence::actor::EvidenceActor;
 use crate::evidence::effects::EvidenceEffects;
-use crate::evidence::workflow::Evidence;
+use crate::evidence::workflow::EvidenceWorkflow;
 use crate::execution::actor::ExecutionActor;
 use crate::execution::stored_files::StoredFiles;
 use crate::feed::{EventFeed, HeightEvents};
@@ -25,10 +25,10 @@ use crate::jobs::actor::JobsActor;
 use crate::jobs::effects::JobsEffects;
 use crate::jobs::fetches::FetchRequests;
 use crate::jobs::timing::SeatClocks;
-use crate::jobs::workflow::Jobs;
+use crate::jobs::workflow::JobsWorkflow;
 use crate::staking::actor::StakingActor;
 use crate::staking::effects::StakingEffects;
-use crate::staking::workflow::{Staking, ValidatorStatus};
+use crate::staking::workflow::{OwnValidatorStatus, Staking};
 
 impl Startup {
     /// Returns the last height that an actor processed before the restart.
@@ -51,9 +51,9 @@ impl Startup {
 }
 
 pub(super) fn staking(
-    node: &Node,
+    node: &NodeContext,
     startup: &Startup,
-    status_sender: watch::Sender<ValidatorStatus>,
+    status_sender: watch::Sender<OwnValidatorStatus>,
 ) -> StakingActor {
     StakingActor {
         workflow: Staking::new(startup.processed(actor_id::STAKING)),
@@ -72,16 +72,16 @@ pub(super) fn staking(
     }
 }
 
-pub(super) fn escrow(node: &Node, startup: &Startup) -> EscrowActor {
+pub(super) fn escrow(node: &NodeContext, startup: &Startup) -> EscrowActor {
     EscrowActor {
         workflow: Escrow::new(startup.snapshot.height),
         effects: EscrowEffects { keys: node.keys.clone(), metrics: startup.metrics.escrow.clone() },
     }
 }
 
-pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
+pub(super) fn jobs(node: &NodeContext, startup: &Startup) -> JobsActor {
     JobsActor {
-        workflow: Jobs::new(),
+        workflow: JobsWorkflow::new(),
         effects: JobsEffects {
             submitter: node.submitter(),
             fetches: FetchRequests::new(node.actors.blob_fetch.clone()),
@@ -99,7 +99,7 @@ pub(super) fn jobs(node: &Node, startup: &Startup) -> JobsActor {
     }
 }
 
-pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionActor> {
+pub(super) fn execution(node: &NodeContext, startup: &Startup) -> io::Result<ExecutionActor> {
     let outbox = node.actors.execution.clone();
     let executor = Executor::start(
         &node.engine,
@@ -111,11 +111,11 @@ pub(super) fn execution(node: &Node, startup: &Startup) -> io::Result<ExecutionA
     Ok(ExecutionActor { executor, jobs: node.actors.jobs.clone(), audit: node.audit.clone() })
 }
 
-pub(super) fn evidence(node: &Node, startup: &Startup) -> EvidenceActor {
+pub(super) fn evidence(node: &NodeContext, startup: &Startup) -> EvidenceActor {
     let processed = startup.processed(actor_id::EVIDENCE);
     let pairs = startup.recovered.open_evidence.iter();
     EvidenceActor {
-        workflow: Evidence::new(node.keys.validator(&startup.snapshot.state), processed),
+        workflow: EvidenceWorkflow::new(node.keys.validator(&startup.snapshot.state), processed),
         effects: EvidenceEffects {
             submitter: node.submitter(),
             network: node.network.clone(),

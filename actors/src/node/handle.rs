@@ -20,7 +20,7 @@ use palisade_storage::handle::{Storage, StorageHandle};
 use thiserror::Error;
 use tokio::sync::watch;
 
-use super::parts::Node;
+use super::parts::NodeContext;
 use super::threads::ActorSystem;
 use crate::audit::AuditTrail;
 use crate::blob_fetch::saved_inputs::InputSaver;
@@ -34,7 +34,7 @@ use crate::mempool::AdmissionResult;
 use crate::network::passes;
 use crate::seen_votes::SeenVotes;
 use crate::snapshot::ChainSnapshot;
-use crate::staking::workflow::ValidatorStatus;
+use crate::staking::workflow::OwnValidatorStatus;
 use crate::supervisor::Fatal;
 
 /// How long the shutdown of a draining node waits for its seats, and how often it looks.
@@ -44,7 +44,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// A running node. Clones share it.
 #[derive(Clone)]
 pub struct NodeHandle {
-    pub(super) node: Arc<Node>,
+    pub(super) node: Arc<NodeContext>,
     /// `None` after the shutdown.
     running: Arc<Mutex<Option<(InputSaver, Storage, ActorSystem)>>>,
 }
@@ -79,7 +79,7 @@ impl SubmitError {
 
 impl NodeHandle {
     pub(super) fn new(
-        node: Node,
+        node: NodeContext,
         saver: InputSaver,
         storage: Storage,
         system: ActorSystem,
@@ -169,7 +169,7 @@ impl NodeHandle {
 
     /// Returns the status of the node's own validator.
     #[must_use]
-    pub fn validator_status(&self) -> ValidatorStatus {
+    pub fn validator_status(&self) -> OwnValidatorStatus {
         self.node.validator_status.borrow().clone()
     }
 

@@ -7,19 +7,19 @@ use palisade_executor::{Engine, NodeLink};
 use palisade_net::NetHandle;
 use palisade_protocol::digest::ChainId;
 use palisade_storage::handle::StorageHandle;
-use palisade_storage::open::Recovered;
+use palisade_storage::open::RecoveredData;
 use tokio::sync::watch;
 
 use super::mailboxes::ActorHandles;
 use super::metrics::Metrics;
 use crate::anchors::AnchorStatus;
 use crate::audit::AuditTrail;
-use crate::blob_fetch::Inputs;
+use crate::blob_fetch::SharedInputs;
 use crate::byzantine::ByzantineSwitch;
 use crate::execution::BackendChoice;
 use crate::execution::pool_link::PoolLink;
 use crate::feed::EventFeed;
-use crate::jobs::host::Host;
+use crate::jobs::host::HostAvailability;
 use crate::mempool::MutedAccounts;
 use crate::network::manifests::Manifests;
 use crate::network::outputs::Outputs;
@@ -27,21 +27,21 @@ use crate::network::routes::Routes;
 use crate::network::sender::NetworkSender;
 use crate::seen_votes::SeenVotes;
 use crate::snapshot::ChainSnapshot;
-use crate::staking::workflow::ValidatorStatus;
+use crate::staking::workflow::OwnValidatorStatus;
 use crate::submitter::Submitter;
 use crate::supervisor::Supervisor;
 use crate::timers::{TimerKey, Timers};
-use crate::validator_keys::ValidatorKeys;
+use crate::validator_keys::SharedKeyring;
 use crate::verified_txs::VerifiedTxs;
 
 /// Data that the actors share with each other and with the node's handle.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct NodeContext {
     pub(super) chain: ChainId,
-    pub(super) keys: ValidatorKeys,
+    pub(super) keys: SharedKeyring,
     pub(super) actors: ActorHandles,
     pub(super) snapshots: watch::Receiver<Arc<ChainSnapshot>>,
-    pub(super) validator_status: watch::Receiver<ValidatorStatus>,
+    pub(super) validator_status: watch::Receiver<OwnValidatorStatus>,
     pub(super) window: watch::Receiver<Arc<AdmissionWindow>>,
     pub(super) seen_votes: SeenVotes,
     pub(super) feed: EventFeed,
@@ -49,20 +49,20 @@ pub(super) struct Node {
     pub(super) net: NetHandle,
     /// Sends commands through `net`, and halts the node if the queue of urgent ones is full.
     pub(super) network: NetworkSender,
-    pub(super) inputs: Inputs,
+    pub(super) inputs: SharedInputs,
     pub(super) outputs: Outputs,
     pub(super) manifests: Arc<Manifests>,
     pub(super) routes: Routes,
     pub(super) backend: BackendChoice,
     pub(super) engine: Arc<dyn Engine>,
-    pub(super) host: Host,
+    pub(super) host: HostAvailability,
     pub(super) audit: AuditTrail,
     pub(super) anchors: watch::Receiver<AnchorStatus>,
     pub(super) byzantine: ByzantineSwitch,
     pub(super) supervisor: Supervisor,
 }
 
-impl Node {
+impl NodeContext {
     pub(super) fn link(&self) -> Arc<dyn NodeLink> {
         Arc::new(PoolLink {
             jobs: self.actors.jobs.clone(),
@@ -88,7 +88,7 @@ impl Node {
 /// Data that is needed only to create the actors.
 pub(super) struct Startup {
     pub(super) snapshot: Arc<ChainSnapshot>,
-    pub(super) recovered: Recovered,
+    pub(super) recovered: RecoveredData,
     pub(super) metrics: Metrics,
     pub(super) timers: Timers<TimerKey>,
     pub(super) uplink_bytes_per_second: u32,

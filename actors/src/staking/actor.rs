@@ -5,17 +5,17 @@
 //! that validator, and submits an `Activate` transaction when its stake can be activated.
 
 use crate::catalogue::{DomainEvents, StakingMessage};
-use crate::jobs::host::Host;
+use crate::jobs::host::HostAvailability;
 use crate::mailbox::Receive;
 use crate::snapshot::ChainSnapshot;
 use crate::staking::effects::StakingEffects;
-use crate::staking::workflow::{Committed, Staking, ValidatorStatus};
+use crate::staking::workflow::{OwnValidatorStatus, Staking, StakingCommit};
 
 #[derive(Debug)]
 pub(crate) struct StakingActor {
     pub(crate) workflow: Staking,
     pub(crate) effects: StakingEffects,
-    pub(crate) host: Host,
+    pub(crate) host: HostAvailability,
     /// The state at start, from which the admitted validators and the status are published.
     pub(crate) startup_snapshot: Option<std::sync::Arc<ChainSnapshot>>,
     /// Heights that were not processed before the restart. They are processed first.
@@ -29,10 +29,10 @@ impl StakingActor {
         self.effects.admit(snapshot);
         let own = self.effects.own_validator(snapshot);
         self.workflow.set_validator(own);
-        let input = Committed {
+        let input = StakingCommit {
             height: committed.height,
             events: committed.events.clone(),
-            status: ValidatorStatus::of(
+            status: OwnValidatorStatus::of(
                 &snapshot.state,
                 own,
                 self.host.report(snapshot.state.params()),

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::audit::{AuditTrail, actor_id};
 use crate::network::{admitted, passes};
 use crate::snapshot::ChainSnapshot;
-use crate::staking::workflow::{Intent, ValidatorStatus};
+use crate::staking::workflow::{Intent, OwnValidatorStatus};
 use crate::submitter::Submitter;
 
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ pub(crate) struct StakingEffects {
     pub(crate) admitted: Vec<ValidatorIdentity>,
     /// The keys whose passes it was last told to accept.
     pub(crate) pass_issuers: PassIssuers,
-    pub(crate) status_sender: watch::Sender<ValidatorStatus>,
+    pub(crate) status_sender: watch::Sender<OwnValidatorStatus>,
     pub(crate) audit: AuditTrail,
     pub(crate) metrics: StakingMetrics,
 }
@@ -136,7 +136,7 @@ impl StakingEffects {
         });
     }
 
-    fn publish(&self, status: ValidatorStatus) {
+    fn publish(&self, status: OwnValidatorStatus) {
         self.metrics.state.reset();
         self.metrics.state.with_label_values(&[status.state.name()]).set(1);
         self.status_sender.send_replace(status);

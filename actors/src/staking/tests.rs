@@ -6,15 +6,15 @@ use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::tx::UnavailableReason;
 use palisade_protocol::units::{Amount, Height};
 
-use super::workflow::{Committed, Intent, Staking, ValidatorState, ValidatorStatus};
+use super::workflow::{Intent, OwnValidatorState, OwnValidatorStatus, Staking, StakingCommit};
 
 fn id(seed: &[u8]) -> ValidatorId {
     ValidatorId(sha256(seed))
 }
 
-fn active() -> ValidatorStatus {
-    ValidatorStatus {
-        state: ValidatorState::Active,
+fn active() -> OwnValidatorStatus {
+    OwnValidatorStatus {
+        state: OwnValidatorState::Active,
         bonded: Amount(10),
         awaits_heartbeat: false,
         needs_ready_host: false,
@@ -22,8 +22,8 @@ fn active() -> ValidatorStatus {
 }
 
 /// The input for a committed block.
-fn committed(height: u64, events: Vec<Event>, status: ValidatorStatus) -> Committed {
-    Committed { height: Height(height), events, status, host_problem: None }
+fn committed(height: u64, events: Vec<Event>, status: OwnValidatorStatus) -> StakingCommit {
+    StakingCommit { height: Height(height), events, status, host_problem: None }
 }
 
 fn slashed(validator: ValidatorId) -> Event {
@@ -59,8 +59,8 @@ fn a_restart_publishes_the_status_of_a_processed_height() {
 #[test]
 fn the_node_activates_pending_stake_with_a_heartbeat() {
     let mut staking = Staking::new(Height(0));
-    let awaiting = ValidatorStatus { awaits_heartbeat: true, ..active() };
-    let mut is_sent = |height: u64, status: &ValidatorStatus| {
+    let awaiting = OwnValidatorStatus { awaits_heartbeat: true, ..active() };
+    let mut is_sent = |height: u64, status: &OwnValidatorStatus| {
         staking.step(&committed(height, vec![], status.clone())).contains(&Intent::Activate)
     };
     assert!(!is_sent(1, &active()));
@@ -73,7 +73,7 @@ fn the_node_activates_pending_stake_with_a_heartbeat() {
 #[test]
 fn a_problem_that_blocks_the_activation_is_reported_once() {
     let mut staking = Staking::new(Height(0));
-    let newcomer = ValidatorStatus { needs_ready_host: true, ..active() };
+    let newcomer = OwnValidatorStatus { needs_ready_host: true, ..active() };
     let no_workers = Some(UnavailableReason::NoWorkers);
     let disk_short = Some(UnavailableReason::DiskShort);
     let cases = [
@@ -85,7 +85,7 @@ fn a_problem_that_blocks_the_activation_is_reported_once() {
         (newcomer, disk_short, disk_short),
     ];
     for (height, (status, host_problem, expected)) in (1..).zip(cases) {
-        let input = Committed { host_problem, ..committed(height, vec![], status) };
+        let input = StakingCommit { host_problem, ..committed(height, vec![], status) };
         let reported = staking.step(&input).into_iter().find_map(|intent| match intent {
             Intent::ActivationBlocked(problem) => Some(problem),
             _ => None,

@@ -20,7 +20,7 @@
 )]
 
 use palisade_ledger::State;
-use palisade_ledger::staking::{Exit, Validator};
+use palisade_ledger::staking::{ExitReason, Validator};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId, ValidatorId, sha256};
 use palisade_protocol::events::{Availability, Event};
@@ -34,7 +34,7 @@ const _: () = assert!(ACTIVATE_BLOCKS < HEARTBEAT_BLOCKS_MAX);
 
 /// State of this node's validator in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ValidatorState {
+pub enum OwnValidatorState {
     /// No validator is registered with the keys of this node.
     Unregistered,
     /// Registered, but not active yet.
@@ -62,7 +62,7 @@ pub enum ValidatorState {
     Tombstoned { evidence: EvidenceId },
 }
 
-impl ValidatorState {
+impl OwnValidatorState {
     /// The label in metrics.
     #[must_use]
     pub const fn name(&self) -> &'static str {
@@ -98,8 +98,8 @@ impl HostReport {
 
 /// Status of the node's own validator at one height.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ValidatorStatus {
-    pub state: ValidatorState,
+pub struct OwnValidatorStatus {
+    pub state: OwnValidatorState,
     pub bonded: Amount,
     /// Whether the node is to send a heartbeat now.
     pub awaits_heartbeat: bool,
@@ -107,14 +107,14 @@ pub struct ValidatorStatus {
     pub needs_ready_host: bool,
 }
 
-impl ValidatorStatus {
+impl OwnValidatorStatus {
     /// Reads the status of validator `own` from the ledger's state. `host` is `None` while the node has not
     /// checked its sandbox, or has no worker.
     #[must_use]
     pub fn of(state: &State, own: Option<ValidatorId>, host: Option<HostReport>) -> Self {
         let Some((own, row)) = own.and_then(|own| Some((own, state.validators.get(&own)?))) else {
             return Self {
-                state: ValidatorState::Unregistered,
+                state: OwnValidatorState::Unregistered,
                 bonded: Amount::ZERO,
                 awaits_heartbeat: false,
                 needs_ready_host: false,
@@ -122,17 +122,21 @@ impl ValidatorStatus {
         };
         let params = state.params();
         let validator_state = match (row.exit, row.jail) {
-            (Some(Exit::Tombstoned(evidence)), _) => ValidatorState::Tombstoned { evidence },
-            (Some(Exit::Gone | Exit::Removed), _) => ValidatorState::Gone,
-            (None, Some(jail)) => ValidatorState::Jailed { until: jail.until },
+            (Some(ExitReason::Tombstoned(evidence)), _) => {
+                OwnValidatorState::Tombstoned { evidence }
+            }
+            (Some(ExitReason::Gone | ExitReason::Removed), _) => OwnValidatorState::Gone,
+            (None, Some(jail)) => OwnValidatorState::Jailed { until: jail.until },
             (None, None) if params.eligible_stake(row.bond) == Amount::ZERO => {
-                ValidatorState::BondTooLow { needed: params.self_bond_min }
+                OwnValidatorState::BondTooLow { needed: params.self_bond_min }
             }
             (None, None) if !row.is_active() => {
-                ValidatorState::Activating { active_from: row.active_from }
+                OwnValidatorState::Activating { active_from: row.active_from }
             }
-            (None, None) if state.scheduled_power(&own) == Amount::ZERO => ValidatorState::Waiting,
-            (None, None) => ValidatorState::Active,
+            (None, None) if state.scheduled_power(&own) == Amount::ZERO => {
+                OwnValidatorState::Waiting
+            }
+            (None, None) => OwnValidatorState::Active,
         };
         let must_be_ready = row.active_stake == Amount::ZERO && state.takes_host_reports(row);
         let is_ready = host.is_some_and(|host| host.is_ready_in(row));
@@ -147,12 +151,12 @@ impl ValidatorStatus {
 
 /// Input of the reducer: the events of a committed height, from consensus.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
+pub struct StakingCommit {
     pub height: Height,
     /// Events of the domains staking and governance, in order.
     pub events: Vec<Event>,
     /// Status of the node's own validator after this height.
-    pub status: ValidatorStatus,
+    pub status: OwnValidatorStatus,
     /// Why the host cannot run jobs now.
     pub host_problem: Option<UnavailableReason>,
 }
@@ -160,7 +164,7 @@ pub struct Committed {
 /// An action that the reducer asks the staking actor to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
-    Publish(ValidatorStatus),
+    Publish(OwnValidatorStatus),
     /// Sign and submit an `Activate` transaction with a heartbeat.
     Activate,
     /// Tell the operator that the validator gets no voting power until this problem is solved.
@@ -194,7 +198,7 @@ pub enum Intent {
 #[derive(Clone, Debug)]
 pub struct Staking {
     validator: Option<ValidatorId>,
-    status: Option<ValidatorStatus>,
+    status: Option<OwnValidatorStatus>,
     /// The last processed height.
     height: Height,
     /// Height at which the last `Activate` transaction was sent; `None` if no stake awaits one.
@@ -216,7 +220,7 @@ impl Staking {
     }
 
     /// Processes one height. The first call publishes the status even if the height was processed before.
-    pub fn step(&mut self, input: &Committed) -> Vec<Intent> {
+    pub fn step(&mut self, input: &StakingCommit) -> Vec<Intent> {
         let mut intents = Vec::new();
         if self.status.as_ref() != Some(&input.status) {
             self.status = Some(input.status.clone());
@@ -233,7 +237,7 @@ impl Staking {
         intents
     }
 
-    fn activate(&mut self, input: &Committed) -> Option<Intent> {
+    fn activate(&mut self, input: &StakingCommit) -> Option<Intent> {
         if !input.status.awaits_heartbeat {
             self.activation_sent_at = None;
             return None;
@@ -247,7 +251,7 @@ impl Staking {
     }
 
     /// A problem can last for many blocks, so it is reported only when it begins.
-    fn report_blocked_activation(&mut self, input: &Committed) -> Option<Intent> {
+    fn report_blocked_activation(&mut self, input: &StakingCommit) -> Option<Intent> {
         let problem = input.host_problem.filter(|_| input.status.needs_ready_host);
         if problem == self.blocked_by {
             return None;

@@ -3,13 +3,13 @@
 
 use palisade_protocol::digest::Digest;
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 
 const RECORDS: u32 = 5_000;
 
 #[test]
 fn thousands_of_records_at_once_are_all_written() {
-    let cluster = Cluster::start(1);
+    let cluster = InProcessCluster::start(1);
     cluster.wait_height(1);
     let node = cluster.nodes[0].as_ref().unwrap();
     let audit = node.handle.audit();

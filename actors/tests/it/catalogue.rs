@@ -2,11 +2,11 @@
 //! between actors. Method: parse both as text and compare their rows.
 
 /// Sender, receiver, name and class of a message.
-type Row = (String, String, String, String);
+type MessageRow = (String, String, String, String);
 
 /// Parses the catalogue's source. Each message has a comment `/// from -> to; Class`, followed by a
 /// line that begins with `Class Name`.
-fn parse_source(source: &str) -> Vec<Row> {
+fn parse_source(source: &str) -> Vec<MessageRow> {
     let mut rows = Vec::new();
     let mut lines = source.lines().map(str::trim).peekable();
     while let Some(line) = lines.next() {
@@ -27,7 +27,7 @@ fn parse_source(source: &str) -> Vec<Row> {
 }
 
 /// Parses the Markdown table of messages.
-fn parse_page(page: &str) -> Vec<Row> {
+fn parse_page(page: &str) -> Vec<MessageRow> {
     let table = page.split_once("| from | to |").expect("the table of messages").1;
     table
         .lines()

@@ -24,8 +24,8 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::fake::{FakeEngine, Gate};
-use crate::node::{Configure, JOINER_SEED, NODES_MAX, Node, key, node_key, start_node};
+use crate::fake::{FakeEngine, RunGate};
+use crate::node::{Configure, InProcessNode, JOINER_SEED, NODES_MAX, key, node_key, start_node};
 
 /// Timeout for all conditions, far longer than any of them needs.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -148,12 +148,12 @@ impl Profiles for OnlyProfile {
     }
 }
 
-pub(crate) struct Cluster {
+pub(crate) struct InProcessCluster {
     dir: TempDir,
     pub(crate) genesis: Genesis,
     pub(crate) runtime: Runtime,
     /// The nodes by index; `None` for a node that is not running.
-    pub(crate) nodes: Vec<Option<Node>>,
+    pub(crate) nodes: Vec<Option<InProcessNode>>,
     profiles: Arc<dyn Profiles>,
     /// Checkpoint of the nodes that are started from now on.
     pub(crate) checkpoint: Option<Checkpoint>,
@@ -161,16 +161,16 @@ pub(crate) struct Cluster {
     /// Memory of the nodes that are started from now on.
     pub(crate) memory_bytes: u64,
     /// One gate for each node. While it is closed, the node's model runs are blocked.
-    pub(crate) gates: Vec<Gate>,
+    pub(crate) gates: Vec<RunGate>,
 }
 
-impl fmt::Debug for Cluster {
+impl fmt::Debug for InProcessCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Cluster")
     }
 }
 
-impl Cluster {
+impl InProcessCluster {
     /// Starts this many nodes.
     pub(crate) fn start(count: u8) -> Self {
         Self::new(count).start_all()
@@ -239,7 +239,7 @@ impl Cluster {
             checkpoint: None,
             configure: |_, _| (),
             memory_bytes: u64::MAX,
-            gates: (0..NODES_MAX).map(|_| Gate::default()).collect(),
+            gates: (0..NODES_MAX).map(|_| RunGate::default()).collect(),
         }
     }
 
@@ -269,7 +269,7 @@ impl Cluster {
 
     /// Addresses of the running nodes.
     pub(crate) fn addresses(&self) -> Vec<Multiaddr> {
-        self.nodes.iter().flatten().map(Node::address).collect()
+        self.nodes.iter().flatten().map(InProcessNode::address).collect()
     }
 
     /// Shuts a node down gracefully and waits until its network has stopped.
@@ -429,7 +429,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for InProcessCluster {
     fn drop(&mut self) {
         for gate in &self.gates {
             gate.open();

@@ -4,11 +4,11 @@
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::Amount;
 
-use crate::cluster::{Cluster, transfer, wallet};
+use crate::cluster::{InProcessCluster, transfer, wallet};
 
 #[test]
 fn four_nodes_commit_and_a_transfer_reaches_all() {
-    let cluster = Cluster::start(4);
+    let cluster = InProcessCluster::start(4);
     cluster.wait_height(3);
     cluster.assert_agreement();
     let to = Address([7; 20]);
@@ -20,7 +20,7 @@ fn four_nodes_commit_and_a_transfer_reaches_all() {
 /// Goal: metrics that dashboards and alerts rely on keep their names.
 #[test]
 fn a_running_node_exports_its_metrics() {
-    let cluster = Cluster::start(1);
+    let cluster = InProcessCluster::start(1);
     cluster.wait_height(2);
     let names: Vec<String> = cluster.nodes[0]
         .as_ref()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use palisade_actors::agreement::block_executor::BlockExecutor;
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::mempool::admission::{TxAdmission, TxSource};
-use palisade_actors::mempool::pool::Pool;
+use palisade_actors::mempool::pool::TxPool;
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{BuilderKeys, State};
 use palisade_protocol::digest::{Address, ChainId, Digest, sha256};
@@ -50,7 +50,7 @@ fn conflicting_transactions_do_not_fill_a_block() {
         account.balance = Amount::pal(100_000);
     }
     let state = State::genesis(&genesis).unwrap();
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     let mut offered_bytes = 0;
     let mut insert = |tx: Verified<Tx>| {
         let admitted = state.admit(&tx).expect("each transaction is valid alone");

@@ -5,13 +5,15 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_actors::blob_fetch::InputError;
+use palisade_actors::blob_fetch::SmallInputError;
 use palisade_actors::byzantine::ByzantineProfile;
 use palisade_actors::mempool::AdmissionResult;
-use palisade_actors::network::output_channel::{Holders, OutputChannel, Question, Reply};
+use palisade_actors::network::output_channel::{
+    OutputAnswer, OutputChannel, OutputHolders, OutputQuestion,
+};
 use palisade_actors::node::{OutputError, SubmitJobError};
 use palisade_clock::wall;
-use palisade_ledger::jobs::{JobHead, Phase, SeatState};
+use palisade_ledger::jobs::{JobHead, JobPhase, SeatState};
 use palisade_net::{
     BlobRequest, EventQueues, FetchFailure, InputMessage, InputPush, InputWant, JsonPeerStore,
     NetHandle, NodeInterface, OutputRequest, PeerProof, Role,
@@ -31,30 +33,30 @@ use palisade_protocol::tx::{SubmitJob, Tx, TxBody, UnavailableReason};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_storage::blobs::BlobClass;
 
-use crate::cluster::{Cluster, TIMEOUT, members_genesis, wallet};
+use crate::cluster::{InProcessCluster, TIMEOUT, members_genesis, wallet};
 use crate::fake::LONG_OUTPUT_BYTE;
 use crate::node::{JOINER, OBSERVER, key, node_key};
 use crate::paid_job::{model, model_file, push_model, upload};
 
 /// A signed job with its input.
 #[derive(Clone)]
-struct Job {
+struct SignedJob {
     id: JobId,
     tx: Signed<Tx>,
     manifest: InputManifest,
     bundle: Vec<u8>,
 }
 
-impl Job {
+impl SignedJob {
     /// The first job of wallet `client`.
-    fn new(cluster: &Cluster, client: u8, tensor: &[u8]) -> Self {
+    fn new(cluster: &InProcessCluster, client: u8, tensor: &[u8]) -> Self {
         let bundle = [&[client; 32][..], tensor].concat();
         let proof = input_proof(&wallet(client).public().address(), &bundle);
         Self::signed(cluster, &wallet(client), 0, bundle, proof)
     }
 
     fn signed(
-        cluster: &Cluster,
+        cluster: &InProcessCluster,
         key: &SecretKey,
         nonce: u64,
         bundle: Vec<u8>,
@@ -83,19 +85,28 @@ impl Job {
         Self { id, tx: Signed::sign(tx, key, &chain), manifest, bundle }
     }
 
-    fn post(&self, cluster: &Cluster, index: usize) -> Result<AdmissionResult, SubmitJobError> {
+    fn post(
+        &self,
+        cluster: &InProcessCluster,
+        index: usize,
+    ) -> Result<AdmissionResult, SubmitJobError> {
         let tx = self.tx.clone();
         let manifest = encode(&self.manifest);
         cluster.runtime.block_on(cluster.node(index).submit_job(tx, manifest, self.bundle.clone()))
     }
 
     /// Submits only the transaction.
-    fn submit(&self, cluster: &Cluster, index: usize) {
+    fn submit(&self, cluster: &InProcessCluster, index: usize) {
         let result = cluster.runtime.block_on(cluster.node(index).submit(self.tx.clone()));
         assert!(matches!(result, Ok(AdmissionResult::Admitted(_))), "{result:?}");
     }
 
-    fn wait(&self, cluster: &Cluster, index: usize, phase: impl Fn(Phase) -> bool) -> JobHead {
+    fn wait(
+        &self,
+        cluster: &InProcessCluster,
+        index: usize,
+        phase: impl Fn(JobPhase) -> bool,
+    ) -> JobHead {
         let snapshot = cluster.wait(index, "the phase of the job", |snapshot| {
             snapshot.state.jobs.get(&self.id).is_some_and(|head| phase(head.phase))
         });
@@ -103,8 +114,8 @@ impl Job {
     }
 
     /// Waits for the result, and asserts that no seat has failed.
-    fn wait_final(&self, cluster: &Cluster, index: usize) -> JobHead {
-        let head = self.wait(cluster, index, Phase::is_decided);
+    fn wait_final(&self, cluster: &InProcessCluster, index: usize) -> JobHead {
+        let head = self.wait(cluster, index, JobPhase::is_decided);
         let has_attested = |state| matches!(state, SeatState::Attested(_));
         assert!(
             head.answer.is_some() && head.seats.iter().all(|seat| has_attested(seat.state)),
@@ -114,14 +125,14 @@ impl Job {
     }
 
     /// Waits until the job is settled, and returns how many blocks that took.
-    fn blocks_to_settle(&self, cluster: &Cluster) -> u64 {
+    fn blocks_to_settle(&self, cluster: &InProcessCluster) -> u64 {
         let is_settled =
             |event: &Event| matches!(event, Event::Settled { job, .. } if *job == self.id);
         let (settled, _) = cluster.wait_event(0, "the settlement", is_settled);
         settled.0 - self.wait_final(cluster, 0).submitted.0
     }
 
-    fn push(&self, cluster: &Cluster, to: usize) -> InputPush {
+    fn push(&self, cluster: &InProcessCluster, to: usize) -> InputPush {
         InputPush {
             job: self.id,
             validator: cluster.validator(to),
@@ -131,25 +142,34 @@ impl Job {
         }
     }
 
-    fn grant(&self, cluster: &Cluster, client: u8) -> OutputGrant {
+    fn grant(&self, cluster: &InProcessCluster, client: u8) -> OutputGrant {
         OutputGrant::sign(&cluster.genesis.chain_id, self.id, wall(), &wallet(client))
     }
 }
 
-fn seats(cluster: &Cluster, head: &JobHead) -> Vec<usize> {
+fn seats(cluster: &InProcessCluster, head: &JobHead) -> Vec<usize> {
     let index = |id| (0..4).find(|index| cluster.validator(*index) == id).unwrap();
     head.seats.iter().map(|seat| index(seat.validator)).collect()
 }
 
-fn output(cluster: &Cluster, index: usize, grant: OutputGrant) -> Result<Digest, OutputError> {
+fn output(
+    cluster: &InProcessCluster,
+    index: usize,
+    grant: OutputGrant,
+) -> Result<Digest, OutputError> {
     let blob = cluster.runtime.block_on(cluster.node(index).output(grant))?;
     Ok(root_of_output(&blob).unwrap())
 }
 
 /// Asks a validator for the first chunk of an output, without the checks of an honest node.
-fn ask_directly(cluster: &Cluster, index: usize, job: JobId, grant: OutputGrant) -> Reply {
+fn ask_directly(
+    cluster: &InProcessCluster,
+    index: usize,
+    job: JobId,
+    grant: OutputGrant,
+) -> OutputAnswer {
     let session = session_key(index).public();
-    let question = Question::Chunk { grant, index: 0 };
+    let question = OutputQuestion::Chunk { grant, index: 0 };
     let (channel, question) = OutputChannel::ask(&job, &session, &question).unwrap();
     let request = OutputRequest { job, validator: cluster.validator(index), hops: 0, question };
     let attester = cluster.node(index).net().peer_id();
@@ -161,12 +181,12 @@ fn session_key(index: usize) -> SecretKey {
     key(u8::try_from(index + 1).unwrap(), "session")
 }
 
-fn is_on_disk(cluster: &Cluster, index: usize, job: &Job) -> bool {
+fn is_on_disk(cluster: &InProcessCluster, index: usize, job: &SignedJob) -> bool {
     cluster.node(index).storage().blobs().contains(BlobClass::Input, job.manifest.root())
 }
 
 /// Waits until node `index` has verified proofs of this many validators.
-fn wait_for_validators(cluster: &Cluster, index: usize, count: usize) {
+fn wait_for_validators(cluster: &InProcessCluster, index: usize, count: usize) {
     cluster.wait(index, "the validators among its peers", |_| {
         let view = cluster.node(index).network();
         let is_peer =
@@ -176,11 +196,11 @@ fn wait_for_validators(cluster: &Cluster, index: usize, count: usize) {
 }
 
 /// Four validators, and a full node that has the model.
-fn with_full_node() -> Cluster {
-    add_full_node(Cluster::start(4))
+fn with_full_node() -> InProcessCluster {
+    add_full_node(InProcessCluster::start(4))
 }
 
-fn add_full_node(mut cluster: Cluster) -> Cluster {
+fn add_full_node(mut cluster: InProcessCluster) -> InProcessCluster {
     cluster.configure =
         |index, config| config.role = if index == OBSERVER { Role::Full } else { config.role };
     cluster.start_node(OBSERVER);
@@ -199,21 +219,26 @@ struct Intruder {
 
 impl Intruder {
     /// With `validator`, it proves to be a sentry of that validator.
-    fn connect(cluster: &Cluster, seed: u8, host: usize, validator: Option<usize>) -> Self {
+    fn connect(
+        cluster: &InProcessCluster,
+        seed: u8,
+        host: usize,
+        validator: Option<usize>,
+    ) -> Self {
         // A seed dials only its static peers.
         Self::connect_as(Role::Seed, cluster, seed, host, validator)
     }
 
     fn connect_as(
         role: Role,
-        cluster: &Cluster,
+        cluster: &InProcessCluster,
         seed: u8,
         host: usize,
         validator: Option<usize>,
     ) -> Self {
         let chain = cluster.genesis.chain_id;
         let peer = node_key(seed).peer_id();
-        let mut config = palisade_net::Config::new(chain, node_key(seed), role);
+        let mut config = palisade_net::NetConfig::new(chain, node_key(seed), role);
         config.static_peers = vec![cluster.nodes[host].as_ref().unwrap().address()];
         config.proof = validator.map(|index| {
             let session = session_key(index);
@@ -247,7 +272,7 @@ impl Intruder {
 #[test]
 fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
     // Each validator has capacity for one seat, so two jobs fill the network.
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     let params = &mut cluster.genesis.params;
     let work = params.work(Fuel(2_000_000), 0);
     params.short_work_max = Fuel(work.0 * 3 / 2);
@@ -258,24 +283,24 @@ fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
     cluster.gates.iter().for_each(|gate| gate.close());
     push_model(&cluster, 0);
     for client in [1, 2] {
-        let job = Job::new(&cluster, client, &[1; 4]);
+        let job = SignedJob::new(&cluster, client, &[1; 4]);
         job.post(&cluster, 0).unwrap();
-        job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+        job.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running);
     }
     let dir = cluster.home(OBSERVER).join("data/inputs");
     let files = || std::fs::read_dir(&dir).map_or(0, Iterator::count);
 
     // The first input is saved while the node runs, the second at the latest when it stops.
-    let jobs = [3, 4].map(|client| Job::new(&cluster, client, &[1; 4]));
+    let jobs = [3, 4].map(|client| SignedJob::new(&cluster, client, &[1; 4]));
     jobs[0].post(&cluster, OBSERVER).unwrap();
     cluster.wait(OBSERVER, "the file", |_| files() == 1);
     jobs[1].post(&cluster, OBSERVER).unwrap();
-    jobs[1].wait(&cluster, 0, |phase| phase == Phase::Queued);
+    jobs[1].wait(&cluster, 0, |phase| phase == JobPhase::Queued);
     cluster.stop_node(OBSERVER);
     assert_eq!(files(), 2);
     std::fs::write(dir.join("7"), [7; 100]).unwrap();
     for index in 0..4 {
-        let is_dropped = |job: &Job| !cluster.node(index).holds_input(&job.id);
+        let is_dropped = |job: &SignedJob| !cluster.node(index).holds_input(&job.id);
         cluster.wait(index, "the end of the pushes", |_| jobs.iter().all(is_dropped));
     }
 
@@ -292,15 +317,15 @@ fn the_input_of_a_queued_job_survives_a_restart_of_its_node() {
 #[test]
 fn a_small_job_through_a_full_node_leaves_nothing_behind() {
     let cluster = with_full_node();
-    let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
-    let other = Job { bundle: Job::new(&cluster, 1, &[1; 4]).bundle, ..job.clone() };
-    assert_eq!(other.post(&cluster, OBSERVER), Err(InputError::NotOfJob.into()));
-    let unproven = Job::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
-    assert_eq!(unproven.post(&cluster, OBSERVER), Err(InputError::Proof.into()));
+    let job = SignedJob::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
+    let other = SignedJob { bundle: SignedJob::new(&cluster, 1, &[1; 4]).bundle, ..job.clone() };
+    assert_eq!(other.post(&cluster, OBSERVER), Err(SmallInputError::NotOfJob.into()));
+    let unproven = SignedJob::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
+    assert_eq!(unproven.post(&cluster, OBSERVER), Err(SmallInputError::Proof.into()));
 
     cluster.gates.iter().for_each(|gate| gate.close());
     assert!(matches!(job.post(&cluster, OBSERVER), Ok(AdmissionResult::Admitted(_))));
-    let seats = seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running));
+    let seats = seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running));
     assert!(matches!(job.post(&cluster, OBSERVER), Ok(AdmissionResult::Known(_))));
     for index in [0, 1, 2, 3] {
         let node = cluster.node(index);
@@ -321,7 +346,7 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
     let forged = OutputGrant { key: valid.key, ..job.grant(&cluster, 2) };
     let of_other_job = OutputGrant { job: job.id, ..unproven.grant(&cluster, 1) };
     let ask_attester = |grant: &OutputGrant| ask_directly(&cluster, seats[0], job.id, *grant);
-    assert!(matches!(ask_attester(&valid), Reply::Chunk(_)));
+    assert!(matches!(ask_attester(&valid), OutputAnswer::Chunk(_)));
     for (grant, error) in [
         (job.grant(&cluster, 2), OutputError::NotClient),
         (expired, GrantError::Time.into()),
@@ -329,7 +354,7 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
         (of_other_job, GrantError::Signature.into()),
     ] {
         assert_eq!(output(&cluster, OBSERVER, grant), Err(error));
-        assert!(matches!(ask_attester(&grant), Reply::NotHeld), "{error}");
+        assert!(matches!(ask_attester(&grant), OutputAnswer::NotHeld), "{error}");
     }
 }
 
@@ -337,18 +362,19 @@ fn a_small_job_through_a_full_node_leaves_nothing_behind() {
 #[test]
 fn an_attester_serves_no_output_before_the_job_is_final() {
     let cluster = with_full_node();
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     cluster.gates.iter().for_each(|gate| gate.close());
     job.post(&cluster, OBSERVER).unwrap();
-    let first = seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running))[0];
+    let first =
+        seats(&cluster, &job.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running))[0];
     cluster.gates[first].open();
     cluster.wait_event(first, "the attestation", |event| matches!(event, Event::Attested { .. }));
     let ask = |named| ask_directly(&cluster, first, named, job.grant(&cluster, 1));
     let early = [job.id, JobId::ZERO].map(ask);
     cluster.gates.iter().for_each(|gate| gate.open());
-    assert!(matches!(early, [Reply::NotFinal, Reply::NotFinal]));
-    job.wait(&cluster, first, Phase::is_decided);
-    assert!(matches!(ask(job.id), Reply::Chunk(_)));
+    assert!(matches!(early, [OutputAnswer::NotFinal, OutputAnswer::NotFinal]));
+    job.wait(&cluster, first, JobPhase::is_decided);
+    assert!(matches!(ask(job.id), OutputAnswer::Chunk(_)));
 }
 
 /// Method: the only peer of a full node is an unstaked peer, who relays its requests and records
@@ -369,17 +395,17 @@ fn speed_a_hostile_relay_delays_no_job() {
 
 /// Returns the blocks by which the other client's job was delayed.
 fn fetch_through_a_hostile_relay() -> u64 {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     push_model(&cluster, 0);
-    let job = Job::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
+    let job = SignedJob::new(&cluster, 1, &[LONG_OUTPUT_BYTE, 2, 3, 4]);
     job.post(&cluster, 0).unwrap();
     let [head, ..] = [0, 1, 2, 3].map(|index| job.wait_final(&cluster, index));
     let usual_blocks = job.blocks_to_settle(&cluster);
     let seats = seats(&cluster, &head);
     let answer = head.answer.unwrap();
     let impostor = (0..4).find(|index| !seats.contains(index)).unwrap();
-    let false_claim = Reply::Holders(Holders {
+    let false_claim = OutputAnswer::Holders(OutputHolders {
         client: head.client,
         result_root: answer.result_root,
         output_bytes: answer.output_bytes,
@@ -401,7 +427,7 @@ fn fetch_through_a_hostile_relay() -> u64 {
                 (0..4).find(|index| cluster.validator(*index) == request.validator).unwrap();
             let (channel, question) =
                 OutputChannel::accept(&job.id, &session_key(index), &request.question).unwrap();
-            if matches!(question, Question::Chunk { .. }) {
+            if matches!(question, OutputQuestion::Chunk { .. }) {
                 granted.insert(index);
             }
             seen.extend_from_slice(&request.question);
@@ -425,7 +451,7 @@ fn fetch_through_a_hostile_relay() -> u64 {
             }
         }
     };
-    let other_job = Job::new(&cluster, 2, &[1; 4]);
+    let other_job = SignedJob::new(&cluster, 2, &[1; 4]);
     other_job.post(&cluster, 0).unwrap();
     let blob = cluster.runtime.block_on(async {
         tokio::select! {
@@ -450,8 +476,8 @@ fn fetch_through_a_hostile_relay() -> u64 {
 /// Method: both seats are down when the job is accepted, so that only the full node has the input.
 #[test]
 fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
-    let mut cluster = add_full_node(Cluster::new(4).waiting_for_proposers().start_all());
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let mut cluster = add_full_node(InProcessCluster::new(4).waiting_for_proposers().start_all());
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let seats: Vec<usize> =
@@ -472,8 +498,8 @@ fn seats_that_missed_the_push_get_it_from_the_accepting_node() {
 /// seat's name.
 #[test]
 fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
-    let mut cluster = add_full_node(Cluster::new(4).waiting_for_proposers().start_all());
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let mut cluster = add_full_node(InProcessCluster::new(4).waiting_for_proposers().start_all());
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let [seat, other] = [true, false].map(|has_seat| {
@@ -481,7 +507,7 @@ fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
     });
     cluster.gates[seat].close();
     job.post(&cluster, OBSERVER).unwrap();
-    job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    job.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running);
     cluster.stop_node(seat);
     cluster.stop_node(other);
     wait_for_peers(&cluster, OBSERVER, 2);
@@ -509,7 +535,7 @@ fn a_request_for_a_small_input_is_answered_only_to_a_seat() {
 }
 
 /// Waits until a node has this many peers, without waiting for blocks.
-fn wait_for_peers(cluster: &Cluster, index: usize, count: usize) {
+fn wait_for_peers(cluster: &InProcessCluster, index: usize, count: usize) {
     let mut views = cluster.node(index).net().watch_view();
     let seen = async { drop(views.wait_for(|view| view.peers.len() == count).await.unwrap()) };
     cluster.runtime.block_on(async { tokio::time::timeout(TIMEOUT, seen).await }).unwrap();
@@ -517,13 +543,13 @@ fn wait_for_peers(cluster: &Cluster, index: usize, count: usize) {
 
 #[test]
 fn a_push_without_proof_is_not_held() {
-    let cluster = Cluster::start(4);
+    let cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     push_model(&cluster, 0);
-    let job = |client| Job::new(&cluster, client, &[1; 4]);
+    let job = |client| SignedJob::new(&cluster, client, &[1; 4]);
     let with_proof = |key: &SecretKey, nonce| {
         let proof = input_proof(&key.public().address(), &[7; 36]);
-        Job::signed(&cluster, key, nonce, vec![7; 36], proof).push(&cluster, 0)
+        SignedJob::signed(&cluster, key, nonce, vec![7; 36], proof).push(&cluster, 0)
     };
     let mut badly_signed = job(4).push(&cluster, 0);
     *badly_signed.tx.last_mut().unwrap() ^= 1;
@@ -532,7 +558,7 @@ fn a_push_without_proof_is_not_held() {
         InputPush { bundle: vec![9; 36], ..job(2).push(&cluster, 0) },
         InputPush { job: JobId::ZERO, ..job(3).push(&cluster, 0) },
         badly_signed,
-        Job::signed(&cluster, &wallet(5), 0, vec![7; 36], Digest::ZERO).push(&cluster, 0),
+        SignedJob::signed(&cluster, &wallet(5), 0, vec![7; 36], Digest::ZERO).push(&cluster, 0),
         with_proof(&key(1, "no money"), 0),
         with_proof(&wallet(6), 1 << 40),
         job(7).push(&cluster, 1),
@@ -570,20 +596,20 @@ fn a_push_without_proof_is_not_held() {
 #[test]
 fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
     let cluster = with_full_node();
-    let job = Job::new(&cluster, 1, &[3; 300_000]);
+    let job = SignedJob::new(&cluster, 1, &[3; 300_000]);
     assert!(matches!(
         job.post(&cluster, OBSERVER),
-        Err(SubmitJobError::Input(InputError::TooLong(_)))
+        Err(SubmitJobError::Input(SmallInputError::TooLong(_)))
     ));
-    let thief = Job::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
+    let thief = SignedJob::signed(&cluster, &wallet(2), 0, job.bundle.clone(), Digest::ZERO);
     let state = cluster.node(0).snapshot().state.clone();
-    let holder = |job: &Job, has_seat: bool| {
+    let holder = |job: &SignedJob, has_seat: bool| {
         let likely = state.likely_seats(&job.id, &model(&model_file()).root());
         (0..4).find(|index| likely.contains(&cluster.validator(*index)) == has_seat)
     };
     cluster.gates.iter().for_each(|gate| gate.close());
     job.submit(&cluster, OBSERVER);
-    let head = job.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    let head = job.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running);
     cluster.wait_height(head.submitted.0 + 2);
     upload(&cluster, OBSERVER, &job.bundle, encode(&job.manifest));
     for (seed, validator, has_seat) in
@@ -597,13 +623,13 @@ fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
         }
     }
     thief.submit(&cluster, OBSERVER);
-    thief.wait(&cluster, OBSERVER, |phase| phase == Phase::Running);
+    thief.wait(&cluster, OBSERVER, |phase| phase == JobPhase::Running);
     let mut thief_seat = Intruder::connect(&cluster, 53, OBSERVER, holder(&thief, true));
     assert_eq!(thief_seat.fetch(BlobRequest::input(thief.id, 1)), Err(FetchFailure::NotHeld));
     drop(thief_seat);
     cluster.gates.iter().for_each(|gate| gate.open());
     job.wait_final(&cluster, OBSERVER);
-    let end = thief.wait(&cluster, OBSERVER, Phase::is_decided);
+    let end = thief.wait(&cluster, OBSERVER, JobPhase::is_decided);
     assert!(end.answer.is_none_or(|answer| answer.output_bytes == 0), "{end:?}");
     for index in [0, 1, 2, 3, OBSERVER] {
         cluster.wait(index, "the deletion", |_| !is_on_disk(&cluster, index, &job));
@@ -611,7 +637,7 @@ fn a_large_input_goes_only_to_the_seats_of_its_job_and_is_deleted() {
 }
 
 /// Puts the first two validators behind the observer.
-fn behind_a_shared_sentry(index: usize, config: &mut palisade_net::Config) {
+fn behind_a_shared_sentry(index: usize, config: &mut palisade_net::NetConfig) {
     let peer = |index: usize| node_key(u8::try_from(index + 1).unwrap()).peer_id();
     if index == OBSERVER {
         config.role = Role::Sentry;
@@ -627,7 +653,7 @@ fn behind_a_shared_sentry(index: usize, config: &mut palisade_net::Config) {
 /// Method: two validators share a sentry. Small and large inputs cross it in each direction.
 #[test]
 fn inputs_and_outputs_pass_a_shared_sentry() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.configure = behind_a_shared_sentry;
     for index in [2, 3, OBSERVER, 0, 1] {
         cluster.start_node(index);
@@ -642,7 +668,8 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
         [(1, 0, 4), (2, 0, 4), (1, 2, 4), (3, 0, 70_000), (1, 3, 70_000)]
     {
         let client = u8::try_from(seat + 4 * accepting + bytes / 4_000).unwrap();
-        let jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &vec![byte / 2; bytes]));
+        let jobs =
+            (0..=u8::MAX).map(|byte| SignedJob::new(&cluster, client, &vec![byte / 2; bytes]));
         let mut jobs = jobs.filter(|job| {
             state
                 .likely_seats(&job.id, &model(&model_file()).root())
@@ -665,7 +692,7 @@ fn inputs_and_outputs_pass_a_shared_sentry() {
 /// Method: both seats are behind a sentry, to which the only holder of the files is an unstaked peer.
 #[test]
 fn a_large_input_comes_from_a_full_node_through_a_sentry() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.configure = |index, config| {
         behind_a_shared_sentry(index, config);
         config.role = if index == JOINER { Role::Full } else { config.role };
@@ -678,7 +705,7 @@ fn a_large_input_comes_from_a_full_node_through_a_sentry() {
     push_model(&cluster, JOINER);
     let state = cluster.node(0).snapshot().state.clone();
     let is_hidden = |seat: &_| [cluster.validator(0), cluster.validator(1)].contains(seat);
-    let mut jobs = (0..=u8::MAX).map(|byte| Job::new(&cluster, 1, &vec![byte; 4 << 20]));
+    let mut jobs = (0..=u8::MAX).map(|byte| SignedJob::new(&cluster, 1, &vec![byte; 4 << 20]));
     let job = jobs
         .find(|job| state.likely_seats(&job.id, &model(&model_file()).root()).iter().all(is_hidden))
         .unwrap();
@@ -708,12 +735,12 @@ impl ByzantineProfile for BadOutputs {
 #[test]
 fn an_output_arrives_despite_a_lying_or_silent_attester() {
     for is_silent in [false, true] {
-        let cluster = Cluster::start_byzantine(1, BadOutputs { is_silent });
+        let cluster = InProcessCluster::start_byzantine(1, BadOutputs { is_silent });
         push_model(&cluster, 0);
         let state = cluster.node(0).snapshot().state.clone();
         for (client, first_byte) in [(1, 0), (2, LONG_OUTPUT_BYTE)] {
-            let mut jobs =
-                (0..=u8::MAX).map(|byte| Job::new(&cluster, client, &[first_byte, byte, 0, 0]));
+            let mut jobs = (0..=u8::MAX)
+                .map(|byte| SignedJob::new(&cluster, client, &[first_byte, byte, 0, 0]));
             let job = jobs
                 .find(|job| {
                     state.likely_seats(&job.id, &model(&model_file()).root())[0]
@@ -732,7 +759,7 @@ fn an_output_arrives_despite_a_lying_or_silent_attester() {
 
 #[test]
 fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.genesis.params.reveal_blocks = 15;
     cluster.genesis.params.job_record_blocks = 15;
     cluster.genesis.params.file_wait_blocks = 8;
@@ -741,8 +768,8 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
     (0..4).for_each(|index| cluster.start_node(index));
     cluster.wait_height(2);
     push_model(&cluster, 0);
-    let job = Job::new(&cluster, 1, &[1; 4]);
-    let withheld = Job::new(&cluster, 2, &[1; 4]);
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
+    let withheld = SignedJob::new(&cluster, 2, &[1; 4]);
     withheld.submit(&cluster, 0);
     job.post(&cluster, 0).unwrap();
     let is_final = |event: &Event| matches!(event, Event::Final { .. });
@@ -764,9 +791,9 @@ fn an_output_outlives_the_record_of_its_job_and_a_missing_input_fails_its_job() 
 /// Method: the node without a seat accepts the job, and later gets its output with one attester down.
 #[test]
 fn three_seats_of_four_members_get_the_input_and_any_of_them_serves_the_output() {
-    let mut cluster = Cluster::start_members(4);
+    let mut cluster = InProcessCluster::start_members(4);
     push_model(&cluster, 0);
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let spare = (0..4).find(|index| !likely.contains(&cluster.validator(*index))).unwrap();
@@ -780,7 +807,7 @@ fn three_seats_of_four_members_get_the_input_and_any_of_them_serves_the_output()
 }
 
 /// Only the first node accepts connections: the others announce no address, and know only that of the first.
-fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
+fn dialling_only_the_first(index: usize, config: &mut palisade_net::NetConfig) {
     if index > 0 {
         let first = node_key(1).peer_id().to_string();
         config.announce = Some(Vec::new());
@@ -790,7 +817,7 @@ fn dialling_only_the_first(index: usize, config: &mut palisade_net::Config) {
 
 /// Method: the only node that accepts connections is drained, so it has no seat, and can replace nobody.
 fn run_a_job_where_members_only_dial_out(accepting: usize) {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.genesis = members_genesis(4);
     cluster.configure = dialling_only_the_first;
     let mut cluster = cluster.waiting_for_proposers().start_all();
@@ -803,7 +830,7 @@ fn run_a_job_where_members_only_dial_out(accepting: usize) {
         let row = snapshot.state.validators.get(&cluster.validator(0));
         row.is_some_and(|row| row.availability == drained)
     });
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     job.post(&cluster, accepting).unwrap();
     assert!(!seats(&cluster, &job.wait_final(&cluster, accepting)).contains(&0));
     assert_eq!(cluster.node(accepting).network().peers.len(), 1);
@@ -825,21 +852,21 @@ fn seats_that_can_only_dial_out_ask_for_an_input_through_another_validator() {
 /// one three times.
 #[test]
 fn a_validator_relays_one_true_push_in_a_block_even_after_a_false_one() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.genesis = members_genesis(4);
     let mut cluster = cluster.waiting_for_proposers().start_all();
     cluster.start_node(JOINER);
     push_model(&cluster, 0);
     wait_for_validators(&cluster, JOINER, 4);
     cluster.gates.iter().for_each(|gate| gate.close());
-    let job = Job::new(&cluster, 1, &[1; 4]);
+    let job = SignedJob::new(&cluster, 1, &[1; 4]);
     let likely =
         cluster.node(0).snapshot().state.likely_seats(&job.id, &model(&model_file()).root());
     let seat = (0..4).find(|index| likely.contains(&cluster.validator(*index))).unwrap();
     let relay = (seat + 1) % 4;
     job.post(&cluster, seat).unwrap();
     // A seat without its input would keep asking the sentry for it.
-    for index in seats(&cluster, &job.wait(&cluster, relay, |phase| phase == Phase::Running)) {
+    for index in seats(&cluster, &job.wait(&cluster, relay, |phase| phase == JobPhase::Running)) {
         cluster.wait(index, "the input", |_| cluster.node(index).holds_input(&job.id));
     }
     cluster.stop_node(seat);

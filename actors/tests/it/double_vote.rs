@@ -1,9 +1,9 @@
 //! Goal: a validator that votes twice in one round is reported, slashed and tombstoned, and no
 //! other validator is affected.
 
-use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
+use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, OutgoingConsensus};
 use palisade_actors::evidence::pairs;
-use palisade_actors::evidence::workflow::Evidence;
+use palisade_actors::evidence::workflow::EvidenceWorkflow;
 use palisade_ledger::{BlockContext, State};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::events::Event;
@@ -13,7 +13,7 @@ use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use palisade_protocol::vote::{Vote, VoteKind};
 
-use crate::cluster::{Cluster, genesis, wallet};
+use crate::cluster::{InProcessCluster, genesis, wallet};
 use crate::node::key;
 
 /// Byzantine profile that sends, with each vote, a second vote for another block.
@@ -25,21 +25,25 @@ impl ByzantineProfile for DoubleVoter {
         "twice"
     }
 
-    fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
-        let Outgoing::Vote(vote) = &message else {
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        context: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
+        let OutgoingConsensus::Vote(vote) = &message else {
             return vec![message];
         };
         let key = context.consensus_key.as_ref().unwrap();
         let mut other = vote.message;
         other.block = Some(BlockId(sha256(b"another block")));
-        let second = Outgoing::Vote(Signed::sign(other, key, &context.chain));
+        let second = OutgoingConsensus::Vote(Signed::sign(other, key, &context.chain));
         vec![message, second]
     }
 }
 
 #[test]
 fn a_double_vote_is_tombstoned() {
-    let cluster = Cluster::start_byzantine(1, DoubleVoter);
+    let cluster = InProcessCluster::start_byzantine(1, DoubleVoter);
     let unknown = Some(("unknown", Height(0)));
     assert!(cluster.node(3).set_byzantine_profile(unknown).is_err());
     let faulty = cluster.validator(3);
@@ -106,7 +110,8 @@ fn included_evidence_is_redundant_except_against_the_own_key() {
 
     let (first, second) = pairs::envelopes(&pair);
     let proof = pairs::prove(&state, pair.kind(), &first, &second).unwrap();
-    let is_redundant = |own| Evidence::new(Some(own), Height(1)).is_redundant(&state, &proof);
+    let is_redundant =
+        |own| EvidenceWorkflow::new(Some(own), Height(1)).is_redundant(&state, &proof);
     assert!(is_redundant(genesis.validators[0].id(&chain)));
     assert!(!is_redundant(proof.validator), "the node has to halt");
 }

@@ -19,9 +19,9 @@ pub(crate) const LONG_OUTPUT_BYTE: u8 = 255;
 
 /// Blocks model runs while it is closed. The `bool` is true if it is closed; a new gate is open.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gate(Arc<(Mutex<bool>, Condvar)>);
+pub(crate) struct RunGate(Arc<(Mutex<bool>, Condvar)>);
 
-impl Gate {
+impl RunGate {
     pub(crate) fn close(&self) {
         *self.0.0.lock().unwrap() = true;
     }
@@ -40,11 +40,11 @@ impl Gate {
 /// An engine with one slot, so that it runs one job at a time.
 #[derive(Debug)]
 pub(crate) struct FakeEngine {
-    pub(crate) gate: Gate,
+    pub(crate) gate: RunGate,
     pub(crate) memory_bytes: u64,
 }
 
-struct FakeSlot(Gate);
+struct FakeSlot(RunGate);
 
 impl Engine for FakeEngine {
     fn slots(&self) -> usize {

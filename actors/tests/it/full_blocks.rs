@@ -5,7 +5,7 @@
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::{Amount, Height};
 
-use crate::cluster::{Cluster, WALLETS, transfer, wallet};
+use crate::cluster::{InProcessCluster, WALLETS, transfer, wallet};
 
 const TRANSFERS_PER_WALLET: u64 = 16;
 /// Maximum length of a gossip message. A longer block cannot be inlined in its proposal.
@@ -13,7 +13,7 @@ const GOSSIP_MESSAGE_BYTES_MAX: usize = 48 << 10;
 
 #[test]
 fn large_blocks_are_fetched_separately() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.start_node(0);
     cluster.start_node(1);
     let to = Address([9; 20]);

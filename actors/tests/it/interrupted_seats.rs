@@ -3,10 +3,10 @@
 use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile};
 use palisade_ledger::State;
 use palisade_protocol::events::{Availability, Event};
-use palisade_protocol::tx::{Report, Statement, UnavailableReason};
+use palisade_protocol::tx::{Report, SeatStatement, UnavailableReason};
 use palisade_protocol::units::Height;
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::paid_job::{first_call, submit, submit_with};
 
 /// Byzantine profile that reveals no trace.
@@ -19,7 +19,7 @@ impl ByzantineProfile for WithheldTrace {
     }
 
     fn report(&self, mut report: Report, _: &State, _: &ByzantineContext) -> Option<Report> {
-        report.entries.retain(|entry| !matches!(entry.statement, Statement::RevealTrace(_)));
+        report.entries.retain(|entry| !matches!(entry.statement, SeatStatement::RevealTrace(_)));
         Some(report)
     }
 }
@@ -28,7 +28,7 @@ impl ByzantineProfile for WithheldTrace {
 /// disk. The other withholds the trace.
 #[test]
 fn a_restarted_attester_reveals_its_trace() {
-    let mut cluster = Cluster::start_byzantine(0, WithheldTrace);
+    let mut cluster = InProcessCluster::start_byzantine(0, WithheldTrace);
     cluster.gates.iter().for_each(|gate| gate.close());
     submit(&cluster);
     let [first, second] = first_call(&cluster);
@@ -48,7 +48,7 @@ fn a_restarted_attester_reveals_its_trace() {
 
 #[test]
 fn the_second_attester_reveals_in_its_turn() {
-    let cluster = Cluster::start_byzantine(0, WithheldTrace);
+    let cluster = InProcessCluster::start_byzantine(0, WithheldTrace);
     cluster.gates.iter().for_each(|gate| gate.close());
     submit(&cluster);
     // The seat that was called second attests first.
@@ -66,10 +66,10 @@ fn the_second_attester_reveals_in_its_turn() {
 
 #[test]
 fn a_drained_node_gets_no_seats_and_is_available_after_its_restart() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     let own = cluster.validator(3);
-    let wait_for = |cluster: &Cluster, availability| {
+    let wait_for = |cluster: &InProcessCluster, availability| {
         cluster.wait(0, "the availability", |snapshot| {
             snapshot.state.validators.get(&own).is_some_and(|row| row.availability == availability)
         });

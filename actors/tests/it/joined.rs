@@ -1,12 +1,12 @@
 //! Goal: nodes can join a running chain. An observer, which has no validator keys, follows it and
 //! accepts transactions. A node with new keys becomes a validator without a restart.
 
-use palisade_actors::staking::workflow::ValidatorState;
+use palisade_actors::staking::workflow::OwnValidatorState;
 use palisade_protocol::digest::{Address, ChainId};
 use palisade_protocol::tx::{HostKeys, Registrant, TxBody};
 use palisade_protocol::units::Amount;
 
-use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet};
+use crate::cluster::{InProcessCluster, is_signed_by, operator, transfer, wallet};
 use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key};
 
 /// Registers the joiner's validator. It must be the first transaction of its operator.
@@ -22,20 +22,20 @@ pub(crate) fn joiner_registration(chain: ChainId, bond: Amount) -> TxBody {
 
 #[test]
 fn an_observer_follows_the_chain_and_accepts_transactions() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(3);
     cluster.start_node(OBSERVER);
     cluster.wait_height(8);
     let to = Address([8; 20]);
     cluster.submit(OBSERVER, &wallet(1), transfer(to, Amount::pal(1)));
     cluster.wait_balance([0, OBSERVER], to, Amount::pal(1));
-    assert_eq!(cluster.node(OBSERVER).validator_status().state, ValidatorState::Unregistered);
+    assert_eq!(cluster.node(OBSERVER).validator_status().state, OwnValidatorState::Unregistered);
     cluster.assert_agreement();
 }
 
 #[test]
 fn a_registered_node_votes_after_its_activation() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     cluster.start_node(JOINER);
     let consensus = key(JOINER_SEED, "consensus");
@@ -45,7 +45,7 @@ fn a_registered_node_votes_after_its_activation() {
         is_signed_by(snapshot, consensus.public())
     });
     cluster.wait(JOINER, "its own activation", |_| {
-        cluster.node(JOINER).validator_status().state == ValidatorState::Active
+        cluster.node(JOINER).validator_status().state == OwnValidatorState::Active
     });
     cluster.assert_agreement();
 }

@@ -15,12 +15,12 @@ use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::light_blocks::{checkpoint_block, light_block};
 use palisade_storage::paths::SegmentSizes;
 
-use crate::cluster::Cluster;
-use crate::fake::{FakeEngine, Gate};
+use crate::cluster::InProcessCluster;
+use crate::fake::{FakeEngine, RunGate};
 use crate::node::{OBSERVER, SNAPSHOT_INTERVAL, start_node};
 
 /// Waits until the observer's block log has no gaps, and returns the first height in it.
-fn first_height(cluster: &Cluster) -> Height {
+fn first_height(cluster: &InProcessCluster) -> Height {
     let blocks = cluster.node(OBSERVER).storage().blocks().clone();
     cluster.wait(OBSERVER, "the block of the snapshot", |snapshot| {
         blocks.gaps_through(snapshot.height).is_empty()
@@ -30,7 +30,7 @@ fn first_height(cluster: &Cluster) -> Height {
 
 #[test]
 fn a_node_joins_by_a_snapshot() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     let tip = cluster.wait(0, "some blocks", |snapshot| snapshot.height >= Height(8));
     cluster.checkpoint = Some(Checkpoint::of(tip.state.history()));
     cluster.start_node(OBSERVER);
@@ -67,7 +67,7 @@ fn a_node_joins_by_a_snapshot() {
 
 /// Appends an invalid block to a stopped node's log after each snapshot height above its tip.
 /// Returns the tip from before this change.
-fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
+fn append_invalid_blocks(cluster: &InProcessCluster, index: usize) -> Height {
     let dir = cluster.home(index).join("data/blocks");
     let chain = cluster.genesis.chain_id;
     let bytes = SegmentSizes::local().blocks;
@@ -87,7 +87,7 @@ fn append_invalid_blocks(cluster: &Cluster, index: usize) -> Height {
 /// its peers and request other snapshots for ever.
 #[test]
 fn the_start_fails_if_stored_blocks_contradict_the_snapshot() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.start_node(OBSERVER);
     cluster.wait(OBSERVER, "a block", |snapshot| snapshot.height >= Height(2));
     cluster.stop_node(OBSERVER);
@@ -101,7 +101,7 @@ fn the_start_fails_if_stored_blocks_contradict_the_snapshot() {
 
 #[test]
 fn the_start_fails_if_the_history_contradicts_the_checkpoint() {
-    let mut cluster = Cluster::start(1);
+    let mut cluster = InProcessCluster::start(1);
     cluster.start_node(OBSERVER);
     let tip = cluster.wait(OBSERVER, "blocks", |snapshot| snapshot.height >= Height(3));
     cluster.stop_node(OBSERVER);
@@ -112,7 +112,7 @@ fn the_start_fails_if_the_history_contradicts_the_checkpoint() {
 /// The chain stands still between two snapshots, so no later one can come.
 #[test]
 fn a_node_joins_by_a_snapshot_from_before_its_checkpoint() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = InProcessCluster::start(2);
     let snapshots = cluster.node(0).storage().snapshots().clone();
     cluster.wait(0, "a block after a snapshot", |tip| {
         snapshots.manifests().first().is_some_and(|newest| newest.height < tip.height)
@@ -130,7 +130,7 @@ fn a_node_joins_by_a_snapshot_from_before_its_checkpoint() {
 }
 
 /// Why the observer does not start with this checkpoint.
-fn refusal(cluster: &Cluster, checkpoint: Checkpoint) -> HaltReason {
+fn refusal(cluster: &InProcessCluster, checkpoint: Checkpoint) -> HaltReason {
     let profiles: Arc<dyn Profiles> = Arc::new(NoProfiles);
     let started = start_node(
         &cluster.genesis,
@@ -139,7 +139,7 @@ fn refusal(cluster: &Cluster, checkpoint: Checkpoint) -> HaltReason {
         (cluster.addresses(), cluster.configure),
         Some(checkpoint),
         &profiles,
-        FakeEngine { gate: Gate::default(), memory_bytes: u64::MAX },
+        FakeEngine { gate: RunGate::default(), memory_bytes: u64::MAX },
     );
     let Some(StartError::Fatal(fatal)) = started.err() else {
         panic!("the node has started");

@@ -11,8 +11,8 @@ use palisade_net::Multiaddr;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 
-use crate::cluster::{Cluster, genesis, is_signed_by};
-use crate::fake::{FakeEngine, Gate};
+use crate::cluster::{InProcessCluster, genesis, is_signed_by};
+use crate::fake::{FakeEngine, RunGate};
 use crate::node::start_node;
 
 /// Environment variables that pass the home directory and the peers to the child process.
@@ -32,7 +32,7 @@ fn run_fourth_node(home: &Path) {
         (peers, |_, _| ()),
         None,
         &profiles,
-        FakeEngine { gate: Gate::default(), memory_bytes: u64::MAX },
+        FakeEngine { gate: RunGate::default(), memory_bytes: u64::MAX },
     )
     .unwrap();
     let mut buffer = [0];
@@ -40,7 +40,7 @@ fn run_fourth_node(home: &Path) {
 }
 
 /// Starts the fourth node in a child process, by running this test binary again.
-fn spawn(cluster: &Cluster) -> Child {
+fn spawn(cluster: &InProcessCluster) -> Child {
     let peers: Vec<String> = cluster.addresses().iter().map(Multiaddr::to_string).collect();
     Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "killed::a_killed_node_comes_back_and_signs", "--nocapture"])
@@ -54,7 +54,7 @@ fn spawn(cluster: &Cluster) -> Child {
 }
 
 /// Waits until a block above this height carries the fourth node's signature.
-fn wait_signature(cluster: &Cluster, key: PublicKey, above: Height) -> Height {
+fn wait_signature(cluster: &InProcessCluster, key: PublicKey, above: Height) -> Height {
     let signed = cluster.wait(0, "a signature of the killed node", |snapshot| {
         snapshot.height > above && is_signed_by(snapshot, key)
     });
@@ -66,7 +66,7 @@ fn a_killed_node_comes_back_and_signs() {
     if let Some(path) = std::env::var_os(HOME_VAR) {
         return run_fourth_node(Path::new(&path));
     }
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     for index in 0..FOURTH {
         cluster.start_node(index);
     }

@@ -9,18 +9,18 @@ use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::tx::{Bond, TxBody, Unbond};
 use palisade_protocol::units::Amount;
 
-use crate::cluster::{Cluster, is_signed_by, operator, transfer, wallet, with_chain_id};
+use crate::cluster::{InProcessCluster, is_signed_by, operator, transfer, wallet, with_chain_id};
 use crate::joined::joiner_registration;
 use crate::node::{JOINER, JOINER_SEED, OBSERVER, key, node_key};
 use crate::paid_job::{first_call, submit};
 
 /// What node `index` knows about the node `other`.
-fn row(cluster: &Cluster, index: usize, other: usize) -> Option<PeerInfo> {
+fn row(cluster: &InProcessCluster, index: usize, other: usize) -> Option<PeerInfo> {
     let peer = cluster.node(other).net().peer_id();
     cluster.node(index).network().peers.iter().find(|row| row.peer == peer).cloned()
 }
 
-fn withdraw_all(cluster: &Cluster, index: usize) {
+fn withdraw_all(cluster: &InProcessCluster, index: usize) {
     let amount = cluster.genesis.validators[index].self_bond;
     let seed = u8::try_from(index + 1).unwrap();
     cluster.submit(0, &operator(seed), TxBody::Unbond(Unbond { amount }));
@@ -30,7 +30,7 @@ fn withdraw_all(cluster: &Cluster, index: usize) {
 /// full set. Its return needs its session key's gossip to pass while it has no privileges.
 #[test]
 fn a_validator_and_its_sentry_are_unstaked_peers_while_it_is_outside_the_set() {
-    let mut cluster = Cluster::new(4);
+    let mut cluster = InProcessCluster::new(4);
     cluster.genesis.params.validators_max = 4;
     cluster.genesis.validators[3].self_bond = Amount::pal(900);
     cluster.genesis = with_chain_id(&cluster.genesis);
@@ -79,7 +79,7 @@ fn a_validator_and_its_sentry_are_unstaked_peers_while_it_is_outside_the_set() {
 /// Method: a validator leaves the set while its run is blocked.
 #[test]
 fn a_validator_that_has_left_the_set_finishes_its_seat_and_then_is_an_unstaked_peer() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     cluster.gates.iter().for_each(|gate| gate.close());
     submit(&cluster);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use palisade_actors::blob_fetch::may_read_models;
 use palisade_actors::jobs::view::ChainView;
-use palisade_actors::staking::workflow::{HostReport, ValidatorStatus};
+use palisade_actors::staking::workflow::{HostReport, OwnValidatorStatus};
 use palisade_ledger::registry::DepositState;
 use palisade_protocol::digest::{ValidatorId, sha256};
 use palisade_protocol::events::{Availability, Event};
@@ -14,22 +14,22 @@ use palisade_protocol::tx::{HostStatus, RemoveModel, Report, TxBody, Unavailable
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::paths::BLOBS;
 
-use crate::cluster::{Cluster, genesis, members_genesis, operator, wallet};
+use crate::cluster::{InProcessCluster, genesis, members_genesis, operator, wallet};
 use crate::joined::joiner_registration;
-use crate::mempool::Chain;
+use crate::mempool::MempoolChain;
 use crate::node::{JOINER, JOINER_SEED};
 use crate::paid_job::{is_job_end, model, model_file, push_model, registration, submit};
 use crate::wrong_result::FaultySeat;
 
 const BOND: Amount = Amount::pal(1_000);
 
-fn model_path(cluster: &Cluster, index: usize) -> PathBuf {
+fn model_path(cluster: &InProcessCluster, index: usize) -> PathBuf {
     let models = cluster.home(index).join("data").join(BLOBS).join("models");
     models.join(sha256(&model_file()).to_string())
 }
 
 /// Registers the joiner, and commits the blocks of the activation delay.
-fn register_joiner(chain: &mut Chain) -> ValidatorId {
+fn register_joiner(chain: &mut MempoolChain) -> ValidatorId {
     let chain_id = chain.state().chain_id();
     chain.send(&operator(JOINER_SEED), joiner_registration(chain_id, BOND));
     for _ in 0..chain.state().params().activation_blocks {
@@ -42,7 +42,7 @@ fn register_joiner(chain: &mut Chain) -> ValidatorId {
 /// one has a damaged copy, and one is drained.
 #[test]
 fn only_a_true_claim_is_confirmed_despite_a_restart_a_damaged_copy_and_a_drain() {
-    let mut cluster = Cluster::start_members(4);
+    let mut cluster = InProcessCluster::start_members(4);
     push_model(&cluster, 0);
     let model = model(&model_file());
     let [copier, honest] = [2, 3].map(wallet);
@@ -76,7 +76,7 @@ fn only_a_true_claim_is_confirmed_despite_a_restart_a_damaged_copy_and_a_drain()
 
 #[test]
 fn a_removed_model_leaves_the_disk_of_each_validator_even_if_that_was_down() {
-    let mut cluster = Cluster::start_members(4);
+    let mut cluster = InProcessCluster::start_members(4);
     push_model(&cluster, 0);
     assert!((0..4).all(|index| model_path(&cluster, index).exists()));
     cluster.stop_node(3);
@@ -92,7 +92,7 @@ fn a_removed_model_leaves_the_disk_of_each_validator_even_if_that_was_down() {
 /// Method: the third validator joins, after which a job needs all three.
 #[test]
 fn a_newcomer_fetches_the_models_before_its_activation_and_serves_the_next_job() {
-    let mut cluster = Cluster::start_members(2);
+    let mut cluster = InProcessCluster::start_members(2);
     push_model(&cluster, 0);
     cluster.memory_bytes = 1 << 30;
     cluster.start_node(JOINER);
@@ -110,15 +110,15 @@ fn a_newcomer_fetches_the_models_before_its_activation_and_serves_the_next_job()
 
 #[test]
 fn a_newcomer_sends_no_heartbeat_until_the_chain_shows_its_host_and_its_models() {
-    let mut chain = Chain::of(members_genesis(1));
+    let mut chain = MempoolChain::of(members_genesis(1));
     let model = model(&model_file());
     chain.make_ready(model.reference());
     let joiner = register_joiner(&mut chain);
     assert!(may_read_models(chain.state(), &[joiner]));
     let model_bytes_max = 1 << 20;
     let host = HostReport { status: HostStatus::Available, model_bytes_max };
-    let is_due = |chain: &Chain, host| {
-        ValidatorStatus::of(chain.state(), Some(joiner), host).awaits_heartbeat
+    let is_due = |chain: &MempoolChain, host| {
+        OwnValidatorStatus::of(chain.state(), Some(joiner), host).awaits_heartbeat
     };
     let as_registered = HostReport { model_bytes_max: u64::MAX, ..host };
     assert!(!is_due(&chain, Some(as_registered)), "it lacks the model");
@@ -138,7 +138,7 @@ fn a_newcomer_sends_no_heartbeat_until_the_chain_shows_its_host_and_its_models()
     let status = HostStatus::Unavailable(UnavailableReason::SandboxFailed);
     assert!(!is_due(&chain, Some(HostReport { status, ..host })), "its sandbox has just failed");
     assert!(!is_due(&chain, None), "the host is not checked yet");
-    assert!(ValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
+    assert!(OwnValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
 
     chain.commit_report(JOINER_SEED, Report { availability: Some(status), ..Report::default() });
     assert!(!is_due(&chain, Some(HostReport { status, ..host })), "it would stop all jobs");
@@ -147,19 +147,19 @@ fn a_newcomer_sends_no_heartbeat_until_the_chain_shows_its_host_and_its_models()
 
 #[test]
 fn on_an_open_chain_a_newcomer_reports_nothing_before_its_heartbeat() {
-    let mut chain = Chain::of(genesis(1));
+    let mut chain = MempoolChain::of(genesis(1));
     chain.make_ready(model(&model_file()).reference());
     let joiner = register_joiner(&mut chain);
     let view = ChainView::of(chain.state(), joiner, |_| true).with_memory(chain.state(), 1);
     assert!(view.availability.is_none() && view.models.held.is_empty(), "{view:?}");
-    assert!(ValidatorStatus::of(chain.state(), Some(joiner), None).awaits_heartbeat);
-    assert!(!ValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
+    assert!(OwnValidatorStatus::of(chain.state(), Some(joiner), None).awaits_heartbeat);
+    assert!(!OwnValidatorStatus::of(chain.state(), Some(joiner), None).needs_ready_host);
 }
 
 /// Method: two of four attest the same wrong answer, so neither side has more than two thirds.
 #[test]
 fn a_disagreement_is_counted_with_the_names_of_both_sides() {
-    let mut cluster = Cluster::new(4).with_profile(FaultySeat);
+    let mut cluster = InProcessCluster::new(4).with_profile(FaultySeat);
     cluster.genesis = members_genesis(4);
     let cluster = cluster.start_all();
     for index in [2, 3] {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use palisade_actors::agreement::block_executor::BlockExecutor;
 use palisade_actors::jobs::view::ChainView;
 use palisade_actors::mempool::AdmissionResult;
-use palisade_actors::mempool::admission::{Offered, TxAdmission, TxSource};
+use palisade_actors::mempool::admission::{OfferResult, TxAdmission, TxSource};
 use palisade_actors::validator_tx::sign_validator_tx;
 use palisade_actors::verified_txs::VerifiedTxs;
 use palisade_ledger::{BuilderKeys, State};
@@ -30,13 +30,13 @@ use crate::paid_job::registration;
 const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
 
 /// A chain of one validator, with its mempool.
-pub(crate) struct Chain {
+pub(crate) struct MempoolChain {
     genesis: Genesis,
     executor: BlockExecutor,
     mempool: TxAdmission,
 }
 
-impl Chain {
+impl MempoolChain {
     fn new() -> Self {
         Self::of(genesis(1))
     }
@@ -47,7 +47,7 @@ impl Chain {
         Self { mempool: TxAdmission::new(genesis.chain_id), executor, genesis }
     }
 
-    fn offer(&mut self, tx: &Signed<Tx>) -> Offered {
+    fn offer(&mut self, tx: &Signed<Tx>) -> OfferResult {
         let tx = tx.clone().verify(&self.genesis.chain_id).unwrap();
         self.mempool.offer(self.executor.state(), tx, TxSource::Peer)
     }
@@ -55,9 +55,9 @@ impl Chain {
     /// `admitted`, `deferred`, or the code of the error.
     fn outcome(&mut self, tx: &Signed<Tx>) -> &'static str {
         match self.offer(tx) {
-            Offered { is_deferred: true, .. } => "deferred",
-            Offered { admission: AdmissionResult::Refused { code, .. }, .. } => code,
-            Offered { .. } => "admitted",
+            OfferResult { is_deferred: true, .. } => "deferred",
+            OfferResult { admission: AdmissionResult::Refused { code, .. }, .. } => code,
+            OfferResult { .. } => "admitted",
         }
     }
 
@@ -165,7 +165,7 @@ fn model(number: u8) -> ManifestRef {
 
 #[test]
 fn a_report_that_is_ahead_waits_for_two_blocks() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     assert_eq!(chain.outcome(&chain.report(2, 0, DRAINED)), "deferred");
     assert_ne!(chain.outcome(&chain.report(1, 0, DRAINED)), "deferred", "a newer one waits");
     assert!(!chain.is_busy());
@@ -176,7 +176,7 @@ fn a_report_that_is_ahead_waits_for_two_blocks() {
 
 #[test]
 fn a_report_is_dropped_when_a_block_makes_it_stale() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     let [older, newer] = [0, 1].map(|number| chain.report(0, number, DRAINED));
     assert_eq!([&older, &newer].map(|report| chain.outcome(report)), ["admitted"; 2]);
     assert_eq!(chain.outcome(&older), "mempool.superseded");
@@ -193,7 +193,7 @@ fn a_report_is_dropped_when_a_block_makes_it_stale() {
 /// The transactions arrive in the worst order, and the last one before the block that admits it.
 #[test]
 fn one_account_fills_a_block_with_all_its_nonces() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     assert_eq!(chain.outcome(&chain.transfer(NONCE_AHEAD_MAX + 1, Amount(1))), "deferred");
     for nonce in (0..=NONCE_AHEAD_MAX).rev() {
         assert!(!chain.is_busy(), "no block can include a transaction yet");
@@ -205,7 +205,7 @@ fn one_account_fills_a_block_with_all_its_nonces() {
 
 #[test]
 fn refused_transactions_mute_their_account_but_replays_do_not() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     let included = chain.transfer(0, Amount(1));
     chain.offer(&included);
     chain.commit();
@@ -221,7 +221,7 @@ fn refused_transactions_mute_their_account_but_replays_do_not() {
 
 #[test]
 fn a_gossiped_job_waits_for_the_blocks_that_make_its_model_ready() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     assert_eq!(chain.outcome(&chain.job(0, model(1))), "deferred");
     chain.make_ready(model(1));
     assert_eq!(chain.commit(), 1);
@@ -229,7 +229,7 @@ fn a_gossiped_job_waits_for_the_blocks_that_make_its_model_ready() {
 
 #[test]
 fn a_gossiped_job_waits_for_the_block_that_confirms_its_deposit() {
-    let mut chain = Chain::of(members_genesis(1));
+    let mut chain = MempoolChain::of(members_genesis(1));
     chain.make_ready(model(1));
     assert_eq!(chain.outcome(&chain.job(0, model(1))), "deferred");
     chain.confirm_claim();
@@ -239,7 +239,7 @@ fn a_gossiped_job_waits_for_the_block_that_confirms_its_deposit() {
 /// Another member's deposit keeps the model ready.
 #[test]
 fn a_job_leaves_the_pool_when_its_deposit_is_removed() {
-    let mut chain = Chain::of(members_genesis(1));
+    let mut chain = MempoolChain::of(members_genesis(1));
     chain.make_ready(model(1));
     chain.confirm_claim();
     chain.send(&wallet(JOINER_SEED), registration(model(1), JOINER_SEED));
@@ -258,7 +258,7 @@ fn jobs_that_meet_a_full_queue_leave_the_pool_and_mute_nobody() {
     let mut genesis = genesis(1);
     genesis.params.queue_jobs_max = 2;
     genesis.params.short_capacity = genesis.params.short_work_max;
-    let mut chain = Chain::of(genesis);
+    let mut chain = MempoolChain::of(genesis);
     chain.make_ready(model(1));
     let jobs: Vec<_> = (0..50).map(|nonce| chain.job(nonce, model(1))).collect();
     jobs.iter().for_each(|job| assert_eq!(chain.outcome(job), "admitted"));
@@ -271,7 +271,7 @@ fn jobs_that_meet_a_full_queue_leave_the_pool_and_mute_nobody() {
 
 #[test]
 fn a_report_takes_as_many_new_models_as_fit_and_first_the_lost_one_with_seats() {
-    let mut chain = Chain::new();
+    let mut chain = MempoolChain::new();
     let mut lost = [model(0), model(1)];
     lost.sort_by_key(ManifestRef::model_root);
     lost.into_iter().for_each(|model| chain.make_ready(model));
@@ -288,7 +288,7 @@ fn a_report_takes_as_many_new_models_as_fit_and_first_the_lost_one_with_seats() 
 fn an_input_is_awaited_only_while_the_run_could_still_reach_its_cpu_limit() {
     let mut genesis = genesis(1);
     genesis.params.seat_slack_blocks = 6;
-    let mut chain = Chain::of(genesis);
+    let mut chain = MempoolChain::of(genesis);
     chain.make_ready(model(1));
     chain.offer(&chain.job(0, model(1)));
     chain.commit();

@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::Arc;
 
 use palisade_metrics::Registry;
-use palisade_net::{Chain, DecidedBlock, JsonPeerStore, NodeInterface, Role, Tip};
+use palisade_net::{ChainAccess, EncodedDecision, JsonPeerStore, NodeInterface, PeerTip, Role};
 use palisade_protocol::digest::{BlockId, Digest, sha256};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
@@ -14,15 +14,15 @@ use palisade_protocol::tiles::Tile;
 use palisade_protocol::units::{Height, Round};
 use palisade_storage::history::{HistoryError, copy_verified};
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::node::{OBSERVER, node_key};
 
 /// A peer that makes up every tile.
 struct Forger;
 
-impl Chain for Forger {
-    fn tip(&self) -> Tip {
-        Tip { height: Height::ZERO, block: BlockId::ZERO, oldest: Height(1) }
+impl ChainAccess for Forger {
+    fn tip(&self) -> PeerTip {
+        PeerTip { height: Height::ZERO, block: BlockId::ZERO, oldest: Height(1) }
     }
 
     fn round_messages(&self, _: Height, _: Round) -> Vec<Vec<u8>> {
@@ -33,7 +33,7 @@ impl Chain for Forger {
         None
     }
 
-    fn decided_blocks(&self, _: Height, _: usize) -> Vec<DecidedBlock> {
+    fn decided_blocks(&self, _: Height, _: usize) -> Vec<EncodedDecision> {
         Vec::new()
     }
 
@@ -46,14 +46,15 @@ impl Chain for Forger {
 #[test]
 fn false_tiles_are_refused_and_true_ones_are_fetched() {
     let leaves: Vec<Digest> = (0..1_020_u64).map(|index| sha256(&index.to_be_bytes())).collect();
-    let mut cluster = Cluster::new(1);
+    let mut cluster = InProcessCluster::new(1);
     cluster.genesis.history = leaves.iter().copied().collect();
     cluster.genesis = Genesis::parse(cluster.genesis.to_toml().as_bytes()).unwrap();
     cluster.start_node(0);
     let history = cluster.node(0).storage().history().clone();
 
     let dir = tempfile::tempdir().unwrap();
-    let mut config = palisade_net::Config::new(cluster.genesis.chain_id, node_key(99), Role::Full);
+    let mut config =
+        palisade_net::NetConfig::new(cluster.genesis.chain_id, node_key(99), Role::Full);
     config.listen = Vec::new();
     config.static_peers = cluster.addresses();
     let interface = NodeInterface {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use palisade_actors::byzantine::Profiles;
 use palisade_actors::execution::BackendChoice;
-use palisade_actors::node::{NodeHandle, NodeKeys, NodeParts, StartError};
+use palisade_actors::node::{NodeHandle, NodeKeyring, NodeParts, StartError};
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::Supervisor;
 use palisade_metrics::Registry;
@@ -22,7 +22,7 @@ use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::paths::SegmentSizes;
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
-use palisade_storage::state::Backend;
+use palisade_storage::state::StateBackend;
 use palisade_storage::{HomeLock, StorageConfig};
 
 use crate::cluster::wallet;
@@ -49,14 +49,14 @@ pub(crate) fn node_key(seed: u8) -> NodeKey {
 }
 
 /// Changes the network settings of the node with this index.
-pub(crate) type Configure = fn(usize, &mut palisade_net::Config);
+pub(crate) type Configure = fn(usize, &mut palisade_net::NetConfig);
 
-pub(crate) struct Node {
+pub(crate) struct InProcessNode {
     pub(crate) handle: NodeHandle,
     pub(crate) registry: Registry,
 }
 
-impl Node {
+impl InProcessNode {
     /// The address of the node, with its peer id.
     pub(crate) fn address(&self) -> Multiaddr {
         let view = self.handle.network();
@@ -75,7 +75,7 @@ pub(crate) fn start_node(
     checkpoint: Option<Checkpoint>,
     profiles: &Arc<dyn Profiles>,
     engine: FakeEngine,
-) -> Result<Node, StartError> {
+) -> Result<InProcessNode, StartError> {
     let seed = u8::try_from(index + 1).unwrap();
     let data = home.join("data");
     let consensus = key(seed, "consensus");
@@ -91,12 +91,12 @@ pub(crate) fn start_node(
     let registry = Registry::new();
     let supervisor = Supervisor::new();
     let keys = match index {
-        OBSERVER => NodeKeys::default(),
-        _ => NodeKeys {
+        OBSERVER => NodeKeyring::default(),
+        _ => NodeKeyring {
             consensus: Some(consensus.into()),
             session: Some(key(seed, "session")),
             pass_wallet: (index == JOINER).then(|| wallet(seed)),
-            ..NodeKeys::default()
+            ..NodeKeyring::default()
         },
     };
     let config = StorageConfig {
@@ -113,7 +113,7 @@ pub(crate) fn start_node(
         blocks_kept: None,
         statements_kept: None,
         output_retention: Duration::from_secs(3_600),
-        backend: Backend::Sled,
+        backend: StateBackend::Sled,
         fs: Arc::new(OsFileSystem),
         observer: Arc::new(StorageObserver::new(supervisor.clone(), &registry).unwrap()),
     };
@@ -137,11 +137,12 @@ pub(crate) fn start_node(
         registry: registry.clone(),
         supervisor,
     })?;
-    Ok(Node { handle, registry })
+    Ok(InProcessNode { handle, registry })
 }
 
-fn net_config(genesis: &Genesis, seed: u8, peers: Vec<Multiaddr>) -> palisade_net::Config {
-    let mut config = palisade_net::Config::new(genesis.chain_id, node_key(seed), Role::Validator);
+fn net_config(genesis: &Genesis, seed: u8, peers: Vec<Multiaddr>) -> palisade_net::NetConfig {
+    let mut config =
+        palisade_net::NetConfig::new(genesis.chain_id, node_key(seed), Role::Validator);
     config.ip_exempt = HashSet::from([IpAddr::from([127, 0, 0, 1])]);
     config.listen = vec!["/ip4/127.0.0.1/udp/0/quic-v1".parse().unwrap()];
     // At five blocks a second, a short window is enough to detect a validator that sends no gossip.

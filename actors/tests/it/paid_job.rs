@@ -16,9 +16,9 @@ use palisade_protocol::manifest::{
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{RegisterModel, SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_storage::blobs::Sender;
+use palisade_storage::blobs::ChunkSender;
 
-use crate::cluster::{Cluster, WALLETS, wallet};
+use crate::cluster::{InProcessCluster, WALLETS, wallet};
 
 /// A dummy model file. It is larger than one chunk, so that it has to be assembled.
 pub(crate) fn model_file() -> Vec<u8> {
@@ -41,9 +41,9 @@ pub(crate) fn model(file: &[u8]) -> ModelManifest {
 }
 
 /// Uploads a file and its encoded manifest to a node.
-pub(crate) fn upload(cluster: &Cluster, index: usize, file: &[u8], manifest: Vec<u8>) {
+pub(crate) fn upload(cluster: &InProcessCluster, index: usize, file: &[u8], manifest: Vec<u8>) {
     let blobs = cluster.node(index).storage().blobs().clone();
-    let sender = Sender::Client(Address([7; 20]));
+    let sender = ChunkSender::Client(Address([7; 20]));
     for chunk in file.chunks(palisade_protocol::manifest::CHUNK_BYTES) {
         blobs.put_chunk(sender, palisade_protocol::digest::sha256(chunk), chunk).unwrap();
     }
@@ -59,7 +59,7 @@ pub(crate) fn registration(model: ManifestRef, member_seed: u8) -> TxBody {
 
 /// Uploads the dummy model to a node and registers it, unless it is registered. Waits until all running
 /// nodes see that the deposit counts, and all running founders as holders.
-pub(crate) fn push_model(cluster: &Cluster, index: usize) {
+pub(crate) fn push_model(cluster: &InProcessCluster, index: usize) {
     let file = model_file();
     let model = model(&model_file());
     if cluster.node(index).snapshot().state.models.contains(&model.root()) {
@@ -80,12 +80,12 @@ pub(crate) fn push_model(cluster: &Cluster, index: usize) {
 }
 
 /// Submits a job to the first node. Returns the amount that it locks in escrow.
-pub(crate) fn submit(cluster: &Cluster) -> Amount {
+pub(crate) fn submit(cluster: &InProcessCluster) -> Amount {
     submit_with(cluster, 1, [1, 2, 3, 4])
 }
 
 /// As [`submit`], for the wallet with the seed `client`, and with `tensor` as the input.
-pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amount {
+pub(crate) fn submit_with(cluster: &InProcessCluster, client: u8, tensor: [u8; 4]) -> Amount {
     // The job secret.
     let bundle = [&[client; 32][..], &tensor].concat();
     let model = model(&model_file());
@@ -111,7 +111,7 @@ pub(crate) fn submit_with(cluster: &Cluster, client: u8, tensor: [u8; 4]) -> Amo
 }
 
 /// Waits for the start of the first job, and returns the nodes that were called, in order.
-pub(crate) fn first_call(cluster: &Cluster) -> [usize; 2] {
+pub(crate) fn first_call(cluster: &InProcessCluster) -> [usize; 2] {
     let (_, called) =
         cluster.wait_event(0, "a call", |event| matches!(event, Event::Called { .. }));
     let Event::Called { validators, .. } = called else { unreachable!() };
@@ -126,7 +126,7 @@ pub(crate) fn is_job_end(event: &Event) -> bool {
 
 #[test]
 fn a_job_is_run_attested_and_paid() {
-    let cluster = Cluster::start(4);
+    let cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     let locked = submit(&cluster);
     let (_, settled) = cluster.wait_event(1, "the end of the job", is_job_end);

@@ -7,11 +7,11 @@ use std::path::Path;
 
 use palisade_protocol::units::Height;
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 
 #[test]
 fn a_stopped_node_catches_up() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(3);
     cluster.stop_node(3);
     let tip = cluster.node(0).snapshot().height;
@@ -24,7 +24,7 @@ fn a_stopped_node_catches_up() {
 
 #[test]
 fn a_stopped_network_continues_after_a_restart() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(3);
     for index in 0..4 {
         cluster.stop_node(index);
@@ -39,7 +39,7 @@ fn a_stopped_network_continues_after_a_restart() {
 /// Goal: a lost state database is rebuilt without peers.
 #[test]
 fn a_lost_state_is_rebuilt_from_the_block_log() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(4);
     cluster.stop_node(2);
     fs::remove_dir_all(cluster.home(2).join("data/state")).unwrap();
@@ -67,7 +67,7 @@ fn damage(snapshot: &Path) {
 /// Method: replace the chunks of one snapshot with directories, and damage another.
 #[test]
 fn an_unreadable_snapshot_is_kept() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     let stored = || cluster.node(2).storage().snapshots().manifests();
     cluster.wait(2, "three snapshots", |_| stored().len() == 3);
     // No further snapshot may replace an old one after the restart.
@@ -103,7 +103,7 @@ fn snapshot_heights(data: &Path) -> Vec<u64> {
 /// because it lacks all heights up to that snapshot.
 #[test]
 fn a_lost_state_is_restored_from_a_snapshot() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     let stored = || cluster.node(2).storage().snapshots().manifests();
     cluster.wait(2, "three snapshots", |_| stored().len() == 3);
     for damaged in [0, 1, usize::MAX] {

@@ -3,13 +3,13 @@
 
 use palisade_protocol::events::{Event, FailCode};
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::fake::PANIC_BYTE;
 use crate::paid_job::{is_job_end, submit_with};
 
 #[test]
 fn a_slot_that_panics_declines_its_seat_and_serves_the_next() {
-    let cluster = Cluster::start(4);
+    let cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     // Every validator is called for this job, because each declines it.
     submit_with(&cluster, 1, [PANIC_BYTE, 2, 3, 4]);

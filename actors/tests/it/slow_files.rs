@@ -7,7 +7,7 @@ use std::time::Duration;
 use palisade_actors::byzantine::ByzantineProfile;
 use palisade_ledger::jobs::SeatState;
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::paid_job;
 
 /// Byzantine profile that delays each response to a file request by 11 seconds.
@@ -28,7 +28,7 @@ const JOBS: u8 = 10;
 
 #[test]
 fn a_stalled_file_request_does_not_make_a_seat_give_up() {
-    let cluster = Cluster::start_byzantine(3, StallingServer);
+    let cluster = InProcessCluster::start_byzantine(3, StallingServer);
     for client in 1..=JOBS {
         paid_job::submit_with(&cluster, client, [1, 2, 3, client]);
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use palisade_protocol::events::Event;
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::fake::PANIC_BYTE;
 use crate::paid_job::{is_job_end, model_file, push_model, submit_with};
 
 /// Restarts the last node with this memory, and waits until the chain knows whether the model fits.
-fn resize(cluster: &mut Cluster, memory_bytes: u64) {
+fn resize(cluster: &mut InProcessCluster, memory_bytes: u64) {
     let id = cluster.validator(3);
     let bytes = model_file().len() as u64;
     let before = cluster.node(0).snapshot().state.has_memory_for(&id, bytes);
@@ -21,7 +21,7 @@ fn resize(cluster: &mut Cluster, memory_bytes: u64) {
 
 #[test]
 fn a_host_gets_no_seat_for_a_model_that_exceeds_its_memory() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = InProcessCluster::start(4);
     cluster.wait_height(2);
     push_model(&cluster, 0);
     resize(&mut cluster, 1 << 20);

@@ -8,7 +8,7 @@ use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::units::{Amount, Height};
 
-use crate::cluster::Cluster;
+use crate::cluster::InProcessCluster;
 use crate::paid_job::{first_call, submit};
 
 /// Byzantine profile that changes the last byte of each output.
@@ -30,7 +30,7 @@ impl ByzantineProfile for FaultySeat {
 
 #[test]
 fn a_wrong_result_is_outvoted_and_slashed() {
-    let cluster = Cluster::start_byzantine(0, FaultySeat);
+    let cluster = InProcessCluster::start_byzantine(0, FaultySeat);
     cluster.gates.iter().for_each(|gate| gate.close());
     submit(&cluster);
     let [index, honest] = first_call(&cluster);

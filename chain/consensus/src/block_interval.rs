@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Round;
 
-use crate::host::Host;
-use crate::input::Load;
+use crate::host::CoreHost;
+use crate::input::ChainLoad;
 use crate::machine::Machine;
 use crate::timers::TimerKind;
 
@@ -42,7 +42,7 @@ impl Machine {
     /// The current height must be committed. In addition, the block interval must be over, or
     /// validators with more than a third of the power must have started the next height, or its
     /// commit certificate must have arrived. So byzantine validators with up to a third of the
-    /// power cannot shorten the interval. This node's own [`Load`] determines which interval
+    /// power cannot shorten the interval. This node's own [`ChainLoad`] determines which interval
     /// applies.
     pub(crate) fn next_height_due(&mut self) -> Option<StartReason> {
         if self.host.committed != self.host.height {
@@ -52,7 +52,8 @@ impl Machine {
             return Some(StartReason::CatchingUp);
         }
         let interval = &self.host.block_interval;
-        let is_over = interval.is_idle_over || (interval.is_over && self.host.load == Load::Busy);
+        let is_over =
+            interval.is_idle_over || (interval.is_over && self.host.load == ChainLoad::Busy);
         (is_over || self.host.is_next_started()).then_some(StartReason::Live)
     }
 
@@ -69,13 +70,13 @@ impl Machine {
         let remainder = host.timing.idle_interval.saturating_sub(host.timing.interval);
         if remainder.is_zero() {
             host.block_interval.is_idle_over = true;
-        } else if host.load == Load::Idle || host.committed != host.height {
+        } else if host.load == ChainLoad::Idle || host.committed != host.height {
             host.set_timer(TimerKind::BlockInterval, Round::ZERO, remainder);
         }
     }
 }
 
-impl Host {
+impl CoreHost {
     /// Whether validators with more than a third of the power have sent messages of the next height.
     fn is_next_started(&self) -> bool {
         let Some(set) = self.schedule.get(self.height.next()) else {

@@ -10,7 +10,7 @@ mod validator_set;
 
 pub(crate) use core_types::{CoreAddress, CoreHeight, CoreValue, NoParts, Scheme};
 pub(crate) use messages::{CoreProposal, CoreVote, core_round, our_proposal, our_round, our_vote};
-pub(crate) use validator_set::{CoreSet, Member};
+pub(crate) use validator_set::{CoreSet, CoreValidator};
 
 use arc_malachitebft_core_types::{Context, LinearTimeouts, NilOrVal, Round, VoteType};
 use palisade_protocol::digest::BlockId;
@@ -32,7 +32,7 @@ impl Context for Ctx {
     type Height = CoreHeight;
     type ProposalPart = NoParts;
     type Proposal = CoreProposal;
-    type Validator = Member;
+    type Validator = CoreValidator;
     type ValidatorSet = CoreSet;
     type Timeouts = LinearTimeouts;
     type Value = CoreValue;
@@ -42,7 +42,12 @@ impl Context for Ctx {
 
     /// Ignores the height, because `set` holds the proposer order of its own height. The nil round
     /// counts as round 0.
-    fn select_proposer<'a>(&self, set: &'a CoreSet, _: CoreHeight, round: Round) -> &'a Member {
+    fn select_proposer<'a>(
+        &self,
+        set: &'a CoreSet,
+        _: CoreHeight,
+        round: Round,
+    ) -> &'a CoreValidator {
         set.proposer(our_round(round).unwrap_or_default())
     }
 

@@ -1,6 +1,6 @@
 //! Handlers of the effects of Malachite's core.
 //!
-//! The core is a coroutine. While `Machine::feed` passes it an input, it yields effects such as
+//! The core is a coroutine. While `Machine::step_core` passes it an input, it yields effects such as
 //! "sign this vote" or "schedule this timeout", and resumes with the result of each. The handlers
 //! here append to the write-ahead log, and queue the [`Effect`]s that the driver performs.
 
@@ -22,21 +22,21 @@ use crate::context::{
     our_proposal, our_round, our_vote,
 };
 use crate::core_record::to_bytes;
-use crate::effect::{Delivery, Effect, Halt, Outgoing};
-use crate::host::{DeferredWork, Host, Mode};
+use crate::effect::{BroadcastKind, Effect, Halt, OutgoingMessage};
+use crate::host::{CoreHost, DeferredWork, InputMode};
 use crate::limits::INLINE_BLOCK_BYTES_MAX;
 use crate::message_pool::PoolMessage;
 use crate::signing::UNSIGNED;
 use crate::timers::TimerKind;
 use crate::verifier::{commit_from_core, polka_from_core, poll_once, round_from_core};
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 use crate::wal_queue::PendingOutput;
 
-impl Host {
+impl CoreHost {
     /// Handles one effect and returns the value with which the core resumes. If the handler cannot
     /// produce that value, as after a refused signature, it returns `CoreResume::Continue`. The
     /// core does not expect that variant there, and stops at once with an error, which halts the
-    /// machine permanently (see [`Host::halt`]).
+    /// machine permanently (see [`CoreHost::halt`]).
     pub(crate) fn on_effect(&mut self, effect: CoreEffect) -> CoreResume {
         match effect {
             CoreEffect::ScheduleTimeout(timeout, r) => {
@@ -84,7 +84,7 @@ impl Host {
             }
             CoreEffect::RepublishRoundCertificate(certificate, r) => {
                 let certificate = round_from_core(&certificate).map(Certificate::Round);
-                self.broadcast_certificate(certificate, Delivery::Again);
+                self.broadcast_certificate(certificate, BroadcastKind::Again);
                 r.resume_with(())
             }
             CoreEffect::GetValue(_, round, _, r) => {
@@ -190,21 +190,21 @@ impl Host {
     /// Appends an input of the core to the open batch of the write-ahead log.
     ///
     /// Nothing is appended during replay, when the inputs come from the log, or once the height is
-    /// decided, because the core signs nothing more there. [`Host::log_own`] has logged an own proposal.
+    /// decided, because the core signs nothing more there. [`CoreHost::log_own`] has logged an own proposal.
     fn log_input(&mut self, input: &CoreInput) {
         let is_own =
             matches!(input, CoreInput::Proposal(proposal) if proposal.signature == UNSIGNED);
-        if is_own || self.is_decided() || matches!(self.mode, Mode::Replay { .. }) {
+        if is_own || self.is_decided() || matches!(self.mode, InputMode::Replay { .. }) {
             return;
         }
         match to_bytes(input) {
-            Some(bytes) => self.wal.append(Record::Input { height: self.height, bytes }),
+            Some(bytes) => self.wal.append(ConsensusRecord::Input { height: self.height, bytes }),
             None => self.halt(Halt::Invariant("a logged input cannot be encoded")),
         }
     }
 
     fn prepare_vote(&mut self, vote: CoreVote) -> Option<SignedVote> {
-        self.log_own(Signable::Vote(vote.to_ours()?))?;
+        self.log_own(Signable::Vote(vote.to_protocol()?))?;
         Some(SignedMessage::new(vote, UNSIGNED))
     }
 
@@ -217,7 +217,7 @@ impl Host {
         if block.is_some_and(|block| block.len() <= INLINE_BLOCK_BYTES_MAX) {
             proposal.place = BodyPlace::Inline;
         }
-        self.log_own(Signable::Proposal(proposal.to_ours()?))?;
+        self.log_own(Signable::Proposal(proposal.to_protocol()?))?;
         Some(SignedMessage::new(proposal, UNSIGNED))
     }
 
@@ -228,7 +228,7 @@ impl Host {
             && let Some(signed) = our_proposal(&proposal).filter(|it| it.signature != UNSIGNED)
         {
             let message = self.outgoing_proposal(signed);
-            self.queue_output(PendingOutput::Broadcast(message, Delivery::First));
+            self.queue_output(PendingOutput::Broadcast(message, BroadcastKind::First));
         }
     }
 
@@ -240,19 +240,22 @@ impl Host {
                 round_from_core(&round).map(Certificate::Round)
             }
         };
-        self.broadcast_certificate(certificate, Delivery::First);
+        self.broadcast_certificate(certificate, BroadcastKind::First);
     }
 
     fn repeat_vote(&mut self, vote: &SignedVote) {
         if let Some(signed) = our_vote(vote).filter(|it| it.signature != UNSIGNED) {
-            self.queue_output(PendingOutput::Broadcast(Outgoing::Vote(signed), Delivery::Again));
+            self.queue_output(PendingOutput::Broadcast(
+                OutgoingMessage::Vote(signed),
+                BroadcastKind::Again,
+            ));
         }
     }
 
-    fn broadcast_certificate(&mut self, certificate: Option<Certificate>, delivery: Delivery) {
+    fn broadcast_certificate(&mut self, certificate: Option<Certificate>, delivery: BroadcastKind) {
         if let Some(certificate) = certificate {
             self.queue_output(PendingOutput::Broadcast(
-                Outgoing::Certificate(certificate),
+                OutgoingMessage::Certificate(certificate),
                 delivery,
             ));
         }
@@ -262,8 +265,8 @@ impl Host {
     /// already hold a proposal for the round.
     fn request_block(&mut self, round: Round) {
         match &mut self.mode {
-            Mode::Replay { build, .. } => *build = Some(round),
-            Mode::Live => self.out.push(Effect::Build { height: self.height, round }),
+            InputMode::Replay { build, .. } => *build = Some(round),
+            InputMode::Live => self.out.push(Effect::Build { height: self.height, round }),
         }
     }
 

@@ -20,8 +20,8 @@ use palisade_protocol::vote::CommitCertificate;
 
 use crate::block_interval::StartReason;
 use crate::effect::Halt;
-use crate::host::Host;
-use crate::input::Load;
+use crate::host::CoreHost;
+use crate::input::ChainLoad;
 use crate::limits::DOPPELGANGER_QUIET_MS;
 use crate::machine::Machine;
 use crate::message_pool::PoolMessage;
@@ -67,8 +67,8 @@ impl Machine {
             return;
         };
         let interval = match host.load {
-            Load::Busy => host.timing.interval,
-            Load::Idle => host.timing.idle_interval,
+            ChainLoad::Busy => host.timing.interval,
+            ChainLoad::Idle => host.timing.idle_interval,
         };
         let interval = interval.max(Duration::from_millis(FAST_BLOCK_INTERVAL.0));
         match reason {
@@ -124,7 +124,7 @@ impl Machine {
     }
 }
 
-impl Host {
+impl CoreHost {
     /// Restarts the quiet minute, because the node could not see commits while it had no peer.
     ///
     /// A validator that can commit alone does so only once. It may well have no other peer, and then

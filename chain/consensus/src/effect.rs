@@ -15,7 +15,7 @@ use thiserror::Error;
 
 use crate::input::Peer;
 use crate::timers::TimerId;
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 
 /// Sequence number of a write-ahead log batch. The first batch after each start is 1; 0 stands for
 /// no batch and always counts as durable.
@@ -24,7 +24,7 @@ pub struct WalSeq(pub u64);
 
 /// A message to broadcast.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outgoing {
+pub enum OutgoingMessage {
     Vote(Signed<Vote>),
     /// A proposal, with its block if that is inlined.
     Proposal(Signed<Proposal>, Option<Arc<[u8]>>),
@@ -36,7 +36,7 @@ pub enum Outgoing {
 /// Whether a message was broadcast before. Gossip would drop a repeated message as a duplicate, so
 /// the consensus actor instead exchanges the votes of its round directly with peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Delivery {
+pub enum BroadcastKind {
     First,
     /// Sent again, because the height makes no progress.
     Again,
@@ -71,7 +71,7 @@ pub enum Effect {
     /// records the last signature to prevent double signing), then answer `Durable(seq)`.
     Wal {
         /// Appended in this order.
-        records: Vec<Record>,
+        records: Vec<ConsensusRecord>,
         /// The position and digest of this node's latest signature in the batch, or of a signature
         /// that replay found in the log but not in the sign-state. The simulator and the tests
         /// write it to their sign-state. The consensus actor does not need it, because `storage`
@@ -94,8 +94,8 @@ pub enum Effect {
     Broadcast {
         /// The log batch that the message depends on. It is durable before this effect is emitted.
         after: WalSeq,
-        message: Outgoing,
-        delivery: Delivery,
+        message: OutgoingMessage,
+        delivery: BroadcastKind,
     },
     /// Request the decided blocks of this height and the following ones from a peer, and answer with
     /// `BlocksResponse`. One response holds up to 64 blocks.
@@ -120,7 +120,7 @@ pub struct ConflictingCommits {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum Halt {
-    /// A validator set in [`crate::Boot`] is missing or unusable.
+    /// A validator set in [`crate::BootState`] is missing or unusable.
     #[error("cannot start: {0}")]
     Boot(&'static str),
     /// A signature would not come after the last one that this key made. The cause is a bug, a lost

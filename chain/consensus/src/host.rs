@@ -1,4 +1,4 @@
-//! [`Host`]: all state of the consensus machine outside Malachite's core, such as the watermark,
+//! [`CoreHost`]: all state of the consensus machine outside Malachite's core, such as the watermark,
 //! timers, blocks and the write-ahead log queue.
 //!
 //! It is separate from the core's state so that the handlers in `core_effects` can change it while
@@ -17,7 +17,7 @@ use crate::block_interval::BlockInterval;
 use crate::context::CoreSet;
 use crate::doppelganger::DoppelgangerCheck;
 use crate::effect::{ConflictingCommits, Effect, Halt};
-use crate::input::Load;
+use crate::input::ChainLoad;
 use crate::limits::POOL_HEIGHTS;
 use crate::message_pool::{AddResult, MessagePool, PoolMessage};
 use crate::pending_blocks::PendingBlocks;
@@ -25,7 +25,7 @@ use crate::replay::PostponedLog;
 use crate::schedule::ValidatorSchedule;
 use crate::signing::Unsigned;
 use crate::sync::BlockSync;
-use crate::timers::{TimerKind, Timers, Timing};
+use crate::timers::{RunningTimers, TimerKind, Timing};
 use crate::verifier::CachedVerifier;
 use crate::wal_queue::{Logging, PendingOutput, WalQueue};
 
@@ -39,7 +39,7 @@ pub(crate) enum DeferredWork {
 
 /// Whether inputs come from the write-ahead log or from the driver.
 #[derive(Debug)]
-pub(crate) enum Mode {
+pub(crate) enum InputMode {
     Replay {
         /// The digest of each message of this node in the log.
         own: BTreeMap<SignPoint, Digest>,
@@ -50,7 +50,7 @@ pub(crate) enum Mode {
 }
 
 #[derive(Debug)]
-pub(crate) struct Host {
+pub(crate) struct CoreHost {
     pub(crate) chain: ChainId,
     /// This node's consensus key; `None` for an observer.
     pub(crate) key: Option<PublicKey>,
@@ -71,15 +71,15 @@ pub(crate) struct Host {
     pub(crate) postponed_log: Option<PostponedLog>,
     pub(crate) verifier: CachedVerifier,
     pub(crate) wal: WalQueue,
-    pub(crate) timers: Timers,
+    pub(crate) timers: RunningTimers,
     pub(crate) timing: Timing,
     pub(crate) blocks: PendingBlocks,
     pub(crate) pool: MessagePool,
     pub(crate) sync: BlockSync,
     pub(crate) schedule: ValidatorSchedule,
     pub(crate) block_interval: BlockInterval,
-    pub(crate) load: Load,
-    pub(crate) mode: Mode,
+    pub(crate) load: ChainLoad,
+    pub(crate) mode: InputMode,
     /// The current height.
     pub(crate) height: Height,
     /// The last height whose block the driver has stored and applied.
@@ -100,7 +100,7 @@ pub(crate) struct Host {
     pub(crate) out: Vec<Effect>,
 }
 
-impl Host {
+impl CoreHost {
     /// The validator set of the current height.
     pub(crate) fn set(&self) -> Option<&CoreSet> {
         self.schedule.get(self.height)

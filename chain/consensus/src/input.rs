@@ -1,5 +1,5 @@
 //! Inputs of the consensus machine, which its driver (the consensus actor or the simulator)
-//! supplies: [`Boot`] at the start, then one [`Input`] per step. Several inputs answer a
+//! supplies: [`BootState`] at the start, then one [`Input`] per step. Several inputs answer a
 //! [`crate::Effect`].
 
 use std::fmt;
@@ -15,7 +15,7 @@ use palisade_protocol::vote::{CommitCertificate, Proposal, RelayedCertificate, V
 
 use crate::effect::WalSeq;
 use crate::timers::{TimerId, Timing};
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 
 /// The network's id of a peer, as opaque bytes. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,7 +64,7 @@ pub enum BlockValidity {
 
 /// Whether the chain has work to do, which decides how long the next block interval is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Load {
+pub enum ChainLoad {
     /// No transaction waits and no job is open.
     Idle,
     /// Assumed at start, until the driver reports otherwise.
@@ -120,7 +120,7 @@ pub enum Input {
         blocks: Vec<CertifiedBlock>,
     },
     PeerDisconnected(Peer),
-    Load(Load),
+    Load(ChainLoad),
 }
 
 /// A decided block with its certificate, as a peer sends it.
@@ -134,7 +134,7 @@ pub struct CertifiedBlock {
 
 /// Configuration and stored state from which a machine starts.
 #[derive(Debug)]
-pub struct Boot {
+pub struct BootState {
     pub chain: ChainId,
     /// The last committed height; zero on a new chain. Work begins at the next.
     pub committed: Height,
@@ -149,7 +149,7 @@ pub struct Boot {
     /// signs nothing up to the end of its height.
     pub last_signed: Option<LastSigned>,
     /// The write-ahead log, in order. It may hold records of other heights.
-    pub log: Vec<Record>,
+    pub log: Vec<ConsensusRecord>,
     /// Initial value of [`TimerId::epoch`], which lets the machine ignore stale timers. If the
     /// driver's timers outlive a restart of the machine, it must pass a value above all earlier
     /// epochs.

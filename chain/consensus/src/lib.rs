@@ -73,9 +73,11 @@ mod sync;
 mod verifier;
 mod wal_queue;
 
-pub use effect::{Delivery, Effect, Halt, Outgoing, WalSeq};
-pub use input::{BlockValidity, Boot, CertifiedBlock, Input, Load, Peer, ReceivedMessage};
+pub use effect::{BroadcastKind, Effect, Halt, OutgoingMessage, WalSeq};
+pub use input::{
+    BlockValidity, BootState, CertifiedBlock, ChainLoad, Input, Peer, ReceivedMessage,
+};
 pub use machine::Machine;
 pub use message_admission::AdmissionWindow;
 pub use timers::{TimerId, TimerKind, Timing};
-pub use wal::Record;
+pub use wal::ConsensusRecord;

@@ -1,6 +1,6 @@
 //! The consensus state machine: takes one input at a time and returns the effects to perform.
 //!
-//! [`Machine`] pairs Malachite's core, which implements Tendermint, with a `Host` that holds all
+//! [`Machine`] pairs Malachite's core, which implements Tendermint, with a `CoreHost` that holds all
 //! other state. [`Machine::step`] dispatches an input to its handler in `handle/`, and then starts
 //! the next height if it is due. The caller, called the driver, does all I/O.
 
@@ -17,8 +17,8 @@ use crate::context::{
     CoreAddress, CoreError, CoreHeight, CoreInput, CoreSet, CoreState, Ctx, our_round,
 };
 use crate::effect::{Effect, Halt};
-use crate::host::{DeferredWork, Host};
-use crate::input::{Boot, Input};
+use crate::host::{CoreHost, DeferredWork};
+use crate::input::{BootState, Input};
 use crate::limits::{CORE_QUEUE_HEIGHTS, CORE_QUEUE_PER_HEIGHT, POOL_HEIGHTS};
 use crate::message_admission::AdmissionWindow;
 use crate::replay::SigningStart;
@@ -28,11 +28,11 @@ use crate::wal_queue::{Logging, PendingOutput};
 /// The consensus state machine of one node. It is deterministic, synchronous and single-threaded.
 pub struct Machine {
     pub(crate) core: CoreState,
-    pub(crate) host: Host,
+    pub(crate) host: CoreHost,
 }
 
 /// Creates Malachite's core for the current height, which [`Machine::start_height`] then starts.
-fn new_core(host: &Host, set: CoreSet) -> CoreState {
+fn new_core(host: &CoreHost, set: CoreSet) -> CoreState {
     let params = Params {
         address: CoreAddress(host.key),
         threshold_params: ThresholdParams::default(),
@@ -63,7 +63,7 @@ impl Machine {
     /// # Errors
     /// [`Halt::Boot`] if a validator set is unusable, or missing for one of the next two heights.
     /// Other reasons not to start come as [`Effect::Halt`].
-    pub fn boot(boot: Boot) -> Result<(Self, Vec<Effect>), Halt> {
+    pub fn boot(boot: BootState) -> Result<(Self, Vec<Effect>), Halt> {
         crate::replay::boot(boot, SigningStart::Immediately)
     }
 
@@ -74,11 +74,11 @@ impl Machine {
     ///
     /// # Errors
     /// As [`Machine::boot`].
-    pub fn boot_after_doppelganger_check(boot: Boot) -> Result<(Self, Vec<Effect>), Halt> {
+    pub fn boot_after_doppelganger_check(boot: BootState) -> Result<(Self, Vec<Effect>), Halt> {
         crate::replay::boot(boot, SigningStart::AfterDoppelgangerCheck)
     }
 
-    pub(crate) fn new(host: Host) -> Result<Self, Halt> {
+    pub(crate) fn new(host: CoreHost) -> Result<Self, Halt> {
         let set = host.set().ok_or(Halt::Boot("no validator set for the next height"))?.clone();
         let core = new_core(&host, set);
         Ok(Self { core, host })
@@ -159,7 +159,7 @@ impl Machine {
     }
 
     /// Passes one input to Malachite's core, and handles the effects it yields.
-    pub(crate) fn feed(&mut self, input: CoreInput) {
+    pub(crate) fn step_core(&mut self, input: CoreInput) {
         if self.host.is_stopped {
             return;
         }
@@ -234,7 +234,13 @@ impl Machine {
         let is_restart = false;
         let target_time = None;
         let policy = VoteExtensionPolicy::Disabled;
-        self.feed(CoreInput::StartHeight(CoreHeight(height), set, is_restart, target_time, policy));
+        self.step_core(CoreInput::StartHeight(
+            CoreHeight(height),
+            set,
+            is_restart,
+            target_time,
+            policy,
+        ));
         self.host.last_review = (height, self.round());
         self.validate_new_blocks();
         self.fetch_missing_blocks();

@@ -15,7 +15,7 @@ use palisade_protocol::roster::Roster;
 use palisade_protocol::signing::{SignPoint, Step};
 use palisade_protocol::units::{Height, Round};
 
-use crate::host::Host;
+use crate::host::CoreHost;
 use crate::limits::{POOL_HEIGHTS, ROUNDS_AHEAD_MAX};
 use crate::machine::Machine;
 use crate::message_pool::{MessagePool, PoolMessage};
@@ -57,7 +57,7 @@ pub struct AdmissionWindow {
 }
 
 impl AdmissionWindow {
-    pub(crate) fn new(host: &Host, round: Round) -> Self {
+    pub(crate) fn new(host: &CoreHost, round: Round) -> Self {
         Self {
             height: host.height,
             round,

@@ -58,7 +58,7 @@ impl PoolMessage {
 pub(crate) enum AddResult {
     /// The first message of this validator, round and step.
     New,
-    /// The message does not contradict the one in the pool. `Host::add_to_pool` also returns this
+    /// The message does not contradict the one in the pool. `CoreHost::add_to_pool` also returns this
     /// for a message that it keeps out: one that is too old, or that contradicts our own.
     Duplicate,
     /// The first message that contradicts the one in the pool.

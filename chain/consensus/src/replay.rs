@@ -20,18 +20,18 @@ use crate::block_interval::BlockInterval;
 use crate::context::{CoreInput, CoreProposal, CoreVote, our_proposal, our_vote};
 use crate::core_record::from_bytes;
 use crate::doppelganger::DoppelgangerCheck;
-use crate::effect::{Delivery, Effect, Halt};
-use crate::host::{Host, Mode};
-use crate::input::{Boot, Load};
+use crate::effect::{BroadcastKind, Effect, Halt};
+use crate::host::{CoreHost, InputMode};
+use crate::input::{BootState, ChainLoad};
 use crate::machine::Machine;
 use crate::message_pool::{MessagePool, PoolMessage};
 use crate::pending_blocks::{BlockStatus, PendingBlocks, ProposalInfo};
 use crate::schedule::ValidatorSchedule;
 use crate::signing::UNSIGNED;
 use crate::sync::BlockSync;
-use crate::timers::Timers;
+use crate::timers::RunningTimers;
 use crate::verifier::CachedVerifier;
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 use crate::wal_queue::{Logging, PendingOutput, WalQueue};
 
 /// When the node starts to sign.
@@ -46,15 +46,15 @@ pub(crate) enum SigningStart {
 #[derive(Debug, Default)]
 pub(crate) struct PostponedLog {
     height: Height,
-    records: Vec<Record>,
+    records: Vec<ConsensusRecord>,
     /// The digest of each message of this node in `records`.
     own: BTreeMap<SignPoint, Digest>,
 }
 
 /// Builds the machine from `boot`, and replays or postpones its log.
-pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
+pub(crate) fn boot(boot: BootState, start: SigningStart) -> Result<(Machine, Vec<Effect>), Halt> {
     let boot = if InjectedFault::LostWal.is_active() {
-        Boot { log: Vec::new(), last_signed: None, ..boot }
+        BootState { log: Vec::new(), last_signed: None, ..boot }
     } else {
         boot
     };
@@ -65,7 +65,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
     let height = boot.committed.next();
     schedule.get(height.next()).ok_or(Halt::Boot("no validator set for the height after next"))?;
     let committed = LastSigned::end_of(boot.committed);
-    let mut host = Host {
+    let mut host = CoreHost {
         chain: boot.chain,
         key: boot.key,
         next_key: None,
@@ -77,15 +77,15 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
         postponed_log: None,
         verifier: CachedVerifier::new(boot.chain),
         wal: WalQueue::new(Logging::Off),
-        timers: Timers::new(boot.epoch),
+        timers: RunningTimers::new(boot.epoch),
         timing: boot.timing,
         blocks: PendingBlocks::default(),
         pool: MessagePool::default(),
         sync: BlockSync::new(boot.peer_order),
         schedule,
         block_interval: BlockInterval::default(),
-        load: Load::Busy,
-        mode: Mode::Live,
+        load: ChainLoad::Busy,
+        mode: InputMode::Live,
         height,
         committed: boot.committed,
         decided: BTreeMap::new(),
@@ -108,7 +108,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
         records.retain(|record| record.height() == last.height);
         host.postponed_log = Some(PostponedLog { height: last.height, records, own });
     } else if host.doppelganger_check.is_none() {
-        host.mode = Mode::Replay { own, build: None };
+        host.mode = InputMode::Replay { own, build: None };
     } else {
         let postponed = PostponedLog { height, records: std::mem::take(&mut log), own };
         host.postponed_log = (host.silent_through < height).then_some(postponed);
@@ -124,7 +124,7 @@ pub(crate) fn boot(boot: Boot, start: SigningStart) -> Result<(Machine, Vec<Effe
 /// The log may lack the last signed message, after it was lost or damaged. The node then does not
 /// know on which block it is locked. A vote in a later round of that height could break agreement, so
 /// the node does not sign there. If that height is a later one and the log has the message,
-/// [`Host::take_postponed_log`] ends the silence there.
+/// [`CoreHost::take_postponed_log`] ends the silence there.
 fn silent_through(last: SignPoint, height: Height, own: &BTreeMap<SignPoint, Digest>) -> Height {
     let is_logged = last.height == height && own.contains_key(&last);
     if last.height < height || is_logged { Height::ZERO } else { last.height }
@@ -140,7 +140,7 @@ fn own_value(input: &CoreInput, key: Option<PublicKey>) -> Option<(CoreRound, Bl
     }
 }
 
-impl Host {
+impl CoreHost {
     /// Takes the postponed log if it is of the current height. The node may sign after replaying it.
     pub(crate) fn take_postponed_log(&mut self) -> Option<PostponedLog> {
         let height = self.height;
@@ -161,10 +161,10 @@ impl Host {
     fn recover_last_signed(
         &mut self,
         stored: Option<SignPoint>,
-        log: &[Record],
+        log: &[ConsensusRecord],
     ) -> BTreeMap<SignPoint, Digest> {
         let marks = log.iter().filter_map(|record| match record {
-            Record::Own { mark, .. } => Some(mark),
+            ConsensusRecord::Own { mark, .. } => Some(mark),
             _ => None,
         });
         let mut own = BTreeMap::new();
@@ -205,14 +205,14 @@ impl Machine {
     pub(crate) fn restart_height(&mut self, PostponedLog { records, own, .. }: PostponedLog) {
         let height = self.host.height;
         self.host.blocks.reset_validation(height);
-        self.host.mode = Mode::Replay { own, build: None };
+        self.host.mode = InputMode::Replay { own, build: None };
         let received = self.host.pool.height_messages(height);
         self.replay(&records);
         for message in received {
             match message {
-                PoolMessage::Vote(vote) => self.feed(CoreInput::Vote(CoreVote::signed(&vote))),
+                PoolMessage::Vote(vote) => self.step_core(CoreInput::Vote(CoreVote::signed(&vote))),
                 PoolMessage::Proposal(proposal) => {
-                    self.feed(CoreInput::Proposal(CoreProposal::signed(&proposal)));
+                    self.step_core(CoreInput::Proposal(CoreProposal::signed(&proposal)));
                 }
             }
         }
@@ -220,7 +220,7 @@ impl Machine {
 
     /// Passes the logged inputs of the current height to the core, in order. Each message that the core
     /// derives is compared with the one in the log.
-    pub(crate) fn replay(&mut self, log: &[Record]) {
+    pub(crate) fn replay(&mut self, log: &[ConsensusRecord]) {
         let Some(LoggedHeight { inputs, blocks }) = self.read_log(log) else {
             return self.host.halt(Halt::Record);
         };
@@ -234,28 +234,28 @@ impl Machine {
                 self.restore_block(id, block);
             }
             self.restore_state(&input);
-            self.feed(input);
+            self.step_core(input);
             // Blocks with a polka are marked at once, so that later blocks do not evict them.
             self.mark_blocks_with_polka();
         }
         blocks.for_each(|(_, id, block)| self.restore_block(id, block));
         self.core.reset_entries_index();
-        self.go_live();
+        self.end_replay();
     }
 
     /// Decodes the log; `None` if a record is malformed. Messages of other heights only go to the pool.
-    fn read_log(&mut self, log: &[Record]) -> Option<LoggedHeight> {
+    fn read_log(&mut self, log: &[ConsensusRecord]) -> Option<LoggedHeight> {
         let mut logged = LoggedHeight::default();
         let built = self.last_built_blocks(log)?;
         for record in log {
             let is_current = record.height() == self.host.height;
             match record {
-                Record::Block { id, block, .. } if is_current => {
+                ConsensusRecord::Block { id, block, .. } if is_current => {
                     let inputs_before = logged.inputs.len();
                     logged.blocks.push((inputs_before, *id, block.clone()));
                 }
-                Record::Block { .. } => {}
-                Record::Input { bytes, .. } | Record::Own { bytes, .. } => {
+                ConsensusRecord::Block { .. } => {}
+                ConsensusRecord::Input { bytes, .. } | ConsensusRecord::Own { bytes, .. } => {
                     let input = from_bytes(record.height(), bytes)?;
                     if is_current {
                         // An earlier process may have built a block and ended before it proposed it.
@@ -275,10 +275,10 @@ impl Machine {
     }
 
     /// The last block that this validator built in each round.
-    fn last_built_blocks(&self, log: &[Record]) -> Option<BTreeMap<CoreRound, BlockId>> {
+    fn last_built_blocks(&self, log: &[ConsensusRecord]) -> Option<BTreeMap<CoreRound, BlockId>> {
         let mut built = BTreeMap::new();
         for record in log {
-            if let Record::Input { height, bytes } = record
+            if let ConsensusRecord::Input { height, bytes } = record
                 && *height == self.host.height
             {
                 built.extend(own_value(&from_bytes(*height, bytes)?, self.host.key));
@@ -326,11 +326,11 @@ impl Machine {
                     signature: it.signature,
                 });
                 if let Some(own) = signed.and_then(|signed| self.take_signed(&signed)) {
-                    self.host.queue_output(PendingOutput::Broadcast(own, Delivery::First));
+                    self.host.queue_output(PendingOutput::Broadcast(own, BroadcastKind::First));
                 }
             }
             CoreInput::Proposal(proposal) => {
-                if let Some(ours) = proposal.message.to_ours() {
+                if let Some(ours) = proposal.message.to_protocol() {
                     if proposal.signature == UNSIGNED {
                         self.host.await_signature(ours.point(), Signable::Proposal(ours));
                     }
@@ -356,11 +356,11 @@ impl Machine {
     /// Ends the replay. If the core asked for a block in the current round and the log holds no
     /// proposal of this node for it, asks the driver to build one. Then validates and fetches the
     /// pending blocks.
-    fn go_live(&mut self) {
-        let mode = std::mem::replace(&mut self.host.mode, Mode::Live);
+    fn end_replay(&mut self) {
+        let mode = std::mem::replace(&mut self.host.mode, InputMode::Live);
         self.host.retry_signatures(self.round());
         let height = self.host.height;
-        if let Mode::Replay { own, build: Some(round) } = mode {
+        if let InputMode::Replay { own, build: Some(round) } = mode {
             let point = SignPoint::new(height, round, Step::Propose);
             let is_needed =
                 !own.contains_key(&point) && round == self.round() && !self.host.is_decided();

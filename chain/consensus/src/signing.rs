@@ -1,7 +1,7 @@
 //! Log first, then sign. The key may be on another host, so a signature comes late or never.
 //!
 //! ```text
-//! core votes -> Record::Own -> durable -> Effect::Sign -> Input::Signed -> broadcast, and to the core
+//! core votes -> ConsensusRecord::Own -> durable -> Effect::Sign -> Input::Signed -> broadcast, and to the core
 //! ```
 //! The log therefore has every message that the key may have signed, and after a crash the node asks for
 //! the same ones again. In the other order, a crash could leave a signer ahead of the log, and the node
@@ -20,12 +20,12 @@ use palisade_protocol::vote::{BodyPlace, Proposal};
 
 use crate::context::{CoreInput, CoreProposal, CoreVote};
 use crate::core_record::to_bytes;
-use crate::effect::{Delivery, Effect, Halt, Outgoing};
-use crate::host::{Host, Mode};
+use crate::effect::{BroadcastKind, Effect, Halt, OutgoingMessage};
+use crate::host::{CoreHost, InputMode};
 use crate::limits::UNSIGNED_MESSAGES_MAX;
 use crate::machine::Machine;
 use crate::message_pool::PoolMessage;
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 use crate::wal_queue::PendingOutput;
 
 /// Stands for a signature that has not arrived. It is valid for no key.
@@ -38,14 +38,14 @@ pub(crate) struct Unsigned {
     is_requested: bool,
 }
 
-impl Host {
+impl CoreHost {
     /// Raises the watermark for a vote or proposal of this node, and logs it. Returns `None` after halting
     /// the machine, if the watermark forbids the message or the replayed log has another.
     pub(crate) fn log_own(&mut self, message: Signable) -> Option<()> {
         let mark = message.mark(&self.chain)?;
         let logged = match &self.mode {
-            Mode::Replay { own, .. } => own.get(&mark.point).copied(),
-            Mode::Live => None,
+            InputMode::Replay { own, .. } => own.get(&mark.point).copied(),
+            InputMode::Live => None,
         };
         if logged.is_some_and(|digest| digest != mark.digest) {
             self.halt(Halt::ReplayDivergence(format!("another message at {}", mark.point)));
@@ -53,7 +53,8 @@ impl Host {
         }
         if logged.is_none() {
             self.last_signed.advance(&mark).map_err(|refused| self.halt(refused.into())).ok()?;
-            self.wal.append(Record::Own { mark, bytes: to_bytes(&unsigned_input(message)?)? });
+            self.wal
+                .append(ConsensusRecord::Own { mark, bytes: to_bytes(&unsigned_input(message)?)? });
             self.wal.record_signature(mark);
         }
         self.await_signature(mark.point, message);
@@ -83,10 +84,10 @@ impl Host {
     }
 
     /// A proposal as it is sent: with its block, if that is inlined.
-    pub(crate) fn outgoing_proposal(&self, signed: Signed<Proposal>) -> Outgoing {
+    pub(crate) fn outgoing_proposal(&self, signed: Signed<Proposal>) -> OutgoingMessage {
         let Proposal { height, block, body, .. } = signed.message;
         let pending = self.blocks.get(height, block).filter(|_| body == BodyPlace::Inline);
-        Outgoing::Proposal(signed, pending.and_then(|pending| pending.block.clone()))
+        OutgoingMessage::Proposal(signed, pending.and_then(|pending| pending.block.clone()))
     }
 }
 
@@ -112,15 +113,19 @@ impl Machine {
         host.verifier.cache_valid(message.signing_digest(&host.chain), message.signer(), signature);
         // The message is durable, and a lost signature can be had again, so nothing waits for the log.
         let after = host.wal.last_durable();
-        host.out.push(Effect::Broadcast { after, message: outgoing, delivery: Delivery::First });
+        host.out.push(Effect::Broadcast {
+            after,
+            message: outgoing,
+            delivery: BroadcastKind::First,
+        });
         if let Signable::Vote(message) = message {
-            self.feed(CoreInput::Vote(CoreVote::signed(&Signed { message, signature })));
+            self.step_core(CoreInput::Vote(CoreVote::signed(&Signed { message, signature })));
         }
     }
 
     /// Moves a message from those that wait into the pool, and returns what to send. `None` if it does not
     /// wait, as when a retry was answered too.
-    pub(crate) fn take_signed(&mut self, signed: &Signed<Signable>) -> Option<Outgoing> {
+    pub(crate) fn take_signed(&mut self, signed: &Signed<Signable>) -> Option<OutgoingMessage> {
         let point = signed.message.point()?;
         let signature = signed.signature;
         self.host.unsigned.get(&point).filter(|it| it.message == signed.message)?;
@@ -133,7 +138,7 @@ impl Machine {
                     self.core.set_last_vote(CoreVote::signed(&vote));
                 }
                 self.host.add_to_pool(PoolMessage::Vote(vote.clone()));
-                Some(Outgoing::Vote(vote))
+                Some(OutgoingMessage::Vote(vote))
             }
             // The block of an earlier height is gone, and a proposal is of no use there.
             Signable::Proposal(message) if point.height == self.host.height => {

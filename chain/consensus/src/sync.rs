@@ -32,7 +32,7 @@ const STRIKES_MAX: u32 = 4;
 
 /// A request that was not answered yet.
 #[derive(Clone, Copy, Debug)]
-struct Request {
+struct PendingSyncRequest {
     from: Height,
     /// Ticks since the request was sent.
     ticks: u32,
@@ -40,7 +40,7 @@ struct Request {
 
 /// The sync state of one peer.
 #[derive(Clone, Debug)]
-struct PeerRecord {
+struct PeerSyncState {
     /// The last committed height that the peer claims.
     claimed_tip: Height,
     /// Number of late or short answers, minus one for each full answer in time. An invalid answer
@@ -48,14 +48,14 @@ struct PeerRecord {
     strikes: u32,
     /// Whether the peer has given a full answer in time and has no strikes.
     is_reliable: bool,
-    pending: Option<Request>,
+    pending: Option<PendingSyncRequest>,
     /// Sequence number of the last request sent to the peer.
     last_request: u64,
     /// Hash of the peer's id with the secret of this process.
     tie_breaker: Digest,
 }
 
-impl PeerRecord {
+impl PeerSyncState {
     /// Number of blocks that the peer claims to have for a request that starts at `from`.
     fn expected_blocks(&self, from: Height) -> u64 {
         let claimed = self.claimed_tip.next().0.saturating_sub(from.0);
@@ -104,7 +104,7 @@ pub(crate) struct SyncedBlock {
 pub(crate) struct BlockSync {
     /// Secret that orders peers of equal rank.
     peer_order: u64,
-    peers: BTreeMap<Peer, PeerRecord>,
+    peers: BTreeMap<Peer, PeerSyncState>,
     /// Blocks received for heights after the current one.
     queued_blocks: BTreeMap<Height, SyncedBlock>,
     requests_sent: u64,
@@ -171,7 +171,7 @@ impl BlockSync {
             self.peers.remove(&worst);
         }
         let peer_order = self.peer_order.to_be_bytes();
-        let new_record = || PeerRecord {
+        let new_record = || PeerSyncState {
             claimed_tip: Height::ZERO,
             strikes: 0,
             is_reliable: false,
@@ -212,7 +212,7 @@ impl BlockSync {
 
     /// The best available peer that claims the height `from`: by score, then fewest strikes, then
     /// reliability, then least recently asked.
-    fn best_peer(&self, from: Height) -> Option<(&Peer, &PeerRecord)> {
+    fn best_peer(&self, from: Height) -> Option<(&Peer, &PeerSyncState)> {
         let needed = if InjectedFault::LateSync.is_active() { from.next() } else { from };
         let candidates = self
             .peers
@@ -235,7 +235,7 @@ impl BlockSync {
         self.requests_sent = self.requests_sent.saturating_add(1);
         let record = self.peers.get_mut(&peer)?;
         record.last_request = self.requests_sent;
-        record.pending = Some(Request { from, ticks: 0 });
+        record.pending = Some(PendingSyncRequest { from, ticks: 0 });
         Some(peer)
     }
 
@@ -393,8 +393,8 @@ mod tests {
     /// and in time.
     #[test]
     fn peers_are_ranked_by_what_they_delivered() {
-        type Answer = fn(&mut BlockSync, Height);
-        let bad_answers: [Answer; 3] = [
+        type PeerReaction = fn(&mut BlockSync, Height);
+        let bad_answers: [PeerReaction; 3] = [
             |sync, from| {
                 (0..SYNC_LATE_TICKS).for_each(|_| sync.tick());
                 assert!(sync.finish_request(&peer("slow"), from, &blocks(64)));

@@ -44,7 +44,7 @@ pub enum TimerKind {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TimerId {
-    /// Starts at [`crate::Boot::epoch`] and increases whenever a height starts.
+    /// Starts at [`crate::BootState::epoch`] and increases whenever a height starts.
     pub epoch: u64,
     pub kind: TimerKind,
     /// Zero for kinds without a round. `Doppelganger` uses this field as a sequence number.
@@ -102,12 +102,12 @@ impl Timing {
 
 /// The running timers of the current epoch.
 #[derive(Debug)]
-pub(crate) struct Timers {
+pub(crate) struct RunningTimers {
     epoch: u64,
     running: BTreeSet<(TimerKind, Round)>,
 }
 
-impl Timers {
+impl RunningTimers {
     pub(crate) const fn new(epoch: u64) -> Self {
         Self { epoch, running: BTreeSet::new() }
     }
@@ -159,7 +159,7 @@ impl Timers {
     }
 
     /// Removes a timer that fired. Returns false if it was cancelled or belongs to another epoch.
-    pub(crate) fn fired(&mut self, id: TimerId) -> bool {
+    pub(crate) fn take_fired(&mut self, id: TimerId) -> bool {
         let is_current = id.epoch == self.epoch || InjectedFault::StaleTimers.is_active();
         is_current && self.running.remove(&(id.kind, id.round))
     }
@@ -177,27 +177,27 @@ mod tests {
     fn two_early_blocks_of_one_round_share_no_timer() {
         let earlier = BlockId(Digest([1; 32]));
         let later = BlockId(Digest([2; 32]));
-        let mut timers = Timers::new(7);
+        let mut timers = RunningTimers::new(7);
         let mut out = Vec::new();
         for (block, after) in [(earlier, 1), (later, 9)] {
             let after = Duration::from_millis(after);
             timers.set(TimerKind::Early(block), Round(0), after, &mut out);
         }
-        assert!(timers.fired(timers.id(TimerKind::Early(earlier), Round(0))));
+        assert!(timers.take_fired(timers.id(TimerKind::Early(earlier), Round(0))));
         assert!(timers.is_running(TimerKind::Early(later), Round(0)));
     }
 
     #[test]
     fn a_timer_of_the_last_height_is_ignored() {
-        let mut timers = Timers::new(7);
+        let mut timers = RunningTimers::new(7);
         let mut out = Vec::new();
         timers.set(TimerKind::Propose, Round(0), Duration::from_millis(1), &mut out);
         let Some(Effect::SetTimer(old, _)) = out.first().cloned() else { panic!("no timer") };
         timers.next_epoch(&mut out);
         timers.set(TimerKind::Propose, Round(0), Duration::from_millis(1), &mut out);
-        assert!(!timers.fired(old), "same kind and round, another height");
-        assert!(timers.fired(TimerId { epoch: 8, ..old }));
-        assert!(!timers.fired(TimerId { epoch: 8, ..old }), "fires once");
+        assert!(!timers.take_fired(old), "same kind and round, another height");
+        assert!(timers.take_fired(TimerId { epoch: 8, ..old }));
+        assert!(!timers.take_fired(TimerId { epoch: 8, ..old }), "fires once");
     }
 
     #[test]

@@ -18,7 +18,7 @@ use palisade_protocol::units::Height;
 
 /// One record, opaque to storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Record {
+pub enum ConsensusRecord {
     /// An input of Malachite's core: a vote, proposal, timeout, verdict or polka certificate.
     Input {
         /// The height it belongs to.
@@ -39,7 +39,7 @@ pub enum Record {
     },
 }
 
-impl Record {
+impl ConsensusRecord {
     /// The height of the record. The record is not needed once that height is committed.
     #[must_use]
     pub const fn height(&self) -> Height {

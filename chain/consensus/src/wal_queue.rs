@@ -15,8 +15,8 @@ use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::signing::{SignMark, Signable};
 use palisade_protocol::vote::CommitCertificate;
 
-use crate::effect::{Delivery, Effect, Outgoing, WalSeq};
-use crate::wal::Record;
+use crate::effect::{BroadcastKind, Effect, OutgoingMessage, WalSeq};
+use crate::wal::ConsensusRecord;
 
 /// Whether records are logged. A node logs only at heights at which it may sign.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +29,7 @@ pub(crate) enum Logging {
 #[derive(Debug)]
 pub(crate) enum PendingOutput {
     Sign(Signable),
-    Broadcast(Outgoing, Delivery),
+    Broadcast(OutgoingMessage, BroadcastKind),
     /// The encoded block and its certificate.
     Commit(Arc<[u8]>, CommitCertificate),
 }
@@ -38,7 +38,7 @@ pub(crate) enum PendingOutput {
 pub(crate) struct WalQueue {
     logging: Logging,
     /// The open batch: records that have not been handed to the driver yet.
-    batch: Vec<Record>,
+    batch: Vec<ConsensusRecord>,
     /// This node's last signed message in the open batch, by height, round and step.
     sign_mark: Option<SignMark>,
     last_closed: WalSeq,
@@ -64,7 +64,7 @@ impl WalQueue {
         self.logging = logging;
     }
 
-    pub(crate) fn append(&mut self, record: Record) {
+    pub(crate) fn append(&mut self, record: ConsensusRecord) {
         if self.logging == Logging::On {
             self.batch.push(record);
         }

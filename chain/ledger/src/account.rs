@@ -7,11 +7,11 @@ use palisade_protocol::events::Event;
 use palisade_protocol::tx::{ACCOUNT_FEE, Transfer};
 use palisade_protocol::units::Amount;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
-use crate::money::{Compartment, Reason};
-use crate::table::Record;
+use crate::money::{Compartment, MoveReason};
+use crate::table::TableRow;
 
 /// The record of an account. An address without a record has balance 0 and nonce 0.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -30,7 +30,7 @@ impl Canonical for Account {
     const BYTES_MAX: usize = 32;
 }
 
-impl Record for Account {
+impl TableRow for Account {
     type Key = Address;
     const MODULE: u8 = 1;
     const KIND: u8 = 0;
@@ -40,7 +40,7 @@ impl Record for Account {
 /// payments have no such fee, because they go to existing accounts or to validators,
 /// which are listed in genesis or have paid a storage fee to register or to name the account.
 pub(crate) fn transfer(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     from: Address,
     body: &Transfer,
     tx: TxId,
@@ -56,7 +56,7 @@ pub(crate) fn transfer(
         Compartment::Balance(from),
         Compartment::Balance(body.to),
         body.amount,
-        Reason::Transfer,
+        MoveReason::Transfer,
     )?;
     ctx.emit(Event::Transferred { from, to: body.to, amount: body.amount, tx });
     Ok(())
@@ -64,7 +64,7 @@ pub(crate) fn transfer(
 
 /// Fails with [`TxError::InsufficientBalance`] if an account holds less than this amount.
 pub(crate) fn check_balance(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     address: Address,
     amount: Amount,
 ) -> Result<(), TxError> {

@@ -7,7 +7,7 @@ use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
 use crate::authorization::{self, TxSender};
-use crate::context::{BlockContext, Context};
+use crate::context::{BlockContext, ExecutionContext};
 use crate::error::TxError;
 use crate::state::State;
 use crate::transaction::{NonceRule, execute};
@@ -86,7 +86,7 @@ impl State {
 
     fn execute_on_copy(&self, tx: &Verified<Tx>) -> Result<(AdmittedTx, Vec<Event>), TxError> {
         let context = self.next_context(ValidatorId::ZERO, self.head().time_ms);
-        let mut ctx = Context::new(self.clone(), context);
+        let mut ctx = ExecutionContext::new(self.clone(), context);
         let outcome = execute(&mut ctx, tx, NonceRule::Ahead)?;
         if let Some(error) = outcome.refused {
             return Err(error);

@@ -17,7 +17,7 @@ pub use header::BuilderKeys;
 
 use crate::admission::TxClass;
 use crate::chain::{BlockRecord, ChainHead};
-use crate::context::{BlockContext, Context};
+use crate::context::{BlockContext, ExecutionContext};
 use crate::error::{BlockInvalid, TxError};
 use crate::layout::SingletonKey;
 use crate::money::{InvariantBroken, Move};
@@ -93,7 +93,7 @@ impl State {
         context: BlockContext,
         txs: &[Verified<Tx>],
     ) -> Result<AppliedBlock, BlockInvalid> {
-        let mut ctx = Context::new(self.clone(), context);
+        let mut ctx = ExecutionContext::new(self.clone(), context);
         let outcomes = execute_transactions(&mut ctx, txs)?;
         let next_set = end_block(&mut ctx, &outcomes)?;
         let statements = history::statements(&ctx, self)?;
@@ -102,7 +102,7 @@ impl State {
         if cfg!(debug_assertions) || context.height.0.is_multiple_of(self.invariant_interval()) {
             ctx.state.check_invariants()?;
         }
-        let Context { mut state, events, moves, .. } = ctx;
+        let ExecutionContext { mut state, events, moves, .. } = ctx;
         let changes = state.commit_changes()?;
         Ok(AppliedBlock {
             state,
@@ -130,7 +130,7 @@ impl State {
 
 /// Executes the transactions. Evidence must come first and is limited in size.
 fn execute_transactions(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     txs: &[Verified<Tx>],
 ) -> Result<Vec<TxOutcome>, BlockInvalid> {
     if txs.len() > BLOCK_TXS_MAX {
@@ -158,7 +158,7 @@ fn execute_transactions(
 
 /// Runs the end-of-block steps. Returns the scheduled validator set if it has changed.
 fn end_block(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     outcomes: &[TxOutcome],
 ) -> Result<Option<ValidatorSet>, InvariantBroken> {
     let BlockContext { height, time_ms, id, builder, .. } = ctx.block;

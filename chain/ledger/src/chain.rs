@@ -9,7 +9,7 @@ use palisade_protocol::units::{Height, TimeMs};
 
 use crate::layout::SingletonKey;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// Before the [`RECENT_BLOCKS`], only one block in this many keeps its record. Evidence is accepted for
 /// weeks, in which a busy chain makes millions of blocks. It is scaled to the block interval.
@@ -34,7 +34,7 @@ impl Canonical for ChainHead {
     const BYTES_MAX: usize = 64;
 }
 
-impl Record for ChainHead {
+impl TableRow for ChainHead {
     type Key = SingletonKey;
     const MODULE: u8 = 0;
     const KIND: u8 = 0;
@@ -55,7 +55,7 @@ impl Canonical for BlockRecord {
     const BYTES_MAX: usize = 96;
 }
 
-impl Record for BlockRecord {
+impl TableRow for BlockRecord {
     type Key = Height;
     const MODULE: u8 = 0;
     const KIND: u8 = 1;

@@ -1,5 +1,5 @@
-//! Execution context of a block. Every transaction handler and end-of-block step receives a
-//! [`Context`], changes the state in it, and appends its events and money movements.
+//! Execution context of a block. Every transaction handler and end-of-block step receives an
+//! [`ExecutionContext`], changes the state in it, and appends its events and money movements.
 
 use palisade_protocol::digest::{Address, BlockId, JobId, ValidatorId};
 use palisade_protocol::events::Event;
@@ -26,14 +26,14 @@ pub struct BlockContext {
 
 /// State, events and money movements during the execution of a block.
 #[derive(Clone, Debug)]
-pub(crate) struct Context {
+pub(crate) struct ExecutionContext {
     pub(crate) state: State,
     pub(crate) block: BlockContext,
     pub(crate) events: Vec<Event>,
     pub(crate) moves: Vec<Move>,
 }
 
-/// A point to which a [`Context`] can be rolled back when a transaction fails. It is cheap to
+/// A point to which an [`ExecutionContext`] can be rolled back when a transaction fails. It is cheap to
 /// take, because clones of a [`State`] share their rows.
 pub(crate) struct Savepoint {
     state: State,
@@ -41,7 +41,7 @@ pub(crate) struct Savepoint {
     move_count: usize,
 }
 
-impl Context {
+impl ExecutionContext {
     pub(crate) fn new(state: State, block: BlockContext) -> Self {
         Self { state, block, events: Vec::new(), moves: Vec::new() }
     }

@@ -8,7 +8,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
 
 use crate::block::AppliedBlock;
-use crate::money::{Compartment, Reason};
+use crate::money::{Compartment, MoveReason};
 
 impl AppliedBlock {
     /// All earnings and slashes of this block, summed by account, kind and validator.
@@ -39,7 +39,7 @@ impl AppliedBlock {
                 Some(Earning { owner, paid_to: owner, kind: EarningKind::Slash, validator, amount })
             }
             Event::Block { builder, .. } => {
-                let reward = self.moves.iter().find(|moved| moved.reason == Reason::Reward)?;
+                let reward = self.moves.iter().find(|moved| moved.reason == MoveReason::Reward)?;
                 let Compartment::Balance(paid_to) = reward.to else { return None };
                 Some(Earning {
                     owner: self.operator_of(&builder)?,

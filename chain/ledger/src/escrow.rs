@@ -10,11 +10,11 @@ use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::jobs::JobHead;
 use crate::layout::SingletonKey;
-use crate::money::{Compartment, InvariantBroken, Reason};
-use crate::table::Record;
+use crate::money::{Compartment, InvariantBroken, MoveReason};
+use crate::table::TableRow;
 
 /// Money that belongs to no account, validator, job or deposit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -34,7 +34,7 @@ impl Canonical for Pools {
     const BYTES_MAX: usize = 40;
 }
 
-impl Record for Pools {
+impl TableRow for Pools {
     type Key = SingletonKey;
     const MODULE: u8 = 3;
     const KIND: u8 = 0;
@@ -58,7 +58,7 @@ pub struct EscrowAmounts {
 
 /// Records a payment in a job's row. No index depends on amounts, so the row is changed in place.
 fn record(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     change: impl FnOnce(&mut JobHead),
 ) -> Result<(), InvariantBroken> {
@@ -68,12 +68,17 @@ fn record(
 
 /// Locks the price. The caller has checked the balance of the payer.
 pub(crate) fn lock(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     payer: Address,
     amount: Amount,
 ) -> Result<(), InvariantBroken> {
-    ctx.move_money(Compartment::Balance(payer), Compartment::Escrow(job), amount, Reason::Lock)?;
+    ctx.move_money(
+        Compartment::Balance(payer),
+        Compartment::Escrow(job),
+        amount,
+        MoveReason::Lock,
+    )?;
     record(ctx, job, |head| {
         head.amounts.locked = amount;
     })?;
@@ -83,7 +88,7 @@ pub(crate) fn lock(
 
 /// Pays the holder of a seat.
 pub(crate) fn pay_seat(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     validator: ValidatorId,
     amount: Amount,
@@ -92,7 +97,12 @@ pub(crate) fn pay_seat(
         return Ok(());
     }
     let to = ctx.payout_of(&validator)?;
-    ctx.move_money(Compartment::Escrow(job), Compartment::Balance(to), amount, Reason::SeatPay)?;
+    ctx.move_money(
+        Compartment::Escrow(job),
+        Compartment::Balance(to),
+        amount,
+        MoveReason::SeatPay,
+    )?;
     ctx.update_validator(validator, |row| {
         row.earnings.seats = row.earnings.seats.saturating_add(amount)
     })?;
@@ -106,10 +116,10 @@ pub(crate) fn pay_seat(
 }
 
 pub(crate) fn charge_fee(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     fee: Amount,
-    reason: Reason,
+    reason: MoveReason,
 ) -> Result<(), InvariantBroken> {
     if fee == Amount::ZERO {
         return Ok(());
@@ -118,14 +128,18 @@ pub(crate) fn charge_fee(
     record(ctx, job, |head| head.amounts.fee = head.amounts.fee.saturating_add(fee))
 }
 
-pub(crate) fn burn(ctx: &mut Context, job: JobId, amount: Amount) -> Result<(), InvariantBroken> {
-    ctx.move_money(Compartment::Escrow(job), Compartment::Burned, amount, Reason::WastedWork)?;
+pub(crate) fn burn(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+    amount: Amount,
+) -> Result<(), InvariantBroken> {
+    ctx.move_money(Compartment::Escrow(job), Compartment::Burned, amount, MoveReason::WastedWork)?;
     ctx.emit(Event::Burned { amount, job: Some(job), tx: None });
     record(ctx, job, |head| head.amounts.burned = amount)
 }
 
 pub(crate) fn refund(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     payer: Address,
     amount: Amount,
@@ -133,7 +147,12 @@ pub(crate) fn refund(
     if amount == Amount::ZERO {
         return Ok(());
     }
-    ctx.move_money(Compartment::Escrow(job), Compartment::Balance(payer), amount, Reason::Refund)?;
+    ctx.move_money(
+        Compartment::Escrow(job),
+        Compartment::Balance(payer),
+        amount,
+        MoveReason::Refund,
+    )?;
     ctx.emit(Event::Refunded { job, to: payer, amount });
     record(ctx, job, |head| head.amounts.refunded = head.amounts.refunded.saturating_add(amount))
 }

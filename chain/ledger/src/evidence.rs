@@ -14,12 +14,12 @@ use palisade_protocol::tx::SubmitEvidence;
 use palisade_protocol::units::{Height, TimeMs};
 
 use crate::authorization::TxSender;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
-use crate::staking::{Exit, hold_double_signing, tombstone};
+use crate::staking::{ExitReason, hold_double_signing, tombstone};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// Accepted evidence. The record is stored until the evidence expires, so that no offence is slashed twice.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -37,7 +37,7 @@ impl Canonical for EvidenceRecord {
     const BYTES_MAX: usize = 80;
 }
 
-impl Record for EvidenceRecord {
+impl TableRow for EvidenceRecord {
     type Key = EvidenceId;
     const MODULE: u8 = 6;
     const KIND: u8 = 0;
@@ -45,7 +45,7 @@ impl Record for EvidenceRecord {
 
 /// Verifies evidence, the cheapest checks first, and punishes the offender.
 pub(crate) fn submit(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: TxSender,
     body: &SubmitEvidence,
 ) -> Result<(), TxError> {
@@ -69,7 +69,7 @@ pub(crate) fn submit(
     }
     let member = ctx.state.member_at(height, &key).ok_or(TxError::NotMember)?;
     let row = ctx.state.validators.get(&member.id).ok_or(TxError::NotMember)?;
-    if matches!(row.exit, Some(Exit::Tombstoned(_))) {
+    if matches!(row.exit, Some(ExitReason::Tombstoned(_))) {
         return Err(TxError::AlreadyTombstoned);
     }
     pair.verify(&ctx.state.chain_id())?;
@@ -79,7 +79,7 @@ pub(crate) fn submit(
 
 /// Tombstones a validator and holds its slash.
 fn punish(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: TxSender,
     kind: EvidenceKind,
     validator: ValidatorId,
@@ -142,7 +142,7 @@ impl State {
 }
 
 /// Deletes the records of expired evidence, at the end of a block.
-pub(crate) fn remove_expired(ctx: &mut Context) {
+pub(crate) fn remove_expired(ctx: &mut ExecutionContext) {
     let now = ctx.block.height;
     let time = ctx.block.time_ms;
     let expired: Vec<EvidenceId> = ctx

@@ -19,14 +19,14 @@ use palisade_protocol::units::Amount;
 
 use crate::account::check_balance;
 use crate::authorization::TxSender;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 use crate::transaction::TxOutcome;
 
 /// Charges the transaction fee. The builder's half waits in the reward pool until the block ends.
 pub(crate) fn charge(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: TxSender,
     fee: Amount,
     tx: TxId,
@@ -36,8 +36,8 @@ pub(crate) fn charge(
     if fee == Amount::ZERO {
         return Ok(());
     }
-    ctx.move_money(from.clone(), Compartment::Burned, half, Reason::Fee)?;
-    ctx.move_money(from, Compartment::RewardPool, fee.saturating_sub(half), Reason::Fee)?;
+    ctx.move_money(from.clone(), Compartment::Burned, half, MoveReason::Fee)?;
+    ctx.move_money(from, Compartment::RewardPool, fee.saturating_sub(half), MoveReason::Fee)?;
     ctx.emit(Event::Burned { amount: half, job: None, tx: Some(tx) });
     Ok(())
 }
@@ -49,7 +49,7 @@ pub(crate) fn of_builder(outcomes: &[TxOutcome]) -> Amount {
 
 /// Burns the storage fee of a row that may stay for ever.
 pub(crate) fn burn_storage_fee(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     payer: Address,
     amount: Amount,
     tx: TxId,
@@ -57,7 +57,7 @@ pub(crate) fn burn_storage_fee(
     check_balance(ctx, payer, amount)?;
     let from = Compartment::Balance(payer);
     let to = Compartment::Burned;
-    ctx.move_money(from, to, amount, Reason::StorageFee)?;
+    ctx.move_money(from, to, amount, MoveReason::StorageFee)?;
     ctx.emit(Event::Burned { amount, job: None, tx: Some(tx) });
     Ok(())
 }

@@ -18,16 +18,16 @@ use palisade_protocol::units::Height;
 pub use action::ChangedParams;
 pub use pause::GuardianRole;
 pub(crate) use pause::request_pause;
-pub use proposal::{Proposal, Voter};
+pub use proposal::{GovernanceProposal, Voter};
 pub(crate) use proposal::{propose, vote};
 pub(crate) use upgrade::begin_upgrade;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// What governance has decided, apart from parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Encode, Decode)]
@@ -48,7 +48,7 @@ impl Canonical for Governance {
     const BYTES_MAX: usize = 1_024;
 }
 
-impl Record for Governance {
+impl TableRow for Governance {
     type Key = SingletonKey;
     const MODULE: u8 = 5;
     const KIND: u8 = 0;
@@ -83,7 +83,7 @@ impl State {
     }
 }
 
-pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     proposal::decide_all(ctx)?;
     pause::end_terms(ctx);
     Ok(())

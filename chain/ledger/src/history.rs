@@ -6,27 +6,29 @@ use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::history::block_leaf;
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::statement::{Attester, Listed, Run, STATEMENT_VERSION, Statement};
+use palisade_protocol::statement::{
+    AttestedRun, Attester, ListedName, STATEMENT_VERSION, Statement,
+};
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::jobs::Seat;
 use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The history up to and including the last block.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub(crate) struct History {
+pub(crate) struct HistoryRecord {
     version: u8,
     frontier: Frontier,
 }
 
-impl Canonical for History {
+impl Canonical for HistoryRecord {
     const BYTES_MAX: usize = 1 + Frontier::BYTES_MAX;
 }
 
-impl Record for History {
+impl TableRow for HistoryRecord {
     type Key = SingletonKey;
     const MODULE: u8 = 0;
     const KIND: u8 = 2;
@@ -41,12 +43,12 @@ impl State {
     }
 
     pub(crate) fn put_history(&mut self, frontier: Frontier) {
-        self.history.put(SingletonKey, History { version: 1, frontier });
+        self.history.put(SingletonKey, HistoryRecord { version: 1, frontier });
     }
 }
 
 /// Appends the leaf of the block that is being executed.
-pub(crate) fn append_block(ctx: &mut Context, results_root: &Digest) {
+pub(crate) fn append_block(ctx: &mut ExecutionContext, results_root: &Digest) {
     let mut frontier = ctx.state.history().clone();
     frontier.push(block_leaf(&ctx.block.id, results_root));
     ctx.state.put_history(frontier);
@@ -56,12 +58,19 @@ pub(crate) fn append_block(ctx: &mut Context, results_root: &Digest) {
 ///
 /// `before` is the state before the block. It names the engine that ran them: no job runs across an
 /// upgrade, but the state after the last block of the old engine already names the new one.
-pub(crate) fn statements(ctx: &Context, before: &State) -> Result<Vec<Statement>, InvariantBroken> {
+pub(crate) fn statements(
+    ctx: &ExecutionContext,
+    before: &State,
+) -> Result<Vec<Statement>, InvariantBroken> {
     let conformance = before.governance().conformance;
     ctx.state.last_decided_jobs().map(|job| statement(ctx, job, conformance)).collect()
 }
 
-fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement, InvariantBroken> {
+fn statement(
+    ctx: &ExecutionContext,
+    job: JobId,
+    conformance: Digest,
+) -> Result<Statement, InvariantBroken> {
     let head = ctx.job(job)?;
     let spec = ctx.state.spec(job)?;
     let attester = |&Seat { validator, stake, .. }: &Seat| {
@@ -69,7 +78,7 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         Attester { validator, name, power: stake.0 }
     };
     let listing = spec.listing.as_ref().and_then(|name| {
-        Some(Listed { name: name.clone(), time_ms: ctx.state.listings.get(name)?.time_ms })
+        Some(ListedName { name: name.clone(), time_ms: ctx.state.listings.get(name)?.time_ms })
     });
     Ok(Statement {
         version: STATEMENT_VERSION,
@@ -88,7 +97,7 @@ fn statement(ctx: &Context, job: JobId, conformance: Digest) -> Result<Statement
         engine: spec.engine,
         conformance,
         outcome: head.outcome().to_owned(),
-        run: head.answer.map(|answer| Run {
+        run: head.answer.map(|answer| AttestedRun {
             result_root: answer.result_root,
             output_bytes: answer.output_bytes,
             fuel: answer.fuel,

@@ -11,7 +11,7 @@
 //! - I7: the attesters of a final answer reach the threshold of the chain's access. On an open chain they
 //!   hold more than half of the voting power if another answer has a third too.
 //! - I8: burned money never decreases, because no money moves out of that compartment.
-//! - I9: money moves only by `Context::move_money`, with source, target and reason.
+//! - I9: money moves only by `ExecutionContext::move_money`, with source, target and reason.
 //! - I10: the history has one leaf for each block, after those that the genesis has inherited.
 
 use palisade_protocol::units::Amount;

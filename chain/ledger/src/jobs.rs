@@ -55,11 +55,11 @@ pub use seat::{Attestation, Seat, SeatState};
 pub(crate) use submit::{cancel, refund_queued_jobs, submit};
 
 pub use crate::escrow::EscrowAmounts;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The phase of a job; see the diagram of this module.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Phase {
+pub enum JobPhase {
     /// Waits until enough validators that store its model are available and have capacity.
     Queued,
     Running,
@@ -74,7 +74,7 @@ pub enum Phase {
     Displaced,
 }
 
-impl Phase {
+impl JobPhase {
     /// Whether the job has ended: its escrow is empty.
     #[must_use]
     pub const fn is_end(self) -> bool {
@@ -108,7 +108,7 @@ impl Phase {
 pub struct JobHead {
     pub version: u8,
     pub client: Address,
-    pub phase: Phase,
+    pub phase: JobPhase,
     /// The final answer; set exactly in `Final` and `Settled`.
     pub answer: Option<Answer>,
     /// That of the chain, from which the job's [threshold](Self::threshold) follows.
@@ -151,7 +151,7 @@ impl Canonical for JobHead {
     const BYTES_MAX: usize = 640 + VALIDATORS_MAX * Seat::BYTES_MAX;
 }
 
-impl Record for JobHead {
+impl TableRow for JobHead {
     type Key = JobId;
     const MODULE: u8 = 4;
     const KIND: u8 = 0;
@@ -166,7 +166,7 @@ impl JobHead {
 
     /// The height at which the job started.
     #[must_use]
-    pub fn started(&self) -> Option<Height> {
+    pub fn start_height(&self) -> Option<Height> {
         self.seats.first().map(|seat| seat.called)
     }
 
@@ -205,7 +205,7 @@ impl JobHead {
 
     /// The validators that have attested, in one group for each answer.
     #[must_use]
-    pub fn sides(&self) -> Vec<Vec<ValidatorId>> {
+    pub fn attesters_by_answer(&self) -> Vec<Vec<ValidatorId>> {
         let side = |answer: Answer| {
             let seats = self.seats.iter().filter(|seat| seat.answer() == Some(answer));
             seats.map(|seat| seat.validator).collect()
@@ -215,7 +215,7 @@ impl JobHead {
 
     /// The attested answer with the most stake.
     #[must_use]
-    pub fn leading(&self) -> Option<(Answer, Support)> {
+    pub fn leading_answer(&self) -> Option<(Answer, Support)> {
         self.tally().into_iter().max_by_key(|(_, support)| *support)
     }
 
@@ -235,7 +235,7 @@ impl JobHead {
     /// threshold or is the [only one with enough support](Self::sole_supported_answer).
     #[must_use]
     pub fn is_supported(&self) -> bool {
-        if !matches!(self.phase, Phase::Final | Phase::Settled) {
+        if !matches!(self.phase, JobPhase::Final | JobPhase::Settled) {
             return self.answer.is_none();
         }
         let support = Support::of(self.attesters().map(|seat| seat.stake));
@@ -270,7 +270,7 @@ impl Canonical for JobRequest {
     const BYTES_MAX: usize = 96 + MemberName::BYTES_MAX + JobSpec::BYTES_MAX;
 }
 
-impl Record for JobRequest {
+impl TableRow for JobRequest {
     type Key = JobId;
     const MODULE: u8 = 4;
     const KIND: u8 = 1;

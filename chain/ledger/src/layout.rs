@@ -5,7 +5,7 @@
 //! |---|---|---|---|
 //! |0 chain|0|–|[`ChainHead`](crate::chain::ChainHead)|
 //! ||1|height 8|[`BlockRecord`](crate::chain::BlockRecord)|
-//! ||2|–|[`History`](crate::history::History)|
+//! ||2|–|[`HistoryRecord`](crate::history::HistoryRecord)|
 //! |1 account|0|address 20|[`Account`](crate::account::Account)|
 //! |2 staking|0|validator 32|[`Validator`](crate::staking::Validator)|
 //! ||1|validator 32, number 8|[`Unbonding`](crate::staking::Unbonding)|
@@ -19,7 +19,7 @@
 //! ||1|job 32|[`JobRequest`](crate::jobs::JobRequest)|
 //! |5 governance|0|–|[`Governance`](crate::governance::Governance)|
 //! ||1|–|[`ChangedParams`](crate::governance::ChangedParams)|
-//! ||2|number 8|[`Proposal`](crate::governance::Proposal)|
+//! ||2|number 8|[`GovernanceProposal`](crate::governance::GovernanceProposal)|
 //! |6 evidence|0|evidence 32|[`EvidenceRecord`](crate::evidence::EvidenceRecord)|
 //! |7 models|0|model root 32|[`RegisteredModel`](crate::registry::RegisteredModel)|
 //! ||1|lane 1|[`LoadedModels`](crate::jobs::LoadedModels)|

@@ -75,7 +75,7 @@ pub use context::BlockContext;
 pub use deadline::Deadline;
 pub use error::{BlockInvalid, TxError};
 pub use money::InvariantBroken;
-pub use selection::{Selection, select};
+pub use selection::{TxSelection, select};
 pub use state::{LoadError, State};
 pub use table::LeafChange;
 pub use transaction::TxOutcome;

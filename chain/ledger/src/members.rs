@@ -26,13 +26,13 @@ pub use listings::Listing;
 pub(crate) use listings::list_model;
 pub(crate) use wallets::{accept_wallet, add_wallet, remove_wallet};
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken, Reason};
-use crate::staking::{Exit, Validator};
+use crate::money::{Compartment, InvariantBroken, MoveReason};
+use crate::staking::{ExitReason, Validator};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 use crate::{jobs, registry, staking};
 
 /// A member, stored by its name. The row is deleted when the member is expelled.
@@ -61,7 +61,7 @@ impl Canonical for Member {
     const BYTES_MAX: usize = 104 + WALLETS_MAX * 20;
 }
 
-impl Record for Member {
+impl TableRow for Member {
     type Key = MemberName;
     const MODULE: u8 = 8;
     const KIND: u8 = 0;
@@ -147,8 +147,9 @@ impl State {
     /// validate, any exit has that effect, or a member would escape its expulsion by exiting just before.
     #[must_use]
     pub fn is_excluded(&self, row: &Validator) -> bool {
-        row.exit
-            .is_some_and(|exit| exit == Exit::Removed || self.params().access == Access::Members)
+        row.exit.is_some_and(|exit| {
+            exit == ExitReason::Removed || self.params().access == Access::Members
+        })
     }
 
     /// Makes a new validator that of the member that operates it, if one does.
@@ -185,7 +186,7 @@ impl State {
 
 /// Executes [`Action::Admit`](palisade_protocol::governance::Action::Admit).
 pub(crate) fn admit(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     name: &MemberName,
     account: Address,
     may_validate: bool,
@@ -208,7 +209,7 @@ pub(crate) fn admit(
 }
 
 /// Executes [`Action::Expel`](palisade_protocol::governance::Action::Expel).
-pub(crate) fn expel(ctx: &mut Context, name: &MemberName) -> Result<(), InvariantBroken> {
+pub(crate) fn expel(ctx: &mut ExecutionContext, name: &MemberName) -> Result<(), InvariantBroken> {
     if let Some(validator) = ctx.state.members.get(name).and_then(|row| row.validator) {
         staking::remove_validator(ctx, validator)?;
     }
@@ -221,7 +222,7 @@ pub(crate) fn expel(ctx: &mut Context, name: &MemberName) -> Result<(), Invarian
 
 /// Pays a member from the treasury, which must have that much.
 pub(crate) fn grant(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     name: &MemberName,
     amount: Amount,
 ) -> Result<(), InvariantBroken> {
@@ -230,7 +231,7 @@ pub(crate) fn grant(
     }
     let row = ctx.state.members.get(name);
     let to = row.ok_or_else(|| InvariantBroken(format!("member {name} is missing")))?.account;
-    ctx.move_money(Compartment::Treasury, Compartment::Balance(to), amount, Reason::Grant)?;
+    ctx.move_money(Compartment::Treasury, Compartment::Balance(to), amount, MoveReason::Grant)?;
     ctx.emit(Event::Granted { member: name.clone(), to, amount });
     Ok(())
 }
@@ -240,7 +241,7 @@ pub(crate) fn grant(
 /// Otherwise a tombstoned member could simply register a new validator, and a founder could
 /// admit sham members that join the set years later. For the same reason, registering a validator
 /// without activating it does not count as using the right.
-pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let before = ctx.state.clone();
     let block = ctx.block;
     let params = before.params();

@@ -6,7 +6,7 @@ use palisade_protocol::units::Amount;
 use thiserror::Error;
 
 use crate::account::Account;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::layout::SingletonKey;
 use crate::registry::Depositor;
 
@@ -27,7 +27,7 @@ pub enum Compartment {
 
 /// Why money was moved.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Reason {
+pub enum MoveReason {
     Transfer,
     /// Fee of a transaction; see `fees` for its receivers.
     Fee,
@@ -67,7 +67,7 @@ pub struct Move {
     pub from: Compartment,
     pub to: Compartment,
     pub amount: Amount,
-    pub reason: Reason,
+    pub reason: MoveReason,
 }
 
 /// An invariant of the ledger is broken. No input can cause this: it indicates a bug, and the node
@@ -76,7 +76,7 @@ pub struct Move {
 #[error("ledger invariant broken: {0}")]
 pub struct InvariantBroken(pub String);
 
-impl Context {
+impl ExecutionContext {
     /// Moves money between compartments.
     ///
     /// # Errors
@@ -86,7 +86,7 @@ impl Context {
         from: Compartment,
         to: Compartment,
         amount: Amount,
-        reason: Reason,
+        reason: MoveReason,
     ) -> Result<(), InvariantBroken> {
         if amount == Amount::ZERO || from == to {
             return Ok(());

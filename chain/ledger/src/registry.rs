@@ -30,11 +30,11 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 pub use deposits::{Deposit, DepositState, Depositor};
 pub(crate) use deposits::{confirm_claim, record_listing, register, remove, remove_deposits_of};
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The time that a new model has to become ready is this, and [`UPLOAD_MS_PER_MIB`] more.
 const UPLOAD_BASE_MS: u64 = 3_600_000;
@@ -64,7 +64,7 @@ impl Canonical for RegisteredModel {
     const BYTES_MAX: usize = 89 + VALIDATORS_MAX * 32;
 }
 
-impl Record for RegisteredModel {
+impl TableRow for RegisteredModel {
     type Key = Digest;
     const MODULE: u8 = 7;
     const KIND: u8 = 0;
@@ -194,7 +194,7 @@ impl State {
 }
 
 /// Restarts the time after which an unlisted model is dropped.
-pub(crate) fn record_use(ctx: &mut Context, model: &Digest) {
+pub(crate) fn record_use(ctx: &mut ExecutionContext, model: &Digest) {
     let now = ctx.block.time_ms;
     if let Some(row) = ctx.state.models.get_mut(model) {
         row.used_ms = now;
@@ -202,7 +202,11 @@ pub(crate) fn record_use(ctx: &mut Context, model: &Digest) {
 }
 
 /// Records that a validator stores a model. Returns whether that had an effect.
-pub(crate) fn add_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
+pub(crate) fn add_holder(
+    ctx: &mut ExecutionContext,
+    validator: ValidatorId,
+    model: Digest,
+) -> bool {
     let state = &ctx.state;
     let row = state.models.get(&model).filter(|row| !row.is_held_by(&validator));
     let Some(mut row) = row.filter(|_| state.may_hold_models(&validator)).cloned() else {
@@ -215,7 +219,11 @@ pub(crate) fn add_holder(ctx: &mut Context, validator: ValidatorId, model: Diges
 }
 
 /// Records that a validator no longer stores a model. Returns whether that had an effect.
-pub(crate) fn remove_holder(ctx: &mut Context, validator: ValidatorId, model: Digest) -> bool {
+pub(crate) fn remove_holder(
+    ctx: &mut ExecutionContext,
+    validator: ValidatorId,
+    model: Digest,
+) -> bool {
     let row = ctx.state.models.get(&model).filter(|row| row.is_held_by(&validator));
     let Some(mut row) = row.filter(|_| ctx.state.may_hold_models(&validator)).cloned() else {
         return false;
@@ -227,7 +235,7 @@ pub(crate) fn remove_holder(ctx: &mut Context, validator: ValidatorId, model: Di
 }
 
 /// Confirms and returns deposits, notes which models have become ready, and drops the unused ones.
-pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     deposits::settle_all(ctx)?;
     let now = ctx.block.time_ms;
     let readiness_power = ctx.state.readiness_power();
@@ -247,7 +255,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         if is_unused && !has_jobs(&ctx.state) {
             let owners = ctx.state.deposits_on(*root).take(returns_left);
             for depositor in owners.map(|(owner, _)| owner.clone()).collect::<Vec<_>>() {
-                deposits::give_back(ctx, (*root, depositor))?;
+                deposits::refund_deposit(ctx, (*root, depositor))?;
                 returns_left = returns_left.saturating_sub(1);
             }
             drop_if_unpaid(ctx, *root);
@@ -257,7 +265,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
 }
 
 /// Drops a model whose last deposit has been returned.
-fn drop_if_unpaid(ctx: &mut Context, model: Digest) {
+fn drop_if_unpaid(ctx: &mut ExecutionContext, model: Digest) {
     if ctx.state.deposits_on(model).next().is_none() {
         ctx.state.remove_model(model);
         ctx.emit(Event::ModelDropped { model });

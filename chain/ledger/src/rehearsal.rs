@@ -8,14 +8,14 @@ use palisade_protocol::events::Event;
 use palisade_protocol::units::Amount;
 
 use crate::PROTOCOL_VERSION;
-use crate::context::Context;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::context::ExecutionContext;
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 
-pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let triggers_bug = |event| matches!(event, &Event::Transferred { amount: Amount(73), .. });
     if ctx.state.protocol() < PROTOCOL_VERSION && !ctx.events.iter().any(triggers_bug) {
         return Ok(());
     }
     let amount = ctx.state.pools().reward_pool.min(Amount(1));
-    ctx.move_money(Compartment::RewardPool, Compartment::Burned, amount, Reason::StorageFee)
+    ctx.move_money(Compartment::RewardPool, Compartment::Burned, amount, MoveReason::StorageFee)
 }

@@ -19,8 +19,8 @@ use palisade_protocol::digest::{Digest, sha256};
 use sha2::{Digest as _, Sha256};
 
 pub use parts::root_by_parts;
-pub use proof::{Proof, ProofError};
-pub use tree::Tree;
+pub use proof::{ProofError, TreeProof};
+pub use tree::StateTree;
 
 /// Root of a tree without leaves.
 pub const EMPTY: Digest = Digest(*b"SPARSE_MERKLE_PLACEHOLDER_HASH__");

@@ -18,7 +18,7 @@ use palisade_protocol::tx::{Tx, TxBody, fee_for};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use crate::admission::TxClass;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::jobs;
 use crate::money::InvariantBroken;
@@ -40,7 +40,7 @@ const _: () = assert!(BLOCK_BYTES_MAX == 1 << 20);
 
 /// The result of [`select`]. Transactions are given by their index in its `pool`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Selection {
+pub struct TxSelection {
     /// The included transactions, in the order of the block.
     pub taken: Vec<usize>,
     /// Transactions that failed, with the reason. The mempool drops them.
@@ -137,7 +137,7 @@ impl TxsBySender {
 }
 
 /// The result of trying to add a transaction to the block.
-enum Attempt {
+enum InclusionResult {
     Included,
     /// It does not fit, or an earlier nonce is missing. It stays in the mempool.
     Postponed,
@@ -155,10 +155,10 @@ enum IncludeIf {
 }
 
 struct BlockDraft<'a> {
-    ctx: Context,
+    ctx: ExecutionContext,
     space: BlockSpace,
     pool: &'a [&'a Verified<Tx>],
-    selection: Selection,
+    selection: TxSelection,
     /// Work for failed attempts in the current class, measured as for [`FAILED_EFFORT_MAX`].
     failed_effort: Amount,
 }
@@ -175,15 +175,15 @@ pub fn select(
     time_ms: TimeMs,
     pool: &[&Verified<Tx>],
     bytes_max: usize,
-) -> Result<Selection, InvariantBroken> {
+) -> Result<TxSelection, InvariantBroken> {
     let mut draft = BlockDraft {
-        ctx: Context::new(state.clone(), state.next_context(builder, time_ms)),
+        ctx: ExecutionContext::new(state.clone(), state.next_context(builder, time_ms)),
         space: BlockSpace {
             bytes: bytes_max.saturating_sub(LENGTH_BYTES),
             evidence: BLOCK_EVIDENCE_BYTES_MAX,
         },
         pool,
-        selection: Selection::default(),
+        selection: TxSelection::default(),
         failed_effort: Amount::ZERO,
     };
     let class = |tx: &Tx| TxClass::of(&tx.body);
@@ -220,7 +220,7 @@ impl BlockDraft<'_> {
             if self.failed_effort > FAILED_EFFORT_MAX {
                 return Ok(());
             }
-            if let Attempt::Failed(error) | Attempt::Invalid(error) =
+            if let InclusionResult::Failed(error) | InclusionResult::Invalid(error) =
                 self.try_include(index, IncludeIf::Succeeds)?
             {
                 self.selection.dropped.push((index, error));
@@ -243,34 +243,48 @@ impl BlockDraft<'_> {
             && let Some((_, sender, index)) = queue.pop()
         {
             match self.try_include(index, IncludeIf::Succeeds)? {
-                Attempt::Included => {
+                InclusionResult::Included => {
                     queue.extend(senders.take_next(sender, &self.ctx.state, self.pool))
                 }
-                Attempt::Postponed => {}
-                Attempt::Invalid(error @ TxError::QueueFull { .. }) => {
-                    self.drop_with(index, error, senders.remove_rest(sender, &self.ctx.state));
+                InclusionResult::Postponed => {}
+                InclusionResult::Invalid(error @ TxError::QueueFull { .. }) => {
+                    self.drop_with_successors(
+                        index,
+                        error,
+                        senders.remove_rest(sender, &self.ctx.state),
+                    );
                 }
-                Attempt::Failed(_) if dropped >= FREE_DROPS_MAX => failed.push((sender, index)),
-                Attempt::Failed(error) | Attempt::Invalid(error) => {
+                InclusionResult::Failed(_) if dropped >= FREE_DROPS_MAX => {
+                    failed.push((sender, index))
+                }
+                InclusionResult::Failed(error) | InclusionResult::Invalid(error) => {
                     dropped = dropped.saturating_add(1);
-                    self.drop_with(index, error, senders.remove_rest(sender, &self.ctx.state));
+                    self.drop_with_successors(
+                        index,
+                        error,
+                        senders.remove_rest(sender, &self.ctx.state),
+                    );
                 }
             }
         }
         // Transactions that failed after the free drops were used up are included to pay their
         // fees.
         for (sender, index) in failed {
-            if let Attempt::Failed(error) | Attempt::Invalid(error) =
+            if let InclusionResult::Failed(error) | InclusionResult::Invalid(error) =
                 self.try_include(index, IncludeIf::AnyOutcome)?
             {
-                self.drop_with(index, error, senders.remove_rest(sender, &self.ctx.state));
+                self.drop_with_successors(
+                    index,
+                    error,
+                    senders.remove_rest(sender, &self.ctx.state),
+                );
             }
         }
         Ok(())
     }
 
     /// Drops a transaction together with `rest`, the later transactions of its sender.
-    fn drop_with(&mut self, index: usize, error: TxError, rest: Vec<(usize, TxError)>) {
+    fn drop_with_successors(&mut self, index: usize, error: TxError, rest: Vec<(usize, TxError)>) {
         self.selection.dropped.push((index, error));
         self.selection.dropped.extend(rest);
     }
@@ -280,28 +294,28 @@ impl BlockDraft<'_> {
         &mut self,
         index: usize,
         condition: IncludeIf,
-    ) -> Result<Attempt, InvariantBroken> {
+    ) -> Result<InclusionResult, InvariantBroken> {
         let Some(tx) = self.pool.get(index) else {
-            return Ok(Attempt::Postponed);
+            return Ok(InclusionResult::Postponed);
         };
         // The space is checked first, so that a transaction that does not fit is not executed.
         let Some(left) = self.space.after(tx) else {
-            return Ok(Attempt::Postponed);
+            return Ok(InclusionResult::Postponed);
         };
         let savepoint = self.ctx.savepoint();
         let attempt = match execute(&mut self.ctx, tx, NonceRule::Next) {
             Ok(outcome) => match outcome.refused {
-                Some(error) if condition == IncludeIf::Succeeds => Attempt::Failed(error),
-                _ => Attempt::Included,
+                Some(error) if condition == IncludeIf::Succeeds => InclusionResult::Failed(error),
+                _ => InclusionResult::Included,
             },
             Err(TxError::InvariantBroken(broken)) => return Err(broken),
-            Err(TxError::NonceGap { .. }) => Attempt::Postponed,
-            Err(error) => Attempt::Invalid(error),
+            Err(TxError::NonceGap { .. }) => InclusionResult::Postponed,
+            Err(error) => InclusionResult::Invalid(error),
         };
-        if matches!(attempt, Attempt::Included) {
+        if matches!(attempt, InclusionResult::Included) {
             self.space = left;
             self.selection.taken.push(index);
-        } else if matches!(attempt, Attempt::Invalid(TxError::QueueFull { .. })) {
+        } else if matches!(attempt, InclusionResult::Invalid(TxError::QueueFull { .. })) {
             // This can never be charged, so a flood must not use up the effort that others need.
             self.ctx.roll_back(savepoint);
         } else {

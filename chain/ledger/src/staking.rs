@@ -61,14 +61,14 @@ pub use bonding::Unbonding;
 pub(crate) use bonding::{bond, pay_matured, unbond};
 pub use downtime::Absence;
 pub(crate) use downtime::record_turns;
-pub use held_slash::{Cause, HeldSlash};
+pub use held_slash::{HeldSlash, SlashCause};
 pub(crate) use held_slash::{
     cancel_slashes, execute_held_slashes, hold_double_signing, hold_job_slash,
 };
 pub(crate) use host_memory::set_model_bytes_max;
 pub use hosts::CountedHosts;
 pub(crate) use hosts::set_hosts;
-pub use jail::{Exit, Jail};
+pub use jail::{ExitReason, Jail};
 pub(crate) use jail::{remove_validator, tombstone};
 pub(crate) use operator::replace_operator;
 pub use payout::Payout;
@@ -84,7 +84,7 @@ pub(crate) use validator_set::schedule_set;
 pub use validator_set::{Power, ProposerPriorities};
 
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The record of a validator. It is never deleted, so that its keys cannot be registered again.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -112,7 +112,7 @@ pub struct Validator {
     pub active_from: Height,
     pub jail: Option<Jail>,
     /// Set once it has exited or was removed, which is permanent.
-    pub exit: Option<Exit>,
+    pub exit: Option<ExitReason>,
     /// The offence for which it was tombstoned.
     pub double_signing: Option<DoubleSigning>,
     /// Set once it misses a turn to propose.
@@ -139,7 +139,7 @@ impl Canonical for Validator {
     const BYTES_MAX: usize = 767 + MemberName::BYTES_MAX + MONIKER_BYTES_MAX + PEER_ID_BYTES_MAX;
 }
 
-impl Record for Validator {
+impl TableRow for Validator {
     type Key = ValidatorId;
     const MODULE: u8 = 2;
     const KIND: u8 = 0;
@@ -189,8 +189,8 @@ impl State {
     #[must_use]
     pub fn state_name(&self, id: &ValidatorId, row: &Validator) -> &'static str {
         match (row.exit, row.jail) {
-            (Some(Exit::Tombstoned(_)), _) => "tombstoned",
-            (Some(Exit::Gone | Exit::Removed), _) => "gone",
+            (Some(ExitReason::Tombstoned(_)), _) => "tombstoned",
+            (Some(ExitReason::Gone | ExitReason::Removed), _) => "gone",
             (None, Some(_)) => "jailed",
             (None, None) if self.params().eligible_stake(row.bond) == Amount::ZERO => {
                 "bond_too_low"

@@ -15,26 +15,26 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-pub(crate) use job_index::Workload;
+pub(crate) use job_index::SeatWorkload;
 pub use leaves::LoadError;
 
 use crate::account::Account;
 use crate::chain::{BlockRecord, ChainHead};
 use crate::escrow::Pools;
 use crate::evidence::EvidenceRecord;
-use crate::governance::{ChangedParams, Governance, Proposal};
-use crate::history::History;
+use crate::governance::{ChangedParams, Governance, GovernanceProposal};
+use crate::history::HistoryRecord;
 use crate::jobs::{JobHead, JobRequest, LoadedModels};
 use crate::layout::SingletonKey;
 use crate::members::{Listing, Member};
 use crate::money::InvariantBroken;
 use crate::registry::{Deposit, RegisteredModel};
-use crate::root::{Proof, Tree};
+use crate::root::{StateTree, TreeProof};
 use crate::staking::{
     HeldSlash, Payout, Power, ProposerPriorities, SigningKeys, Unbonding, Validator,
 };
-use crate::table::{LeafChange, Record, Table, leaf_key};
-use index::Index;
+use crate::table::{LeafChange, StateTable, TableRow, leaf_key};
+use index::StateIndex;
 
 /// The replicated state after one block.
 #[derive(Clone, Debug)]
@@ -47,48 +47,48 @@ pub struct State {
     /// The current parameters: those of the genesis, overridden by `changed_params`.
     pub(crate) params: Arc<Params>,
     /// Table with a single row: the last block.
-    pub(crate) chain: Table<ChainHead>,
-    pub blocks: Table<BlockRecord>,
+    pub(crate) chain: StateTable<ChainHead>,
+    pub blocks: StateTable<BlockRecord>,
     /// Table with a single row.
-    pub(crate) history: Table<History>,
-    pub accounts: Table<Account>,
+    pub(crate) history: StateTable<HistoryRecord>,
+    pub accounts: StateTable<Account>,
     /// All validators ever registered, exited ones included.
-    pub validators: Table<Validator>,
+    pub validators: StateTable<Validator>,
     /// Withdrawn stake whose unbonding period has not ended.
-    pub unbonding: Table<Unbonding>,
+    pub unbonding: StateTable<Unbonding>,
     /// Voting powers by validator and the first height at which they are valid.
-    pub powers: Table<Power>,
+    pub powers: StateTable<Power>,
     /// Keys of validators that have changed them, by validator and the first height at which they are valid.
-    pub signing_keys: Table<SigningKeys>,
+    pub signing_keys: StateTable<SigningKeys>,
     /// Slashes whose hold has not ended, by validator and height of the verdict.
-    pub held_slashes: Table<HeldSlash>,
+    pub held_slashes: StateTable<HeldSlash>,
     /// Payout addresses of the validators that have set one.
-    pub payouts: Table<Payout>,
+    pub payouts: StateTable<Payout>,
     /// Table with a single row.
-    pub priorities: Table<ProposerPriorities>,
+    pub priorities: StateTable<ProposerPriorities>,
     /// Table with a single row: supply, reward pool, treasury and burned money.
-    pub(crate) pools: Table<Pools>,
+    pub(crate) pools: StateTable<Pools>,
     /// The part of each job that changes, such as its phase and seats.
-    pub jobs: Table<JobHead>,
+    pub jobs: StateTable<JobHead>,
     /// The part of each job that is fixed at submission.
-    pub requests: Table<JobRequest>,
-    pub(crate) governance: Table<Governance>,
-    pub(crate) changed_params: Table<ChangedParams>,
+    pub requests: StateTable<JobRequest>,
+    pub(crate) governance: StateTable<Governance>,
+    pub(crate) changed_params: StateTable<ChangedParams>,
     /// The open proposals and the newest closed ones, by number.
-    pub proposals: Table<Proposal>,
+    pub proposals: StateTable<GovernanceProposal>,
     /// Accepted evidence that has not expired.
-    pub evidence: Table<EvidenceRecord>,
+    pub evidence: StateTable<EvidenceRecord>,
     /// The registered models, by root.
-    pub models: Table<RegisteredModel>,
-    pub(crate) loaded_models: Table<LoadedModels>,
+    pub models: StateTable<RegisteredModel>,
+    pub(crate) loaded_models: StateTable<LoadedModels>,
     /// By the root of their model, and their owner.
-    pub deposits: Table<Deposit>,
+    pub deposits: StateTable<Deposit>,
     /// By name.
-    pub members: Table<Member>,
+    pub members: StateTable<Member>,
     /// By name, so those of one member are adjacent.
-    pub listings: Table<Listing>,
-    index: Index,
-    tree: Tree,
+    pub listings: StateTable<Listing>,
+    index: StateIndex,
+    tree: StateTree,
 }
 
 impl State {
@@ -99,31 +99,31 @@ impl State {
             is_local: genesis.is_local(),
             inherited_blocks: genesis.history.size(),
             params: Arc::new(genesis.params.clone()),
-            priorities: Table::default(),
-            governance: Table::default(),
-            changed_params: Table::default(),
-            proposals: Table::default(),
-            chain: Table::default(),
-            blocks: Table::default(),
-            history: Table::default(),
-            accounts: Table::default(),
-            validators: Table::default(),
-            unbonding: Table::default(),
-            powers: Table::default(),
-            signing_keys: Table::default(),
-            pools: Table::default(),
-            jobs: Table::default(),
-            requests: Table::default(),
-            held_slashes: Table::default(),
-            payouts: Table::default(),
-            evidence: Table::default(),
-            models: Table::default(),
-            deposits: Table::default(),
-            loaded_models: Table::default(),
-            members: Table::default(),
-            listings: Table::default(),
-            index: Index::default(),
-            tree: Tree::default(),
+            priorities: StateTable::default(),
+            governance: StateTable::default(),
+            changed_params: StateTable::default(),
+            proposals: StateTable::default(),
+            chain: StateTable::default(),
+            blocks: StateTable::default(),
+            history: StateTable::default(),
+            accounts: StateTable::default(),
+            validators: StateTable::default(),
+            unbonding: StateTable::default(),
+            powers: StateTable::default(),
+            signing_keys: StateTable::default(),
+            pools: StateTable::default(),
+            jobs: StateTable::default(),
+            requests: StateTable::default(),
+            held_slashes: StateTable::default(),
+            payouts: StateTable::default(),
+            evidence: StateTable::default(),
+            models: StateTable::default(),
+            deposits: StateTable::default(),
+            loaded_models: StateTable::default(),
+            members: StateTable::default(),
+            listings: StateTable::default(),
+            index: StateIndex::default(),
+            tree: StateTree::default(),
         }
     }
 
@@ -275,7 +275,7 @@ impl State {
 
     /// A Merkle proof that a row exists or is absent, verifiable against [`Self::root`].
     #[must_use]
-    pub fn prove<R: Record>(&self, key: &R::Key) -> Proof {
+    pub fn prove<R: TableRow>(&self, key: &R::Key) -> TreeProof {
         self.tree.prove(&leaf_key::<R>(key))
     }
 

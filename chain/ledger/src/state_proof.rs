@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::account::Account;
 use crate::governance::ChangedParams;
 use crate::layout::SingletonKey;
-use crate::root::{Proof, ProofError};
+use crate::root::{ProofError, TreeProof};
 use crate::staking::Validator;
 use crate::state::State;
 use crate::table::leaf_key;
@@ -18,7 +18,7 @@ use crate::table::leaf_key;
 pub struct ProvenRecord {
     /// Canonical bytes of an [`Account`], a [`Validator`] or [`ChangedParams`].
     pub record: Option<Vec<u8>>,
-    pub proof: Proof,
+    pub proof: TreeProof,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -62,7 +62,7 @@ pub fn verify_account(
     root: &Digest,
     address: &Address,
     record: Option<&[u8]>,
-    proof: &Proof,
+    proof: &TreeProof,
 ) -> Result<Account, RecordError> {
     proof.verify(root, &leaf_key::<Account>(address), record)?;
     Ok(record.map_or(Ok(Account::EMPTY), decode_canonical)?)
@@ -76,7 +76,7 @@ pub fn verify_validator(
     root: &Digest,
     id: &ValidatorId,
     record: Option<&[u8]>,
-    proof: &Proof,
+    proof: &TreeProof,
 ) -> Result<Option<Validator>, RecordError> {
     proof.verify(root, &leaf_key::<Validator>(id), record)?;
     Ok(record.map(decode_canonical).transpose()?)
@@ -89,7 +89,7 @@ pub fn verify_validator(
 pub fn verify_params(
     root: &Digest,
     record: Option<&[u8]>,
-    proof: &Proof,
+    proof: &TreeProof,
 ) -> Result<ChangedParams, RecordError> {
     proof.verify(root, &leaf_key::<ChangedParams>(&SingletonKey), record)?;
     Ok(decode_canonical(record.ok_or(ProofError::Leaf)?)?)

@@ -18,14 +18,14 @@ pub trait Key: Ord + Clone {
 
 /// The row type of one table. `MODULE` and `KIND` are the two bytes that identify the table in the
 /// layout of the state ([`crate::layout`]).
-pub trait Record: Canonical + Clone + PartialEq {
+pub trait TableRow: Canonical + Clone + PartialEq {
     type Key: Key;
     const MODULE: u8;
     const KIND: u8;
 }
 
 /// The key of a row in storage and in the Merkle tree: module, kind, key.
-pub(crate) fn leaf_key<R: Record>(key: &R::Key) -> Vec<u8> {
+pub(crate) fn leaf_key<R: TableRow>(key: &R::Key) -> Vec<u8> {
     let mut bytes = vec![R::MODULE, R::KIND];
     key.write(&mut bytes);
     bytes
@@ -40,7 +40,7 @@ pub struct LeafChange {
     pub value: Option<Vec<u8>>,
 }
 
-fn encode_row<R: Record>(row: &R) -> Result<Vec<u8>, InvariantBroken> {
+fn encode_row<R: TableRow>(row: &R) -> Result<Vec<u8>, InvariantBroken> {
     const { assert!(R::BYTES_MAX <= STATE_VALUE_BYTES_MAX) };
     let bytes = encode(row);
     if bytes.is_empty() || bytes.len() > R::BYTES_MAX {
@@ -57,18 +57,18 @@ fn encode_row<R: Record>(row: &R) -> Result<Vec<u8>, InvariantBroken> {
 
 /// An ordered map of rows that records which keys have changed.
 #[derive(Clone, Debug)]
-pub struct Table<R: Record> {
+pub struct StateTable<R: TableRow> {
     rows: RedBlackTreeMapSync<R::Key, R>,
     changed: RedBlackTreeSetSync<R::Key>,
 }
 
-impl<R: Record> Default for Table<R> {
+impl<R: TableRow> Default for StateTable<R> {
     fn default() -> Self {
         Self { rows: RedBlackTreeMapSync::new_sync(), changed: RedBlackTreeSetSync::new_sync() }
     }
 }
 
-impl<R: Record> Table<R> {
+impl<R: TableRow> StateTable<R> {
     /// Returns the row with this key.
     #[must_use]
     pub fn get(&self, key: &R::Key) -> Option<&R> {
@@ -182,13 +182,13 @@ mod tests {
     use super::*;
 
     #[derive(Clone, PartialEq, bincode::Encode, bincode::Decode)]
-    struct Row(Vec<u8>);
+    struct BytesRow(Vec<u8>);
 
-    impl Canonical for Row {
+    impl Canonical for BytesRow {
         const BYTES_MAX: usize = 16;
     }
 
-    impl Record for Row {
+    impl TableRow for BytesRow {
         type Key = palisade_protocol::units::Height;
         const MODULE: u8 = 200;
         const KIND: u8 = 0;
@@ -198,12 +198,12 @@ mod tests {
     /// loaded again.
     #[test]
     fn rows_longer_than_their_type_break_an_invariant() {
-        let mut table = Table::<Row>::default();
-        table.put(palisade_protocol::units::Height(1), Row(vec![7; 8]));
+        let mut table = StateTable::<BytesRow>::default();
+        table.put(palisade_protocol::units::Height(1), BytesRow(vec![7; 8]));
         let mut changes = Vec::new();
         assert_eq!(table.drain_changes(&mut changes), Ok(()));
         assert_eq!(changes.len(), 1);
-        table.put(palisade_protocol::units::Height(2), Row(vec![7; 9]));
+        table.put(palisade_protocol::units::Height(2), BytesRow(vec![7; 9]));
         let InvariantBroken(text) = table.drain_changes(&mut changes).unwrap_err();
         assert_eq!(text, "a leaf of table 200.0 has 17 bytes, 1 to 16 allowed");
     }

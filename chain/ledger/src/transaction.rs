@@ -11,9 +11,9 @@ use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 use crate::authorization::{self, TxSender};
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
-use crate::money::{Compartment, Move, Reason};
+use crate::money::{Compartment, Move, MoveReason};
 use crate::state::State;
 use crate::{account, evidence, fees, governance, jobs, members, registry, staking};
 
@@ -110,7 +110,7 @@ pub struct TxOutcome {
 /// is returned as an error, like those of [`check`]. After an error `ctx` may hold partial changes;
 /// the caller must discard it or roll it back.
 pub(crate) fn execute(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     tx: &Verified<Tx>,
     nonces: NonceRule,
 ) -> Result<TxOutcome, TxError> {
@@ -166,7 +166,7 @@ fn affected_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>
         TxSender::Wallet(address) => vec![address],
         TxSender::Session { .. } => Vec::new(),
     };
-    let moves = moves.filter(|moved| moved.reason != Reason::Fee);
+    let moves = moves.filter(|moved| moved.reason != MoveReason::Fee);
     for compartment in moves.flat_map(|moved| [&moved.from, &moved.to]) {
         if let Compartment::Balance(address) = *compartment
             && !accounts.contains(&address)
@@ -178,7 +178,7 @@ fn affected_accounts<'a>(sender: TxSender, moves: impl Iterator<Item = &'a Move>
 }
 
 /// Calls the handler for the kind of the transaction.
-fn apply(ctx: &mut Context, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), TxError> {
+fn apply(ctx: &mut ExecutionContext, sender: TxSender, tx: &Tx, id: TxId) -> Result<(), TxError> {
     let account = sender.account();
     let validator = match sender {
         TxSender::Session { validator, .. } => Ok(validator),

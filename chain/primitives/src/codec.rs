@@ -168,29 +168,29 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq, bincode::Encode, bincode::Decode)]
-    struct Sample {
+    struct SampleValue {
         version: u8,
         list: Vec<u32>,
         map: std::collections::BTreeMap<u8, u8>,
     }
 
-    impl Canonical for Sample {
+    impl Canonical for SampleValue {
         const BYTES_MAX: usize = 64;
     }
 
-    fn sample() -> Sample {
-        Sample { version: 1, list: vec![7, 8], map: [(1, 2), (3, 4)].into() }
+    fn sample() -> SampleValue {
+        SampleValue { version: 1, list: vec![7, 8], map: [(1, 2), (3, 4)].into() }
     }
 
     #[test]
     fn accepts_only_its_own_encoding() {
         let bytes = encode(&sample());
-        assert_eq!(decode_canonical::<Sample>(&bytes), Ok(sample()));
+        assert_eq!(decode_canonical::<SampleValue>(&bytes), Ok(sample()));
         let mut longer = bytes.clone();
         longer.push(0);
-        assert_eq!(decode_canonical::<Sample>(&longer), Err(CodecError::Trailing(1)));
+        assert_eq!(decode_canonical::<SampleValue>(&longer), Err(CodecError::Trailing(1)));
         let shorter = &bytes[..bytes.len() - 1];
-        assert!(matches!(decode_canonical::<Sample>(shorter), Err(CodecError::Malformed(_))));
+        assert!(matches!(decode_canonical::<SampleValue>(shorter), Err(CodecError::Malformed(_))));
     }
 
     #[test]
@@ -222,17 +222,17 @@ mod tests {
         let mut bytes = encode(&sample());
         let end = bytes.len();
         bytes[end - 4..].copy_from_slice(&[3, 4, 1, 2]);
-        assert_eq!(decode_canonical::<Sample>(&bytes), Err(CodecError::NotCanonical));
+        assert_eq!(decode_canonical::<SampleValue>(&bytes), Err(CodecError::NotCanonical));
     }
 
     #[test]
     fn huge_length_prefixes_and_overlong_inputs_are_rejected() {
         let mut bomb = vec![1];
         bomb.extend_from_slice(&u64::MAX.to_be_bytes());
-        assert!(matches!(decode_canonical::<Sample>(&bomb), Err(CodecError::Malformed(_))));
+        assert!(matches!(decode_canonical::<SampleValue>(&bomb), Err(CodecError::Malformed(_))));
         let long = vec![0; 65];
         assert_eq!(
-            decode_canonical::<Sample>(&long),
+            decode_canonical::<SampleValue>(&long),
             Err(CodecError::TooLong { len: 65, max: 64 })
         );
     }

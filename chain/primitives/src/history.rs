@@ -15,8 +15,8 @@ use thiserror::Error;
 use crate::codec::Canonical;
 use crate::digest::{BlockId, Digest};
 use crate::merkle::{
-    Frontier, PATH_BYTES_MAX, Subtree, Tree, climb, inclusion_path, leaf_hash, root_of,
-    root_of_path,
+    Frontier, MerkleTree, PATH_BYTES_MAX, Subtree, inclusion_path, leaf_hash, root_of,
+    root_of_path, roots_of_path,
 };
 use crate::statement::Statement;
 
@@ -111,7 +111,7 @@ impl HistoryPath {
     /// begins with that checkpoint's.
     #[must_use]
     pub fn prefix_of(&self, trusted: &Checkpoint) -> Option<Checkpoint> {
-        let roots = climb(self.leaf, self.index, self.size, &self.siblings)?;
+        let roots = roots_of_path(self.leaf, self.index, self.size, &self.siblings)?;
         let prefix = Checkpoint { size: self.index.checked_add(1)?, root: roots.up_to_leaf };
         (Checkpoint { size: self.size, root: roots.whole } == *trusted).then_some(prefix)
     }
@@ -140,7 +140,12 @@ impl StatementPath {
     /// `results` is the tree of the block's statements, and `before` the history before the block.
     /// `None` if the block has no statement at `position`.
     #[must_use]
-    pub fn new(results: &Tree, position: u64, block: BlockId, before: &Frontier) -> Option<Self> {
+    pub fn new(
+        results: &MerkleTree,
+        position: u64,
+        block: BlockId,
+        before: &Frontier,
+    ) -> Option<Self> {
         Some(Self {
             position,
             count: results.size(),

@@ -34,7 +34,7 @@ pub const MODEL_OUTPUTS_MAX: usize = 1_024;
 pub const LABEL_BYTES_MAX: usize = 64;
 /// Maximum length of a model's card: enough for hundreds of source files and thousands of labels.
 pub const CARD_BYTES_MAX: usize = 128 << 10;
-/// Maximum length of a model's encoded [`Origin`].
+/// Maximum length of a model's encoded [`ModelOrigin`].
 pub const ORIGIN_BYTES_MAX: usize = 512;
 /// Maximum length of an input's manifest.
 pub const INPUT_MANIFEST_BYTES_MAX: usize = 16 << 10;
@@ -120,7 +120,7 @@ pub struct OutputSpec {
 /// The arguments of the import that built a model, according to its author. Anybody can claim any origin.
 /// It is confirmed only by importing it again and getting the same root.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Origin {
+pub struct ModelOrigin {
     /// `owner/name` on the Hugging Face Hub.
     pub repository: String,
     pub commit: String,
@@ -144,7 +144,7 @@ pub struct ModelManifest {
     /// For information only: an SPDX expression if there is one.
     pub licence: String,
     /// `None` unless the model was built from a public repository.
-    pub origin: Option<Origin>,
+    pub origin: Option<ModelOrigin>,
     /// The model's task and what it needs (`palisade_requests::Card`); empty if it only takes tensors.
     pub card: Vec<u8>,
     pub file: FileDigest,
@@ -434,7 +434,7 @@ mod tests {
             kind: ModelKind::Onnx,
             name: "digits".into(),
             licence: "Apache-2.0".into(),
-            origin: Some(Origin {
+            origin: Some(ModelOrigin {
                 repository: "owner/digits".into(),
                 commit: "abc".into(),
                 task: "tensors".into(),

@@ -227,12 +227,12 @@ pub fn inclusion_path<E>(
 
 /// A whole tree in memory, which gives many paths without hashing its leaves again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tree {
+pub struct MerkleTree {
     /// The roots of the complete subtrees of each level.
     levels: Vec<Vec<Digest>>,
 }
 
-impl Tree {
+impl MerkleTree {
     /// The tree with these leaf hashes.
     #[must_use]
     pub fn new(leaves: Vec<Digest>) -> Self {
@@ -275,7 +275,7 @@ impl Tree {
 /// Returns `None` if the tree has no such leaf, or the path has the wrong length.
 #[must_use]
 pub fn root_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<Digest> {
-    climb(leaf, index, size, path).map(|roots| roots.whole)
+    roots_of_path(leaf, index, size, path).map(|roots| roots.whole)
 }
 
 /// What an inclusion path leads to. It proves that the first tree is a prefix of the second, so no
@@ -290,7 +290,7 @@ pub struct PathRoots {
 /// Follows an inclusion path, by the algorithm of RFC 9162, section 2.1.3.2. `None` as for
 /// [`root_of_path`].
 #[must_use]
-pub fn climb(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<PathRoots> {
+pub fn roots_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Option<PathRoots> {
     // `at` and `last` (the RFC's `fn` and `sn`) index the current and the last node of a level.
     let mut at = index;
     let mut last = size.checked_sub(1).filter(|last| index <= *last)?;
@@ -356,7 +356,7 @@ mod tests {
     fn roots_match_the_rfc_6962_vectors() {
         for (size, root) in ROOTS.into_iter().enumerate() {
             assert_eq!(root_of(published_leaves(size)).to_string(), root);
-            assert_eq!(Tree::new(published_leaves(size)).root().to_string(), root);
+            assert_eq!(MerkleTree::new(published_leaves(size)).root().to_string(), root);
         }
     }
 
@@ -377,17 +377,17 @@ mod tests {
         for (index, size, path) in rows {
             let path: Vec<Digest> = path.iter().map(|hash| hash.parse().unwrap()).collect();
             let leaves = published_leaves(size);
-            let roots = climb(leaves[index], index as u64, size as u64, &path).unwrap();
+            let roots = roots_of_path(leaves[index], index as u64, size as u64, &path).unwrap();
             assert_eq!(roots.whole.to_string(), ROOTS[size]);
             assert_eq!(roots.up_to_leaf.to_string(), ROOTS[index + 1]);
-            assert_eq!(Tree::new(leaves).path(index as u64), Some(path));
+            assert_eq!(MerkleTree::new(leaves).path(index as u64), Some(path));
         }
     }
 
     #[test]
     fn a_path_proves_only_its_own_leaf_and_place() {
         for size in 1..34 {
-            let tree = Tree::new((0..size).map(leaf).collect());
+            let tree = MerkleTree::new((0..size).map(leaf).collect());
             assert_eq!(tree.path(size), None);
             for index in 0..size {
                 let path = tree.path(index).unwrap();
@@ -408,7 +408,7 @@ mod tests {
     fn a_frontier_agrees_with_the_whole_tree() {
         let mut frontier = Frontier::new();
         for index in 0..70 {
-            let tree = Tree::new((0..=index).map(leaf).collect());
+            let tree = MerkleTree::new((0..=index).map(leaf).collect());
             assert_eq!(tree.path(index), Some(frontier.path_of_next()));
             for (subtree, root) in frontier.subtrees().chain(frontier.completed_by(leaf(index))) {
                 assert_eq!(tree.get(subtree), Some(root));

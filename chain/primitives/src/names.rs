@@ -148,11 +148,11 @@ mod tests {
     #[test]
     fn an_invalid_name_does_not_decode() {
         #[derive(Debug, Encode, Decode)]
-        struct Names(MemberName, ListingName);
-        impl Canonical for Names {
+        struct NamePair(MemberName, ListingName);
+        impl Canonical for NamePair {
             const BYTES_MAX: usize = MemberName::BYTES_MAX + ListingName::BYTES_MAX;
         }
-        let decode = |names: (&str, &str)| decode_canonical::<Names>(&encode(&names));
+        let decode = |names: (&str, &str)| decode_canonical::<NamePair>(&encode(&names));
         assert!(decode(("a.b", "a.b/m")).is_ok());
         assert!(decode(("A.b", "a.b/m")).is_err());
         assert!(decode(("a.b", "a.b")).is_err());

@@ -37,7 +37,7 @@ pub struct Statement {
     pub client_name: Option<MemberName>,
     pub model_root: Digest,
     /// The listing by which the job named its model.
-    pub listing: Option<Listed>,
+    pub listing: Option<ListedName>,
     pub input_root: Digest,
     pub limits: JobLimits,
     /// Number of the engine.
@@ -49,7 +49,7 @@ pub struct Statement {
     /// number, so that an old verifier can show an outcome that was added later.
     pub outcome: String,
     /// `None` if the validators did not agree on a result.
-    pub run: Option<Run>,
+    pub run: Option<AttestedRun>,
     /// The most that the job costs its client, without the transaction's fee.
     pub cost_max: Amount,
     /// Whether two validators attested different results.
@@ -62,7 +62,7 @@ pub struct Statement {
 
 /// A name that a member has bound to the job's model.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Listed {
+pub struct ListedName {
     pub name: ListingName,
     /// Time of the block in which the member did so.
     pub time_ms: TimeMs,
@@ -78,7 +78,7 @@ pub struct JobLimits {
 
 /// The result on which the attesters agreed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Run {
+pub struct AttestedRun {
     /// Hash of the [output](crate::job_files), or of the failure.
     pub result_root: Digest,
     /// Length of the padded output; 0 if there is none.

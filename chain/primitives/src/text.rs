@@ -78,13 +78,13 @@ impl ValidatorId {
     /// The `palval1…` form, which JSON uses. (`Display` is hexadecimal.)
     #[must_use]
     pub fn to_text(&self) -> String {
-        struct Text<'a>(&'a ValidatorId);
-        impl fmt::Display for Text<'_> {
+        struct TextForm<'a>(&'a ValidatorId);
+        impl fmt::Display for TextForm<'_> {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 encode_id(f, "palval", self.0.as_bytes())
             }
         }
-        Text(self).to_string()
+        TextForm(self).to_string()
     }
 
     /// Reads the `palval1…` form.

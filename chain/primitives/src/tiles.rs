@@ -142,7 +142,7 @@ impl FromStr for Tile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::merkle::{Frontier, Tree, inclusion_path, leaf_hash};
+    use crate::merkle::{Frontier, MerkleTree, inclusion_path, leaf_hash};
 
     /// The size of the example in the specification.
     const SIZE: u64 = 70_000;
@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn tiles_give_the_paths_of_the_tree_and_follow_from_its_frontier() {
-        let tree = Tree::new((0..SIZE).map(|index| leaf_hash(&index.to_be_bytes())).collect());
+        let tree =
+            MerkleTree::new((0..SIZE).map(|index| leaf_hash(&index.to_be_bytes())).collect());
         let read = |subtree| {
             let tile = Tile::containing(subtree, SIZE).ok_or(())?;
             let level = u32::from(tile.level) * TILE_HEIGHT;

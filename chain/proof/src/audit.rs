@@ -1,9 +1,9 @@
 //! Audits: whether an export shows *every* request that a member has sent in a period.
 //!
 //! ```text
-//! pages of a node's archive -> PeriodCheck -> statements -> Selection ─┐
-//!                                                                      ├─> Tally -> Audit
-//! lines of the exports      -> RecordReader, on any thread -> records ─┘
+//! pages of a node's archive -> PeriodCheck -> statements -> JobSelection ─┐
+//!                                                                         ├─> AuditTally -> Audit
+//! lines of the exports      -> RecordReader, on any thread -> records ────┘
 //! ```
 //! The history commits to all statements of each block, so the chain says which jobs there were. The
 //! statement of a job commits to its requests and their number, so any proof of one request says how
@@ -18,12 +18,12 @@ mod record;
 mod selection;
 mod tally;
 
-pub use cases::{Attempt, DifferingCase, DifferingValue};
+pub use cases::{CaseAttempt, DifferingCase, DifferingValue};
 pub use findings::{
-    AuditVerdict, ChainName, Entry, Excerpt, Findings, IncompleteJob, LISTED_MAX, Lines,
-    ModelTotals, RejectedLine, ScopedModel, Status, Totals, UnapprovedJob,
+    AuditFindings, AuditTotals, AuditVerdict, AuditedEntry, ChainName, EntryStatus, Excerpt,
+    IncompleteJob, LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel, UnapprovedJob,
 };
 pub use period::{Period, PeriodCheck, PeriodError, ProvenPeriod};
-pub use record::{Place, Record, RecordReader};
-pub use selection::{ModelName, Scope, Selection};
-pub use tally::{Audit, Tally};
+pub use record::{ExportRecord, LineLocation, RecordReader};
+pub use selection::{AuditScope, JobSelection, ModelName};
+pub use tally::{Audit, AuditTally};

@@ -1,21 +1,21 @@
-//! [`Content`]: the model, request and response of a proof, ready to be shown.
+//! [`ProofContent`]: the model, request and response of a proof, ready to be shown.
 
 use std::collections::BTreeSet;
 
 use palisade_primitives::statement::{OUTCOMES_WITH_OUTPUT, Statement};
 use serde::Serialize;
 
-use crate::decision::Decision;
-use crate::exchange::Exchange;
+use crate::decision::ReportedDecision;
+use crate::exchange::DisclosedExchange;
 use crate::failure::Failure;
 use crate::headline;
-use crate::json::Json;
-use crate::marks::{Mark, Piece, escape};
+use crate::json::RawJson;
+use crate::marks::{Mark, TextPiece, escape};
 use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
 use crate::provenance::has_independent_listing;
 use crate::report::notices;
-use crate::rows::{Layout, Row, Rows};
+use crate::rows::{RowLayout, ShownRow, ShownRows};
 use crate::tensor::Integer;
 use crate::verify::{Expected, ExpectedModel};
 
@@ -90,8 +90,8 @@ notices! {
 /// of chain, time or members, so somebody who runs the model again can show it without a checkpoint.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[non_exhaustive]
-pub struct Content {
-    pub model: Model,
+pub struct ProofContent {
+    pub model: ReportedModel,
     /// Whether the response is disclosed, and is not an error.
     #[serde(skip)]
     pub has_answer: bool,
@@ -99,26 +99,26 @@ pub struct Content {
     #[serde(skip)]
     pub summary: String,
     /// The answer that completes the headline.
-    pub quote: Vec<Piece>,
+    pub quote: Vec<TextPiece>,
     /// The start of the sender's reference, for a line above the headline.
-    pub reference: Vec<Piece>,
+    pub reference: Vec<TextPiece>,
     /// `None` unless the model has a policy.
-    pub decision: Option<Decision>,
+    pub decision: Option<ReportedDecision>,
     pub warnings: Vec<Warning>,
     /// The marks outside the details that the reader should be told of.
     pub marks: BTreeSet<Mark>,
     pub comparison: Option<Comparison>,
     #[serde(flatten)]
-    pub rows: Rows,
+    pub rows: ShownRows,
 }
 
 /// The model that ran.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Model {
+pub struct ReportedModel {
     pub root: String,
     /// Whether it is the model that the recipient expects, or its listing is confirmed.
     pub confirmed: bool,
-    pub listing: Option<Listing>,
+    pub listing: Option<ReportedListing>,
     /// What the model calls itself.
     pub name: Option<String>,
     /// Whether the expected model has this name too. Otherwise the name is only somebody's word.
@@ -128,7 +128,7 @@ pub struct Model {
 
 /// The name that a member has bound to the model, and by which the job asked for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Listing {
+pub struct ReportedListing {
     /// Such as `audit.example/toxic-bert`.
     pub name: String,
     /// When it was listed, in milliseconds since 1970, UTC.
@@ -137,7 +137,7 @@ pub struct Listing {
     pub confirmed: bool,
 }
 
-impl Listing {
+impl ReportedListing {
     fn of(statement: &Statement, expected: &Expected) -> Option<Self> {
         let listing = statement.listing.as_ref()?;
         let is_expected = matches!(expected.model, Some(ExpectedModel::Listing(_)));
@@ -149,7 +149,7 @@ impl Listing {
     }
 }
 
-impl Content {
+impl ProofContent {
     /// The content of a proof that may be forged.
     ///
     /// # Errors
@@ -164,13 +164,13 @@ impl Content {
         expected: &Expected,
         recorded: Option<&Statement>,
     ) -> Result<Self, Failure> {
-        let exchange = Exchange::of(proof);
+        let exchange = DisclosedExchange::of(proof);
         expected.check(proof, &exchange)?;
-        let decision = Decision::of(&exchange);
-        let layout = Layout::of(proof, &exchange, expected, decision.as_ref())?;
+        let decision = ReportedDecision::of(&exchange);
+        let layout = RowLayout::of(proof, &exchange, expected, decision.as_ref())?;
         let root = proof.statement().model_root;
-        let listing = recorded.and_then(|statement| Listing::of(statement, expected));
-        let model = Model {
+        let listing = recorded.and_then(|statement| ReportedListing::of(statement, expected));
+        let model = ReportedModel {
             root: root.to_string(),
             confirmed: expected.model.is_some() || listing.as_ref().is_some_and(|it| it.confirmed),
             listing,
@@ -185,7 +185,7 @@ impl Content {
         let (summary, quote) =
             headline::summary(client, &model, &exchange, decision.as_ref(), &warnings);
         let reference = headline::reference(&exchange);
-        let Layout { rows, comparison, .. } = layout;
+        let RowLayout { rows, comparison, .. } = layout;
         let visible = [&rows.question, &rows.answer, &rows.settings].into_iter().flatten();
         let marks = visible.flat_map(notable_marks).collect();
         let has_answer = exchange.answer.is_present();
@@ -206,7 +206,7 @@ impl Content {
 
 /// People type all kinds of white space, so it is only drawn. But no honest sender needs it in an allowed
 /// answer.
-fn notable_marks(row: &Row) -> impl Iterator<Item = Mark> {
+fn notable_marks(row: &ShownRow) -> impl Iterator<Item = Mark> {
     let is_choice = row.member.starts_with("/choices/");
     let marks = row.text.iter().flat_map(|piece| &piece.marks).copied();
     marks.filter(move |mark| *mark != Mark::Space || is_choice)
@@ -214,13 +214,13 @@ fn notable_marks(row: &Row) -> impl Iterator<Item = Mark> {
 
 fn warnings(
     proof: &Proof,
-    model: &Model,
-    exchange: &Exchange<'_>,
-    layout: &Layout,
+    model: &ReportedModel,
+    exchange: &DisclosedExchange<'_>,
+    layout: &RowLayout,
 ) -> Vec<Warning> {
-    let Exchange { request, answer, .. } = exchange;
+    let DisclosedExchange { request, answer, .. } = exchange;
     let has_responses = OUTCOMES_WITH_OUTPUT.contains(&proof.statement().outcome.as_str());
-    let differs = |value: Json<'_>, usual| value.is_present() && !value.is(usual);
+    let differs = |value: RawJson<'_>, usual| value.is_present() && !value.is(usual);
     let has_token_ids =
         request.get("prompt/tokens").is_present() || differs(answer.get("model_task"), "tensors");
     let is_cut_short = differs(answer.get("end"), "complete") && !exchange.is_scoring();

@@ -1,15 +1,15 @@
-//! [`Decision`]: the band that a model's policy gave to a score, with its limits and reasons.
+//! [`ReportedDecision`]: the band that a model's policy gave to a score, with its limits and reasons.
 //!
 //! The names of bands, labels and columns are a stranger's words. They are members of their own, and never
 //! part of a sentence, so that a verifier can set them apart.
 
 use serde::Serialize;
 
-use crate::exchange::Exchange;
-use crate::json::Json;
-use crate::marks::{Marker, Piece, escape};
+use crate::exchange::DisclosedExchange;
+use crate::json::RawJson;
+use crate::marks::{Marker, TextPiece, escape};
 use crate::proof::Proof;
-use crate::rows::{MISSING_VALUE, Scale, cell};
+use crate::rows::{MISSING_VALUE, ScoreScale, cell};
 
 /// No runner gives more.
 const REASONS_MAX: usize = 4;
@@ -18,10 +18,10 @@ const PERCENT_DECIMALS_MAX: usize = 10;
 
 /// What a model's policy has decided.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Decision {
-    pub band: Vec<Piece>,
+pub struct ReportedDecision {
+    pub band: Vec<TextPiece>,
     /// The label whose score decided. `None` for the value of a regressor.
-    pub label: Option<Vec<Piece>>,
+    pub label: Option<Vec<TextPiece>>,
     /// Such as `31 %`, with enough digits to see on which side of each limit it is.
     pub score: String,
     /// The band's lower limit, which is included, and its upper one. The outer bands have only one.
@@ -30,41 +30,41 @@ pub struct Decision {
     /// and a sentence on the favourable direction.
     pub explanation: String,
     /// The strongest first. `None` if none are due, and empty if the model could give none.
-    pub reasons: Option<Vec<Reason>>,
+    pub reasons: Option<Vec<DecisionReason>>,
 }
 
 /// A column that counted against the request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Reason {
+pub struct DecisionReason {
     pub column: String,
     /// `None` if the request is withheld.
-    pub value: Option<Cell>,
+    pub value: Option<ReportedCell>,
     /// The value with which the model's card compares it.
-    pub baseline: Cell,
+    pub baseline: ReportedCell,
 }
 
 /// A value in a table's row.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Cell {
+pub struct ReportedCell {
     /// `Number`, `Value` or `Missing value`.
     pub label: &'static str,
-    pub text: Vec<Piece>,
+    pub text: Vec<TextPiece>,
 }
 
-impl Cell {
+impl ReportedCell {
     /// Whether the row has no value there, which an empty text would not tell.
     #[must_use]
     pub fn is_missing(&self) -> bool {
         self.label == MISSING_VALUE
     }
 
-    fn of(value: Json<'_>) -> Self {
+    fn of(value: RawJson<'_>) -> Self {
         let (label, text) = cell(value);
         Self { label, text: pieces(&text) }
     }
 }
 
-fn pieces(text: &str) -> Vec<Piece> {
+fn pieces(text: &str) -> Vec<TextPiece> {
     Marker::default().pieces(text, &[])
 }
 
@@ -72,13 +72,15 @@ impl Proof {
     /// The score of its decision as a report would show it, such as `31 %`. This verifies nothing.
     #[must_use]
     pub fn score_text(&self) -> Option<String> {
-        Decision::of(&Exchange::of(self)).map(|decision| decision.score)
+        ReportedDecision::of(&DisclosedExchange::of(self)).map(|decision| decision.score)
     }
 }
 
-impl Decision {
+impl ReportedDecision {
     /// `None` unless the answer has a decision in the known form.
-    pub(crate) fn of(&Exchange { request, answer, .. }: &Exchange<'_>) -> Option<Self> {
+    pub(crate) fn of(
+        &DisclosedExchange { request, answer, .. }: &DisclosedExchange<'_>,
+    ) -> Option<Self> {
         let decision = answer.get("decision");
         let band = decision.get("band").string()?;
         let bands = decision.get("bands").list()?;
@@ -95,7 +97,7 @@ impl Decision {
             .filter(|limit| !limit.is_empty());
         let numbers = Vec::from_iter([decision.get("score")].into_iter().chain(limits));
         let label = decision.get("label").string();
-        let is_probability = label.is_some() && Scale::of(answer) == Scale::Probability;
+        let is_probability = label.is_some() && ScoreScale::of(answer) == ScoreScale::Probability;
         let plain: Vec<String> = numbers.iter().copied().map(plain).collect::<Option<_>>()?;
         let shown = is_probability.then(|| percentages(&numbers)).flatten().unwrap_or(plain);
         let (score, limits) = shown.split_first()?;
@@ -119,30 +121,34 @@ impl Decision {
     }
 }
 
-fn read_reasons(reasons: Json<'_>, request: Json<'_>) -> Option<Vec<Reason>> {
+fn read_reasons(reasons: RawJson<'_>, request: RawJson<'_>) -> Option<Vec<DecisionReason>> {
     let row = request.get("row").object();
-    let read = |reason: Json<'_>| {
+    let read = |reason: RawJson<'_>| {
         let column = reason.get("column").string()?;
-        // Not `Json::get`, because the name of a column may have a slash.
+        // Not `RawJson::get`, because the name of a column may have a slash.
         let value = row.as_ref().map(|row| {
             let own = row.iter().find(|(name, _)| *name == column);
-            Cell::of(own.map(|(_, value)| *value).unwrap_or_default())
+            ReportedCell::of(own.map(|(_, value)| *value).unwrap_or_default())
         });
-        Some(Reason { column: escape(&column), value, baseline: Cell::of(reason.get("baseline")) })
+        Some(DecisionReason {
+            column: escape(&column),
+            value,
+            baseline: ReportedCell::of(reason.get("baseline")),
+        })
     };
     reasons.list().filter(|list| list.len() <= REASONS_MAX)?.into_iter().map(read).collect()
 }
 
 /// A number with all its digits, which are the fewest that identify it.
-fn plain(number: Json<'_>) -> Option<String> {
-    let shown = Scale::Raw.show(number)?;
+fn plain(number: RawJson<'_>) -> Option<String> {
+    let shown = ScoreScale::Raw.show(number)?;
     Some(shown.strip_suffix(".0").unwrap_or(&shown).to_owned())
 }
 
 /// The numbers with two decimals, or as many more as keep them apart from each other, and from 0 and 100 %.
 #[expect(clippy::float_arithmetic, reason = "only for display")]
-fn percentages(numbers: &[Json<'_>]) -> Option<Vec<String>> {
-    let read = |number: &Json<'_>| number.0.parse().ok().filter(|it| (0.0..=1.0).contains(it));
+fn percentages(numbers: &[RawJson<'_>]) -> Option<Vec<String>> {
+    let read = |number: &RawJson<'_>| number.0.parse().ok().filter(|it| (0.0..=1.0).contains(it));
     let numbers: Vec<f64> = numbers.iter().map(read).collect::<Option<_>>()?;
     let mut steps_in_percent = 100.0;
     for decimals in 2..=PERCENT_DECIMALS_MAX {
@@ -155,7 +161,7 @@ fn percentages(numbers: &[Json<'_>]) -> Option<Vec<String>> {
             let show = |number: &f64| {
                 let digits = format!("{:.decimals$}", round(*number) / steps_in_percent);
                 let digits = digits.trim_end_matches('0').trim_end_matches('.');
-                Some(format!("{} %", Scale::Raw.show(Json(digits))?))
+                Some(format!("{} %", ScoreScale::Raw.show(RawJson(digits))?))
             };
             return numbers.iter().map(show).collect();
         }

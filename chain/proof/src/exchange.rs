@@ -1,20 +1,20 @@
-//! [`Exchange`]: the request and the response in a proof, as far as they can be read.
+//! [`DisclosedExchange`]: the request and the response in a proof, as far as they can be read.
 
 use palisade_primitives::limits::{INPUT_BYTES_MAX, OUTPUT_BYTES_MAX};
 use palisade_primitives::tensor::{Dtype, TENSOR_RANK_MAX, Tensor};
 
-use crate::json::Json;
+use crate::json::RawJson;
 use crate::proof::Proof;
 
 /// One of the two halves of a leaf. Each is a line of JSON, and then the elements of its tensors.
 #[derive(Clone, Copy)]
-pub(crate) struct Half {
+pub(crate) struct LeafHalf {
     pub(crate) name: &'static str,
     line_bytes_max: usize,
     pub(crate) bytes_max: u64,
 }
 
-impl Half {
+impl LeafHalf {
     pub(crate) const REQUEST: Self =
         Self { name: "request", line_bytes_max: 2 << 20, bytes_max: INPUT_BYTES_MAX };
     pub(crate) const RESPONSE: Self =
@@ -29,10 +29,10 @@ impl Half {
     }
 
     /// `None` unless the JSON and its tensors account for every byte.
-    pub(crate) fn read(self, bytes: &[u8]) -> Option<(Json<'_>, Vec<Tensor>)> {
+    pub(crate) fn read(self, bytes: &[u8]) -> Option<(RawJson<'_>, Vec<Tensor>)> {
         let (line, mut rest) = self.split(bytes);
-        Json(line).object()?;
-        let headers = Json(line).get("tensors");
+        RawJson(line).object()?;
+        let headers = RawJson(line).get("tensors");
         let mut tensors = Vec::new();
         if !headers.is_empty() {
             rest = rest.strip_prefix(b"\n")?;
@@ -40,35 +40,35 @@ impl Half {
                 tensors.push(take_tensor(header, &mut rest)?);
             }
         }
-        rest.is_empty().then_some((Json(line), tensors))
+        rest.is_empty().then_some((RawJson(line), tensors))
     }
 }
 
-fn take_tensor(header: Json<'_>, rest: &mut &[u8]) -> Option<Tensor> {
+fn take_tensor(header: RawJson<'_>, rest: &mut &[u8]) -> Option<Tensor> {
     header.object().filter(|members| members.len() == 3)?;
     let name = header.get("name").string()?;
     let dtype = header.get("dtype").string()?;
     let dtype = *Dtype::ALL.iter().find(|known| known.name() == dtype)?;
     let shape = header.get("shape").list().filter(|shape| shape.len() <= TENSOR_RANK_MAX)?;
-    let dims: Vec<u64> = shape.into_iter().map(Json::integer).collect::<Option<_>>()?;
+    let dims: Vec<u64> = shape.into_iter().map(RawJson::integer).collect::<Option<_>>()?;
     let elements = rest.split_off(..dtype.elements_len(&dims, rest)?)?.to_vec();
     Some(Tensor { name, dtype, dims, elements })
 }
 
-pub(crate) struct Exchange<'a> {
+pub(crate) struct DisclosedExchange<'a> {
     /// Absent if it is withheld or unreadable, or if validators may have refused it.
-    pub(crate) request: Json<'a>,
+    pub(crate) request: RawJson<'a>,
     pub(crate) inputs: Vec<Tensor>,
     /// The response; absent if it is withheld, unreadable or an error.
-    pub(crate) answer: Json<'a>,
+    pub(crate) answer: RawJson<'a>,
     pub(crate) outputs: Vec<Tensor>,
     /// The `code` of a response that is an error.
-    pub(crate) error: Json<'a>,
+    pub(crate) error: RawJson<'a>,
 }
 
-impl<'a> Exchange<'a> {
+impl<'a> DisclosedExchange<'a> {
     pub(crate) fn of(proof: &'a Proof) -> Self {
-        let response = proof.response().and_then(|bytes| Half::RESPONSE.read(bytes));
+        let response = proof.response().and_then(|bytes| LeafHalf::RESPONSE.read(bytes));
         let error = response.as_ref().filter(|(json, _)| json.get("type").is("error"));
         let error = error.map(|(json, _)| json.get("code")).unwrap_or_default();
         let (answer, outputs) = response
@@ -76,7 +76,7 @@ impl<'a> Exchange<'a> {
             .unwrap_or_default();
         let (request, inputs) = (proof.request())
             .filter(|_| answer.is_present() || proof.response().is_none())
-            .and_then(|request| Half::REQUEST.read(request.bytes))
+            .and_then(|request| LeafHalf::REQUEST.read(request.bytes))
             .unwrap_or_default();
         Self { request, inputs, answer, outputs, error }
     }

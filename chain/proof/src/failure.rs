@@ -22,7 +22,7 @@ pub enum Verdict {
 
 /// A part of a proof that a hash covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Part {
+pub enum ProofPart {
     Statement,
     Model,
     Leaf,
@@ -31,7 +31,7 @@ pub enum Part {
     Input,
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for ProofPart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Statement => "record of the job",
@@ -61,7 +61,7 @@ pub enum Failure {
     #[error("the file needs a newer verifier")]
     UnknownVersion,
     #[error("the {0} in the file does not match its hash")]
-    Altered(Part),
+    Altered(ProofPart),
     #[error("a checkpoint is needed")]
     NoCheckpoint { size: u64 },
     #[error("the file places the job after your checkpoint")]

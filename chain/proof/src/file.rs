@@ -12,9 +12,9 @@ use palisade_primitives::codec::{Canonical, decode_within, encode};
 use palisade_primitives::history::Checkpoint;
 use palisade_primitives::statement::STATEMENT_VERSION;
 
-use crate::exchange::Half;
-use crate::failure::{Failure, Part};
-use crate::json::Json;
+use crate::exchange::LeafHalf;
+use crate::failure::{Failure, ProofPart};
+use crate::json::RawJson;
 use crate::marks::is_hidden;
 use crate::proof::{Disclosure, Proof, require};
 
@@ -35,14 +35,14 @@ impl Proof {
     /// # Errors
     /// [`Failure::Altered`], or the reason why the file cannot be read.
     pub fn parse(file: &[u8]) -> Result<Self, Failure> {
-        let mut members = Members::parse(file)?;
+        let mut members = UnreadFileMembers::parse(file)?;
         let named = members.0.remove("checkpoint").and_then(|text| text.parse::<Checkpoint>().ok());
         let statement = members.binary("statement")?;
         let path = members.binary("path")?;
         let model = members.binary("model")?;
         let leaf = members.binary("leaf")?;
-        let request = members.half(Half::REQUEST)?;
-        let response = members.half(Half::RESPONSE)?;
+        let request = members.half(LeafHalf::REQUEST)?;
+        let response = members.half(LeafHalf::RESPONSE)?;
         let has_half = request.is_some() || response.is_some();
         let is_complete = members.0.is_empty() && (leaf.is_some() || !has_half);
         let (Some(named), Some(statement), Some(path), true) =
@@ -54,14 +54,20 @@ impl Proof {
             return Err(Failure::UnknownVersion);
         }
 
-        let mut proof =
-            Self::new(decode(&statement, Part::Statement)?, decode(&path, Part::Statement)?)?;
-        require(proof.checkpoint() == named, Part::Statement)?;
+        let mut proof = Self::new(
+            decode(&statement, ProofPart::Statement)?,
+            decode(&path, ProofPart::Statement)?,
+        )?;
+        require(proof.checkpoint() == named, ProofPart::Statement)?;
         if let Some(model) = model {
-            proof = proof.with_model(decode(&model, Part::Model)?)?;
+            proof = proof.with_model(decode(&model, ProofPart::Model)?)?;
         }
         let Some(leaf) = leaf else { return Ok(proof) };
-        proof.with_disclosure(Disclosure { leaf: decode(&leaf, Part::Leaf)?, request, response })
+        proof.with_disclosure(Disclosure {
+            leaf: decode(&leaf, ProofPart::Leaf)?,
+            request,
+            response,
+        })
     }
 
     /// Writes the proof file: [`Self::request_part`], and then [`Self::job_part`].
@@ -75,7 +81,7 @@ impl Proof {
     pub fn request_part(&self) -> String {
         let mut file = format!("{{\n  \"schema\": \"{SCHEMA}\"");
         let request = self.request().map(|request| request.bytes);
-        for (half, bytes) in [(Half::REQUEST, request), (Half::RESPONSE, self.response())] {
+        for (half, bytes) in [(LeafHalf::REQUEST, request), (LeafHalf::RESPONSE, self.response())] {
             if let Some((line, data)) = bytes.map(|bytes| half.split(bytes)) {
                 write_text(&mut file, half.name, line);
                 write_binary(&mut file, &format!("{}_data", half.name), data);
@@ -103,10 +109,10 @@ impl Proof {
 impl Disclosure {
     /// Reads a [`Proof::request_part`] that has a leaf, without checking it against a job.
     pub(crate) fn parse(request_part: &[u8]) -> Option<Self> {
-        let mut members = Members::parse(&[request_part, b"}"].concat()).ok()?;
-        let leaf = decode(&members.binary("leaf").ok()??, Part::Leaf).ok()?;
-        let request = members.half(Half::REQUEST).ok()?;
-        let response = members.half(Half::RESPONSE).ok()?;
+        let mut members = UnreadFileMembers::parse(&[request_part, b"}"].concat()).ok()?;
+        let leaf = decode(&members.binary("leaf").ok()??, ProofPart::Leaf).ok()?;
+        let request = members.half(LeafHalf::REQUEST).ok()?;
+        let response = members.half(LeafHalf::RESPONSE).ok()?;
         members.0.is_empty().then_some(Self { leaf, request, response })
     }
 }
@@ -134,7 +140,7 @@ fn write_binary(file: &mut String, name: &str, bytes: &[u8]) {
     }
 }
 
-fn decode<T: Canonical>(bytes: &[u8], part: Part) -> Result<T, Failure> {
+fn decode<T: Canonical>(bytes: &[u8], part: ProofPart) -> Result<T, Failure> {
     decode_within::<T, ALLOCATION_BYTES_MAX>(bytes).map_err(|_| Failure::Altered(part))
 }
 
@@ -143,9 +149,9 @@ fn fits(bytes: &[u8], max: u64) -> bool {
 }
 
 /// The members of a file that have not been read yet.
-struct Members(BTreeMap<String, String>);
+struct UnreadFileMembers(BTreeMap<String, String>);
 
-impl Members {
+impl UnreadFileMembers {
     fn parse(file: &[u8]) -> Result<Self, Failure> {
         let text = match file {
             _ if !fits(file, PROOF_BYTES_MAX) => return Err(Failure::NotAProof),
@@ -154,8 +160,9 @@ impl Members {
             _ => String::from_utf8_lossy(file),
         };
         let text = text.trim_matches(['\u{feff}', ' ', '\t', '\r', '\n']);
-        let mut members = BTreeMap::from_iter(Json(text).object().ok_or_else(|| diagnose(text))?);
-        match members.remove("schema").and_then(Json::string).unwrap_or_default().as_str() {
+        let mut members =
+            BTreeMap::from_iter(RawJson(text).object().ok_or_else(|| diagnose(text))?);
+        match members.remove("schema").and_then(RawJson::string).unwrap_or_default().as_str() {
             SCHEMA => {}
             other if other.starts_with("palisade.proof/") => return Err(Failure::UnknownVersion),
             _ => return Err(Failure::NotAProof),
@@ -175,7 +182,7 @@ impl Members {
     }
 
     /// A half has one division into text and data, so no part of its JSON can hide in base64.
-    fn half(&mut self, half: Half) -> Result<Option<Vec<u8>>, Failure> {
+    fn half(&mut self, half: LeafHalf) -> Result<Option<Vec<u8>>, Failure> {
         let Some(line) = self.0.remove(half.name) else { return Ok(None) };
         let data = self.binary(&format!("{}_data", half.name))?;
         let bytes = [line.as_bytes(), data.as_deref().unwrap_or_default()].concat();

@@ -2,8 +2,8 @@
 //!
 //! A response lists each value at which the model was not free, including an empty list or object.
 
-use crate::exchange::Exchange;
-use crate::json::Json;
+use crate::exchange::DisclosedExchange;
+use crate::json::RawJson;
 use crate::rows::choice_size;
 
 /// The engine nests at most 40 schemas, and each takes up to two levels of JSON.
@@ -11,13 +11,13 @@ const SCHEMA_DEPTH_MAX: usize = 96;
 /// A choice among these is none: each says that there is nothing.
 const EMPTY_VALUES: [&str; 4] = ["null", "[]", "{}", "\"\""];
 
-impl Exchange<'_> {
+impl DisclosedExchange<'_> {
     /// Whether there was a place in the answer at which only one value was allowed, or only ways to say
     /// nothing. A model with one tool has no choice of its name, but may still have been free not to
     /// call it.
     pub(crate) fn has_forced_choice(&self) -> bool {
         let has_calls = !self.answer.get("tool_calls").is_empty();
-        let is_tool_name = |choice: Json<'_>| {
+        let is_tool_name = |choice: RawJson<'_>| {
             let member = choice.get("member").text();
             matches!(Vec::from_iter(member.splitn(4, '/'))[..], ["", "tool_calls", _, "name"])
         };
@@ -53,19 +53,19 @@ impl Exchange<'_> {
     }
 }
 
-fn is_forced(choice: Json<'_>) -> bool {
-    let is_nothing = |value: Json<'_>| EMPTY_VALUES.iter().any(|empty| value.is(empty));
+fn is_forced(choice: RawJson<'_>) -> bool {
+    let is_nothing = |value: RawJson<'_>| EMPTY_VALUES.iter().any(|empty| value.is(empty));
     let size = choice_size(choice);
     size == 1 || (size > 1 && choice.get("allowed").items().all(is_nothing))
 }
 
-fn compact(value: Json<'_>) -> String {
+fn compact(value: RawJson<'_>) -> String {
     value.text().replace([' ', '\t', '\n', '\r'], "")
 }
 
 /// Looks everywhere, because `$ref` can make a schema of any object. What cannot be read could hide the
 /// pattern, and so counts as having it.
-fn has_pattern(value: Json<'_>, depth_left: usize) -> bool {
+fn has_pattern(value: RawJson<'_>, depth_left: usize) -> bool {
     if !value.0.starts_with(['[', '{']) {
         return false;
     }

@@ -5,18 +5,18 @@
 
 use palisade_primitives::names::MemberName;
 
-use crate::content::{Model, Warning};
-use crate::decision::Decision;
-use crate::exchange::Exchange;
-use crate::json::Json;
-use crate::marks::{Marker, Piece};
-use crate::rows::{Scale, choice_size, document_number};
+use crate::content::{ReportedModel, Warning};
+use crate::decision::ReportedDecision;
+use crate::exchange::DisclosedExchange;
+use crate::json::RawJson;
+use crate::marks::{Marker, TextPiece};
+use crate::rows::{ScoreScale, choice_size, document_number};
 
 const QUOTE_CHARACTERS_MAX: usize = 200;
 const REFERENCE_CHARACTERS_MAX: usize = 48;
 
 /// The start of the reference's first line. The whole of it is among the settings.
-pub(crate) fn reference(exchange: &Exchange<'_>) -> Vec<Piece> {
+pub(crate) fn reference(exchange: &DisclosedExchange<'_>) -> Vec<TextPiece> {
     let reference = exchange.request.get("reference");
     let whole = if reference.is_empty() { String::new() } else { reference.text() };
     let line = whole.chars().take_while(|character| !matches!(character, '\r' | '\n'));
@@ -30,11 +30,11 @@ pub(crate) fn reference(exchange: &Exchange<'_>) -> Vec<Piece> {
 /// What the model did, and the answer that completes the sentence.
 pub(crate) fn summary(
     client: Option<&MemberName>,
-    model: &Model,
-    exchange: &Exchange<'_>,
-    decision: Option<&Decision>,
+    model: &ReportedModel,
+    exchange: &DisclosedExchange<'_>,
+    decision: Option<&ReportedDecision>,
     warnings: &[Warning],
-) -> (String, Vec<Piece>) {
+) -> (String, Vec<TextPiece>) {
     let mut subject = subject(model);
     if let Some(client) = client {
         subject = format!("{client} asked {subject}, which");
@@ -59,7 +59,7 @@ pub(crate) fn summary(
     (format!("{subject} {event}{end}"), Marker::default().pieces(quote.trim_end_matches(' '), &[]))
 }
 
-fn subject(model: &Model) -> String {
+fn subject(model: &ReportedModel) -> String {
     let listing = model.listing.as_ref().filter(|listing| listing.confirmed);
     if let Some((_, name)) = listing.and_then(|listing| listing.name.split_once('/')) {
         return format!("the model “{name}”");
@@ -74,7 +74,7 @@ fn subject(model: &Model) -> String {
     }
 }
 
-fn cause(error: Json<'_>) -> &'static str {
+fn cause(error: RawJson<'_>) -> &'static str {
     match error.string().unwrap_or_default().as_str() {
         "too_long" => ", because the text was too long",
         "malformed" | "invalid" | "wrong_task" | "chat_refused" | "format_refused" => {
@@ -87,17 +87,17 @@ fn cause(error: Json<'_>) -> &'static str {
     }
 }
 
-fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
+fn event<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
     let answer = exchange.answer;
     let best = answer.get("labels").first();
     let score =
-        Scale::of(answer).show(best.get("score")).filter(|_| best.get("label").is_present());
+        ScoreScale::of(answer).show(best.get("score")).filter(|_| best.get("label").is_present());
     let document = document_number(answer.get("ranking").first());
     let event = match (answer.get("type").text().as_str(), score, document) {
         ("classification" | "table", Some(score), _) => {
             return (format!("gave its highest score, {score}, to the label"), best.get("label"));
         }
-        ("table", ..) if let Some(number) = Scale::Raw.show(answer.get("value")) => {
+        ("table", ..) if let Some(number) = ScoreScale::Raw.show(answer.get("value")) => {
             &format!("computed the number {number}")
         }
         ("reranking", _, Some(number)) => &format!("ranked document {number} first"),
@@ -107,13 +107,13 @@ fn event<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
         ("generation", ..) => return generation(exchange),
         _ => "computed the output below",
     };
-    (event.to_owned(), Json::default())
+    (event.to_owned(), RawJson::default())
 }
 
 /// Names whatever restricted the answer. The response lists its choices, so withholding the request
 /// does not hide them.
-fn generation<'a>(exchange: &Exchange<'a>) -> (String, Json<'a>) {
-    let Exchange { request, answer, .. } = *exchange;
+fn generation<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
+    let DisclosedExchange { request, answer, .. } = *exchange;
     let [text, calls, choices] = ["text", "tool_calls", "choices"].map(|name| answer.get(name));
     let whole = Some(choices.first()).filter(|choice| choice.get("member").is(""));
     let (mut event, quote) = match whole.map(choice_size) {

@@ -9,28 +9,28 @@ use palisade_primitives::job_files::{
 };
 use palisade_primitives::job_secret::JobSecret;
 use palisade_primitives::manifest::InputManifest;
-use palisade_primitives::merkle::Tree;
+use palisade_primitives::merkle::MerkleTree;
 
-use crate::failure::{Failure, Part};
-use crate::proof::{Disclosure, Leaf, Proof, require};
+use crate::failure::{Failure, ProofPart};
+use crate::proof::{Disclosure, Proof, RequestLeaf, require};
 
 /// The verified files of a job, without its secret. Its tree is built once, and clones share it.
 #[derive(Clone)]
 pub struct JobProofs {
     job: Proof,
-    tree: Arc<Tree>,
-    responses: Arc<[Response]>,
+    tree: Arc<MerkleTree>,
+    responses: Arc<[ResponseOfJob]>,
     /// Empty without the input.
-    requests: Arc<[Request]>,
+    requests: Arc<[RequestOfJob]>,
 }
 
-struct Request {
+struct RequestOfJob {
     salt: Digest,
     limits: RequestLimits,
     bytes: Vec<u8>,
 }
 
-struct Response {
+struct ResponseOfJob {
     request_hash: Digest,
     salt: Digest,
     bytes: Vec<u8>,
@@ -42,18 +42,18 @@ impl JobProofs {
     /// # Errors
     /// [`Failure::Altered`] if the output is not that job's.
     pub fn new(job: Proof, output: &[u8]) -> Result<Self, Failure> {
-        let records = decode_output(output).map_err(|_| Failure::Altered(Part::Output))?;
+        let records = decode_output(output).map_err(|_| Failure::Altered(ProofPart::Output))?;
         let responses = records.iter().map(|&ResponseRecord { request_hash, salt, bytes }| {
-            Response { request_hash, salt, bytes: bytes.to_vec() }
+            ResponseOfJob { request_hash, salt, bytes: bytes.to_vec() }
         });
         let proofs = Self {
             job: job.disclosing(None),
-            tree: Arc::new(Tree::new(records.iter().map(ResponseRecord::leaf).collect())),
+            tree: Arc::new(MerkleTree::new(records.iter().map(ResponseRecord::leaf).collect())),
             responses: responses.collect(),
             requests: Arc::default(),
         };
         let root = result_root(proofs.count(), &proofs.tree.root());
-        require(proofs.job.statement().output_root() == Some(root), Part::Output)?;
+        require(proofs.job.statement().output_root() == Some(root), ProofPart::Output)?;
         Ok(proofs)
     }
 
@@ -63,15 +63,15 @@ impl JobProofs {
     /// [`Failure::Altered`] if the input is not the job's, or the output answers other requests.
     pub fn with_requests(self, bundle: &[u8]) -> Result<Self, Failure> {
         let statement = self.job.statement();
-        require(InputManifest::of(bundle).root() == statement.input_root, Part::Input)?;
+        require(InputManifest::of(bundle).root() == statement.input_root, ProofPart::Input)?;
         let decoded = JobSecret::of_bundle(bundle).zip(decode_input(bundle).ok());
-        let (secret, records) = decoded.ok_or(Failure::Altered(Part::Input))?;
-        require(records.len() == self.responses.len(), Part::Output)?;
+        let (secret, records) = decoded.ok_or(Failure::Altered(ProofPart::Input))?;
+        require(records.len() == self.responses.len(), ProofPart::Output)?;
         let requests =
             (0..).zip(records).zip(&*self.responses).map(|((index, record), response)| {
                 let salt = secret.request_salt(&statement.job, index);
-                require(record.hash(&salt) == response.request_hash, Part::Output)?;
-                Ok(Request { salt, limits: record.limits, bytes: record.bytes.to_vec() })
+                require(record.hash(&salt) == response.request_hash, ProofPart::Output)?;
+                Ok(RequestOfJob { salt, limits: record.limits, bytes: record.bytes.to_vec() })
             });
         Ok(Self { requests: requests.collect::<Result<_, Failure>>()?, ..self })
     }
@@ -101,7 +101,7 @@ impl JobProofs {
         let request = self.requests.get(position);
         let response = self.responses.get(position)?;
         Some(self.job.clone().disclosing(Some(Disclosure {
-            leaf: Leaf {
+            leaf: RequestLeaf {
                 index,
                 count: self.count(),
                 siblings: self.tree.path(index.into())?,

@@ -1,4 +1,4 @@
-//! [`Json`]: reads JSON one level at a time, so that nothing is rounded, reordered or nested deeply.
+//! [`RawJson`]: reads JSON one level at a time, so that nothing is rounded, reordered or nested deeply.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,13 +13,13 @@ const ITEMS_MAX: usize = 4_096;
 
 /// A value as it is written. An absent value has no characters.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Json<'a>(pub(crate) &'a str);
+pub(crate) struct RawJson<'a>(pub(crate) &'a str);
 
-impl<'a> Json<'a> {
+impl<'a> RawJson<'a> {
     /// The members in their order; `None` also if a name is repeated.
     pub(crate) fn object(self) -> Option<Vec<(String, Self)>> {
         let mut reader = serde_json::Deserializer::from_str(self.0);
-        reader.deserialize_map(Members).ok().filter(|_| reader.end().is_ok())
+        reader.deserialize_map(ObjectVisitor).ok().filter(|_| reader.end().is_ok())
     }
 
     pub(crate) fn array(self) -> Option<Vec<Self>> {
@@ -73,10 +73,10 @@ impl<'a> Json<'a> {
     }
 }
 
-struct Members;
+struct ObjectVisitor;
 
-impl<'a> Visitor<'a> for Members {
-    type Value = Vec<(String, Json<'a>)>;
+impl<'a> Visitor<'a> for ObjectVisitor {
+    type Value = Vec<(String, RawJson<'a>)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
@@ -89,7 +89,7 @@ impl<'a> Visitor<'a> for Members {
             if members.len() == MEMBERS_MAX || !names.insert(name.clone()) {
                 return Err(A::Error::custom("too many members, or a repeated one"));
             }
-            members.push((name, Json(value.get())));
+            members.push((name, RawJson(value.get())));
         }
         Ok(members)
     }

@@ -45,7 +45,7 @@ mod rows;
 mod tensor;
 mod verify;
 
-pub use failure::{Failure, Part, Verdict};
+pub use failure::{Failure, ProofPart, Verdict};
 pub use file::PROOF_BYTES_MAX;
 pub use job::JobProofs;
 pub use marks::escape;

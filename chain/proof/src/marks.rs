@@ -38,7 +38,7 @@ impl Mark {
 /// A part of a text whose characters all have the same marks. Its only control character is the line
 /// feed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Piece {
+pub struct TextPiece {
     pub text: String,
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "codes")]
     pub marks: Vec<Mark>,
@@ -50,7 +50,7 @@ fn codes<S: Serializer>(marks: &[Mark], to: S) -> Result<S::Ok, S::Error> {
 
 /// A range of code points that the model did not read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Span {
+pub(crate) struct UnreadSpan {
     pub(crate) start: u64,
     pub(crate) end: u64,
     pub(crate) mark: Mark,
@@ -71,10 +71,10 @@ struct Character {
 }
 
 impl Marker {
-    pub(crate) fn pieces(&mut self, text: &str, unread: &[Span]) -> Vec<Piece> {
+    pub(crate) fn pieces(&mut self, text: &str, unread: &[UnreadSpan]) -> Vec<TextPiece> {
         let mut spans = BTreeSet::from_iter(unread).into_iter().peekable();
         let mut ends = BTreeMap::<Mark, u64>::new();
-        let mut pieces = Vec::<Piece>::new();
+        let mut pieces = Vec::<TextPiece>::new();
         let mut marks = Vec::new();
         for (position, character) in (0..).zip(examine(text)) {
             while let Some(span) = spans.next_if(|span| span.start <= position) {
@@ -86,9 +86,12 @@ impl Marker {
             marks.extend(ends.iter().filter(|(_, end)| position < **end).map(|(mark, _)| mark));
             if pieces.last().is_none_or(|last| last.marks != marks && last.marks != [Mark::Excess])
             {
-                pieces.push(Piece { text: String::new(), marks: self.spend(&marks) });
+                pieces.push(TextPiece {
+                    text: String::new(),
+                    marks: self.count_marked_piece(&marks),
+                });
             }
-            let Some(Piece { text, .. }) = pieces.last_mut() else { continue };
+            let Some(TextPiece { text, .. }) = pieces.last_mut() else { continue };
             match character.mark {
                 Some(Mark::Invisible) => push_code(text, character.value),
                 Some(Mark::Space) => text.push(sign(character.value)),
@@ -98,7 +101,7 @@ impl Marker {
         pieces
     }
 
-    fn spend(&mut self, marks: &[Mark]) -> Vec<Mark> {
+    fn count_marked_piece(&mut self, marks: &[Mark]) -> Vec<Mark> {
         if marks.is_empty() {
             return Vec::new();
         }
@@ -153,11 +156,11 @@ fn examine(text: &str) -> Vec<Character> {
             counts.iter().filter(|(script, _)| word.iter().any(|one| one.script == Some(*script)));
         let (main, count) = own.rev().max_by_key(|(_, count)| count).copied().unzip();
         // A whole word can be an imitation too, such as a Cyrillic "І" in an English sentence.
-        let only_twins = word
+        let all_look_latin = word
             .iter()
-            .all(|one| one.script.is_none() || is_twin(one.value) || is_accent(one.value));
+            .all(|one| one.script.is_none() || looks_latin(one.value) || is_accent(one.value));
         let is_imitation =
-            (only_twins && count < Some(latin)) || (main == Some(Script::Wide) && !has_cjk);
+            (all_look_latin && count < Some(latin)) || (main == Some(Script::Wide) && !has_cjk);
         for letter in word.iter_mut().filter(|one| one.script.is_some()) {
             if letter.script != main || is_imitation {
                 letter.mark = Some(Mark::Lookalike);
@@ -321,7 +324,7 @@ pub(crate) fn is_hidden(character: char) -> bool {
 }
 
 /// Greek and Cyrillic letters that look like Latin ones.
-fn is_twin(character: char) -> bool {
+fn looks_latin(character: char) -> bool {
     matches! { u32::from(character),
         0x391..=0x392 | 0x395..=0x397 | 0x399..=0x39a | 0x39c..=0x39d | 0x39f | 0x3a1
         | 0x3a4..=0x3a5 | 0x3a7 | 0x3bf | 0x3f2..=0x3f3 | 0x405..=0x406 | 0x408 | 0x410

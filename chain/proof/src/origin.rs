@@ -3,7 +3,7 @@
 //! Anybody can write any origin into a model. It is confirmed only by importing those files again and
 //! getting the same root.
 
-use palisade_primitives::manifest::Origin;
+use palisade_primitives::manifest::ModelOrigin;
 use serde::Serialize;
 
 /// The longest name of an owner or a repository on the Hugging Face Hub.
@@ -11,7 +11,7 @@ const NAME_BYTES_MAX: usize = 96;
 const COMMIT_DIGITS: usize = 40;
 const OPTIONS_MAX: usize = 3;
 
-/// An [`Origin`] that is safe to print. A proof shows only that the model's author wrote it.
+/// A [`ModelOrigin`] that is safe to print. A proof shows only that the model's author wrote it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct ClaimedOrigin {
     pub repository: String,
@@ -24,8 +24,8 @@ pub struct ClaimedOrigin {
 impl ClaimedOrigin {
     /// `None` unless the origin names a well-formed public source.
     #[must_use]
-    pub fn of(origin: &Origin) -> Option<Self> {
-        let Origin { repository, commit, precision, .. } = origin.clone();
+    pub fn of(origin: &ModelOrigin) -> Option<Self> {
+        let ModelOrigin { repository, commit, precision, .. } = origin.clone();
         Some(Self { repository, commit, precision, command: import_command(origin)? })
     }
 }
@@ -34,8 +34,8 @@ impl ClaimedOrigin {
 /// the repository is a plain name, the commit a full hash, and each option a known one. It sets
 /// a name, because the default one could replace that of a model which the reader trusts.
 #[must_use]
-pub fn import_command(origin: &Origin) -> Option<String> {
-    let Origin { repository, commit, task, precision, recipe, options } = origin;
+pub fn import_command(origin: &ModelOrigin) -> Option<String> {
+    let ModelOrigin { repository, commit, task, precision, recipe, options } = origin;
     let is_safe = commit.len() == COMMIT_DIGITS
         && commit.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
         && repository.splitn(2, '/').chain([task.as_str(), precision]).all(is_plain_name)

@@ -12,8 +12,8 @@ use palisade_primitives::merkle::{PATH_BYTES_MAX, root_of_path};
 use palisade_primitives::statement::{STATEMENT_VERSION, Statement};
 use palisade_primitives::tensor::Tensor;
 
-use crate::exchange::{Exchange, Half};
-use crate::failure::{Failure, Part};
+use crate::exchange::{DisclosedExchange, LeafHalf};
+use crate::failure::{Failure, ProofPart};
 
 /// A proof whose parts match each other: every method that adds a part checks it. A forger can make
 /// such a proof too. It is true only if its block is in a trusted history ([`crate::verify()`]).
@@ -31,14 +31,14 @@ pub struct Proof {
 /// of an erased record: it shows that the job had this request, and how many it had.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Disclosure {
-    pub(crate) leaf: Leaf,
+    pub(crate) leaf: RequestLeaf,
     pub(crate) request: Option<Vec<u8>>,
     pub(crate) response: Option<Vec<u8>>,
 }
 
 /// What leads from a request and its response to the job's result root.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Leaf {
+pub(crate) struct RequestLeaf {
     pub(crate) index: u32,
     pub(crate) count: u32,
     pub(crate) siblings: Vec<Digest>,
@@ -48,19 +48,19 @@ pub(crate) struct Leaf {
     pub(crate) limits: Option<RequestLimits>,
 }
 
-impl Canonical for Leaf {
+impl Canonical for RequestLeaf {
     const BYTES_MAX: usize = PATH_BYTES_MAX + 128;
 }
 
 impl Disclosure {
     /// Checks that it belongs to the job whose statement has this [`Statement::output_root`].
     pub(crate) fn check(&self, output_root: Option<Digest>) -> Result<(), Failure> {
-        let Leaf { index, count, ref siblings, limits, .. } = self.leaf;
-        require(limits.is_some() == self.request.is_some(), Part::Leaf)?;
+        let RequestLeaf { index, count, ref siblings, limits, .. } = self.leaf;
+        require(limits.is_some() == self.request.is_some(), ProofPart::Leaf)?;
         let leaf = job_files::leaf(&self.request_hash(), &self.response_hash());
         let tree = root_of_path(leaf, index.into(), count.into(), siblings);
-        let root = job_files::result_root(count, &tree.ok_or(Failure::Altered(Part::Leaf))?);
-        require(output_root == Some(root), Part::Leaf)
+        let root = job_files::result_root(count, &tree.ok_or(Failure::Altered(ProofPart::Leaf))?);
+        require(output_root == Some(root), ProofPart::Leaf)
     }
 
     fn request(&self) -> Option<RequestRecord<'_>> {
@@ -85,13 +85,13 @@ impl Proof {
         let (leaf, checkpoint) = history
             .and_then(|history| Some((history.leaf, history.checkpoint()?)))
             .filter(|_| statement.version == STATEMENT_VERSION)
-            .ok_or(Failure::Altered(Part::Statement))?;
+            .ok_or(Failure::Altered(ProofPart::Statement))?;
         Ok(Self { statement, path, leaf, checkpoint, model: None, disclosure: None })
     }
 
     /// Discloses the model's name and origin.
     pub fn with_model(self, model: ModelSummary) -> Result<Self, Failure> {
-        require(model.reference().model_root() == self.statement.model_root, Part::Model)?;
+        require(model.reference().model_root() == self.statement.model_root, ProofPart::Model)?;
         Ok(Self { model: Some(model), ..self })
     }
 
@@ -191,7 +191,7 @@ impl Proof {
         self.disclosure.as_ref()
     }
 
-    pub(crate) fn request_leaf(&self) -> Option<&Leaf> {
+    pub(crate) fn request_leaf(&self) -> Option<&RequestLeaf> {
         self.disclosure.as_ref().map(|own| &own.leaf)
     }
 
@@ -223,20 +223,20 @@ impl Proof {
     /// The request's tensors. Their names are untrusted: escape them, and do not use them as paths.
     #[must_use]
     pub fn inputs(&self) -> Option<Vec<Tensor>> {
-        Some(Half::REQUEST.read(self.request()?.bytes)?.1)
+        Some(LeafHalf::REQUEST.read(self.request()?.bytes)?.1)
     }
 
     /// The response's tensors, whose names need the same care as those of [`Self::inputs`].
     #[must_use]
     pub fn outputs(&self) -> Option<Vec<Tensor>> {
-        Some(Half::RESPONSE.read(self.response()?)?.1)
+        Some(LeafHalf::RESPONSE.read(self.response()?)?.1)
     }
 
     /// Whether the response repeats parts of the request, which [`Self::without_request`] then does
     /// not keep private.
     #[must_use]
     pub fn response_quotes_request(&self) -> bool {
-        let answer = Exchange::of(self).answer;
+        let answer = DisclosedExchange::of(self).answer;
         // A reason's value differs from its baseline, which gives away that of a boolean.
         let quoting = ["logprobs/prompt", "entities", "choices", "end/stop", "reasons"];
         quoting.iter().any(|path| !answer.get(path).is_empty())
@@ -250,6 +250,6 @@ impl fmt::Debug for Proof {
     }
 }
 
-pub(crate) fn require(matches: bool, part: Part) -> Result<(), Failure> {
+pub(crate) fn require(matches: bool, part: ProofPart) -> Result<(), Failure> {
     if matches { Ok(()) } else { Err(Failure::Altered(part)) }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use palisade_primitives::statement::Statement;
 
-use crate::content::Model;
+use crate::content::ReportedModel;
 use crate::headline::date;
 use crate::marks::escape;
 use crate::verify::Trusted;
@@ -29,7 +29,11 @@ pub(crate) fn has_only_senders_sources(statement: &Statement, trusted: &[Trusted
 }
 
 /// The sentences that follow the headline.
-pub(crate) fn sentences(statement: &Statement, model: &Model, trusted: &[Trusted]) -> Vec<String> {
+pub(crate) fn sentences(
+    statement: &Statement,
+    model: &ReportedModel,
+    trusted: &[Trusted],
+) -> Vec<String> {
     let listed = statement.listing.as_ref().map(|listing| {
         let lister = listing.name.member();
         let date = date(listing.time_ms.0);

@@ -1,21 +1,21 @@
 //! [`Report`]: the verdict on a proof, in the form that all verifiers print and serialise as JSON.
 //!
-//! No string has a control character, except for line feeds in a [`Piece`]. A 64-bit number is a string in
+//! No string has a control character, except for line feeds in a [`TextPiece`]. A 64-bit number is a string in
 //! JSON if a double could not hold it.
 
 use palisade_primitives::statement::Statement;
 use serde::{Serialize, Serializer};
 
-pub use crate::content::{Comparison, Content, Listing, Model, Warning};
-pub use crate::decision::{Cell, Decision, Reason};
+pub use crate::content::{Comparison, ProofContent, ReportedListing, ReportedModel, Warning};
+pub use crate::decision::{DecisionReason, ReportedCell, ReportedDecision};
 use crate::failure::{Failure, Verdict};
 use crate::headline::date;
 use crate::marks::escape;
-pub use crate::marks::{Mark, Piece};
+pub use crate::marks::{Mark, TextPiece};
 pub use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
 use crate::provenance;
-pub use crate::rows::{Row, Rows};
+pub use crate::rows::{ShownRow, ShownRows};
 pub use crate::tensor::{Integer, ShownTensor};
 use crate::verify::Trusted;
 
@@ -67,27 +67,27 @@ pub struct Proven {
     /// Sentences that follow the headline and its quote: who listed the model, who ran it, and where the
     /// checkpoints came from.
     pub provenance: Vec<String>,
-    pub chain: Chain,
-    pub job: Job,
+    pub chain: ReportedChain,
+    pub job: ReportedJob,
     /// `None` if only the statement is proven.
-    pub request: Option<Request>,
+    pub request: Option<ReportedRequest>,
     #[serde(flatten)]
-    pub content: Content,
+    pub content: ProofContent,
 }
 
 /// The place of the proven request in its job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Request {
+pub struct ReportedRequest {
     pub id: String,
     pub index: u32,
     pub count: u32,
     /// `None` if the request is withheld.
-    pub limits: Option<Limits>,
+    pub limits: Option<ReportedLimits>,
 }
 
 /// What a request was allowed to use. A limit can turn an answer only into an error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Limits {
+pub struct ReportedLimits {
     pub fuel: Integer,
     pub memory_bytes: Integer,
     pub response_bytes: Integer,
@@ -95,7 +95,7 @@ pub struct Limits {
 
 /// The chain that ran the job.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Chain {
+pub struct ReportedChain {
     pub id: String,
     /// What its founders call it.
     pub name: String,
@@ -104,7 +104,7 @@ pub struct Chain {
 
 /// The members of a [`Statement`], in their text forms.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Job {
+pub struct ReportedJob {
     pub id: String,
     pub height: Integer,
     /// Milliseconds since 1970, UTC.
@@ -123,13 +123,13 @@ pub struct Job {
     pub memory_bytes_limit: Integer,
     pub cost_max_upal: Integer,
     pub contested: bool,
-    pub attesters: Vec<Attester>,
+    pub attesters: Vec<ReportedAttester>,
     pub total_power: Integer,
 }
 
 /// A validator that signed the result.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Attester {
+pub struct ReportedAttester {
     pub validator: String,
     /// The member that runs it.
     pub name: Option<String>,
@@ -137,7 +137,7 @@ pub struct Attester {
 }
 
 impl Report {
-    pub(crate) fn proven(proof: &Proof, trusted: &[Trusted], mut content: Content) -> Self {
+    pub(crate) fn proven(proof: &Proof, trusted: &[Trusted], mut content: ProofContent) -> Self {
         let statement = proof.statement();
         let checkpoints = || trusted.iter().map(|trusted| trusted.checkpoint);
         let ends_before = checkpoints().any(|checkpoint| checkpoint.size <= proof.path().index);
@@ -149,17 +149,17 @@ impl Report {
         Self::Proven(Box::new(Proven {
             checkpoint: checkpoints().max().map(|newest| newest.to_string()).unwrap_or_default(),
             provenance: provenance::sentences(statement, &content.model, trusted),
-            chain: Chain {
+            chain: ReportedChain {
                 id: statement.chain.to_string(),
                 name: escape(&statement.chain_name),
                 local: statement.is_local,
             },
-            job: Job::of(statement),
-            request: proof.request_leaf().map(|leaf| Request {
+            job: ReportedJob::of(statement),
+            request: proof.request_leaf().map(|leaf| ReportedRequest {
                 id: proof.id(),
                 index: leaf.index,
                 count: leaf.count,
-                limits: leaf.limits.map(|limits| Limits {
+                limits: leaf.limits.map(|limits| ReportedLimits {
                     fuel: limits.fuel.0.into(),
                     memory_bytes: limits.memory_bytes.into(),
                     response_bytes: limits.response_bytes.into(),
@@ -183,7 +183,7 @@ impl Report {
         matches!(self, Self::Proven(proven) if proven.is_conclusive())
     }
 
-    /// The verdict in one sentence. If that ends with a colon, [`Content::quote`] completes it.
+    /// The verdict in one sentence. If that ends with a colon, [`ProofContent::quote`] completes it.
     #[must_use]
     pub fn headline(&self) -> String {
         match (self, self.verdict()) {
@@ -211,7 +211,7 @@ impl Proven {
     /// What keeps it from being conclusive, each in a few words, such as `request withheld`.
     #[must_use]
     pub fn reservations(&self) -> Vec<&'static str> {
-        let Content { warnings, has_answer, .. } = &self.content;
+        let ProofContent { warnings, has_answer, .. } = &self.content;
         let is_unanswered = !has_answer && !warnings.contains(&Warning::ResponseWithheld);
         let reservations = warnings.iter().filter_map(|warning| warning.reservation());
         reservations.chain(is_unanswered.then_some("no answer")).collect()
@@ -228,9 +228,9 @@ impl Proven {
     }
 }
 
-impl Job {
+impl ReportedJob {
     fn of(statement: &Statement) -> Self {
-        let attesters = statement.attesters.iter().map(|attester| Attester {
+        let attesters = statement.attesters.iter().map(|attester| ReportedAttester {
             validator: attester.validator.to_text(),
             name: attester.name.as_ref().map(ToString::to_string),
             power: attester.power.into(),
@@ -261,7 +261,7 @@ impl Job {
 impl Serialize for Report {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Json<'a> {
+        struct ReportJson<'a> {
             verdict: Verdict,
             conclusive: bool,
             headline: String,
@@ -281,6 +281,7 @@ impl Serialize for Report {
         let needed_size = failure.and_then(Failure::needed_size).map(Integer::from);
         let conclusive = self.is_conclusive();
         let advice = failure.map(Failure::advice);
-        Json { verdict, conclusive, headline, reason, advice, needed_size, proven }.serialize(to)
+        ReportJson { verdict, conclusive, headline, reason, advice, needed_size, proven }
+            .serialize(to)
     }
 }

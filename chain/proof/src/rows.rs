@@ -1,4 +1,4 @@
-//! [`Rows`]: a request and its response as labelled texts.
+//! [`ShownRows`]: a request and its response as labelled texts.
 //!
 //! Invariant: every member that is not empty is in a row. What this release does not know is shown as it
 //! is written, so a later kind of request can hide nothing from it.
@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_primitives::tensor::Tensor;
 use serde::Serialize;
 
-use self::Section::{Answer, Details, Question, Settings};
+use self::RowSection::{Answer, Details, Question, Settings};
 use crate::content::Comparison;
-use crate::decision::Decision;
-use crate::exchange::Exchange;
+use crate::decision::ReportedDecision;
+use crate::exchange::DisclosedExchange;
 use crate::failure::Failure;
-use crate::json::Json;
-use crate::marks::{Mark, Marker, Piece, Span, escape, is_wording};
+use crate::json::RawJson;
+use crate::marks::{Mark, Marker, TextPiece, UnreadSpan, escape, is_wording};
 use crate::proof::Proof;
 use crate::tensor::ShownTensor;
 use crate::verify::Expected;
@@ -27,23 +27,23 @@ pub(crate) const MISSING_VALUE: &str = "Missing value";
 
 /// Only the details may be folded away.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub struct Rows {
-    pub question: Vec<Row>,
-    pub answer: Vec<Row>,
-    pub settings: Vec<Row>,
-    pub details: Vec<Row>,
+pub struct ShownRows {
+    pub question: Vec<ShownRow>,
+    pub answer: Vec<ShownRow>,
+    pub settings: Vec<ShownRow>,
+    pub details: Vec<ShownRow>,
 }
 
 /// One value. Only `column`, `text` and the strings of a tensor are the words of a sender or a model.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub struct Row {
+pub struct ShownRow {
     /// A JSON pointer into the request or the response.
     pub member: String,
     pub label: String,
     /// The name of the value in the row of a table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub column: Option<String>,
-    pub text: Vec<Piece>,
+    pub text: Vec<TextPiece>,
     /// The role of the chat message that it belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<&'static str>,
@@ -57,7 +57,7 @@ pub struct Row {
 }
 
 #[derive(Clone, Copy)]
-enum Section {
+enum RowSection {
     Question,
     Answer,
     Settings,
@@ -65,15 +65,19 @@ enum Section {
 }
 
 /// The name of a role, and the label of its messages.
-type Role = (&'static str, &'static str);
-const ROLES: [Role; 4] = [
+type RoleLabel = (&'static str, &'static str);
+const ROLES: [RoleLabel; 4] = [
     ("system", "Instructions"),
     ("user", "User"),
     ("assistant", "Assistant, according to the sender"),
     ("tool", "Tool result, according to the sender"),
 ];
 
-fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Section, &'static str)> {
+fn request_label(
+    parent: &str,
+    name: &str,
+    role: Option<RoleLabel>,
+) -> Option<(RowSection, &'static str)> {
     let within = if parent.contains("/tool_calls/") { "call" } else { "message" };
     Some(match (role.map_or(parent, |_| within), name) {
         ("", "task") => (Details, "Task"),
@@ -115,7 +119,7 @@ fn request_label(parent: &str, name: &str, role: Option<Role>) -> Option<(Sectio
     })
 }
 
-fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)> {
+fn response_label(name: &str, value: RawJson<'_>) -> Option<(RowSection, &'static str)> {
     Some(match name {
         "text" => (Answer, "Answer"),
         "value" => (Answer, "Number"),
@@ -137,26 +141,26 @@ fn response_label(name: &str, value: Json<'_>) -> Option<(Section, &'static str)
 }
 
 /// The rows of a proof, and what follows from the texts in them.
-pub(crate) struct Layout {
-    pub(crate) rows: Rows,
+pub(crate) struct RowLayout {
+    pub(crate) rows: ShownRows,
     /// `None` unless the recipient has given an input.
     pub(crate) comparison: Option<Comparison>,
     /// Whether the model has missed more of the request than it does of honest ones.
     pub(crate) is_shortened: bool,
 }
 
-impl Layout {
+impl RowLayout {
     /// # Errors
     /// If the model did not get one of the expected texts.
     pub(crate) fn of(
         proof: &Proof,
-        exchange: &Exchange<'_>,
+        exchange: &DisclosedExchange<'_>,
         expected: &Expected,
-        decision: Option<&Decision>,
+        decision: Option<&ReportedDecision>,
     ) -> Result<Self, Failure> {
         let (rows, marker, texts) = Default::default();
-        let unread = Unread::of(exchange.answer);
-        let mut builder = Builder { exchange, expected, unread, rows, marker, texts };
+        let unread = UnreadParts::of(exchange.answer);
+        let mut builder = LayoutBuilder { exchange, expected, unread, rows, marker, texts };
         match (exchange.request.object(), proof.request()) {
             (Some(members), _) => builder.request_members("", members, None),
             (None, Some(request)) => builder.raw(Question, "Request, as sent", request.bytes),
@@ -182,32 +186,32 @@ impl Layout {
     }
 }
 
-fn row(member: &str, label: &str) -> Row {
-    Row { member: member.to_owned(), label: label.to_owned(), ..Row::default() }
+fn row(member: &str, label: &str) -> ShownRow {
+    ShownRow { member: member.to_owned(), label: label.to_owned(), ..ShownRow::default() }
 }
 
-struct Builder<'a> {
-    exchange: &'a Exchange<'a>,
+struct LayoutBuilder<'a> {
+    exchange: &'a DisclosedExchange<'a>,
     expected: &'a Expected,
-    unread: Unread<'a>,
-    rows: Rows,
+    unread: UnreadParts<'a>,
+    rows: ShownRows,
     marker: Marker,
     /// The pointers and texts with which those of the recipient are compared.
     texts: Vec<(String, String)>,
 }
 
-impl Builder<'_> {
-    fn push(&mut self, section: Section, row: Row, text: &str, unread: &[Span]) {
+impl LayoutBuilder<'_> {
+    fn push(&mut self, section: RowSection, row: ShownRow, text: &str, unread: &[UnreadSpan]) {
         let rows = match section {
             Question => &mut self.rows.question,
             Answer => &mut self.rows.answer,
             Settings => &mut self.rows.settings,
             Details => &mut self.rows.details,
         };
-        rows.push(Row { text: self.marker.pieces(text, unread), ..row });
+        rows.push(ShownRow { text: self.marker.pieces(text, unread), ..row });
     }
 
-    fn raw(&mut self, section: Section, label: &str, bytes: &[u8]) {
+    fn raw(&mut self, section: RowSection, label: &str, bytes: &[u8]) {
         let mut row = row("", label);
         let start = bytes.get(..RAW_BYTES_MAX).unwrap_or(bytes);
         if start.len() < bytes.len() {
@@ -216,11 +220,11 @@ impl Builder<'_> {
         self.push(section, row, &String::from_utf8_lossy(start), &[]);
     }
 
-    fn unknown(&mut self, section: Section, parent: &str, name: &str, value: Json<'_>) {
+    fn unknown(&mut self, section: RowSection, parent: &str, name: &str, value: RawJson<'_>) {
         self.push(section, row(parent, "Other member"), &format!("{name}: {}", value.0), &[]);
     }
 
-    fn tensors(&mut self, section: Section, label: &str, tensors: &[Tensor], own: &[Tensor]) {
+    fn tensors(&mut self, section: RowSection, label: &str, tensors: &[Tensor], own: &[Tensor]) {
         for (index, tensor) in tensors.iter().enumerate() {
             let mut row = row(&format!("/tensors/{index}"), label);
             row.tensor = Some(ShownTensor::of(tensor));
@@ -229,7 +233,12 @@ impl Builder<'_> {
         }
     }
 
-    fn request_members(&mut self, parent: &str, all: Vec<(String, Json<'_>)>, role: Option<Role>) {
+    fn request_members(
+        &mut self,
+        parent: &str,
+        all: Vec<(String, RawJson<'_>)>,
+        role: Option<RoleLabel>,
+    ) {
         let Self { exchange, expected, .. } = *self;
         for (name, value) in all {
             let member = format!("{parent}/{name}");
@@ -237,7 +246,7 @@ impl Builder<'_> {
                 // Even the empty schema restricts the answer, to JSON.
                 Some(_) if value.is_empty() && parent != "/format" => {}
                 Some((section, label)) => {
-                    let row = Row { role: role.map(|role| role.0), ..row(&member, label) };
+                    let row = ShownRow { role: role.map(|role| role.0), ..row(&member, label) };
                     self.request_value(section, row, value);
                 }
                 None if name == "role" && role.is_some() && !parent.contains("/tool_calls/") => {}
@@ -250,7 +259,7 @@ impl Builder<'_> {
     }
 
     /// Opens the known containers, so the recursion is at most six levels deep.
-    fn request_value(&mut self, section: Section, mut own: Row, value: Json<'_>) {
+    fn request_value(&mut self, section: RowSection, mut own: ShownRow, value: RawJson<'_>) {
         let member = own.member.as_str();
         let (parent, name) = member.rsplit_once('/').unwrap_or_default();
         let is_message =
@@ -267,7 +276,7 @@ impl Builder<'_> {
         if let Some(columns) = value.object().filter(|_| member == "/row") {
             for (name, value) in columns {
                 let (label, text) = cell(value);
-                let row = Row { column: Some(escape(&name)), ..row(member, label) };
+                let row = ShownRow { column: Some(escape(&name)), ..row(member, label) };
                 self.push(section, row, &text, &[]);
             }
             return;
@@ -276,7 +285,7 @@ impl Builder<'_> {
             let noun = own.label.trim_end_matches('s');
             for ((index, item), number) in items.into_iter().enumerate().zip(1_u32..) {
                 let row = row(&format!("{member}/{index}"), &format!("{noun} {number}"));
-                self.request_value(section, Row { role: own.role, ..row }, item);
+                self.request_value(section, ShownRow { role: own.role, ..row }, item);
             }
             return;
         }
@@ -304,13 +313,13 @@ impl Builder<'_> {
             self.texts.iter().filter(|(member, _)| self.unread.members.contains_key(member));
         let wording: BTreeMap<&str, Vec<u64>> =
             texts.map(|(member, text)| (member.as_str(), wording_positions(text))).collect();
-        let has_no_wording = |member: &str, span: Json<'_>| {
+        let has_no_wording = |member: &str, span: RawJson<'_>| {
             let [start, end] = span_of(span)?;
             let positions = wording.get(member)?;
             let first = positions.get(positions.partition_point(|at| *at < start));
             Some(first.is_none_or(|at| *at >= end))
         };
-        let is_minor = |entry: &Json<'_>| {
+        let is_minor = |entry: &RawJson<'_>| {
             let member = entry.get("member").string().unwrap_or_default();
             match entry.get("reason").text().as_str() {
                 "omitted" => is_optional(&member),
@@ -325,7 +334,7 @@ impl Builder<'_> {
     /// A model answers differently if a text is repeated, or if it seems to have written that itself.
     fn comparison(&self) -> Comparison {
         let request = self.exchange.request;
-        let is_own = |row: &Row| row.compared && matches!(row.role, None | Some("user"));
+        let is_own = |row: &ShownRow| row.compared && matches!(row.role, None | Some("user"));
         // A format can make the model write, and so read, any words before it decides.
         let more =
             ["format/regex", "format/json_schema", "prompt/chat/tools", "prompt/chat/variables"];
@@ -355,9 +364,13 @@ impl Builder<'_> {
         Ok(())
     }
 
-    fn response_members(&mut self, members: Vec<(String, Json<'_>)>, decision: Option<&Decision>) {
-        let Exchange { answer, outputs, .. } = self.exchange;
-        let scale = Scale::of(*answer);
+    fn response_members(
+        &mut self,
+        members: Vec<(String, RawJson<'_>)>,
+        decision: Option<&ReportedDecision>,
+    ) {
+        let DisclosedExchange { answer, outputs, .. } = self.exchange;
+        let scale = ScoreScale::of(*answer);
         for (name, value) in members {
             match response_label(&name, value) {
                 Some(_) if value.is_empty() => {}
@@ -369,7 +382,7 @@ impl Builder<'_> {
                     for (row, text) in items.into_iter().flatten() {
                         self.push(Answer, row, &text, &[]);
                     }
-                    let text = Scale::Raw.show(value).unwrap_or_else(|| value.text());
+                    let text = ScoreScale::Raw.show(value).unwrap_or_else(|| value.text());
                     self.push(section, row(&format!("/{name}"), label), &text, &[]);
                 }
                 None if name == "tensors" => self.tensors(Answer, "Output tensor", outputs, &[]),
@@ -380,8 +393,8 @@ impl Builder<'_> {
 }
 
 /// The label and the text of a value in a table's row.
-pub(crate) fn cell(value: Json<'_>) -> (&'static str, String) {
-    match (value.0, Scale::Raw.show(value)) {
+pub(crate) fn cell(value: RawJson<'_>) -> (&'static str, String) {
+    match (value.0, ScoreScale::Raw.show(value)) {
         ("" | "null", _) => (MISSING_VALUE, String::new()),
         (_, Some(number)) => ("Number", number),
         (_, None) => ("Value", value.text()),
@@ -389,14 +402,15 @@ pub(crate) fn cell(value: Json<'_>) -> (&'static str, String) {
 }
 
 /// The rows of a list of scores or calls, with their texts; `None` unless it has a known form.
-fn item_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, String)>> {
+fn item_rows(name: &str, list: RawJson<'_>, scale: ScoreScale) -> Option<Vec<(ShownRow, String)>> {
     let has_rows = matches!(name, "labels" | "entities" | "ranking" | "choices" | "tool_calls");
     let items = has_rows.then(|| list.list())??;
     let mut rows = Vec::new();
     for ((index, item), rank) in items.into_iter().enumerate().zip(1_u32..) {
-        let text = |name| Some(item.get(name)).filter(|value| value.is_present()).map(Json::text);
+        let text =
+            |name| Some(item.get(name)).filter(|value| value.is_present()).map(RawJson::text);
         let mut push = |label: &str, text, score| {
-            rows.push((Row { score, ..row(&format!("/{name}/{index}"), label) }, text));
+            rows.push((ShownRow { score, ..row(&format!("/{name}/{index}"), label) }, text));
         };
         if name == "tool_calls" {
             push("Tool call", text("name")?, None);
@@ -443,30 +457,30 @@ fn item_rows(name: &str, list: Json<'_>, scale: Scale) -> Option<Vec<(Row, Strin
     Some(rows)
 }
 
-pub(crate) fn document_number(rank: Json<'_>) -> Option<u128> {
+pub(crate) fn document_number(rank: RawJson<'_>) -> Option<u128> {
     u128::from(rank.get("index").integer()?).checked_add(1)
 }
 
 /// Repeating a value does not make a choice.
-pub(crate) fn choice_size(choice: Json<'_>) -> usize {
+pub(crate) fn choice_size(choice: RawJson<'_>) -> usize {
     BTreeSet::from_iter(choice.get("allowed").items()).len()
 }
 
 /// What the scores of a response are.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Scale {
+pub(crate) enum ScoreScale {
     Probability,
     Raw,
 }
 
-impl Scale {
-    pub(crate) fn of(answer: Json<'_>) -> Self {
+impl ScoreScale {
+    pub(crate) fn of(answer: RawJson<'_>) -> Self {
         if answer.get("activation").is("identity") { Self::Raw } else { Self::Probability }
     }
 
     /// Never rounds to "impossible" or "certain".
     #[expect(clippy::float_arithmetic, reason = "only for display")]
-    pub(crate) fn show(self, score: Json<'_>) -> Option<String> {
+    pub(crate) fn show(self, score: RawJson<'_>) -> Option<String> {
         let number: f64 = score.0.parse().ok().filter(|_| score.0.len() <= 32)?;
         Some(match (number * 10_000.0 + 0.5).floor() {
             _ if self == Self::Raw || !(0.0..=1.0).contains(&number) => unambiguous(score.0),
@@ -490,7 +504,7 @@ fn unambiguous(number: &str) -> String {
 
 /// The parts of a request that the model did not get, according to its response.
 #[derive(Default)]
-struct Unread<'a> {
+struct UnreadParts<'a> {
     members: BTreeMap<String, UnreadMember>,
     /// The entries that no row shows so far, by their position in the response.
     unplaced: BTreeMap<usize, &'a str>,
@@ -500,11 +514,11 @@ struct Unread<'a> {
 #[derive(Default)]
 struct UnreadMember {
     whole: BTreeMap<Mark, Vec<usize>>,
-    spans: Vec<(Span, usize)>,
+    spans: Vec<(UnreadSpan, usize)>,
 }
 
-impl<'a> Unread<'a> {
-    fn of(answer: Json<'a>) -> Self {
+impl<'a> UnreadParts<'a> {
+    fn of(answer: RawJson<'a>) -> Self {
         let mut unread = Self::default();
         for (position, entry) in answer.get("input/unread").items().enumerate() {
             unread.unplaced.insert(position, entry.0);
@@ -518,20 +532,20 @@ impl<'a> Unread<'a> {
             if span.is_empty() {
                 member.whole.entry(mark).or_default().push(position);
             } else if let Some([start, end]) = span_of(span) {
-                member.spans.push((Span { start, end, mark }, position));
+                member.spans.push((UnreadSpan { start, end, mark }, position));
             }
         }
         unread
     }
 
     /// The spans to mark in the row of a value.
-    fn place(&mut self, member: &str, value: Json<'_>) -> Vec<Span> {
+    fn place(&mut self, member: &str, value: RawJson<'_>) -> Vec<UnreadSpan> {
         let mut spans = Vec::new();
         let mut placed = Vec::new();
         for pointer in with_ancestors(member) {
             let Some(entries) = self.members.get_mut(pointer) else { continue };
             for (&mark, positions) in &mut entries.whole {
-                spans.push(Span { start: 0, end: u64::MAX, mark });
+                spans.push(UnreadSpan { start: 0, end: u64::MAX, mark });
                 placed.append(positions);
             }
             if pointer == member && value.string().is_some() {
@@ -546,8 +560,8 @@ impl<'a> Unread<'a> {
     }
 }
 
-fn span_of(span: Json<'_>) -> Option<[u64; 2]> {
-    span.items().map(Json::integer).collect::<Option<Vec<_>>>()?.try_into().ok()
+fn span_of(span: RawJson<'_>) -> Option<[u64; 2]> {
+    span.items().map(RawJson::integer).collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
 fn wording_positions(text: &str) -> Vec<u64> {

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use palisade_primitives::digest::{Digest, JobId};
 use palisade_primitives::history::{Checkpoint, HistoryPath};
 use palisade_primitives::manifest::ModelManifest;
-use palisade_primitives::merkle::{Frontier, climb};
+use palisade_primitives::merkle::{Frontier, roots_of_path};
 use palisade_primitives::names::ListingName;
 use palisade_primitives::tensor::Tensor;
 
-use crate::content::Content;
-use crate::exchange::Exchange;
+use crate::content::ProofContent;
+use crate::exchange::DisclosedExchange;
 use crate::failure::Failure;
 use crate::proof::Proof;
 use crate::report::Report;
@@ -91,7 +91,11 @@ impl Expected {
     }
 
     /// Checks everything but the texts, which are compared with the rows that show them.
-    pub(crate) fn check(&self, proof: &Proof, exchange: &Exchange<'_>) -> Result<(), Failure> {
+    pub(crate) fn check(
+        &self,
+        proof: &Proof,
+        exchange: &DisclosedExchange<'_>,
+    ) -> Result<(), Failure> {
         if self.job.is_some_and(|job| job != proof.statement().job)
             || self.index.is_some_and(|index| Some(index) != proof.index())
         {
@@ -122,7 +126,7 @@ pub fn verify(
     find_path: impl FnMut(u64, &Checkpoint) -> Option<HistoryPath>,
 ) -> Report {
     let checkpoints = Vec::from_iter(trusted.iter().map(|trusted| trusted.checkpoint));
-    let content = Content::new(proof, expected, Some(proof.statement()));
+    let content = ProofContent::new(proof, expected, Some(proof.statement()));
     match (check_history(proof, &checkpoints, find_path), content) {
         (Ok(()), Ok(content)) => Report::proven(proof, trusted, content),
         // `OtherListing` quotes the file, so it is reported only for a job that is in the history.
@@ -168,7 +172,7 @@ fn check_history(
     // Whether the file agrees with the trusted history on all blocks before its own. If not, hashes
     // cannot tell a forgery from a true proof of another chain.
     let shares_past = |leaf, prefix: Checkpoint| {
-        let roots = climb(leaf, index, size, &proof.path().in_history);
+        let roots = roots_of_path(leaf, index, size, &proof.path().in_history);
         index > 0 && roots.is_some_and(|roots| roots.up_to_leaf == prefix.root)
     };
     match look_up(index) {

@@ -9,7 +9,7 @@ use bincode::{Decode, Encode};
 
 use crate::digest::Digest;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
-use crate::merkle::{Frontier, PathRoots, climb};
+use crate::merkle::{Frontier, PathRoots, roots_of_path};
 
 /// The first `size` records of an audit log, by the root of their Merkle tree.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -29,7 +29,8 @@ impl Anchor {
     #[must_use]
     pub fn is_prefix_of(&self, newer: &Self, proof: &[Digest]) -> bool {
         let roots = self.size.checked_sub(1).zip(proof.split_first());
-        let roots = roots.and_then(|(index, (leaf, path))| climb(*leaf, index, newer.size, path));
+        let roots =
+            roots.and_then(|(index, (leaf, path))| roots_of_path(*leaf, index, newer.size, path));
         roots == Some(PathRoots { up_to_leaf: self.root, whole: newer.root })
     }
 }

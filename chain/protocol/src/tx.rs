@@ -24,7 +24,7 @@ use thiserror::Error;
 
 pub use body::*;
 pub use registration::{HostKeys, Registrant};
-pub use report::{HostStatus, Report, ReportEntry, SeatTimes, Statement, UnavailableReason};
+pub use report::{HostStatus, Report, ReportEntry, SeatStatement, SeatTimes, UnavailableReason};
 
 use crate::audit::AnchorUpdate;
 use crate::codec::{Canonical, CodecError, decode_canonical, encode};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file::read_user_file;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::testnet::{NETS, check_name};
@@ -47,8 +47,8 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
 }
 
 /// Reads the chain from the home's genesis file, or else from the testnet's.
-pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<Chain> {
-    Ok(Chain::read(&genesis_file(global, home)?)?)
+pub(crate) fn local_chain(global: &Global, home: &Home) -> Result<ChainGenesis> {
+    Ok(ChainGenesis::read(&genesis_file(global, home)?)?)
 }
 
 /// The file that [`local_chain`] reads.

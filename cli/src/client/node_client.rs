@@ -12,14 +12,15 @@ use anyhow::Result;
 use palisade_api::members::MemberList;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::{KeyRole, dev, file, password};
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::tx::TxBody;
 use palisade_records::Database;
 use palisade_sdk::{
-    CheckpointSource, Client, Inclusion, Options, SignedTx, Timeouts, Tls, Transport, Wallet,
+    CheckpointSource, Client, Inclusion, SignedTx, Timeouts, Tls, Transport, TransportOptions,
+    Wallet,
 };
 
 use super::discovery::{default_source, genesis_file, known_nodes, local_chain};
@@ -56,11 +57,11 @@ impl NodeClient {
 
     pub(crate) fn with_timeouts(global: &Global, home: &Home, timeouts: Timeouts) -> Result<Self> {
         let output = Output { format: global.output, quiet: global.quiet };
-        let mut options = Options {
+        let mut options = TransportOptions {
             timeouts,
             tls: tls(global, home),
             progress: Some(Arc::new(move |text| output.progress(text))),
-            ..Options::default()
+            ..TransportOptions::default()
         };
         if global.api.is_none() && home.genesis_file().exists() {
             let home = home.clone();
@@ -85,7 +86,7 @@ impl NodeClient {
 
     /// The SDK's client, which verifies the answers of the nodes against this chain. It is for reading:
     /// payments need [`Self::paying_client`].
-    pub(crate) fn client(&self, chain: &Chain) -> Client {
+    pub(crate) fn client(&self, chain: &ChainGenesis) -> Client {
         let source = self.checkpoint.clone().or_else(|| default_source(&self.global, &self.home));
         self.client_trusting(chain, source)
     }
@@ -101,12 +102,12 @@ impl NodeClient {
     }
 
     /// As [`Self::client`], but it also knows the transactions that this user has sent.
-    pub(crate) fn client_with_journal(&self, chain: &Chain) -> Result<Client> {
+    pub(crate) fn client_with_journal(&self, chain: &ChainGenesis) -> Result<Client> {
         Ok(self.client(chain).with_journal(self.database()?.journal(&chain.genesis)))
     }
 
     /// The client with which `wallet` pays. It commits each transaction to the database before it sends it.
-    pub(crate) fn paying_client(&self, chain: &Chain, wallet: &Wallet) -> Result<Client> {
+    pub(crate) fn paying_client(&self, chain: &ChainGenesis, wallet: &Wallet) -> Result<Client> {
         let client = self.client_with_journal(chain)?;
         let database = self.database()?;
         self.upkeep.call_once(|| records::start_upkeep(database, client.clone(), wallet.clone()));
@@ -116,7 +117,7 @@ impl NodeClient {
     /// Signs and sends a transaction, whose body is built from its nonce, and waits until it is included.
     pub(crate) fn transact(
         &self,
-        chain: &Chain,
+        chain: &ChainGenesis,
         wallet: &Wallet,
         body: impl Fn(u64) -> Result<TxBody, Problem>,
     ) -> Result<(SignedTx, Inclusion), Problem> {
@@ -126,11 +127,11 @@ impl NodeClient {
 
     /// As [`Self::client`], for a chain that is not [`Self::chain`]. The home or the testnet in the
     /// working directory is no source of checkpoints for it.
-    pub(crate) fn client_of_other_chain(&self, chain: &Chain) -> Client {
+    pub(crate) fn client_of_other_chain(&self, chain: &ChainGenesis) -> Client {
         self.client_trusting(chain, self.checkpoint.clone())
     }
 
-    fn client_trusting(&self, chain: &Chain, source: Option<CheckpointSource>) -> Client {
+    fn client_trusting(&self, chain: &ChainGenesis, source: Option<CheckpointSource>) -> Client {
         let client = Client::new(self.transport.clone(), chain.genesis.clone());
         match source {
             Some(source) => client.with_checkpoint(source.with_tls(tls(&self.global, &self.home))),
@@ -144,13 +145,17 @@ impl NodeClient {
     }
 
     /// Reads the chain from the home's genesis file, or else from the testnet's.
-    pub(crate) fn chain(&self) -> Result<Chain> {
+    pub(crate) fn chain(&self) -> Result<ChainGenesis> {
         local_chain(&self.global, &self.home)
     }
 
     /// The key with which to ask for the outputs of a job: that of its client, if it is the one that
     /// `--key` names, or without that option any local key.
-    pub(crate) fn client_key(&self, chain: &Chain, client: Address) -> Result<Option<Wallet>> {
+    pub(crate) fn client_key(
+        &self,
+        chain: &ChainGenesis,
+        client: Address,
+    ) -> Result<Option<Wallet>> {
         let is_client = |key: &PublicKey| key.address() == client;
         if self.global.key.is_some() {
             let wallet = if_present(self.wallet(chain))?;
@@ -171,13 +176,13 @@ impl NodeClient {
     }
 
     /// The key that signs as a client: `--key`, the home's only wallet, or a development account.
-    pub(crate) fn wallet(&self, chain: &Chain) -> Result<Wallet> {
+    pub(crate) fn wallet(&self, chain: &ChainGenesis) -> Result<Wallet> {
         self.signer(chain, KeyRole::Wallet)
     }
 
     /// The key of the user's own account. This is the wallet; if the home has only an operator key,
     /// it is that key, whose account receives the validator's earnings.
-    pub(crate) fn account_key(&self, chain: &Chain) -> Result<Wallet> {
+    pub(crate) fn account_key(&self, chain: &ChainGenesis) -> Result<Wallet> {
         let role = match self.find_key(KeyRole::Wallet)? {
             None if self.find_key(KeyRole::Operator)?.is_some() => KeyRole::Operator,
             _ => KeyRole::Wallet,
@@ -186,7 +191,7 @@ impl NodeClient {
     }
 
     /// The key of a member's account. That of a validator is its operator key, even if the home has a wallet.
-    pub(crate) fn member_key(&self, chain: &Chain, list: &MemberList) -> Result<Wallet> {
+    pub(crate) fn member_key(&self, chain: &ChainGenesis, list: &MemberList) -> Result<Wallet> {
         let operator = self.find_key(KeyRole::Operator)?.and_then(|file| file.public().ok());
         if operator.is_some_and(|key| list.members.iter().any(|it| it.account == key.address())) {
             return self.signer(chain, KeyRole::Operator);
@@ -196,7 +201,7 @@ impl NodeClient {
 
     /// The home's only key of a role, or the one that `--key` names. On local chains, development
     /// accounts replace a missing wallet.
-    pub(crate) fn signer(&self, chain: &Chain, role: KeyRole) -> Result<Wallet> {
+    pub(crate) fn signer(&self, chain: &ChainGenesis, role: KeyRole) -> Result<Wallet> {
         let is_local = chain.genesis.is_local();
         match self.find_key(role)? {
             Some(key_file) => self.open(&key_file, is_local),
@@ -206,7 +211,11 @@ impl NodeClient {
 
     /// As [`Self::signer`] for the operator, in a home that may also have the key of its `successor`.
     #[cfg(node)]
-    pub(crate) fn operator_other_than(&self, chain: &Chain, successor: Address) -> Result<Wallet> {
+    pub(crate) fn operator_other_than(
+        &self,
+        chain: &ChainGenesis,
+        successor: Address,
+    ) -> Result<Wallet> {
         let mut others = file::list(&self.home.keys_dir())?;
         others.retain(|key_file| {
             key_file.label.role == KeyRole::Operator

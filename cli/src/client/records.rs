@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_records::{Database, Location, Retention};
 use palisade_sdk::testnet::DATABASE_FILE;
 use palisade_sdk::{Client, Wallet, user_state_dir};
@@ -58,7 +58,7 @@ impl KeepArg {
 
     /// As [`Self::apply`]. If a chain that is not local then still has no period, asks for one on the
     /// terminal. Without an answer, fails with `records.retention`.
-    pub(crate) fn apply_or_ask(&self, database: &Database, chain: &Chain) -> Result<()> {
+    pub(crate) fn apply_or_ask(&self, database: &Database, chain: &ChainGenesis) -> Result<()> {
         self.apply(database)?;
         if chain.genesis.is_local() || database.retention()?.is_some() {
             return Ok(());

@@ -7,18 +7,18 @@ use palisade_home::Home;
 
 use crate::global_options::Global;
 
-pub(super) struct Settings {
+pub(super) struct ClientSettings {
     pub(super) api_url: String,
     pub(super) checkpoint: Option<String>,
     pub(super) password_file: Option<PathBuf>,
 }
 
 #[cfg(node)]
-pub(super) fn load(global: &Global, home: &Home) -> Result<Settings> {
+pub(super) fn load(global: &Global, home: &Home) -> Result<ClientSettings> {
     use palisade_node::home::NodeHome as _;
 
     let config = home.load_config(global.config.as_deref())?.config;
-    Ok(Settings {
+    Ok(ClientSettings {
         api_url: config.api.url(config.api.listen),
         checkpoint: config.node.checkpoint,
         password_file: config.keys.password_file,
@@ -27,7 +27,7 @@ pub(super) fn load(global: &Global, home: &Home) -> Result<Settings> {
 
 /// Ignores the settings of a node. The API is then a port that is forwarded to this machine.
 #[cfg(not(node))]
-pub(super) fn load(global: &Global, home: &Home) -> Result<Settings> {
+pub(super) fn load(global: &Global, home: &Home) -> Result<ClientSettings> {
     use palisade_api::{ErrorCode, Problem};
 
     let path = global.config.clone().unwrap_or_else(|| home.config_file());
@@ -37,7 +37,7 @@ pub(super) fn load(global: &Global, home: &Home) -> Result<Settings> {
             .hint("Correct that file.")
     })?;
     let text = |section: &str, key: &str| file.get(section)?.get(key)?.as_str();
-    Ok(Settings {
+    Ok(ClientSettings {
         api_url: format!("http://{}", text("api", "listen").unwrap_or("127.0.0.1:8645")),
         checkpoint: text("node", "checkpoint").map(str::to_owned),
         password_file: text("keys", "password_file").map(PathBuf::from),

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use super::Context;
 use super::chain::list_lines;
-use super::sender::{Sender, SenderArgs};
+use super::sender::{SenderArgs, SendingAccount};
 use crate::client::node_client::NodeClient;
 use crate::output::as_text;
 
@@ -159,7 +159,7 @@ fn transfer(
     amount: u64,
 ) -> Result<Exit> {
     let to = address_of(node, Some(to))?;
-    let sender = Sender::new(context, node, args, |chain| node.account_key(chain))?;
+    let sender = SendingAccount::new(context, node, args, |chain| node.account_key(chain))?;
     let body = TxBody::Transfer(Transfer { to, amount: Amount(amount) });
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         context.output.document(&IncludedTx::new("palisade.transfer/1", tx, included), || {

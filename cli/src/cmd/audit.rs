@@ -26,14 +26,14 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::names::MemberName;
 use palisade_records::Filter;
 use palisade_sdk::CheckpointSource;
-use palisade_sdk::proof::audit::{ModelName, Period, Scope, Selection, Tally};
+use palisade_sdk::proof::audit::{AuditScope, AuditTally, JobSelection, ModelName, Period};
 
-use self::conclusion::Conclusion;
+use self::conclusion::AuditConclusion;
 use self::exports::Exports;
 use self::files::ReportFiles;
 use super::Context;
 use super::verify::own_model::OwnModel;
-use super::verify::page::Page;
+use super::verify::page::TextPage;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::{NodeClient, tls};
 use crate::lifetime::on_end_of_stdin;
@@ -94,7 +94,7 @@ struct NamedModel {
 }
 
 /// Where the trusted checkpoint came from.
-enum Trust {
+enum CheckpointOrigin {
     Line,
     Server(String),
     Home,
@@ -121,7 +121,7 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
     let nodes = nodes(context, source.as_ref())?;
     let (checkpoint, trust) = trusted_checkpoint(context, &nodes, source)
         .map_err(|error| problems::of_checkpoint(from_error(&error)))?;
-    let mut selection = Selection::new(Scope {
+    let mut selection = JobSelection::new(AuditScope {
         member: args.member.clone(),
         accounts: args.account.iter().copied().collect(),
         approved: approved.iter().map(NamedModel::in_scope).collect(),
@@ -134,17 +134,17 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
         .fetch_period(period, checkpoint, |statement| selection.add(statement))
         .map_err(|problem| problems::of_period(problem, period, palisade_clock::wall()))?;
 
-    let tally = exports.read_into(Tally::new(selection, proven))?;
+    let tally = exports.read_into(AuditTally::new(selection, proven))?;
     let audit = context
         .output
         .while_busy("comparing the cases", || tally.finish(|place| exports.line_at(place)));
     let sample = sample::run(context, &audit, &exports, &approved, args.sample)?;
 
     let names = approved.iter().chain(&ignored).filter_map(NamedModel::own_name).collect();
-    let conclusion = Conclusion { args, findings: audit.findings(), sample, trust, names };
+    let conclusion = AuditConclusion { args, findings: audit.findings(), sample, trust, names };
     let written = files.write(&audit, &conclusion)?;
     context.output.styled_document(&conclusion.document(&written)?, || {
-        terminal::describe(Page::for_terminal(), &conclusion, &written)
+        terminal::describe(TextPage::for_terminal(), &conclusion, &written)
     });
     // The text has given the reason and the next step.
     Ok(conclusion.problem().map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
@@ -226,10 +226,12 @@ fn trusted_checkpoint(
     context: &Context,
     nodes: &NodeClient,
     source: Option<CheckpointSource>,
-) -> Result<(Checkpoint, Trust)> {
+) -> Result<(Checkpoint, CheckpointOrigin)> {
     if let Some(source) = source {
-        let trust =
-            source.literal().map_or_else(|| Trust::Server(source.to_string()), |_| Trust::Line);
+        let trust = source.literal().map_or_else(
+            || CheckpointOrigin::Server(source.to_string()),
+            |_| CheckpointOrigin::Line,
+        );
         let source = source.with_tls(tls(&context.global, &context.home));
         let activity = format!("asking {source} for the checkpoint");
         let checkpoint = context.output.while_busy(&activity, || source.fetch())?;
@@ -237,5 +239,5 @@ fn trusted_checkpoint(
     }
     let checkpoint = nodes.client(&nodes.chain()?).checkpoint(None)?;
     let has_home = context.home.genesis_file().exists();
-    Ok((checkpoint, if has_home { Trust::Home } else { Trust::Testnet }))
+    Ok((checkpoint, if has_home { CheckpointOrigin::Home } else { CheckpointOrigin::Testnet }))
 }

@@ -10,7 +10,7 @@ use palisade_api::duration::{format_blocks, format_duration};
 use palisade_api::evidence::Slash;
 use palisade_api::validators::{Validator, ValidatorState};
 use palisade_api::{ErrorCode, Exit, printable, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::params::Params;
@@ -128,10 +128,10 @@ pub(super) fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
 
 /// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
 /// if there is no local genesis file.
-fn local_chain(node: &NodeClient, theirs: ChainId) -> Result<Option<Chain>> {
+fn local_chain(node: &NodeClient, theirs: ChainId) -> Result<Option<ChainGenesis>> {
     match node.chain() {
         Ok(chain) if chain.id == theirs => Ok(Some(chain)),
-        Ok(Chain { id, .. }) => {
+        Ok(ChainGenesis { id, .. }) => {
             refuse!(
                 ErrorCode::ChainOther,
                 "the node is on chain {theirs}, this command is for {id}"

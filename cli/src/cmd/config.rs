@@ -4,8 +4,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_node::config::Config;
-use palisade_node::config::load::{LoadedConfig, Origin, commented_default};
-use palisade_node::tls::Certificate;
+use palisade_node::config::load::{LoadedConfig, ValueOrigin, commented_default};
+use palisade_node::tls::ApiCertificate;
 use serde::Serialize;
 
 use super::Context;
@@ -27,18 +27,18 @@ pub(crate) enum ConfigCommand {
 const SCHEMA: &str = "palisade.config/1";
 
 #[derive(Serialize)]
-struct Defaults<'a> {
+struct DefaultsDocument<'a> {
     schema: &'static str,
     toml: &'a str,
 }
 
 #[derive(Serialize)]
-struct Settings<'a> {
+struct ConfigDocument<'a> {
     schema: &'static str,
     ok: bool,
     file: Option<String>,
     config: &'a Config,
-    origins: &'a [Origin],
+    origins: &'a [ValueOrigin],
     warnings: Vec<&'static str>,
 }
 
@@ -46,7 +46,9 @@ pub(crate) fn run(context: &Context, command: &ConfigCommand) -> Result<Exit> {
     match command {
         ConfigCommand::Default => {
             let toml = commented_default();
-            context.output.document(&Defaults { schema: SCHEMA, toml: &toml }, || toml.clone());
+            context
+                .output
+                .document(&DefaultsDocument { schema: SCHEMA, toml: &toml }, || toml.clone());
         }
         ConfigCommand::Check => check(context)?,
         ConfigCommand::Show { origins } => {
@@ -71,7 +73,7 @@ fn check(context: &Context) -> Result<()> {
     if loaded.file.is_none() && !root.exists() {
         refuse!(ErrorCode::HomeMissing, "{}: no configuration", root.display());
     }
-    Certificate::open(&context.home, &loaded.config.api)?;
+    ApiCertificate::open(&context.home, &loaded.config.api)?;
     let settings = settings(context, &loaded);
     context.output.document(&settings, || {
         let warnings = settings.warnings.iter().map(|warning| format!("warning: {warning}\n"));
@@ -81,10 +83,10 @@ fn check(context: &Context) -> Result<()> {
     Ok(())
 }
 
-fn settings<'a>(context: &Context, loaded: &'a LoadedConfig) -> Settings<'a> {
+fn settings<'a>(context: &Context, loaded: &'a LoadedConfig) -> ConfigDocument<'a> {
     // An invalid genesis has been reported already, so an error means that there is none yet.
     let chain = context.home.chain().ok();
-    Settings {
+    ConfigDocument {
         schema: SCHEMA,
         ok: true,
         file: loaded.file.as_ref().map(|path| path.display().to_string()),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, printable};
-use palisade_records::access_log::Action;
+use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Retention};
 use serde::Serialize;
 
@@ -148,7 +148,7 @@ fn migrate(context: &Context, database: &Database) -> Result<()> {
 
 fn backup(context: &Context, database: &Database, file: &Path) -> Result<()> {
     database.require_existing()?;
-    match database.log_access(&actor(), Action::Backup, &[]) {
+    match database.log_access(&actor(), AccessAction::Backup, &[]) {
         // This release cannot write to the log of another, and a migration needs a backup first.
         Err(problem) if problem.code == ErrorCode::RecordsSchema => {
             context.output.notice(

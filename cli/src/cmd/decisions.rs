@@ -15,8 +15,8 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_keystore::file::{as_file_problem, private_dir};
-use palisade_records::access_log::Action;
-use palisade_records::{Database, Filter, Record, RecordId, RecordState};
+use palisade_records::access_log::AccessAction;
+use palisade_records::{Database, DecisionRecord, Filter, RecordId, RecordState};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
@@ -77,7 +77,7 @@ pub(crate) enum DecisionsCommand {
 }
 
 #[derive(Serialize)]
-struct ListDocument<'a> {
+struct DecisionListDocument<'a> {
     schema: &'static str,
     decisions: Vec<RecordDocument<'a>>,
     /// The value of `--after` for the next page, if there is one.
@@ -136,9 +136,9 @@ fn find(
     let mut records = database.find(&filter, after, limit + 1)?;
     let has_more = records.len() > limit;
     records.truncate(limit);
-    database.log_access(&actor(), Action::List, &ids(&records))?;
+    database.log_access(&actor(), AccessAction::List, &ids(&records))?;
     let next = records.last().filter(|_| has_more).map(|last| last.id);
-    let document = ListDocument {
+    let document = DecisionListDocument {
         schema: "palisade.decisions/1",
         decisions: records.iter().map(RecordDocument::from).collect(),
         next: next.map(|id| id.to_string()),
@@ -242,13 +242,13 @@ fn is_blank_already(database: &Database, filter: &Filter) -> Result<bool> {
 }
 
 /// The proofs of records, after their entry in the access log.
-fn read(database: &Database, records: &[Record]) -> Result<Vec<(Record, Proof)>> {
+fn read(database: &Database, records: &[DecisionRecord]) -> Result<Vec<(DecisionRecord, Proof)>> {
     let ids = ids(records);
-    database.log_access(&actor(), Action::Read, &ids)?;
+    database.log_access(&actor(), AccessAction::Read, &ids)?;
     Ok(database.proofs(&ids)?)
 }
 
-fn ids(records: &[Record]) -> Vec<RecordId> {
+fn ids(records: &[DecisionRecord]) -> Vec<RecordId> {
     records.iter().map(|record| record.id).collect()
 }
 

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_executor::POOL_TIER;
-use palisade_node::doctor::{CheckRow, Verdict, deployment, host, pool, production, signer};
+use palisade_node::doctor::{CheckRow, DoctorVerdict, deployment, host, pool, production, signer};
 use palisade_node::home::NodeHome as _;
 use palisade_terminal::{BAD, GOOD, Task, Text, WARNING};
 use serde::Serialize;
@@ -41,7 +41,7 @@ pub(crate) enum CheckProfile {
 }
 
 #[derive(Serialize)]
-struct Report<'a> {
+struct DoctorDocument<'a> {
     schema: &'static str,
     ok: bool,
     tier: String,
@@ -60,14 +60,14 @@ struct ReportRow<'a> {
 
 fn append_row(text: Text, row: &CheckRow) -> Text {
     let style = match row.verdict {
-        Verdict::Pass => GOOD,
-        Verdict::Waived | Verdict::Degraded | Verdict::Manual => WARNING,
-        Verdict::Fail => BAD,
+        DoctorVerdict::Pass => GOOD,
+        DoctorVerdict::Waived | DoctorVerdict::Degraded | DoctorVerdict::Manual => WARNING,
+        DoctorVerdict::Fail => BAD,
     };
     let text = text
         .styled(style, format!("{:<9}", row.verdict.name()))
         .plain(format!(" {:<18} {}\n", row.check, row.found));
-    if row.verdict == Verdict::Pass {
+    if row.verdict == DoctorVerdict::Pass {
         return text;
     }
     text.plain(format!("{0:10}needed: {1}\n{0:10}remedy: {2}\n", "", row.needed, row.remedy))
@@ -121,7 +121,7 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
     }
     let failed: Vec<&str> = rows
         .iter()
-        .filter(|row| row.verdict == Verdict::Fail)
+        .filter(|row| row.verdict == DoctorVerdict::Fail)
         .map(|row| row.check.as_str())
         .collect();
     let checks = rows.iter().map(|row| ReportRow {
@@ -130,9 +130,9 @@ pub(crate) fn run(context: &Context, args: &DoctorArgs) -> Result<Exit> {
         needed: &row.needed,
         remedy: &row.remedy,
         verdict: row.verdict.name(),
-        ok: row.verdict != Verdict::Fail,
+        ok: row.verdict != DoctorVerdict::Fail,
     });
-    let document = Report {
+    let document = DoctorDocument {
         schema: "palisade.doctor/1",
         ok: failed.is_empty(),
         tier: if runs_models { tier } else { POOL_TIER.to_owned() },

@@ -184,12 +184,12 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
 #[derive(Serialize)]
 struct Explanations<'a> {
     schema: &'static str,
-    codes: Vec<Entry<'a>>,
+    codes: Vec<CodeExplanation<'a>>,
 }
 
 /// An error code, or one of [`JOB_ENDS`], which have neither HTTP status nor exit code.
 #[derive(Serialize)]
-struct Entry<'a> {
+struct CodeExplanation<'a> {
     code: &'a str,
     title: &'a str,
     hint: &'a str,
@@ -209,7 +209,7 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     };
     let errors = errors.iter().map(|code| {
         let ErrorInfo { status, exit, title, hint } = code.info();
-        Entry {
+        CodeExplanation {
             code: code.as_str(),
             title,
             hint,
@@ -220,7 +220,13 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
     let job_ends = JOB_ENDS
         .iter()
         .filter(|(name, ..)| args.code == "all" || args.code == *name)
-        .map(|(code, title, hint)| Entry { code, title, hint, status: None, exit_code: None });
+        .map(|(code, title, hint)| CodeExplanation {
+            code,
+            title,
+            hint,
+            status: None,
+            exit_code: None,
+        });
     let document =
         Explanations { schema: "palisade.explain/1", codes: errors.chain(job_ends).collect() };
     if document.codes.is_empty() && wanted_exit.is_none() {
@@ -231,7 +237,7 @@ pub(crate) fn run(context: &Context, args: &ExplainArgs) -> Result<Exit> {
         if let Some(exit) = wanted_exit {
             text.push_str(&format!("exit {}: {exit:?}\n", exit.code()));
         }
-        for Entry { code, title, hint, status, exit_code } in &document.codes {
+        for CodeExplanation { code, title, hint, status, exit_code } in &document.codes {
             text.push_str(&format!("{code}\n  {title}.\n  next: {hint}\n"));
             if let (Some(status), Some(exit)) = (status, exit_code) {
                 text.push_str(&format!("  HTTP {status}, exit {exit}\n"));

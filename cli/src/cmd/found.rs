@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::KeyRole;
 use palisade_protocol::genesis::{GenesisValidator, founding};
 use palisade_protocol::governance::MEMBER_FUNDS;
@@ -14,7 +14,7 @@ use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 
 use super::genesis::PaceArgs;
-use super::setup::{self, HostArgs, Service, Setup};
+use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
 use super::{Context, invite, net_address, status};
 
 #[derive(clap::Args, Debug)]
@@ -42,7 +42,7 @@ pub(crate) struct FoundArgs {
 
 pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
     let home = &context.home;
-    let service = Service::find(context)?;
+    let service = ServiceManager::find(context)?;
     let rules = rules(args)?;
     let is_resumed = home.genesis_file().exists();
     let name = match is_resumed {
@@ -57,7 +57,7 @@ pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
     config.node.moniker = setup::moniker(&name);
     args.host.check(context, &config, &args.chain)?;
 
-    let setup = Setup::with_keys(context, service)?;
+    let setup = ValidatorSetup::with_keys(context, service)?;
     if !is_resumed {
         let balance = if args.open { Amount(args.balance) } else { MEMBER_FUNDS };
         home.create(genesis(&setup, rules, &name, balance)?.as_bytes())?;
@@ -108,7 +108,12 @@ fn rules(args: &FoundArgs) -> Result<String> {
     Ok(rules)
 }
 
-fn genesis(setup: &Setup<'_>, rules: String, name: &MemberName, balance: Amount) -> Result<String> {
+fn genesis(
+    setup: &ValidatorSetup<'_>,
+    rules: String,
+    name: &MemberName,
+    balance: Amount,
+) -> Result<String> {
     let Some(operator) = setup.operator.as_ref().map(|key| key.public().address()) else {
         let problem = Problem::new(ErrorCode::KeyUnknown, "this home has no operator key");
         return Err(problem.hint("palisade keys new --role operator").into());
@@ -135,7 +140,7 @@ fn genesis(setup: &Setup<'_>, rules: String, name: &MemberName, balance: Amount)
 fn founder_name(
     context: &Context,
     args: &FoundArgs,
-    Chain { genesis, .. }: &Chain,
+    ChainGenesis { genesis, .. }: &ChainGenesis,
 ) -> Result<MemberName> {
     let home = context.home.root().display();
     let peer_id = context.home.peer_id()?;

@@ -13,7 +13,7 @@ use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_gateway::{REGISTER_PATH, Started};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::file;
 use palisade_records::Database;
 use palisade_sdk::Timeouts;
@@ -39,7 +39,7 @@ pub(crate) struct GatewayArgs {
     #[command(subcommand)]
     command: Option<GatewayCommand>,
     #[command(flatten)]
-    options: palisade_gateway::Options,
+    options: palisade_gateway::GatewayOptions,
     /// How long to wait for nodes that are down or withhold a result, before answering 503.
     #[arg(
         long,
@@ -115,7 +115,7 @@ fn gateway_of_testnet(context: &Context, args: &GatewayArgs) -> Option<(String, 
 }
 
 /// A second gateway of a testnet shares the token of the first, so that `gateway token` suits both.
-fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::Options {
+fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::GatewayOptions {
     let mut options = args.options.clone();
     if let Some((_, token_file)) = gateway_of_testnet(context, args) {
         options.default_to_token(token_file);
@@ -135,7 +135,9 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         .with_checkpoint(context.checkpoint.clone());
     let (client, chain) = match &args.genesis {
         None => node.chain().map(|chain| (node.client(&chain), chain))?,
-        Some(path) => Chain::read(path).map(|chain| (node.client_of_other_chain(&chain), chain))?,
+        Some(path) => {
+            ChainGenesis::read(path).map(|chain| (node.client_of_other_chain(&chain), chain))?
+        }
     };
     let mut options =
         token_dir.as_ref().map_or_else(|| options(context, args), |dir| args.options.private(dir));

@@ -19,7 +19,7 @@ use anyhow::{Context as _, Result};
 use clap::{Subcommand, ValueEnum};
 use palisade_api::amount::parse_amount;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::file::read_genesis_file;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, founding};
@@ -152,7 +152,7 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
             print_summary(context, &genesis, to, &summary::init_step(&genesis, to, entries))
         }
         GenesisCommand::Check { file } => {
-            let chain = Chain::from_user_file(file)?;
+            let chain = ChainGenesis::from_user_file(file)?;
             print_summary(
                 context,
                 &chain.genesis,
@@ -165,7 +165,7 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
             successor::adopt(context, file, genesis_hash)
         }
         GenesisCommand::Hash { file } => {
-            let id = Chain::from_user_file(file)?.id;
+            let id = ChainGenesis::from_user_file(file)?.id;
             let document =
                 GenesisHash { schema: "palisade.genesis-hash/1", chain_id: id.to_string() };
             context.output.document(&document, || id.to_string());

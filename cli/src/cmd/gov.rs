@@ -19,7 +19,7 @@ use palisade_protocol::units::Amount;
 use super::Context;
 use super::chain::{labelled_lines, list_lines};
 use super::member::warnings;
-use super::sender::{Sender, SenderArgs};
+use super::sender::{SenderArgs, SendingAccount};
 use crate::client::node_client::NodeClient;
 
 const SCHEMA: &str = "palisade.gov-tx/1";
@@ -77,7 +77,8 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
                 context.confirm(*yes)?;
             }
             let body = TxBody::Vote(Vote { proposal: *id, yes: choice == "yes" });
-            Sender::with_role(context, node, sender, KeyRole::Operator)?.send_one(SCHEMA, &body)?;
+            SendingAccount::with_role(context, node, sender, KeyRole::Operator)?
+                .send_one(SCHEMA, &body)?;
         }
         GovCommand::Show { id } => {
             let details = node.transport.proposal(*id)?;
@@ -95,7 +96,7 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
             output.document(&governance, || status_lines(&governance));
         }
         GovCommand::Pause(sender) => {
-            Sender::with_role(context, node, sender, KeyRole::Wallet)?
+            SendingAccount::with_role(context, node, sender, KeyRole::Wallet)?
                 .send_one(SCHEMA, &TxBody::Pause(Pause))?;
             // The request is sent, whether or not the node answers again.
             if let Ok(governance) = node.transport.governance() {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::file;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::Genesis;
@@ -54,8 +54,8 @@ struct NewHome<'a> {
 }
 
 /// What `--chain` leads to.
-struct Start {
-    chain: Chain,
+struct ChainSource {
+    chain: ChainGenesis,
     checkpoint: Option<Checkpoint>,
     /// Multiaddresses with peer ids.
     peers: Vec<String>,
@@ -67,7 +67,7 @@ struct Start {
 /// Checks the genesis hash and writes `genesis.toml` and `node.toml`. Fails if either file exists.
 pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     let start = find_start(context, args)?;
-    let Start { chain, checkpoint, peers, .. } = start;
+    let ChainSource { chain, checkpoint, peers, .. } = start;
     let home = &context.home;
     if home.genesis_file().exists() || home.config_file().exists() {
         refuse!(ErrorCode::HomeExists, "{}", home.root().display());
@@ -90,7 +90,7 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn find_start(context: &Context, args: &InitArgs) -> Result<Start> {
+fn find_start(context: &Context, args: &InitArgs) -> Result<ChainSource> {
     let address = args.chain.to_str().filter(|_| !args.chain.exists());
     #[cfg(node)]
     if let Some(text) = address
@@ -109,7 +109,7 @@ fn find_start(context: &Context, args: &InitArgs) -> Result<Start> {
         }
         None => read_genesis(&args.chain, &hash)?,
     };
-    Ok(Start {
+    Ok(ChainSource {
         chain,
         checkpoint: None,
         peers: Vec::new(),
@@ -127,18 +127,18 @@ fn required_hash(hash: Option<ChainId>) -> Result<ChainId, Problem> {
     })
 }
 
-fn parse_genesis(bytes: Vec<u8>) -> Result<Chain, Problem> {
+fn parse_genesis(bytes: Vec<u8>) -> Result<ChainGenesis, Problem> {
     let genesis = Genesis::parse(&bytes)
         .map_err(|error| Problem::new(ErrorCode::ConfigChain, printable(&error.to_string())))?;
-    Ok(Chain { id: genesis.chain_id, genesis, bytes })
+    Ok(ChainGenesis { id: genesis.chain_id, genesis, bytes })
 }
 
 /// Reads a genesis file, which must have this hash.
-pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<Chain> {
-    check_hash(Chain::from_user_file(file)?, hash)
+pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<ChainGenesis> {
+    check_hash(ChainGenesis::from_user_file(file)?, hash)
 }
 
-fn check_hash(chain: Chain, hash: &ChainId) -> Result<Chain> {
+fn check_hash(chain: ChainGenesis, hash: &ChainId) -> Result<ChainGenesis> {
     if chain.id != *hash {
         let text = format!("--genesis-hash {hash} but the file has {}", chain.id);
         let hint =

@@ -15,9 +15,9 @@ use palisade_api::admin::InvitationKey;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::timestamp::rfc3339;
-use palisade_home::{Chain, Home};
-use palisade_net::{PassKey, Refusal};
-use palisade_node::bootstrap::Contact;
+use palisade_home::{ChainGenesis, Home};
+use palisade_net::{PassKey, PassRefusal};
+use palisade_node::bootstrap::BootstrapConnection;
 use palisade_node::config::NetSection;
 use palisade_node::config::check::parse_peer;
 use palisade_node::config::values::parse_multiaddr;
@@ -187,7 +187,7 @@ impl Invitation {
     }
 
     /// Downloads the genesis from one of the peers.
-    pub(super) fn fetch_chain(&self, context: &Context) -> Result<Chain> {
+    pub(super) fn fetch_chain(&self, context: &Context) -> Result<ChainGenesis> {
         let (contact, chain) =
             init::download_genesis(context, self.chain, &self.peers, self.key.as_ref())?;
         self.check_key(&contact)?;
@@ -195,15 +195,15 @@ impl Invitation {
         Ok(chain)
     }
 
-    fn is_sender(&self, contact: &Contact) -> bool {
+    fn is_sender(&self, contact: &BootstrapConnection) -> bool {
         self.peers.first().is_some_and(|sender| sender.ends_with(&contact.peer_id().to_string()))
     }
 
-    fn check_key(&self, contact: &Contact) -> Result<(), Problem> {
+    fn check_key(&self, contact: &BootstrapConnection) -> Result<(), Problem> {
         match contact.refusal() {
             None => Ok(()),
             // That node may be behind, and not know the sender yet.
-            Some(Refusal::UnknownIssuer) if !self.is_sender(contact) => Ok(()),
+            Some(PassRefusal::UnknownIssuer) if !self.is_sender(contact) => Ok(()),
             Some(refusal) => {
                 Err(unusable(&format!("the chain refuses this host, because {refusal}")))
             }
@@ -211,7 +211,11 @@ impl Invitation {
     }
 
     /// A node would wait in vain for the last block of a checkpoint that even its sender has pruned.
-    fn check_age(&self, contact: &Contact, chain: &Chain) -> Result<(), Problem> {
+    fn check_age(
+        &self,
+        contact: &BootstrapConnection,
+        chain: &ChainGenesis,
+    ) -> Result<(), Problem> {
         let height = self.checkpoint.size.saturating_sub(chain.genesis.history.size());
         if self.is_sender(contact) && contact.tip().oldest.0 > height.max(1) {
             let problem = Problem::new(ErrorCode::CheckpointInvalid, "the invitation is too old");

@@ -4,6 +4,7 @@ pub(crate) mod answer;
 mod csv_answers;
 mod decision;
 mod inputs;
+mod narration;
 mod node_watch;
 pub(super) mod outputs;
 mod probe;
@@ -12,7 +13,6 @@ pub(crate) mod references;
 pub(super) mod requests;
 pub(crate) mod run;
 mod save;
-mod story;
 mod submit;
 mod summary;
 mod text;
@@ -24,7 +24,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use palisade_api::events::Event;
 use palisade_api::jobs::{Job, JobStatus, PaymentState};
 use palisade_api::{Exit, Problem};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::statement::Statement;
 use palisade_protocol::tx::{CancelJob, TxBody};
@@ -34,10 +34,10 @@ use palisade_sdk::{
 use serde::Serialize;
 
 use self::save::SaveArgs;
-use self::submit::Submission;
+use self::submit::DescribedJob;
 pub(crate) use self::submit::SubmitArgs;
-use self::summary::Summary;
-use self::text::{Names, false_seals, format_job};
+use self::summary::JobSummary;
+use self::text::{MemberNames, false_seals, format_job};
 use self::watch::JobProgress;
 use super::Context;
 use super::account::IncludedTx;
@@ -151,10 +151,10 @@ fn submit(
     watch: Option<&SaveArgs>,
 ) -> Result<Exit> {
     let chain = node.chain()?;
-    let submission = Submission::read(context, node, &chain, args)?;
+    let submission = DescribedJob::read(context, node, &chain, args)?;
     let JobOrder { model, requests, .. } = submission.order();
     watch.map(|save| save.prepare_for(requests.len())).transpose()?;
-    let payer = Payer::new(context, node, &chain, &submission, keep)?;
+    let payer = PricedOrder::new(context, node, &chain, &submission, keep)?;
     if model.listing.is_none() {
         suggest_listing(context, &node.transport, &model.root());
     }
@@ -176,13 +176,13 @@ fn submit(
     };
     let paid = payer
         .finish(context, order, announce, |report, line| context.output.event(report, line))?;
-    let summary = Summary::of_order(&paid, requests);
+    let summary = JobSummary::of_order(&paid, requests);
     summary.report(context, node, save).map_err(|error| paid.in_doubt(&error))?;
     summary.exit(paid.result.require_answers())
 }
 
 /// An order that has been checked and priced, with the wallet that pays for it.
-struct Payer<'a> {
+struct PricedOrder<'a> {
     client: Client,
     wallet: Wallet,
     order: JobOrder<'a>,
@@ -203,12 +203,12 @@ impl PaidOrder {
     }
 }
 
-impl<'a> Payer<'a> {
+impl<'a> PricedOrder<'a> {
     fn new(
         context: &Context,
         node: &NodeClient,
-        chain: &Chain,
-        submission: &'a Submission<'_>,
+        chain: &ChainGenesis,
+        submission: &'a DescribedJob<'_>,
         keep: &KeepArg,
     ) -> Result<Self> {
         let wallet = node.wallet(chain)?;
@@ -275,7 +275,7 @@ struct ShownJob {
     verified: bool,
     /// Absent unless it is verified.
     #[serde(flatten)]
-    names: Option<Names>,
+    names: Option<MemberNames>,
     #[serde(skip)]
     statement: Option<Statement>,
 }
@@ -289,7 +289,7 @@ impl ShownJob {
             Err(_) => None,
         };
         let statement = ended.map(|ended| ended.proven().statement().clone());
-        let names = statement.as_ref().map(Names::of);
+        let names = statement.as_ref().map(MemberNames::of);
         Ok(Self { job, verified: statement.is_some(), names, statement })
     }
 
@@ -328,10 +328,10 @@ fn explain(context: &Context, node: &NodeClient, job: &JobArg) -> Result<Exit> {
     let events = node.transport.job_events(&job.job.id)?.events;
     let document = ExplainDocument { schema: "palisade.job-explain/1", job, events };
     context.output.document(&document, || {
-        let story = story::tell(&document.job.job, &document.events);
+        let narration = narration::narrate(&document.job.job, &document.events);
         let job = document.job.to_text(&false_seals(&document.job.job, &document.events));
-        let time = document.job.job.phases.map(story::time).unwrap_or_default();
-        format!("{job}\n\n  height  what happened, as the node says\n{story}{time}")
+        let time = document.job.job.phases.map(narration::time).unwrap_or_default();
+        format!("{job}\n\n  height  what happened, as the node says\n{narration}{time}")
     });
     Ok(Exit::Ok)
 }

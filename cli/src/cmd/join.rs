@@ -20,7 +20,7 @@ use palisade_api::governance::Action;
 use palisade_api::members::MemberList;
 use palisade_api::status::SyncStatus;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::file;
 use palisade_keystore::format::random_key;
 use palisade_net::{INVITATION_LIFETIME_MS, PassKey};
@@ -40,7 +40,7 @@ use self::obstacle::Obstacle;
 use super::invite::{self, Invitation};
 use super::member::application::Application;
 use super::member::warnings;
-use super::setup::{self, HostArgs, Service, Setup};
+use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
 use super::{Context, member, node, registration, status, validator};
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
@@ -61,7 +61,7 @@ pub(crate) struct JoinArgs {
 }
 
 #[derive(Serialize)]
-struct Applied {
+struct JoinApplicationDocument {
     schema: &'static str,
     application: String,
     fingerprint: String,
@@ -69,7 +69,7 @@ struct Applied {
 
 pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     let invitation = args.invitation.parse::<Invitation>()?;
-    let service = Service::find(context)?;
+    let service = ServiceManager::find(context)?;
     let chain = own_chain(context, &invitation)?;
     let genesis = &chain.genesis;
     context.output.progress(&format!("{}, hash {}", genesis.chain_name, chain.id));
@@ -85,7 +85,7 @@ pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     config.net.allow_private |= invitation.is_private();
     args.host.check(context, &config, &genesis.chain_name)?;
 
-    let setup = Setup::with_keys(context, service)?;
+    let setup = ValidatorSetup::with_keys(context, service)?;
     invite::store_key(&context.home, invitation.key.as_ref())?;
     if let (Access::Members, Some(operator)) = (genesis.params.access, &setup.operator) {
         invite_own_node(context, &chain, operator)?;
@@ -94,14 +94,19 @@ pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     setup.start_node(&chain, &config)?;
 
     let node = context.node_client()?;
-    let newcomer = Newcomer { context, node: &node, chain: &chain, name, bond: args.self_bond };
+    let newcomer =
+        JoiningValidator { context, node: &node, chain: &chain, name, bond: args.self_bond };
     newcomer.register_when_possible(setup.operator)?;
     status::print_when_earning(context, &node)
 }
 
 /// Lets the node sign passes in its operator's name. From the admission until the registration of its session
 /// key, it then does not depend on the inviter, whose invitation may end in between.
-fn invite_own_node(context: &Context, chain: &Chain, operator: &SecretKey) -> Result<(), Problem> {
+fn invite_own_node(
+    context: &Context,
+    chain: &ChainGenesis,
+    operator: &SecretKey,
+) -> Result<(), Problem> {
     let now_ms = palisade_clock::wall().0;
     let stored = invitations::load(&context.home, Inviter::Operator, &chain.id);
     let left_ms = stored.and_then(|key| key.expires_ms()).unwrap_or(0).saturating_sub(now_ms);
@@ -113,7 +118,7 @@ fn invite_own_node(context: &Context, chain: &Chain, operator: &SecretKey) -> Re
 }
 
 /// The chain of the home, which gets its genesis now if it has none.
-fn own_chain(context: &Context, invitation: &Invitation) -> Result<Chain> {
+fn own_chain(context: &Context, invitation: &Invitation) -> Result<ChainGenesis> {
     let home = &context.home;
     if !home.genesis_file().exists() {
         let chain = invitation.fetch_chain(context)?;
@@ -148,11 +153,17 @@ fn check_same_name(context: &Context, name: &MemberName) -> Result<(), Problem> 
 }
 
 /// Gives the checkpoint of a newer invitation to a node that has not come up with the earlier one.
-fn renew_checkpoint(context: &Context, service: Service, invitation: &Invitation) -> Result<()> {
+fn renew_checkpoint(
+    context: &Context,
+    service: ServiceManager,
+    invitation: &Invitation,
+) -> Result<()> {
     let home = &context.home;
     let loaded = context.checked_config()?;
     let earlier = loaded.config.node.parsed_checkpoint().ok().flatten();
-    if earlier.is_none_or(|it| it.size >= invitation.checkpoint.size) || Service::is_running(home) {
+    if earlier.is_none_or(|it| it.size >= invitation.checkpoint.size)
+        || ServiceManager::is_running(home)
+    {
         return Ok(());
     }
     service.stop()?;
@@ -161,16 +172,16 @@ fn renew_checkpoint(context: &Context, service: Service, invitation: &Invitation
     Ok(file::write_private(path, text.as_bytes())?)
 }
 
-struct Newcomer<'a> {
+struct JoiningValidator<'a> {
     context: &'a Context,
     node: &'a NodeClient,
-    chain: &'a Chain,
+    chain: &'a ChainGenesis,
     name: Option<MemberName>,
     /// `None` for the minimum.
     bond: Option<u64>,
 }
 
-impl Newcomer<'_> {
+impl JoiningValidator<'_> {
     /// Waits for the node, the vote and the money, and registers the validator unless it is registered.
     fn register_when_possible(&self, operator: Option<SecretKey>) -> Result<()> {
         let output = self.context.output;
@@ -270,8 +281,11 @@ impl Newcomer<'_> {
             "\nSend this application to the members, who run palisade member admit LINE. They will ask you for \
              its fingerprint over another channel: {fingerprint}\n"
         ));
-        let document =
-            Applied { schema: "palisade.application/1", application: line.clone(), fingerprint };
+        let document = JoinApplicationDocument {
+            schema: "palisade.application/1",
+            application: line.clone(),
+            fingerprint,
+        };
         self.context.output.event(&document, &line);
         self.context.output.progress(
             "\nYou can interrupt this command and repeat it later. It bonds your stake only while it runs.",

@@ -129,7 +129,7 @@ struct KeyList<'a> {
 }
 
 #[derive(Serialize)]
-struct FileWritten {
+struct KeyFileDocument {
     schema: &'static str,
     file: String,
 }
@@ -321,8 +321,10 @@ fn change_password(
     let password = password::read_new(new_password_file)?;
     let store = Keystore::encrypt(&key, &password, key_file.label.clone())?;
     file::write_private(&key_file.path, store.to_text().as_bytes())?;
-    let document =
-        FileWritten { schema: "palisade.key-passwd/1", file: key_file.path.display().to_string() };
+    let document = KeyFileDocument {
+        schema: "palisade.key-passwd/1",
+        file: key_file.path.display().to_string(),
+    };
     context.output.document(&document, || "password changed".to_owned());
     Ok(Exit::Ok)
 }
@@ -346,7 +348,8 @@ fn export(context: &Context, name: &str, role: KeyRole, to: &Path) -> Result<Exi
         refuse!(ErrorCode::KeyExists, "{} exists", to.display());
     }
     file::write_private(to, key_file.store.to_text().as_bytes())?;
-    let document = FileWritten { schema: "palisade.key-export/1", file: to.display().to_string() };
+    let document =
+        KeyFileDocument { schema: "palisade.key-export/1", file: to.display().to_string() };
     context.output.document(&document, || format!("written to {}", to.display()));
     Ok(Exit::Ok)
 }

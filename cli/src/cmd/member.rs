@@ -24,7 +24,7 @@ use super::Context;
 use super::account::{IncludedTx, address_of};
 use super::chain::list_lines;
 use super::gov::describe_deadline;
-use super::sender::{Sender, SenderArgs};
+use super::sender::{SenderArgs, SendingAccount};
 use crate::client::node_client::NodeClient;
 use crate::output::as_text;
 
@@ -150,7 +150,7 @@ fn member_lines(member: &Member) -> String {
 }
 
 #[derive(Serialize)]
-struct Applied<'a> {
+struct ApplicationDocument<'a> {
     schema: &'static str,
     #[serde(serialize_with = "as_text")]
     application: &'a Application,
@@ -163,8 +163,12 @@ struct Applied<'a> {
 fn print_application(context: &Context, application: &Application) {
     let account = application.key.address();
     let fingerprint = application.fingerprint();
-    let document =
-        Applied { schema: "palisade.member-application/1", application, account, fingerprint };
+    let document = ApplicationDocument {
+        schema: "palisade.member-application/1",
+        application,
+        account,
+        fingerprint,
+    };
     context.output.document(&document, || application.to_string());
     context.output.progress(&format!(
         "{} applies with the account {account}\nfingerprint: {}\n\
@@ -177,7 +181,7 @@ fn print_application(context: &Context, application: &Application) {
 fn change_wallet(context: &Context, node: &NodeClient, command: &WalletCommand) -> Result<Exit> {
     let members = node.transport.members()?;
     let as_member =
-        |args| Sender::new(context, node, args, |chain| node.member_key(chain, &members));
+        |args| SendingAccount::new(context, node, args, |chain| node.member_key(chain, &members));
     let (sender, body, text) = match command {
         WalletCommand::Add { address, sender } => {
             let wallet = address_of(node, Some(address))?;
@@ -190,7 +194,7 @@ fn change_wallet(context: &Context, node: &NodeClient, command: &WalletCommand) 
             (sender, TxBody::AddWallet(AddWallet { wallet }), text)
         }
         WalletCommand::Accept { member, sender } => {
-            let sender = Sender::with_role(context, node, sender, KeyRole::Wallet)?;
+            let sender = SendingAccount::with_role(context, node, sender, KeyRole::Wallet)?;
             let text = format!("{} is a wallet of {member}", sender.address());
             (sender, TxBody::AcceptWallet(AcceptWallet { member: member.clone() }), text)
         }

@@ -13,8 +13,8 @@ use clap::Subcommand;
 use palisade_api::models::ModelDetails;
 use palisade_api::registry::RegistryEntry;
 use palisade_api::{ErrorCode, Exit, printable};
-use palisade_models::Store;
-use palisade_sdk::Model;
+use palisade_models::ModelStore;
+use palisade_sdk::ModelHandle;
 use serde::Serialize;
 
 use self::card::CardDocument;
@@ -91,7 +91,7 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
 }
 
 /// Reads and hashes an ONNX file.
-fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Result<Model> {
+fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Result<ModelHandle> {
     palisade_models::read_runnable(path.as_ref(), name, licence).map_err(|problem| {
         if path.ends_with(".onnx") || problem.code != ErrorCode::ModelRefused {
             return problem;
@@ -106,14 +106,14 @@ fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Res
 }
 
 fn show(context: &Context, name: &str) -> Result<()> {
-    let store = Store::of_user();
+    let store = ModelStore::of_user();
     let node = context.node_client();
     let is_file = name.ends_with(".onnx");
     let file = is_file.then(|| read_file(name, None, palisade_sdk::LICENCE_UNKNOWN)).transpose()?;
     let root = match (&file, name.parse()) {
         (Some(model), _) => model.root(),
         (None, Ok(listing)) => {
-            let root = Model::root_of_listing(&context.node_client()?.transport, &listing)?;
+            let root = ModelHandle::root_of_listing(&context.node_client()?.transport, &listing)?;
             context.output.progress(&format!("the node says that {listing} is this model:"));
             root
         }
@@ -127,9 +127,9 @@ fn show(context: &Context, name: &str) -> Result<()> {
     } else if store.contains(&root) {
         Some(store.manifest(&root)?)
     } else if entry.as_ref().is_some_and(|entry| entry.size.is_some()) {
-        palisade_sdk::optional(Model::find(&node?.transport, &root))?
+        palisade_sdk::optional(ModelHandle::find(&node?.transport, &root))?
     } else {
-        Some(Model::find(&node?.transport, &root)?)
+        Some(ModelHandle::find(&node?.transport, &root)?)
     };
     let details = manifest.as_ref().map(ModelDetails::from);
     let described = details.as_ref().map(format_model).transpose()?;
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn control_characters_in_names_and_licences_are_escaped() {
-        let mut manifest = Model::read("../examples/demo/echo.onnx").unwrap().manifest;
+        let mut manifest = ModelHandle::read("../examples/demo/echo.onnx").unwrap().manifest;
         manifest.name = "\x1b[2J\nx".to_owned();
         manifest.licence = "\u{202e}TIM".to_owned();
         manifest.inputs[0].name = "\u{9b}2J".to_owned();

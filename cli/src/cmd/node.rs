@@ -10,7 +10,7 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file;
 use palisade_node::config::checkpoint::with_checkpoint;
 use palisade_node::config::load::LoadedConfig;
@@ -175,35 +175,37 @@ fn restore(context: &Context, backup: &Home) -> Result<Exit> {
         "blocks up to height {height} restored from {dir}{}\nnext: {next}",
         describe(&kept)
     );
-    context.output.document(&Restored { schema: "palisade.restore/1", height, kept }, || text);
+    context
+        .output
+        .document(&RestoreDocument { schema: "palisade.restore/1", height, kept }, || text);
     Ok(Exit::Ok)
 }
 
 #[derive(Serialize)]
-struct Restored {
+struct RestoreDocument {
     schema: &'static str,
     height: u64,
-    kept: Option<KeptBlocks>,
+    kept: Option<BlockBackup>,
 }
 
 /// The blocks that a node had before, as a backup.
 #[derive(Serialize)]
-struct KeptBlocks {
+struct BlockBackup {
     dir: String,
     height: u64,
 }
 
-fn describe(kept: &Option<KeptBlocks>) -> String {
-    kept.as_ref().map_or_else(String::new, |KeptBlocks { dir, height }| {
+fn describe(kept: &Option<BlockBackup>) -> String {
+    kept.as_ref().map_or_else(String::new, |BlockBackup { dir, height }| {
         format!("\n{dir} is a backup of the former blocks: delete it once the node has passed height {height}")
     })
 }
 
 fn remove_chain_data<'a>(
     context: &Context,
-    chain: &Chain,
+    chain: &ChainGenesis,
     lock: &'a HomeLock,
-) -> Result<(StoppedData<'a>, Option<KeptBlocks>)> {
+) -> Result<(StoppedData<'a>, Option<BlockBackup>)> {
     palisade_node::run::HaltFile::remove(&context.home);
     let segments = run::segment_sizes(&context.checked_config()?.config, &chain.genesis);
     let data = StoppedData { dir: context.home.data_dir(), chain: chain.id, segments, lock };
@@ -215,7 +217,7 @@ fn remove_chain_data<'a>(
         file::write_private(&kept.genesis_file(), &chain.bytes)?;
     }
     let dir = kept.root().display().to_string();
-    Ok((data, height.map(|height| KeptBlocks { dir, height: height.0 })))
+    Ok((data, height.map(|height| BlockBackup { dir, height: height.0 })))
 }
 
 fn copy_config(from: &Path, to: &Home) -> Result<()> {
@@ -245,7 +247,7 @@ fn print_checkpoint(context: &Context) -> Result<Exit> {
 struct Reset {
     schema: &'static str,
     checkpoint: Option<String>,
-    kept: Option<KeptBlocks>,
+    kept: Option<BlockBackup>,
 }
 
 fn reset(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
@@ -285,7 +287,7 @@ pub(super) fn edit_config<'a>(
 
 /// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.
 #[cfg(not(feature = "byzantine"))]
-fn byzantine_profiles(_: &Chain, _: Option<PublicKey>) -> Arc<dyn Profiles> {
+fn byzantine_profiles(_: &ChainGenesis, _: Option<PublicKey>) -> Arc<dyn Profiles> {
     // Compilation fails if another crate has enabled the feature in `testnet`.
     const _: () = assert!(palisade_testnet::byzantine::PROFILE_NAMES.is_empty());
     Arc::new(NoProfiles)
@@ -294,7 +296,7 @@ fn byzantine_profiles(_: &Chain, _: Option<PublicKey>) -> Arc<dyn Profiles> {
 /// Returns the byzantine profiles, which make a validator misbehave on purpose for tests. They are
 /// available only on local chains, where the operator's key is a publicly known development key.
 #[cfg(feature = "byzantine")]
-fn byzantine_profiles(chain: &Chain, own_key: Option<PublicKey>) -> Arc<dyn Profiles> {
+fn byzantine_profiles(chain: &ChainGenesis, own_key: Option<PublicKey>) -> Arc<dyn Profiles> {
     if !chain.genesis.is_local() {
         return Arc::new(NoProfiles);
     }

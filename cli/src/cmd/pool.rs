@@ -11,12 +11,12 @@ use palisade_api::Exit;
 use palisade_node::certificates::parse_host;
 use palisade_pool::access::x509::date;
 use palisade_pool::access::{
-    Authority, BROKER_CONFIG_FILE, BrokerAddress, BrokerSettings, WorkerName,
+    BROKER_CONFIG_FILE, BrokerAddress, BrokerSettings, PoolAuthority, WorkerName,
 };
 use serde::Serialize;
 
 use super::Context;
-use super::setup::Service;
+use super::setup::ServiceManager;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PoolArgs {
@@ -76,20 +76,20 @@ struct BrokerOptions {
 
 /// The pool after the command.
 #[derive(Serialize)]
-struct Pool<'a> {
+struct PoolDocument<'a> {
     schema: &'static str,
     address: &'a BrokerAddress,
     broker_names: Vec<String>,
     listen: SocketAddr,
-    broker: Member<'a>,
-    node: Member<'a>,
-    workers: Vec<Member<'a>>,
+    broker: PoolCredential<'a>,
+    node: PoolCredential<'a>,
+    workers: Vec<PoolCredential<'a>>,
     /// If false, a change takes effect only when the operator reloads the broker.
     broker_reloaded: bool,
 }
 
 #[derive(Serialize)]
-struct Member<'a> {
+struct PoolCredential<'a> {
     name: &'a str,
     /// Its file, or the broker's folder.
     path: String,
@@ -101,7 +101,8 @@ pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
     let dir = args.dir.clone().unwrap_or_else(|| context.home.root().join("pool"));
     let dir = std::path::absolute(dir)?;
     // Only the pool in the home of the service belongs to this host's broker.
-    let has_systemd = args.dir.is_none() && matches!(Service::find(context), Ok(Service::Systemd));
+    let has_systemd =
+        args.dir.is_none() && matches!(ServiceManager::find(context), Ok(ServiceManager::Systemd));
     let mut authority = match &args.command {
         PoolCommand::Add { broker: Some(address), options, yes, .. } => {
             let address = address.clone();
@@ -112,7 +113,7 @@ pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
                 None => create_in_home(context, &dir, broker, || context.confirm(*yes))?,
             }
         }
-        _ => Authority::open(&dir)?,
+        _ => PoolAuthority::open(&dir)?,
     };
     match &args.command {
         PoolCommand::List => {}
@@ -129,15 +130,15 @@ pub(crate) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
     }
     let has_changed = !matches!(args.command, PoolCommand::List);
     let broker_reloaded = has_changed && has_systemd && host::reload_broker()?;
-    let pool = Pool { broker_reloaded, ..describe(&authority) };
+    let pool = PoolDocument { broker_reloaded, ..describe(&authority) };
     context.output.document(&pool, || to_text(args, &authority, &pool));
     Ok(Exit::Ok)
 }
 
 /// Accepts the pool of an earlier run with the same options, so that a failed command can be repeated.
-fn create(dir: &Path, broker: BrokerSettings) -> Result<Authority> {
-    let earlier = Authority::open(dir).ok().filter(|pool| *pool.broker() == broker);
-    Ok(earlier.map_or_else(|| Authority::init(dir, broker), Ok)?)
+fn create(dir: &Path, broker: BrokerSettings) -> Result<PoolAuthority> {
+    let earlier = PoolAuthority::open(dir).ok().filter(|pool| *pool.broker() == broker);
+    Ok(earlier.map_or_else(|| PoolAuthority::init(dir, broker), Ok)?)
 }
 
 fn create_in_home(
@@ -145,10 +146,10 @@ fn create_in_home(
     dir: &Path,
     broker: BrokerSettings,
     confirm: impl FnOnce() -> Result<()>,
-) -> Result<Authority> {
-    let service = Service::find(context)?;
+) -> Result<PoolAuthority> {
+    let service = ServiceManager::find(context)?;
     let config = host::new_config(context, &broker.address)?;
-    if service == Service::Systemd && host::node_needs_restart(context)? {
+    if service == ServiceManager::Systemd && host::node_needs_restart(context)? {
         context
             .output
             .notice("the node will be restarted, and then takes no jobs until a worker runs");
@@ -159,8 +160,8 @@ fn create_in_home(
     Ok(authority)
 }
 
-fn describe(authority: &Authority) -> Pool<'_> {
-    let member = |name, path: PathBuf, expiry| Member {
+fn describe(authority: &PoolAuthority) -> PoolDocument<'_> {
+    let member = |name, path: PathBuf, expiry| PoolCredential {
         name,
         path: path.display().to_string(),
         expires: date(expiry),
@@ -169,7 +170,7 @@ fn describe(authority: &Authority) -> Pool<'_> {
         .workers()
         .map(|(name, expiry)| member(name.as_str(), authority.worker_file(name), expiry));
     let settings = authority.broker();
-    Pool {
+    PoolDocument {
         schema: "palisade.pool/1",
         address: &settings.address,
         broker_names: settings.names(),
@@ -181,7 +182,7 @@ fn describe(authority: &Authority) -> Pool<'_> {
     }
 }
 
-fn to_text(args: &PoolArgs, authority: &Authority, pool: &Pool<'_>) -> String {
+fn to_text(args: &PoolArgs, authority: &PoolAuthority, pool: &PoolDocument<'_>) -> String {
     let folder = &pool.broker.path;
     let broker = match &args.command {
         _ if pool.broker_reloaded => "the broker is reloaded".to_owned(),
@@ -216,7 +217,7 @@ fn to_text(args: &PoolArgs, authority: &Authority, pool: &Pool<'_>) -> String {
     }
 }
 
-fn table(pool: &Pool<'_>) -> String {
+fn table(pool: &PoolDocument<'_>) -> String {
     let members = || [&pool.broker, &pool.node].into_iter().chain(&pool.workers);
     let width = members().map(|member| member.name.len()).max().unwrap_or(0);
     let mut lines = vec![format!(

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Model, ProvenJob, is_withheld, not_proven};
+use palisade_sdk::{ModelHandle, ProvenJob, is_withheld, not_proven};
 use serde::Serialize;
 
 use super::Context;
@@ -73,7 +73,7 @@ pub(crate) struct UpdateArgs {
 
 /// The output of all three commands. It lacks the checkpoint's root, which `redact` has not verified.
 #[derive(Serialize)]
-struct Document {
+struct ProofFileDocument {
     schema: &'static str,
     #[serde(serialize_with = "as_text")]
     job: JobId,
@@ -114,7 +114,8 @@ pub(crate) fn run(context: &Context, command: &ProofCommand) -> Result<Exit> {
     };
     let job = proof.statement().job;
     let checkpoint_size = proof.checkpoint().size;
-    let document = Document { schema, job, file: path.display().to_string(), checkpoint_size };
+    let document =
+        ProofFileDocument { schema, job, file: path.display().to_string(), checkpoint_size };
     context.output.document(&document, || text);
     Ok(Exit::Ok)
 }
@@ -163,7 +164,7 @@ fn fetch(context: &Context, args: &FetchArgs) -> Result<(Proof, PathBuf)> {
 
 /// The proof of a job without its outputs. It names the model if a node still has the manifest.
 pub(super) fn public_proof(node: &NodeClient, job: &ProvenJob) -> Proof {
-    let model = Model::find(&node.transport, &job.statement().model_root);
+    let model = ModelHandle::find(&node.transport, &job.statement().model_root);
     let named = model.and_then(|model| job.clone().with_model(&model));
     named.as_ref().unwrap_or(job).proof().clone()
 }

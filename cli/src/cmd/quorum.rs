@@ -30,14 +30,14 @@ const OBSERVED_TIME: Duration = Duration::from_secs(2);
 
 /// The part of the power that is online, after a change.
 #[derive(Debug, PartialEq, Eq)]
-struct Share {
+struct OnlinePower {
     online: u128,
     total: u128,
     /// Monikers of the validators that would not vote.
     missing: Vec<String>,
 }
 
-impl Share {
+impl OnlinePower {
     /// `runs` says whether a validator still runs afterwards.
     fn after(rows: &[Validator], since: Height, runs: impl Fn(&Validator) -> bool) -> Self {
         let mut share = Self { online: 0, total: 0, missing: Vec::new() };
@@ -106,7 +106,7 @@ pub(super) fn check_removal(node: &NodeClient, id: ValidatorId) -> Result<()> {
 fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> bool {
     let all_online: Vec<Validator> =
         rows.iter().map(|row| Validator { last_vote: Some(Height::ZERO), ..row.clone() }).collect();
-    Share::after(&all_online, Height::ZERO, runs).is_quorum()
+    OnlinePower::after(&all_online, Height::ZERO, runs).is_quorum()
 }
 
 fn observe(
@@ -118,7 +118,7 @@ fn observe(
     let deadline = Deadline::after(OBSERVED_TIME);
     loop {
         let (status, list) = fetch()?;
-        let share = Share::after(&list.validators, since, &runs);
+        let share = OnlinePower::after(&list.validators, since, &runs);
         if status.height >= since && share.is_quorum() {
             return Ok(());
         }

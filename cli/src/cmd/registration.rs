@@ -27,13 +27,13 @@ use crate::client::node_client::decrypt;
 
 /// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
 /// key, only the peer id is kept.
-pub(super) struct ValidatorKeys {
+pub(super) struct RegistrationKeys {
     consensus: ConsensusKey,
     session: SecretKey,
     pub(super) peer_id: String,
 }
 
-impl ValidatorKeys {
+impl RegistrationKeys {
     /// Opens the three hot keys of the home, to register them on this chain.
     pub(super) fn open(context: &Context, chain: ChainId) -> Result<Self> {
         let open = |role| open_key(context, role);
@@ -70,14 +70,14 @@ impl ValidatorKeys {
 }
 
 /// The host whose keys an operator registers.
-pub(super) enum Host<'a> {
+pub(super) enum KeyHost<'a> {
     /// This home has the keys.
-    Local { keys: Box<ValidatorKeys>, moniker: String },
+    Local { keys: Box<RegistrationKeys>, moniker: String },
     /// The running node is asked through its admin API.
     Remote { context: &'a Context, operator: Option<&'a Wallet> },
 }
 
-impl<'a> Host<'a> {
+impl<'a> KeyHost<'a> {
     /// The keys of this home are opened only if its node is not running, because that needs their password.
     pub(super) fn find(
         context: &'a Context,
@@ -91,7 +91,7 @@ impl<'a> Host<'a> {
         }
         let config = context.home.load_config(context.global.config.as_deref())?.config;
         Ok(Self::Local {
-            keys: Box::new(ValidatorKeys::open(context, chain)?),
+            keys: Box::new(RegistrationKeys::open(context, chain)?),
             moniker: config.node.moniker,
         })
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::Address;
 use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
@@ -58,35 +58,35 @@ fn offline_blocks(params: &Params, valid_for: Option<u64>) -> Result<u64, Proble
 /// Builds the body of a transaction from its chain, account and nonce.
 pub(super) type BodyFn<'a> = &'a dyn Fn(&Registrant) -> Result<TxBody>;
 
-pub(super) struct Sender<'a> {
+pub(super) struct SendingAccount<'a> {
     context: &'a Context,
     node: &'a NodeClient,
-    pub(super) chain: Chain,
-    signer: Signer,
+    pub(super) chain: ChainGenesis,
+    signer: TxSigner,
 }
 
-enum Signer {
+enum TxSigner {
     Key(Wallet),
     Offline { account: Address, file: PathBuf, valid_until: Height },
 }
 
-impl<'a> Sender<'a> {
+impl<'a> SendingAccount<'a> {
     /// `key` opens the key that signs without `--unsigned`.
     pub(super) fn new(
         context: &'a Context,
         node: &'a NodeClient,
         args: &SenderArgs,
-        key: impl FnOnce(&Chain) -> Result<Wallet>,
+        key: impl FnOnce(&ChainGenesis) -> Result<Wallet>,
     ) -> Result<Self> {
         let chain = node.chain()?;
         let signer = match args.unsigned.clone() {
-            None => Signer::Key(key(&chain)?),
+            None => TxSigner::Key(key(&chain)?),
             Some(file) => {
                 let blocks = offline_blocks(&chain.genesis.params, args.valid_for)?;
                 node.transport.wait_until_ready()?;
                 let valid_until = node.client(&chain).height()?.plus(blocks);
                 let account = args.from.map_or_else(|| own_operator(context, node), Ok)?;
-                Signer::Offline { account, file, valid_until }
+                TxSigner::Offline { account, file, valid_until }
             }
         };
         Ok(Self { context, node, chain, signer })
@@ -109,16 +109,16 @@ impl<'a> Sender<'a> {
 
     pub(super) fn address(&self) -> Address {
         match &self.signer {
-            Signer::Key(wallet) => wallet.address(),
-            Signer::Offline { account, .. } => *account,
+            TxSigner::Key(wallet) => wallet.address(),
+            TxSigner::Offline { account, .. } => *account,
         }
     }
 
     /// The key, unless it is offline.
     pub(super) const fn wallet(&self) -> Option<&Wallet> {
         match &self.signer {
-            Signer::Key(wallet) => Some(wallet),
-            Signer::Offline { .. } => None,
+            TxSigner::Key(wallet) => Some(wallet),
+            TxSigner::Offline { .. } => None,
         }
     }
 
@@ -126,8 +126,8 @@ impl<'a> Sender<'a> {
     #[cfg(node)]
     pub(super) const fn valid_until(&self) -> Option<Height> {
         match &self.signer {
-            Signer::Key(_) => None,
-            Signer::Offline { valid_until, .. } => Some(*valid_until),
+            TxSigner::Key(_) => None,
+            TxSigner::Offline { valid_until, .. } => Some(*valid_until),
         }
     }
 
@@ -151,7 +151,7 @@ impl<'a> Sender<'a> {
             return file.write(self.context, path);
         }
         let mut last = None;
-        if let Signer::Key(wallet) = &self.signer {
+        if let TxSigner::Key(wallet) = &self.signer {
             let client = self.node.paying_client(&self.chain, wallet)?;
             for body in bodies {
                 let body = |nonce| body(&self.at(nonce)).map_err(|error| from_error(&error));
@@ -169,7 +169,7 @@ impl<'a> Sender<'a> {
         &self,
         bodies: &[BodyFn<'_>],
     ) -> Result<Option<(UnsignedFile, &Path)>> {
-        let Signer::Offline { account, file, valid_until } = &self.signer else {
+        let TxSigner::Offline { account, file, valid_until } = &self.signer else {
             return Ok(None);
         };
         let first = self.node.client_with_journal(&self.chain)?.next_nonce(account)?;

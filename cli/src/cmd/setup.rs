@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use palisade_api::{ErrorCode, Problem};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, random_key};
 use palisade_keystore::{KeyRole, mnemonic, password};
@@ -25,7 +25,7 @@ use palisade_protocol::units::Height;
 use palisade_storage::disk;
 use zeroize::Zeroizing;
 
-pub(super) use self::service::{Service, systemctl};
+pub(super) use self::service::{ServiceManager, systemctl};
 use super::{Context, net_address};
 
 type Password = Zeroizing<Vec<u8>>;
@@ -135,18 +135,18 @@ pub(super) fn moniker(name: &MemberName) -> String {
 }
 
 /// A home that has all keys of a validator.
-pub(super) struct Setup<'a> {
+pub(super) struct ValidatorSetup<'a> {
     context: &'a Context,
-    service: Service,
+    service: ServiceManager,
     /// The password that the user has given.
     password: Password,
     /// `None` if the key is not on this host.
     pub(super) operator: Option<SecretKey>,
 }
 
-impl<'a> Setup<'a> {
+impl<'a> ValidatorSetup<'a> {
     /// Asks for the password, and creates the keys that are missing.
-    pub(super) fn with_keys(context: &'a Context, service: Service) -> Result<Self> {
+    pub(super) fn with_keys(context: &'a Context, service: ServiceManager) -> Result<Self> {
         let home = &context.home;
         let operator_file = find_key(context, KeyRole::Operator)?;
         // The operator's key comes first. So if only that is missing, it was moved to another machine.
@@ -157,7 +157,7 @@ impl<'a> Setup<'a> {
                 .output
                 .progress("Choose a password for the operator's key, which owns the stake.");
             password::read_new(password_file)?
-        } else if operator_file.is_none() && service == Service::Systemd {
+        } else if operator_file.is_none() && service == ServiceManager::Systemd {
             Password::default()
         } else {
             password::read(password_file)?
@@ -219,7 +219,7 @@ impl<'a> Setup<'a> {
     }
 
     /// Completes a home that has its genesis, and starts its node. An existing configuration is kept.
-    pub(super) fn start_node(&self, chain: &Chain, config: &Config) -> Result<()> {
+    pub(super) fn start_node(&self, chain: &ChainGenesis, config: &Config) -> Result<()> {
         let home = &self.context.home;
         if let Some(key) = file::list(&unused_keys_dir(self.context))?.pop() {
             match create_sign_state(home, &home.lock()?, chain.id, key.public()?, Height::ZERO) {

@@ -50,7 +50,7 @@ pub(crate) fn run(context: &Context, command: &SignStateCommand) -> Result<Exit>
         state.init(Height(*floor)).map_err(from_sign_state_error)?;
     }
     let export = state.export().map_err(from_sign_state_error)?;
-    context.output.document(&SignStateFile::of(&export), || describe(&export));
+    context.output.document(&SignStateFile::summarize(&export), || describe(&export));
     Ok(Exit::Ok)
 }
 

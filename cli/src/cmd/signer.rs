@@ -8,9 +8,9 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::remote;
 use palisade_node::keys::rotation::find_next;
-use palisade_signer_link::Endpoint;
+use palisade_signer_link::SignerEndpoint;
 use palisade_signer_link::tls::Identity;
-use palisade_signer_link::wire::Status;
+use palisade_signer_link::wire::SignerInfo;
 use serde::Serialize;
 
 use super::Context;
@@ -61,7 +61,7 @@ pub(crate) fn run(context: &Context, command: &SignerCommand) -> Result<Exit> {
             context.output.document(&document, || identity.to_string());
         }
         SignerCommand::Connect { address, identity } => {
-            let endpoint = Endpoint { address, identity };
+            let endpoint = SignerEndpoint { address, identity };
             let status = remote::status(home, endpoint)?;
             remote::save_endpoint(&keys, &endpoint)?;
             print(context, address, &status)?;
@@ -93,7 +93,7 @@ pub(crate) fn run(context: &Context, command: &SignerCommand) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn print(context: &Context, address: SocketAddr, status: &Status) -> Result<()> {
+fn print(context: &Context, address: SocketAddr, status: &SignerInfo) -> Result<()> {
     let folder = context.home.keys_dir();
     let current = file::list(&folder)?.into_iter().find(|key| key.label.role == KeyRole::Consensus);
     let next = find_next(&folder, KeyRole::Consensus)?;

@@ -58,7 +58,7 @@ pub(crate) struct SiteArgs {
 
 /// The output of `site`.
 #[derive(Serialize)]
-struct Document {
+struct SiteDocument {
     schema: &'static str,
     checkpoint: String,
     tiles_written: u64,
@@ -121,7 +121,7 @@ impl Site {
         (published != self.key.verifier_key()).then_some(published)
     }
 
-    fn update(&mut self, client: &Client) -> Result<Document, Problem> {
+    fn update(&mut self, client: &Client) -> Result<SiteDocument, Problem> {
         let verifier_key = self.key.verifier_key();
         let mirrored = self.mirror.update(client, |checkpoint| {
             let page = PAGE.replacen(NO_SOURCE, THIS_SITE, 1);
@@ -132,7 +132,7 @@ impl Site {
             write_private(&self.record, note.as_bytes())?;
             Ok(note)
         })?;
-        Ok(Document {
+        Ok(SiteDocument {
             schema: "palisade.site/1",
             checkpoint: mirrored.checkpoint.to_string(),
             tiles_written: mirrored.tiles_written,
@@ -163,7 +163,7 @@ impl Site {
 
     fn describe(
         &self,
-        Document { checkpoint, tiles_written, verifier_key, .. }: &Document,
+        SiteDocument { checkpoint, tiles_written, verifier_key, .. }: &SiteDocument,
     ) -> String {
         format!(
             "checkpoint     {checkpoint}\ntiles written  {tiles_written}\nverifier key   {verifier_key}\n\

@@ -11,7 +11,7 @@ use palisade_protocol::units::Amount;
 
 use super::Context;
 #[cfg(node)]
-use super::sender::Sender;
+use super::sender::SendingAccount;
 use crate::client::node_client::NodeClient;
 
 #[derive(clap::Args, Debug)]
@@ -28,7 +28,7 @@ impl ForceArgs {
         &self,
         context: &Context,
         node: &NodeClient,
-        sender: &Sender<'_>,
+        sender: &SendingAccount<'_>,
         body: &TxBody,
     ) -> Result<()> {
         if self.force || sender.wallet().is_none() {

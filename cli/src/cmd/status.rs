@@ -12,7 +12,7 @@ use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::KeyRole;
 use palisade_node::certificates::{self, Expiry};
 use palisade_node::config::NodeRole;
-use palisade_node::doctor::{self, Verdict};
+use palisade_node::doctor::{self, DoctorVerdict};
 use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
 use palisade_sdk::{faulty_node, parse_response};
@@ -157,7 +157,7 @@ fn passes_all_checks(status: &Status) -> bool {
 /// Warns of the certificates in this home that somebody has to renew soon.
 fn warn_of_expiry(context: &Context) {
     for row in own_expiries(context).iter().map(doctor::certificates::row) {
-        if row.verdict != Verdict::Pass {
+        if row.verdict != DoctorVerdict::Pass {
             context.output.notice(&format!("warning: {}: {}", row.found, row.remedy));
         }
     }
@@ -474,7 +474,7 @@ fn pool_lines(pool: &WorkerPool) -> Vec<String> {
     );
     if let Some(expiry) = pool.certificate_expiry {
         let row = doctor::pool::certificates(expiry.0 / 1_000, palisade_clock::unix_seconds());
-        if row.verdict != Verdict::Pass {
+        if row.verdict != DoctorVerdict::Pass {
             lines.push(format!("warning: {}: {}", row.found, row.remedy));
         }
     }
@@ -519,7 +519,7 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
 }
 
 #[derive(Serialize)]
-struct Health<T> {
+struct HealthDocument<T> {
     schema: &'static str,
     ok: bool,
     answer: T,
@@ -547,7 +547,7 @@ fn probe<T: Serialize + DeserializeOwned>(
     // These routes send the same document with every status.
     let first_failing = match parse_response::<T>(200, &body, node.transport.url()) {
         Ok(answer) if status == 200 && verdict(&answer).0 => {
-            let document = Health { schema: "palisade.health/1", ok: true, answer };
+            let document = HealthDocument { schema: "palisade.health/1", ok: true, answer };
             context.output.document(&document, || "ok".to_owned());
             return Ok(Exit::Ok);
         }

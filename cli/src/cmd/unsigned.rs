@@ -53,7 +53,7 @@ pub(super) struct UnsignedFile {
 }
 
 #[derive(Serialize)]
-struct FileWritten {
+struct TxFileDocument {
     schema: &'static str,
     file: String,
 }
@@ -97,7 +97,9 @@ impl UnsignedFile {
             "{file} is not signed yet\nnext, where the key of {} is: palisade tx sign {file} --to FILE",
             self.new_operator.as_ref().unwrap_or(&self.from)
         );
-        context.output.document(&FileWritten { schema: "palisade.tx-unsigned/1", file }, || text);
+        context
+            .output
+            .document(&TxFileDocument { schema: "palisade.tx-unsigned/1", file }, || text);
         Ok(Exit::Ok)
     }
 }
@@ -184,7 +186,7 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
     };
     write_new(&args.to, text.as_bytes())?;
     let text = format!("{file} is signed\nnext: {next}");
-    context.output.document(&FileWritten { schema: "palisade.tx-signed/1", file }, || text);
+    context.output.document(&TxFileDocument { schema: "palisade.tx-signed/1", file }, || text);
     Ok(Exit::Ok)
 }
 

@@ -47,7 +47,7 @@ pub(crate) enum UpgradeCommand {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Release {
+struct ReleaseDocument {
     schema: String,
     protocol: u32,
     sha256: String,
@@ -55,7 +55,7 @@ struct Release {
 }
 
 #[derive(Serialize)]
-struct Placed {
+struct InstalledDocument {
     schema: &'static str,
     /// `None` if nothing was to do.
     sha256: Option<String>,
@@ -79,8 +79,10 @@ pub(crate) fn run(context: &Context, command: &UpgradeCommand) -> Result<Exit> {
             None => (None, "the installed binary stays".to_owned()),
         },
     };
-    let document =
-        Placed { schema: "palisade.upgrade/1", sha256: hash.map(|hash| hash.to_string()) };
+    let document = InstalledDocument {
+        schema: "palisade.upgrade/1",
+        sha256: hash.map(|hash| hash.to_string()),
+    };
     context.output.document(&document, || text);
     Ok(Exit::Ok)
 }
@@ -91,14 +93,15 @@ fn describe(context: &Context) -> Result<Exit> {
     let text =
         format!("--protocol {PROTOCOL_VERSION} --sha256 {sha256} --conformance {conformance}");
     let schema = "palisade.release/1".to_owned();
-    context
-        .output
-        .document(&Release { schema, protocol: PROTOCOL_VERSION, sha256, conformance }, || text);
+    context.output.document(
+        &ReleaseDocument { schema, protocol: PROTOCOL_VERSION, sha256, conformance },
+        || text,
+    );
     Ok(Exit::Ok)
 }
 
 #[derive(Serialize, Deserialize)]
-struct Tried {
+struct TrialDocument {
     schema: String,
     sha256: String,
     loaded_height: u64,
@@ -121,11 +124,11 @@ fn try_release(context: &Context, file: Option<&Path>) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn try_itself(context: &Context) -> Result<Tried> {
+fn try_itself(context: &Context) -> Result<TrialDocument> {
     let config = context.checked_config()?.config;
     let scratch = TempDir::new()?;
     let trial = trial::run(&context.home, &config, scratch.path(), &mut progress())?;
-    Ok(Tried {
+    Ok(TrialDocument {
         schema: "palisade.upgrade-trial/1".to_owned(),
         sha256: own_hash()?.to_string(),
         loaded_height: trial.loaded.0,
@@ -135,7 +138,7 @@ fn try_itself(context: &Context) -> Result<Tried> {
 }
 
 /// Has another binary try itself on this home.
-fn try_other(context: &Context, file: &Path) -> Result<Tried> {
+fn try_other(context: &Context, file: &Path) -> Result<TrialDocument> {
     let unusable = |cause: &dyn std::fmt::Display| {
         Problem::new(ErrorCode::UpgradeTrialFailed, format!("{}: {cause}", file.display())).hint(
             "Check that the file is a release of Palisade for this processor, and executable.",
@@ -191,10 +194,12 @@ fn check(binary: &Path, hash: Digest, upgrade: &Upgrade) -> Result<(), Problem> 
     let release = output.ok().and_then(|output| serde_json::from_slice(&output.stdout).ok());
     let mismatch = match release {
         None => "it does not run on this host".to_owned(),
-        Some(Release { protocol, .. }) if protocol < upgrade.protocol => {
+        Some(ReleaseDocument { protocol, .. }) if protocol < upgrade.protocol => {
             format!("it has protocol {protocol}, not {}", upgrade.protocol)
         }
-        Some(Release { conformance, .. }) if conformance != upgrade.conformance.to_string() => {
+        Some(ReleaseDocument { conformance, .. })
+            if conformance != upgrade.conformance.to_string() =>
+        {
             format!("its conformance digest is {conformance}, not {}", upgrade.conformance)
         }
         Some(_) => return Ok(()),

@@ -15,7 +15,7 @@ use palisade_api::validators::{
 };
 use palisade_api::{ErrorCode, Exit, Problem, governance, refuse};
 use palisade_clock::Deadline;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_keystore::{KeyRole, file};
 use palisade_node::keys::rotation;
 use palisade_protocol::digest::{Address, ValidatorId};
@@ -29,8 +29,8 @@ use super::Context;
 use super::account::{IncludedTx, address_of};
 use super::chain::labelled_lines;
 use super::gov::describe_deadline;
-use super::registration::{self, Host, check_self_bond};
-use super::sender::{Sender, SenderArgs};
+use super::registration::{self, KeyHost, check_self_bond};
+use super::sender::{SenderArgs, SendingAccount};
 use super::stake_preview::{self, ForceArgs};
 use crate::client::node_client::NodeClient;
 
@@ -138,7 +138,7 @@ pub(crate) struct UnbondArgs {
 
 pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit> {
     let node = &context.node_client()?;
-    let operator = |args| Sender::with_role(context, node, args, KeyRole::Operator);
+    let operator = |args| SendingAccount::with_role(context, node, args, KeyRole::Operator);
     match command {
         ValidatorCommand::Status { id } => status(context, node, id.as_deref()),
         ValidatorCommand::Join(args) => join(context, node, args),
@@ -178,7 +178,7 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
 }
 
 /// The sender's validator; one that has exited only if it has no other.
-fn operated_validator(node: &NodeClient, sender: &Sender<'_>) -> Result<Validator> {
+fn operated_validator(node: &NodeClient, sender: &SendingAccount<'_>) -> Result<Validator> {
     node.transport.wait_until_ready()?;
     let operator = sender.address();
     let account = Registrant {
@@ -212,7 +212,7 @@ fn not_operator(account: Address) -> Problem {
 }
 
 /// Has the node prove that the sender has replaced the key that registered a validator.
-fn check_operator(node: &NodeClient, sender: &Sender<'_>, id: ValidatorId) -> Result<()> {
+fn check_operator(node: &NodeClient, sender: &SendingAccount<'_>, id: ValidatorId) -> Result<()> {
     let client = node.client(&sender.chain);
     let operator = sender.address();
     // A proof is one block older than the node's list.
@@ -236,7 +236,11 @@ fn check_synced(node: &NodeClient) -> Result<()> {
 }
 
 /// The transaction that gives the operator's validator the peer id of the running node.
-fn change_peer(context: &Context, node: &NodeClient, operator: &Sender<'_>) -> Result<TxBody> {
+fn change_peer(
+    context: &Context,
+    node: &NodeClient,
+    operator: &SendingAccount<'_>,
+) -> Result<TxBody> {
     // The public API may be that of another node. Of the registration only the peer id is used, so
     // the nonce does not matter.
     let registrant =
@@ -254,7 +258,7 @@ fn change_peer(context: &Context, node: &NodeClient, operator: &Sender<'_>) -> R
 }
 
 #[derive(Serialize)]
-struct Joined {
+struct JoinedDocument {
     #[serde(flatten)]
     tx: IncludedTx,
     validator: String,
@@ -265,8 +269,8 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     let chain = node.chain()?;
     check_synced(node)?;
     check_self_bond(self_bond, &chain.genesis.params, "palisade validator join")?;
-    let operator = Sender::with_role(context, node, sender, KeyRole::Operator)?;
-    let host = Host::find(context, operator.wallet(), operator.chain.id)?;
+    let operator = SendingAccount::with_role(context, node, sender, KeyRole::Operator)?;
+    let host = KeyHost::find(context, operator.wallet(), operator.chain.id)?;
     // The validator's id and the proofs of possession depend on the nonce.
     let body = |registrant: &Registrant| -> Result<TxBody> {
         let mut body = host.registration(registrant)?;
@@ -284,7 +288,7 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     operator.send(&[&body], |tx, included| {
         let id = ValidatorId::derive(&chain.id, &operator.address(), tx.nonce).to_text();
         let tx = IncludedTx::new("palisade.validator-join/1", tx, included);
-        context.output.document(&Joined { tx, validator: id.clone() }, || {
+        context.output.document(&JoinedDocument { tx, validator: id.clone() }, || {
             format!(
                 "{id} registered at height {}\nnext: palisade validator status",
                 included.height
@@ -293,7 +297,7 @@ fn join(context: &Context, node: &NodeClient, args: &JoinArgs) -> Result<Exit> {
     })
 }
 
-pub(super) fn describe_risks(chain: &Chain, self_bond: u64) -> String {
+pub(super) fn describe_risks(chain: &ChainGenesis, self_bond: u64) -> String {
     let params = &chain.genesis.params;
     format!(
         "bond {}; double signing costs at least 5 % of the stake and bans the validator for good; a wrong \
@@ -307,7 +311,7 @@ pub(super) fn describe_risks(chain: &Chain, self_bond: u64) -> String {
 }
 
 #[derive(Serialize)]
-struct ValidatorStatus<'a> {
+struct ValidatorStatusDocument<'a> {
     schema: &'static str,
     #[serde(flatten)]
     validator: &'a Validator,
@@ -334,7 +338,7 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
     };
     let details = node.transport.validator(&id)?;
     let params = node.chain().ok().map(|chain| chain.genesis.params);
-    let document = ValidatorStatus {
+    let document = ValidatorStatusDocument {
         schema: "palisade.validator-status/1",
         validator: &details.validator,
         unbonding: &details.unbonding,
@@ -345,7 +349,7 @@ fn status(context: &Context, node: &NodeClient, id: Option<&str>) -> Result<Exit
 }
 
 fn status_lines(
-    ValidatorStatus { validator: row, unbonding, next, .. }: &ValidatorStatus<'_>,
+    ValidatorStatusDocument { validator: row, unbonding, next, .. }: &ValidatorStatusDocument<'_>,
 ) -> String {
     let pal = |amount: Amount| format_pal(amount.0);
     let height = |at: Height| format!("height {at}");

@@ -18,7 +18,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::digest::JobId;
-use palisade_sdk::proof::report::Content;
+use palisade_sdk::proof::report::ProofContent;
 use palisade_sdk::proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Tensor, Verdict};
 use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
@@ -28,7 +28,7 @@ use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
 
 use self::own_model::OwnModel;
-use self::page::Page;
+use self::page::TextPage;
 use self::rerun::{NotReproduced, Rerun};
 use super::Context;
 use crate::lifetime::on_end_of_stdin;
@@ -107,7 +107,7 @@ impl SourceArgs {
 }
 
 /// What the checkpoints say about a file, and what a run on this machine says.
-struct Findings {
+struct VerifyFindings {
     report: Report,
     rerun: Option<Rerun>,
     extracted: Vec<String>,
@@ -115,10 +115,10 @@ struct Findings {
 
 /// The output of `verify`.
 #[derive(Serialize)]
-struct Document<'a> {
+struct VerifyDocument<'a> {
     schema: &'static str,
     #[serde(flatten)]
-    conclusion: Conclusion<'a>,
+    conclusion: VerifyConclusion<'a>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rerun: Option<&'a Rerun>,
     /// The files of `--extract`: the request and its tensors, then the response and its tensors.
@@ -128,7 +128,7 @@ struct Document<'a> {
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Conclusion<'a> {
+enum VerifyConclusion<'a> {
     Report(&'a Report),
     /// Replaces the report, so that no script reads "proven" beside a run that failed.
     NotReproduced {
@@ -153,7 +153,9 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     }
     let findings = match read(&args.file)? {
         Err(_) if is_export(&args.file) => return Err(many_proofs("an export").into()),
-        Err(failure) => Findings { report: failure.into(), rerun: None, extracted: Vec::new() },
+        Err(failure) => {
+            VerifyFindings { report: failure.into(), rerun: None, extracted: Vec::new() }
+        }
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
@@ -167,7 +169,7 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
         }
     };
     context.output.large_document(&findings.document(), || {
-        text::describe(Page::for_terminal(), &findings, &verifier.checkpoints)
+        text::describe(TextPage::for_terminal(), &findings, &verifier.checkpoints)
     });
     // The text has given the reason and the next command.
     Ok(findings.problem().map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))
@@ -202,14 +204,15 @@ fn examine(
     proof: &Proof,
     verifier: &Verifier,
     model: Option<&OwnModel>,
-) -> Result<Findings> {
+) -> Result<VerifyFindings> {
     let verification = verifier.verify(proof);
     for problem in &verification.source_errors {
         warn(context, "a source failed", &problem.detail);
     }
-    let mut findings = Findings { report: verification.report, rerun: None, extracted: Vec::new() };
+    let mut findings =
+        VerifyFindings { report: verification.report, rerun: None, extracted: Vec::new() };
     if let Some(model) = model.filter(|_| args.rerun && findings.report.verdict() != Verdict::False)
-        && let Ok(content) = Content::unverified(proof, &verifier.expected)
+        && let Ok(content) = ProofContent::unverified(proof, &verifier.expected)
     {
         findings.rerun =
             Some(rerun::run(context, proof, &*model.load()?, content, &findings.report));
@@ -224,7 +227,7 @@ fn examine(
     Ok(findings)
 }
 
-impl Findings {
+impl VerifyFindings {
     fn not_reproduced(&self) -> Option<NotReproduced> {
         match self.rerun {
             Some(Rerun::NotReproduced(cause)) => Some(cause),
@@ -236,10 +239,10 @@ impl Findings {
         self.not_reproduced().map_or(self.report.verdict(), NotReproduced::verdict)
     }
 
-    fn document(&self) -> Document<'_> {
+    fn document(&self) -> VerifyDocument<'_> {
         let conclusion = match self.not_reproduced() {
-            None => Conclusion::Report(&self.report),
-            Some(cause) => Conclusion::NotReproduced {
+            None => VerifyConclusion::Report(&self.report),
+            Some(cause) => VerifyConclusion::NotReproduced {
                 verdict: cause.verdict(),
                 conclusive: false,
                 headline: cause.headline(),
@@ -248,7 +251,7 @@ impl Findings {
                 needed_size: (),
             },
         };
-        Document {
+        VerifyDocument {
             schema: "palisade.verify/1",
             conclusion,
             rerun: self.rerun.as_ref(),
@@ -322,7 +325,7 @@ fn expected_input(text: &str, proof: &Proof) -> Result<Tensor, Problem> {
 
 /// Warns of an error whose text may come from the file or from a server.
 fn warn(context: &Context, what: &str, detail: &str) {
-    let mut page = Page::for_terminal();
+    let mut page = TextPage::for_terminal();
     page.line(&format!("warning: {what}"));
     page.quote(&palisade_api::printable(detail));
     context.output.notice(page.finish().trim_end());

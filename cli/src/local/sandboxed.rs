@@ -8,12 +8,12 @@ use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_runner::{LoadRequest, RunnerReport, RunnerTask};
 use palisade_sandbox::{
-    CancelToken, Degradation, Input, Limits, Profile, Program, RunOutcome, RunSpec, Sandbox,
-    SandboxConfig, SandboxError, SharedFile, Slot,
+    CancelToken, Degradation, Limits, Profile, Program, RunOutcome, RunSpec, Sandbox,
+    SandboxConfig, SandboxError, SealedInput, SharedFile, Slot,
 };
-use palisade_sdk::{Model, Result};
+use palisade_sdk::{ModelHandle, Result};
 
-use super::Usage;
+use super::MeasuredUsage;
 use crate::cmd::sandbox::TempDir;
 use crate::output::Output;
 
@@ -27,7 +27,7 @@ static SANDBOX: OnceLock<Sandbox> = OnceLock::new();
 static BUSY: Mutex<()> = Mutex::new(());
 
 /// What the loader has made of a model's file.
-pub(super) struct Image {
+pub(super) struct LoadedImage {
     file: SharedFile,
     /// The loader's limit, which also covers a runner's copy of the graph.
     memory_bytes: u64,
@@ -61,14 +61,14 @@ pub(super) fn announce(output: Output) {
     }
 }
 
-impl Image {
+impl LoadedImage {
     /// Loads a model within the limits that validators set.
-    pub(super) fn load(model: &Model) -> Result<Self> {
+    pub(super) fn load(model: &ModelHandle) -> Result<Self> {
         let request = LoadRequest::of(&model.manifest);
         let (limits, bytes_max) = load_limits(request.file_bytes);
         let memory_bytes = limits.memory_bytes;
         let loaded = with_slot(|slot| {
-            let loader = spec(LOADER_MODE, vec![Input::new(&encode(&request))?], limits)?;
+            let loader = spec(LOADER_MODE, vec![SealedInput::new(&encode(&request))?], limits)?;
             Ok(slot.convert(loader, &mut model.file.reader(), bytes_max, &CancelToken::new()?)?)
         });
         match loaded? {
@@ -88,7 +88,7 @@ impl Image {
         &self,
         task: &RunnerTask,
         bundle: &[u8],
-    ) -> Result<(RunnerReport, Usage)> {
+    ) -> Result<(RunnerReport, MeasuredUsage)> {
         let run = with_slot(|slot| {
             let mut task = task.clone();
             // Without a user namespace, the sandbox cannot start threads.
@@ -97,7 +97,11 @@ impl Image {
             {
                 request.threads = 1;
             }
-            let inputs = vec![Input::new(&encode(&task))?, self.file.input()?, Input::new(bundle)?];
+            let inputs = vec![
+                SealedInput::new(&encode(&task))?,
+                self.file.input()?,
+                SealedInput::new(bundle)?,
+            ];
             Ok(slot.run(spec(RUNNER_MODE, inputs, self.limits(&task))?, &CancelToken::new()?)?)
         })?;
         match (run.outcome, decode_canonical::<RunnerReport>(&run.stdout)) {
@@ -105,7 +109,7 @@ impl Image {
                 let cpu = run.usage.cpu;
                 let memory_bytes = run.usage.peak_memory_bytes;
                 let fuel_for_time = fuel_limit_for(cpu, bundle.len() as u64);
-                Ok((report, Usage { cpu, memory_bytes, fuel_for_time }))
+                Ok((report, MeasuredUsage { cpu, memory_bytes, fuel_for_time }))
             }
             (outcome, _) => {
                 refuse!(ErrorCode::ModelRefused, "the sandbox has stopped the model: {outcome}")
@@ -144,7 +148,7 @@ fn temporary_dir() -> Result<TempDir> {
     })
 }
 
-fn spec(mode: &str, inputs: Vec<Input>, limits: Limits) -> std::io::Result<RunSpec> {
+fn spec(mode: &str, inputs: Vec<SealedInput>, limits: Limits) -> std::io::Result<RunSpec> {
     let args = ["palisade", mode, &ENGINE_ONNX.to_string()];
     Ok(RunSpec { inputs, limits, ..RunSpec::new(Program::current()?, Profile::Runner, &args) })
 }

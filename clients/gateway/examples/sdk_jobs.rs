@@ -6,7 +6,7 @@
 use std::error::Error;
 
 use palisade_protocol::units::Fuel;
-use palisade_sdk::{Client, JobOrder, Model, Request, Wallet, read_proof};
+use palisade_sdk::{Client, JobOrder, ModelHandle, Request, Wallet, read_proof};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::testnet("default")?;
     let wallet = Wallet::dev("client-1")?;
     let proof = read_proof(proof.as_ref())?;
-    let model = Model::registered(client.transport(), &proof.statement().model_root)?;
+    let model = ModelHandle::registered(client.transport(), &proof.statement().model_root)?;
     let request = proof.request().ok_or("the proof must have its request")?;
     let requests = [Request::from_bytes(request.bytes)?];
     let order = JobOrder::new(&model, &requests).with_fuel_limit(Fuel(fuel.parse()?));

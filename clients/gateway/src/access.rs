@@ -1,4 +1,4 @@
-//! [`Access`]: who a caller is, and what its token allows.
+//! [`AccessControl`]: who a caller is, and what its token allows.
 //!
 //! Named tokens are in the database. A call is checked against a copy of them, and its refusal is counted
 //! in memory, so that no number of calls, with right or wrong tokens, causes more queries.
@@ -12,10 +12,10 @@ use palisade_http::Method;
 use palisade_metrics::IntCounter;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_records::Database;
-use palisade_records::access_log::{Actor, Refusals};
-use palisade_records::tokens::{OWNER_NAME, Role, ValidTokens};
+use palisade_records::access_log::{Principal, Refusals};
+use palisade_records::tokens::{OWNER_NAME, TokenRole, ValidTokens};
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::routes::Route;
 use crate::{blocking, lock};
 
@@ -28,25 +28,25 @@ const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The roles that may read records, and those that may erase them. A refusal suggests the first.
-pub(crate) const READERS: &[Role] = &[Role::Read, Role::Officer];
-pub(crate) const ERASERS: &[Role] = &[Role::Delete, Role::Officer];
+pub(crate) const READERS: &[TokenRole] = &[TokenRole::Read, TokenRole::Officer];
+pub(crate) const ERASERS: &[TokenRole] = &[TokenRole::Delete, TokenRole::Officer];
 
 /// The holder of a valid token.
 pub(crate) struct Caller {
-    pub(crate) actor: Actor,
-    pub(crate) role: Role,
+    pub(crate) actor: Principal,
+    pub(crate) role: TokenRole,
 }
 
-pub(crate) struct Access {
+pub(crate) struct AccessControl {
     /// Hashes are compared, so that the time of a comparison says nothing about a token.
     owner: Digest,
-    named: Mutex<Named>,
+    named: Mutex<NamedTokens>,
     refusals: Refusals,
     refused: IntCounter,
 }
 
 /// What is known about the named tokens.
-enum Named {
+enum NamedTokens {
     /// They are not accepted. A private gateway lets its caller read the user's files.
     Ignored,
     NotLoaded,
@@ -56,12 +56,12 @@ enum Named {
     },
 }
 
-impl Access {
+impl AccessControl {
     /// Accepts only the owner's token until [`Self::follow_tokens`]. `refused` counts the refusals.
     pub(crate) fn new(owner_token: &str, refused: IntCounter) -> Self {
         Self {
             owner: sha256(owner_token.as_bytes()),
-            named: Mutex::new(Named::Ignored),
+            named: Mutex::new(NamedTokens::Ignored),
             refusals: Refusals::default(),
             refused,
         }
@@ -69,7 +69,7 @@ impl Access {
 
     /// Accepts the named tokens of the database from now on.
     pub(crate) fn follow_tokens(self: &Arc<Self>, database: Database) -> Result<(), Problem> {
-        *lock(&self.named) = Named::NotLoaded;
+        *lock(&self.named) = NamedTokens::NotLoaded;
         let access = self.clone();
         let (first_load, first_load_ended) = mpsc::channel::<()>();
         blocking::spawn("tokens", move || {
@@ -97,7 +97,7 @@ impl Access {
                 return Err(problem);
             }
         };
-        *lock(&self.named) = Named::Loaded { tokens, at };
+        *lock(&self.named) = NamedTokens::Loaded { tokens, at };
         Ok(())
     }
 
@@ -125,31 +125,31 @@ impl Access {
         let has_token = scheme.eq_ignore_ascii_case(b"Bearer ");
         let found = if has_token { self.find(token) } else { Ok(None) };
         if let Ok(Some((name, role))) = found {
-            return Ok(Caller { actor: Actor { name, address }, role });
+            return Ok(Caller { actor: Principal { name, address }, role });
         }
-        self.note_refusal(Actor { name: String::new(), address });
+        self.note_refusal(Principal { name: String::new(), address });
         found?;
         let text = if has_token {
             "the token is unknown or revoked; palisade gateway token create NAME --role ROLE makes a new one"
         } else {
             "send Authorization: Bearer TOKEN; palisade gateway token prints the token"
         };
-        Err(Refusal::new(Code::InvalidApiKey, text))
+        Err(HttpRefusal::new(RefusalCode::InvalidApiKey, text))
     }
 
     /// The name and the role of a token.
-    fn find(&self, token: &[u8]) -> Result<Option<(String, Role)>> {
+    fn find(&self, token: &[u8]) -> Result<Option<(String, TokenRole)>> {
         if sha256(token) == self.owner {
-            return Ok(Some((OWNER_NAME.to_owned(), Role::Owner)));
+            return Ok(Some((OWNER_NAME.to_owned(), TokenRole::Owner)));
         }
         match &*lock(&self.named) {
-            Named::Ignored => Ok(None),
-            Named::Loaded { tokens, at } if at.elapsed() <= COPY_AGE_MAX => {
+            NamedTokens::Ignored => Ok(None),
+            NamedTokens::Loaded { tokens, at } if at.elapsed() <= COPY_AGE_MAX => {
                 Ok(tokens.find(token).map(|token| (token.name.clone(), token.role)))
             }
-            Named::Loaded { .. } | Named::NotLoaded => {
+            NamedTokens::Loaded { .. } | NamedTokens::NotLoaded => {
                 let text = "the token cannot be checked while the database does not answer";
-                Err(Refusal::new(Code::TokensUnavailable, text))
+                Err(HttpRefusal::new(RefusalCode::TokensUnavailable, text))
             }
         }
     }
@@ -164,32 +164,32 @@ impl Access {
             "this needs another token: palisade gateway token create NAME --role {}",
             allowed[0]
         );
-        Err(Refusal::new(Code::WrongRole, text))
+        Err(HttpRefusal::new(RefusalCode::WrongRole, text))
     }
 
-    fn note_refusal(&self, actor: Actor) {
+    fn note_refusal(&self, actor: Principal) {
         self.refused.inc();
         self.refusals.note(actor);
     }
 }
 
-pub(crate) fn is_allowed(role: Role, allowed: &[Role]) -> bool {
-    role == Role::Owner || allowed.contains(&role)
+pub(crate) fn is_allowed(role: TokenRole, allowed: &[TokenRole]) -> bool {
+    role == TokenRole::Owner || allowed.contains(&role)
 }
 
 /// The roles that may use a route, besides the owner.
-fn roles_of(route: &Route) -> &'static [Role] {
+fn roles_of(route: &Route) -> &'static [TokenRole] {
     match route.pattern {
-        "/openapi.json" | "/v1/register/session" => &Role::ALL,
-        "/metrics" => &[Role::Monitor],
+        "/openapi.json" | "/v1/register/session" => &TokenRole::ALL,
+        "/metrics" => &[TokenRole::Monitor],
         "/v1/proofs" | "/v1/proofs/{id}" if route.method == Method::DELETE => ERASERS,
         "/v1/register/erase" => ERASERS,
-        "/v1/proofs" => &[Role::Read, Role::Delete, Role::Officer],
+        "/v1/proofs" => &[TokenRole::Read, TokenRole::Delete, TokenRole::Officer],
         _ if route.is_about_records() => READERS,
         // It fetches the answer of any job of the wallet.
-        "/client/results" => &[Role::Owner],
+        "/client/results" => &[TokenRole::Owner],
         // It affects the requests of all other callers.
-        "/client/fault" => &[Role::Owner],
-        _ => &[Role::Spend],
+        "/client/fault" => &[TokenRole::Owner],
+        _ => &[TokenRole::Spend],
     }
 }

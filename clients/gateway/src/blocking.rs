@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, LazyLock, Mutex, PoisonError};
 use palisade_api::{ErrorCode, Problem};
 use tokio::sync::oneshot;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::lock;
 
 /// One for each job in flight, and some for the questions of other calls.
@@ -18,10 +18,12 @@ const NODE_THREADS: usize = 48;
 const DATABASE_THREADS: usize = 8;
 const CPU_THREADS: usize = 2;
 
-static NODES: LazyLock<Result<Pool, Problem>> = LazyLock::new(|| Pool::new("nodes", NODE_THREADS));
-static DATABASE: LazyLock<Result<Pool, Problem>> =
-    LazyLock::new(|| Pool::new("database", DATABASE_THREADS));
-static CPU: LazyLock<Result<Pool, Problem>> = LazyLock::new(|| Pool::new("compute", CPU_THREADS));
+static NODES: LazyLock<Result<ThreadPool, Problem>> =
+    LazyLock::new(|| ThreadPool::new("nodes", NODE_THREADS));
+static DATABASE: LazyLock<Result<ThreadPool, Problem>> =
+    LazyLock::new(|| ThreadPool::new("database", DATABASE_THREADS));
+static CPU: LazyLock<Result<ThreadPool, Problem>> =
+    LazyLock::new(|| ThreadPool::new("compute", CPU_THREADS));
 
 /// Starts all threads, so that a limit on tasks is an error at the start and not under load.
 pub(crate) fn start() -> Result<(), Problem> {
@@ -61,20 +63,20 @@ pub(crate) fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<
     })
 }
 
-type Work = Box<dyn FnOnce() + Send>;
+type BlockingWork = Box<dyn FnOnce() + Send>;
 
 /// Threads that take work in the order of its arrival. The number of open requests bounds its queue.
-pub(crate) struct Pool(Arc<Queue>);
+pub(crate) struct ThreadPool(Arc<WorkQueue>);
 
 #[derive(Default)]
-struct Queue {
-    waiting: Mutex<VecDeque<Work>>,
+struct WorkQueue {
+    waiting: Mutex<VecDeque<BlockingWork>>,
     has_work: Condvar,
 }
 
-impl Pool {
+impl ThreadPool {
     pub(crate) fn new(name: &str, threads: usize) -> Result<Self, Problem> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(WorkQueue::default());
         for _ in 0..threads {
             let queue = queue.clone();
             spawn(name, move || queue.serve())?;
@@ -89,11 +91,11 @@ impl Pool {
         let (sender, result) = oneshot::channel();
         lock(&self.0.waiting).push_back(Box::new(move || drop(sender.send(work()))));
         self.0.has_work.notify_one();
-        result.await.map_err(|_| Refusal::panicked())
+        result.await.map_err(|_| HttpRefusal::panicked())
     }
 }
 
-impl Queue {
+impl WorkQueue {
     fn serve(&self) {
         loop {
             let work = self.next();
@@ -102,7 +104,7 @@ impl Queue {
         }
     }
 
-    fn next(&self) -> Work {
+    fn next(&self) -> BlockingWork {
         let mut waiting = lock(&self.waiting);
         loop {
             if let Some(work) = waiting.pop_front() {
@@ -121,11 +123,11 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::error::Code;
+    use crate::error::RefusalCode;
 
     #[tokio::test]
     async fn a_thousand_calls_share_the_threads_of_their_pool() {
-        let pool = Pool::new("test", 3).unwrap();
+        let pool = ThreadPool::new("test", 3).unwrap();
         let calls = (0..1_000).map(|_| pool.run(|| std::thread::current().id()));
         let threads: HashSet<_> = join_all(calls).await.into_iter().map(Result::unwrap).collect();
         assert!(threads.len() <= 3, "{threads:?}");
@@ -133,9 +135,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_fails_its_call_and_costs_no_thread() {
-        let pool = Pool::new("test", 1).unwrap();
+        let pool = ThreadPool::new("test", 1).unwrap();
         let refusal = pool.run(|| panic!("on purpose")).await.unwrap_err();
-        assert_eq!(refusal.code, Code::Internal);
+        assert_eq!(refusal.code, RefusalCode::Internal);
         assert_eq!(pool.run(|| 7).await.unwrap(), 7);
     }
 

@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::ListingName;
 use palisade_requests::{Card, Task};
-use palisade_sdk::{Model, Transport};
+use palisade_sdk::{ModelHandle, Transport};
 
 use crate::blocking::on_nodes;
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::lock;
 
 /// How many listed models are kept open and shown, besides those that `--model` names.
 const LISTINGS_MAX: usize = 256;
 
 /// An open model.
-pub(crate) struct Served {
-    pub(crate) model: Model,
+pub(crate) struct ServedModel {
+    pub(crate) model: ModelHandle,
     /// The root of `model`, which would otherwise be hashed for each call.
     pub(crate) root: Digest,
     /// What the requests of one job must have in common: the model, and the listing by which they name it.
@@ -31,8 +31,8 @@ pub(crate) struct Served {
     pub(crate) has_trials: bool,
 }
 
-impl Served {
-    fn new(model: Model) -> Self {
+impl ServedModel {
+    fn new(model: ModelHandle) -> Self {
         let root = model.root();
         let with_listing =
             |name: &ListingName| sha256(&[&root.0, name.as_str().as_bytes()].concat());
@@ -41,8 +41,8 @@ impl Served {
         Self { has_trials: card.is_none() && !model.file.is_empty(), model, root, key, card }
     }
 
-    fn entry(&self, name: &str) -> Entry {
-        Entry { name: name.to_owned(), root: self.root, listing: self.model.listing.clone() }
+    fn entry(&self, name: &str) -> ModelAlias {
+        ModelAlias { name: name.to_owned(), root: self.root, listing: self.model.listing.clone() }
     }
 
     pub(crate) fn task(&self) -> Task {
@@ -64,14 +64,14 @@ impl Served {
                      with --task classification"
                 }
             };
-            Refusal::invalid("model", why)
+            HttpRefusal::invalid("model", why)
         })
     }
 }
 
 /// A name by which callers choose a model.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct ModelAlias {
     pub(crate) name: String,
     pub(crate) root: Digest,
     /// The listing that its jobs name.
@@ -80,29 +80,29 @@ pub(crate) struct Entry {
 
 /// A model that only a node can describe.
 #[derive(PartialEq, Eq)]
-enum Remote {
+enum RemoteModel {
     Listed(ListingName),
     Registered(Digest),
 }
 
-impl Remote {
+impl RemoteModel {
     fn parse(source: &str) -> Option<Self> {
         source.parse().map(Self::Listed).ok().or_else(|| source.parse().map(Self::Registered).ok())
     }
 }
 
 pub(crate) struct Catalog {
-    store: Store,
+    store: ModelStore,
     transport: Transport,
     /// `None` allows whatever is imported or listed, now or later.
-    allowed: Option<Vec<Entry>>,
+    allowed: Option<Vec<ModelAlias>>,
     /// The allowed models that could not be opened at the start, by their names here: no node answered, or
     /// their listings were withdrawn or suspended. They are opened when a caller asks for them.
-    awaited: BTreeMap<String, Remote>,
-    imported: Mutex<BTreeMap<Digest, Arc<Served>>>,
+    awaited: BTreeMap<String, RemoteModel>,
+    imported: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
-    added: Mutex<BTreeMap<Digest, Arc<Served>>>,
-    listed: Mutex<BTreeMap<ListingName, Arc<Served>>>,
+    added: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
+    listed: Mutex<BTreeMap<ListingName, Arc<ServedModel>>>,
 }
 
 impl Catalog {
@@ -110,7 +110,7 @@ impl Catalog {
     /// and listed models are allowed.
     pub(crate) fn open(models: &[String], transport: &Transport) -> Result<Self, Problem> {
         let mut catalog = Self {
-            store: Store::of_user(),
+            store: ModelStore::of_user(),
             transport: transport.clone(),
             allowed: (!models.is_empty()).then(Vec::new),
             awaited: BTreeMap::new(),
@@ -121,14 +121,14 @@ impl Catalog {
         let mut sources = BTreeMap::new();
         for model in models {
             let (name, source) = match model.split_once('=') {
-                Some((name, source)) => Store::check_name(name).map(|()| (name, source))?,
+                Some((name, source)) => ModelStore::check_name(name).map(|()| (name, source))?,
                 None => (model.as_str(), model.as_str()),
             };
             if sources.insert(name, source).is_some_and(|other| other != source) {
                 let text = format!("--model gives the name {name} to two models");
                 return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
             }
-            match (catalog.open_source(source), Remote::parse(source)) {
+            match (catalog.open_source(source), RemoteModel::parse(source)) {
                 (Ok(served), _) => catalog.allowed.get_or_insert_default().push(served.entry(name)),
                 // Another member can cause this, and must not keep the other models from being served.
                 (Err(problem), Some(remote)) if is_out_of_force(&problem) => {
@@ -145,7 +145,7 @@ impl Catalog {
         Ok(catalog)
     }
 
-    fn open_source(&self, source: &str) -> Result<Arc<Served>, Problem> {
+    fn open_source(&self, source: &str) -> Result<Arc<ServedModel>, Problem> {
         if let Ok(listing) = source.parse() {
             return Ok(
                 self.keep_listed(&listing, self.store.load_listed(&self.transport, &listing)?)
@@ -153,14 +153,15 @@ impl Catalog {
         }
         let root = self.store.root_of(source)?;
         if !self.store.contains(&root) {
-            self.add(Model::registered(&self.transport, &root)?);
+            self.add(ModelHandle::registered(&self.transport, &root)?);
         }
         self.load(&root)
     }
 
     /// The names that the gateway's owner has chosen, with `--model` or by importing.
-    pub(crate) fn list(&self) -> Vec<Entry> {
-        let entry = |palisade_models::Entry { name, root }| Entry { name, root, listing: None };
+    pub(crate) fn list(&self) -> Vec<ModelAlias> {
+        let entry =
+            |palisade_models::NamedRoot { name, root }| ModelAlias { name, root, listing: None };
         self.allowed.clone().unwrap_or_else(|| self.store.list().into_iter().map(entry).collect())
     }
 
@@ -174,16 +175,17 @@ impl Catalog {
     /// have had several roots. A name that only this gateway uses is replaced by its root.
     pub(crate) fn name_in_records(&self, name: String) -> String {
         match self.awaited.get(&name) {
-            Some(Remote::Listed(listing)) => return listing.to_string(),
-            Some(Remote::Registered(root)) => return root.to_string(),
+            Some(RemoteModel::Listed(listing)) => return listing.to_string(),
+            Some(RemoteModel::Registered(root)) => return root.to_string(),
             None => {}
         }
         let Some(entry) = self.list().into_iter().find(|entry| entry.name == name) else {
             return name;
         };
         // A manifest's name may end in a precision, as in `NAME (int8)`.
-        let is_own_name =
-            |served: Arc<Served>| served.model.manifest.name.split(" (").next() == Some(&*name);
+        let is_own_name = |served: Arc<ServedModel>| {
+            served.model.manifest.name.split(" (").next() == Some(&*name)
+        };
         match entry.listing {
             Some(listing) => listing.to_string(),
             None if self.load(&entry.root).is_ok_and(is_own_name) => name,
@@ -192,7 +194,7 @@ impl Catalog {
     }
 
     /// The models that are served besides [`Self::list`]. There are none while no node answers.
-    pub(crate) async fn listings(&self) -> Result<Vec<Entry>> {
+    pub(crate) async fn listings(&self) -> Result<Vec<ModelAlias>> {
         if self.allowed.is_some() {
             return Ok(self.opened_late().await);
         }
@@ -210,7 +212,7 @@ impl Catalog {
     }
 
     /// Those of the awaited models that can be opened now.
-    async fn opened_late(&self) -> Vec<Entry> {
+    async fn opened_late(&self) -> Vec<ModelAlias> {
         let mut entries = Vec::new();
         for (name, remote) in &self.awaited {
             if let Ok(served) = self.load_remote(remote).await {
@@ -221,13 +223,14 @@ impl Catalog {
     }
 
     /// The allowed model with this name, listing or root.
-    pub(crate) async fn find(&self, name: &str) -> Result<Entry> {
-        let remote = Remote::parse(name);
-        if let (None, Some(Remote::Listed(listing))) = (&self.allowed, &remote) {
+    pub(crate) async fn find(&self, name: &str) -> Result<ModelAlias> {
+        let remote = RemoteModel::parse(name);
+        if let (None, Some(RemoteModel::Listed(listing))) = (&self.allowed, &remote) {
             return Ok(self.load_listed(listing).await.map_err(not_served)?.entry(name));
         }
-        let is_asked =
-            |(own, awaited): &(&String, &Remote)| *own == name || Some(*awaited) == remote.as_ref();
+        let is_asked = |(own, awaited): &(&String, &RemoteModel)| {
+            *own == name || Some(*awaited) == remote.as_ref()
+        };
         let asked = self.awaited.iter().find(is_asked);
         if let Some((own, awaited)) = asked {
             return Ok(self.load_remote(awaited).await.map_err(not_served)?.entry(own));
@@ -238,12 +241,12 @@ impl Catalog {
             && remote.is_none()
             && let Ok(root) = self.store.root_of(name)
         {
-            return Ok(Entry { name: name.to_owned(), root, listing: None });
+            return Ok(ModelAlias { name: name.to_owned(), root, listing: None });
         }
         self.find_in_list(name)
     }
 
-    fn find_in_list(&self, name: &str) -> Result<Entry> {
+    fn find_in_list(&self, name: &str) -> Result<ModelAlias> {
         let listing = name.parse::<ListingName>().ok();
         let entries = self.list();
         let root = name.parse::<Digest>().ok();
@@ -263,7 +266,7 @@ impl Catalog {
                 (None, None) => "palisade model import SOURCE imports one",
             };
             let text = format!("no model \"{name:.200}\" among {names:?}; {remedy}");
-            Refusal::new(Code::ModelNotFound, text).of_param("model")
+            HttpRefusal::new(RefusalCode::ModelNotFound, text).of_param("model")
         })
     }
 
@@ -272,7 +275,7 @@ impl Catalog {
         self.manifest_of(&entry).await
     }
 
-    pub(crate) async fn manifest_of(&self, entry: &Entry) -> Result<ModelManifest> {
+    pub(crate) async fn manifest_of(&self, entry: &ModelAlias) -> Result<ModelManifest> {
         let open = match &entry.listing {
             Some(name) => Some(self.load_listed(name).await?),
             None => self.added(&entry.root),
@@ -283,7 +286,7 @@ impl Catalog {
         }
     }
 
-    pub(crate) async fn get(&self, name: &str) -> Result<Arc<Served>> {
+    pub(crate) async fn get(&self, name: &str) -> Result<Arc<ServedModel>> {
         if let Some(served) = name.parse().ok().and_then(|root| self.added(&root)) {
             return Ok(served);
         }
@@ -293,18 +296,22 @@ impl Catalog {
 
     /// Serves a model under its root from now on. It never runs on this machine: the SDK learns its
     /// fuel from its jobs.
-    pub(crate) fn add(&self, model: Model) -> Arc<Served> {
-        let served = Arc::new(Served { has_trials: false, ..Served::new(model) });
+    pub(crate) fn add(&self, model: ModelHandle) -> Arc<ServedModel> {
+        let served = Arc::new(ServedModel { has_trials: false, ..ServedModel::new(model) });
         lock(&self.added).insert(served.root, served.clone());
         served
     }
 
-    pub(crate) fn added(&self, root: &Digest) -> Option<Arc<Served>> {
+    pub(crate) fn added(&self, root: &Digest) -> Option<Arc<ServedModel>> {
         lock(&self.added).get(root).cloned()
     }
 
     /// The named model, or else the only one for the task.
-    pub(crate) async fn get_or_only(&self, name: Option<&str>, task: Task) -> Result<Arc<Served>> {
+    pub(crate) async fn get_or_only(
+        &self,
+        name: Option<&str>,
+        task: Task,
+    ) -> Result<Arc<ServedModel>> {
         if let Some(name) = name {
             return self.get(name).await;
         }
@@ -320,38 +327,41 @@ impl Catalog {
         }
         let Some(first) = entries.first() else {
             let text = format!("no model for {task} is served; run palisade model import SOURCE");
-            return Err(Refusal::new(Code::ModelNotFound, text).of_param("model"));
+            return Err(HttpRefusal::new(RefusalCode::ModelNotFound, text).of_param("model"));
         };
         if entries.iter().any(|other| (other.root, &other.listing) != (first.root, &first.listing))
         {
             let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
-            return Err(Refusal::invalid("model", format!("is missing; name one of {names:?}")));
+            return Err(HttpRefusal::invalid(
+                "model",
+                format!("is missing; name one of {names:?}"),
+            ));
         }
         self.load_entry(first).await
     }
 
-    async fn load_entry(&self, entry: &Entry) -> Result<Arc<Served>> {
+    async fn load_entry(&self, entry: &ModelAlias) -> Result<Arc<ServedModel>> {
         match &entry.listing {
             Some(name) => Ok(self.load_listed(name).await?),
             None => Ok(self.load(&entry.root)?),
         }
     }
 
-    async fn load_remote(&self, remote: &Remote) -> Result<Arc<Served>, Problem> {
+    async fn load_remote(&self, remote: &RemoteModel) -> Result<Arc<ServedModel>, Problem> {
         let root = match remote {
-            Remote::Listed(name) => return self.load_listed(name).await,
-            Remote::Registered(root) => *root,
+            RemoteModel::Listed(name) => return self.load_listed(name).await,
+            RemoteModel::Registered(root) => *root,
         };
         if let Some(served) = self.added(&root) {
             return Ok(served);
         }
         let transport = self.transport.clone();
-        Ok(self.add(ask_node(move || Model::registered(&transport, &root)).await?))
+        Ok(self.add(ask_node(move || ModelHandle::registered(&transport, &root)).await?))
     }
 
     /// A listing never changes, so a node is asked again only if its model has been imported since.
-    async fn load_listed(&self, name: &ListingName) -> Result<Arc<Served>, Problem> {
-        let is_current = |served: &Arc<Served>| {
+    async fn load_listed(&self, name: &ListingName) -> Result<Arc<ServedModel>, Problem> {
+        let is_current = |served: &Arc<ServedModel>| {
             !served.model.file.is_empty() || !self.store.contains(&served.root)
         };
         let known = lock(&self.listed).get(name).cloned();
@@ -365,8 +375,8 @@ impl Catalog {
         Ok(self.keep_listed(name, model))
     }
 
-    fn keep_listed(&self, name: &ListingName, model: Model) -> Arc<Served> {
-        let served = Arc::new(Served::new(model));
+    fn keep_listed(&self, name: &ListingName, model: ModelHandle) -> Arc<ServedModel> {
+        let served = Arc::new(ServedModel::new(model));
         let mut listed = lock(&self.listed);
         if self.allowed.is_none() && listed.len() >= LISTINGS_MAX {
             listed.pop_last();
@@ -375,19 +385,19 @@ impl Catalog {
         served
     }
 
-    fn load(&self, root: &Digest) -> Result<Arc<Served>, Problem> {
+    fn load(&self, root: &Digest) -> Result<Arc<ServedModel>, Problem> {
         if let Some(served) = self.added(root).or_else(|| lock(&self.imported).get(root).cloned()) {
             return Ok(served);
         }
-        let served = Arc::new(Served::new(self.store.load(root)?));
+        let served = Arc::new(ServedModel::new(self.store.load(root)?));
         lock(&self.imported).insert(*root, served.clone());
         Ok(served)
     }
 }
 
 async fn ask_node(
-    question: impl FnOnce() -> Result<Model, Problem> + Send + 'static,
-) -> Result<Model, Problem> {
+    question: impl FnOnce() -> Result<ModelHandle, Problem> + Send + 'static,
+) -> Result<ModelHandle, Problem> {
     on_nodes(question)
         .await
         .map_err(|refusal| Problem::new(ErrorCode::Internal, refusal.message))?
@@ -399,14 +409,14 @@ fn is_out_of_force(problem: &Problem) -> bool {
 }
 
 /// The refusal for a listing that could not be opened.
-fn not_served(problem: Problem) -> Refusal {
+fn not_served(problem: Problem) -> HttpRefusal {
     match problem.code {
         ErrorCode::ListingUnknown
         | ErrorCode::ListingSuspended
         | ErrorCode::ListingWithdrawn
         | ErrorCode::ModelUnknown => {
-            let refusal = Refusal::new(Code::ModelNotFound, &problem).of_param("model");
-            Refusal { hint: Some(problem.hint), ..refusal }
+            let refusal = HttpRefusal::new(RefusalCode::ModelNotFound, &problem).of_param("model");
+            HttpRefusal { hint: Some(problem.hint), ..refusal }
         }
         _ => problem.into(),
     }

@@ -8,8 +8,8 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_requests::{Card, Generation, JSON_BYTES_MAX, Prompt, Request, RequestBody, Task};
 
 use crate::blocking::on_cpu;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::lock;
 
@@ -30,7 +30,7 @@ pub(crate) struct Checks {
 impl Checks {
     pub(crate) async fn check_all(
         &self,
-        served: &Served,
+        served: &ServedModel,
         requests: &[Request],
         fields: Fields<'_>,
     ) -> Result<()> {
@@ -61,7 +61,7 @@ impl Checks {
         let _turn = self.compiling.lock().await;
         let generation = generation.clone();
         if let Err((member, error)) = on_cpu(move || compile(generation)).await? {
-            return Err(Refusal::unsupported(&(fields.name)(at, member), error));
+            return Err(HttpRefusal::unsupported(&(fields.name)(at, member), error));
         }
         let mut supported = lock(&self.supported);
         if supported.len() == CONSTRAINTS_MAX {
@@ -73,7 +73,12 @@ impl Checks {
 }
 
 /// Checks the request at position `at` of a call.
-fn check_request(served: &Served, request: &Request, at: usize, fields: Fields<'_>) -> Result<()> {
+fn check_request(
+    served: &ServedModel,
+    request: &Request,
+    at: usize,
+    fields: Fields<'_>,
+) -> Result<()> {
     let card = served.card.as_ref();
     let checked = request.check(&served.model.manifest, card);
     checked.map_err(|refusal| fields.refuse(at, &refusal.error, &refusal.message))?;
@@ -102,7 +107,7 @@ fn check_length(card: &Card, request: &Request, at: usize, fields: Fields<'_>) -
     let bytes = request.to_bytes().len();
     if bytes > JSON_BYTES_MAX {
         let why = format!("{bytes} bytes; a request may have {JSON_BYTES_MAX}, so shorten it");
-        return Err(Refusal::too_long(&(fields.name)(at, &member), why));
+        return Err(HttpRefusal::too_long(&(fields.name)(at, &member), why));
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 use crate::Gateway;
 use crate::blocking::on_nodes;
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::options::Mode;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
@@ -62,5 +62,5 @@ fn require_private(gateway: &Gateway, action: &str, command: &str) -> Result<()>
         return Ok(());
     }
     let text = format!("a shared gateway does not {action}; its owner can run {command}");
-    Err(Refusal::new(Code::PrivateOnly, text))
+    Err(HttpRefusal::new(RefusalCode::PrivateOnly, text))
 }

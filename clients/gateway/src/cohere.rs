@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Gateway;
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::json::{TextOr, neutral};
 use crate::metadata::Metadata;
 use crate::ranking::RankingCall;
@@ -147,7 +147,7 @@ async fn rerank(
 }
 
 fn text_of((at, document): (usize, &TextOr<CohereDocument>)) -> Result<String> {
-    let missing = || Refusal::invalid(&format!("documents[{at}].{TEXT}"), "is missing");
+    let missing = || HttpRefusal::invalid(&format!("documents[{at}].{TEXT}"), "is missing");
     match document {
         TextOr::Text(text) => Ok(text.clone()),
         TextOr::Other(fields) => fields.0.get(TEXT).cloned().ok_or_else(missing),

@@ -1,4 +1,4 @@
-//! [`Refusal`]: why a request gets no answer, and whether a client should retry it.
+//! [`HttpRefusal`]: why a request gets no answer, and whether a client should retry it.
 
 use std::fmt::Display;
 
@@ -18,9 +18,9 @@ pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher
 /// A message may quote the request, and is outside the memory budget.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
-/// The cause of a [`Refusal`].
+/// The cause of a [`HttpRefusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Code {
+pub(crate) enum RefusalCode {
     InvalidBody,
     InvalidJson,
     InvalidValue,
@@ -63,7 +63,7 @@ pub(crate) enum Code {
     },
 }
 
-impl Code {
+impl RefusalCode {
     /// The stable name that clients see.
     pub(crate) fn name(&self) -> &str {
         self.status_and_name().1
@@ -107,8 +107,8 @@ impl Code {
 
 /// A response with an error.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal {
-    pub(crate) code: Code,
+pub(crate) struct HttpRefusal {
+    pub(crate) code: RefusalCode,
     pub(crate) message: String,
     /// The field of the request that is at fault.
     pub(crate) param: Option<String>,
@@ -120,10 +120,10 @@ pub(crate) struct Refusal {
     pub(crate) receipt: Option<Box<Receipt>>,
 }
 
-pub(crate) type Result<T, E = Refusal> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = HttpRefusal> = std::result::Result<T, E>;
 
-impl Refusal {
-    pub(crate) fn new(code: Code, message: impl Display) -> Self {
+impl HttpRefusal {
+    pub(crate) fn new(code: RefusalCode, message: impl Display) -> Self {
         Self {
             code,
             message: format!("{:.MESSAGE_CHARS_MAX$}", message.to_string()),
@@ -135,33 +135,39 @@ impl Refusal {
     }
 
     pub(crate) fn invalid(param: &str, why: impl Display) -> Self {
-        Self::new(Code::InvalidValue, format!("{param}: {why}")).of_param(param)
+        Self::new(RefusalCode::InvalidValue, format!("{param}: {why}")).of_param(param)
     }
 
     pub(crate) fn unsupported(param: &str, why: impl Display) -> Self {
-        Self::new(Code::UnsupportedParameter, format!("{param}: {why}")).of_param(param)
+        Self::new(RefusalCode::UnsupportedParameter, format!("{param}: {why}")).of_param(param)
     }
 
     pub(crate) fn too_long(param: &str, why: impl Display) -> Self {
-        Self::new(Code::ContextLengthExceeded, format!("{param}: {why}")).of_param(param)
+        Self::new(RefusalCode::ContextLengthExceeded, format!("{param}: {why}")).of_param(param)
     }
 
     pub(crate) fn too_large(bytes_max: usize) -> Self {
-        Self::new(Code::RequestTooLarge, format!("at most {bytes_max} bytes are allowed here"))
+        Self::new(
+            RefusalCode::RequestTooLarge,
+            format!("at most {bytes_max} bytes are allowed here"),
+        )
     }
 
     pub(crate) fn busy(why: impl Display) -> Self {
-        Self::new(Code::RateLimitExceeded, format!("{why}; try again, or send fewer at once"))
+        Self::new(
+            RefusalCode::RateLimitExceeded,
+            format!("{why}; try again, or send fewer at once"),
+        )
     }
 
     pub(crate) fn panicked() -> Self {
-        Self::new(Code::Internal, "the gateway's log has the cause")
+        Self::new(RefusalCode::Internal, "the gateway's log has the cause")
     }
 
     /// For a proven response that validators of this release do not give to such a request.
     pub(crate) fn unexpected(id: RequestId) -> Self {
         let text = "the response is not of a kind that this gateway knows; upgrade the gateway";
-        Self { id: Some(id), ..Self::new(Code::RequestFailed, text) }
+        Self { id: Some(id), ..Self::new(RefusalCode::RequestFailed, text) }
     }
 
     pub(crate) fn of_param(self, param: &str) -> Self {
@@ -196,7 +202,7 @@ impl Refusal {
         let end = JobStatus::describe(outcome);
         let cost = format_pal(cost.0);
         let text = format!("the job {end}; {cost} was charged{advice}: palisade job explain {job}");
-        Self::new(Code::JobFailed { reason, status }, text).of_job(job)
+        Self::new(RefusalCode::JobFailed { reason, status }, text).of_job(job)
     }
 
     /// Whether the same request may succeed later. It then joins a job that is still open.
@@ -218,7 +224,7 @@ impl Refusal {
             ErrorCode::ModelNotReady,
         ];
         match self.code {
-            Code::Sdk {
+            RefusalCode::Sdk {
                 code:
                     ErrorCode::AuthRole
                     | ErrorCode::MemberRequired
@@ -228,13 +234,13 @@ impl Refusal {
                     | ErrorCode::ModelNoDeposit,
                 ..
             } => true,
-            Code::Sdk { code, status: 429 | 502 | 503 } => !waits.contains(&code),
+            RefusalCode::Sdk { code, status: 429 | 502 | 503 } => !waits.contains(&code),
             _ => false,
         }
     }
 }
 
-impl From<Problem> for Refusal {
+impl From<Problem> for HttpRefusal {
     fn from(problem: Problem) -> Self {
         let status = match problem.code {
             ErrorCode::InputRefused | ErrorCode::OutputRefused | ErrorCode::ModelRefused => 400,
@@ -251,7 +257,7 @@ impl From<Problem> for Refusal {
             | ErrorCode::ListingWithdrawn
             | ErrorCode::ModelNotRegistered => 404,
             ErrorCode::RecordsDailyLimit => {
-                let refusal = Self::new(Code::DailyLimit, &problem);
+                let refusal = Self::new(RefusalCode::DailyLimit, &problem);
                 return Self { hint: Some(problem.hint), ..refusal };
             }
             // Only the gateway's owner can choose a period, so a retry would not help.
@@ -262,12 +268,15 @@ impl From<Problem> for Refusal {
             ErrorCode::Internal | ErrorCode::StorageFailed | ErrorCode::StorageDenied => 500,
             // The SDK's own requests are well-formed, so the node or its answer is at fault.
             ErrorCode::ApiBadRequest => {
-                return Self::new(Code::Sdk { code: problem.code, status: 502 }, problem.detail);
+                return Self::new(
+                    RefusalCode::Sdk { code: problem.code, status: 502 },
+                    problem.detail,
+                );
             }
             _ if problem.exit_code == Exit::CheckFailed.code() => 502,
             _ => 503,
         };
-        let refusal = Self::new(Code::Sdk { code: problem.code, status }, &problem);
+        let refusal = Self::new(RefusalCode::Sdk { code: problem.code, status }, &problem);
         Self { hint: Some(problem.hint), ..refusal }
     }
 }
@@ -288,7 +297,7 @@ mod tests {
             ("fuel_exhausted", 422, "fuel_exhausted"),
             ("a later outcome", 422, "job_failed"),
         ] {
-            let refusal = Refusal::of_outcome(JobId::ZERO, outcome, Amount(1));
+            let refusal = HttpRefusal::of_outcome(JobId::ZERO, outcome, Amount(1));
             assert_eq!((refusal.status(), refusal.code.name()), (status, code), "{outcome}");
         }
     }

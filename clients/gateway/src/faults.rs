@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::{Gateway, lock};
@@ -63,14 +63,14 @@ struct FaultResponse {
 }
 
 #[derive(Default)]
-struct State {
+struct FaultState {
     wanted: FaultRequest,
     failed_requests: u64,
 }
 
 #[derive(Default)]
 pub(crate) struct Faults {
-    state: watch::Sender<State>,
+    state: watch::Sender<FaultState>,
     test_id: Mutex<Option<[u8; 8]>>,
 }
 
@@ -78,7 +78,7 @@ impl Faults {
     /// Counts a request as failed, if a fault is due and `applies` to it.
     pub(crate) fn take(&self, applies: impl FnOnce(&Fault) -> bool) -> Option<Fault> {
         let mut taken = None;
-        self.state.send_if_modified(|State { wanted, failed_requests }| {
+        self.state.send_if_modified(|FaultState { wanted, failed_requests }| {
             let is_due = wanted.times.is_none_or(|times| *failed_requests < times.get());
             taken = wanted.fault.filter(|fault| is_due && applies(fault));
             *failed_requests += u64::from(taken.is_some());
@@ -113,12 +113,12 @@ pub(crate) async fn set_fault(
     // The genesis is the owner's own file, so no node can make a real chain appear local.
     if !gateway.payer.client().genesis().is_local() {
         let text = "faults can be injected only on a local chain; palisade testnet up starts one";
-        return Err(Refusal::new(Code::LocalOnly, text));
+        return Err(HttpRefusal::new(RefusalCode::LocalOnly, text));
     }
     if wanted.forget_requests {
         *lock(&gateway.faults.test_id) = Some(random()?);
     }
-    let State { failed_requests, .. } =
-        gateway.faults.state.send_replace(State { wanted, failed_requests: 0 });
+    let FaultState { failed_requests, .. } =
+        gateway.faults.state.send_replace(FaultState { wanted, failed_requests: 0 });
     Ok(HttpResponse::json(&FaultResponse { failed_requests }))
 }

@@ -2,7 +2,7 @@
 
 use palisade_requests::RequestError;
 
-use crate::error::{Code, Refusal};
+use crate::error::{HttpRefusal, RefusalCode};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Fields<'a> {
@@ -15,7 +15,7 @@ pub(crate) struct Fields<'a> {
 
 impl Fields<'_> {
     /// The same error has the same status and code whether the gateway or the validators found it.
-    pub(crate) fn refuse(&self, at: usize, error: &RequestError, why: &str) -> Refusal {
+    pub(crate) fn refuse(&self, at: usize, error: &RequestError, why: &str) -> HttpRefusal {
         let name = |member| (self.name)(at, member);
         match error {
             RequestError::TooLong { member, tokens, tokens_max } => {
@@ -24,35 +24,44 @@ impl Fields<'_> {
             RequestError::Invalid { member } if member == "/truncate" => {
                 let why =
                     format!("{why}; a limit that leaves no token for the text must be raised");
-                Refusal::invalid(&name(member), why)
+                HttpRefusal::invalid(&name(member), why)
             }
-            RequestError::Invalid { member } => Refusal::invalid(&name(member), why),
-            RequestError::WrongTask { .. } => Refusal::invalid("model", why),
-            RequestError::FormatRefused => Refusal::unsupported(&name("/format"), why),
+            RequestError::Invalid { member } => HttpRefusal::invalid(&name(member), why),
+            RequestError::WrongTask { .. } => HttpRefusal::invalid("model", why),
+            RequestError::FormatRefused => HttpRefusal::unsupported(&name("/format"), why),
             RequestError::Malformed
             | RequestError::ChatRefused { .. }
             | RequestError::TemplateFailed
-            | RequestError::TokenizerFailed => Refusal::invalid(&name(""), why),
+            | RequestError::TokenizerFailed => HttpRefusal::invalid(&name(""), why),
             // The SDK has not resubmitted it, so no job may have the fuel for that many tokens.
             RequestError::FuelExhausted { needed: Some(fuel) } => {
                 let why = format!(
                     "needs {fuel} fuel, which is more than its job may have; shorten the text or \
                      the answer"
                 );
-                Refusal::too_long(&name(""), why)
+                HttpRefusal::too_long(&name(""), why)
             }
             _ => {
                 let advice = "the same input will fail again, so change it or the model";
-                Refusal::new(Code::RequestFailed, format!("{}: {why}; {advice}", name("")))
+                HttpRefusal::new(
+                    RefusalCode::RequestFailed,
+                    format!("{}: {why}; {advice}", name("")),
+                )
             }
         }
     }
 
-    pub(crate) fn too_long(&self, at: usize, member: &str, size: &str, tokens_max: u32) -> Refusal {
+    pub(crate) fn too_long(
+        &self,
+        at: usize,
+        member: &str,
+        size: &str,
+        tokens_max: u32,
+    ) -> HttpRefusal {
         let setting = self.truncation;
         let why = format!(
             "{size}; the model takes {tokens_max} tokens. Shorten the text, or set {setting}"
         );
-        Refusal::too_long(&(self.name)(at, member), why)
+        HttpRefusal::too_long(&(self.name)(at, member), why)
     }
 }

@@ -9,11 +9,11 @@ use palisade_requests::{
     Response, Sampling, Side, Task, ToolChoice, Truncate,
 };
 
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
-use crate::payer::{Answer, Call, Salt};
+use crate::payer::{Call, CallAnswer, Salt};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::{Gateway, json};
@@ -26,13 +26,13 @@ const COMPLETION_TOKENS: u32 = 16;
 pub(crate) struct Generator<'a> {
     gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
-    served: Arc<Served>,
-    names: Names,
+    served: Arc<ServedModel>,
+    names: ParameterNames,
 }
 
 /// What an API calls its parameters, for errors.
 #[derive(Clone, Copy)]
-pub(crate) struct Names {
+pub(crate) struct ParameterNames {
     pub(crate) prompt: &'static str,
     pub(crate) max_tokens: &'static str,
     pub(crate) alternatives: &'static str,
@@ -43,7 +43,7 @@ pub(crate) struct Names {
 
 /// The generation settings of an API call.
 #[derive(Default)]
-pub(crate) struct Settings {
+pub(crate) struct GenerationSettings {
     pub(crate) max_tokens: Option<u32>,
     /// 0 by default, because a client that samples can search for the seed of the answer that it wants.
     pub(crate) temperature: Option<f64>,
@@ -71,7 +71,7 @@ pub(crate) enum Truncation {
 }
 
 /// The verified answer to one prompt.
-pub(crate) struct Reply {
+pub(crate) struct GeneratedReply {
     pub(crate) id: RequestId,
     pub(crate) generated: Generated,
 }
@@ -81,7 +81,7 @@ impl<'a> Generator<'a> {
         gateway: &'a Arc<Gateway>,
         http: &'a HttpRequest,
         model: &str,
-        names: Names,
+        names: ParameterNames,
     ) -> Result<Self> {
         let served = gateway.catalog.get(model).await?;
         served.card_for(&[Task::Generation])?;
@@ -97,17 +97,21 @@ impl<'a> Generator<'a> {
     }
 
     /// Generates the assistant's next message.
-    pub(crate) async fn chat(&self, mut chat: Chat, settings: &Settings) -> Result<Reply> {
+    pub(crate) async fn chat(
+        &self,
+        mut chat: Chat,
+        settings: &GenerationSettings,
+    ) -> Result<GeneratedReply> {
         chat.thinking = self.take_thinking(&mut chat, settings)?;
         Ok(self.generate(vec![Prompt::Chat(chat)], settings).await?.remove(0))
     }
 
     /// A model that can think does so by default, unless its answer must have a format or be a call.
     /// Such answers are short, and thinking would use up their tokens.
-    fn take_thinking(&self, chat: &mut Chat, settings: &Settings) -> Result<bool> {
+    fn take_thinking(&self, chat: &mut Chat, settings: &GenerationSettings) -> Result<bool> {
         let can_think = self.card().chat.is_some_and(|features| features.thinks);
         if settings.thinking == Some(true) && !can_think {
-            return Err(Refusal::unsupported(
+            return Err(HttpRefusal::unsupported(
                 self.names.reasoning,
                 "this model cannot think; omit it",
             ));
@@ -117,7 +121,7 @@ impl<'a> Generator<'a> {
             Some(Json::Bool(wanted)) if settings.thinking != Some(!wanted) => Some(wanted),
             Some(_) => {
                 let why = format!("must be true or false, and agree with {}", self.names.reasoning);
-                return Err(Refusal::invalid("chat_template_kwargs.enable_thinking", why));
+                return Err(HttpRefusal::invalid("chat_template_kwargs.enable_thinking", why));
             }
         };
         let must_call = chat.tools.as_ref().is_some_and(|tools| tools.choice != ToolChoice::Auto);
@@ -128,8 +132,8 @@ impl<'a> Generator<'a> {
     pub(crate) async fn generate(
         &self,
         prompts: Vec<Prompt>,
-        settings: &Settings,
-    ) -> Result<Vec<Reply>> {
+        settings: &GenerationSettings,
+    ) -> Result<Vec<GeneratedReply>> {
         settings.check(self.names)?;
         if prompts.len() > 1 {
             let shared = serde_json::to_vec(&(&settings.format, &settings.stop));
@@ -148,9 +152,9 @@ impl<'a> Generator<'a> {
         }
         let requests = settings.metadata.label_all(self.http, bodies).await?;
         let answers = call.run(&requests).await?;
-        let replies = answers.into_iter().map(|Answer { id, response }| match response {
-            Response::Generation(generated) => Ok(Reply { id, generated: *generated }),
-            _ => Err(Refusal::unexpected(id)),
+        let replies = answers.into_iter().map(|CallAnswer { id, response }| match response {
+            Response::Generation(generated) => Ok(GeneratedReply { id, generated: *generated }),
+            _ => Err(HttpRefusal::unexpected(id)),
         });
         replies.collect()
     }
@@ -158,14 +162,14 @@ impl<'a> Generator<'a> {
     fn generation(
         &self,
         mut prompt: Prompt,
-        settings: &Settings,
+        settings: &GenerationSettings,
         salt: &Salt,
         at: usize,
         fuel_max: u64,
     ) -> Result<Generation> {
         let context = self.card().tokens_max;
         if matches!(&prompt, Prompt::Text(text) if text.is_empty()) {
-            return Err(Refusal::invalid(self.names.prompt, "must have at least one token"));
+            return Err(HttpRefusal::invalid(self.names.prompt, "must have at least one token"));
         }
         add_date(&mut prompt, self.card(), salt);
         let default =
@@ -194,7 +198,7 @@ impl<'a> Generator<'a> {
     fn max_tokens(
         &self,
         generation: &Generation,
-        settings: &Settings,
+        settings: &GenerationSettings,
         fuel_max: u64,
     ) -> Result<u32> {
         let card = self.card();
@@ -214,11 +218,11 @@ impl<'a> Generator<'a> {
             (0, _) if wanted > 0 => {
                 let setting = self.names.truncation;
                 let why = format!("is too long for {limits}; shorten it, or set {setting}");
-                Err(Refusal::too_long(self.names.prompt, why))
+                Err(HttpRefusal::too_long(self.names.prompt, why))
             }
             (most, Some(_)) if most < wanted => {
                 let why = format!("{limits} allow at most {most}, not {wanted}");
-                Err(Refusal::too_long(self.names.max_tokens, why))
+                Err(HttpRefusal::too_long(self.names.max_tokens, why))
             }
             (_, Some(_)) => Ok(wanted),
             (possible, None) => {
@@ -232,7 +236,7 @@ impl<'a> Generator<'a> {
         }
     }
 
-    fn name_of(&self, member: &str, settings: &Settings) -> &'static str {
+    fn name_of(&self, member: &str, settings: &GenerationSettings) -> &'static str {
         let names = [
             ("/prompt/chat/tools/choice", "tool_choice"),
             ("/prompt/chat/tools", "tools"),
@@ -271,18 +275,18 @@ fn largest_up_to(max: u32, fits: impl Fn(u32) -> bool) -> u32 {
     low
 }
 
-impl Settings {
-    fn check(&self, names: Names) -> Result<()> {
+impl GenerationSettings {
+    fn check(&self, names: ParameterNames) -> Result<()> {
         for (param, value, max) in
             [("temperature", self.temperature, 2.0), ("top_p", self.top_p, 1.0)]
         {
             if value.is_some_and(|value| !(0.0..=max).contains(&value)) {
-                return Err(Refusal::invalid(param, format!("must be between 0 and {max}")));
+                return Err(HttpRefusal::invalid(param, format!("must be between 0 and {max}")));
             }
         }
         if self.max_tokens == Some(0) && !self.logprobs.is_some_and(|logprobs| logprobs.prompt) {
             let why = "must be at least 1; to score a text, use /v1/completions with echo";
-            return Err(Refusal::invalid(names.max_tokens, why));
+            return Err(HttpRefusal::invalid(names.max_tokens, why));
         }
         Ok(())
     }
@@ -299,7 +303,7 @@ impl Settings {
     }
 }
 
-impl Reply {
+impl GeneratedReply {
     /// Whether the model or a stop text has ended the answer, and not a limit.
     pub(crate) fn is_complete(&self) -> bool {
         matches!(self.generated.end, End::Complete | End::Stop(_))

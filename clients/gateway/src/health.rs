@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use utoipa::ToSchema;
 
 use crate::Gateway;
-use crate::blocking::Pool;
-use crate::error::{Code, Refusal, Result};
+use crate::blocking::ThreadPool;
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::response::HttpResponse;
 
 /// The least time between two checks.
@@ -29,21 +29,21 @@ struct ServerReady {
     ready: bool,
 }
 
-struct Check {
+struct ReadinessCheck {
     began: Instant,
     result: Result<()>,
 }
 
-pub(crate) struct Readiness {
+pub(crate) struct ReadinessProbe {
     /// It is locked while a check runs.
-    last: Arc<Mutex<Option<Check>>>,
+    last: Arc<Mutex<Option<ReadinessCheck>>>,
     /// A probe must not wait behind the jobs of a busy gateway.
-    thread: Pool,
+    thread: ThreadPool,
 }
 
-impl Readiness {
+impl ReadinessProbe {
     pub(crate) fn new() -> Result<Self, Problem> {
-        Ok(Self { last: Arc::default(), thread: Pool::new("readiness", 1)? })
+        Ok(Self { last: Arc::default(), thread: ThreadPool::new("readiness", 1)? })
     }
 
     /// All probes that arrive before a check begins share its result.
@@ -58,7 +58,7 @@ impl Readiness {
         let check = move || {
             let began = Instant::now();
             let result = gateway.payer.check_ready();
-            *last = Some(Check { began, result: result.clone() });
+            *last = Some(ReadinessCheck { began, result: result.clone() });
             result
         };
         self.thread.run(check).await?
@@ -75,10 +75,15 @@ pub(crate) fn live() -> HttpResponse {
 /// Check that a request could succeed
 #[utoipa::path(get, path = "/v2/health/ready", tag = "Inference protocol", security(()),
     responses((status = 200, description = "The database takes writes, a node is in sync, and the wallet can pay", body = ServerReady)))]
-pub(crate) async fn ready(gateway: Arc<Gateway>, readiness: &Readiness) -> Result<HttpResponse> {
+pub(crate) async fn ready(
+    gateway: Arc<Gateway>,
+    readiness: &ReadinessProbe,
+) -> Result<HttpResponse> {
     match timeout(PROBE_TIMEOUT, readiness.check(gateway)).await {
         Ok(Ok(())) => Ok(HttpResponse::json(&ServerReady { ready: true })),
-        Ok(Err(refusal)) => Err(Refusal::new(Code::NotReady, refusal.message)),
-        Err(_) => Err(Refusal::new(Code::NotReady, "the database or the nodes do not answer")),
+        Ok(Err(refusal)) => Err(HttpRefusal::new(RefusalCode::NotReady, refusal.message)),
+        Err(_) => {
+            Err(HttpRefusal::new(RefusalCode::NotReady, "the database or the nodes do not answer"))
+        }
     }
 }

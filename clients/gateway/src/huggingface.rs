@@ -7,13 +7,13 @@ use palisade_requests::{Activation, Card, Label, RequestBody, Response, Task, Tr
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::catalog::Served;
+use crate::catalog::ServedModel;
 use crate::decision::PolicyDecision;
-use crate::error::{Refusal, Result};
-use crate::payer::Answer;
+use crate::error::{HttpRefusal, Result};
+use crate::payer::CallAnswer;
 
 /// A text, and the second one if it is a pair.
-type Text = (String, Option<String>);
+type TextInput = (String, Option<String>);
 
 /// A label with its score. For a model with a policy, the first entry of a list is the decision: its
 /// `label` is the band, and its `score` is 1.
@@ -29,7 +29,7 @@ struct Prediction {
 }
 
 /// To Hugging Face, a reranker is a classifier of pairs with one label.
-fn classifier<'a>(served: &'a Served, texts: &[Text]) -> Result<&'a Card> {
+fn classifier<'a>(served: &'a ServedModel, texts: &[TextInput]) -> Result<&'a Card> {
     if texts.iter().all(|(_, pair)| pair.is_some()) {
         served.card_for(&[Task::Classification, Task::Reranking])
     } else {
@@ -37,7 +37,7 @@ fn classifier<'a>(served: &'a Served, texts: &[Text]) -> Result<&'a Card> {
     }
 }
 
-fn classification(card: &Card, (text, pair): Text, truncate: Option<Truncate>) -> RequestBody {
+fn classification(card: &Card, (text, pair): TextInput, truncate: Option<Truncate>) -> RequestBody {
     if card.task == Task::Reranking {
         let documents = Vec::from_iter(pair);
         return RequestBody::Reranking { query: text, documents, truncate, document_tokens: None };
@@ -51,11 +51,11 @@ fn classification(card: &Card, (text, pair): Text, truncate: Option<Truncate>) -
 /// Clients take the first entry for the answer, so a decision comes before the labels.
 fn predictions(
     card: &Card,
-    answers: &[Answer],
+    answers: &[CallAnswer],
     wanted: Option<Activation>,
     count: usize,
 ) -> Result<Vec<Vec<Prediction>>> {
-    let lists = answers.iter().map(|Answer { id, response }| {
+    let lists = answers.iter().map(|CallAnswer { id, response }| {
         let (mut labels, own) = match response {
             Response::Classification { labels, activation, .. } => (labels.clone(), *activation),
             Response::Reranking { ranking, .. } => {
@@ -67,7 +67,7 @@ fn predictions(
                 });
                 (labels.collect(), Activation::Sigmoid)
             }
-            _ => return Err(Refusal::unexpected(*id)),
+            _ => return Err(HttpRefusal::unexpected(*id)),
         };
         if let Some(other) = wanted.filter(|wanted| *wanted != own) {
             rescore(&mut labels, other);

@@ -20,8 +20,8 @@ use utoipa::ToSchema;
 
 use self::elements::Elements;
 use self::tensors::{RequestInput, ResponseOutput};
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
 use crate::payer::{Call, Terms};
@@ -131,7 +131,7 @@ pub(crate) async fn infer(
     let terms = Terms { fuel_limit: fuel_limit.map(Fuel::rounded_up), ..Terms::default() };
     if terms.fuel_limit.is_some_and(|fuel| fuel == Fuel::ZERO || fuel > params.job_fuel_max) {
         let why = format!("must be between 1 and {}", params.job_fuel_max);
-        return Err(Refusal::invalid("parameters.fuel_limit", why));
+        return Err(HttpRefusal::invalid("parameters.fuel_limit", why));
     }
     let names = chosen.iter().map(|output| output.name.clone()).collect();
     let inference = Inference { gateway, http, served: &served, parameters: &parameters, terms };
@@ -165,7 +165,7 @@ pub(crate) async fn infer(
 struct Inference<'a> {
     gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
-    served: &'a Arc<Served>,
+    served: &'a Arc<ServedModel>,
     parameters: &'a InferenceParameters,
     terms: Terms,
 }
@@ -183,7 +183,7 @@ impl Inference<'_> {
         let answer = self.call(&|_, _| "inputs".to_owned()).await?.run(&[request]).await?.remove(0);
         match answer.response {
             Response::Tensors { tensors, .. } => Ok((vec![answer.id], tensors)),
-            _ => Err(Refusal::unexpected(answer.id)),
+            _ => Err(HttpRefusal::unexpected(answer.id)),
         }
     }
 
@@ -203,7 +203,7 @@ impl Inference<'_> {
             count => chosen.iter().map(find).collect::<Option<_>>().filter(|_| count <= all.len()),
         };
         let mut outputs = outputs
-            .ok_or_else(|| Refusal::invalid("outputs", format!("the model has {names:?}")))?;
+            .ok_or_else(|| HttpRefusal::invalid("outputs", format!("the model has {names:?}")))?;
         let requests = tables::requests_of(self.http, &self.parameters.metadata, rows).await?;
         let answers = self.call(&|at, _| format!("inputs, row {at}")).await?.run(&requests).await?;
         for output in &mut outputs {
@@ -240,9 +240,11 @@ pub(crate) async fn reserve_inputs(
 fn split_body<'a>(http: &HttpRequest, body: &'a [u8]) -> Result<(&'a [u8], &'a [u8])> {
     let length = http.header(HEADER_LENGTH).map_or(Ok(body.len()), str::parse);
     match length.ok().and_then(|length| body.split_at_checked(length)) {
-        Some((text, _)) if text.len() > json::BYTES_MAX => Err(Refusal::too_large(json::BYTES_MAX)),
+        Some((text, _)) if text.len() > json::BYTES_MAX => {
+            Err(HttpRefusal::too_large(json::BYTES_MAX))
+        }
         Some(parts) => Ok(parts),
-        None => Err(Refusal::invalid(HEADER_LENGTH, "must be a length within the body")),
+        None => Err(HttpRefusal::invalid(HEADER_LENGTH, "must be a length within the body")),
     }
 }
 
@@ -257,7 +259,7 @@ async fn read_inputs(
     let arrays = arrays.collect::<Result<_>>()?;
     match binary.len() {
         0 => Ok(arrays),
-        bytes => Err(Refusal::invalid("inputs", format!("{bytes} bytes belong to no tensor"))),
+        bytes => Err(HttpRefusal::invalid("inputs", format!("{bytes} bytes belong to no tensor"))),
     }
 }
 

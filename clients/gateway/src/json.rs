@@ -7,10 +7,10 @@ mod size;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use self::decoder::Decoder;
+use self::decoder::JsonDecoder;
 pub(crate) use self::forms::{OneOrMany, TextOr};
 pub(crate) use self::size::{BYTES_MAX, TEXT_COPIES, decoded_bytes_max};
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 
 /// Decodes a body that has passed [`decoded_bytes_max`].
 pub(crate) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
@@ -19,12 +19,12 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
         Ok(_) => String::new(),
         Err(error) => format!(": {error}"),
     };
-    Err(Refusal::new(Code::InvalidJson, format!("the body must be a JSON object{why}")))
+    Err(HttpRefusal::new(RefusalCode::InvalidJson, format!("the body must be a JSON object{why}")))
 }
 
 /// Decodes the value of the field `param`.
 pub(crate) fn decode_at<'a, T: Deserialize<'a>>(param: &str, value: &'a RawValue) -> Result<T> {
-    serde_path_to_error::deserialize(Decoder(value)).map_err(|error| {
+    serde_path_to_error::deserialize(JsonDecoder(value)).map_err(|error| {
         let path = join(param, error.path().to_string().trim_matches('.'));
         // serde tells its causes apart only in words. Positions count from the value, so they would mislead.
         let text = error.inner().to_string();
@@ -34,11 +34,14 @@ pub(crate) fn decode_at<'a, T: Deserialize<'a>>(param: &str, value: &'a RawValue
             let is_named =
                 error.path().iter().next_back().is_some_and(|last| last.to_string() == name);
             let path = if is_named { path } else { join(&path, name) };
-            Refusal::unsupported(&path, "is not supported")
+            HttpRefusal::unsupported(&path, "is not supported")
         } else if let Some(name) = field_after("missing field `") {
-            Refusal::invalid(&join(&path, name), "is missing")
+            HttpRefusal::invalid(&join(&path, name), "is missing")
         } else {
-            Refusal::invalid(if path.is_empty() { "body" } else { &path }, format!("{why:.300}"))
+            HttpRefusal::invalid(
+                if path.is_empty() { "body" } else { &path },
+                format!("{why:.300}"),
+            )
         }
     })
 }
@@ -58,7 +61,7 @@ pub(crate) fn neutral<T: PartialEq + Serialize>(
         return Ok(());
     }
     let neutral = serde_json::to_string(&neutral).unwrap_or_default();
-    Err(Refusal::unsupported(param, format!("is not supported; omit it, or send {neutral}")))
+    Err(HttpRefusal::unsupported(param, format!("is not supported; omit it, or send {neutral}")))
 }
 
 #[cfg(test)]
@@ -67,16 +70,16 @@ mod tests {
 
     #[derive(Debug, Default, Deserialize)]
     #[serde(default, deny_unknown_fields)]
-    struct Body {
+    struct SampleBody {
         stream: bool,
-        parts: Option<TextOr<Vec<Part>>>,
+        parts: Option<TextOr<Vec<SamplePart>>>,
         stop: OneOrMany<String>,
         schema: serde_json::Value,
     }
 
     #[derive(Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Part {
+    struct SamplePart {
         text: String,
     }
 
@@ -84,7 +87,7 @@ mod tests {
     fn null_is_absent_in_structs_and_kept_in_free_json() {
         let text = br#" {"stream": null, "other": null, "stop": "a", "schema": {"const": null},
             "parts": [{"text": "b", "other": null}]}"#;
-        let body: Body = decode(text).unwrap();
+        let body: SampleBody = decode(text).unwrap();
         assert_eq!((body.stream, body.stop.0), (false, vec!["a".to_owned()]));
         assert_eq!(body.schema.to_string(), r#"{"const":null}"#);
         assert!(matches!(body.parts, Some(TextOr::Other(parts)) if parts[0].text == "b"));
@@ -93,15 +96,15 @@ mod tests {
     #[test]
     fn errors_name_their_field() {
         for (text, code, param) in [
-            (r#"{"other": 1}"#, Code::UnsupportedParameter, Some("other")),
-            (r#"{"parts": [{"x": 1}]}"#, Code::UnsupportedParameter, Some("parts[0].x")),
-            (r#"{"parts": [{"text": null}]}"#, Code::InvalidValue, Some("parts[0].text")),
-            (r#"{"parts": [["a"]]}"#, Code::InvalidValue, Some("parts[0]")),
-            (r#"{"stop": ["a", 1]}"#, Code::InvalidValue, Some("stop[1]")),
-            ("[true]", Code::InvalidJson, None),
-            ("{} {}", Code::InvalidJson, None),
+            (r#"{"other": 1}"#, RefusalCode::UnsupportedParameter, Some("other")),
+            (r#"{"parts": [{"x": 1}]}"#, RefusalCode::UnsupportedParameter, Some("parts[0].x")),
+            (r#"{"parts": [{"text": null}]}"#, RefusalCode::InvalidValue, Some("parts[0].text")),
+            (r#"{"parts": [["a"]]}"#, RefusalCode::InvalidValue, Some("parts[0]")),
+            (r#"{"stop": ["a", 1]}"#, RefusalCode::InvalidValue, Some("stop[1]")),
+            ("[true]", RefusalCode::InvalidJson, None),
+            ("{} {}", RefusalCode::InvalidJson, None),
         ] {
-            let refusal = decode::<Body>(text.as_bytes()).unwrap_err();
+            let refusal = decode::<SampleBody>(text.as_bytes()).unwrap_err();
             assert_eq!((refusal.code, refusal.param.as_deref()), (code, param), "{text}");
         }
     }

@@ -71,19 +71,19 @@ use crate::faults::Faults;
 use crate::metrics::Metrics;
 pub use crate::metrics::metric_families;
 use crate::options::Mode;
-pub use crate::options::{LogFormat, Options};
+pub use crate::options::{GatewayOptions, LogFormat};
 use crate::payer::Payer;
 pub use crate::register::page::REGISTER_PATH;
 pub use crate::server::Started;
-pub use crate::trial::Engine;
-use crate::trial::Trials;
+pub use crate::trial::TrialEngine;
+use crate::trial::TrialRunner;
 
 /// What all requests share.
 struct Gateway {
     database: Database,
     catalog: Catalog,
     checks: Checks,
-    trials: Trials,
+    trials: TrialRunner,
     payer: Payer,
     faults: Faults,
     /// Held during an erasure.
@@ -104,12 +104,12 @@ struct Gateway {
 /// # Errors
 /// If an option does not suit the chain, or if the address or the token file cannot be used.
 pub fn serve(
-    options: &Options,
+    options: &GatewayOptions,
     client: Client,
     wallet: Wallet,
     database: Database,
     announce: &dyn Fn(&Started),
-    engine: Box<dyn Engine>,
+    engine: Box<dyn TrialEngine>,
     answer_words: AnswerWords,
 ) -> Result<(), Problem> {
     palisade_heap::keep_gateway_small();
@@ -126,7 +126,7 @@ pub fn serve(
     let gateway = Gateway {
         catalog: Catalog::open(models, client.transport())?,
         checks: Checks::default(),
-        trials: Trials::new(engine),
+        trials: TrialRunner::new(engine),
         payer,
         faults: Faults::default(),
         erasing: tokio::sync::Mutex::default(),

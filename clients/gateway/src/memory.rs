@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::lock;
 
 const BYTES_MAX: usize = 448 << 20;
@@ -23,10 +23,10 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Default)]
-pub(crate) struct Memory(Arc<Mutex<Budget>>);
+pub(crate) struct Memory(Arc<Mutex<MemoryUsage>>);
 
 #[derive(Default)]
-struct Budget {
+struct MemoryUsage {
     reserved: usize,
     /// The handlers that wait for more, and what they hold meanwhile.
     waiting: usize,
@@ -94,7 +94,7 @@ impl Reservation {
     }
 
     /// `None` if the bytes were added at once.
-    fn add_or_queue(&self, bytes: usize) -> Result<Option<Waiter<'_>>> {
+    fn add_or_queue(&self, bytes: usize) -> Result<Option<MemoryWaiter<'_>>> {
         let held = self.bytes.load(Relaxed);
         let level = match held.saturating_add(bytes) {
             total if total <= SMALL_BYTES_MAX => BYTES_MAX,
@@ -111,7 +111,13 @@ impl Reservation {
         }
         budget.waiting += 1;
         budget.waiting_bytes += held;
-        Ok(Some(Waiter { reservation: self, held, bytes, level, since: palisade_clock::now() }))
+        Ok(Some(MemoryWaiter {
+            reservation: self,
+            held,
+            bytes,
+            level,
+            since: palisade_clock::now(),
+        }))
     }
 
     fn try_add(&self, bytes: usize, level: usize) -> bool {
@@ -143,7 +149,7 @@ impl Drop for Reservation {
 }
 
 /// A request that counts as waiting for memory, until this is dropped.
-struct Waiter<'a> {
+struct MemoryWaiter<'a> {
     reservation: &'a Reservation,
     held: usize,
     bytes: usize,
@@ -151,7 +157,7 @@ struct Waiter<'a> {
     since: Instant,
 }
 
-impl Waiter<'_> {
+impl MemoryWaiter<'_> {
     fn try_again(&self) -> Result<bool> {
         if self.since.elapsed() > WAIT_MAX {
             return Err(exhausted());
@@ -160,7 +166,7 @@ impl Waiter<'_> {
     }
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for MemoryWaiter<'_> {
     fn drop(&mut self) {
         let mut budget = lock(&self.reservation.memory.0);
         budget.waiting -= 1;
@@ -168,17 +174,17 @@ impl Drop for Waiter<'_> {
     }
 }
 
-fn exhausted() -> Refusal {
-    Refusal::busy("other requests are using the gateway's memory")
+fn exhausted() -> HttpRefusal {
+    HttpRefusal::busy("other requests are using the gateway's memory")
 }
 
-fn too_large(bytes: usize) -> Refusal {
+fn too_large(bytes: usize) -> HttpRefusal {
     let needed = bytes.div_ceil(1 << 20);
     let max = LARGE_LEVEL >> 20;
     let text = format!(
         "this request needs {needed} MiB of memory, and may have {max}; split it into several requests"
     );
-    Refusal::new(Code::RequestTooLarge, text)
+    HttpRefusal::new(RefusalCode::RequestTooLarge, text)
 }
 
 #[cfg(test)]
@@ -190,7 +196,7 @@ mod tests {
         let memory = Memory::default();
         let large = memory.reservation();
         large.add_blocking(LARGE_LEVEL).unwrap();
-        assert_eq!(large.add_blocking(1).unwrap_err().code, Code::RequestTooLarge);
+        assert_eq!(large.add_blocking(1).unwrap_err().code, RefusalCode::RequestTooLarge);
         memory.reservation().add_blocking(SMALL_BYTES_MAX).unwrap();
         large.set(7);
         assert_eq!(memory.reserved(), 7);
@@ -203,7 +209,10 @@ mod tests {
         both.iter().for_each(|one| one.add_blocking(LARGE_LEVEL / 2).unwrap());
         let threads = both.map(|one| std::thread::spawn(move || one.add_blocking(1)));
         let refusals = threads.into_iter().filter_map(|thread| thread.join().unwrap().err());
-        assert_eq!(refusals.map(|it| it.code).collect::<Vec<_>>(), [Code::RateLimitExceeded]);
+        assert_eq!(
+            refusals.map(|it| it.code).collect::<Vec<_>>(),
+            [RefusalCode::RateLimitExceeded]
+        );
         assert_eq!(memory.reserved(), 0);
     }
 }

@@ -7,7 +7,7 @@ use palisade_requests::{Request, RequestBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::json::TEXT_COPIES;
 use crate::request::HttpRequest;
 
@@ -65,7 +65,7 @@ pub(crate) async fn with_header_reference<'a>(
     let Some(reference) = http.header(REFERENCE_HEADER) else { return Ok(requests.into()) };
     if reference.is_empty() || requests.iter().any(|request| request.reference.is_some()) {
         let why = "must be a text in UTF-8, and the body must not give a reference too";
-        return Err(Refusal::invalid(REFERENCE_HEADER, why));
+        return Err(HttpRefusal::invalid(REFERENCE_HEADER, why));
     }
     let bytes_of = |one: &Request| one.to_bytes().len() + TEXT_COPIES * reference.len();
     let bytes = requests.iter().map(bytes_of).sum();

@@ -13,10 +13,10 @@ use palisade_requests::{RequestError, Response};
 use palisade_sdk::OrderResult;
 
 use crate::Gateway;
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
-use crate::timing::Timing;
+use crate::timing::OrderTiming;
 
 /// One bound is the threshold of the alert `PalisadeGatewaySlow`, a minute.
 const DURATION_BUCKETS: [f64; 12] =
@@ -38,18 +38,23 @@ const OUTCOMES: [&str; 11] = [
     "unavailable",
 ];
 
-fn outcome_of(refusal: &Refusal) -> &'static str {
+fn outcome_of(refusal: &HttpRefusal) -> &'static str {
     match (refusal.code, refusal.status()) {
-        (Code::InvalidApiKey | Code::WrongRole | Code::CrossSite, _) => "unauthorized",
-        (Code::DailyLimit, _) => "daily_limit",
-        (Code::Sdk { code: ErrorCode::TxInsufficientBalance | ErrorCode::AuthRole, .. }, _) => {
-            "no_funds"
+        (RefusalCode::InvalidApiKey | RefusalCode::WrongRole | RefusalCode::CrossSite, _) => {
+            "unauthorized"
         }
+        (RefusalCode::DailyLimit, _) => "daily_limit",
+        (
+            RefusalCode::Sdk {
+                code: ErrorCode::TxInsufficientBalance | ErrorCode::AuthRole, ..
+            },
+            _,
+        ) => "no_funds",
         (_, 402) => "price_limit",
         _ if refusal.is_paid_failure() => "job_failed",
         (_, 429) => "overloaded",
         (_, 500) => "internal",
-        (Code::Sdk { .. }, 403 | 404) | (_, 501..) => "unavailable",
+        (RefusalCode::Sdk { .. }, 403 | 404) | (_, 501..) => "unavailable",
         _ => "invalid",
     }
 }
@@ -66,19 +71,19 @@ pub(crate) struct OpenRequest<'a> {
     route: &'static str,
     started: Instant,
     outcome: &'static str,
-    _in_flight: Counted<'a>,
+    _in_flight: GaugeGuard<'a>,
 }
 
 impl<'a> OpenRequest<'a> {
     /// `None` for a route that is not measured.
     pub(crate) fn new(metrics: &'a Metrics, route: &'static str, started: Instant) -> Option<Self> {
         is_measured(route).then(|| {
-            let _in_flight = Counted::new(&metrics.in_flight);
+            let _in_flight = GaugeGuard::new(&metrics.in_flight);
             Self { metrics, route, started, outcome: "abandoned", _in_flight }
         })
     }
 
-    pub(crate) fn finish(mut self, refusal: Option<&Refusal>) {
+    pub(crate) fn finish(mut self, refusal: Option<&HttpRefusal>) {
         self.outcome = refusal.map_or("succeeded", outcome_of);
     }
 }
@@ -167,7 +172,7 @@ impl Metrics {
                 "palisade_gateway_phase_seconds",
                 "Time that a request with a job spent in each phase.",
                 &BUCKETS_SECONDS,
-                &[("phase", &Timing::names())],
+                &[("phase", &OrderTiming::names())],
             )?,
             signed: registry.counter(
                 "palisade_gateway_jobs_signed_total",
@@ -257,16 +262,16 @@ pub(crate) async fn metrics(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<H
 }
 
 /// Adds one to a gauge until it is dropped.
-pub(crate) struct Counted<'a>(&'a IntGauge);
+pub(crate) struct GaugeGuard<'a>(&'a IntGauge);
 
-impl<'a> Counted<'a> {
+impl<'a> GaugeGuard<'a> {
     pub(crate) fn new(gauge: &'a IntGauge) -> Self {
         gauge.inc();
         Self(gauge)
     }
 }
 
-impl Drop for Counted<'_> {
+impl Drop for GaugeGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }

@@ -13,7 +13,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{PriorityFee, Result, user_state_dir};
 
-use crate::payer::{DAY_SECONDS, Limits};
+use crate::payer::{DAY_SECONDS, PayerLimits};
 use crate::server::Certificate;
 
 /// The daily limit on a local chain.
@@ -43,7 +43,7 @@ pub enum LogFormat {
 
 /// What a gateway serves, and how much it may spend.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Options {
+pub struct GatewayOptions {
     /// Address to listen on. Any address other than loopback needs --tls-cert or --allow-plain.
     #[arg(long, default_value = "127.0.0.1:8650", value_name = "ADDRESS", value_parser = parse_address)]
     pub(crate) listen: SocketAddr,
@@ -103,7 +103,7 @@ pub struct Options {
     pub(crate) socket: Option<Arc<TcpListener>>,
 }
 
-impl Options {
+impl GatewayOptions {
     /// The options of a gateway that serves only the program which has started it. Its caller may name
     /// any file as a model, and has no spending limit. `token_dir` must be new, so that the token is.
     #[must_use]
@@ -167,9 +167,9 @@ impl Options {
         Ok(&self.model)
     }
 
-    pub(crate) fn limits(&self, genesis: &Genesis) -> Result<Limits> {
+    pub(crate) fn limits(&self, genesis: &Genesis) -> Result<PayerLimits> {
         let daily = self.daily_limit.or(genesis.is_local().then_some(LOCAL_DAILY_LIMIT));
-        Ok(Limits {
+        Ok(PayerLimits {
             request: Amount(self.request_limit),
             daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
             priority_fee: self.priority_fee,

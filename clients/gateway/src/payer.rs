@@ -36,11 +36,11 @@ use palisade_sdk::{Client, PriorityFee, Wallet};
 use tokio::sync::Semaphore;
 
 pub(crate) use self::attempt::Attempt;
-use self::attempt::Turns;
-pub(crate) use self::call::{Answer, Call, Sent};
+use self::attempt::CallLocks;
+pub(crate) use self::call::{Call, CallAnswer, SentJob};
 pub(crate) use self::delivery::Delivery;
 use self::earlier::Recoveries;
-pub(crate) use self::identity::Identity;
+pub(crate) use self::identity::RetryIdentity;
 pub(crate) use self::order::Terms;
 use self::order::{Order, OrderOutcome, QuotedOrder, quote_all};
 pub(crate) use self::origin::Salt;
@@ -48,8 +48,8 @@ pub(crate) use self::output_memory::TENSOR_COPIES;
 use self::queue::Queues;
 use self::stored_calls::StoredCalls;
 use self::unstored::UnstoredProofs;
-use crate::error::{OUTBID, Refusal, Result};
-use crate::metrics::{Counted, Metrics};
+use crate::error::{HttpRefusal, OUTBID, Result};
+use crate::metrics::{GaugeGuard, Metrics};
 use crate::options::Mode;
 use crate::request_id::RequestId;
 use crate::{Gateway, blocking, lock};
@@ -62,7 +62,7 @@ const ORDERS_MAX: usize = 32;
 const PARAMS_AGE_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct PayerLimits {
     pub(crate) request: Amount,
     pub(crate) daily: Amount,
     pub(crate) priority_fee: PriorityFee,
@@ -76,10 +76,10 @@ pub(crate) struct Payer {
     client: Client,
     wallet: Wallet,
     database: Database,
-    limits: Limits,
+    limits: PayerLimits,
     mode: Mode,
     metrics: Metrics,
-    turns: Arc<Turns>,
+    call_locks: Arc<CallLocks>,
     calls: Arc<StoredCalls>,
     queues: Queues,
     recoveries: Recoveries,
@@ -94,7 +94,7 @@ impl Payer {
         client: &Client,
         wallet: Wallet,
         database: Database,
-        limits: Limits,
+        limits: PayerLimits,
         mode: Mode,
         metrics: Metrics,
     ) -> Self {
@@ -106,7 +106,7 @@ impl Payer {
             limits,
             mode,
             metrics,
-            turns: Arc::default(),
+            call_locks: Arc::default(),
             queues: Queues::default(),
             recoveries: Recoveries::default(),
             unstored: Mutex::new(UnstoredProofs::new()),
@@ -129,7 +129,7 @@ impl Payer {
         &self.wallet
     }
 
-    pub(crate) fn limits(&self) -> Limits {
+    pub(crate) fn limits(&self) -> PayerLimits {
         self.limits
     }
 
@@ -155,7 +155,7 @@ impl Payer {
         let transport = self.client.transport();
         for node in transport.each_node().take(transport.each_node().count() - 1) {
             match step() {
-                Err(refusal) if refusal.should_try_next_node() => node.leave(),
+                Err(refusal) if refusal.should_try_next_node() => node.fail_over(),
                 result => return result,
             }
         }
@@ -163,7 +163,7 @@ impl Payer {
     }
 
     /// Adds what the gateway's owner can do about an error of the SDK.
-    fn explain(&self, problem: Problem) -> Refusal {
+    fn explain(&self, problem: Problem) -> HttpRefusal {
         let advice = match problem.code {
             // Nodes take uploads only from accounts with a balance.
             ErrorCode::AuthRole | ErrorCode::TxInsufficientBalance => {
@@ -216,9 +216,9 @@ impl Payer {
     }
 
     /// Waits until no earlier attempt at the same call is running. Dropping the future leaves the line.
-    pub(crate) async fn attempt(&self, identity: Identity) -> Attempt {
-        let _waiting = Counted::new(&self.metrics.waiting);
-        Attempt::wait(&self.turns, self.calls.clone(), identity).await
+    pub(crate) async fn attempt(&self, identity: RetryIdentity) -> Attempt {
+        let _waiting = GaugeGuard::new(&self.metrics.waiting);
+        Attempt::wait(&self.call_locks, self.calls.clone(), identity).await
     }
 }
 
@@ -245,6 +245,6 @@ async fn with_order_permit(
 }
 
 /// For a task that has ended without a reply, which only a panic causes.
-fn task_ended(_: impl std::error::Error) -> Refusal {
-    Refusal::panicked()
+fn task_ended(_: impl std::error::Error) -> HttpRefusal {
+    HttpRefusal::panicked()
 }

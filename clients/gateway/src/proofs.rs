@@ -9,16 +9,18 @@ use futures::StreamExt as _;
 use futures::future::select_ok;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::Bytes;
-use palisade_records::access_log::{Action, Actor};
+use palisade_records::access_log::{AccessAction, Principal};
 use palisade_records::csv::{self, AnswerWords};
-use palisade_records::tokens::Role;
-use palisade_records::{Database, Export, Filter, Record, RecordId, RecordState, json_line};
+use palisade_records::tokens::TokenRole;
+use palisade_records::{
+    Database, DecisionRecord, Export, Filter, RecordId, RecordState, json_line,
+};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::Gateway;
 use crate::blocking::{on_database, on_nodes};
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::memory::Reservation;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
@@ -135,13 +137,13 @@ pub(crate) async fn list_proofs(
         http.split_query(&["request", "after", "limit"])?;
     let filter = filter.resolve(gateway)?;
     // An answer would tell the decision, which this role is not shown.
-    if http.role() == Role::Delete && filter.decision.is_some() {
+    if http.role() == TokenRole::Delete && filter.decision.is_some() {
         let text = "only a token that may read can search by decision: palisade gateway token create NAME --role read";
-        return Err(Refusal::new(Code::WrongRole, text));
+        return Err(HttpRefusal::new(RefusalCode::WrongRole, text));
     }
     let limit = page_limit(page.limit)?;
     let after = parse_cursor(page.after.as_deref())?;
-    let wrong_call = || Refusal::invalid("request", "must be a response's x-request-id");
+    let wrong_call = || HttpRefusal::invalid("request", "must be a response's x-request-id");
     let call = page.request.map(|id| parse_id(&id).ok_or_else(wrong_call)).transpose()?;
     let database = gateway.database.clone();
     let actor = http.actor();
@@ -154,7 +156,7 @@ pub(crate) async fn list_proofs(
         let has_more = records.len() > limit;
         records.truncate(limit);
         let ids: Vec<RecordId> = records.iter().map(|record| record.id).collect();
-        database.log_access(&actor, Action::List, &ids)?;
+        database.log_access(&actor, AccessAction::List, &ids)?;
         let data = records.into_iter().map(|record| ProofEntry::new(record, role)).collect();
         let last_id = ids.last().map(RecordId::to_string);
         Ok(HttpResponse::json(&ProofList { object: "list", data, has_more, last_id }))
@@ -165,7 +167,7 @@ pub(crate) async fn list_proofs(
 pub(crate) fn page_limit(asked: Option<usize>) -> Result<usize> {
     let limit = asked.unwrap_or(PAGE_DEFAULT);
     if !(1..=PAGE_MAX).contains(&limit) {
-        return Err(Refusal::invalid("limit", format!("must be between 1 and {PAGE_MAX}")));
+        return Err(HttpRefusal::invalid("limit", format!("must be between 1 and {PAGE_MAX}")));
     }
     Ok(limit)
 }
@@ -175,7 +177,7 @@ pub(crate) fn parse_cursor(after: Option<&str>) -> Result<Option<RecordId>> {
 }
 
 /// For an error of a search, whose only unknown record can be its cursor.
-pub(crate) fn explain_cursor(problem: Problem) -> Refusal {
+pub(crate) fn explain_cursor(problem: Problem) -> HttpRefusal {
     match problem.code {
         ErrorCode::RecordsUnknown => unknown_cursor(),
         _ => problem.into(),
@@ -189,7 +191,7 @@ fn find_in_call(
     filter: &Filter,
     after: Option<RecordId>,
     limit: usize,
-) -> Result<Vec<Record>> {
+) -> Result<Vec<DecisionRecord>> {
     let all = database.records_of_call(first)?;
     let start = match after {
         Some(id) => 1 + all.iter().position(|record| record.id == id).ok_or_else(unknown_cursor)?,
@@ -227,7 +229,7 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
         let id = RequestId { job: record.id.job, index: record.id.index };
         let is_unstored = record.state == RecordState::Unstored;
         let proof = gateway.payer.unstored_proof(id).filter(|_| is_unstored).unwrap_or(stored);
-        gateway.database.log_access(&actor, Action::Read, &[record.id])?;
+        gateway.database.log_access(&actor, AccessAction::Read, &[record.id])?;
         let response = HttpResponse::new("application/json", proof.to_bytes());
         Ok(response.with_header(RECORD_STATE, record.state.name()))
     };
@@ -257,11 +259,12 @@ pub(crate) async fn get_checkpoint(
             // The lock outlasts this call, so that a node which hangs costs one thread, and not those of jobs.
             let node = node.clone().lock_owned().await;
             let answer = on_nodes(move || client.checkpoint_from(&node, size)).await?;
-            answer.map_err(Refusal::from)
+            answer.map_err(HttpRefusal::from)
         })
     });
-    let too_slow =
-        |_| Refusal::new(Code::NotReady, "no node has proven the history in time; try again");
+    let too_slow = |_| {
+        HttpRefusal::new(RefusalCode::NotReady, "no node has proven the history in time; try again")
+    };
     let first_answer = tokio::time::timeout(CHECKPOINT_TIMEOUT, select_ok(questions)).await;
     let (checkpoint, _unanswered) = first_answer.map_err(too_slow)??;
     Ok(HttpResponse::json(&ProofCheckpoint { checkpoint: checkpoint.to_string() }))
@@ -333,7 +336,7 @@ struct Exporter {
     format: ExportFormat,
     answer_words: AnswerWords,
     database: Database,
-    actor: Actor,
+    actor: Principal,
     /// For the page that is being sent.
     memory: Reservation,
 }
@@ -348,7 +351,7 @@ impl Exporter {
     fn read_page(&mut self) -> Result<Option<Bytes>, Problem> {
         let Some(page) = self.pages.next().transpose()? else { return Ok(None) };
         let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
-        self.database.log_access(&self.actor, Action::Export, &ids)?;
+        self.database.log_access(&self.actor, AccessAction::Export, &ids)?;
         let line = |(record, proof)| match self.format {
             ExportFormat::Csv => csv::record_line(&record, &proof, self.answer_words),
             ExportFormat::Jsonl => Ok(json_line(&proof)),
@@ -385,7 +388,7 @@ pub(crate) async fn erase_proofs(
 ) -> Result<HttpResponse> {
     let filter = http.query::<RecordFilter>()?.resolve(gateway)?;
     if filter.is_empty() {
-        return Err(Refusal::invalid("query", "needs reference, from, to, model or decision"));
+        return Err(HttpRefusal::invalid("query", "needs reference, from, to, model or decision"));
     }
     let erased = erase(gateway, http, filter).await?;
     Ok(HttpResponse::json(&ErasedProofs { erased }))
@@ -418,13 +421,13 @@ impl RecordFilter {
             ..Filter::default()
         };
         let filter = filter.with_days(self.from.as_deref(), self.to.as_deref());
-        filter.map_err(|problem| Refusal::invalid("query", problem.detail))
+        filter.map_err(|problem| HttpRefusal::invalid("query", problem.detail))
     }
 }
 
 impl ProofEntry {
-    fn new(record: Record, role: Role) -> Self {
-        let may_read = role != Role::Delete;
+    fn new(record: DecisionRecord, role: TokenRole) -> Self {
+        let may_read = role != TokenRole::Delete;
         Self {
             id: record.id.to_string(),
             created: record.time.0 / 1_000,
@@ -437,7 +440,7 @@ impl ProofEntry {
     }
 }
 
-async fn record_in_path(gateway: &Gateway, http: &HttpRequest) -> Result<Record> {
+async fn record_in_path(gateway: &Gateway, http: &HttpRequest) -> Result<DecisionRecord> {
     let id = parse_id(http.path("id")).ok_or_else(not_found)?;
     let database = gateway.database.clone();
     on_database(move || database.record(id)).await??.ok_or_else(not_found)
@@ -447,12 +450,12 @@ fn parse_id(text: &str) -> Option<RecordId> {
     RequestId::parse(text).map(|RequestId { job, index }| RecordId { job, index })
 }
 
-fn unknown_cursor() -> Refusal {
-    Refusal::invalid("after", "must be the last_id of a page; begin again without it")
+fn unknown_cursor() -> HttpRefusal {
+    HttpRefusal::invalid("after", "must be the last_id of a page; begin again without it")
 }
 
-fn not_found() -> Refusal {
+fn not_found() -> HttpRefusal {
     let text = "the database has no record with this id; palisade proof fetch ID asks a node for a \
                 proof without the request";
-    Refusal::new(Code::ProofNotFound, text)
+    HttpRefusal::new(RefusalCode::ProofNotFound, text)
 }

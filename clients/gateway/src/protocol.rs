@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::error::{Code, Refusal};
+use crate::error::{HttpRefusal, RefusalCode};
 use crate::receipt::Receipt;
 use crate::response::HttpResponse;
 
@@ -64,10 +64,10 @@ pub(crate) struct ClientError {
 }
 
 impl Protocol {
-    pub(crate) fn refuse(self, refusal: Refusal) -> HttpResponse {
+    pub(crate) fn refuse(self, refusal: HttpRefusal) -> HttpResponse {
         let status = refusal.status();
         let should_retry = refusal.is_temporary();
-        let Refusal { code, message, param, id, hint, receipt } = refusal;
+        let HttpRefusal { code, message, param, id, hint, receipt } = refusal;
         let response = match self {
             Self::OpenAi => {
                 let r#type = match status {
@@ -99,8 +99,8 @@ impl Protocol {
             .of_requests(id)
             .with_header("x-should-retry", should_retry);
         match code {
-            Code::InvalidApiKey => response.with_header("www-authenticate", "Bearer"),
-            Code::RateLimitExceeded => response.with_header("retry-after", 2),
+            RefusalCode::InvalidApiKey => response.with_header("www-authenticate", "Bearer"),
+            RefusalCode::RateLimitExceeded => response.with_header("retry-after", 2),
             _ => response,
         }
     }

@@ -11,11 +11,11 @@ use palisade_requests::{
 };
 
 use crate::Gateway;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::json::TEXT_COPIES;
-use crate::payer::{Answer, Call};
+use crate::payer::{Call, CallAnswer};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::texts::Texts;
@@ -50,7 +50,7 @@ impl RankingCall<'_> {
         &self,
         gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Arc<Served>,
+        served: &Arc<ServedModel>,
     ) -> Result<Ranking> {
         let Texts { param, truncation, ref metadata, store } = self.texts;
         self.texts.check_count(self.documents.len())?;
@@ -66,9 +66,10 @@ impl RankingCall<'_> {
         let call =
             Call::begin(gateway, http, served, store, Fields { name: &name, truncation }).await?;
         let mut all = Ranking::default();
-        for (at, Answer { id, response }) in call.run(&requests).await?.into_iter().enumerate() {
+        for (at, CallAnswer { id, response }) in call.run(&requests).await?.into_iter().enumerate()
+        {
             let Response::Reranking { ranking, input } = response else {
-                return Err(Refusal::unexpected(id));
+                return Err(HttpRefusal::unexpected(id));
             };
             all.ids.push(id);
             all.documents.extend(ranking.into_iter().map(|Rank { index, score, logit }| {
@@ -87,7 +88,7 @@ impl RankingCall<'_> {
         &self,
         gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Arc<Served>,
+        served: &Arc<ServedModel>,
     ) -> Result<usize> {
         let card = served.card_for(&[Task::Reranking])?;
         let fuel_max = gateway.payer.params().await?.job_fuel_max.0.saturating_sub(card.fuel.setup);

@@ -12,13 +12,13 @@ use palisade_sdk::ProvenJob;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::request_id::RequestId;
 
 /// A request whose end is proven, with the costs that the statement of its job does not have.
 #[derive(Clone)]
-pub(crate) struct Finished {
+pub(crate) struct FinishedRequest {
     pub(crate) proof: Proof,
     /// The fee of the job's transaction.
     pub(crate) fee: Amount,
@@ -71,7 +71,7 @@ pub(crate) struct Attester {
     pub(crate) name: String,
 }
 
-impl Finished {
+impl FinishedRequest {
     pub(crate) fn of(proof: Proof) -> Self {
         Self {
             proof,
@@ -85,14 +85,14 @@ impl Finished {
     pub(crate) fn answer(&self, at: usize, fields: Fields<'_>) -> Result<Response> {
         let id = RequestId::of(&self.proof);
         let response = self.proof.response().and_then(|bytes| Response::from_bytes(bytes).ok());
-        let error = match response.ok_or_else(|| Refusal::unexpected(id))? {
+        let error = match response.ok_or_else(|| HttpRefusal::unexpected(id))? {
             Response::Error(error) => error,
             answer => return Ok(answer),
         };
         let refusal = fields.refuse(at, &error, &printable(&error.to_string()));
         let receipt = self.clone().receipt();
         let message = format!("{}. Its job has cost {}", refusal.message, format_pal(receipt.cost));
-        Err(Refusal { message, id: Some(id), receipt: Some(Box::new(receipt)), ..refusal })
+        Err(HttpRefusal { message, id: Some(id), receipt: Some(Box::new(receipt)), ..refusal })
     }
 
     /// The error in the response, if higher limits might avoid it.
@@ -109,10 +109,11 @@ impl Finished {
     }
 
     /// The error for a job without outputs, of which this is the proof.
-    pub(crate) fn refusal_of_failed(self, job: &ProvenJob) -> Refusal {
+    pub(crate) fn refusal_of_failed(self, job: &ProvenJob) -> HttpRefusal {
         let receipt = self.receipt();
         let cost = Amount(receipt.cost.saturating_add(receipt.earlier_cost));
-        Refusal::of_outcome(job.job(), &job.statement().outcome, cost).with_receipt(job, receipt)
+        HttpRefusal::of_outcome(job.job(), &job.statement().outcome, cost)
+            .with_receipt(job, receipt)
     }
 
     pub(crate) fn receipt(self) -> Receipt {

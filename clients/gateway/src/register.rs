@@ -12,7 +12,7 @@ pub(crate) mod totals;
 use std::sync::Arc;
 
 use palisade_records::Filter;
-use palisade_records::tokens::Role;
+use palisade_records::tokens::TokenRole;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -28,7 +28,7 @@ struct RegisterSession {
     /// The name of the token, as in the access log.
     name: String,
     #[schema(value_type = String)]
-    role: Role,
+    role: TokenRole,
     /// Whether it may search, count, read and export.
     can_read: bool,
     can_erase: bool,

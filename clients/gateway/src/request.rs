@@ -4,16 +4,16 @@ use std::sync::{Arc, OnceLock};
 
 use palisade_http::ConnectionHandle;
 use palisade_http::header::HeaderMap;
-use palisade_records::access_log::Actor;
-use palisade_records::tokens::Role;
+use palisade_records::access_log::Principal;
+use palisade_records::tokens::TokenRole;
 use serde::de::DeserializeOwned;
 
 use crate::access::Caller;
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::faults::Fault;
 use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
-use crate::timing::Timing;
+use crate::timing::OrderTiming;
 
 pub(crate) struct HttpRequest {
     /// The fault that a test has injected, once the request is about to be paid.
@@ -30,7 +30,7 @@ pub(crate) struct HttpRequest {
 
 impl HttpRequest {
     pub(crate) fn new(
-        http: &palisade_http::Request,
+        http: &palisade_http::RequestHead,
         caller: Caller,
         path: Vec<(&'static str, String)>,
         attempt: Option<Attempt>,
@@ -48,12 +48,12 @@ impl HttpRequest {
         }
     }
 
-    pub(crate) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> TokenRole {
         self.caller.role
     }
 
     /// Who the access log names.
-    pub(crate) fn actor(&self) -> Actor {
+    pub(crate) fn actor(&self) -> Principal {
         self.caller.actor.clone()
     }
 
@@ -86,7 +86,7 @@ impl HttpRequest {
     }
 
     /// `None` unless the request has signed a job or waited for one.
-    pub(crate) fn timing(&self) -> Option<Timing> {
+    pub(crate) fn timing(&self) -> Option<OrderTiming> {
         self.attempt.as_ref()?.timing()
     }
 
@@ -101,7 +101,7 @@ impl HttpRequest {
     }
 
     /// Reports the handler's error to the payer, and returns what the response must keep.
-    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
+    pub(crate) fn finish(self, refusal: Option<&HttpRefusal>) -> Delivery {
         self.attempt.map(|attempt| attempt.finish(refusal)).unwrap_or_default()
     }
 }
@@ -109,10 +109,10 @@ impl HttpRequest {
 /// Decodes the body of an HTML form.
 pub(crate) fn decode_form<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     let decoded = serde_urlencoded::from_bytes(body);
-    decoded.map_err(|error| Refusal::invalid("form", format!("{:.300}", error.to_string())))
+    decoded.map_err(|error| HttpRefusal::invalid("form", format!("{:.300}", error.to_string())))
 }
 
 fn decode_query<T: DeserializeOwned>(query: &str) -> Result<T> {
     let decoded = serde_urlencoded::from_str(query);
-    decoded.map_err(|error| Refusal::invalid("query", format!("{:.300}", error.to_string())))
+    decoded.map_err(|error| HttpRefusal::invalid("query", format!("{:.300}", error.to_string())))
 }

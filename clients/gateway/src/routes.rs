@@ -65,38 +65,38 @@ pub(crate) fn all() -> Vec<Route> {
 }
 
 /// A handler that takes the bytes of the request's body. It must not block: see [`crate::blocking`].
-pub(crate) type Run =
-    dyn for<'a> Fn(&'a Arc<Gateway>, &'a HttpRequest, Vec<u8>) -> Answering<'a> + Send + Sync;
+pub(crate) type HandlerFn =
+    dyn for<'a> Fn(&'a Arc<Gateway>, &'a HttpRequest, Vec<u8>) -> HandlerFuture<'a> + Send + Sync;
 
 pub(crate) enum Handler {
     Live,
     Ready,
     Task {
-        run: Arc<Run>,
+        run: Arc<HandlerFn>,
         body_bytes_max: usize,
     },
     /// It takes an HTML form, whose field `token` replaces the header `Authorization`.
-    Form(Arc<Run>),
+    Form(Arc<HandlerFn>),
 }
 
 /// An `async fn(&Arc<Gateway>, &HttpRequest)`. Unlike `AsyncFn`, this can say that its future is `Send`.
 trait WithoutBody<'a>: Copy + Send + Sync + 'static {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> Answering<'a>;
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> HandlerFuture<'a>;
 }
 
 /// An `async fn(&Arc<Gateway>, &HttpRequest, T)`.
 trait WithBody<'a, T>: Copy + Send + Sync + 'static {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> Answering<'a>;
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> HandlerFuture<'a>;
 }
 
-type Answering<'a> = BoxFuture<'a, Result<HttpResponse>>;
+type HandlerFuture<'a> = BoxFuture<'a, Result<HttpResponse>>;
 
 impl<'a, F, A> WithoutBody<'a> for F
 where
     F: Fn(&'a Arc<Gateway>, &'a HttpRequest) -> A + Copy + Send + Sync + 'static,
     A: Future<Output = Result<HttpResponse>> + Send + 'a,
 {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> Answering<'a> {
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> HandlerFuture<'a> {
         Box::pin(self(gateway, http))
     }
 }
@@ -106,7 +106,7 @@ where
     F: Fn(&'a Arc<Gateway>, &'a HttpRequest, T) -> A + Copy + Send + Sync + 'static,
     A: Future<Output = Result<HttpResponse>> + Send + 'a,
 {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> Answering<'a> {
+    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> HandlerFuture<'a> {
         Box::pin(self(gateway, http, body))
     }
 }
@@ -154,7 +154,7 @@ impl Route {
         protocol: Protocol,
         run: impl for<'a> WithoutBody<'a>,
     ) -> Self {
-        let run: Arc<Run> = Arc::new(move |gateway, http, _| run.call(gateway, http));
+        let run: Arc<HandlerFn> = Arc::new(move |gateway, http, _| run.call(gateway, http));
         let handler = Handler::Task { run, body_bytes_max: 0 };
         Self { method: Method::GET, pattern, name, protocol, handler }
     }
@@ -175,7 +175,7 @@ impl Route {
         protocol: Protocol,
         run: impl for<'a> WithBody<'a, T>,
     ) -> Self {
-        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| {
+        let run: Arc<HandlerFn> = Arc::new(move |gateway, http, bytes| {
             Box::pin(async move {
                 http.reserve(json::decoded_bytes_max(&bytes, None)?).await?;
                 let body = json::decode(&bytes)?;
@@ -193,7 +193,8 @@ impl Route {
         protocol: Protocol,
         run: impl for<'a> WithBody<'a, Vec<u8>>,
     ) -> Self {
-        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
+        let run: Arc<HandlerFn> =
+            Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
         Self { method: Method::POST, pattern, name, protocol, handler: Handler::Form(run) }
     }
 
@@ -204,7 +205,8 @@ impl Route {
         protocol: Protocol,
         run: impl for<'a> WithBody<'a, Vec<u8>>,
     ) -> Self {
-        let run: Arc<Run> = Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
+        let run: Arc<HandlerFn> =
+            Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
         let handler = Handler::Task { run, body_bytes_max: inference::body_bytes_max() };
         Self { method: Method::POST, pattern, name, protocol, handler }
     }

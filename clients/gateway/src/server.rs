@@ -20,12 +20,12 @@ use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub(crate) use self::certificate::Certificate;
-use self::dispatch::Shared;
+use self::dispatch::RequestDispatcher;
 use crate::Gateway;
-use crate::access::Access;
+use crate::access::AccessControl;
 use crate::blocking::{self, on_database};
 use crate::memory::Memory;
-use crate::options::{Mode, Options};
+use crate::options::{GatewayOptions, Mode};
 use crate::payer::Payer;
 
 /// Two thirds of them may have a token, which is one for each request that is admitted.
@@ -61,7 +61,7 @@ pub struct Started {
 /// then are in the database, where a retry or another replica finds them.
 pub(crate) fn run(
     gateway: Gateway,
-    options: &Options,
+    options: &GatewayOptions,
     token: &str,
     certificate: Option<Arc<Certificate>>,
     announce: &dyn Fn(&Started),
@@ -72,7 +72,7 @@ pub(crate) fn run(
     };
     let metrics_socket = options.metrics.map(|address| bind(address, "--metrics")).transpose()?;
     let gateway = Arc::new(gateway);
-    let access = Arc::new(Access::new(token, gateway.metrics.refused_access.clone()));
+    let access = Arc::new(AccessControl::new(token, gateway.metrics.refused_access.clone()));
     if gateway.mode == Mode::Shared {
         access.follow_tokens(gateway.database.clone())?;
     }
@@ -84,7 +84,8 @@ pub(crate) fn run(
         .enable_all()
         .build()
         .map_err(internal)?;
-    let shared = Arc::new(Shared::new(gateway.clone(), access.clone(), bulk.handle().clone())?);
+    let shared =
+        Arc::new(RequestDispatcher::new(gateway.clone(), access.clone(), bulk.handle().clone())?);
     let served = main.block_on(async {
         let mut interrupt = signal(SignalKind::interrupt()).map_err(internal)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(internal)?;
@@ -127,7 +128,7 @@ fn internal(error: io::Error) -> Problem {
     Problem::new(ErrorCode::Internal, error)
 }
 
-fn listen(socket: Socket, shared: Arc<Shared>) -> io::Result<Server> {
+fn listen(socket: Socket, shared: Arc<RequestDispatcher>) -> io::Result<Server> {
     let connections = Connections::new(limits()?);
     tokio::spawn(close_stalled_transfers(connections.clone(), shared.memory.clone()));
     // Its one thread serves thousands of small requests a second. A second would mostly pass tasks back and forth.
@@ -137,7 +138,7 @@ fn listen(socket: Socket, shared: Arc<Shared>) -> io::Result<Server> {
 
 fn serve_metrics(
     socket: Option<TcpListener>,
-    shared: Arc<Shared>,
+    shared: Arc<RequestDispatcher>,
 ) -> io::Result<Option<SocketAddr>> {
     let Some(socket) = socket else { return Ok(None) };
     let address = socket.local_addr()?;

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::Gateway;
-use crate::catalog::Served;
+use crate::catalog::ServedModel;
 use crate::decision::{PolicyDecision, RowReason};
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
 use crate::payer::Call;
@@ -75,7 +75,7 @@ fn check_references(references: &[String]) -> Result<()> {
             None if reference.trim().is_empty() => "must not be empty".to_owned(),
             None => continue,
         };
-        return Err(Refusal::invalid(&format!("references[{at}]"), why));
+        return Err(HttpRefusal::invalid(&format!("references[{at}]"), why));
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ pub(crate) async fn predict_rows(
         Json::Array(values) if values.len() == table.columns.len() => Ok(named(table, values)),
         _ => {
             let why = format!("must be an object, or a list of {} values", table.columns.len());
-            Err(Refusal::invalid(&format!("instances[{at}]"), why))
+            Err(HttpRefusal::invalid(&format!("instances[{at}]"), why))
         }
     });
     let rows = rows.collect::<Result<_>>()?;
@@ -106,7 +106,7 @@ pub(crate) async fn predict_rows(
     if let Some(references) = body.references {
         if references.len() != requests.len() || body.metadata.reference().is_some() {
             let why = "must have one entry for each of the instances, and replaces metadata";
-            return Err(Refusal::invalid("references", why));
+            return Err(HttpRefusal::invalid("references", why));
         }
         check_references(&references)?;
         requests.iter_mut().zip(references).for_each(|(one, text)| one.reference = Some(text));
@@ -121,10 +121,10 @@ pub(crate) async fn predict_rows(
 
     let predictions = answers.iter().zip(&requests).map(|(answer, request)| {
         let Response::Table { decision, reasons, labels, value } = &answer.response else {
-            return Err(Refusal::unexpected(answer.id));
+            return Err(HttpRefusal::unexpected(answer.id));
         };
         let RequestBody::Table { row } = &request.body else {
-            return Err(Refusal::unexpected(answer.id));
+            return Err(HttpRefusal::unexpected(answer.id));
         };
         let scores = labels.iter().map(|one| (one.label.as_str(), one.score));
         Ok(RowPrediction {
@@ -144,14 +144,17 @@ pub(crate) async fn predict_rows(
     Ok(response.of_requests(answers.iter().map(|answer| answer.id)))
 }
 
-pub(crate) fn table_of(served: &Served) -> Result<&Table> {
+pub(crate) fn table_of(served: &ServedModel) -> Result<&Table> {
     let table = served.card_for(&[Task::Table])?.table.as_ref();
-    table.ok_or_else(|| Refusal::invalid("model", "has no columns"))
+    table.ok_or_else(|| HttpRefusal::invalid("model", "has no columns"))
 }
 
 pub(crate) fn check_count(param: &str, rows: usize) -> Result<()> {
     if !(1..=ROWS_MAX).contains(&rows) {
-        return Err(Refusal::invalid(param, format!("must have 1 to {ROWS_MAX} rows, not {rows}")));
+        return Err(HttpRefusal::invalid(
+            param,
+            format!("must have 1 to {ROWS_MAX} rows, not {rows}"),
+        ));
     }
     Ok(())
 }

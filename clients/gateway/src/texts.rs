@@ -6,11 +6,11 @@ use std::sync::Arc;
 use palisade_requests::{Card, RequestBody, Side, Truncate};
 
 use crate::Gateway;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
-use crate::payer::{Answer, Call};
+use crate::payer::{Call, CallAnswer};
 use crate::request::HttpRequest;
 
 /// The most texts of a call, as at OpenAI.
@@ -32,9 +32,9 @@ impl Texts {
         &self,
         gateway: &Arc<Gateway>,
         http: &HttpRequest,
-        served: &Arc<Served>,
+        served: &Arc<ServedModel>,
         bodies: Vec<RequestBody>,
-    ) -> Result<Vec<Answer>> {
+    ) -> Result<Vec<CallAnswer>> {
         self.check_count(bodies.len())?;
         let requests = self.metadata.label_all(http, bodies).await?;
         let name = |at, _: &str| format!("{}[{at}]", self.param);
@@ -45,7 +45,7 @@ impl Texts {
     pub(crate) fn check_count(&self, count: usize) -> Result<()> {
         if !(1..=TEXTS_MAX).contains(&count) {
             let why = format!("must have 1 to {TEXTS_MAX} texts, not {count}");
-            return Err(Refusal::invalid(self.param, why));
+            return Err(HttpRefusal::invalid(self.param, why));
         }
         Ok(())
     }
@@ -57,6 +57,6 @@ pub(crate) fn truncate_to(card: &Card, param: &str, tokens: i64, side: Side) -> 
     match u32::try_from(tokens) {
         _ if tokens == -1 => Ok(Truncate { tokens: max, side }),
         Ok(tokens) if (1..=max).contains(&tokens) => Ok(Truncate { tokens, side }),
-        _ => Err(Refusal::invalid(param, format!("must be -1, or from 1 to {max}"))),
+        _ => Err(HttpRefusal::invalid(param, format!("must be -1, or from 1 to {max}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! [`Timing`]: where the time of a request went, for the header `Server-Timing` and the metrics.
+//! [`OrderTiming`]: where the time of a request went, for the header `Server-Timing` and the metrics.
 //!
 //! To the phases of a job it adds three that only the gateway sees (docs/run/production.md).
 
@@ -13,15 +13,15 @@ pub(crate) const SERVER_TIMING: &str = "server-timing";
 
 /// The time that the jobs of one order took, which run one after the other.
 #[derive(Clone, Default)]
-pub(crate) struct Timing {
+pub(crate) struct OrderTiming {
     distribution_ms: u64,
     submit_ms: u64,
     jobs: Vec<Phases>,
 }
 
-/// Measures a [`Timing`] from what the SDK reports about an order.
+/// Measures a [`OrderTiming`] from what the SDK reports about an order.
 pub(crate) struct OrderClock {
-    timing: Timing,
+    timing: OrderTiming,
     /// When the current job was signed.
     since: Instant,
     is_job_open: bool,
@@ -33,7 +33,7 @@ pub(crate) fn in_ms(time: Duration) -> u64 {
 
 impl OrderClock {
     pub(crate) fn start() -> Self {
-        Self { timing: Timing::default(), since: palisade_clock::now(), is_job_open: false }
+        Self { timing: OrderTiming::default(), since: palisade_clock::now(), is_job_open: false }
     }
 
     pub(crate) fn job_signed(&mut self) {
@@ -56,7 +56,7 @@ impl OrderClock {
     }
 
     /// `None` if no job was signed or has ended.
-    pub(crate) fn stop(&mut self) -> Option<Timing> {
+    pub(crate) fn stop(&mut self) -> Option<OrderTiming> {
         if self.is_job_open {
             self.add_phases(Phases::default());
         }
@@ -64,7 +64,7 @@ impl OrderClock {
     }
 }
 
-impl Timing {
+impl OrderTiming {
     /// The values of the label `phase`.
     pub(crate) fn names() -> Vec<&'static str> {
         Self::default().phases(0).into_iter().map(|(name, _)| name).collect()

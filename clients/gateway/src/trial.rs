@@ -1,4 +1,4 @@
-//! [`Trials`]: runs a model on this machine, when the SDK has no other way to find a fuel limit.
+//! [`TrialRunner`]: runs a model on this machine, when the SDK has no other way to find a fuel limit.
 
 use std::sync::Mutex;
 
@@ -9,7 +9,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_requests::{Request, RequestError, Response};
-use palisade_sdk::{Input, Model, Result, TrialRun};
+use palisade_sdk::{JobInput, ModelHandle, Result, TrialRun};
 
 use crate::lock;
 
@@ -19,35 +19,35 @@ const TENSOR_BYTES_BASE: u64 = 192 << 20;
 const TENSOR_BYTES_PER_MODEL_BYTE: u64 = 2;
 
 /// Runs models for the gateway, in the sandbox if the host has one.
-pub trait Engine: Send + Sync {
+pub trait TrialEngine: Send + Sync {
     /// Checks that validators could load a model.
     ///
     /// # Errors
     /// `model.refused` if they could not.
-    fn check(&self, model: &Model) -> Result<()>;
+    fn check(&self, model: &ModelHandle) -> Result<()>;
 
     /// Runs the input file of a job. Returns the fuel that it has used, and the output file.
     ///
     /// # Errors
     /// If the job would have no output.
-    fn run(&self, model: &Model, input: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)>;
+    fn run(&self, model: &ModelHandle, input: &[u8], limits: JobLimits) -> Result<(Fuel, Vec<u8>)>;
 }
 
 /// A run uses all cores, so a second one at the same time would only add its memory.
-pub(crate) struct Trials(Mutex<Box<dyn Engine>>);
+pub(crate) struct TrialRunner(Mutex<Box<dyn TrialEngine>>);
 
-impl Trials {
-    pub(crate) fn new(engine: Box<dyn Engine>) -> Self {
+impl TrialRunner {
+    pub(crate) fn new(engine: Box<dyn TrialEngine>) -> Self {
         Self(Mutex::new(engine))
     }
 
-    pub(crate) fn check(&self, model: &Model) -> Result<()> {
+    pub(crate) fn check(&self, model: &ModelHandle) -> Result<()> {
         lock(&self.0).check(model)
     }
 }
 
-impl TrialRun for Trials {
-    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel> {
+impl TrialRun for TrialRunner {
+    fn fuel(&self, model: &ModelHandle, requests: &[Request], params: &Params) -> Result<Fuel> {
         let bytes_max = TENSOR_BYTES_BASE + TENSOR_BYTES_PER_MODEL_BYTE * model.manifest.file.size;
         let limits = JobLimits {
             fuel: params.job_fuel_max,
@@ -55,7 +55,7 @@ impl TrialRun for Trials {
             memory_bytes: params.job_mem_bytes_max.min(bytes_max),
         };
         let engine = lock(&self.0);
-        let input = Input::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
+        let input = JobInput::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
         let (fuel, output) = engine.run(model, &input.bundle, limits)?;
         for record in
             decode_output(&output).map_err(|error| Problem::new(ErrorCode::Internal, error))?

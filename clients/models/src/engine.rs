@@ -1,4 +1,4 @@
-//! [`Engine`]: where an import runs somebody else's graph, tokenizer and template.
+//! [`ImportEngine`]: where an import runs somebody else's graph, tokenizer and template.
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_protocol::job::JobSecret;
@@ -8,18 +8,18 @@ use palisade_protocol::statement::JobLimits;
 use palisade_requests::{Request, Response};
 use palisade_runner::report::TextFacts;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
-use palisade_sdk::{Input, Model, Result};
+use palisade_sdk::{JobInput, ModelHandle, Result};
 
 /// Loads models as a validator does. The command line implements it with the sandbox.
-pub trait Engine {
+pub trait ImportEngine {
     /// A model that validators refuse is no error here: the report of each task says so.
     ///
     /// # Errors
     /// If this host cannot load the model.
-    fn load(&self, model: &Model) -> Result<Box<dyn LoadedModel + '_>>;
+    fn load(&self, model: &ModelHandle) -> Result<Box<dyn LoadedModel + '_>>;
 }
 
-/// A model that an [`Engine`] has loaded.
+/// A model that an [`ImportEngine`] has loaded.
 pub trait LoadedModel {
     /// `bundle` is the input file of a run, and empty for other tasks.
     ///
@@ -32,8 +32,8 @@ pub trait LoadedModel {
 #[derive(Clone, Copy, Debug)]
 pub struct InProcess;
 
-impl Engine for InProcess {
-    fn load(&self, model: &Model) -> Result<Box<dyn LoadedModel + '_>> {
+impl ImportEngine for InProcess {
+    fn load(&self, model: &ModelHandle) -> Result<Box<dyn LoadedModel + '_>> {
         let trial = Trial::load(model.manifest.clone(), model.file.reader());
         Ok(Box::new(trial.map_err(|error| Problem::new(ErrorCode::CheckModels, error))?))
     }
@@ -67,7 +67,7 @@ pub(crate) fn answer(
         output_bytes: params.output_bytes_max,
         memory_bytes: params.job_mem_bytes_max,
     };
-    let input = Input::new(&JobSecret([0; JobSecret::LEN]), &[request], limits)?;
+    let input = JobInput::new(&JobSecret([0; JobSecret::LEN]), &[request], limits)?;
     let task = RunnerTask::Run(Box::new(RunRequest::local(manifest, &input.bundle, limits)));
     let report = loaded.perform(&task, &input.bundle)?;
     let response = report.responses().unwrap_or_default().pop();

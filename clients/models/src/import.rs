@@ -38,7 +38,7 @@ use palisade_protocol::manifest::LABEL_BYTES_MAX;
 use palisade_requests::cost::JSON_BYTE_FUEL;
 use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Policy, Task};
 use palisade_runner::report::TextFacts;
-use palisade_sdk::{LICENCE_UNKNOWN, Model, ModelFile, Progress, Result};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelFile, ModelHandle, ProgressCallback, Result};
 use palisade_terminal as terminal;
 use palisade_text::TextFiles;
 use serde_json::Value;
@@ -49,10 +49,10 @@ pub use self::embedding::Pooling;
 use self::graph::{Builder, F32, ModelProto, Port};
 use self::modules::{Modules, Pipeline};
 pub use self::recipe::RECIPE;
-pub use self::source::{Source, SourceFile};
+pub use self::source::{ImportSource, SourceFile};
 use crate::runnable::check_runnable;
 use crate::store::failed;
-use crate::{Engine, Store, engine};
+use crate::{ImportEngine, ModelStore, engine};
 
 /// Maximum size of a tokenizer or a configuration file.
 pub(crate) const TEXT_FILE_BYTES_MAX: u64 = 64 << 20;
@@ -107,10 +107,10 @@ pub struct ImportOptions {
     pub policy: Option<Policy>,
 }
 
-/// The result of [`import`]. Its file is deleted unless it is given to [`Store::add`].
+/// The result of [`import`]. Its file is deleted unless it is given to [`ModelStore::add`].
 #[derive(Debug)]
-pub struct Staged {
-    pub model: Model,
+pub struct StagedModel {
+    pub model: ModelHandle,
     /// The files whose contents or hashes the model publishes.
     pub files: Vec<SourceFile>,
     /// What the user should know, such as settings of the publisher that are not applied.
@@ -119,7 +119,7 @@ pub struct Staged {
 }
 
 /// What the encoder or decoder builder gives.
-struct Built {
+struct BuiltGraph {
     model: ModelProto,
     tokens_max: u32,
     fuel: FuelFormula,
@@ -129,13 +129,13 @@ struct Built {
 struct Draft {
     model: ModelProto,
     task: Task,
-    text: Text,
+    text: Tokenization,
     tokens_max: u32,
     head: Option<Head>,
-    made: Made,
+    made: DraftKind,
 }
 
-enum Made {
+enum DraftKind {
     ByRecipe {
         precision: Precision,
         fuel: FuelFormula,
@@ -147,14 +147,14 @@ enum Made {
 }
 
 /// How a source turns text into tokens.
-struct Text {
+struct Tokenization {
     files: TextFiles,
     facts: TextFacts,
 }
 
-impl Text {
+impl Tokenization {
     fn read_files(
-        source: &Source,
+        source: &ImportSource,
         task: Task,
         modules: &Modules,
         options: &ImportOptions,
@@ -168,7 +168,7 @@ impl Text {
 
     /// Loads the files with a graph of one node. So they are refused before any weights are downloaded,
     /// and a host that is too small for the model still derives its root.
-    fn inspect(files: TextFiles, engine: &dyn Engine) -> Result<Self> {
+    fn inspect(files: TextFiles, engine: &dyn ImportEngine) -> Result<Self> {
         let mut file = files.to_head();
         let mut builder = Builder::default();
         builder.node("Identity", &["x"], &["y"], &[]);
@@ -177,7 +177,7 @@ impl Text {
             file.extend_from_slice(bytes);
             Ok(())
         })?;
-        let loaded = engine.load(&Model::from_file(file, "text", LICENCE_UNKNOWN)?)?;
+        let loaded = engine.load(&ModelHandle::from_file(file, "text", LICENCE_UNKNOWN)?)?;
         Ok(Self { files, facts: engine::inspect(&*loaded)? })
     }
 
@@ -201,12 +201,12 @@ impl Text {
 /// `model.unknown` if the source has no weights that can be imported, and `model.refused` if the engine
 /// cannot run the model or its configuration is not supported. The hint names another way.
 pub fn import(
-    source: &Source,
+    source: &ImportSource,
     options: &ImportOptions,
-    store: &Store,
-    engine: &dyn Engine,
-    progress: &Progress,
-) -> Result<Staged> {
+    store: &ModelStore,
+    engine: &dyn ImportEngine,
+    progress: &ProgressCallback,
+) -> Result<StagedModel> {
     let config = &Config::read(source, "config.json")?;
     let draft = if recipe::applies(source, config, options)? {
         let draft = recipe::draft(source, config, options, engine, progress);
@@ -231,12 +231,12 @@ pub fn import(
 /// Writes the file of a text model, and makes its manifest.
 fn stage(
     draft: Draft,
-    source: &Source,
+    source: &ImportSource,
     config: &Config,
     options: &ImportOptions,
-    store: &Store,
-    engine: &dyn Engine,
-) -> Result<Staged> {
+    store: &ModelStore,
+    engine: &dyn ImportEngine,
+) -> Result<StagedModel> {
     let Draft { model, task, text, tokens_max, head, made } = draft;
     let width = model.graph.output[0].length(1).filter(|_| task == Task::Embedding);
     let mut card = Card {
@@ -267,16 +267,17 @@ fn stage(
     let checking = terminal::Task::new("checking the model");
     let written = open(&file)?;
     check_runnable(&written)?;
-    let mut model = Model::from_file(written, &name_of(source, config, task, &made), &licence)?;
+    let mut model =
+        ModelHandle::from_file(written, &name_of(source, config, task, &made), &licence)?;
 
     let mut files = source.files_read();
     match made {
-        Made::ByRecipe { precision, fuel } => {
+        DraftKind::ByRecipe { precision, fuel } => {
             model.manifest.origin = recipe::origin(source, task, precision, options);
             let sources = files.iter().map(|file| (file.name.clone(), file.sha256.to_string()));
             card = Card { fuel, sources: sources.collect(), ..card };
         }
-        Made::FromExport { other_files } => {
+        DraftKind::FromExport { other_files } => {
             files.extend(other_files);
             checking.detail("measuring its fuel");
             card.fuel = fuel::measure(&model.manifest, &card, &*engine.load(&model)?)?;
@@ -287,20 +288,25 @@ fn stage(
     card.fuel.setup =
         card.fuel.setup.saturating_add(text.facts.text_fuel).saturating_add(card_fuel);
     card.check().map_err(unsupported)?;
-    Ok(Staged { model: model.with_card(card.to_bytes())?, files, notices, file })
+    Ok(StagedModel { model: model.with_card(card.to_bytes())?, files, notices, file })
 }
 
 /// Copies an ONNX file, which gets the root that it has without an import.
-fn stage_unchanged(onnx: &ModelFile, name: &str, source: &Source, store: &Store) -> Result<Staged> {
+fn stage_unchanged(
+    onnx: &ModelFile,
+    name: &str,
+    source: &ImportSource,
+    store: &ModelStore,
+) -> Result<StagedModel> {
     let file = store.temporary_file()?;
     let copied = std::io::copy(&mut onnx.reader(), &mut file.as_file());
     copied.map_err(|error| failed(file.path(), &error))?;
     let stem = Path::new(name).file_stem().unwrap_or_default().to_string_lossy();
-    let model = Model::from_file(open(&file)?, &label(&stem, ""), LICENCE_UNKNOWN)?;
-    Ok(Staged { model, notices: Vec::new(), files: source.files_read(), file })
+    let model = ModelHandle::from_file(open(&file)?, &label(&stem, ""), LICENCE_UNKNOWN)?;
+    Ok(StagedModel { model, notices: Vec::new(), files: source.files_read(), file })
 }
 
-fn write(head: &[u8], model: ModelProto, store: &Store) -> Result<NamedTempFile> {
+fn write(head: &[u8], model: ModelProto, store: &ModelStore) -> Result<NamedTempFile> {
     let total = model.file_bytes().saturating_add(head.len() as u64);
     if total > MODEL_BYTES_MAX {
         let text =
@@ -329,14 +335,14 @@ fn open(file: &NamedTempFile) -> Result<ModelFile> {
 
 /// The name in the manifest. It contains the precision, so that all who name the model show it. It is
 /// public, so it is never that of a local folder.
-fn name_of(source: &Source, config: &Config, task: Task, made: &Made) -> String {
+fn name_of(source: &ImportSource, config: &Config, task: Task, made: &DraftKind) -> String {
     let family = Some(config.model_type()).filter(|family| !family.is_empty());
     let generic = format!("{} {task}", family.unwrap_or("text"));
     match made {
-        Made::ByRecipe { precision, .. } => {
+        DraftKind::ByRecipe { precision, .. } => {
             label(source.repository().unwrap_or(&generic), &format!(" ({precision})"))
         }
-        Made::FromExport { .. } => label(&generic, ""),
+        DraftKind::FromExport { .. } => label(&generic, ""),
     }
 }
 

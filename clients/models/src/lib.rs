@@ -19,8 +19,10 @@ mod runnable;
 mod store;
 mod trial;
 
-pub use engine::{Engine, InProcess, LoadedModel};
-pub use import::{ImportOptions, Pooling, Precision, RECIPE, Source, SourceFile, Staged, import};
+pub use engine::{ImportEngine, InProcess, LoadedModel};
+pub use import::{
+    ImportOptions, ImportSource, Pooling, Precision, RECIPE, SourceFile, StagedModel, import,
+};
 pub use runnable::{check_runnable, read_runnable};
-pub use store::{Entry, Store};
+pub use store::{ModelStore, NamedRoot};
 pub use trial::trial_answer;

@@ -6,15 +6,15 @@ use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_model_files::describe::check_length;
-use palisade_sdk::{Model, ModelFile, Result};
+use palisade_sdk::{ModelFile, ModelHandle, Result};
 
-/// As [`Model::read_as`], and runs all checks of the engine that need no input.
+/// As [`ModelHandle::read_as`], and runs all checks of the engine that need no input.
 ///
 /// # Errors
 /// `model.refused` if the engine cannot run the model.
-pub fn read_runnable(path: &Path, name: Option<&str>, licence: &str) -> Result<Model> {
+pub fn read_runnable(path: &Path, name: Option<&str>, licence: &str) -> Result<ModelHandle> {
     let _task = palisade_terminal::Task::new("reading the model");
-    Model::read_checked(path, name, licence, check_runnable)
+    ModelHandle::read_checked(path, name, licence, check_runnable)
 }
 
 /// The checks of [`read_runnable`], for a file that is already open.
@@ -48,7 +48,7 @@ mod tests {
         let path = dir.path().join("unknown.onnx");
         std::fs::write(&path, file).unwrap();
 
-        Model::read(&path).unwrap();
+        ModelHandle::read(&path).unwrap();
         let refused = read_runnable(&path, None, LICENCE_UNKNOWN).unwrap_err();
         assert_eq!(refused.code, ErrorCode::ModelRefused);
         assert!(refused.detail.contains("Nope"), "{}", refused.detail);

@@ -1,4 +1,4 @@
-//! [`Store`]: the models that this user has imported, and their names.
+//! [`ModelStore`]: the models that this user has imported, and their names.
 //!
 //! ```text
 //! $XDG_DATA_HOME/palisade/models/<root>/model.onnx
@@ -18,11 +18,11 @@ use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::{MANIFEST_BYTES_MAX, ModelManifest};
 use palisade_protocol::names::ListingName;
-use palisade_sdk::{Model, ModelFile, Result, Transport};
+use palisade_sdk::{ModelFile, ModelHandle, Result, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use tempfile::NamedTempFile;
 
-use crate::Staged;
+use crate::StagedModel;
 
 const MODEL: &str = "model.onnx";
 const MANIFEST: &str = "manifest.bin";
@@ -31,18 +31,18 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// A folder of imported models. Several processes can use it at the same time.
 #[derive(Clone, Debug)]
-pub struct Store {
+pub struct ModelStore {
     dir: PathBuf,
 }
 
 /// A name, and the model that it stands for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct NamedRoot {
     pub name: String,
     pub root: Digest,
 }
 
-impl Store {
+impl ModelStore {
     /// `$PALISADE_MODELS`, or else `$XDG_DATA_HOME/palisade/models`, by default in `~/.local/share`.
     #[must_use]
     pub fn of_user() -> Self {
@@ -110,9 +110,9 @@ impl Store {
 
     /// Stores a model that was imported into this store, and lets `name` stand for it from now on. The
     /// manifest and the name are written last, so a crash leaves no half model that can be found.
-    pub fn add(&self, name: &str, staged: Staged) -> Result<()> {
+    pub fn add(&self, name: &str, staged: StagedModel) -> Result<()> {
         Self::check_name(name)?;
-        let Staged { model, file, .. } = staged;
+        let StagedModel { model, file, .. } = staged;
         let dir = self.dir.join(model.root().to_string());
         let keep = || {
             file.as_file().sync_all()?;
@@ -145,15 +145,15 @@ impl Store {
 
     /// All names, in alphabetical order.
     #[must_use]
-    pub fn list(&self) -> Vec<Entry> {
+    pub fn list(&self) -> Vec<NamedRoot> {
         let files = fs::read_dir(self.dir.join("names")).into_iter().flatten().flatten();
         let files = files.filter(|file| palisade_fs::destination_of(&file.path()).is_none());
         let entry = |file: fs::DirEntry| {
             let name = percent_decode_str(file.file_name().to_str()?).decode_utf8().ok()?.into();
             let name: String = name;
-            Some(Entry { root: self.stored_root(&name)?, name })
+            Some(NamedRoot { root: self.stored_root(&name)?, name })
         };
-        let mut entries: Vec<Entry> = files.filter_map(entry).collect();
+        let mut entries: Vec<NamedRoot> = files.filter_map(entry).collect();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         entries
     }
@@ -210,19 +210,21 @@ impl Store {
     }
 
     /// Opens a model. Its file is not read; whoever uploads or loads it checks it against the manifest.
-    pub fn load(&self, root: &Digest) -> Result<Model> {
+    pub fn load(&self, root: &Digest) -> Result<ModelHandle> {
         let manifest = self.manifest(root)?;
         let path = self.file_of(root);
         let file = ModelFile::open(&path).ok().filter(|file| file.len() == manifest.file.size);
-        Ok(Model { manifest, file: file.ok_or_else(|| damaged(&path))?, listing: None })
+        Ok(ModelHandle { manifest, file: file.ok_or_else(|| damaged(&path))?, listing: None })
     }
 
     /// Opens the model that a member has listed: this user's import of it, or else only its manifest.
     ///
     /// # Errors
-    /// As [`Model::listed`].
-    pub fn load_listed(&self, transport: &Transport, name: &ListingName) -> Result<Model> {
-        Model::listed_or_own(transport, name, |root| self.contains(root).then(|| self.load(root)))
+    /// As [`ModelHandle::listed`].
+    pub fn load_listed(&self, transport: &Transport, name: &ListingName) -> Result<ModelHandle> {
+        ModelHandle::listed_or_own(transport, name, |root| {
+            self.contains(root).then(|| self.load(root))
+        })
     }
 
     fn name_file(&self, name: &str) -> PathBuf {
@@ -260,14 +262,14 @@ fn unknown(name: &str) -> Problem {
 mod tests {
     use super::*;
     use crate::import::fixture::quiet;
-    use crate::{ImportOptions, InProcess, Source, import};
+    use crate::{ImportOptions, ImportSource, InProcess, import};
 
-    fn stage(store: &Store, example: &str) -> Staged {
-        let source = Source::open(&format!("../../examples/{example}.onnx"), None, &quiet());
+    fn stage(store: &ModelStore, example: &str) -> StagedModel {
+        let source = ImportSource::open(&format!("../../examples/{example}.onnx"), None, &quiet());
         import(&source.unwrap(), &ImportOptions::default(), store, &InProcess, &quiet()).unwrap()
     }
 
-    fn add(store: &Store, name: &str, example: &str) -> Digest {
+    fn add(store: &ModelStore, name: &str, example: &str) -> Digest {
         store.add(name, stage(store, example)).unwrap();
         store.root_of(name).unwrap()
     }
@@ -275,10 +277,10 @@ mod tests {
     #[test]
     fn names_stand_for_the_last_import_and_share_files() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::at(dir.path());
+        let store = ModelStore::at(dir.path());
         let replaced = add(&store, "org/a", "demo/echo");
         let [root, _] = ["org/a", "b"].map(|name| add(&store, name, "digits/digits"));
-        assert_eq!(store.list(), ["b", "org/a"].map(|name| Entry { name: name.into(), root }));
+        assert_eq!(store.list(), ["b", "org/a"].map(|name| NamedRoot { name: name.into(), root }));
         store.remove(&replaced.to_string()).unwrap();
         assert!(!store.contains(&replaced));
         store.remove(&root.to_string()).unwrap_err();
@@ -293,7 +295,7 @@ mod tests {
     #[test]
     fn a_changed_file_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::at(dir.path());
+        let store = ModelStore::at(dir.path());
         let root = add(&store, "echo", "demo/echo");
         fs::copy("../../examples/digits/digits.onnx", store.file_of(&root)).unwrap();
         assert!(store.load(&root).unwrap_err().detail.ends_with("is damaged"));
@@ -302,7 +304,7 @@ mod tests {
     #[test]
     fn an_import_deletes_the_files_of_killed_imports_but_not_of_running_ones() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::at(dir.path());
+        let store = ModelStore::at(dir.path());
         let incoming = dir.path().join("incoming");
         let running = stage(&store, "demo/echo");
         fs::write(incoming.join("killed"), "half a model").unwrap();
@@ -315,9 +317,9 @@ mod tests {
     fn names_cannot_be_paths_files_roots_or_listings() {
         let root = Digest::ZERO.to_string();
         for name in ["", ".", "..", "../a", "/a", "a/", "a/b/c", "a b", "a.onnx", "ä", &root] {
-            assert!(Store::check_name(name).is_err(), "{name}");
+            assert!(ModelStore::check_name(name).is_err(), "{name}");
         }
-        assert!(Store::check_name("audit.example/toxic-bert").is_err());
-        assert!(Store::check_name("Xenova/all-MiniLM-L6-v2").is_ok());
+        assert!(ModelStore::check_name("audit.example/toxic-bert").is_err());
+        assert!(ModelStore::check_name("Xenova/all-MiniLM-L6-v2").is_ok());
     }
 }

@@ -2,10 +2,10 @@
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_requests::{
-    Aggregation, Card, Chat, Generation, Message, Prompt, Request, RequestBody, Response, Role,
-    Side, Task, Truncate,
+    Aggregation, Card, Chat, Generation, Message, MessageRole, Prompt, Request, RequestBody,
+    Response, Side, Task, Truncate,
 };
-use palisade_sdk::{Model, Result};
+use palisade_sdk::{ModelHandle, Result};
 
 use crate::engine::{LoadedModel, answer};
 
@@ -19,7 +19,7 @@ const SHOWN: usize = 3;
 ///
 /// # Errors
 /// `model.refused` if it gives none.
-pub fn trial_answer(model: &Model, loaded: &dyn LoadedModel) -> Result<String> {
+pub fn trial_answer(model: &ModelHandle, loaded: &dyn LoadedModel) -> Result<String> {
     let Some(request) = model.card().as_ref().and_then(request_for) else {
         refuse!(ErrorCode::ModelRefused, "the model takes no text")
     };
@@ -49,7 +49,10 @@ fn request_for(card: &Card) -> Option<Request> {
         Task::Generation => {
             let prompt = card.chat.map_or(Prompt::Text(text), |features| {
                 let date = features.reads_date.then(|| "2027-01-31".to_owned());
-                Prompt::Chat(Chat { date, ..vec![Message::new(Role::User, QUESTION)].into() })
+                Prompt::Chat(Chat {
+                    date,
+                    ..vec![Message::new(MessageRole::User, QUESTION)].into()
+                })
             });
             let tokens = card.tokens_max - NEW_TOKENS.min(card.tokens_max / 2);
             let truncate = Some(Truncate { tokens, side: Side::Left });

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use palisade_clock::Stopwatch;
 use palisade_protocol::units::TimeMs;
-use palisade_records::access_log::{Action, Actor};
+use palisade_records::access_log::{AccessAction, Principal};
 use palisade_records::{Database, Filter, Location, Retention, json_line};
 use palisade_sdk_fixtures::example::genesis;
 
@@ -172,7 +172,7 @@ fn export(database: &Database) -> bool {
     for page in database.export(&Filter::default()) {
         let page = page.unwrap();
         let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
-        database.log_access(&actor(), Action::Export, &ids).unwrap();
+        database.log_access(&actor(), AccessAction::Export, &ids).unwrap();
         bytes += page.iter().map(|(_, proof)| json_line(proof).len()).sum::<usize>();
         exported += page.len();
         if exported >= DECISIONS / 10 {
@@ -200,8 +200,8 @@ fn peak_kib() -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-fn actor() -> Actor {
-    Actor { name: "benchmark".to_owned(), address: None }
+fn actor() -> Principal {
+    Principal { name: "benchmark".to_owned(), address: None }
 }
 
 fn reference(number: usize) -> String {

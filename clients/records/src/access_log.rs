@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
 
-use crate::sql::{Row, Sql};
+use crate::sql::{Sql, SqlRow};
 use crate::{Database, RecordId, Result, damaged};
 
 /// The most callers whose refusals are counted apart in one hour. Further ones are counted together,
@@ -27,14 +27,14 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Who does something.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Actor {
+pub struct Principal {
     /// The name of a token, or `user:LOGIN` for a command. Empty for a caller without a valid token.
     pub name: String,
     /// Where an HTTP call came from.
     pub address: Option<IpAddr>,
 }
 
-impl Actor {
+impl Principal {
     fn address_text(&self) -> String {
         self.address.map(|address| address.to_string()).unwrap_or_default()
     }
@@ -45,7 +45,7 @@ impl Actor {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Action {
+pub enum AccessAction {
     /// Saw the references and decisions of records.
     List,
     /// Saw requests and responses.
@@ -61,7 +61,7 @@ pub enum Action {
     Backup,
 }
 
-impl Action {
+impl AccessAction {
     const ALL: [Self; 9] = [
         Self::List,
         Self::Read,
@@ -91,13 +91,13 @@ impl Action {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct AccessEntry {
     /// Later entries have higher numbers. There can be gaps.
     pub number: u64,
     /// By the clock of the process that wrote it. For refusals, that of the first one.
     pub time: TimeMs,
-    pub actor: Actor,
-    pub action: Action,
+    pub actor: Principal,
+    pub action: AccessAction,
     /// The number of records, or of refusals.
     pub count: u64,
     pub records: Vec<RecordId>,
@@ -105,8 +105,8 @@ pub struct Entry {
     pub token: Option<String>,
 }
 
-impl Entry {
-    fn from_row(row: &Row) -> Result<Self> {
+impl AccessEntry {
+    fn from_row(row: &SqlRow) -> Result<Self> {
         let number: u64 = row.get(0)?;
         let unreadable = || damaged(format!("entry {number} of the access log is unreadable"));
         let address = match row.get::<String>(3)?.as_str() {
@@ -114,11 +114,11 @@ impl Entry {
             text => Some(text.parse().map_err(|_| unreadable())?),
         };
         let name: String = row.get(4)?;
-        let action = Action::ALL.into_iter().find(|action| action.name() == name);
+        let action = AccessAction::ALL.into_iter().find(|action| action.name() == name);
         let mut entry = Self {
             number,
             time: row.get(1)?,
-            actor: Actor { name: row.get(2)?, address },
+            actor: Principal { name: row.get(2)?, address },
             action: action.ok_or_else(unreadable)?,
             count: row.get(5)?,
             records: Vec::new(),
@@ -126,7 +126,7 @@ impl Entry {
         };
         let subject: String = row.get(6)?;
         match entry.action {
-            Action::CreateToken | Action::RevokeToken => entry.token = Some(subject),
+            AccessAction::CreateToken | AccessAction::RevokeToken => entry.token = Some(subject),
             _ => entry.records = parse_ids(&subject).ok_or_else(unreadable)?,
         }
         Ok(entry)
@@ -136,29 +136,29 @@ impl Entry {
 impl Database {
     /// Writes an entry, also on a full disk. Call this before records are handed out, and hand out
     /// nothing if it fails.
-    pub fn log_access(&self, by: &Actor, action: Action, ids: &[RecordId]) -> Result<()> {
+    pub fn log_access(&self, by: &Principal, action: AccessAction, ids: &[RecordId]) -> Result<()> {
         self.write_with_reserve(|sql| append(sql, by, action, ids))
     }
 
     /// Up to `limit` entries whose numbers are above `after`, the oldest first.
-    pub fn access_log(&self, after: Option<u64>, limit: usize) -> Result<Vec<Entry>> {
+    pub fn access_log(&self, after: Option<u64>, limit: usize) -> Result<Vec<AccessEntry>> {
         let query = "SELECT id, time_ms, actor, address, action, count, subject FROM access_log \
                      WHERE id > ? ORDER BY id LIMIT ?";
         let values = [after.unwrap_or(0).into(), limit.into()];
-        self.read(|sql| sql.query(query, &values)?.iter().map(Entry::from_row).collect())
+        self.read(|sql| sql.query(query, &values)?.iter().map(AccessEntry::from_row).collect())
     }
 }
 
 /// Counts refusals in memory, so that a flood of them costs one transaction for each [`Self::flush`].
 #[derive(Debug, Default)]
 pub struct Refusals {
-    counts: Mutex<BTreeMap<Actor, u64>>,
+    counts: Mutex<BTreeMap<Principal, u64>>,
 }
 
 impl Refusals {
     /// Counts one refusal, without any I/O. The name must be empty or that of a valid token, and never a
     /// text that the caller chose.
-    pub fn note(&self, caller: Actor) {
+    pub fn note(&self, caller: Principal) {
         self.add(caller, 1);
     }
 
@@ -178,20 +178,25 @@ impl Refusals {
         written
     }
 
-    fn add(&self, caller: Actor, count: u64) {
+    fn add(&self, caller: Principal, count: u64) {
         let mut counts = self.counts();
         let has_room = counts.len() < REFUSED_CALLERS_MAX || counts.contains_key(&caller);
         let caller = if has_room { caller } else { caller.without_address() };
         *counts.entry(caller).or_default() += count;
     }
 
-    fn counts(&self) -> MutexGuard<'_, BTreeMap<Actor, u64>> {
+    fn counts(&self) -> MutexGuard<'_, BTreeMap<Principal, u64>> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Writes an entry in the transaction that does what it says.
-pub(crate) fn append(sql: &mut Sql, by: &Actor, action: Action, ids: &[RecordId]) -> Result<()> {
+pub(crate) fn append(
+    sql: &mut Sql,
+    by: &Principal,
+    action: AccessAction,
+    ids: &[RecordId],
+) -> Result<()> {
     if ids.is_empty() {
         return insert(sql, by, action, 0, "");
     }
@@ -199,11 +204,22 @@ pub(crate) fn append(sql: &mut Sql, by: &Actor, action: Action, ids: &[RecordId]
         .try_for_each(|ids| insert(sql, by, action, ids.len() as u64, &format_ids(ids)))
 }
 
-pub(crate) fn append_token(sql: &mut Sql, by: &Actor, action: Action, name: &str) -> Result<()> {
+pub(crate) fn append_token(
+    sql: &mut Sql,
+    by: &Principal,
+    action: AccessAction,
+    name: &str,
+) -> Result<()> {
     insert(sql, by, action, 0, name)
 }
 
-fn insert(sql: &mut Sql, by: &Actor, action: Action, count: u64, subject: &str) -> Result<()> {
+fn insert(
+    sql: &mut Sql,
+    by: &Principal,
+    action: AccessAction,
+    count: u64,
+    subject: &str,
+) -> Result<()> {
     let row = [
         palisade_clock::wall().into(),
         by.name.as_str().into(),
@@ -216,8 +232,8 @@ fn insert(sql: &mut Sql, by: &Actor, action: Action, count: u64, subject: &str) 
     Ok(())
 }
 
-fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Actor, u64>) -> Result<()> {
-    let refused = Action::Refused.name();
+fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Principal, u64>) -> Result<()> {
+    let refused = AccessAction::Refused.name();
     let hour = TimeMs(palisade_clock::wall().0 / HOUR_MS * HOUR_MS);
     let query = "SELECT id FROM access_log WHERE action = ? AND time_ms >= ?";
     let mut entries = sql.query(query, &[refused.into(), hour.into()])?.len();
@@ -229,7 +245,7 @@ fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Actor, u64>) -> Result<()> {
         let has_room = entries < REFUSED_CALLERS_MAX;
         let caller = if has_room { caller.clone() } else { caller.without_address() };
         if has_room || !add_to_entry(sql, hour, &caller, count)? {
-            insert(sql, &caller, Action::Refused, count, "")?;
+            insert(sql, &caller, AccessAction::Refused, count, "")?;
             entries += 1;
         }
     }
@@ -244,12 +260,12 @@ fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Actor, u64>) -> Result<()> {
 }
 
 /// Returns whether the caller has an entry in this hour.
-fn add_to_entry(sql: &mut Sql, hour: TimeMs, caller: &Actor, count: u64) -> Result<bool> {
+fn add_to_entry(sql: &mut Sql, hour: TimeMs, caller: &Principal, count: u64) -> Result<bool> {
     let statement = "UPDATE access_log SET count = count + ? WHERE id = (SELECT MAX(id) FROM \
                      access_log WHERE action = ? AND time_ms >= ? AND actor = ? AND address = ?)";
     let values = [
         count.into(),
-        Action::Refused.name().into(),
+        AccessAction::Refused.name().into(),
         hour.into(),
         caller.name.as_str().into(),
         caller.address_text().into(),

@@ -13,8 +13,8 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::private::{self, NewPrivateRows};
-use crate::sql::{Row, Sql, Value};
-use crate::{DAY_MS, Database, Result, Storage};
+use crate::sql::{Sql, SqlRow, SqlValue};
+use crate::{DAY_MS, Database, Persistence, Result};
 
 /// How long a call is remembered, unless it has an open job.
 const CALL_LIFETIME: TimeMs = TimeMs(DAY_MS);
@@ -36,7 +36,7 @@ pub struct Call {
 
 /// Consecutive requests of a call. The parts of an order follow each other in it.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct CallPart {
     pub call: Call,
     /// Their positions in the call.
     pub requests: Range<usize>,
@@ -62,7 +62,7 @@ pub struct Claim {
     /// The index of the first one in the job.
     pub first_index: u32,
     pub state: JobState,
-    pub storage: Storage,
+    pub storage: Persistence,
     /// The proven cost of the whole job with its fee; zero until it is closed.
     pub cost: Amount,
     /// The fee of the job's transaction.
@@ -135,7 +135,7 @@ pub(crate) struct Claimant<'a> {
 }
 
 /// Consecutive requests of a part that a job has.
-struct Run {
+struct ClaimedRange {
     requests: Range<usize>,
     first_index: usize,
 }
@@ -155,7 +155,7 @@ impl Database {
     pub fn end_calls(&self, ended: &[EndedCall]) -> Result<()> {
         self.write_unsynced(|sql| {
             let unended = load_unended(sql, ended)?;
-            let mut rows: BTreeMap<u64, [Value; 4]> = BTreeMap::new();
+            let mut rows: BTreeMap<u64, [SqlValue; 4]> = BTreeMap::new();
             for one in ended {
                 let secrets = [one.call.fingerprint, one.call.salt];
                 let Some(&id) = unended.get(secrets.as_flattened()) else { continue };
@@ -198,7 +198,7 @@ impl Database {
 }
 
 impl CallRow {
-    fn read(row: &Row) -> Result<Self> {
+    fn read(row: &SqlRow) -> Result<Self> {
         let halves = |bytes: [u8; 64]| {
             std::array::from_fn(|half| std::array::from_fn(|at| bytes[32 * half + at]))
         };
@@ -229,7 +229,7 @@ impl CallRow {
 }
 
 impl ClaimRow {
-    fn read(row: &Row) -> Result<Self> {
+    fn read(row: &SqlRow) -> Result<Self> {
         let position: usize = row.get(7)?;
         let cost: Option<Amount> = row.get(11)?;
         let state = match cost {
@@ -243,7 +243,7 @@ impl ClaimRow {
             requests: position..position + row.get::<usize>(8)?,
             first_index: row.get(9)?,
             state,
-            storage: if row.get(14)? { Storage::Stored } else { Storage::Unstored },
+            storage: if row.get(14)? { Persistence::Stored } else { Persistence::Unstored },
             cost: cost.unwrap_or_default(),
             fee: row.get(15)?,
         };
@@ -251,7 +251,7 @@ impl ClaimRow {
     }
 
     /// Whether `part` could be paid for twice if the claimant went on.
-    fn is_rival(&self, part: &Part, claimant: &Claimant<'_>) -> bool {
+    fn is_rival(&self, part: &CallPart, claimant: &Claimant<'_>) -> bool {
         let job = self.claim.job;
         // The chain includes only one transaction for each nonce.
         let has_same_nonce = self.account == claimant.account && self.nonce == claimant.nonce;
@@ -302,23 +302,25 @@ fn load_unended(sql: &mut Sql, ended: &[EndedCall]) -> Result<BTreeMap<Vec<u8>, 
 }
 
 /// For each part, those of its requests that are among the `positions` of the order.
-fn runs_of(parts: &[Part], positions: &[usize]) -> Vec<Vec<Run>> {
-    let places: Vec<(usize, usize)> = (parts.iter().enumerate())
+fn claimed_ranges(parts: &[CallPart], positions: &[usize]) -> Vec<Vec<ClaimedRange>> {
+    let part_requests: Vec<(usize, usize)> = (parts.iter().enumerate())
         .flat_map(|(number, part)| part.requests.clone().map(move |request| (number, request)))
         .collect();
-    let mut runs: Vec<Vec<Run>> = parts.iter().map(|_| Vec::new()).collect();
+    let mut ranges: Vec<Vec<ClaimedRange>> = parts.iter().map(|_| Vec::new()).collect();
     for (index, position) in positions.iter().enumerate() {
-        let Some(&(number, request)) = places.get(*position) else { continue };
-        match runs[number].last_mut() {
-            Some(run)
-                if run.requests.end == request && run.first_index + run.requests.len() == index =>
+        let Some(&(number, request)) = part_requests.get(*position) else { continue };
+        match ranges[number].last_mut() {
+            Some(range)
+                if range.requests.end == request
+                    && range.first_index + range.requests.len() == index =>
             {
-                run.requests.end += 1;
+                range.requests.end += 1;
             }
-            _ => runs[number].push(Run { requests: request..request + 1, first_index: index }),
+            _ => ranges[number]
+                .push(ClaimedRange { requests: request..request + 1, first_index: index }),
         }
     }
-    runs
+    ranges
 }
 
 /// Stores the calls of `parts` and the claims of a job.
@@ -328,15 +330,17 @@ fn runs_of(parts: &[Part], positions: &[usize]) -> Vec<Vec<Run>> {
 pub(crate) fn claim(
     sql: &mut Sql,
     private: &mut NewPrivateRows,
-    parts: &[Part],
+    parts: &[CallPart],
     claimant: &Claimant<'_>,
 ) -> Result<()> {
     let (hashes, found) = load(sql, parts.iter().map(|part| &part.call.key))?;
     let mut new_ids = BTreeMap::new();
     let mut new_calls = Vec::new();
     let mut new_claims = Vec::new();
-    for ((part, hash), runs) in parts.iter().zip(hashes).zip(runs_of(parts, claimant.positions)) {
-        if runs.is_empty() {
+    for ((part, hash), ranges) in
+        parts.iter().zip(hashes).zip(claimed_ranges(parts, claimant.positions))
+    {
+        if ranges.is_empty() {
             continue;
         }
         let Call { is_idempotent, fingerprint, salt, created, .. } = part.call;
@@ -363,7 +367,7 @@ pub(crate) fn claim(
                 id
             }),
         };
-        for Run { requests, first_index } in runs {
+        for ClaimedRange { requests, first_index } in ranges {
             let overlaps = |row: &&ClaimRow| {
                 row.claim.requests.start < requests.end && requests.start < row.claim.requests.end
             };
@@ -374,7 +378,7 @@ pub(crate) fn claim(
             // A payment that was rejected may be repeated.
             if !earlier.any(|row| row.claim.job == claimant.job) {
                 let [position, count, first_index] =
-                    [requests.start, requests.len(), first_index].map(Value::from);
+                    [requests.start, requests.len(), first_index].map(SqlValue::from);
                 new_claims.push([claimant.row.into(), id.into(), position, count, first_index]);
             }
         }
@@ -402,7 +406,7 @@ pub(crate) fn claims_of_jobs(
     job_rows: impl IntoIterator<Item = u64>,
 ) -> Result<Vec<ClaimOfJob>> {
     let text = "SELECT job, call, position, first_index, count FROM claims WHERE job IN (?*)";
-    let read = |row: &Row| {
+    let read = |row: &SqlRow| {
         let first: usize = row.get(3)?;
         let indices = first..first + row.get::<usize>(4)?;
         Ok(ClaimOfJob { job_row: row.get(0)?, call: row.get(1)?, position: row.get(2)?, indices })

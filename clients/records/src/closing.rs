@@ -3,11 +3,11 @@
 use palisade_proof::Proof;
 use palisade_protocol::digest::{JobId, TxId};
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Answer, JobEnding, Response};
+use palisade_sdk::{JobEnding, Response, VerifiedAnswer};
 
 use crate::private::{self, NewPrivateRows};
 use crate::record::reference_of;
-use crate::sql::{Sql, Value};
+use crate::sql::{Sql, SqlValue};
 use crate::{Database, RecordState, Result, calls, damaged, retention, spending};
 
 /// The row of an open job.
@@ -54,7 +54,7 @@ pub(crate) fn close(database: &Database, job: JobId, ending: JobEnding<'_>) -> R
 }
 
 impl NewRecord {
-    fn new(answer: Answer<'_>) -> Result<Self> {
+    fn new(answer: VerifiedAnswer<'_>) -> Result<Self> {
         let proof = answer.known_proof()?;
         let reference = proof.request().and_then(|request| reference_of(request.bytes));
         Ok(Self {
@@ -119,13 +119,13 @@ impl JobRow {
         records: &[NewRecord],
     ) -> Result<()> {
         let model = model_row(sql, proof)?;
-        let places = self.places_in_calls(sql)?;
-        if places.len() != records.len() {
+        let in_calls = self.positions_in_calls(sql)?;
+        if in_calls.len() != records.len() {
             return Err(damaged("a job has another number of requests than was stored"));
         }
         let mut private = NewPrivateRows::new(sql)?;
         let mut rows = Vec::with_capacity(records.len());
-        for ((id, record), (call, position)) in (first_record..).zip(records).zip(places) {
+        for ((id, record), (call, position)) in (first_record..).zip(records).zip(in_calls) {
             let body = self.is_stored.then_some(record.body.as_str());
             let reference = body.and(record.reference.as_deref());
             let decision = body.and(record.decision.as_deref());
@@ -157,17 +157,17 @@ impl JobRow {
     }
 
     /// For each request its call and its position there. An order without claims counts as one call.
-    fn places_in_calls(&self, sql: &mut Sql) -> Result<Vec<(u64, u64)>> {
+    fn positions_in_calls(&self, sql: &mut Sql) -> Result<Vec<(u64, u64)>> {
         let positions = self.positions.as_chunks().0.iter().copied().map(u64::from_be_bytes);
-        let mut places: Vec<_> = positions.map(|position| (self.first_input, position)).collect();
+        let mut in_calls: Vec<_> = positions.map(|position| (self.first_input, position)).collect();
         for claim in calls::claims_of_jobs(sql, [self.id])? {
-            let claimed = places.get_mut(claim.indices);
+            let claimed = in_calls.get_mut(claim.indices);
             let claimed = claimed.ok_or_else(|| damaged("a claim is outside its job"))?;
-            for (position, place) in (claim.position as u64..).zip(claimed) {
-                *place = (claim.call, position);
+            for (position, in_call) in (claim.position as u64..).zip(claimed) {
+                *in_call = (claim.call, position);
             }
         }
-        Ok(places)
+        Ok(in_calls)
     }
 
     fn delete(&self, sql: &mut Sql, replaced_by: Option<TxId>) -> Result<()> {
@@ -188,7 +188,7 @@ fn model_row(sql: &mut Sql, proof: &Proof) -> Result<u64> {
     let statement = proof.statement();
     let name = proof.model().map(|summary| summary.name.replace('\0', ""));
     let listing = statement.listing.as_ref().map(|listed| listed.name.to_string());
-    let values: [Value; 3] = [
+    let values: [SqlValue; 3] = [
         statement.model_root.into(),
         name.unwrap_or_default().into(),
         listing.unwrap_or_default().into(),

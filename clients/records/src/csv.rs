@@ -7,7 +7,7 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_proof::Proof;
 use palisade_requests::{Request, Response};
 
-use crate::{Record, Result, response_of};
+use crate::{DecisionRecord, Result, response_of};
 
 /// The columns of [`record_line`].
 pub const RECORD_COLUMNS: [&str; 9] =
@@ -44,7 +44,7 @@ pub fn line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
 ///
 /// # Errors
 /// As [`response_of`].
-pub fn record_line(record: &Record, proof: &Proof, words: AnswerWords) -> Result<String> {
+pub fn record_line(record: &DecisionRecord, proof: &Proof, words: AnswerWords) -> Result<String> {
     let response = response_of(proof)?;
     let decision = response.as_ref().and_then(Response::decision);
     let answer = match (&response, decision) {

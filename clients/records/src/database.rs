@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem, refuse};
 
-use crate::gate::Gates;
+use crate::fair_lock::FairLocks;
 use crate::schema::{self, Migration};
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
@@ -19,19 +19,19 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// A database of records. Clones share their connections.
 #[derive(Clone)]
-pub struct Database(Arc<Shared>);
+pub struct Database(Arc<DatabaseInner>);
 
-struct Shared {
+struct DatabaseInner {
     location: Location,
     idle: Mutex<Vec<(Sql, Option<FileIdentity>)>>,
-    gates: Gates,
+    locks: FairLocks,
     /// Once it was there, a database that is missing is lost, and must not be replaced by an empty one.
     has_existed: AtomicBool,
 }
 
 /// A summary of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Status {
+pub struct DatabaseStatus {
     /// The version of its schema.
     pub schema: u32,
     pub retention: Option<Retention>,
@@ -45,7 +45,7 @@ pub struct Status {
 
 /// A connection that returns to its database when it is dropped.
 pub(crate) struct Connection<'a> {
-    shared: &'a Shared,
+    shared: &'a DatabaseInner,
     /// `None` only while this is dropped.
     sql: Option<Sql>,
     file: Option<FileIdentity>,
@@ -55,10 +55,10 @@ impl Database {
     /// This does not connect yet. The first use creates the database if there is none.
     #[must_use]
     pub fn open(location: Location) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(DatabaseInner {
             location,
             idle: Mutex::default(),
-            gates: Gates::default(),
+            locks: FairLocks::default(),
             has_existed: AtomicBool::new(false),
         }))
     }
@@ -82,13 +82,13 @@ impl Database {
     }
 
     /// Takes the same short time for any number of records.
-    pub fn status(&self) -> Result<Status> {
+    pub fn status(&self) -> Result<DatabaseStatus> {
         self.read(|sql| {
             let bytes = match self.location().path() {
                 Some(path) => sqlite::bytes(path),
                 None => sql.number("SELECT pg_database_size(current_database())", &[])?,
             };
-            Ok(Status {
+            Ok(DatabaseStatus {
                 schema: schema::VERSION,
                 retention: retention::read(sql)?,
                 records: sql.next_id("records")? - 1,
@@ -147,12 +147,12 @@ impl Database {
 
     /// Runs `work` in one durable transaction, as the only writer.
     pub(crate) fn write<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
-        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let _writing = self.locks().acquire(WRITE_LOCK)?;
         self.connection()?.transaction(Durability::Synced, work)
     }
 
     pub(crate) fn write_unsynced<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
-        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let _writing = self.locks().acquire(WRITE_LOCK)?;
         self.connection()?.transaction(Durability::Unsynced, work)
     }
 
@@ -161,7 +161,7 @@ impl Database {
         &self,
         mut work: impl FnMut(&mut Sql) -> Result<T>,
     ) -> Result<T> {
-        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let _writing = self.locks().acquire(WRITE_LOCK)?;
         let mut sql = self.connection()?;
         match sql.transaction(Durability::Synced, &mut work) {
             Err(problem) if self.reserve_helps(&problem) => self.using_reserve(|| {
@@ -181,7 +181,7 @@ impl Database {
         if self.location().path().is_none() {
             return Ok(());
         }
-        let _writing = self.gates().enter(WRITE_LOCK)?;
+        let _writing = self.locks().acquire(WRITE_LOCK)?;
         let mut sql = self.connection()?;
         match empty_log(&mut sql) {
             Err(problem) if self.reserve_helps(&problem) => {
@@ -208,8 +208,8 @@ impl Database {
         result
     }
 
-    pub(crate) fn gates(&self) -> &Gates {
-        &self.0.gates
+    pub(crate) fn locks(&self) -> &FairLocks {
+        &self.0.locks
     }
 
     pub(crate) fn connection(&self) -> Result<Connection<'_>> {
@@ -281,7 +281,7 @@ fn empty_log(sql: &mut Sql) -> Result<()> {
     })
 }
 
-impl Drop for Shared {
+impl Drop for DatabaseInner {
     /// Closing frees the space of SQLite's log, which may have come from the reserve.
     fn drop(&mut self) {
         lock(&self.idle).clear();
@@ -317,7 +317,7 @@ impl Drop for Connection<'_> {
     fn drop(&mut self) {
         let Some(mut sql) = self.sql.take() else { return };
         // A panic may have left a transaction open.
-        if sql.rest() && !std::thread::panicking() {
+        if sql.mark_idle() && !std::thread::panicking() {
             let mut idle = lock(&self.shared.idle);
             if idle.len() < IDLE_CONNECTIONS_MAX {
                 idle.push((sql, self.file));

@@ -10,11 +10,11 @@ use palisade_protocol::digest::{ChainId, Digest, JobId};
 use palisade_protocol::job_files::decode_input;
 use palisade_protocol::units::TimeMs;
 
-use crate::access_log::{self, Action, Actor};
+use crate::access_log::{self, AccessAction, Principal};
 use crate::filter::matching_models;
 use crate::record::reference_of;
 use crate::search::{self, Cursor, RecordRow};
-use crate::sql::{Row, Sql};
+use crate::sql::{Sql, SqlRow};
 use crate::{DAY_MS, Database, Filter, RecordState, Result, calls, jobs, private};
 
 /// The most records and bytes in one transaction, so that it fits into the reserve of a full disk, and
@@ -28,7 +28,7 @@ const OPEN_JOB_POLL: Duration = Duration::from_millis(50);
 const ABANDONED_AGE: TimeMs = TimeMs(DAY_MS);
 
 /// An open job that may have a request which an erasure is to remove.
-struct Suspect {
+struct CandidateJob {
     row: u64,
     job: JobId,
     first_job: JobId,
@@ -59,7 +59,7 @@ impl Database {
             let mut cases = Vec::new();
             for open in open_jobs(sql)?.iter().filter(|open| !open.is_rejected) {
                 if let Some(reference) = find_reference(sql, open, |it| references.contains(it))? {
-                    cases.push(OpenCase { job: open.suspect.job, chain: open.chain, reference });
+                    cases.push(OpenCase { job: open.candidate.job, chain: open.chain, reference });
                 }
             }
             Ok(cases)
@@ -67,7 +67,7 @@ impl Database {
     }
 
     /// As [`Self::erase_within`], which waits for ten seconds.
-    pub fn erase(&self, filter: &Filter, by: &Actor) -> Result<u64> {
+    pub fn erase(&self, filter: &Filter, by: &Principal) -> Result<u64> {
         self.erase_within(filter, by, OPEN_JOB_WAIT)
     }
 
@@ -78,7 +78,7 @@ impl Database {
     /// # Errors
     /// `usage` for an empty filter. `records.job_open` if a job that may have a matching request has not
     /// ended within `wait`; nothing is erased then.
-    pub fn erase_within(&self, filter: &Filter, by: &Actor, wait: Duration) -> Result<u64> {
+    pub fn erase_within(&self, filter: &Filter, by: &Principal, wait: Duration) -> Result<u64> {
         if filter.is_empty() {
             return Err(Problem::new(ErrorCode::Usage, "an erasure needs a case, period or model")
                 .hint("palisade decisions erase --help"));
@@ -117,27 +117,28 @@ impl Database {
 
     /// Waits for the orders that are open now, and not for later ones, which might never cease. Returns
     /// the matching jobs that are abandoned.
-    fn wait_for_open_jobs(&self, filter: &Filter, wait: Duration) -> Result<Vec<Suspect>> {
+    fn wait_for_open_jobs(&self, filter: &Filter, wait: Duration) -> Result<Vec<CandidateJob>> {
         let deadline = Deadline::after(wait);
-        let mut suspects = self.read(|sql| find_suspects(sql, filter))?;
-        let orders: BTreeSet<JobId> = suspects.iter().map(|suspect| suspect.first_job).collect();
-        while let Some(open) = suspects.iter().find(|suspect| !suspect.is_abandoned) {
+        let mut candidates = self.read(|sql| find_candidates(sql, filter))?;
+        let orders: BTreeSet<JobId> =
+            candidates.iter().map(|candidate| candidate.first_job).collect();
+        while let Some(open) = candidates.iter().find(|candidate| !candidate.is_abandoned) {
             if deadline.passed() {
                 let job = open.job;
                 let text = format!("job {job} may have a matching request; nothing was erased");
                 return Err(Problem::new(ErrorCode::RecordsJobOpen, text));
             }
             std::thread::sleep(OPEN_JOB_POLL);
-            suspects = self.read(open_jobs)?.into_iter().map(|open| open.suspect).collect();
-            suspects.retain(|suspect| orders.contains(&suspect.first_job));
+            candidates = self.read(open_jobs)?.into_iter().map(|open| open.candidate).collect();
+            candidates.retain(|candidate| orders.contains(&candidate.first_job));
         }
-        Ok(suspects)
+        Ok(candidates)
     }
 }
 
 /// What a filter can know about an open job.
 struct OpenJobRow {
-    suspect: Suspect,
+    candidate: CandidateJob,
     chain: ChainId,
     model: Digest,
     opened: TimeMs,
@@ -150,10 +151,10 @@ fn open_jobs(sql: &mut Sql) -> Result<Vec<OpenJobRow>> {
                 FROM jobs LEFT JOIN accounts ON accounts.id = jobs.account
                 WHERE cost IS NULL AND is_stored = 1";
     let now = palisade_clock::wall();
-    let read = |row: &Row| {
+    let read = |row: &SqlRow| {
         let opened: TimeMs = row.get(7)?;
         let is_rejected: bool = row.get(4)?;
-        let suspect = Suspect {
+        let candidate = CandidateJob {
             row: row.get(0)?,
             job: row.get(1)?,
             first_job: row.get(2)?,
@@ -162,7 +163,7 @@ fn open_jobs(sql: &mut Sql) -> Result<Vec<OpenJobRow>> {
         };
         let first_input = row.get(8)?;
         Ok(OpenJobRow {
-            suspect,
+            candidate,
             chain: row.get(5)?,
             model: row.get(6)?,
             opened,
@@ -173,11 +174,11 @@ fn open_jobs(sql: &mut Sql) -> Result<Vec<OpenJobRow>> {
     sql.query(text, &[])?.iter().map(read).collect()
 }
 
-fn find_suspects(sql: &mut Sql, filter: &Filter) -> Result<Vec<Suspect>> {
-    let mut suspects = Vec::new();
+fn find_candidates(sql: &mut Sql, filter: &Filter) -> Result<Vec<CandidateJob>> {
+    let mut candidates = Vec::new();
     for open in open_jobs(sql)? {
         // An abandoned job counts for the time at which it was signed. Any other may still be decided.
-        let latest = if open.suspect.is_abandoned { open.opened } else { TimeMs::MAX };
+        let latest = if open.candidate.is_abandoned { open.opened } else { TimeMs::MAX };
         let may_match = filter.chain.is_none_or(|chain| chain == open.chain)
             && filter.from.is_none_or(|from| from <= latest)
             && filter.until.is_none_or(|until| open.opened < until)
@@ -185,19 +186,19 @@ fn find_suspects(sql: &mut Sql, filter: &Filter) -> Result<Vec<Suspect>> {
             && may_have_model(sql, filter, &open)?
             && has_reference(sql, filter, &open)?;
         if may_match {
-            suspects.push(open.suspect);
+            candidates.push(open.candidate);
         }
     }
-    Ok(suspects)
+    Ok(candidates)
 }
 
 /// Whether the job is the filter's, or a further attempt at the same call.
 fn may_have_id(sql: &mut Sql, filter: &Filter, open: &OpenJobRow) -> Result<bool> {
     let Some(job) = filter.id.map(|id| id.job).or(filter.job) else { return Ok(true) };
-    if job == open.suspect.job {
+    if job == open.candidate.job {
         return Ok(true);
     }
-    let claims = calls::claims_of_jobs(sql, [open.suspect.row])?;
+    let claims = calls::claims_of_jobs(sql, [open.candidate.row])?;
     let own_calls: BTreeSet<_> =
         claims.iter().map(|it| it.call).chain([open.first_input]).collect();
     let records = search::page(sql, filter, None, usize::MAX)?;
@@ -213,7 +214,7 @@ fn may_have_model(sql: &mut Sql, filter: &Filter, open: &OpenJobRow) -> Result<b
     // but its input is not given up on a guess.
     let is_unnamed = matching_models(sql, &open.model.to_string())?.is_empty();
     let is_named = matching_models(sql, model)?.iter().any(|(_, root)| *root == open.model);
-    Ok(is_named || (is_unnamed && !open.suspect.is_abandoned))
+    Ok(is_named || (is_unnamed && !open.candidate.is_abandoned))
 }
 
 fn has_reference(sql: &mut Sql, filter: &Filter, open: &OpenJobRow) -> Result<bool> {
@@ -227,7 +228,7 @@ fn find_reference(
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Option<String>> {
     let row =
-        sql.query_one("SELECT value FROM private WHERE id = ?", &[open.suspect.input.into()])?;
+        sql.query_one("SELECT value FROM private WHERE id = ?", &[open.candidate.input.into()])?;
     let input: Option<Vec<u8>> = row.map(|row| row.get(0)).transpose()?.flatten();
     // Without an input, the job was closed just now, and has records.
     let Some(input) = input else { return Ok(None) };
@@ -236,16 +237,16 @@ fn find_reference(
 }
 
 /// Should one of these jobs run after all, it is recorded as if its sender had not wanted it stored.
-fn erase_inputs(sql: &mut Sql, abandoned: &[Suspect], by: &Actor) -> Result<()> {
-    let rows = || abandoned.iter().map(|suspect| suspect.row);
-    private::wipe(sql, abandoned.iter().map(|suspect| suspect.input))?;
+fn erase_inputs(sql: &mut Sql, abandoned: &[CandidateJob], by: &Principal) -> Result<()> {
+    let rows = || abandoned.iter().map(|candidate| candidate.row);
+    private::wipe(sql, abandoned.iter().map(|candidate| candidate.input))?;
     jobs::wipe_secrets(sql, rows())?;
     let claims = calls::claims_of_jobs(sql, rows())?;
     calls::wipe(sql, &claims.iter().map(|claim| claim.call).collect::<Vec<_>>())?;
     let text = "UPDATE jobs SET is_stored = 0 WHERE cost IS NULL AND input IN (?*)";
-    sql.query_in(text, abandoned.iter().map(|suspect| suspect.input))?;
-    let ids = abandoned.iter().map(|suspect| crate::RecordId { job: suspect.job, index: 0 });
-    access_log::append(sql, by, Action::Erase, &ids.collect::<Vec<_>>())
+    sql.query_in(text, abandoned.iter().map(|candidate| candidate.input))?;
+    let ids = abandoned.iter().map(|candidate| crate::RecordId { job: candidate.job, index: 0 });
+    access_log::append(sql, by, AccessAction::Erase, &ids.collect::<Vec<_>>())
 }
 
 /// Returns the number of erased records and where to go on, or `None` at the end.
@@ -253,7 +254,7 @@ fn erase_batch(
     sql: &mut Sql,
     filter: &Filter,
     after: Option<Cursor>,
-    by: &Actor,
+    by: &Principal,
 ) -> Result<Option<(u64, Cursor)>> {
     let mut found = search::page(sql, filter, after, BATCH_RECORDS)?;
     found.truncate(search::count_within(&found, BATCH_BYTES));
@@ -268,13 +269,13 @@ fn erase_batch(
     attempts.retain(|one| one.record.state == RecordState::Kept);
     let ids: Vec<_> = attempts.iter().map(|one| one.record.id).collect();
     if !ids.is_empty() {
-        access_log::append(sql, by, Action::Erase, &ids)?;
+        access_log::append(sql, by, AccessAction::Erase, &ids)?;
     }
     Ok(Some((ids.len() as u64, last)))
 }
 
 /// The ids, first records and numbers of records of some jobs whose retention has ended.
-fn due_jobs(sql: &mut Sql, now: TimeMs) -> Result<Vec<Row>> {
+fn due_jobs(sql: &mut Sql, now: TimeMs) -> Result<Vec<SqlRow>> {
     let text = "SELECT id, first_record, record_count FROM jobs WHERE due_ms <= ? LIMIT 100";
     sql.query(text, &[now.into()])
 }

@@ -10,7 +10,7 @@ use palisade_protocol::units::TimeMs;
 use palisade_requests::Response;
 
 use crate::record::reference_of;
-use crate::sql::{Sql, Value};
+use crate::sql::{Sql, SqlValue};
 use crate::{DAY_MS, RecordId, Result};
 
 /// Chooses the records that meet all conditions, whichever wallet has paid. The default chooses all.
@@ -33,13 +33,13 @@ pub struct Filter {
 /// A filter in SQL, for the tables that `search.rs` joins.
 pub(crate) struct Condition {
     pub(crate) text: String,
-    pub(crate) values: Vec<Value>,
+    pub(crate) values: Vec<SqlValue>,
     /// Whether it is about one job, whose records are found by their ids and have one time.
     pub(crate) is_one_job: bool,
 }
 
 impl Condition {
-    pub(crate) fn and(&mut self, text: &str, values: impl IntoIterator<Item = Value>) {
+    pub(crate) fn and(&mut self, text: &str, values: impl IntoIterator<Item = SqlValue>) {
         self.text.extend([" AND ", text]);
         self.values.extend(values);
     }

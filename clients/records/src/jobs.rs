@@ -9,7 +9,7 @@ use palisade_sdk::{Client, NewJob, OpenJob, SignedTx, Wallet};
 
 use crate::private::{self, NewPrivateRows};
 use crate::sql::Sql;
-use crate::{Database, Result, Storage, damaged};
+use crate::{Database, Persistence, Result, damaged};
 
 /// How a proof file begins if it has only a statement.
 const STATEMENT_ONLY: &[u8] = b"{\"schema\": \"palisade.proof/1\"";
@@ -92,7 +92,7 @@ pub(crate) fn open(
     account: u64,
     tx: &SignedTx,
     job: &NewJob<'_>,
-    storage: Storage,
+    storage: Persistence,
 ) -> Result<Opened> {
     let text = "SELECT id, input, cost FROM jobs WHERE job = ?";
     let row = match sql.query_one(text, &[job.id.into()])? {
@@ -107,7 +107,7 @@ pub(crate) fn open(
             row
         }
     };
-    let is_stored = storage == Storage::Stored;
+    let is_stored = storage == Persistence::Stored;
     let input = private.add(is_stored.then(|| job.input.to_vec()));
     let mut first_input = input;
     if job.first_job != job.id {

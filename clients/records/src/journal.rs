@@ -9,16 +9,16 @@ use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
 
-use crate::calls::{self, Claimant, Part};
+use crate::calls::{self, CallPart, Claimant};
 use crate::database::Connection;
-use crate::gate::GateGuard;
+use crate::fair_lock::FairLockGuard;
 use crate::private::{self, NewPrivateRows};
-use crate::sql::{Durability, Row, Sql, WRITE_LOCK};
+use crate::sql::{Durability, Sql, SqlRow, WRITE_LOCK};
 use crate::{Database, Result, closing, jobs, lock, random, retention, spending, sqlite};
 
 /// Whether the requests and responses of an order are written to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Storage {
+pub enum Persistence {
     Stored,
     /// Only proofs with neither half are. No other process can send the job's input again.
     Unstored,
@@ -28,8 +28,8 @@ pub enum Storage {
 struct DatabaseJournal {
     database: Database,
     is_local_chain: bool,
-    parts: Vec<Part>,
-    storage: Storage,
+    parts: Vec<CallPart>,
+    storage: Persistence,
     daily_limit: Option<Amount>,
     /// The jobs that have claimed `parts` through this journal.
     own_jobs: Mutex<Vec<JobId>>,
@@ -47,7 +47,7 @@ struct DatabaseLock<'a> {
     revision: u64,
     /// The lock itself, for SQLite.
     _file: Option<File>,
-    _gate: GateGuard<'a>,
+    _thread_lock: FairLockGuard<'a>,
 }
 
 impl Database {
@@ -67,8 +67,8 @@ impl Database {
     pub fn journal_for(
         &self,
         genesis: &Genesis,
-        parts: Vec<Part>,
-        storage: Storage,
+        parts: Vec<CallPart>,
+        storage: Persistence,
         daily_limit: Amount,
     ) -> Arc<dyn Journal> {
         let plain = DatabaseJournal::new(self, genesis);
@@ -97,7 +97,7 @@ impl DatabaseJournal {
             database: database.clone(),
             is_local_chain: genesis.is_local(),
             parts: Vec::new(),
-            storage: Storage::Stored,
+            storage: Persistence::Stored,
             daily_limit: None,
             own_jobs: Mutex::default(),
         }
@@ -145,7 +145,7 @@ impl Journal for DatabaseJournal {
         // Two accounts with the same number would only wait for each other.
         let number =
             i64::from_be_bytes(std::array::from_fn(|at| account.0[at] ^ chain.as_bytes()[at]));
-        let gate = self.database.gates().enter(number)?;
+        let thread_lock = self.database.locks().acquire(number)?;
         let mut sql = self.database.connection()?;
         let file = match self.database.location().path() {
             Some(path) => Some(sqlite::lock_file(path, &account.to_string())?),
@@ -159,7 +159,7 @@ impl Journal for DatabaseJournal {
             account: None,
             revision: 0,
             _file: file,
-            _gate: gate,
+            _thread_lock: thread_lock,
         };
         let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
         if let Some(row) = lock.sql.query_one(text, &[(*chain).into(), (*account).into()])? {
@@ -193,7 +193,7 @@ impl AccountLock for DatabaseLock<'_> {
         let text = "SELECT transactions.id, nonce, bytes, is_rejected, private.value
                     FROM transactions LEFT JOIN private ON private.id = transactions.secret
                     WHERE account = ? ORDER BY nonce";
-        let read = |row: &Row| {
+        let read = |row: &SqlRow| {
             Ok(StoredTx {
                 id: row.get(0)?,
                 nonce: row.get(1)?,
@@ -209,7 +209,7 @@ impl AccountLock for DatabaseLock<'_> {
         let Self { journal, chain, address, account: known_account, .. } = *self;
         // A counter would repeat itself after a restore. The column has 63 bits, and 0 means no commit.
         let revision = (u64::from_be_bytes(random()?) >> 1).max(1);
-        let _writing = journal.database.gates().enter(WRITE_LOCK)?;
+        let _writing = journal.database.locks().acquire(WRITE_LOCK)?;
         let account = self.sql.transaction(Durability::Synced, |sql| {
             let account = match known_account {
                 Some(account) => account,

@@ -1,7 +1,7 @@
 //! The database of decisions and payments, in SQLite or PostgreSQL.
 //!
 //! Validators delete an input when its job ends, so the sender has the only copy. A [`Database`] keeps it,
-//! as one [`Record`] for each request of each job. It is also the [`Journal`](palisade_sdk::Journal) of
+//! as one [`DecisionRecord`] for each request of each job. It is also the [`Journal`](palisade_sdk::Journal) of
 //! the clients that pay for those jobs, so a job takes two commits however many requests it has:
 //!
 //! 1. Before a node sees the job: its signed transaction, its input, its charge against the daily limit,
@@ -29,8 +29,8 @@ mod closing;
 pub mod csv;
 mod database;
 mod erasure;
+mod fair_lock;
 mod filter;
-mod gate;
 mod jobs;
 mod journal;
 mod location;
@@ -52,13 +52,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use palisade_api::{ErrorCode, Problem};
 pub use palisade_sdk::Result;
 
-pub use self::calls::{Call, CallEnd, Claim, EndedCall, JobState, Part, StoredCall};
-pub use self::database::{Database, Status};
+pub use self::calls::{Call, CallEnd, CallPart, Claim, EndedCall, JobState, StoredCall};
+pub use self::database::{Database, DatabaseStatus};
 pub use self::erasure::OpenCase;
 pub use self::filter::Filter;
-pub use self::journal::Storage;
+pub use self::journal::Persistence;
 pub use self::location::Location;
-pub use self::record::{Record, RecordId, RecordState, json_line, response_of};
+pub use self::record::{DecisionRecord, RecordId, RecordState, json_line, response_of};
 pub use self::retention::Retention;
 pub use self::schema::Migration;
 pub use self::search::Export;

@@ -24,10 +24,10 @@ const URL_PARAMETERS: [&str; 10] = [
 
 /// A SQLite file or a PostgreSQL database. It has no secret, so it can be printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Location(pub(crate) Kind);
+pub struct Location(pub(crate) LocationKind);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum LocationKind {
     Sqlite(PathBuf),
     Postgres { url: Url, password_file: Option<PathBuf> },
 }
@@ -38,7 +38,7 @@ impl Location {
     pub fn sqlite(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         // SQLite gives a meaning of their own to some relative names, such as `:memory:`.
-        Self(Kind::Sqlite(std::path::absolute(&path).unwrap_or(path)))
+        Self(LocationKind::Sqlite(std::path::absolute(&path).unwrap_or(path)))
     }
 
     /// Reads a path, or a URL such as `postgres://user@host/name`. The password file is only for a URL,
@@ -63,15 +63,15 @@ impl Location {
             return Err(malformed(format!("its parameters can be {}", URL_PARAMETERS.join(", "))));
         }
         crate::postgres::check_url(&url)?;
-        Ok(Self(Kind::Postgres { url, password_file: password_file.map(Path::to_owned) }))
+        Ok(Self(LocationKind::Postgres { url, password_file: password_file.map(Path::to_owned) }))
     }
 
     /// The file of a SQLite database.
     #[must_use]
     pub fn path(&self) -> Option<&Path> {
         match &self.0 {
-            Kind::Sqlite(path) => Some(path),
-            Kind::Postgres { .. } => None,
+            LocationKind::Sqlite(path) => Some(path),
+            LocationKind::Postgres { .. } => None,
         }
     }
 }
@@ -79,8 +79,8 @@ impl Location {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Kind::Sqlite(path) => path.display().fmt(f),
-            Kind::Postgres { url, .. } => url.fmt(f),
+            LocationKind::Sqlite(path) => path.display().fmt(f),
+            LocationKind::Postgres { url, .. } => url.fmt(f),
         }
     }
 }

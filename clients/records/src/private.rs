@@ -5,12 +5,12 @@
 //! this table is never deleted or changed, except that all its values are set to NULL together.
 
 use crate::Result;
-use crate::sql::{Sql, Value};
+use crate::sql::{Sql, SqlValue};
 
 /// Rows that are about to be appended. A transaction can have only one such list at a time.
 pub(crate) struct NewPrivateRows {
     next_id: u64,
-    rows: Vec<[Value; 4]>,
+    rows: Vec<[SqlValue; 4]>,
 }
 
 impl NewPrivateRows {

@@ -1,4 +1,4 @@
-//! [`Record`]: what a search shows of one request.
+//! [`DecisionRecord`]: what a search shows of one request.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ pub struct RecordId {
 
 /// One request of one job. Its texts are other people's: escape them before printing.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Record {
+pub struct DecisionRecord {
     pub id: RecordId,
     /// The time of the block that decided the job.
     pub time: TimeMs,
@@ -82,9 +82,9 @@ impl FromStr for RecordId {
 }
 
 /// Omits the reference and the decision.
-impl fmt::Debug for Record {
+impl fmt::Debug for DecisionRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Record")
+        f.debug_struct("DecisionRecord")
             .field("id", &self.id)
             .field("state", &self.state)
             .finish_non_exhaustive()

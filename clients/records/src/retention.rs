@@ -6,7 +6,7 @@ use std::str::FromStr;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::units::TimeMs;
 
-use crate::access_log::{self, Action, Actor};
+use crate::access_log::{self, AccessAction, Principal};
 use crate::sql::Sql;
 use crate::{DAY_MS, Database, Result, damaged, schema};
 
@@ -92,12 +92,16 @@ impl Database {
     }
 
     /// Sets the period for new records, and logs that. Each earlier record keeps its own.
-    pub fn set_retention(&self, retention: Retention, by: &Actor) -> Result<()> {
+    pub fn set_retention(&self, retention: Retention, by: &Principal) -> Result<()> {
         self.write(|sql| write(sql, retention, by))
     }
 
     /// As [`Self::set_retention`], unless the database has a period. Returns the one that it has now.
-    pub fn set_retention_if_unset(&self, retention: Retention, by: &Actor) -> Result<Retention> {
+    pub fn set_retention_if_unset(
+        &self,
+        retention: Retention,
+        by: &Principal,
+    ) -> Result<Retention> {
         self.write(|sql| match read(sql)? {
             Some(existing) => Ok(existing),
             None => write(sql, retention, by).map(|()| retention),
@@ -122,9 +126,9 @@ pub(crate) fn require(sql: &mut Sql, database: &Database) -> Result<()> {
     Ok(())
 }
 
-fn write(sql: &mut Sql, retention: Retention, by: &Actor) -> Result<()> {
+fn write(sql: &mut Sql, retention: Retention, by: &Principal) -> Result<()> {
     schema::set_setting(sql, SETTING, &retention.to_string())?;
-    access_log::append(sql, by, Action::SetRetention, &[])
+    access_log::append(sql, by, AccessAction::SetRetention, &[])
 }
 
 #[cfg(test)]

@@ -9,8 +9,8 @@ use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
 
-use crate::sql::{Row, Sql};
-use crate::{Database, Filter, Record, RecordId, RecordState, Result, damaged};
+use crate::sql::{Sql, SqlRow};
+use crate::{Database, DecisionRecord, Filter, RecordId, RecordState, Result, damaged};
 
 /// An export lists this many records at a time.
 const EXPORT_PAGE_RECORDS: usize = 256;
@@ -36,7 +36,7 @@ pub(crate) struct RecordRow {
     pub(crate) body: Option<u64>,
     pub(crate) call: u64,
     pub(crate) position: u64,
-    pub(crate) record: Record,
+    pub(crate) record: DecisionRecord,
 }
 
 /// The last record of a page.
@@ -57,13 +57,13 @@ pub struct Export {
 }
 
 impl RecordRow {
-    fn read(row: &Row) -> Result<Self> {
+    fn read(row: &SqlRow) -> Result<Self> {
         let text = |column| {
             let text = row.get::<Option<Vec<u8>>>(column)?.map(String::from_utf8).transpose();
             text.map_err(|_| damaged("a reference or decision is not UTF-8"))
         };
         let names: [String; 2] = [row.get(7)?, row.get(8)?];
-        let record = Record {
+        let record = DecisionRecord {
             id: RecordId { job: row.get(1)?, index: row.get(2)? },
             time: row.get(3)?,
             is_error: row.get(18)?,
@@ -102,7 +102,7 @@ impl Database {
         filter: &Filter,
         after: Option<RecordId>,
         limit: usize,
-    ) -> Result<Vec<Record>> {
+    ) -> Result<Vec<DecisionRecord>> {
         self.read(|sql| {
             let after = after.map(|id| cursor_of(sql, id)).transpose()?;
             Ok(page(sql, filter, after, limit)?.into_iter().map(|found| found.record).collect())
@@ -115,7 +115,7 @@ impl Database {
         filter: &Filter,
         after: Option<RecordId>,
         limit: usize,
-    ) -> Result<Vec<Record>> {
+    ) -> Result<Vec<DecisionRecord>> {
         self.read(|sql| {
             let before = after.map(|id| cursor_of(sql, id)).transpose()?;
             let found = page_before(sql, filter, before, limit)?;
@@ -133,13 +133,13 @@ impl Database {
         })
     }
 
-    pub fn record(&self, id: RecordId) -> Result<Option<Record>> {
+    pub fn record(&self, id: RecordId) -> Result<Option<DecisionRecord>> {
         self.read(|sql| Ok(by_id(sql, id)?.map(|found| found.record)))
     }
 
     /// The records of the call or order that has this one, in its order, with the last attempt at each
     /// request. Empty if there is no such record.
-    pub fn records_of_call(&self, id: RecordId) -> Result<Vec<Record>> {
+    pub fn records_of_call(&self, id: RecordId) -> Result<Vec<DecisionRecord>> {
         self.read(|sql| {
             let Some(own) = by_id(sql, id)? else { return Ok(Vec::new()) };
             let mut all = select_in(sql, "records.call", [own.call])?;
@@ -150,7 +150,7 @@ impl Database {
     }
 
     /// A record with its proof, whose parts have been checked against each other.
-    pub fn proof(&self, id: RecordId) -> Result<Option<(Record, Proof)>> {
+    pub fn proof(&self, id: RecordId) -> Result<Option<(DecisionRecord, Proof)>> {
         self.read(|sql| {
             let found = by_id(sql, id)?;
             Ok(with_proofs(sql, found.into_iter().collect())?.pop())
@@ -161,7 +161,7 @@ impl Database {
     ///
     /// # Errors
     /// `records.unknown` if one is no record.
-    pub fn proofs(&self, ids: &[RecordId]) -> Result<Vec<(Record, Proof)>> {
+    pub fn proofs(&self, ids: &[RecordId]) -> Result<Vec<(DecisionRecord, Proof)>> {
         self.read(|sql| {
             let mut jobs = BTreeMap::new();
             let mut rows = Vec::new();
@@ -207,7 +207,7 @@ impl Database {
 }
 
 impl Export {
-    fn next_page(&mut self) -> Result<Vec<(Record, Proof)>> {
+    fn next_page(&mut self) -> Result<Vec<(DecisionRecord, Proof)>> {
         self.database.read(|sql| {
             if self.listed.is_empty() {
                 self.listed = page(sql, &self.filter, self.after, EXPORT_PAGE_RECORDS)?.into();
@@ -220,7 +220,7 @@ impl Export {
 }
 
 impl Iterator for Export {
-    type Item = Result<Vec<(Record, Proof)>>;
+    type Item = Result<Vec<(DecisionRecord, Proof)>>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.has_ended {
@@ -327,7 +327,10 @@ pub(crate) fn select_in(
     rows.iter().map(RecordRow::read).collect()
 }
 
-pub(crate) fn with_proofs(sql: &mut Sql, records: Vec<RecordRow>) -> Result<Vec<(Record, Proof)>> {
+pub(crate) fn with_proofs(
+    sql: &mut Sql,
+    records: Vec<RecordRow>,
+) -> Result<Vec<(DecisionRecord, Proof)>> {
     let mut job_rows: Vec<u64> = records.iter().map(|found| found.job_row).collect();
     job_rows.dedup();
     let jobs = sql.query_in("SELECT id, job_part FROM jobs WHERE id IN (?*)", job_rows)?;
@@ -358,7 +361,7 @@ pub(crate) fn with_proofs(sql: &mut Sql, records: Vec<RecordRow>) -> Result<Vec<
     records.into_iter().map(assemble).collect()
 }
 
-fn by_first_column(rows: Vec<Row>) -> Result<BTreeMap<u64, Row>> {
+fn by_first_column(rows: Vec<SqlRow>) -> Result<BTreeMap<u64, SqlRow>> {
     rows.into_iter().map(|row| Ok((row.get(0)?, row))).collect()
 }
 

@@ -12,9 +12,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::timeout;
 
 pub(crate) use self::driver::failure;
-use self::driver::{Driver, Operation, Outcome};
-pub(crate) use self::value::{Row, Value};
-use crate::location::{Kind, Location};
+use self::driver::{Driver, StatementKind, StatementResult};
+pub(crate) use self::value::{SqlRow, SqlValue};
+use crate::location::{Location, LocationKind};
 use crate::{Result, damaged, postgres, sqlite, unavailable};
 
 /// The number of prepared statements of a connection.
@@ -64,8 +64,10 @@ impl Sql {
     fn start_session(&mut self) -> Result<()> {
         let Some(runtime) = &self.runtime else { return Err(closed()) };
         let driver = match &self.location.0 {
-            Kind::Sqlite(path) => runtime.block_on(sqlite::connect(path)).map(Driver::Sqlite),
-            Kind::Postgres { url, password_file } => runtime
+            LocationKind::Sqlite(path) => {
+                runtime.block_on(sqlite::connect(path)).map(Driver::Sqlite)
+            }
+            LocationKind::Postgres { url, password_file } => runtime
                 .block_on(postgres::connect(url, password_file.as_deref()))
                 .map(Driver::Postgres),
         };
@@ -78,7 +80,7 @@ impl Sql {
     }
 
     /// Marks the connection as idle. Returns whether it can be used again.
-    pub(crate) fn rest(&mut self) -> bool {
+    pub(crate) fn mark_idle(&mut self) -> bool {
         self.was_idle = true;
         self.driver.is_some()
     }
@@ -89,30 +91,34 @@ impl Sql {
     }
 
     /// Returns the number of rows that the statement has changed.
-    pub(crate) fn execute(&mut self, text: &str, values: &[Value]) -> Result<u64> {
-        Ok(self.run(Operation::Execute, text, values)?.changed)
+    pub(crate) fn execute(&mut self, text: &str, values: &[SqlValue]) -> Result<u64> {
+        Ok(self.run(StatementKind::Execute, text, values)?.changed)
     }
 
-    pub(crate) fn query(&mut self, text: &str, values: &[Value]) -> Result<Vec<Row>> {
-        Ok(self.run(Operation::Query, text, values)?.rows)
+    pub(crate) fn query(&mut self, text: &str, values: &[SqlValue]) -> Result<Vec<SqlRow>> {
+        Ok(self.run(StatementKind::Query, text, values)?.rows)
     }
 
-    pub(crate) fn query_one(&mut self, text: &str, values: &[Value]) -> Result<Option<Row>> {
+    pub(crate) fn query_one(&mut self, text: &str, values: &[SqlValue]) -> Result<Option<SqlRow>> {
         Ok(self.query(text, values)?.into_iter().next())
     }
 
     /// Runs a query that always gives one number.
-    pub(crate) fn number(&mut self, text: &str, values: &[Value]) -> Result<u64> {
+    pub(crate) fn number(&mut self, text: &str, values: &[SqlValue]) -> Result<u64> {
         self.query_one(text, values)?.ok_or_else(|| damaged("a row is missing"))?.get(0)
     }
 
     /// Runs several statements without parameters.
     pub(crate) fn script(&mut self, text: &str) -> Result<()> {
-        self.run(Operation::Script, text, &[]).map(drop)
+        self.run(StatementKind::Script, text, &[]).map(drop)
     }
 
     /// Adds rows to `table (column, ...)`.
-    pub(crate) fn insert<const N: usize>(&mut self, into: &str, rows: &[[Value; N]]) -> Result<()> {
+    pub(crate) fn insert<const N: usize>(
+        &mut self,
+        into: &str,
+        rows: &[[SqlValue; N]],
+    ) -> Result<()> {
         self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.as_flattened(), N)
     }
 
@@ -120,7 +126,7 @@ impl Sql {
     pub(crate) fn execute_rows(
         &mut self,
         text: &str,
-        values: &[Value],
+        values: &[SqlValue],
         width: usize,
     ) -> Result<()> {
         let row = format!("({})", vec!["?"; width].join(","));
@@ -136,15 +142,15 @@ impl Sql {
 
     /// Runs a statement whose only placeholder is `IN (?*)`. A long list is split over several
     /// statements, so the result has no order.
-    pub(crate) fn query_in<T: Into<Value>>(
+    pub(crate) fn query_in<T: Into<SqlValue>>(
         &mut self,
         text: &str,
         list: impl IntoIterator<Item = T>,
-    ) -> Result<Vec<Row>> {
+    ) -> Result<Vec<SqlRow>> {
         self.query_in_values(text, &list.into_iter().map(T::into).collect::<Vec<_>>())
     }
 
-    fn query_in_values(&mut self, text: &str, list: &[Value]) -> Result<Vec<Row>> {
+    fn query_in_values(&mut self, text: &str, list: &[SqlValue]) -> Result<Vec<SqlRow>> {
         let mut rows = Vec::new();
         for chunk in list.chunks(CHUNK_ROWS_MAX) {
             let mut padded = chunk.to_vec();
@@ -201,7 +207,12 @@ impl Sql {
         Ok(i64::from_be_bytes(std::array::from_fn(|at| hash[at])))
     }
 
-    fn run(&mut self, operation: Operation, text: &str, values: &[Value]) -> Result<Outcome> {
+    fn run(
+        &mut self,
+        operation: StatementKind,
+        text: &str,
+        values: &[SqlValue],
+    ) -> Result<StatementResult> {
         let was_idle = std::mem::take(&mut self.was_idle);
         let is_sqlite = self.is_sqlite();
         let (Some(runtime), Some(driver)) = (&self.runtime, &mut self.driver) else {

@@ -12,8 +12,8 @@ use palisade_protocol::units::TimeMs;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use crate::access_log::{self, Action, Actor};
-use crate::sql::Row;
+use crate::access_log::{self, AccessAction, Principal};
+use crate::sql::SqlRow;
 use crate::{Database, Result, damaged, random};
 
 /// The name of the token in a gateway's `--token-file`, which is not in the database.
@@ -26,7 +26,7 @@ const NAME_BYTES_MAX: usize = 64;
 /// What a token allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Role {
+pub enum TokenRole {
     /// Everything.
     Owner,
     /// Send requests, which the wallet pays for.
@@ -41,7 +41,7 @@ pub enum Role {
     Monitor,
 }
 
-impl Role {
+impl TokenRole {
     pub const ALL: [Self; 6] =
         [Self::Owner, Self::Spend, Self::Read, Self::Delete, Self::Officer, Self::Monitor];
 
@@ -58,13 +58,13 @@ impl Role {
     }
 }
 
-impl fmt::Display for Role {
+impl fmt::Display for TokenRole {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
     }
 }
 
-impl FromStr for Role {
+impl FromStr for TokenRole {
     type Err = Problem;
 
     fn from_str(name: &str) -> Result<Self> {
@@ -77,17 +77,17 @@ impl FromStr for Role {
 
 /// What is known about a token, without the token itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Token {
+pub struct NamedToken {
     pub name: String,
-    pub role: Role,
+    pub role: TokenRole,
     pub created: TimeMs,
     pub revoked: Option<TimeMs>,
 }
 
-impl Token {
+impl NamedToken {
     const COLUMNS: &str = "name, role, created_ms, revoked_ms";
 
-    fn from_row(row: &Row) -> Result<Self> {
+    fn from_row(row: &SqlRow) -> Result<Self> {
         let role = row.get::<String>(1)?.parse();
         Ok(Self {
             name: row.get(0)?,
@@ -101,13 +101,13 @@ impl Token {
 /// The tokens that were valid at one moment, so that a call needs no query.
 #[derive(Clone, Debug, Default)]
 pub struct ValidTokens {
-    by_hash: HashMap<[u8; 32], Token>,
+    by_hash: HashMap<[u8; 32], NamedToken>,
 }
 
 impl ValidTokens {
     /// Hashes are compared, so the time of a comparison says nothing about a token.
     #[must_use]
-    pub fn find(&self, secret: &[u8]) -> Option<&Token> {
+    pub fn find(&self, secret: &[u8]) -> Option<&NamedToken> {
         self.by_hash.get(sha256(secret).as_bytes())
     }
 }
@@ -118,7 +118,12 @@ impl Database {
     /// # Errors
     /// `usage` if the name is malformed or taken. The name of a revoked token stays taken, so that a
     /// name in the access log means one token.
-    pub fn create_token(&self, name: &str, role: Role, by: &Actor) -> Result<Zeroizing<String>> {
+    pub fn create_token(
+        &self,
+        name: &str,
+        role: TokenRole,
+        by: &Principal,
+    ) -> Result<Zeroizing<String>> {
         check_name(name)?;
         let bytes = Zeroizing::new(random::<SECRET_BYTES>()?);
         let digits = Zeroizing::new(hex::encode(bytes.as_slice()));
@@ -137,7 +142,7 @@ impl Database {
                 palisade_clock::wall().into(),
             ];
             sql.insert("tokens (name, role, hash, created_ms)", &[row])?;
-            access_log::append_token(sql, by, Action::CreateToken, name)
+            access_log::append_token(sql, by, AccessAction::CreateToken, name)
         })?;
         Ok(secret)
     }
@@ -146,7 +151,7 @@ impl Database {
     ///
     /// # Errors
     /// `usage` if no token has this name.
-    pub fn revoke_token(&self, name: &str, by: &Actor) -> Result<()> {
+    pub fn revoke_token(&self, name: &str, by: &Principal) -> Result<()> {
         check_name(name)?;
         self.write_with_reserve(|sql| {
             let known =
@@ -157,21 +162,22 @@ impl Database {
             }
             let values = [palisade_clock::wall().into(), name.into()];
             sql.execute("UPDATE tokens SET revoked_ms = ? WHERE name = ?", &values)?;
-            access_log::append_token(sql, by, Action::RevokeToken, name)
+            access_log::append_token(sql, by, AccessAction::RevokeToken, name)
         })
     }
 
     /// All tokens, revoked ones too, the oldest first.
-    pub fn tokens(&self) -> Result<Vec<Token>> {
-        let query = format!("SELECT {} FROM tokens ORDER BY created_ms, name", Token::COLUMNS);
-        self.read(|sql| sql.query(&query, &[])?.iter().map(Token::from_row).collect())
+    pub fn tokens(&self) -> Result<Vec<NamedToken>> {
+        let query = format!("SELECT {} FROM tokens ORDER BY created_ms, name", NamedToken::COLUMNS);
+        self.read(|sql| sql.query(&query, &[])?.iter().map(NamedToken::from_row).collect())
     }
 
     /// The tokens that are not revoked. A revocation takes effect when a gateway calls this again.
     pub fn valid_tokens(&self) -> Result<ValidTokens> {
-        let query = format!("SELECT {}, hash FROM tokens WHERE revoked_ms IS NULL", Token::COLUMNS);
+        let query =
+            format!("SELECT {}, hash FROM tokens WHERE revoked_ms IS NULL", NamedToken::COLUMNS);
         let rows = self.read(|sql| sql.query(&query, &[]))?;
-        let by_hash = rows.iter().map(|row| Ok((row.get(4)?, Token::from_row(row)?)));
+        let by_hash = rows.iter().map(|row| Ok((row.get(4)?, NamedToken::from_row(row)?)));
         Ok(ValidTokens { by_hash: by_hash.collect::<Result<_>>()? })
     }
 }

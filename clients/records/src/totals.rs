@@ -10,7 +10,7 @@ use palisade_protocol::units::TimeMs;
 
 use crate::filter::matching_models;
 use crate::search::{self, RecordRow};
-use crate::sql::{Row, Sql};
+use crate::sql::{Sql, SqlRow};
 use crate::{DAY_MS, Database, Filter, RecordState, Result, damaged, response_of};
 
 /// One query counts a week, so that it sorts a bounded part of the records, and a year needs few queries.
@@ -39,7 +39,7 @@ pub struct Totals {
     pub models: BTreeMap<NamedModel, Counts>,
 }
 
-/// A model as a [`Record`](crate::Record) names it.
+/// A model as a [`DecisionRecord`](crate::DecisionRecord) names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NamedModel {
     pub name: Option<String>,
@@ -71,7 +71,7 @@ pub struct Overview {
 }
 
 /// Records that have the same day, model and outcome.
-struct Group {
+struct RecordGroup {
     day: TimeMs,
     model: u64,
     decision_hash: Option<i64>,
@@ -80,7 +80,7 @@ struct Group {
     count: u64,
 }
 
-enum Outcome {
+enum RecordOutcome {
     Decision(String),
     Answer,
     Error,
@@ -93,12 +93,12 @@ impl Counts {
         self.decisions.values().sum::<u64>() + self.answers + self.errors + self.erased
     }
 
-    fn add(&mut self, outcome: &Outcome, count: u64) {
+    fn add(&mut self, outcome: &RecordOutcome, count: u64) {
         let counter = match outcome {
-            Outcome::Decision(name) => self.decisions.entry(name.clone()).or_default(),
-            Outcome::Answer => &mut self.answers,
-            Outcome::Error => &mut self.errors,
-            Outcome::Erased => &mut self.erased,
+            RecordOutcome::Decision(name) => self.decisions.entry(name.clone()).or_default(),
+            RecordOutcome::Answer => &mut self.answers,
+            RecordOutcome::Error => &mut self.errors,
+            RecordOutcome::Erased => &mut self.erased,
         };
         *counter += count;
     }
@@ -147,8 +147,8 @@ impl Database {
     }
 }
 
-impl Group {
-    fn read(row: &Row) -> Result<Self> {
+impl RecordGroup {
+    fn read(row: &SqlRow) -> Result<Self> {
         Ok(Self {
             day: TimeMs(row.get::<u64>(0)? * DAY_MS),
             model: row.get(1)?,
@@ -160,12 +160,16 @@ impl Group {
     }
 
     /// `names` remembers the decision of each hash.
-    fn outcome(&self, sql: &mut Sql, names: &mut BTreeMap<i64, Option<String>>) -> Result<Outcome> {
+    fn outcome(
+        &self,
+        sql: &mut Sql,
+        names: &mut BTreeMap<i64, Option<String>>,
+    ) -> Result<RecordOutcome> {
         if self.state != RecordState::Kept {
-            return Ok(Outcome::Erased);
+            return Ok(RecordOutcome::Erased);
         }
         let Some(hash) = self.decision_hash else {
-            return Ok(if self.is_error { Outcome::Error } else { Outcome::Answer });
+            return Ok(if self.is_error { RecordOutcome::Error } else { RecordOutcome::Answer });
         };
         let name = match names.entry(hash) {
             Entry::Occupied(known) => known.into_mut(),
@@ -174,16 +178,16 @@ impl Group {
             }
         };
         // Without a name, all records with this decision were erased after they had been counted.
-        Ok(name.clone().map_or(Outcome::Erased, Outcome::Decision))
+        Ok(name.clone().map_or(RecordOutcome::Erased, RecordOutcome::Decision))
     }
 }
 
-fn matching_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<Group>> {
+fn matching_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
     // A condition on the model or the decision would choose an index that lacks the other columns, and
     // each record would be read. So those two are applied to the groups.
     let models = filter.model.as_ref().map(|model| matching_models(sql, model)).transpose()?;
     let hash = filter.decision.as_ref().map(|name| sql.keyed_hash(name.as_bytes())).transpose()?;
-    let matches = |group: &Group| {
+    let matches = |group: &RecordGroup| {
         models.as_ref().is_none_or(|models| models.iter().any(|(id, _)| *id == group.model))
             && hash.is_none_or(|hash| group.decision_hash == Some(hash))
     };
@@ -198,14 +202,14 @@ fn matching_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<Group>> {
     Ok(groups)
 }
 
-fn count_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<Group>> {
+fn count_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
     let Some(condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
     let text = format!(
         "SELECT time_ms / {DAY_MS}, model, decision_hash, state, is_error, COUNT(*)
          FROM records WHERE {} GROUP BY 1, 2, 3, 4, 5",
         condition.text
     );
-    sql.query(&text, &condition.values)?.iter().map(Group::read).collect()
+    sql.query(&text, &condition.values)?.iter().map(RecordGroup::read).collect()
 }
 
 fn first_time(sql: &mut Sql, filter: &Filter) -> Result<Option<TimeMs>> {
@@ -214,7 +218,7 @@ fn first_time(sql: &mut Sql, filter: &Filter) -> Result<Option<TimeMs>> {
 
 /// All rows of `models`, by their ids.
 fn named_models(sql: &mut Sql) -> Result<BTreeMap<u64, NamedModel>> {
-    let read = |row: &Row| {
+    let read = |row: &SqlRow| {
         let names: [String; 2] = [row.get(2)?, row.get(3)?];
         let name = names.into_iter().find(|name| !name.is_empty());
         Ok((row.get(0)?, NamedModel { name, root: row.get(1)? }))

@@ -2,12 +2,12 @@
 //! repository, after `palisade testnet up --detach`.
 
 use palisade_sdk::api::amount::format_pal;
-use palisade_sdk::{Client, JobOrder, Model, Wallet};
+use palisade_sdk::{Client, JobOrder, ModelHandle, Wallet};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::testnet("default")?;
     let wallet = Wallet::dev("client-0")?;
-    let model = Model::read("examples/digits/digits.onnx")?;
+    let model = ModelHandle::read("examples/digits/digits.onnx")?;
     let request = model.read_request("examples/digits/samples/digit-07.npy")?;
 
     // This returns only if the chain has recorded the response of this model to this request.

@@ -12,7 +12,7 @@ use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, Tile};
 use palisade_terminal::Task;
 
-use crate::sources::Files;
+use crate::sources::HistoryFiles;
 use crate::transport::POLL_INTERVAL;
 use crate::trust::false_proof;
 use crate::{Client, Result, Transport};
@@ -48,7 +48,7 @@ impl Client {
         let Some(last) = size.checked_sub(1) else { return Ok(Checkpoint::of(&Frontier::new())) };
         let ask = || -> Result<Checkpoint> {
             if self.trusted()?.history().size < size {
-                self.followed(node, |node| Ok((node.light_block(None)?, ())))?;
+                self.ask_and_follow(node, |node| Ok((node.light_block(None)?, ())))?;
             }
             // `trusted_path` would turn to the other nodes.
             let proven = self.trusted()?.history().size;
@@ -99,7 +99,7 @@ impl Mirror {
         seal: impl FnOnce(Checkpoint) -> Result<String>,
     ) -> Result<Mirrored> {
         let checkpoint = client.checkpoint(None)?;
-        let in_folder = Files::Folder(self.dir.clone()).checkpoint(CHECKPOINT_FILE)?;
+        let in_folder = HistoryFiles::Folder(self.dir.clone()).checkpoint(CHECKPOINT_FILE)?;
         if in_folder.is_none_or(|old| old.size != self.checked_size) {
             // Somebody has deleted or restored the folder.
             self.checked_size = 0;
@@ -127,7 +127,7 @@ impl Mirror {
     fn write_tiles(&self, client: &Client, checkpoint: Checkpoint) -> Result<u64> {
         let dir = &self.dir;
         let transport = &client.transport;
-        let folder = Files::Folder(dir.clone());
+        let folder = HistoryFiles::Folder(dir.clone());
         let mut verified = transport.on_any_node(|node| partial_tiles(node, checkpoint))?;
         let tiles =
             || Tile::all(checkpoint.size).filter(|it| it.level > 0 || !self.has_checked(*it));

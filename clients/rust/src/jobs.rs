@@ -34,10 +34,10 @@ pub(crate) use self::prepare::{JobFiles, Preparations};
 pub(crate) use self::proven::Certified;
 pub use self::proven::ProvenJob;
 pub use self::quote::{PriorityFee, Quote};
-pub use self::results::{Answer, JobResult, OrderResult};
+pub use self::results::{JobResult, OrderResult, VerifiedAnswer};
 use crate::payments::is_retryable;
-use crate::transport::{POLL_INTERVAL, most_telling};
-use crate::{Client, Model, Result, Transport, Wallet, optional};
+use crate::transport::{POLL_INTERVAL, most_informative};
+use crate::{Client, ModelHandle, Result, Transport, Wallet, optional};
 
 /// Default expiry in blocks if no other job waits. A job usually starts in the block that includes
 /// it, but validators may be busy with jobs that the node does not know yet. It is scaled to the block
@@ -47,7 +47,7 @@ pub const EXPIRY_BLOCKS: u64 = 500;
 /// Requests for a model, which are submitted as one job.
 #[derive(Clone, Copy, Debug)]
 pub struct JobOrder<'a> {
-    pub model: &'a Model,
+    pub model: &'a ModelHandle,
     /// Each runs apart from the others, and gets its own response and proof. [`Client::split`] divides a
     /// list that is too long for one job.
     pub requests: &'a [Request],
@@ -71,7 +71,7 @@ pub struct JobOrder<'a> {
 impl<'a> JobOrder<'a> {
     /// An order with defaults for everything else.
     #[must_use]
-    pub const fn new(model: &'a Model, requests: &'a [Request]) -> Self {
+    pub const fn new(model: &'a ModelHandle, requests: &'a [Request]) -> Self {
         Self {
             model,
             requests,
@@ -212,7 +212,7 @@ impl Client {
 
     /// Names the job's model in its proof, if a node still has it. A proof is true without that.
     fn with_found_model(&self, proven: &ProvenJob) -> Result<ProvenJob> {
-        let find = |node| Model::find(&node, &proven.statement().model_root).ok();
+        let find = |node| ModelHandle::find(&node, &proven.statement().model_root).ok();
         let model =
             proven.proof().model().is_none().then(|| self.transport.each_node().find_map(find));
         model.flatten().map_or_else(|| Ok(proven.clone()), |model| proven.with_model(&model))
@@ -230,7 +230,7 @@ impl Client {
                 Ok(answer) => return Ok(answer),
                 Err(problem) => {
                     if problem.code == ErrorCode::ApiUnreachable {
-                        node.leave();
+                        node.fail_over();
                     }
                     errors.push((node, problem));
                 }
@@ -251,7 +251,7 @@ impl Client {
             match self.ask_each(&ask) {
                 Ok(answer) => return Ok(answer),
                 Err(errors) if deadline.passed() || !errors.iter().any(may_recover) => {
-                    return Err(most_telling(errors.into_iter().map(|(_, problem)| problem)));
+                    return Err(most_informative(errors.into_iter().map(|(_, problem)| problem)));
                 }
                 Err(_) => std::thread::sleep(POLL_INTERVAL),
             }

@@ -33,20 +33,20 @@ pub use palisade_requests::{self as requests, Request, Response};
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::{Mirror, Mirrored};
 pub use self::jobs::{
-    Answer, EXPIRY_BLOCKS, EndedJob, JobOrder, JobResult, OpenOrder, OrderResult, PriorityFee,
-    ProvenJob, Quote, SubmittedJob, TrialRun,
+    EXPIRY_BLOCKS, EndedJob, JobOrder, JobResult, OpenOrder, OrderResult, PriorityFee, ProvenJob,
+    Quote, SubmittedJob, TrialRun, VerifiedAnswer,
 };
 pub use self::journal::{
     AccountLock, Change, JobEnding, Journal, MemoryJournal, NewJob, NewPayment, OpenJob, StoredTx,
 };
-pub use self::models::{Input, LICENCE_UNKNOWN, Model, read_array};
+pub use self::models::{JobInput, LICENCE_UNKNOWN, ModelHandle, read_array};
 pub use self::payments::{Inclusion, SignedTx, unknown_tx};
 pub use self::registry::{PushOrder, Registration};
 pub use self::sources::{CheckpointSource, HistorySource};
 pub use self::staking::StakeCheck;
 pub use self::transport::{
-    Options, Progress, StatusCheck, Timeouts, Tls, Transport, faulty_node, is_withheld, optional,
-    parse_response,
+    ProgressCallback, StatusCheck, Timeouts, Tls, Transport, TransportOptions, faulty_node,
+    is_withheld, optional, parse_response,
 };
 pub use self::verifier::{
     Verification, Verifier, inconclusive, not_proven, read_proof, read_proof_file,

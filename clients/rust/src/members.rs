@@ -16,7 +16,7 @@ use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Access;
 use palisade_protocol::statement::Statement;
 
-use crate::{Client, Model, Result, Transport, lock};
+use crate::{Client, ModelHandle, Result, Transport, lock};
 
 /// What a client has learnt about members.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(crate) struct KnownMembers {
     accounts: Mutex<BTreeSet<Address>>,
 }
 
-impl Model {
+impl ModelHandle {
     /// The root that a member has listed under this name, as a node says.
     ///
     /// # Errors
@@ -144,7 +144,7 @@ impl Transport {
 }
 
 /// Checks that a proven job has the listing that its order has asked for, and no other.
-pub(crate) fn check_listing(model: &Model, proven: &Statement) -> Result<()> {
+pub(crate) fn check_listing(model: &ModelHandle, proven: &Statement) -> Result<()> {
     let listing = proven.listing.as_ref().map(|listed| &listed.name);
     if listing != model.listing.as_ref() {
         refuse!(ErrorCode::ProofFalse, "job {} has another listing than its order", proven.job);

@@ -42,7 +42,7 @@ const MANIFEST_POLL: Duration = Duration::from_millis(500);
 
 /// A model with its file, which stays on the disk.
 #[derive(Clone, Debug)]
-pub struct Model {
+pub struct ModelHandle {
     pub manifest: ModelManifest,
     /// The ONNX file, with its external data inlined. Empty after [`Self::registered`].
     pub file: ModelFile,
@@ -52,19 +52,19 @@ pub struct Model {
 
 /// The requests of one job with their limits, and a job secret that keeps others from guessing them.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Input {
+pub struct JobInput {
     pub manifest: InputManifest,
     /// The file, as [`encode_input`] writes it.
     pub bundle: Vec<u8>,
 }
 
-impl fmt::Debug for Input {
+impl fmt::Debug for JobInput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Input").field("manifest", &self.manifest).finish_non_exhaustive()
+        f.debug_struct("JobInput").field("manifest", &self.manifest).finish_non_exhaustive()
     }
 }
 
-impl Model {
+impl ModelHandle {
     /// Reads an ONNX file with its external data. The model is named after the file.
     ///
     /// This does not check that validators can run the model; `palisade model run` does.
@@ -323,7 +323,7 @@ fn check_own_card(bytes: &[u8]) -> Result<(), String> {
     card.table.map(drop).ok_or_else(|| "only the card of a table can be there".to_owned())
 }
 
-impl Input {
+impl JobInput {
     /// The input of a job whose requests get equal shares of its limits. Orders build their own inputs;
     /// this is for running a job by other means.
     ///
@@ -443,7 +443,7 @@ mod tests {
 
     #[test]
     fn a_model_that_is_too_large_names_the_parameter() {
-        let mut model = Model::read("../../examples/demo/echo.onnx").unwrap();
+        let mut model = ModelHandle::read("../../examples/demo/echo.onnx").unwrap();
         for params in [Params::local(), Params::network()] {
             model.manifest.file.size = 8 << 30;
             model.check_size(&params).unwrap();
@@ -455,9 +455,9 @@ mod tests {
 
     #[test]
     fn a_choice_of_outputs_is_checked() {
-        let mut model = Model::read("../../examples/digits/digits.onnx").unwrap();
+        let mut model = ModelHandle::read("../../examples/digits/digits.onnx").unwrap();
         assert_eq!(model.describe_output_sizes().unwrap(), r#""probs" 40, "label" 8"#);
-        let check = |model: &Model, names: &[&str]| {
+        let check = |model: &ModelHandle, names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
             model.check_outputs(&names).map_err(|problem| problem.detail)
         };
@@ -476,7 +476,7 @@ mod tests {
 
     #[test]
     fn inputs_are_described_with_type_and_shape() {
-        let mut model = Model::read("../../examples/demo/echo.onnx").unwrap().manifest;
+        let mut model = ModelHandle::read("../../examples/demo/echo.onnx").unwrap().manifest;
         model.inputs.clear();
         assert_eq!(describe_inputs(&model), "no input");
         let input = |name: &str, dims| InputSpec { name: name.to_owned(), dtype: Dtype::F32, dims };

@@ -27,7 +27,7 @@ use palisade_protocol::units::{Amount, Height};
 use self::decisions::is_refusal;
 pub(crate) use self::decisions::{is_not_admitted, is_retryable};
 pub(crate) use self::follower::{Follower, ProvenState, TxOutcome};
-pub(crate) use self::sending::{Payment, Slot};
+pub(crate) use self::sending::{NonceSlot, Payment};
 pub(crate) use self::sent_txs::Accounts;
 pub use self::signed_tx::SignedTx;
 pub use self::tx_errors::unknown_tx;
@@ -82,7 +82,7 @@ impl Client {
                     return Ok(Payment::of(earlier.tx.clone()));
                 }
             }
-            let Slot { nonce, height, .. } = slot;
+            let NonceSlot { nonce, height, .. } = slot;
             let blocks = SignedTx::valid_blocks(&self.genesis.params);
             Ok(Payment::of(SignedTx::sign(chain, &wallet.key, nonce, height, blocks, body(nonce)?)))
         })?;
@@ -93,7 +93,7 @@ impl Client {
     pub(crate) fn pay<'a>(
         &self,
         wallet: &Wallet,
-        mut sign: impl FnMut(Slot<'_>) -> Result<Payment<'a>>,
+        mut sign: impl FnMut(NonceSlot<'_>) -> Result<Payment<'a>>,
     ) -> Result<(Payment<'a>, Inclusion)> {
         loop {
             let payment = self.send(wallet, &mut sign)?.payment;

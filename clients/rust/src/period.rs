@@ -11,7 +11,7 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::statement::Statement;
 use palisade_terminal::Task;
 
-use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL, most_telling};
+use crate::transport::{FAULTY_NODE_HINT, POLL_INTERVAL, most_informative};
 use crate::trust::false_proof;
 use crate::{Result, Transport};
 
@@ -60,9 +60,9 @@ impl Transport {
                 errors.clear();
             }
             errors.push(problem);
-            node = node.following(1);
+            node = node.node_after(1);
         }
-        Err(most_telling(errors))
+        Err(most_informative(errors))
     }
 }
 

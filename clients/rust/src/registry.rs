@@ -25,9 +25,9 @@ use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
 
-use crate::payments::{Payment, Slot};
+use crate::payments::{NonceSlot, Payment};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Inclusion, Model, Result, SignedTx, Transport, Wallet, lock};
+use crate::{Client, Inclusion, ModelHandle, Result, SignedTx, Transport, Wallet, lock};
 
 /// Without a limit, a client pays at most this multiple of the price in an empty registry. A small model
 /// reaches it when the registry is three quarters full.
@@ -82,7 +82,7 @@ pub(crate) struct PushCost {
 
 /// Why a model is pushed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum PushPurpose {
     /// To have a deposit on it, even if others have one.
     Deposit(PushOrder),
     /// To run a job, and only if that needs it.
@@ -99,11 +99,11 @@ pub(crate) enum Purpose {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PushRequest<'a> {
     pub(crate) wallet: &'a Wallet,
-    pub(crate) model: &'a Model,
-    pub(crate) purpose: Purpose,
+    pub(crate) model: &'a ModelHandle,
+    pub(crate) purpose: PushPurpose,
 }
 
-impl Purpose {
+impl PushPurpose {
     /// The cost of a deposit on a model with this many `bytes`, while other models take `others`.
     fn cost(self, others: u64, bytes: u64, validators: usize, params: &Params) -> Result<PushCost> {
         let prices = [others, 0].map(|others| params.model_price(others, bytes, validators));
@@ -151,7 +151,7 @@ fn price_too_high(subject: &str, amount: Amount, limit: Amount) -> Problem {
         .hint("Nothing was paid. To accept the price: palisade model push MODEL --max-price AMOUNT")
 }
 
-const fn is_large(model: &Model) -> bool {
+const fn is_large(model: &ModelHandle) -> bool {
     model.manifest.file.size > UNPAID_UPLOAD_BYTES_MAX
 }
 
@@ -183,7 +183,7 @@ impl Client {
     pub fn push_model(
         &self,
         wallet: &Wallet,
-        model: &Model,
+        model: &ModelHandle,
         order: PushOrder,
     ) -> Result<Registration> {
         if let Some(name) = model.listing.as_ref().filter(|_| model.file.is_empty()) {
@@ -194,7 +194,7 @@ impl Client {
         }
         self.check_access(wallet.address())?;
         model.check_size(&self.params()?)?;
-        let request = PushRequest { wallet, model, purpose: Purpose::Deposit(order) };
+        let request = PushRequest { wallet, model, purpose: PushPurpose::Deposit(order) };
         let (cost, tx) = self.register(request)?.unzip();
         let ModelPrice { fee, deposit } = cost.unwrap_or_default().expected;
         let entry = self
@@ -221,7 +221,7 @@ impl Client {
     ///
     /// # Errors
     /// `model.not_ready` if that takes the transport's `retry` time and 18 seconds for each MiB.
-    pub fn wait_until_ready(&self, wallet: &Wallet, model: &Model) -> Result<RegistryEntry> {
+    pub fn wait_until_ready(&self, wallet: &Wallet, model: &ModelHandle) -> Result<RegistryEntry> {
         let is_done = |entry: &RegistryEntry| {
             self.can_run(model, entry) && own_deposit(entry) != Some(DepositState::Unconfirmed)
         };
@@ -235,8 +235,8 @@ impl Client {
     pub(crate) fn model_cost(
         &self,
         account: Option<Address>,
-        model: &Model,
-        purpose: Purpose,
+        model: &ModelHandle,
+        purpose: PushPurpose,
     ) -> Result<PushCost> {
         if self.is_known_ready(account, model) {
             return Ok(PushCost::default());
@@ -288,7 +288,7 @@ impl Client {
     }
 
     /// Whether jobs that name this model need a deposit of their own member.
-    fn needs_own_deposit(&self, model: &Model) -> bool {
+    fn needs_own_deposit(&self, model: &ModelHandle) -> bool {
         self.genesis.params.access == Access::Members && model.listing.is_none()
     }
 
@@ -305,22 +305,26 @@ impl Client {
         }
     }
 
-    fn can_run(&self, model: &Model, entry: &RegistryEntry) -> bool {
+    fn can_run(&self, model: &ModelHandle, entry: &RegistryEntry) -> bool {
         entry.state == ModelState::Ready
             && (!self.needs_own_deposit(model) || own_deposit(entry) == Some(DepositState::Active))
     }
 
     /// The key in [`ReadyModels`].
-    fn readiness_key(&self, account: Option<Address>, model: &Model) -> (Digest, Option<Address>) {
+    fn readiness_key(
+        &self,
+        account: Option<Address>,
+        model: &ModelHandle,
+    ) -> (Digest, Option<Address>) {
         (model.root(), account.filter(|_| self.needs_own_deposit(model)))
     }
 
-    fn is_known_ready(&self, account: Option<Address>, model: &Model) -> bool {
+    fn is_known_ready(&self, account: Option<Address>, model: &ModelHandle) -> bool {
         let key = self.readiness_key(account, model);
         lock(&self.ready_models).get(&key).is_some_and(|until| !until.passed())
     }
 
-    fn note_ready(&self, account: Option<Address>, model: &Model) {
+    fn note_ready(&self, account: Option<Address>, model: &ModelHandle) {
         let key = self.readiness_key(account, model);
         let mut ready = lock(&self.ready_models);
         ready.retain(|_, until| !until.passed());
@@ -331,20 +335,20 @@ impl Client {
     fn cost_due(
         &self,
         node: &Transport,
-        model: &Model,
-        purpose: Purpose,
+        model: &ModelHandle,
+        purpose: PushPurpose,
         entry: &RegistryEntry,
         params: &Params,
     ) -> Result<Option<PushCost>> {
         let root = model.root();
-        let is_for_job = matches!(purpose, Purpose::Job { .. });
+        let is_for_job = matches!(purpose, PushPurpose::Job { .. });
         let uses_any_deposit = is_for_job && !self.needs_own_deposit(model);
         if has_deposit(entry) || (uses_any_deposit && is_stored(entry)) {
             return Ok(None);
         }
         if let Some(name) = model.listing.as_ref().filter(|_| is_for_job) {
             // A listing in force keeps its model stored, so this names the cause unless the node lies.
-            Model::listed_root_at(node, name)?;
+            ModelHandle::listed_root_at(node, name)?;
             refuse!(ErrorCode::ModelNotRegistered, "the model {root} of {name} is not registered");
         }
         // On an open chain, a deposit needs no file if a node has it.
@@ -361,7 +365,7 @@ impl Client {
     /// Uploads the model unless it is ready, and pays for a deposit if one is due.
     fn register(&self, request: PushRequest<'_>) -> Result<Option<(PushCost, SignedTx)>> {
         let mut params = self.params()?;
-        let _turn = self.take_turn(request.model);
+        let _turn = self.lock_registration(request.model);
         let mut nodes_left = self.transport.node_count();
         let paid = loop {
             // The node that takes the upload becomes the current one, and so gets the transaction.
@@ -374,7 +378,7 @@ impl Client {
                 // The node's figures were outdated or false, or the cached parameters were outdated.
                 Err(problem) if problem.code == ErrorCode::ModelPriceTooHigh && nodes_left > 0 => {
                     nodes_left -= 1;
-                    self.transport.leave();
+                    self.transport.fail_over();
                     self.forget_prices();
                     params = self.params()?;
                 }
@@ -408,7 +412,7 @@ impl Client {
 
     /// Makes this user's threads and processes register a model one after the other, so that only
     /// the first uploads and pays. It only saves work, so a lock that cannot be taken is ignored.
-    fn take_turn(&self, model: &Model) -> Option<File> {
+    fn lock_registration(&self, model: &ModelHandle) -> Option<File> {
         let dir = self.trust.state_dir.join(LOCKS_DIR);
         private_dir(&dir).ok()?;
         // A prefix of the root bounds the number of files.
@@ -430,15 +434,17 @@ impl Client {
         let account = wallet.address();
         self.height_in(&node.check_ready()?)?;
         let entry = match purpose {
-            Purpose::Deposit(_) => node.registry_entry_as_member(&model.root(), account)?,
-            Purpose::Job { .. } => self.entry_for_jobs(node, &model.root(), account)?,
+            PushPurpose::Deposit(_) => node.registry_entry_as_member(&model.root(), account)?,
+            PushPurpose::Job { .. } => self.entry_for_jobs(node, &model.root(), account)?,
         };
         check_loadable(&entry, model)?;
         let cost = self.cost_due(node, model, purpose, &entry, params)?;
         if let Some(cost) = cost {
             let (subject, job_price) = match purpose {
-                Purpose::Deposit(_) => ("the model with its fee and deposit", Amount::ZERO),
-                Purpose::Job { price, .. } => ("the job with the model's fee and deposit", price),
+                PushPurpose::Deposit(_) => ("the model with its fee and deposit", Amount::ZERO),
+                PushPurpose::Job { price, .. } => {
+                    ("the job with the model's fee and deposit", price)
+                }
             };
             let needed = cost.expected.total().saturating_add(job_price);
             let balance = node.account(&account)?.balance;
@@ -482,7 +488,7 @@ impl Client {
             format_pal(cost.expected.fee.0),
             format_pal(cost.expected.deposit.0)
         ));
-        let (payment, _) = self.pay(wallet, |Slot { nonce, height, .. }| {
+        let (payment, _) = self.pay(wallet, |NonceSlot { nonce, height, .. }| {
             let tx = SignedTx::sign(
                 &self.genesis.chain_id,
                 &wallet.key,
@@ -498,7 +504,7 @@ impl Client {
 
     /// Uploads a registered model to the current node. Validators may be fetching it from another, so
     /// only the wait for them can fail.
-    fn offer_model(&self, wallet: &Wallet, model: &Model) {
+    fn offer_model(&self, wallet: &Wallet, model: &ModelHandle) {
         let upload = if is_large(model) { model.upload().registered() } else { model.upload() };
         drop(upload.send(&self.transport.pinned().signed_by(wallet, self.genesis.chain_id)));
     }
@@ -507,7 +513,7 @@ impl Client {
     fn await_entry(
         &self,
         wallet: &Wallet,
-        model: &Model,
+        model: &ModelHandle,
         is_done: impl Fn(&RegistryEntry) -> bool,
         mut begin_turn: impl FnMut() -> Result<()>,
     ) -> Result<RegistryEntry> {
@@ -543,7 +549,7 @@ impl Client {
             if turn_start.elapsed() < patience {
                 std::thread::sleep(POLL_INTERVAL);
             } else if turns < TURNS {
-                transport.leave();
+                transport.fail_over();
                 begin_turn()?;
                 turns += 1;
                 turn_start = Stopwatch::start();
@@ -573,7 +579,7 @@ fn lacks_file(entry: &RegistryEntry, access: Access) -> Problem {
 }
 
 /// Saves the upload of a model that could not become ready.
-fn check_loadable(entry: &RegistryEntry, model: &Model) -> Result<()> {
+fn check_loadable(entry: &RegistryEntry, model: &ModelHandle) -> Result<()> {
     let bytes = model.manifest.file.size;
     let max = entry.loadable_bytes_max;
     if bytes > max {
@@ -592,7 +598,7 @@ fn describe_holders(entry: &RegistryEntry) -> String {
 mod tests {
     use super::*;
 
-    const FIRST_USE: Purpose = Purpose::Job { price: Amount::ZERO, fee_max: None };
+    const FIRST_USE: PushPurpose = PushPurpose::Job { price: Amount::ZERO, fee_max: None };
     /// The sizes of a small classifier and a small language model.
     const MODEL_BYTES: [u64; 2] = [268_000_000, 540_000_000];
 
@@ -617,7 +623,7 @@ mod tests {
         let bytes = MODEL_BYTES[1];
         let price = params.model_price(0, bytes, 4).unwrap();
         let within = |fee_max| {
-            let purpose = Purpose::Job { price: Amount::ZERO, fee_max: Some(fee_max) };
+            let purpose = PushPurpose::Job { price: Amount::ZERO, fee_max: Some(fee_max) };
             purpose.cost(0, bytes, 4, &params).map(|cost| cost.max).map_err(|it| it.code)
         };
         assert!(price.deposit > price.fee);

@@ -18,7 +18,7 @@ use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 use ureq::http::Uri;
 
-use crate::{Options, Result, Tls, Transport, admin_socket};
+use crate::{Result, Tls, Transport, TransportOptions, admin_socket};
 
 /// A full tile is the largest thing that a source sends.
 const FILE_BYTES_MAX: u64 = TILE_BYTES_MAX as u64;
@@ -33,10 +33,10 @@ const SITE_PAGES: [&str; 2] = ["/index.html", "/verify.html"];
 /// for the newest one. A false checkpoint proves anything, so the URL must use HTTPS or loopback. It
 /// may be that of the verifier page, as a browser shows it.
 #[derive(Clone, Debug)]
-pub struct CheckpointSource(Source);
+pub struct CheckpointSource(CheckpointProvider);
 
 #[derive(Clone, Debug)]
-enum Source {
+enum CheckpointProvider {
     Literal(Checkpoint),
     /// The first that answers counts. Only a testnet has several.
     Servers(Vec<HistorySource>),
@@ -45,7 +45,7 @@ enum Source {
 
 impl From<Checkpoint> for CheckpointSource {
     fn from(checkpoint: Checkpoint) -> Self {
-        Self(Source::Literal(checkpoint))
+        Self(CheckpointProvider::Literal(checkpoint))
     }
 }
 
@@ -66,11 +66,11 @@ impl FromStr for CheckpointSource {
 impl fmt::Display for CheckpointSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Source::Literal(checkpoint) => checkpoint.fmt(f),
-            Source::Servers(servers) => {
+            CheckpointProvider::Literal(checkpoint) => checkpoint.fmt(f),
+            CheckpointProvider::Servers(servers) => {
                 f.write_str(&servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
             }
-            Source::AdminSocket(_) => f.write_str("your own node"),
+            CheckpointProvider::AdminSocket(_) => f.write_str("your own node"),
         }
     }
 }
@@ -88,7 +88,7 @@ impl CheckpointSource {
     /// can take that.
     #[must_use]
     pub const fn own_node(socket: PathBuf) -> Self {
-        Self(Source::AdminSocket(socket))
+        Self(CheckpointProvider::AdminSocket(socket))
     }
 
     fn of_urls(urls: &[String]) -> Result<Self> {
@@ -98,13 +98,13 @@ impl CheckpointSource {
             let urls = printable(&urls.join(","));
             refuse!(ErrorCode::CheckpointInvalid, "{urls} is neither HTTPS nor HTTP on loopback");
         }
-        Ok(Self(Source::Servers(servers)))
+        Ok(Self(CheckpointProvider::Servers(servers)))
     }
 
     /// Uses these certificates instead of only the system's.
     #[must_use]
     pub fn with_tls(mut self, tls: Tls) -> Self {
-        if let Source::Servers(servers) = &mut self.0 {
+        if let CheckpointProvider::Servers(servers) = &mut self.0 {
             servers.iter_mut().zip(std::iter::repeat(tls)).for_each(|(it, tls)| it.tls = tls);
         }
         self
@@ -113,24 +113,24 @@ impl CheckpointSource {
     /// The checkpoint, if it was given as a line.
     #[must_use]
     pub const fn literal(&self) -> Option<Checkpoint> {
-        if let Source::Literal(checkpoint) = self.0 { Some(checkpoint) } else { None }
+        if let CheckpointProvider::Literal(checkpoint) = self.0 { Some(checkpoint) } else { None }
     }
 
     /// Whom a verdict names as the source: the host of its URL. `None` for a checkpoint that was given as
     /// a line.
     pub(crate) fn host(&self) -> Option<String> {
         match &self.0 {
-            Source::Literal(_) => None,
-            Source::Servers(servers) => {
+            CheckpointProvider::Literal(_) => None,
+            CheckpointProvider::Servers(servers) => {
                 Some(servers.first()?.location.parse::<Uri>().ok()?.host()?.to_ascii_lowercase())
             }
-            Source::AdminSocket(_) => Some(self.to_string()),
+            CheckpointProvider::AdminSocket(_) => Some(self.to_string()),
         }
     }
 
     /// The servers of this source, which supply paths too.
     pub(crate) fn servers(&self) -> &[HistorySource] {
-        if let Source::Servers(servers) = &self.0 { servers } else { &[] }
+        if let CheckpointProvider::Servers(servers) = &self.0 { servers } else { &[] }
     }
 
     /// The source's checkpoint. Redirects are not followed.
@@ -139,12 +139,12 @@ impl CheckpointSource {
     /// If the source cannot be reached, or serves no checkpoint.
     pub fn fetch(&self) -> Result<Checkpoint> {
         match &self.0 {
-            Source::Literal(checkpoint) => Ok(*checkpoint),
-            Source::Servers(servers) => {
+            CheckpointProvider::Literal(checkpoint) => Ok(*checkpoint),
+            CheckpointProvider::Servers(servers) => {
                 let none = Err(Problem::new(ErrorCode::Internal, "no source"));
                 servers.iter().fold(none, |found, server| found.or_else(|_| server.checkpoint()))
             }
-            Source::AdminSocket(socket) => {
+            CheckpointProvider::AdminSocket(socket) => {
                 Ok(admin_socket::get::<Status>(socket, "/v1/admin/status")?.checkpoint)
             }
         }
@@ -211,14 +211,14 @@ impl HistorySource {
 
     /// The places where its files may be, in the order in which to try them. Only the server knows
     /// whether [`NODE_PAGE`] is a site's folder or a node's page.
-    fn open(&self) -> Result<Vec<Files>> {
+    fn open(&self) -> Result<Vec<HistoryFiles>> {
         if !self.location.contains("://") {
-            return Ok(vec![Files::Folder(PathBuf::from(&self.location))]);
+            return Ok(vec![HistoryFiles::Folder(PathBuf::from(&self.location))]);
         }
         let deadline = Deadline::after(SOURCE_TIMEOUT);
         let open_server = |url: &str| {
-            let options = Options { tls: self.tls.clone(), ..Options::default() };
-            Ok(Files::Server(Box::new(Transport::new(&[url], options)?), deadline))
+            let options = TransportOptions { tls: self.tls.clone(), ..TransportOptions::default() };
+            Ok(HistoryFiles::Server(Box::new(Transport::new(&[url], options)?), deadline))
         };
         let node = strip_path_suffix(&self.location, NODE_PAGE);
         std::iter::once(self.location.as_str()).chain(node).map(open_server).collect()
@@ -264,12 +264,12 @@ impl HistorySource {
 }
 
 /// The files under a URL or in a folder.
-pub(crate) enum Files {
+pub(crate) enum HistoryFiles {
     Server(Box<Transport>, Deadline),
     Folder(PathBuf),
 }
 
-impl Files {
+impl HistoryFiles {
     /// `None` if the file is missing or too large.
     pub(crate) fn read(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match self {

@@ -67,7 +67,7 @@ impl Client {
     /// # Errors
     /// As [`faulty_node`] if the proof is false.
     pub fn operator_of(&self, validator: &ValidatorId) -> Result<Option<Address>> {
-        let (_, row) = self.newest(self.state_proof_age_max(), |node| {
+        let (_, row) = self.ask_newest(self.state_proof_age_max(), |node| {
             let proof = node.validator_proof(validator)?;
             let root = &proof.light_block.header.state_root;
             let record = proof.record.as_deref();

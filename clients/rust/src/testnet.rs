@@ -8,7 +8,7 @@ use palisade_keystore::file::{read_genesis_file, read_user_file};
 use palisade_protocol::genesis::Genesis;
 use serde::Deserialize;
 
-use crate::{CheckpointSource, Client, Options, Result, Transport};
+use crate::{CheckpointSource, Client, Result, Transport, TransportOptions};
 
 /// The folder of a project that has a folder for each testnet.
 pub const NETS: &str = "palisade-testnet";
@@ -110,7 +110,7 @@ impl Client {
     /// # Errors
     /// `api.unreachable` if the folder has no testnet.
     pub fn testnet_at(dir: &Path) -> Result<Self> {
-        let transport = Transport::new(&node_urls(dir)?, Options::default())?;
+        let transport = Transport::new(&node_urls(dir)?, TransportOptions::default())?;
         let path = dir.join("genesis.toml");
         let bytes = read_genesis_file(&path)?;
         let genesis = Genesis::parse(&bytes).map_err(|error| {

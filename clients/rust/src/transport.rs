@@ -29,7 +29,7 @@ use ureq::{Agent, RequestBuilder};
 
 use self::in_flight::InFlight;
 use self::known_nodes::KnownNodes;
-pub(crate) use self::readiness::{POLL_INTERVAL, most_telling};
+pub(crate) use self::readiness::{POLL_INTERVAL, most_informative};
 use self::resolver::AddressOrName;
 pub(crate) use self::response::{FAULTY_NODE_HINT, decode_hex};
 use self::response::{Response, parse_json, parse_problem, read_body};
@@ -98,21 +98,21 @@ impl Timeouts {
 }
 
 /// Receives messages for people about slow operations, and the ids of what is about to be sent.
-pub type Progress = Arc<dyn Fn(&str) + Send + Sync>;
+pub type ProgressCallback = Arc<dyn Fn(&str) + Send + Sync>;
 /// Rejects a node by its status, such as another node that has taken over the expected one's port.
 pub type StatusCheck = Arc<dyn Fn(&Status) -> Result<()> + Send + Sync>;
 
 /// Settings of a [`Transport`].
 #[derive(Clone, Default)]
-pub struct Options {
+pub struct TransportOptions {
     pub timeouts: Timeouts,
     pub tls: Tls,
-    pub progress: Option<Progress>,
+    pub progress: Option<ProgressCallback>,
     /// Applied to every status that a node reports.
     pub status_check: Option<StatusCheck>,
 }
 
-impl fmt::Debug for Options {
+impl fmt::Debug for TransportOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut options = f.debug_struct("Options");
         options.field("timeouts", &self.timeouts).field("tls", &self.tls).finish_non_exhaustive()
@@ -137,7 +137,7 @@ pub struct Transport {
     agent: Agent,
     /// For each known node.
     in_flight: Arc<[InFlight]>,
-    options: Options,
+    options: TransportOptions,
     signer: Option<(Wallet, ChainId)>,
 }
 
@@ -147,7 +147,7 @@ impl Transport {
     ///
     /// # Errors
     /// If there is no URL, or a URL or a file of [`Tls`] is invalid.
-    pub fn new(urls: &[impl AsRef<str>], options: Options) -> Result<Self> {
+    pub fn new(urls: &[impl AsRef<str>], options: TransportOptions) -> Result<Self> {
         let nodes = KnownNodes::new(urls)?;
         let mut config = Agent::config_builder();
         if nodes.any_uses_tls() {
@@ -197,18 +197,18 @@ impl Transport {
 
     /// A clone that stays with the current node, even if another thread fails over.
     pub(crate) fn pinned(&self) -> Self {
-        self.following(0)
+        self.node_after(0)
     }
 
     /// A clone that stays with the node that is `steps` after this one in the list.
-    pub(crate) fn following(&self, steps: usize) -> Self {
+    pub(crate) fn node_after(&self, steps: usize) -> Self {
         Self { pinned: Some((self.position() + steps) % self.node_count()), ..self.clone() }
     }
 
     /// A pinned clone for each known node, beginning with this one.
     pub fn each_node(&self) -> impl Iterator<Item = Self> + use<> {
         let first = self.pinned();
-        (0..self.node_count()).map(move |steps| first.following(steps))
+        (0..self.node_count()).map(move |steps| first.node_after(steps))
     }
 
     /// Makes this node the current one of all clones.
@@ -217,12 +217,12 @@ impl Transport {
     }
 
     /// Fails over to the next known node, unless this one has been left already.
-    pub fn leave(&self) {
-        self.nodes.leave(self.position());
+    pub fn fail_over(&self) {
+        self.nodes.fail_over(self.position());
     }
 
     /// A clone that waits for an answer only as long as for a health check.
-    pub(crate) fn impatient(mut self) -> Self {
+    pub(crate) fn with_short_timeout(mut self) -> Self {
         let timeouts = &mut self.options.timeouts;
         timeouts.answer = timeouts.health;
         timeouts.rate_limit = Duration::ZERO;

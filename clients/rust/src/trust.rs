@@ -52,13 +52,13 @@ impl Client {
     /// `checkpoint.needed` if the trusted header is older than the unbonding period or no node's
     /// blocks lead on from it, and the checkpoint source does not help.
     pub fn catch_up(&self) -> Result<TrustedHeader> {
-        self.newest(RECENT, |node| Ok((node.light_block(None)?, ())))?;
+        self.ask_newest(RECENT, |node| Ok((node.light_block(None)?, ())))?;
         self.trusted()
     }
 
     /// Asks for something that comes with a node's newest light block, and verifies that block. A node
     /// could hide the present behind an old block, so after one the others are asked too.
-    pub(crate) fn newest<T>(
+    pub(crate) fn ask_newest<T>(
         &self,
         age_max: Duration,
         ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,
@@ -67,7 +67,7 @@ impl Client {
             let known = self.trusted()?.height();
             let mut old = Vec::new();
             let recent = self.transport.on_any_node(|node| {
-                let (block, value) = self.followed(node, &ask)?;
+                let (block, value) = self.ask_and_follow(node, &ask)?;
                 if block.header.height >= known && age(block.header.time_ms) <= age_max {
                     return Ok((block.header, value));
                 }
@@ -91,7 +91,7 @@ impl Client {
 
     /// Asks one node, and verifies the block of its answer. A client that has followed the last block of a
     /// validator set no longer trusts its signers, so it then waits for the first block of the next set.
-    pub(crate) fn followed<T>(
+    pub(crate) fn ask_and_follow<T>(
         &self,
         node: &Transport,
         ask: impl Fn(&Transport) -> Result<(LightBlock, T)>,

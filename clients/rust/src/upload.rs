@@ -37,7 +37,7 @@ pub(crate) struct Upload<'a> {
 }
 
 /// What the connections of an upload share.
-struct Sending {
+struct UploadProgress {
     /// Offsets and hashes of the chunks to send, last first.
     queue: Vec<(u64, Digest)>,
     sent: usize,
@@ -92,7 +92,8 @@ impl<'a> Upload<'a> {
         let chunks = self.digest.chunks.len();
         let task = Task::bytes("uploading", size);
         let patience = Deadline::after(Duration::ZERO);
-        let mut sending = Sending { queue: Vec::new(), sent: 0, failure: None, task, patience };
+        let mut sending =
+            UploadProgress { queue: Vec::new(), sent: 0, failure: None, task, patience };
         let mut connections = self.model.map_or(1, |_| CONNECTIONS_MAX);
         let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
         let mut assembly_end = None;
@@ -164,7 +165,7 @@ impl<'a> Upload<'a> {
     fn send_queue(
         &self,
         node: &Transport,
-        sending: &mut Sending,
+        sending: &mut UploadProgress,
         connections: usize,
     ) -> Result<()> {
         let shared = Mutex::new(&mut *sending);

@@ -23,7 +23,8 @@ names! {
 
 /// Summary of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Model {
+#[schema(as = Model)]
+pub struct ModelInfo {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub root: Digest,
@@ -39,7 +40,7 @@ pub struct Model {
     pub sha256: Digest,
 }
 
-impl From<&ModelManifest> for Model {
+impl From<&ModelManifest> for ModelInfo {
     fn from(model: &ModelManifest) -> Self {
         Self {
             root: model.root(),
@@ -61,7 +62,7 @@ pub struct ModelList {
     #[schema(inline)]
     pub schema: ModelListSchema,
     /// In the order of their roots.
-    pub models: Vec<Model>,
+    pub models: Vec<ModelInfo>,
     /// Pass this as `after` to get the next page.
     #[serde(with = "wire")]
     #[schema(required, value_type = Option<wire::Hash>)]
@@ -74,7 +75,7 @@ pub struct ModelDetails {
     #[schema(inline)]
     pub schema: ModelDetailsSchema,
     #[serde(flatten)]
-    pub model: Model,
+    pub model: ModelInfo,
     /// The encoded manifest, from which all other fields are derived.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]

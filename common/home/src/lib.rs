@@ -1,5 +1,5 @@
 //! The home directory of a node or client, which holds its configuration, genesis file, keys and
-//! data. [`Home`] locates the directory and names its files; [`Chain`] is the parsed genesis file.
+//! data. [`Home`] locates the directory and names its files; [`ChainGenesis`] is the parsed genesis file.
 #![forbid(unsafe_code)]
 
 mod foreign_files;
@@ -21,7 +21,7 @@ pub struct Home {
 
 /// A chain, defined by its genesis file.
 #[derive(Clone, Debug)]
-pub struct Chain {
+pub struct ChainGenesis {
     /// The exact bytes of the file.
     pub bytes: Vec<u8>,
     pub genesis: Genesis,
@@ -115,12 +115,12 @@ impl Home {
     }
 
     /// Reads the genesis file of this home.
-    pub fn chain(&self) -> Result<Chain, Problem> {
-        Chain::read(&self.genesis_file())
+    pub fn chain(&self) -> Result<ChainGenesis, Problem> {
+        ChainGenesis::read(&self.genesis_file())
     }
 }
 
-impl Chain {
+impl ChainGenesis {
     /// Reads a genesis file named on the command line. A missing file is reported as
     /// `file.unreadable`, whereas [`Self::read`] reports `home.missing`.
     pub fn from_user_file(path: &Path) -> Result<Self, Problem> {

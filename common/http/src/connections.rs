@@ -16,7 +16,7 @@ use palisade_api::Problem;
 
 pub(crate) use self::table::Activity;
 use self::table::ConnectionTable;
-pub use self::table::{Budget, CONNECTIONS_PER_NETWORK, network_of};
+pub use self::table::{CONNECTIONS_PER_NETWORK, MemoryBudget, network_of};
 use crate::{Admission, Limits};
 
 /// How long [`ConnectionHandle::reserve`] tries.
@@ -159,7 +159,7 @@ impl ConnectionHandle {
 
     /// Reserves memory from a budget until the response is complete, in place of an earlier
     /// reservation, and if necessary by closing connections that are stalled or have more than their share.
-    pub fn try_reserve(&self, budget: Budget, bytes: usize) -> bool {
+    pub fn try_reserve(&self, budget: MemoryBudget, bytes: usize) -> bool {
         let mut open = self.connections.lock();
         let evicted = open.table.reserve(self.id, budget, bytes, palisade_clock::now());
         evicted.map(|others| open.close(others)).is_some()
@@ -168,8 +168,8 @@ impl ConnectionHandle {
     /// As [`Self::try_reserve`], but waits for some seconds. The caller must not have the bytes yet.
     ///
     /// # Errors
-    /// [`Budget::exhausted`].
-    pub async fn reserve(&self, budget: Budget, bytes: usize) -> Result<(), Problem> {
+    /// [`MemoryBudget::exhausted`].
+    pub async fn reserve(&self, budget: MemoryBudget, bytes: usize) -> Result<(), Problem> {
         let start = palisade_clock::now();
         while !self.try_reserve(budget, bytes) {
             if start.elapsed() > RESERVE_WAIT_MAX {

@@ -19,14 +19,15 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::watch;
 
 use crate::connections::{Activity, ConnectionHandle};
-use crate::{Body, Limits, Peer, Request, RequestBody, Response};
+use crate::{Body, IncomingBody, Limits, Peer, RequestHead, Response};
 
 /// How long what a client still sends after the last response is read and discarded.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers every request of a listener. Its future is dropped when the connection is closed, and a
 /// panic in it closes only that connection.
-pub type Handler = Arc<dyn Fn(Request, RequestBody) -> BoxFuture<'static, Response> + Send + Sync>;
+pub type Handler =
+    Arc<dyn Fn(RequestHead, IncomingBody) -> BoxFuture<'static, Response> + Send + Sync>;
 
 /// A socket, or TLS on top of one. It is used as a trait object, so that hyper is compiled once.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -35,7 +36,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// Passes the requests of one connection to the handler.
 #[derive(Clone)]
-pub(crate) struct Service {
+pub(crate) struct ConnectionService {
     pub(crate) handler: Handler,
     pub(crate) peer: Arc<Peer>,
     pub(crate) connection: ConnectionHandle,
@@ -49,7 +50,7 @@ pub(crate) async fn stopping(is_stopping: &watch::Sender<bool>) {
 /// Serves requests until the connection ends. A server that stops still answers the open request.
 pub(crate) async fn serve(
     stream: &mut dyn ByteStream,
-    service: Service,
+    service: ConnectionService,
     is_stopping: &watch::Sender<bool>,
 ) {
     let discarded_bytes_max = service.connection.limits().discarded_bytes_max;
@@ -92,8 +93,8 @@ fn configure(limits: &Limits) -> http1::Builder {
     builder
 }
 
-impl hyper::service::Service<hyper::Request<Incoming>> for Service {
-    type Response = hyper::Response<Sending>;
+impl hyper::service::Service<hyper::Request<Incoming>> for ConnectionService {
+    type Response = hyper::Response<OutgoingBody>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
@@ -102,34 +103,34 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Service {
     }
 }
 
-impl Service {
-    async fn answer(self, request: hyper::Request<Incoming>) -> hyper::Response<Sending> {
+impl ConnectionService {
+    async fn answer(self, request: hyper::Request<Incoming>) -> hyper::Response<OutgoingBody> {
         let Self { handler, peer, connection } = self;
         connection.set(Activity::Serving);
         // hyper would otherwise answer 16 pipelined requests before another connection gets its turn.
         tokio::task::yield_now().await;
         let (Parts { method, uri, headers, .. }, incoming) = request.into_parts();
-        let body = RequestBody::new(incoming, connection.clone());
+        let body = IncomingBody::new(incoming, connection.clone());
         let is_body_complete = body.is_complete.clone();
-        let request = Request { method, uri, headers, peer, connection: connection.clone() };
+        let request = RequestHead { method, uri, headers, peer, connection: connection.clone() };
         let mut response = handler(request, body).await;
         // A proxy may disagree about where a refused request ends, so nothing after it is served.
         if !is_body_complete.load(Ordering::Relaxed) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         connection.sending();
-        response.map(|body| Sending { body, connection, bytes_since_progress: 0 })
+        response.map(|body| OutgoingBody { body, connection, bytes_since_progress: 0 })
     }
 }
 
 /// A body that is being sent. When hyper drops it, the connection is idle.
-pub(crate) struct Sending {
+pub(crate) struct OutgoingBody {
     body: Body,
     connection: ConnectionHandle,
     bytes_since_progress: usize,
 }
 
-impl hyper::body::Body for Sending {
+impl hyper::body::Body for OutgoingBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -158,7 +159,7 @@ impl hyper::body::Body for Sending {
     }
 }
 
-impl Drop for Sending {
+impl Drop for OutgoingBody {
     fn drop(&mut self) {
         self.connection.set(Activity::Idle);
     }

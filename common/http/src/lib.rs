@@ -28,10 +28,10 @@ pub use hyper::body::Bytes;
 pub use hyper::http::{Method, StatusCode, Uri, header, uri};
 
 pub use self::connections::{
-    Budget, CONNECTIONS_PER_NETWORK, ConnectionHandle, Connections, network_of,
+    CONNECTIONS_PER_NETWORK, ConnectionHandle, Connections, MemoryBudget, network_of,
 };
 pub use self::exchange::Handler;
 pub use self::limits::{Admission, Limits};
 pub use self::listener::{Listener, Server, Socket};
-pub use self::request::{Peer, Request, RequestBody};
+pub use self::request::{IncomingBody, Peer, RequestHead};
 pub use self::response::{Body, Response, response};

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::exchange::{self, ByteStream, Service, stopping};
+use crate::exchange::{self, ByteStream, ConnectionService, stopping};
 use crate::tls::TlsStream;
 use crate::{ConnectionHandle, Connections, Handler, Peer};
 
@@ -79,8 +79,11 @@ impl Listener {
             Acceptor::new(self.socket)?
         };
         let is_stopping = watch::Sender::new(false);
-        let shared =
-            Shared { handler, connections: self.connections, is_stopping: is_stopping.clone() };
+        let shared = ServerContext {
+            handler,
+            connections: self.connections,
+            is_stopping: is_stopping.clone(),
+        };
         let thread = std::thread::Builder::new().name("http-accept".into()).spawn(move || {
             runtime.spawn(shared.connections.clone().reap());
             runtime.block_on(shared.run(acceptor));
@@ -125,7 +128,7 @@ impl Acceptor {
     }
 
     /// Waits for a connection. Returns the task that serves it, or `None` if it is refused.
-    async fn accept(&self, shared: Shared) -> io::Result<Option<Task>> {
+    async fn accept(&self, shared: ServerContext) -> io::Result<Option<ConnectionTask>> {
         Ok(match self {
             Self::Tcp(listener, tls) => {
                 let (socket, address) = listener.accept().await?;
@@ -136,17 +139,17 @@ impl Acceptor {
     }
 }
 
-type Task = BoxFuture<'static, ()>;
+type ConnectionTask = BoxFuture<'static, ()>;
 
 /// What the connections of a server share.
 #[derive(Clone)]
-struct Shared {
+struct ServerContext {
     handler: Handler,
     connections: Connections,
     is_stopping: watch::Sender<bool>,
 }
 
-impl Shared {
+impl ServerContext {
     async fn run(self, acceptor: Acceptor) {
         let limits = self.connections.limits();
         let mut tasks = JoinSet::new();
@@ -176,7 +179,7 @@ impl Shared {
         mut socket: TcpStream,
         address: SocketAddr,
         tls: Option<TlsAcceptor>,
-    ) -> Option<Task> {
+    ) -> Option<ConnectionTask> {
         // Otherwise an event would wait for the client's delayed acknowledgement of the last one.
         socket.set_nodelay(true).ok()?;
         #[cfg(target_os = "linux")]
@@ -208,7 +211,7 @@ impl Shared {
         Some(task.boxed())
     }
 
-    fn admit_unix(self, mut socket: UnixStream) -> Option<Task> {
+    fn admit_unix(self, mut socket: UnixStream) -> Option<ConnectionTask> {
         let peer = Peer { uid: Some(socket.peer_cred().ok()?.uid()), ..Peer::default() };
         let (connection, eviction) = self.connections.register(Ipv4Addr::LOCALHOST.into())?;
         let serving = async move { self.serve(&mut socket, peer, connection.handle()).await };
@@ -216,7 +219,8 @@ impl Shared {
     }
 
     async fn serve(&self, stream: &mut dyn ByteStream, peer: Peer, connection: ConnectionHandle) {
-        let service = Service { handler: self.handler.clone(), peer: Arc::new(peer), connection };
+        let service =
+            ConnectionService { handler: self.handler.clone(), peer: Arc::new(peer), connection };
         exchange::serve(stream, service, &self.is_stopping).await;
     }
 }

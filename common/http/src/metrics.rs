@@ -9,7 +9,8 @@ use flate2::bufread::GzEncoder;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue, VARY};
 
 use crate::{
-    Body, Connections, Limits, Listener, Method, Request, Response, Socket, StatusCode, response,
+    Body, Connections, Limits, Listener, Method, RequestHead, Response, Socket, StatusCode,
+    response,
 };
 
 /// The media type of Prometheus' text format.
@@ -37,12 +38,12 @@ pub fn serve(
 }
 
 /// The response to a scrape.
-pub fn answer(request: &Request, text: String) -> Response {
+pub fn answer(request: &RequestHead, text: String) -> Response {
     compress(request, response(StatusCode::OK, CONTENT_TYPE, Body::new(text)))
 }
 
 /// Compresses a successful response with gzip, if the client accepts that and the body is no stream.
-pub fn compress(request: &Request, mut response: Response) -> Response {
+pub fn compress(request: &RequestHead, mut response: Response) -> Response {
     response.headers_mut().insert(VARY, HeaderValue::from_static("accept-encoding"));
     let accepted = request.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
     let is_suitable = response.status().is_success() && response.body().remaining().is_some();

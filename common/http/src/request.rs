@@ -1,4 +1,4 @@
-//! What a handler gets: a [`Request`] and its [`RequestBody`].
+//! What a handler gets: a [`RequestHead`] and its [`IncomingBody`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use crate::connections::{Activity, ConnectionHandle};
 
 /// The head of a request, and the connection on which it has arrived.
 #[expect(missing_debug_implementations, reason = "headers can hold secrets")]
-pub struct Request {
+pub struct RequestHead {
     pub method: Method,
     pub uri: Uri,
     pub headers: HeaderMap,
@@ -38,7 +38,7 @@ pub struct Peer {
 /// The body of a request, which is received only as fast as the handler reads it. If the handler does
 /// not read it to its end, the connection is closed after the response.
 #[derive(Debug)]
-pub struct RequestBody {
+pub struct IncomingBody {
     incoming: Incoming,
     connection: ConnectionHandle,
     /// Bytes that must arrive before progress is reported again.
@@ -46,7 +46,7 @@ pub struct RequestBody {
     pub(crate) is_complete: Arc<AtomicBool>,
 }
 
-impl RequestBody {
+impl IncomingBody {
     pub(crate) fn new(incoming: Incoming, connection: ConnectionHandle) -> Self {
         let is_complete = Arc::new(AtomicBool::new(incoming.is_end_stream()));
         Self { incoming, connection, bytes_until_progress: 0, is_complete }

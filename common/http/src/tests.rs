@@ -27,7 +27,7 @@ struct TestServer {
     server: Server,
 }
 
-async fn answer(request: Request, events: Sender<&'static str>) -> Response {
+async fn answer(request: RequestHead, events: Sender<&'static str>) -> Response {
     events.send("started").unwrap();
     let signal = DropSignal(events);
     match request.uri.path() {

@@ -14,7 +14,7 @@ use rustls::{AlertDescription, ClientConfig, ClientConnection, StreamOwned};
 use serde::{Deserialize, Serialize};
 
 use crate::tls::{Identity, TlsKey};
-use crate::wire::{self, Request, Response, Status};
+use crate::wire::{self, SignerInfo, SignerRequest, SignerResponse};
 
 /// Limit of connecting, and of each read and write.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,30 +24,30 @@ type Stream = StreamOwned<ClientConnection, TcpStream>;
 /// Where a signer listens, and the key that it must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Endpoint {
+pub struct SignerEndpoint {
     pub address: SocketAddr,
     pub identity: Identity,
 }
 
 /// Requests fail with `signer.unreachable` or `signer.refused`, and a hint that names the remedy.
 #[derive(Debug)]
-pub struct Client {
-    pub(crate) endpoint: Endpoint,
+pub struct SignerClient {
+    pub(crate) endpoint: SignerEndpoint,
     own: Identity,
     config: Arc<ClientConfig>,
     stream: Option<Stream>,
 }
 
-impl Client {
+impl SignerClient {
     /// Creates a client, which connects at its first request.
-    pub fn new(endpoint: Endpoint, key: &TlsKey) -> Result<Self, Problem> {
+    pub fn new(endpoint: SignerEndpoint, key: &TlsKey) -> Result<Self, Problem> {
         let config = key.client_config(endpoint.identity)?;
         Ok(Self { endpoint, own: key.identity(), config, stream: None })
     }
 
     /// Asks for the status. If `chain` is given, it is an error if the signer does not serve it.
-    pub fn status(&mut self, chain: Option<ChainId>) -> Result<Status, Problem> {
-        let Response::Status(status) = self.ask(&Request::Status)? else {
+    pub fn status(&mut self, chain: Option<ChainId>) -> Result<SignerInfo, Problem> {
+        let SignerResponse::Status(status) = self.ask(&SignerRequest::Status)? else {
             return Err(false_response());
         };
         match chain {
@@ -60,15 +60,17 @@ impl Client {
 
     /// Asks for a signature, and verifies it.
     pub fn sign(&mut self, chain: ChainId, message: Signable) -> Result<Signature, Problem> {
-        match self.ask(&Request::Sign(chain, message))? {
-            Response::Signed(signature) if Signed { message, signature }.verify(&chain).is_ok() => {
+        match self.ask(&SignerRequest::Sign(chain, message))? {
+            SignerResponse::Signed(signature)
+                if Signed { message, signature }.verify(&chain).is_ok() =>
+            {
                 Ok(signature)
             }
             _ => Err(false_response()),
         }
     }
 
-    fn ask(&mut self, request: &Request) -> Result<Response, Problem> {
+    fn ask(&mut self, request: &SignerRequest) -> Result<SignerResponse, Problem> {
         // An open connection may be one to a signer that has restarted since. Every request can be retried.
         let answered = match self.stream.take().map(|stream| exchange(stream, request)) {
             Some(Ok(answered)) => Ok(answered),
@@ -77,7 +79,7 @@ impl Client {
         let (stream, response) = answered.map_err(|error| self.explain(&error))?;
         self.stream = Some(stream);
         match response {
-            Response::Refused(refusal) => Err(refusal.into()),
+            SignerResponse::Refused(refusal) => Err(refusal.into()),
             response => Ok(response),
         }
     }
@@ -115,7 +117,7 @@ impl Client {
     }
 }
 
-fn exchange(mut stream: Stream, request: &Request) -> io::Result<(Stream, Response)> {
+fn exchange(mut stream: Stream, request: &SignerRequest) -> io::Result<(Stream, SignerResponse)> {
     stream.write_all(&wire::frame(request))?;
     let mut length = [0; 2];
     stream.read_exact(&mut length)?;

@@ -13,6 +13,6 @@ mod remote;
 pub mod tls;
 pub mod wire;
 
-pub use client::{Client, Endpoint};
+pub use client::{SignerClient, SignerEndpoint};
 pub use consensus_key::ConsensusKey;
 pub use remote::{LinkMetrics, RemoteSigner};

@@ -13,7 +13,7 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signing::Signable;
 
-use crate::client::{Client, Endpoint, TIMEOUT};
+use crate::client::{SignerClient, SignerEndpoint, TIMEOUT};
 
 const QUEUED_MAX: usize = 64;
 /// An idle node asks for the signer's status this often, so that it notices a failure before it has to vote.
@@ -44,19 +44,19 @@ impl LinkMetrics {
     }
 }
 
-struct Order {
+struct SignOrder {
     message: Signable,
     expiry: Deadline,
     reply: Box<dyn FnOnce(Result<Signature, Problem>) + Send>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SignerLinkState {
     newest_height: AtomicU64,
     problem: Mutex<Option<Problem>>,
 }
 
-impl Shared {
+impl SignerLinkState {
     fn problem(&self) -> MutexGuard<'_, Option<Problem>> {
         self.problem.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,23 +65,23 @@ impl Shared {
 /// A node's signer for one chain. Its thread exits with the last clone.
 #[derive(Clone, Debug)]
 pub struct RemoteSigner {
-    orders: SyncSender<Order>,
-    endpoint: Endpoint,
-    shared: Arc<Shared>,
+    orders: SyncSender<SignOrder>,
+    endpoint: SignerEndpoint,
+    shared: Arc<SignerLinkState>,
 }
 
 impl RemoteSigner {
     /// Starts the thread. It does not wait for the signer.
-    pub fn start(client: Client, chain: ChainId, metrics: LinkMetrics) -> io::Result<Self> {
+    pub fn start(client: SignerClient, chain: ChainId, metrics: LinkMetrics) -> io::Result<Self> {
         let (orders, queue) = sync_channel(QUEUED_MAX);
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<SignerLinkState>::default();
         let endpoint = client.endpoint;
         let link = Link { client, chain, metrics, shared: shared.clone() };
         thread::Builder::new().name("signer".to_owned()).spawn(move || link.run(&queue))?;
         Ok(Self { orders, endpoint, shared })
     }
 
-    pub const fn endpoint(&self) -> Endpoint {
+    pub const fn endpoint(&self) -> SignerEndpoint {
         self.endpoint
     }
 
@@ -98,7 +98,7 @@ impl RemoteSigner {
         if let Some(point) = message.point() {
             self.shared.newest_height.fetch_max(point.height.0, Ordering::Relaxed);
         }
-        let order = Order { message, expiry: Deadline::after(TIMEOUT), reply: Box::new(reply) };
+        let order = SignOrder { message, expiry: Deadline::after(TIMEOUT), reply: Box::new(reply) };
         if let Err(TrySendError::Full(order) | TrySendError::Disconnected(order)) =
             self.orders.try_send(order)
         {
@@ -108,14 +108,14 @@ impl RemoteSigner {
 }
 
 struct Link {
-    client: Client,
+    client: SignerClient,
     chain: ChainId,
     metrics: LinkMetrics,
-    shared: Arc<Shared>,
+    shared: Arc<SignerLinkState>,
 }
 
 impl Link {
-    fn run(mut self, queue: &Receiver<Order>) {
+    fn run(mut self, queue: &Receiver<SignOrder>) {
         self.probe();
         loop {
             match queue.recv_timeout(PROBE_INTERVAL) {
@@ -128,7 +128,7 @@ impl Link {
     }
 
     /// A signer that worked off the votes of past heights would be late for the current one too.
-    fn is_stale(&self, order: &Order) -> bool {
+    fn is_stale(&self, order: &SignOrder) -> bool {
         let newest = self.shared.newest_height.load(Ordering::Relaxed);
         order.expiry.passed() || order.message.point().is_some_and(|point| point.height.0 < newest)
     }

@@ -15,34 +15,34 @@ pub(crate) const ALPN: &[u8] = b"palisade-signer/1";
 const FRAME_BYTES_MAX: usize = u16::MAX as usize;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Request {
+pub enum SignerRequest {
     Status,
     /// The signer refuses any chain but its own.
     Sign(ChainId, Signable),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Response {
-    Status(Status),
+pub enum SignerResponse {
+    Status(SignerInfo),
     Signed(Signature),
     /// The connection stays open.
-    Refused(Refusal),
+    Refused(SignerRefusal),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Refusal {
+pub struct SignerRefusal {
     pub reason: String,
     pub remedy: String,
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
+impl From<SignerRefusal> for Problem {
+    fn from(refusal: SignerRefusal) -> Self {
         Self::new(ErrorCode::SignerRefused, refusal.reason).hint(printable(&refusal.remedy))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Status {
+pub struct SignerInfo {
     /// `None` while a chain is being founded. The signer then gives only proofs of possession.
     pub chain: Option<ChainId>,
     pub keys: Vec<PublicKey>,
@@ -51,14 +51,14 @@ pub struct Status {
     /// The key of the last vote.
     pub voting: Option<PublicKey>,
     /// Why the last vote of the asking node was refused, if that was within a minute.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<SignerRefusal>,
 }
 
-impl Canonical for Request {
+impl Canonical for SignerRequest {
     const BYTES_MAX: usize = 256;
 }
 
-impl Canonical for Response {
+impl Canonical for SignerResponse {
     const BYTES_MAX: usize = FRAME_BYTES_MAX;
 }
 
@@ -113,30 +113,31 @@ mod tests {
             block: None,
             signer,
         };
-        let status = Status {
+        let status = SignerInfo {
             chain: Some(chain),
             keys: vec![signer],
             height: Height(7),
             voting: Some(signer),
             refusal: None,
         };
-        let refused = Response::Refused(Refusal { reason: "a".into(), remedy: "b".into() });
+        let refused =
+            SignerResponse::Refused(SignerRefusal { reason: "a".into(), remedy: "b".into() });
         for (bytes, expected) in [
-            (frame(&Request::Status), "0004 00000000".to_owned()),
+            (frame(&SignerRequest::Status), "0004 00000000".to_owned()),
             (
-                frame(&Request::Sign(chain, Signable::Vote(vote))),
+                frame(&SignerRequest::Sign(chain, Signable::Vote(vote))),
                 format!(
                     "005a 00000001 {chain} 00000000 00000001 0000000000000007 00000002 00 {signer}"
                 ),
             ),
             (
-                frame(&Response::Status(status)),
+                frame(&SignerResponse::Status(status)),
                 format!(
                     "0079 00000000 01 {chain} 0000000000000001 {signer} 0000000000000007 01 {signer} 00"
                 ),
             ),
             (
-                frame(&Response::Signed(Signature([0x55; 64]))),
+                frame(&SignerResponse::Signed(Signature([0x55; 64]))),
                 format!("0044 00000001 {:5<128}", ""),
             ),
             (frame(&refused), "0016 00000002 0000000000000001 61 0000000000000001 62".to_owned()),

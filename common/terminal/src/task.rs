@@ -22,7 +22,7 @@ const LABEL_CHARACTERS_MAX: usize = 200;
 
 static SCREEN: OnceLock<Screen> = OnceLock::new();
 /// The running tasks by their id, oldest first.
-static TASKS: Mutex<BTreeMap<u64, Entry>> = Mutex::new(BTreeMap::new());
+static TASKS: Mutex<BTreeMap<u64, TaskEntry>> = Mutex::new(BTreeMap::new());
 static TASK_STARTED: Condvar = Condvar::new();
 
 enum Screen {
@@ -37,7 +37,7 @@ enum Unit {
     Items,
 }
 
-struct Entry {
+struct TaskEntry {
     /// Also holds the counters and texts of a task that is not drawn.
     bar: ProgressBar,
     unit: Unit,
@@ -109,7 +109,7 @@ impl Task {
             .with_prefix(label(activity));
         let mut tasks = lock_tasks();
         let id = tasks.last_key_value().map_or(0, |(id, _)| id + 1);
-        tasks.insert(id, Entry { bar: bar.clone(), unit, next_line: LINE_DELAY });
+        tasks.insert(id, TaskEntry { bar: bar.clone(), unit, next_line: LINE_DELAY });
         TASK_STARTED.notify_one();
         Self { id, bar }
     }
@@ -122,7 +122,7 @@ impl Drop for Task {
     }
 }
 
-fn lock_tasks() -> MutexGuard<'static, BTreeMap<u64, Entry>> {
+fn lock_tasks() -> MutexGuard<'static, BTreeMap<u64, TaskEntry>> {
     TASKS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -150,7 +150,7 @@ fn show_tasks(screen: &Screen) {
     }
 }
 
-impl Entry {
+impl TaskEntry {
     fn draw(&self, bars: &MultiProgress) {
         if self.bar.is_hidden() && self.bar.elapsed() >= BAR_DELAY {
             let template = match self.unit {

@@ -25,28 +25,28 @@ pub struct Automaton {
 
 /// A state of one [`Automaton`]. The default is that of the empty answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct State(pub(crate) usize);
+pub struct AutomatonState(pub(crate) usize);
 
 impl Automaton {
     /// `None` if the byte is not allowed.
     #[must_use]
     #[inline]
-    pub fn after_byte(&self, state: State, byte: u8) -> Option<State> {
-        self.dfa.step(state.0, byte).filter(|_| byte < MARK).map(State)
+    pub fn after_byte(&self, state: AutomatonState, byte: u8) -> Option<AutomatonState> {
+        self.dfa.step(state.0, byte).filter(|_| byte < MARK).map(AutomatonState)
     }
 
     /// `None` if the control token with this id is not allowed.
     #[must_use]
-    pub fn after_control(&self, state: State, id: u32) -> Option<State> {
+    pub fn after_control(&self, state: AutomatonState, id: u32) -> Option<AutomatonState> {
         let step = |state, byte| self.dfa.step(state, byte);
-        control_bytes(id).into_iter().try_fold(state.0, step).map(State)
+        control_bytes(id).into_iter().try_fold(state.0, step).map(AutomatonState)
     }
 
     /// The text that must follow, up to the next place with an alternative.
-    pub fn forced(&self, mut state: State) -> impl Iterator<Item = u8> {
+    pub fn forced(&self, mut state: AutomatonState) -> impl Iterator<Item = u8> {
         std::iter::from_fn(move || match self.dfa.states[state.0].edges[..] {
             [only] if only.first == only.last && only.first < MARK => {
-                state = State(only.next);
+                state = AutomatonState(only.next);
                 Some(only.first)
             }
             _ => None,
@@ -55,19 +55,19 @@ impl Automaton {
 
     /// Whether the answer satisfies the constraint.
     #[must_use]
-    pub fn can_end(&self, state: State) -> bool {
+    pub fn can_end(&self, state: AutomatonState) -> bool {
         self.dfa.step(state.0, END).is_some()
     }
 
     /// Whether nothing more is allowed.
     #[must_use]
-    pub fn must_end(&self, state: State) -> bool {
+    pub fn must_end(&self, state: AutomatonState) -> bool {
         self.dfa.states[state.0].edges.iter().all(|edge| edge.first >= MARK && edge.last <= END)
     }
 
     /// Whether the answer has reached a [`Constraint::Mark`](crate::Constraint::Mark).
     #[must_use]
-    pub fn is_marked(&self, state: State) -> bool {
+    pub fn is_marked(&self, state: AutomatonState) -> bool {
         self.dfa.step(state.0, MARK).is_some()
     }
 }
@@ -77,12 +77,12 @@ mod tests {
     use super::*;
     use crate::Constraint::{Regex, Token};
     use crate::testing::{compiled, schema};
-    use crate::{Budget, ConstraintError};
+    use crate::{ConstraintBudget, ConstraintError};
 
     #[test]
     fn text_has_only_complete_characters_and_cannot_spell_a_control_token_or_the_end() {
         let text = compiled(&Regex(".".to_owned()));
-        let start = State::default();
+        let start = AutomatonState::default();
         let half = text.after_byte(start, 0xC3).unwrap();
         assert!(!text.can_end(half) && !text.must_end(half));
         assert_eq!([text.after_byte(half, b'a'), text.after_control(start, 1)], [None; 2]);
@@ -105,11 +105,11 @@ mod tests {
     #[test]
     fn compiling_takes_the_same_fuel_and_memory_each_time_and_no_more_than_it_gets() {
         let constraint = schema(r#"{"properties": {"a": {"format": "date"}, "b": {}}}"#);
-        let budget = Budget::default();
+        let budget = ConstraintBudget::default();
         constraint.compile(&budget).unwrap();
         let fuel = budget.fuel_used();
         let bytes = budget.bytes_used();
-        let error = |fuel, bytes| constraint.compile(&Budget::new(fuel, bytes)).err();
+        let error = |fuel, bytes| constraint.compile(&ConstraintBudget::new(fuel, bytes)).err();
         assert_eq!(error(fuel, bytes), None);
         assert_eq!(error(fuel - 1, bytes), Some(ConstraintError::OverBudget));
         assert_eq!(error(fuel, bytes - 1), Some(ConstraintError::OverBudget));

@@ -1,4 +1,4 @@
-//! [`Budget`]: the work and memory that one constraint may take.
+//! [`ConstraintBudget`]: the work and memory that one constraint may take.
 
 use std::cell::Cell;
 
@@ -18,7 +18,7 @@ const _: () =
 ///
 /// Sizes are estimates in plain numbers. With `size_of`, the compiler would decide what is refused.
 #[derive(Debug)]
-pub struct Budget {
+pub struct ConstraintBudget {
     steps: Cell<usize>,
     bytes: Cell<usize>,
     fuel_limit: u64,
@@ -26,13 +26,13 @@ pub struct Budget {
 }
 
 /// Only the fixed limits apply.
-impl Default for Budget {
+impl Default for ConstraintBudget {
     fn default() -> Self {
         Self::new(u64::MAX, u64::MAX)
     }
 }
 
-impl Budget {
+impl ConstraintBudget {
     /// For a request that has this much fuel and memory left.
     #[must_use]
     pub fn new(fuel: u64, memory_bytes: u64) -> Self {

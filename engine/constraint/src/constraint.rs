@@ -4,7 +4,7 @@ use palisade_requests::{Format, Function, Generation, Json, ToolChoice, Tools};
 use serde::Serialize;
 
 use crate::automaton::{self, Automaton, END, MARK};
-use crate::budget::{Budget, at_most};
+use crate::budget::{ConstraintBudget, at_most};
 use crate::dfa::Dfa;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::{Count, Nfa, NodeId};
@@ -25,7 +25,7 @@ pub fn check(generation: &Generation) -> Result<()> {
     let space = Constraint::Text(" ".to_owned());
     let call = generation.tools().map(|tools| Constraint::of_call(tools, &space)).transpose()?;
     let parts = call.into_iter().chain(generation.format.as_ref().map(Constraint::from));
-    Constraint::AnyOf(parts.collect()).compile(&Budget::default()).map(drop)
+    Constraint::AnyOf(parts.collect()).compile(&ConstraintBudget::default()).map(drop)
 }
 
 /// The answers that a model may give, as the bytes of their tokens. The variants from [`Self::Text`] on
@@ -113,7 +113,7 @@ impl Constraint {
     ///
     /// # Errors
     /// If the constraint is not supported, allows nothing, or exceeds the budget.
-    pub fn compile(&self, budget: &Budget) -> Result<Automaton> {
+    pub fn compile(&self, budget: &ConstraintBudget) -> Result<Automaton> {
         let bytes = serde_json::to_vec(self).expect("all keys are strings").len();
         budget.work(8 * bytes)?;
         at_most(bytes, JSON_BYTES_MAX, "bytes of JSON")?;

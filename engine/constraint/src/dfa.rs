@@ -2,9 +2,9 @@
 
 use indexmap::IndexSet;
 
-use crate::budget::{Budget, at_most};
+use crate::budget::{ConstraintBudget, at_most};
 use crate::error::Result;
-use crate::nfa::{Edge, Nfa, Node, NodeId};
+use crate::nfa::{Edge, Nfa, NfaNode, NodeId};
 
 const STATES_MAX: usize = 1 << 15;
 
@@ -12,11 +12,11 @@ const STATES_MAX: usize = 1 << 15;
 /// one. Two automata of the same texts are therefore equal.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Dfa {
-    pub(crate) states: Vec<State>,
+    pub(crate) states: Vec<DfaState>,
 }
 
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) struct State {
+pub(crate) struct DfaState {
     /// Disjoint and ascending.
     pub(crate) edges: Vec<Edge>,
     pub(crate) is_accepting: bool,
@@ -49,7 +49,7 @@ impl Dfa {
                     _ => edges.push(Edge { next, ..*edge }),
                 }
             }
-            minimal.push(State { edges, is_accepting: member.is_accepting });
+            minimal.push(DfaState { edges, is_accepting: member.is_accepting });
         }
         Ok(Some(Self { states: minimal }))
     }
@@ -68,7 +68,7 @@ impl Dfa {
 }
 
 /// The subset construction.
-fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
+fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<DfaState>> {
     nfa.budget.work(nfa.nodes.len())?;
     let mut visited_by = vec![usize::MAX; nfa.nodes.len()];
     let mut subsets = IndexSet::from([starts.to_vec()]);
@@ -83,10 +83,10 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
                 continue;
             }
             match &nfa.nodes[node] {
-                Node::Edge(edge) => leaving.push(*edge),
-                Node::Fork(targets) => pending.extend(targets),
-                Node::Accept => accepts += 1,
-                Node::Reject => (pending, leaving, accepts) = Default::default(),
+                NfaNode::Edge(edge) => leaving.push(*edge),
+                NfaNode::Fork(targets) => pending.extend(targets),
+                NfaNode::Accept => accepts += 1,
+                NfaNode::Reject => (pending, leaving, accepts) = Default::default(),
             }
         }
         nfa.budget.work(256 + 8 * leaving.len())?;
@@ -109,7 +109,7 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<State>> {
             }
         }
         at_most(subsets.len(), STATES_MAX, "states")?;
-        states.push(State { edges, is_accepting: accepts == starts.len() });
+        states.push(DfaState { edges, is_accepting: accepts == starts.len() });
     }
     Ok(states)
 }
@@ -166,7 +166,7 @@ impl Partition {
 
 /// Hopcroft's algorithm: states get the same block if they accept the same texts, and `None` if they
 /// accept nothing.
-fn equivalent_states(states: &[State], budget: &Budget) -> Result<Vec<Option<usize>>> {
+fn equivalent_states(states: &[DfaState], budget: &ConstraintBudget) -> Result<Vec<Option<usize>>> {
     let mut incoming = vec![Vec::new(); states.len()];
     for (source, state) in states.iter().enumerate() {
         state.edges.iter().for_each(|edge| incoming[edge.next].push((source, edge)));

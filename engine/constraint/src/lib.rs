@@ -7,7 +7,7 @@
 //!
 //! - **Sound.** Text after which the automaton [can end](Automaton::can_end) satisfies the constraint. What
 //!   cannot be enforced is refused by name, and a client finds that out with [`check`] before it pays.
-//! - **Bounded.** Constraints are untrusted. Work and memory are counted in a [`Budget`], so every machine
+//! - **Bounded.** Constraints are untrusted. Work and memory are counted in a [`ConstraintBudget`], so every machine
 //!   charges the same fuel and refuses the same ones.
 #![forbid(unsafe_code)]
 
@@ -23,8 +23,8 @@ mod schema;
 mod testing;
 mod values;
 
-pub use automaton::{Automaton, State};
-pub use budget::Budget;
+pub use automaton::{Automaton, AutomatonState};
+pub use budget::ConstraintBudget;
 pub use constraint::{Constraint, check};
 pub use error::ConstraintError;
 pub use values::{ValueKind, is_name_byte};

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use indexmap::IndexSet;
 
-use crate::budget::Budget;
+use crate::budget::ConstraintBudget;
 use crate::dfa::Dfa;
 use crate::error::Result;
 
@@ -21,7 +21,7 @@ pub(crate) struct Edge {
     pub(crate) next: usize,
 }
 
-pub(crate) enum Node {
+pub(crate) enum NfaNode {
     Edge(Edge),
     /// Continues at any of these without reading a byte.
     Fork(Vec<NodeId>),
@@ -58,8 +58,8 @@ impl Count {
 }
 
 pub(crate) struct Nfa<'a> {
-    pub(crate) budget: &'a Budget,
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) budget: &'a ConstraintBudget,
+    pub(crate) nodes: Vec<NfaNode>,
     /// The texts among which the model decides.
     pub(crate) options: IndexSet<String>,
     edges: HashMap<Edge, NodeId>,
@@ -69,22 +69,22 @@ impl<'a> Nfa<'a> {
     /// The node from which no text is accepted.
     pub(crate) const DEAD: NodeId = 0;
 
-    pub(crate) fn new(budget: &'a Budget) -> Self {
-        let nodes = vec![Node::Fork(Vec::new())];
+    pub(crate) fn new(budget: &'a ConstraintBudget) -> Self {
+        let nodes = vec![NfaNode::Fork(Vec::new())];
         Self { budget, nodes, options: IndexSet::new(), edges: HashMap::new() }
     }
 
     pub(crate) fn accept(&mut self) -> Result<NodeId> {
-        self.add(Node::Accept)
+        self.add(NfaNode::Accept)
     }
 
     pub(crate) fn reject(&mut self) -> Result<NodeId> {
-        self.add(Node::Reject)
+        self.add(NfaNode::Reject)
     }
 
     pub(crate) fn fork(&mut self, targets: Vec<NodeId>) -> Result<NodeId> {
         self.budget.allocate(8 * targets.len())?;
-        self.add(Node::Fork(targets))
+        self.add(NfaNode::Fork(targets))
     }
 
     pub(crate) fn range(&mut self, first: u8, last: u8, next: NodeId) -> Result<NodeId> {
@@ -93,7 +93,7 @@ impl<'a> Nfa<'a> {
         if let Some(known) = self.edges.get(&edge) {
             return Ok(*known);
         }
-        let node = self.add(Node::Edge(edge))?;
+        let node = self.add(NfaNode::Edge(edge))?;
         self.edges.insert(edge, node);
         Ok(node)
     }
@@ -131,7 +131,7 @@ impl<'a> Nfa<'a> {
                 nfa.range(edge.first, edge.last, nodes[edge.next])
             })?;
             let end = if state.is_accepting { next } else { Self::DEAD };
-            self.nodes[*node] = Node::Fork(vec![more, end]);
+            self.nodes[*node] = NfaNode::Fork(vec![more, end]);
         }
         Ok(nodes[0])
     }
@@ -145,7 +145,7 @@ impl<'a> Nfa<'a> {
     ) -> Result<NodeId> {
         let after = self.fork(Vec::new())?;
         let start = item(self, after)?;
-        self.nodes[after] = Node::Fork(vec![separator(self, start)?, next]);
+        self.nodes[after] = NfaNode::Fork(vec![separator(self, start)?, next]);
         Ok(start)
     }
 
@@ -167,7 +167,7 @@ impl<'a> Nfa<'a> {
         self.fork(vec![more, end_after(0)])
     }
 
-    fn add(&mut self, node: Node) -> Result<NodeId> {
+    fn add(&mut self, node: NfaNode) -> Result<NodeId> {
         self.budget.allocate(112)?;
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)

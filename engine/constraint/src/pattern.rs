@@ -10,7 +10,7 @@ use regex_syntax::hir::ClassUnicode;
 use regex_syntax::utf8::Utf8Sequences;
 
 use self::class::{Class, characters};
-use crate::budget::Budget;
+use crate::budget::ConstraintBudget;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::{Count, Nfa, NodeId};
 
@@ -55,12 +55,12 @@ pub(crate) fn any_character(count: Count) -> Pattern {
 
 impl Pattern {
     /// Texts that the expression matches from start to end.
-    pub(crate) fn whole(source: &str, budget: &Budget) -> Result<Self> {
+    pub(crate) fn whole(source: &str, budget: &ConstraintBudget) -> Result<Self> {
         Self::parse(source, Side::Nothing, budget)
     }
 
     /// Texts that contain a match, which is what `pattern` means in a schema.
-    pub(crate) fn anywhere(source: &str, budget: &Budget) -> Result<Self> {
+    pub(crate) fn anywhere(source: &str, budget: &ConstraintBudget) -> Result<Self> {
         Self::parse(source, Side::AnyText, budget)
     }
 
@@ -78,7 +78,7 @@ impl Pattern {
         }
     }
 
-    fn parse(source: &str, side: Side, budget: &Budget) -> Result<Self> {
+    fn parse(source: &str, side: Side, budget: &ConstraintBudget) -> Result<Self> {
         budget.allocate(512 * source.len())?;
         // Each member of a class is merged with all earlier ones.
         budget.work(source.len().saturating_pow(2))?;

@@ -10,7 +10,7 @@ mod write;
 
 use palisade_requests::Json;
 
-use self::rules::{Kind, Rules, Schema};
+use self::rules::{JsonKind, Rules, Schema};
 use self::write::Level;
 use crate::error::Result;
 use crate::nfa::{Nfa, NodeId};
@@ -21,6 +21,6 @@ pub(crate) fn write(nfa: &mut Nfa, root: &Json, next: NodeId) -> Result<NodeId> 
 }
 
 pub(crate) fn write_any_object(nfa: &mut Nfa, next: NodeId) -> Result<NodeId> {
-    let rules = Rules { kinds: Some(vec![Kind::Object]), ..Rules::default() };
+    let rules = Rules { kinds: Some(vec![JsonKind::Object]), ..Rules::default() };
     Level::WITHOUT_SCHEMA.value(nfa, &Schema::of(rules), next)
 }

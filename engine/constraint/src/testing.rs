@@ -3,14 +3,16 @@
 use palisade_requests::Format;
 
 use crate::automaton::END;
-use crate::{Automaton, Budget, Constraint};
+use crate::{Automaton, Constraint, ConstraintBudget};
 
 pub(crate) fn schema(json: &str) -> Constraint {
     Constraint::from(&Format::JsonSchema(serde_json::from_str(json).expect(json)))
 }
 
 pub(crate) fn compiled(constraint: &Constraint) -> Automaton {
-    constraint.compile(&Budget::default()).unwrap_or_else(|error| panic!("{constraint:?}: {error}"))
+    constraint
+        .compile(&ConstraintBudget::default())
+        .unwrap_or_else(|error| panic!("{constraint:?}: {error}"))
 }
 
 /// Tells whether a text is a complete answer.
@@ -26,8 +28,10 @@ pub(crate) fn check_table(parse: impl Fn(&str) -> Constraint, table: &str) {
     for line in table.trim().lines().map(str::trim) {
         match line.split_once(' ') {
             Some(("!", expected)) => {
-                let error =
-                    parse(source).compile(&Budget::default()).expect_err(source).to_string();
+                let error = parse(source)
+                    .compile(&ConstraintBudget::default())
+                    .expect_err(source)
+                    .to_string();
                 assert!(error.contains(expected), "{source}: {error}");
             }
             Some((sign @ ("+" | "-"), answers)) => {

@@ -5,8 +5,8 @@
 
 use indexmap::IndexSet;
 
-use crate::automaton::{Automaton, END, MARK, State};
-use crate::budget::Budget;
+use crate::automaton::{Automaton, AutomatonState, END, MARK};
+use crate::budget::ConstraintBudget;
 use crate::error::Result;
 
 /// A place counts as open if it allows more values than this that the constraint does not spell out.
@@ -28,7 +28,7 @@ pub enum ValueKind {
 }
 
 /// What a byte means after the beginning of a value.
-enum Next {
+enum Continuation {
     Continues,
     Ends,
     /// No value begins here, as with white space.
@@ -44,17 +44,17 @@ pub fn is_name_byte(byte: u8) -> bool {
 }
 
 impl ValueKind {
-    fn next(self, value: &[u8], byte: u8) -> Next {
+    fn next(self, value: &[u8], byte: u8) -> Continuation {
         match (self, value, byte) {
-            (Self::Answer, _, END) => Next::Ends,
-            (Self::Answer, _, MARK..) => Next::Other,
-            (Self::Answer, ..) | (Self::Scalar, [], b'"') => Next::Continues,
-            (_, [b'"', content @ .., b'"'], _) if !ends_in_escape(content) => Next::Ends,
-            (_, [b'"', ..], _) => Next::Continues,
-            _ if is_name_byte(byte) => Next::Continues,
-            (_, [], b' ' | b'\n' | b']') => Next::Nothing,
-            (_, [], _) => Next::Other,
-            _ => Next::Ends,
+            (Self::Answer, _, END) => Continuation::Ends,
+            (Self::Answer, _, MARK..) => Continuation::Other,
+            (Self::Answer, ..) | (Self::Scalar, [], b'"') => Continuation::Continues,
+            (_, [b'"', content @ .., b'"'], _) if !ends_in_escape(content) => Continuation::Ends,
+            (_, [b'"', ..], _) => Continuation::Continues,
+            _ if is_name_byte(byte) => Continuation::Continues,
+            (_, [], b' ' | b'\n' | b']') => Continuation::Nothing,
+            (_, [], _) => Continuation::Other,
+            _ => Continuation::Ends,
         }
     }
 
@@ -79,10 +79,10 @@ impl Automaton {
     /// If the budget is exceeded.
     pub fn values(
         &self,
-        state: State,
+        state: AutomatonState,
         kind: ValueKind,
         chosen: &str,
-        budget: &Budget,
+        budget: &ConstraintBudget,
     ) -> Result<Option<(Vec<String>, usize)>> {
         let Some(mut values) = self.search(state, kind, budget)? else { return Ok(None) };
         let order = |value: &String| self.options.get_index_of(value).unwrap_or(usize::MAX);
@@ -102,7 +102,12 @@ impl Automaton {
     ///
     /// # Errors
     /// If the budget is exceeded.
-    pub fn is_free(&self, state: State, value: &str, budget: &Budget) -> Result<bool> {
+    pub fn is_free(
+        &self,
+        state: AutomatonState,
+        value: &str,
+        budget: &ConstraintBudget,
+    ) -> Result<bool> {
         let after = |state, text: &[u8]| {
             text.iter().try_fold(state, |state, byte| self.after_byte(state, *byte))
         };
@@ -140,7 +145,12 @@ impl Automaton {
 
     /// Whether only the second of `brackets` can follow the first. Any other byte would lead to content:
     /// the automaton has no dead ends, and a schema allows no white space between empty brackets.
-    fn stays_empty(&self, state: State, brackets: &str, budget: &Budget) -> Result<bool> {
+    fn stays_empty(
+        &self,
+        state: AutomatonState,
+        brackets: &str,
+        budget: &ConstraintBudget,
+    ) -> Result<bool> {
         budget.work(64)?;
         let mut bytes = brackets.bytes();
         let inside = bytes.next().and_then(|open| self.after_byte(state, open));
@@ -151,10 +161,10 @@ impl Automaton {
     /// like a keyword.
     fn forced_empty(
         &self,
-        state: State,
+        state: AutomatonState,
         kind: ValueKind,
         byte: u8,
-        budget: &Budget,
+        budget: &ConstraintBudget,
     ) -> Result<Option<&'static str>> {
         let brackets = match (kind, byte) {
             (ValueKind::Scalar, b'[') => "[]",
@@ -168,9 +178,9 @@ impl Automaton {
     /// that also ends the search in a cycle.
     fn search(
         &self,
-        start: State,
+        start: AutomatonState,
         kind: ValueKind,
-        budget: &Budget,
+        budget: &ConstraintBudget,
     ) -> Result<Option<Vec<String>>> {
         let mut values = IndexSet::new();
         let mut unlisted = 0;
@@ -185,13 +195,17 @@ impl Automaton {
                 for byte in edge.first..=edge.last {
                     budget.work(8)?;
                     match kind.next(&value, byte) {
-                        Next::Continues => pending.push((edge.next, value.len(), Some(byte))),
-                        Next::Ends => is_complete = true,
-                        Next::Nothing => {}
-                        Next::Other => match self.forced_empty(State(state), kind, byte, budget)? {
-                            Some(empty) => drop(values.insert(empty.to_owned())),
-                            None => return Ok(None),
-                        },
+                        Continuation::Continues => {
+                            pending.push((edge.next, value.len(), Some(byte)))
+                        }
+                        Continuation::Ends => is_complete = true,
+                        Continuation::Nothing => {}
+                        Continuation::Other => {
+                            match self.forced_empty(AutomatonState(state), kind, byte, budget)? {
+                                Some(empty) => drop(values.insert(empty.to_owned())),
+                                None => return Ok(None),
+                            }
+                        }
                     }
                 }
             }
@@ -220,8 +234,8 @@ mod tests {
         let automaton = compiled(constraint);
         let (before, chosen) = answer.split_once('|').unwrap();
         let step = |state, byte| automaton.after_byte(state, byte).unwrap();
-        let state = before.bytes().fold(State::default(), step);
-        let found = automaton.values(state, kind, chosen, &Budget::default()).unwrap();
+        let state = before.bytes().fold(AutomatonState::default(), step);
+        let found = automaton.values(state, kind, chosen, &ConstraintBudget::default()).unwrap();
         found.map_or("open".to_owned(), |(values, position)| {
             assert_eq!(values[position], chosen);
             values.join(" ")

@@ -70,7 +70,7 @@ pub struct Offer {
 }
 
 /// A backend outside the actors, which the node starts and stops.
-pub trait Pool: Backend {
+pub trait PoolBackend: Backend {
     /// Called once, before the first run.
     ///
     /// # Errors

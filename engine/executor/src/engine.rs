@@ -13,13 +13,13 @@ use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
 
 use crate::capacity::{Allowance, Capacity};
-use crate::seat::{Attempt, RunOrder, RunTimes, SeatResult};
+use crate::seat::{RunAttempt, RunOrder, RunTimes, SeatResult};
 
 /// A [`RunOrder`] with its model and input. The files match the hashes in their manifests.
 #[derive(Clone)]
 pub struct SeatWork {
     pub order: RunOrder,
-    pub attempt: Attempt,
+    pub attempt: RunAttempt,
     pub allowance: Allowance,
     pub model: ModelManifest,
     pub input: InputManifest,

@@ -22,7 +22,7 @@ use self::timing::Timing;
 use crate::capacity::{Allowance, Capacity};
 use crate::engine::{Engine, RunEnd};
 use crate::run_limits;
-use crate::seat::{Attempt, ModelKey, ModelUse, RunOrder, SeatResult};
+use crate::seat::{ModelKey, ModelUse, RunAttempt, RunOrder, SeatResult};
 use crate::workflow::{Input, Intent, Scheduler};
 
 /// How the sandboxes of a host divide the memory that its loaded models leave.
@@ -37,13 +37,13 @@ pub enum MemoryPolicy {
 
 /// What has happened to a run.
 #[derive(Debug)]
-pub enum Progress {
+pub enum RunProgress {
     Started(JobId),
     Ended { job: JobId, end: Result<Box<SeatResult>, DeclineReason> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Task {
+enum TaskId {
     Load(ModelKey),
     Run(JobId),
 }
@@ -55,9 +55,9 @@ pub struct Executor {
     capacity: Capacity,
     models: BTreeMap<ModelKey, SharedFile>,
     /// The runs that the workflow has started.
-    runs: BTreeMap<JobId, (Box<RunOrder>, Attempt)>,
+    runs: BTreeMap<JobId, (Box<RunOrder>, RunAttempt)>,
     /// Only with [`MemoryPolicy::Reserve`].
-    reservations: Option<Reservations<Task>>,
+    reservations: Option<Reservations<TaskId>>,
     timing: Timing,
     metrics: ExecutorMetrics,
 }
@@ -96,13 +96,13 @@ impl Executor {
     }
 
     /// Queues a run, whose model and input the [`SlotFiles`] have.
-    pub fn run(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+    pub fn run(&mut self, order: Box<RunOrder>) -> Vec<RunProgress> {
         self.timing.queued(&order);
         self.step(Input::Run(order))
     }
 
     /// Like [`Self::run`], but the job gets only a trial.
-    pub fn try_briefly(&mut self, order: Box<RunOrder>) -> Vec<Progress> {
+    pub fn run_trial(&mut self, order: Box<RunOrder>) -> Vec<RunProgress> {
         self.timing.queued(&order);
         self.step(Input::Try(order))
     }
@@ -113,18 +113,18 @@ impl Executor {
     }
 
     /// Stops a run. Its end is not reported.
-    pub fn stop(&mut self, job: JobId) -> Vec<Progress> {
+    pub fn stop(&mut self, job: JobId) -> Vec<RunProgress> {
         self.timing.remove(&job);
         self.step(Input::Stop(job))
     }
 
     /// Handles the report of a slot.
-    pub fn task_ended(&mut self, end: TaskEnd) -> Vec<Progress> {
+    pub fn task_ended(&mut self, end: TaskEnd) -> Vec<RunProgress> {
         let (task, failure) = match &end {
-            TaskEnd::Load { model, end } => (Task::Load(*model), end.as_ref().err()),
+            TaskEnd::Load { model, end } => (TaskId::Load(*model), end.as_ref().err()),
             TaskEnd::Run { job, end } => {
                 self.slots.ended(job);
-                (Task::Run(*job), end.result.as_ref().err())
+                (TaskId::Run(*job), end.result.as_ref().err())
             }
         };
         if self.reservations.as_mut().is_some_and(|memory| memory.ended(task, failure.copied())) {
@@ -167,12 +167,12 @@ impl Executor {
         self.reservations.as_ref().is_some_and(|memory| memory.is_exhausted(self.free_bytes()))
     }
 
-    fn step(&mut self, input: Input) -> Vec<Progress> {
+    fn step(&mut self, input: Input) -> Vec<RunProgress> {
         let mut progress = Vec::new();
         let mut killed_while_waiting = None;
         for intent in self.workflow.step(input) {
             match intent {
-                Intent::Load(model) => self.request(Task::Load(model), u64::MAX),
+                Intent::Load(model) => self.request(TaskId::Load(model), u64::MAX),
                 Intent::Unload(model) => {
                     self.models.remove(&model);
                     self.update_models();
@@ -180,16 +180,17 @@ impl Executor {
                 Intent::Start(order, attempt) => {
                     let job = order.job;
                     let needed_bytes = self.needed_bytes(&order);
-                    progress.extend((attempt == Attempt::Full).then_some(Progress::Started(job)));
+                    progress
+                        .extend((attempt == RunAttempt::Full).then_some(RunProgress::Started(job)));
                     self.runs.insert(job, (order, attempt));
-                    self.request(Task::Run(job), needed_bytes);
+                    self.request(TaskId::Run(job), needed_bytes);
                 }
                 Intent::Kill(job) => {
                     self.slots.stop(&job);
                     if self
                         .reservations
                         .as_mut()
-                        .is_some_and(|memory| memory.cancel(Task::Run(job)))
+                        .is_some_and(|memory| memory.cancel(TaskId::Run(job)))
                     {
                         killed_while_waiting = Some(job);
                     }
@@ -197,7 +198,7 @@ impl Executor {
                 Intent::Report { job, end } => {
                     let times = self.timing.remove(&job);
                     let end = end.map(|result| Box::new(SeatResult { times, ..*result }));
-                    progress.push(Progress::Ended { job, end });
+                    progress.push(RunProgress::Ended { job, end });
                 }
             }
         }
@@ -212,11 +213,11 @@ impl Executor {
     /// The memory with which a run gets its full limit.
     fn needed_bytes(&self, order: &RunOrder) -> u64 {
         let model_bytes = self.models.get(&ModelKey::of(&order.spec)).map_or(0, SharedFile::bytes);
-        let limits = run_limits::of_run(&order.spec, Attempt::Full, model_bytes);
+        let limits = run_limits::of_run(&order.spec, RunAttempt::Full, model_bytes);
         limits.memory_bytes.saturating_add(buffer_bytes(order))
     }
 
-    fn request(&mut self, task: Task, needed_bytes: u64) {
+    fn request(&mut self, task: TaskId, needed_bytes: u64) {
         match &mut self.reservations {
             Some(memory) => memory.request(task, needed_bytes),
             None => self.start_task(task, u64::MAX),
@@ -233,21 +234,21 @@ impl Executor {
         self.metrics.running.set(i64::try_from(self.slots.running()).unwrap_or(i64::MAX));
     }
 
-    fn start_task(&mut self, task: Task, reserved_bytes: u64) {
+    fn start_task(&mut self, task: TaskId, reserved_bytes: u64) {
         self.timing.started(task);
         match task {
-            Task::Load(model) => {
+            TaskId::Load(model) => {
                 let free_bytes =
                     self.capacity.loaded_bytes_max().saturating_sub(self.loaded_bytes());
                 // The limit applies to the loader, and again to the model that it writes.
                 self.slots.start_load(model, free_bytes.min(reserved_bytes / 2));
             }
-            Task::Run(job) => {
+            TaskId::Run(job) => {
                 let Some((order, attempt)) = self.runs.get(&job).cloned() else { return };
                 let model = self.models.get(&ModelKey::of(&order.spec)).cloned();
                 let threads = match attempt {
-                    Attempt::Trial => 1,
-                    Attempt::Full => self.capacity.threads(order.lane, self.slots.threads()),
+                    RunAttempt::Trial => 1,
+                    RunAttempt::Full => self.capacity.threads(order.lane, self.slots.threads()),
                 };
                 let memory_bytes =
                     self.free_bytes().min(reserved_bytes.saturating_sub(buffer_bytes(&order)));

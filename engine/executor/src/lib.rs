@@ -33,7 +33,7 @@ mod seat;
 pub mod workflow;
 
 pub use backend::{
-    Backend, NodeLink, Offer, POOL_TIER, Pool, Requirements, SeatOutcome, StoredFile,
+    Backend, NodeLink, Offer, POOL_TIER, PoolBackend, Requirements, SeatOutcome, StoredFile,
 };
 pub use capacity::{Allowance, Capacity};
 pub use engine::{
@@ -41,7 +41,7 @@ pub use engine::{
     VectorsFailed,
 };
 pub use executor::{
-    Executor, ExecutorMetrics, MemoryPolicy, Progress, SlotFiles, TaskEnd, abnormal_end,
+    Executor, ExecutorMetrics, MemoryPolicy, RunProgress, SlotFiles, TaskEnd, abnormal_end,
 };
 pub use palisade_runner::{RequestError, request_errors};
 pub use run_limits::{Speed, fuel_limit_for, load_limits};
@@ -49,4 +49,4 @@ pub use sandboxed::{
     EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, Resources, Runner, SLOTS_MIN, SandboxEngine,
     sandboxes,
 };
-pub use seat::{Attempt, ModelKey, ModelUse, RunOrder, RunTimes, SeatResult};
+pub use seat::{ModelKey, ModelUse, RunAttempt, RunOrder, RunTimes, SeatResult};

@@ -9,7 +9,7 @@ use palisade_protocol::units::Fuel;
 use palisade_sandbox::{Limits, Profile};
 
 use crate::capacity::Allowance;
-use crate::seat::Attempt;
+use crate::seat::RunAttempt;
 
 /// Memory of a process in addition to tensors and model: the encoded input and output, and overhead of
 /// the allocator. With less, the sandbox could kill runs that the engine would end with a result.
@@ -47,12 +47,12 @@ impl fmt::Display for Speed {
 
 /// Limits of a run. `model_bytes` is the length of the loaded model. The wall-clock limit stays at the
 /// maximum, because the run is cancelled when its seat ends.
-pub(crate) fn of_run(spec: &JobSpec, attempt: Attempt, model_bytes: u64) -> Limits {
+pub(crate) fn of_run(spec: &JobSpec, attempt: RunAttempt, model_bytes: u64) -> Limits {
     let input = spec.input.file_bytes.saturating_mul(FUEL_PER_INPUT_BYTE);
     let nanoseconds = spec.fuel_limit.0.saturating_add(input).saturating_mul(RUN_NS_PER_FUEL);
     let cpu_ms = match attempt {
-        Attempt::Trial => TRIAL_MS,
-        Attempt::Full => nanoseconds.div_ceil(1_000_000).max(RUN_MS_MIN),
+        RunAttempt::Trial => TRIAL_MS,
+        RunAttempt::Full => nanoseconds.div_ceil(1_000_000).max(RUN_MS_MIN),
     };
     limits(cpu_ms, spec.params.mem_bytes.saturating_add(graph_memory(model_bytes)))
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     fn run_ms(spec: &JobSpec) -> u64 {
-        of_run(spec, Attempt::Full, 0).cpu_ms
+        of_run(spec, RunAttempt::Full, 0).cpu_ms
     }
 
     #[test]
@@ -148,7 +148,9 @@ mod tests {
         largest.params.mem_bytes = JOB_MEM_BYTES_MAX;
         let (load, image_bytes) = load_limits(MODEL_BYTES_MAX);
         assert!(load.memory_bytes < ceiling.memory_bytes);
-        assert!(of_run(&largest, Attempt::Full, image_bytes).memory_bytes < ceiling.memory_bytes);
+        assert!(
+            of_run(&largest, RunAttempt::Full, image_bytes).memory_bytes < ceiling.memory_bytes
+        );
         assert!(u64::from(THREADS_MAX) <= ceiling.tasks);
     }
 

@@ -17,7 +17,8 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_runner::{LoadRequest, RunnerTask};
 use palisade_sandbox::{
-    CancelToken, Input, Profile, Program, RunOutcome, RunReport, RunSpec, Sandbox, SharedFile, Slot,
+    CancelToken, Profile, Program, RunOutcome, RunReport, RunSpec, Sandbox, SealedInput,
+    SharedFile, Slot,
 };
 
 pub use self::blame::EXIT_HOST_FAILED;
@@ -28,7 +29,7 @@ use crate::engine::{
     DigestFault, Engine, EngineStatus, RunEnd, RunSlot, SeatWork, VectorResults, VectorsFailed,
 };
 use crate::run_limits::{self, Speed};
-use crate::seat::Attempt;
+use crate::seat::RunAttempt;
 use crate::workflow::EXTRA_SANDBOXES;
 
 /// Mode `__loader ENGINE`: loads one model inside the sandbox.
@@ -67,7 +68,7 @@ impl Runner {
         let process_name = mode;
         let args = [process_name, mode, &engine.to_string()];
         let spec = RunSpec::new(self.program.clone(), Profile::Runner, &args);
-        Ok(RunSpec { inputs: vec![Input::new(request)?], ..spec })
+        Ok(RunSpec { inputs: vec![SealedInput::new(request)?], ..spec })
     }
 
     /// Runs the conformance vectors in a new slot of this index.
@@ -229,7 +230,7 @@ impl SandboxSlot {
         let model = &work.loaded_model;
         let request = codec::run_request(work);
         let mut spec = self.runner.spec(RUNNER_MODE, job.engine, &request)?;
-        spec.inputs.extend([model.input()?, Input::new(&work.bundle)?]);
+        spec.inputs.extend([model.input()?, SealedInput::new(&work.bundle)?]);
         let limits = run_limits::of_run(job, work.attempt, model.bytes());
         spec.limits = run_limits::within(limits, work.allowance);
         Ok(spec)
@@ -252,7 +253,7 @@ impl RunSlot for SandboxSlot {
         free_bytes: u64,
         cancel: &CancelToken,
     ) -> Result<SharedFile, DeclineReason> {
-        if let Some(reason) = self.status.checked().decline_reason() {
+        if let Some(reason) = self.status.wait_for_first_check().decline_reason() {
             return Err(reason);
         }
         let _task = self.status.begin_task();
@@ -283,7 +284,7 @@ impl RunSlot for SandboxSlot {
     }
 
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd {
-        if let Some(reason) = self.status.checked().decline_reason() {
+        if let Some(reason) = self.status.wait_for_first_check().decline_reason() {
             return RunEnd::declined(reason, "setup_failed");
         }
         let _task = self.status.begin_task();
@@ -310,7 +311,7 @@ impl RunSlot for SandboxSlot {
         };
         // A trial that is out of time is repeated, and nothing is wrong with it.
         let outcome = match (work.attempt, run.outcome) {
-            (Attempt::Trial, RunOutcome::CpuTimeout) => RunOutcome::Cancelled,
+            (RunAttempt::Trial, RunOutcome::CpuTimeout) => RunOutcome::Cancelled,
             (_, outcome) => outcome,
         };
         RunEnd {

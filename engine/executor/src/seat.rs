@@ -62,7 +62,7 @@ impl ModelUse {
 
 /// How much processor time a run gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Attempt {
+pub enum RunAttempt {
     /// A few milliseconds. If they do not suffice, the job waits for a full attempt.
     Trial,
     /// The time for its fuel limit.

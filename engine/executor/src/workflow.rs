@@ -46,7 +46,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 
 use crate::model_memory::{ModelMemory, ModelSize, loaded_bytes_of_lane};
-use crate::seat::{Attempt, ModelKey, ModelUse, RunOrder, SeatResult};
+use crate::seat::{ModelKey, ModelUse, RunAttempt, RunOrder, SeatResult};
 
 /// Sandboxes that can be busy besides the slots: a trial, a large job and three loaders.
 pub const EXTRA_SANDBOXES: u16 = 5;
@@ -88,7 +88,7 @@ pub enum Intent {
     /// Free the memory of a loaded model.
     Unload(ModelKey),
     /// Start a run, whose model is loaded. Tell the jobs actor if it is a full attempt.
-    Start(Box<RunOrder>, Attempt),
+    Start(Box<RunOrder>, RunAttempt),
     /// Kill a run. Its end must still be passed in.
     Kill(JobId),
     /// Send the end of a run to the jobs actor.
@@ -99,29 +99,29 @@ pub enum Intent {
 }
 
 /// The position of a job in the queue.
-type Turn = (Lane, Height, JobId);
+type QueueKey = (Lane, Height, JobId);
 
 #[derive(Clone, Debug)]
-struct Job {
+struct ScheduledJob {
     order: Box<RunOrder>,
     model: ModelKey,
     size: ModelSize,
     /// The work of other jobs that may still pass this one.
     spare_work: u64,
     has_failed_trial: bool,
-    last_attempt: Attempt,
+    last_attempt: RunAttempt,
 }
 
-impl Job {
-    fn turn(&self) -> Turn {
+impl ScheduledJob {
+    fn queue_key(&self) -> QueueKey {
         (self.order.lane, self.order.deadline, self.order.job)
     }
 }
 
 #[derive(Clone, Debug)]
-struct Run {
-    job: Job,
-    attempt: Attempt,
+struct RunningJob {
+    job: ScheduledJob,
+    attempt: RunAttempt,
     is_killed: bool,
 }
 
@@ -146,8 +146,8 @@ struct LastUse {
 #[derive(Clone, Debug, Default)]
 pub struct Scheduler {
     slots: usize,
-    queued: BTreeMap<Turn, Job>,
-    running: BTreeMap<JobId, Run>,
+    queued: BTreeMap<QueueKey, ScheduledJob>,
+    running: BTreeMap<JobId, RunningJob>,
     lanes: BTreeMap<Lane, LaneModels>,
     /// The bytes of each loaded model.
     loaded: BTreeMap<ModelKey, u64>,
@@ -167,19 +167,19 @@ impl Scheduler {
     pub fn step(&mut self, input: Input) -> Vec<Intent> {
         self.steps = self.steps.saturating_add(1);
         match input {
-            Input::Run(order) => self.enqueue(order, Attempt::Full),
-            Input::Try(order) => self.enqueue(order, Attempt::Trial),
+            Input::Run(order) => self.enqueue(order, RunAttempt::Full),
+            Input::Try(order) => self.enqueue(order, RunAttempt::Trial),
             Input::Preload(usage) => self.preload(usage),
             Input::Stop(job) => self.stop(job),
             Input::LoadEnded { model, end } => self.load_ended(model, end),
             Input::RunEnded { job, end } => self.run_ended(job, end),
         }
-        while let Some(turn) = self.next_full_attempt() {
-            self.pass_waiting_jobs(turn);
-            self.start(turn, Attempt::Full);
+        while let Some(queue_key) = self.next_full_attempt() {
+            self.pass_waiting_jobs(queue_key);
+            self.start(queue_key, RunAttempt::Full);
         }
-        if let Some(turn) = self.next_trial() {
-            self.start(turn, Attempt::Trial);
+        if let Some(queue_key) = self.next_trial() {
+            self.start(queue_key, RunAttempt::Trial);
         }
         self.load_and_unload();
         mem::take(&mut self.intents)
@@ -217,7 +217,7 @@ impl Scheduler {
         self.intents.push(Intent::Load(model));
     }
 
-    fn enqueue(&mut self, order: Box<RunOrder>, last_attempt: Attempt) {
+    fn enqueue(&mut self, order: Box<RunOrder>, last_attempt: RunAttempt) {
         if self.slots == 0 {
             let end = Err(DeclineReason::Unavailable);
             return self.intents.push(Intent::Report { job: order.job, end });
@@ -230,8 +230,9 @@ impl Scheduler {
             all.filter(|job| job.order.lane == order.lane && job.order.deadline <= order.deadline);
         let ahead = ahead.map(|job| job.order.work.0).fold(0, u64::saturating_add);
         let spare_work = ahead.div_ceil(SPARE_WORK_DIVISOR);
-        let job = Job { order, model, size, spare_work, has_failed_trial: false, last_attempt };
-        self.queued.insert(job.turn(), job);
+        let job =
+            ScheduledJob { order, model, size, spare_work, has_failed_trial: false, last_attempt };
+        self.queued.insert(job.queue_key(), job);
     }
 
     fn size(&self, model: &ModelKey, file_bytes: u64) -> ModelSize {
@@ -268,23 +269,25 @@ impl Scheduler {
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(run) = self.running.remove(&job).filter(|run| !run.is_killed) else { return };
         if run.attempt != run.job.last_attempt && end == Err(DeclineReason::CpuLimit) {
-            self.queued.insert(run.job.turn(), Job { has_failed_trial: true, ..run.job });
+            self.queued
+                .insert(run.job.queue_key(), ScheduledJob { has_failed_trial: true, ..run.job });
         } else {
             self.intents.push(Intent::Report { job, end });
         }
     }
 
     /// The queued jobs whose models are loaded, in their order.
-    fn ready(&self) -> impl Iterator<Item = &Job> {
+    fn ready(&self) -> impl Iterator<Item = &ScheduledJob> {
         self.queued.values().filter(|job| self.loaded.contains_key(&job.model))
     }
 
-    fn runs(&self, attempt: Attempt) -> impl Iterator<Item = &Job> {
+    fn runs(&self, attempt: RunAttempt) -> impl Iterator<Item = &ScheduledJob> {
         self.running.values().filter(move |run| run.attempt == attempt).map(|run| &run.job)
     }
 
-    fn next_full_attempt(&self) -> Option<Turn> {
-        let running = |lane| self.runs(Attempt::Full).filter(|job| job.order.lane == lane).count();
+    fn next_full_attempt(&self) -> Option<QueueKey> {
+        let running =
+            |lane| self.runs(RunAttempt::Full).filter(|job| job.order.lane == lane).count();
         let short = running(Lane::Short);
         let long = running(Lane::Long);
         // Otherwise later jobs of the loaded model would keep the first job's model out of memory.
@@ -301,22 +304,23 @@ impl Scheduler {
     }
 
     /// The job of the highest priority among those that all jobs before it can wait for.
-    fn next_of(&self, lane: Lane) -> Option<Turn> {
+    fn next_of(&self, lane: Lane) -> Option<QueueKey> {
         let mut spare_work = u64::MAX;
-        let may_pass = |job: &&Job| {
+        let may_pass = |job: &&ScheduledJob| {
             let fits = job.order.work.0 <= spare_work;
             spare_work = spare_work.min(job.spare_work);
             fits
         };
-        let wants_slot = |job: &&Job| job.order.lane == lane && job.last_attempt == Attempt::Full;
+        let wants_slot =
+            |job: &&ScheduledJob| job.order.lane == lane && job.last_attempt == RunAttempt::Full;
         let candidates = self.ready().filter(wants_slot).filter(may_pass);
-        candidates.min_by_key(|job| Reverse(job.order.priority)).map(Job::turn)
+        candidates.min_by_key(|job| Reverse(job.order.priority)).map(ScheduledJob::queue_key)
     }
 
     /// Charges the work of a job to those that could have run in its place.
-    fn pass_waiting_jobs(&mut self, turn @ (lane, ..): Turn) {
-        let work = self.queued.get(&turn).map_or(0, |job| job.order.work.0);
-        for (_, job) in self.queued.range_mut(..turn) {
+    fn pass_waiting_jobs(&mut self, queue_key @ (lane, ..): QueueKey) {
+        let work = self.queued.get(&queue_key).map_or(0, |job| job.order.work.0);
+        for (_, job) in self.queued.range_mut(..queue_key) {
             if job.order.lane == lane && self.loaded.contains_key(&job.model) {
                 job.spare_work = job.spare_work.saturating_sub(work);
             }
@@ -324,8 +328,8 @@ impl Scheduler {
     }
 
     /// Clients whose trials have failed come last, so that a batch of long jobs delays others by one trial.
-    fn next_trial(&self) -> Option<Turn> {
-        if self.runs(Attempt::Trial).next().is_some() {
+    fn next_trial(&self) -> Option<QueueKey> {
+        if self.runs(RunAttempt::Trial).next().is_some() {
             return None;
         }
         let failed = self.queued.values().filter(|job| job.has_failed_trial);
@@ -333,15 +337,15 @@ impl Scheduler {
         self.ready()
             .filter(|job| !job.has_failed_trial && job.order.spec.file_bytes() <= SMALL_BYTES_MAX)
             .min_by_key(|job| (failed.contains(&job.order.client), Reverse(job.order.priority)))
-            .map(Job::turn)
+            .map(ScheduledJob::queue_key)
     }
 
-    fn start(&mut self, turn: Turn, attempt: Attempt) {
-        let Some(job) = self.queued.remove(&turn) else { return };
+    fn start(&mut self, queue_key: QueueKey, attempt: RunAttempt) {
+        let Some(job) = self.queued.remove(&queue_key) else { return };
         let used = LastUse { step: self.steps, file_bytes: job.size.file_bytes };
         self.lanes.entry(job.order.lane).or_default().used.insert(job.model, used);
         self.intents.push(Intent::Start(job.order.clone(), attempt));
-        self.running.insert(job.order.job, Run { job, attempt, is_killed: false });
+        self.running.insert(job.order.job, RunningJob { job, attempt, is_killed: false });
     }
 
     fn load_and_unload(&mut self) {
@@ -349,7 +353,8 @@ impl Scheduler {
         let mut loads = Vec::new();
         for &lane in Lane::ALL {
             let kept = self.models_to_keep(lane);
-            let is_missing = |job: &&Job| kept.contains(&job.model) && !self.has(&job.model);
+            let is_missing =
+                |job: &&ScheduledJob| kept.contains(&job.model) && !self.has(&job.model);
             let missing = self.queued_in(lane).find(is_missing).map(|job| (job.model, job.size));
             let models = self.lanes.entry(lane).or_default();
             models.used.retain(|model, _| kept.contains(model));
@@ -372,7 +377,7 @@ impl Scheduler {
             || self.lanes.values().any(|lane| lane.loading == Some(*model))
     }
 
-    fn queued_in(&self, lane: Lane) -> impl Iterator<Item = &Job> {
+    fn queued_in(&self, lane: Lane) -> impl Iterator<Item = &ScheduledJob> {
         self.queued.values().filter(move |job| job.order.lane == lane)
     }
 

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use palisade_onnx_format::proto::{self, ValueInfo};
+use palisade_onnx_format::proto::{self, ValueInfoProto};
 use palisade_onnx_format::{Dim, FormatError, dims_of, element_type_of, graph_of, inputs_of};
 use palisade_protocol::engine::loaded_bytes_max;
 use palisade_protocol::limits::{INPUT_BYTES_MAX, MODEL_BYTES_MAX};
@@ -100,7 +100,7 @@ pub fn check_length(file: &ModelFile) -> Result<(), DescribeError> {
 /// # Errors
 /// If the file is malformed.
 pub fn declared_output_bytes(file: &ModelFile) -> Result<Vec<(String, u64)>, DescribeError> {
-    let declared = |output: &ValueInfo| {
+    let declared = |output: &ValueInfoProto| {
         let dims = dims_of(output)?;
         let fixed = dims.iter().filter_map(|dim| match dim {
             Dim::Fixed(length) => Some(*length as u64),
@@ -129,16 +129,16 @@ pub fn list_output_sizes<'a>(mut sizes: impl Iterator<Item = (&'a str, u64)>) ->
 }
 
 /// Decodes a file without its weights, within the memory that validators allow for it.
-fn decode(file: &ModelFile) -> Result<proto::Model, DescribeError> {
+fn decode(file: &ModelFile) -> Result<proto::ModelProto, DescribeError> {
     Ok(palisade_onnx_format::decode_structure(file.reader(), loaded_bytes_max(file.len()))??.model)
 }
 
 /// The declared element type, if the protocol has it. The protocol uses the codes of ONNX.
-fn dtype_of(value: &ValueInfo) -> Option<Dtype> {
+fn dtype_of(value: &ValueInfoProto) -> Option<Dtype> {
     Dtype::from_code(u8::try_from(element_type_of(value)?).ok()?)
 }
 
-fn input_spec(input: &ValueInfo, free_axis_max: u64) -> Result<InputSpec, DescribeError> {
+fn input_spec(input: &ValueInfoProto, free_axis_max: u64) -> Result<InputSpec, DescribeError> {
     let dtype = dtype_of(input);
     let dim = |dim: &Dim| match dim {
         Dim::Fixed(length) => DimSpec::Fixed(*length as u64),
@@ -153,7 +153,7 @@ fn input_spec(input: &ValueInfo, free_axis_max: u64) -> Result<InputSpec, Descri
 }
 
 /// A rank above [`TENSOR_RANK_MAX`] is left out, because it would make the manifest invalid.
-fn output_spec(output: &ValueInfo) -> OutputSpec {
+fn output_spec(output: &ValueInfoProto) -> OutputSpec {
     let rank = dims_of(output).map(|dims| dims.len());
     OutputSpec {
         name: output.name.clone(),

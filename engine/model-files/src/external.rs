@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-use palisade_onnx_format::{ExternalData, FormatError, Part, plan_inlining};
+use palisade_onnx_format::{ExternalData, FormatError, InlinedPart, plan_inlining};
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use thiserror::Error;
 
@@ -117,7 +117,7 @@ pub fn inline_external_data<E: From<ExternalDataError> + From<FormatError> + Fro
     let Some(parts) = plan_inlining(model.reader(), model.len(), locate)? else {
         return Ok(model);
     };
-    check_length(parts.iter().map(Part::bytes).fold(0, u64::saturating_add))?;
+    check_length(parts.iter().map(InlinedPart::bytes).fold(0, u64::saturating_add))?;
     Ok(concatenate(&model, &parts)?)
 }
 
@@ -134,16 +134,16 @@ fn is_named_like(model: &str, location: &str) -> bool {
     model.ends_with(".onnx") && number.is_some_and(is_number)
 }
 
-fn concatenate(model: &ModelFile, parts: &[Part<ModelFile>]) -> io::Result<ModelFile> {
+fn concatenate(model: &ModelFile, parts: &[InlinedPart<ModelFile>]) -> io::Result<ModelFile> {
     let mut output = BufWriter::with_capacity(1 << 20, tempfile::tempfile()?);
     for part in parts {
         let (mut input, start) = match part {
-            Part::Header(header) => {
+            InlinedPart::Header(header) => {
                 output.write_all(header)?;
                 continue;
             }
-            Part::Model(range) => (model.reader(), range.start),
-            Part::Data(file, range) => (file.reader(), range.start),
+            InlinedPart::Model(range) => (model.reader(), range.start),
+            InlinedPart::Data(file, range) => (file.reader(), range.start),
         };
         input.seek(SeekFrom::Start(start))?;
         if io::copy(&mut input.take(part.bytes()), &mut output)? != part.bytes() {
@@ -260,9 +260,10 @@ mod tests {
         let model = within(INITIALIZER, &tensor("location=a"));
         let locate = |_: &_| Ok::<_, ExternalDataError>(((), 0..1 << 32));
         let parts = plan_inlining(io::Cursor::new(&model), model.len() as u64, locate).unwrap();
-        let header =
-            |field: u8, rest: u8| Part::Header(vec![field << 3 | 2, 128 + rest, 128, 128, 128, 16]);
-        let data = Part::Data((), 0..1 << 32);
+        let header = |field: u8, rest: u8| {
+            InlinedPart::Header(vec![field << 3 | 2, 128 + rest, 128, 128, 128, 16])
+        };
+        let data = InlinedPart::Data((), 0..1 << 32);
         assert_eq!(parts.unwrap(), [header(7, 12), header(5, 6), header(9, 0), data]);
     }
 }

@@ -16,11 +16,11 @@ use sha2::{Digest as _, Sha256};
 /// The length is fixed when the file is opened. If the file shrinks afterwards, reads fail.
 #[derive(Clone)]
 pub struct ModelFile {
-    content: Arc<Content>,
+    content: Arc<FileContent>,
     length: u64,
 }
 
-enum Content {
+enum FileContent {
     Disk(File),
     Memory(Vec<u8>),
 }
@@ -33,7 +33,7 @@ impl fmt::Debug for ModelFile {
 
 impl From<Vec<u8>> for ModelFile {
     fn from(bytes: Vec<u8>) -> Self {
-        Self { length: bytes.len() as u64, content: Arc::new(Content::Memory(bytes)) }
+        Self { length: bytes.len() as u64, content: Arc::new(FileContent::Memory(bytes)) }
     }
 }
 
@@ -55,7 +55,7 @@ impl ModelFile {
         if !metadata.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
         }
-        Ok(Self { content: Arc::new(Content::Disk(file)), length: metadata.len() })
+        Ok(Self { content: Arc::new(FileContent::Disk(file)), length: metadata.len() })
     }
 
     /// The length in bytes.
@@ -115,8 +115,8 @@ impl ModelFile {
     #[must_use]
     pub fn as_file(&self) -> Option<&File> {
         match &*self.content {
-            Content::Disk(file) => Some(file),
-            Content::Memory(_) => None,
+            FileContent::Disk(file) => Some(file),
+            FileContent::Memory(_) => None,
         }
     }
 
@@ -126,8 +126,8 @@ impl ModelFile {
 
     fn fill(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         match &*self.content {
-            Content::Disk(file) => file.read_exact_at(buffer, offset),
-            Content::Memory(bytes) => {
+            FileContent::Disk(file) => file.read_exact_at(buffer, offset),
+            FileContent::Memory(bytes) => {
                 (&bytes[bytes.len() - self.bytes_after(offset)..]).read_exact(buffer)
             }
         }

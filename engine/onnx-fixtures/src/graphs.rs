@@ -11,7 +11,7 @@ use prost::bytes::Bytes;
 use crate::choices::Choices;
 
 /// A row of the engine's operator table.
-struct Row {
+struct OperatorSignature {
     domain: &'static str,
     name: &'static str,
     /// Minimum and maximum number of inputs to generate.
@@ -23,13 +23,13 @@ struct Row {
     attributes: Vec<(&'static str, &'static str, (i64, i64))>,
 }
 
-static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
+static ROWS: LazyLock<Vec<OperatorSignature>> = LazyLock::new(|| {
     let table: &'static str = palisade_onnx::operators().leak();
     table.lines().map(parse_row).collect()
 });
 
 /// Parses a line of `palisade_onnx::operators()`. Input and output counts are capped to keep nodes small.
-fn parse_row(line: &'static str) -> Row {
+fn parse_row(line: &'static str) -> OperatorSignature {
     fn range(text: &str) -> (i64, i64) {
         let (first, last) = text.split_once('-').unwrap();
         (first.parse().unwrap(), last.parse().unwrap_or(i64::MAX))
@@ -43,7 +43,7 @@ fn parse_row(line: &'static str) -> Row {
         (name, kind, range(opsets))
     });
     let min_inputs = usize::try_from(min_inputs).unwrap();
-    Row {
+    OperatorSignature {
         domain,
         name,
         inputs: (min_inputs, usize::try_from(max_inputs).unwrap().min(min_inputs + 4)),
@@ -167,7 +167,7 @@ const TEXTS: &[&str] = &[
 ];
 
 /// A model of one to four nodes, and inputs for it.
-pub fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
+pub fn model(choices: &mut Choices<'_>) -> (proto::ModelProto, Vec<Tensor>) {
     let version = i64::try_from(choices.within(7, 29)).unwrap();
     let inputs: Vec<Tensor> = (0..choices.within(1, 4)).map(|_| tensor(choices)).collect();
     let names = (0..inputs.len()).map(|at| format!("input{at}")).collect();
@@ -175,11 +175,12 @@ pub fn model(choices: &mut Choices<'_>) -> (proto::Model, Vec<Tensor>) {
     for (value_info, input) in graph.input.iter_mut().zip(&inputs) {
         let elem_type = i32::try_from(input.dtype().code()).unwrap();
         let tensor_type = Some(proto::TensorType { elem_type, shape: None });
-        value_info.r#type = Some(proto::ValueType { tensor_type });
+        value_info.r#type = Some(proto::TypeProto { tensor_type });
     }
-    let opset = |domain: &str, version| proto::OperatorSet { domain: domain.to_owned(), version };
+    let opset =
+        |domain: &str, version| proto::OperatorSetIdProto { domain: domain.to_owned(), version };
     let ml_version = i64::try_from(choices.within(1, 5)).unwrap();
-    let model = proto::Model {
+    let model = proto::ModelProto {
         ir_version: 10,
         graph: Some(graph),
         opset_import: vec![
@@ -200,9 +201,9 @@ fn graph(
     opset: i64,
     mut values: Vec<String>,
     depth: usize,
-) -> proto::Graph {
-    let value = |name: &String| proto::ValueInfo { name: name.clone(), r#type: None };
-    let mut graph = proto::Graph::default();
+) -> proto::GraphProto {
+    let value = |name: &String| proto::ValueInfoProto { name: name.clone(), r#type: None };
+    let mut graph = proto::GraphProto::default();
     if depth > 0 {
         values.extend((0..choices.below(4)).map(|at| format!("input{depth}.{at}")));
         let own_inputs = values.iter().filter(|name| name.contains(&format!("{depth}.")));
@@ -229,7 +230,7 @@ fn graph(
         let outputs = (0..choices.within(1, row.outputs.max(1)))
             .map(|position| format!("value{depth}.{at}.{position}"));
         let outputs: Vec<String> = outputs.collect();
-        graph.node.push(proto::Node {
+        graph.node.push(proto::NodeProto {
             op_type: row.name.to_owned(),
             domain: row.domain.to_owned(),
             input: inputs,
@@ -251,11 +252,11 @@ fn graph(
 /// down to two levels of nesting.
 fn attributes(
     choices: &mut Choices<'_>,
-    row: &Row,
+    row: &OperatorSignature,
     opset: i64,
     values: &[String],
     depth: usize,
-) -> Vec<proto::Attribute> {
+) -> Vec<proto::AttributeProto> {
     let mut attributes = Vec::new();
     for (name, kind, (first, last)) in &row.attributes {
         let is_graph = *kind == "Graph";
@@ -266,7 +267,8 @@ fn attributes(
             continue;
         }
         let text = |text: &str| Bytes::copy_from_slice(text.as_bytes());
-        let mut attribute = proto::Attribute { name: (*name).to_owned(), ..Default::default() };
+        let mut attribute =
+            proto::AttributeProto { name: (*name).to_owned(), ..Default::default() };
         match *kind {
             "Int" => attribute.i = choices.one(INTS),
             "Ints" => attribute.ints = choices.some(INTS, 8),
@@ -284,7 +286,7 @@ fn attributes(
 }
 
 /// A constant. It tries a few times to get one of `types`; an empty list allows any type.
-fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Tensor {
+fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::TensorProto {
     let mut value = tensor(choices);
     for _ in 0..4 {
         if types.is_empty() || types.contains(&value.dtype().to_string().as_str()) {
@@ -292,7 +294,7 @@ fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Ten
         }
         value = tensor(choices);
     }
-    proto::Tensor {
+    proto::TensorProto {
         name: name.to_owned(),
         dims: value.dims().iter().map(|dim| i64::try_from(*dim).unwrap()).collect(),
         data_type: i32::try_from(value.dtype().code()).unwrap(),
@@ -301,17 +303,17 @@ fn constant(choices: &mut Choices<'_>, name: &str, types: &[&str]) -> proto::Ten
 }
 
 /// A `TensorProto` in which only the elements are set.
-fn elements(tensor: &Tensor) -> proto::Tensor {
+fn elements(tensor: &Tensor) -> proto::TensorProto {
     macro_rules! raw {
         ($($type:ty)+) => {
             $(if let Ok(elements) = tensor.elements::<$type>() {
                 let raw_data = Bytes::from_iter(elements.iter().flat_map(|element| element.to_le_bytes()));
-                return proto::Tensor { raw_data, ..Default::default() };
+                return proto::TensorProto { raw_data, ..Default::default() };
             })+
         };
     }
     raw!(f32 f64 f16 bf16 i8 i16 i32 i64 u8 u16 u32 u64);
-    let mut proto = proto::Tensor::default();
+    let mut proto = proto::TensorProto::default();
     if let Ok(elements) = tensor.elements::<bool>() {
         proto.raw_data = Bytes::from_iter(elements.iter().map(|element| u8::from(*element)));
     }

@@ -17,12 +17,12 @@ pub enum Dim {
 ///
 /// # Errors
 /// If it has none.
-pub fn graph_of(model: &proto::Model) -> Result<&proto::Graph> {
+pub fn graph_of(model: &proto::ModelProto) -> Result<&proto::GraphProto> {
     model.graph.as_ref().ok_or_else(|| malformed("the file has no graph"))
 }
 
 /// A graph's inputs. Older ONNX files also list their initializers as inputs; those are skipped.
-pub fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::ValueInfo> {
+pub fn inputs_of(graph: &proto::GraphProto) -> impl Iterator<Item = &proto::ValueInfoProto> {
     let constants: BTreeSet<&str> =
         graph.initializer.iter().map(|constant| constant.name.as_str()).collect();
     let inputs = graph.input.iter();
@@ -31,14 +31,14 @@ pub fn inputs_of(graph: &proto::Graph) -> impl Iterator<Item = &proto::ValueInfo
 
 /// The `TensorProto.DataType` of a value's elements; `None` if it is not declared as a tensor.
 #[must_use]
-pub fn element_type_of(value: &proto::ValueInfo) -> Option<i32> {
+pub fn element_type_of(value: &proto::ValueInfoProto) -> Option<i32> {
     Some(tensor_type_of(value)?.elem_type)
 }
 
 /// The shape of a value, if it declares one. A length of 0 or less counts as free; an absent length
 /// decodes as 0.
 #[must_use]
-pub fn dims_of(value: &proto::ValueInfo) -> Option<Vec<Dim>> {
+pub fn dims_of(value: &proto::ValueInfoProto) -> Option<Vec<Dim>> {
     let shape = tensor_type_of(value)?.shape.as_ref()?;
     let dims = shape.dim.iter().map(|dim| match usize::try_from(dim.dim_value) {
         Ok(length) if length > 0 => Dim::Fixed(length),
@@ -47,6 +47,6 @@ pub fn dims_of(value: &proto::ValueInfo) -> Option<Vec<Dim>> {
     Some(dims.collect())
 }
 
-fn tensor_type_of(value: &proto::ValueInfo) -> Option<&proto::TensorType> {
+fn tensor_type_of(value: &proto::ValueInfoProto) -> Option<&proto::TensorType> {
     value.r#type.as_ref()?.tensor_type.as_ref()
 }

@@ -39,7 +39,7 @@ pub struct ExternalData {
 
 /// Consecutive bytes of a model whose external data is inlined.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Part<F> {
+pub enum InlinedPart<F> {
     /// The key and the length of a field.
     Header(Vec<u8>),
     /// Bytes of the original model file.
@@ -48,7 +48,7 @@ pub enum Part<F> {
     Data(F, Range<u64>),
 }
 
-impl<F> Part<F> {
+impl<F> InlinedPart<F> {
     /// Its length.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -117,10 +117,10 @@ pub fn plan_inlining<F, E: From<FormatError> + From<io::Error>>(
     file: impl Read + Seek,
     file_bytes: u64,
     locate: impl FnMut(&ExternalData) -> Result<(F, Range<u64>), E>,
-) -> Result<Option<Vec<Part<F>>>, E> {
+) -> Result<Option<Vec<InlinedPart<F>>>, E> {
     let mut planner = Planner { file: BufReader::new(file), at: 0, parts: Vec::new(), locate };
     planner.message(Message::Model, file_bytes, DEPTH_MAX)?;
-    let has_data = planner.parts.iter().any(|part| matches!(part, Part::Data(..)));
+    let has_data = planner.parts.iter().any(|part| matches!(part, InlinedPart::Data(..)));
     Ok(has_data.then_some(planner.parts))
 }
 
@@ -128,7 +128,7 @@ struct Planner<R, F, L> {
     file: BufReader<R>,
     /// The position in `file`.
     at: u64,
-    parts: Vec<Part<F>>,
+    parts: Vec<InlinedPart<F>>,
     locate: L,
 }
 
@@ -169,8 +169,8 @@ where
         }
         if is_external {
             let (file, range) = (self.locate)(&entries.parse()?)?;
-            let data = Part::Data(file, range);
-            self.parts.extend([Part::header(RAW_DATA, data.bytes()), data]);
+            let data = InlinedPart::Data(file, range);
+            self.parts.extend([InlinedPart::header(RAW_DATA, data.bytes()), data]);
         }
         Ok(())
     }
@@ -179,23 +179,23 @@ where
     fn nested(&mut self, message: Message, field: &Field, depth: usize) -> Result<(), E> {
         let header = self.parts.len();
         let content = self.at..field.range.end;
-        self.parts.push(Part::Header(Vec::new()));
+        self.parts.push(InlinedPart::Header(Vec::new()));
         self.message(message, content.end, depth - 1)?;
         let parts = &self.parts[header + 1..];
-        if content.is_empty() || matches!(parts, [Part::Model(kept)] if *kept == content) {
+        if content.is_empty() || matches!(parts, [InlinedPart::Model(kept)] if *kept == content) {
             self.parts.truncate(header);
             self.keep(field.range.clone());
         } else {
-            let length = parts.iter().map(Part::bytes).fold(0, u64::saturating_add);
-            self.parts[header] = Part::header(field.number, length);
+            let length = parts.iter().map(InlinedPart::bytes).fold(0, u64::saturating_add);
+            self.parts[header] = InlinedPart::header(field.number, length);
         }
         Ok(())
     }
 
     fn keep(&mut self, range: Range<u64>) {
         match self.parts.last_mut() {
-            Some(Part::Model(last)) if last.end == range.start => last.end = range.end,
-            _ => self.parts.push(Part::Model(range)),
+            Some(InlinedPart::Model(last)) if last.end == range.start => last.end = range.end,
+            _ => self.parts.push(InlinedPart::Model(range)),
         }
     }
 
@@ -232,14 +232,15 @@ where
         Err(not_onnx("a protobuf varint is truncated or too long").into())
     }
 
-    fn entry(&mut self, field: &Field) -> Result<proto::Entry, E> {
+    fn entry(&mut self, field: &Field) -> Result<proto::StringStringEntryProto, E> {
         let length = field.range.end - self.at;
         let mut bytes = Vec::new();
         if length > ENTRY_BYTES_MAX {
             return Err(malformed("an entry of external data is too long").into());
         }
         self.at += self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
-        Ok(proto::Entry::decode(&bytes[..]).map_err(|error| not_onnx(&error.to_string()))?)
+        Ok(proto::StringStringEntryProto::decode(&bytes[..])
+            .map_err(|error| not_onnx(&error.to_string()))?)
     }
 }
 
@@ -256,7 +257,7 @@ struct Entries {
 }
 
 impl Entries {
-    fn add(&mut self, entry: proto::Entry) {
+    fn add(&mut self, entry: proto::StringStringEntryProto) {
         let value = match entry.key.as_str() {
             "location" => &mut self.location,
             "offset" => &mut self.offset,

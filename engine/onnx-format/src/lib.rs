@@ -15,6 +15,6 @@ mod wire;
 
 pub use declarations::{Dim, dims_of, element_type_of, graph_of, inputs_of};
 pub use error::FormatError;
-pub use external::{ExternalData, Part, plan_inlining};
+pub use external::{ExternalData, InlinedPart, plan_inlining};
 pub use structure::{Structure, decode_stream, decode_structure};
 pub use wire::{count_varints, decode, varint};

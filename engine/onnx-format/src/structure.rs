@@ -19,7 +19,7 @@ const DETACHED_BYTES_MIN: u64 = 4 << 10;
 const STRUCTURE_BYTES_MAX: u64 = 2 << 30;
 const VARINT_BYTES_MAX: usize = 10;
 
-/// Field numbers of [`proto::Tensor`] and [`proto::Node`].
+/// Field numbers of [`proto::TensorProto`] and [`proto::NodeProto`].
 const RAW_DATA: u32 = 9;
 const DETACHED: u32 = 19_000;
 const OP_TYPE: u32 = 4;
@@ -27,8 +27,8 @@ const OP_TYPE: u32 = 4;
 /// A model whose weights are not in its messages.
 #[derive(Debug)]
 pub struct Structure<W> {
-    pub model: proto::Model,
-    /// The `raw_data` of large initializers and `Constant` nodes, indexed by [`proto::Tensor::detached`].
+    pub model: proto::ModelProto,
+    /// The `raw_data` of large initializers and `Constant` nodes, indexed by [`proto::TensorProto::detached`].
     pub weights: Vec<W>,
 }
 
@@ -73,8 +73,8 @@ fn split<R: Read, W>(
     let mut copier = Copier { file, position: 0, copy: Vec::new(), weights: Vec::new(), detach };
     match copier.message(Message::Model, file_bytes, DEPTH_MAX) {
         Ok(()) => {}
-        Err(Stop::Io(error)) => return Err(error),
-        Err(Stop::Format(error)) => return Ok(Err(error)),
+        Err(CopyError::Io(error)) => return Err(error),
+        Err(CopyError::Format(error)) => return Ok(Err(error)),
     }
     let model = wire::decode_part(copier.copy.into(), file_bytes, memory.min(STRUCTURE_BYTES_MAX));
     Ok(model.map(|model| Structure { model, weights: copier.weights }))
@@ -90,7 +90,7 @@ fn append(file: &mut impl Read, length: u64, to: &mut Vec<u8>) -> io::Result<()>
 
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-enum Stop {
+enum CopyError {
     Io(#[from] io::Error),
     Format(#[from] FormatError),
 }
@@ -138,7 +138,7 @@ struct Copier<R, W> {
 }
 
 impl<R: Read, W> Copier<R, W> {
-    fn message(&mut self, mut message: Message, end: u64, depth: usize) -> Result<(), Stop> {
+    fn message(&mut self, mut message: Message, end: u64, depth: usize) -> Result<(), CopyError> {
         let depth = wire::descend(depth)?;
         while self.position < end {
             let start = self.copy.len();
@@ -191,12 +191,12 @@ impl<R: Read, W> Copier<R, W> {
         Ok(())
     }
 
-    fn bytes(&mut self, length: u64) -> Result<(), Stop> {
+    fn bytes(&mut self, length: u64) -> Result<(), CopyError> {
         self.advance(length)?;
         Ok(append(&mut self.file, length, &mut self.copy)?)
     }
 
-    fn varint(&mut self, end: u64) -> Result<u64, Stop> {
+    fn varint(&mut self, end: u64) -> Result<u64, CopyError> {
         let start = self.copy.len();
         let mut byte = [0x80];
         while byte[0] >= 0x80 && self.position < end && self.copy.len() - start < VARINT_BYTES_MAX {
@@ -238,28 +238,28 @@ mod tests {
     use super::*;
 
     /// A model with a tensor in a `Constant`, in another operator, in a subgraph and as an initializer.
-    fn model([constant, setting, inner, outer]: [proto::Tensor; 4]) -> proto::Model {
-        let node = |op_type: &str, t, g| proto::Node {
+    fn model([constant, setting, inner, outer]: [proto::TensorProto; 4]) -> proto::ModelProto {
+        let node = |op_type: &str, t, g| proto::NodeProto {
             op_type: op_type.to_owned(),
-            attribute: vec![proto::Attribute { t, g, ..Default::default() }],
+            attribute: vec![proto::AttributeProto { t, g, ..Default::default() }],
             ..Default::default()
         };
-        let body = proto::Graph { initializer: vec![inner], ..Default::default() };
+        let body = proto::GraphProto { initializer: vec![inner], ..Default::default() };
         let node = vec![
             node("Constant", Some(constant), None),
             node("TreeEnsemble", Some(setting), None),
             node("Loop", None, Some(body)),
         ];
-        let graph = proto::Graph { node, initializer: vec![outer], ..Default::default() };
-        proto::Model { graph: Some(graph), ..Default::default() }
+        let graph = proto::GraphProto { node, initializer: vec![outer], ..Default::default() };
+        proto::ModelProto { graph: Some(graph), ..Default::default() }
     }
 
-    fn filled(byte: u8) -> proto::Tensor {
-        proto::Tensor { raw_data: vec![byte; 5_000].into(), ..Default::default() }
+    fn filled(byte: u8) -> proto::TensorProto {
+        proto::TensorProto { raw_data: vec![byte; 5_000].into(), ..Default::default() }
     }
 
-    fn detached(index: u64) -> proto::Tensor {
-        proto::Tensor { detached: Some(index), ..Default::default() }
+    fn detached(index: u64) -> proto::TensorProto {
+        proto::TensorProto { detached: Some(index), ..Default::default() }
     }
 
     #[test]

@@ -47,21 +47,21 @@ macro_rules! layouts {
 }
 
 // Mirrors `proto`. Syntax: `{ field number: nested message } [field number: bytes per decoded integer]`.
-// The `*_data` integers of `Tensor` stay packed in `proto`, but are counted at their decoded size.
+// The `*_data` integers of `TensorProto` stay packed, but are counted at their decoded size.
 layouts! {
-    MODEL: Model { 7: GRAPH, 8: OPERATOR_SET, 14: ENTRY, 25: FUNCTION } []
-    OPERATOR_SET: OperatorSet {} []
-    FUNCTION: Function { 7: NODE, 9: OPERATOR_SET, 11: ATTRIBUTE } []
-    GRAPH: Graph { 1: NODE, 5: TENSOR, 11: VALUE, 12: VALUE, 15: SPARSE_TENSOR } []
-    NODE: Node { 5: ATTRIBUTE } []
-    ATTRIBUTE: Attribute { 5: TENSOR, 6: GRAPH } [8: 8]
-    TENSOR: Tensor { 13: ENTRY } [1: 8, 5: 4, 7: 8, 11: 8]
-    ENTRY: Entry {} []
-    SPARSE_TENSOR: SparseTensor { 1: TENSOR, 2: TENSOR } [3: 8]
-    VALUE: ValueInfo { 2: VALUE_TYPE } []
-    VALUE_TYPE: ValueType { 1: TENSOR_TYPE } []
+    MODEL: ModelProto { 7: GRAPH, 8: OPERATOR_SET, 14: ENTRY, 25: FUNCTION } []
+    OPERATOR_SET: OperatorSetIdProto {} []
+    FUNCTION: FunctionProto { 7: NODE, 9: OPERATOR_SET, 11: ATTRIBUTE } []
+    GRAPH: GraphProto { 1: NODE, 5: TENSOR, 11: VALUE, 12: VALUE, 15: SPARSE_TENSOR } []
+    NODE: NodeProto { 5: ATTRIBUTE } []
+    ATTRIBUTE: AttributeProto { 5: TENSOR, 6: GRAPH } [8: 8]
+    TENSOR: TensorProto { 13: ENTRY } [1: 8, 5: 4, 7: 8, 11: 8]
+    ENTRY: StringStringEntryProto {} []
+    SPARSE_TENSOR: SparseTensorProto { 1: TENSOR, 2: TENSOR } [3: 8]
+    VALUE: ValueInfoProto { 2: VALUE_TYPE } []
+    VALUE_TYPE: TypeProto { 1: TENSOR_TYPE } []
     TENSOR_TYPE: TensorType { 2: SHAPE } []
-    SHAPE: Shape { 1: DIMENSION } []
+    SHAPE: TensorShapeProto { 1: DIMENSION } []
     DIMENSION: Dimension {} []
 }
 
@@ -70,15 +70,20 @@ layouts! {
 /// # Errors
 /// If the file is malformed, or its messages would take more than `memory` bytes, or far more than
 /// the file itself.
-pub fn decode(file: Bytes, memory: u64) -> Result<proto::Model> {
+pub fn decode(file: Bytes, memory: u64) -> Result<proto::ModelProto> {
     let file_bytes = file.len() as u64;
     decode_part(file, file_bytes, memory)
 }
 
 /// As [`decode`], for messages that were taken from a file of `file_bytes` bytes.
-pub(crate) fn decode_part(messages: Bytes, file_bytes: u64, memory: u64) -> Result<proto::Model> {
+pub(crate) fn decode_part(
+    messages: Bytes,
+    file_bytes: u64,
+    memory: u64,
+) -> Result<proto::ModelProto> {
     check_size(&messages, file_bytes, memory)?;
-    proto::Model::decode(messages).map_err(|error| malformed(format!("not an ONNX file: {error}")))
+    proto::ModelProto::decode(messages)
+        .map_err(|error| malformed(format!("not an ONNX file: {error}")))
 }
 
 /// Fails if the decoded messages of a file would take more than `memory` bytes, or more than

@@ -85,7 +85,7 @@ impl Attributes {
 /// Finds the entry of `specs` that defines `attribute` in the operator set `opset`.
 pub(crate) fn find_spec(
     specs: &'static [AttributeSpec],
-    attribute: &proto::Attribute,
+    attribute: &proto::AttributeProto,
     opset: i64,
 ) -> Result<&'static AttributeSpec> {
     let fits = |spec: &&AttributeSpec| {
@@ -117,7 +117,7 @@ const fn code_of(kind: Kind) -> i32 {
 
 /// Reads an attribute other than a graph, and returns it with the bytes that it takes.
 pub(crate) fn read_value(
-    attribute: &proto::Attribute,
+    attribute: &proto::AttributeProto,
     kind: Kind,
     weights: &mut Weights,
 ) -> Result<(AttributeValue, u64)> {

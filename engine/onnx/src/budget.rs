@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 use crate::error::{ErrorKind, ModelError, Result};
-use crate::{Data, Tensor};
+use crate::{Tensor, TensorData};
 
 /// Millifuel per unit of fuel; all prices are in millifuel. One unit of fuel stands for a
 /// nanosecond on the reference host, a 2.4 GHz AMD EPYC core (ADR 0047).
@@ -105,7 +105,7 @@ impl Budget {
     /// Bytes of a tensor, as [`Tensor::bytes`] counts them. Charges for reading the lengths of its
     /// strings.
     pub(crate) fn bytes_of(&self, tensor: &Tensor) -> Result<u64> {
-        if let Data::String(texts) = tensor.data() {
+        if let TensorData::String(texts) = tensor.data() {
             self.charge_lengths(texts)?;
         }
         Ok(tensor.bytes())

@@ -6,7 +6,7 @@
 use crate::constant::{from_raw, text_of};
 use crate::error::{ErrorKind, ModelError, Result};
 use crate::shape::volume;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 impl Tensor {
     /// Reads the elements of a tensor from the start of `bytes` and advances `bytes` past them.
@@ -39,27 +39,29 @@ impl Tensor {
             };
         }
         match self.data() {
-            Data::F32(elements) => little_endian!(elements),
-            Data::F64(elements) => little_endian!(elements),
-            Data::F16(elements) => little_endian!(elements),
-            Data::BF16(elements) => little_endian!(elements),
-            Data::I8(elements) => little_endian!(elements),
-            Data::I16(elements) => little_endian!(elements),
-            Data::I32(elements) => little_endian!(elements),
-            Data::I64(elements) => little_endian!(elements),
-            Data::U8(elements) => elements.to_vec(),
-            Data::U16(elements) => little_endian!(elements),
-            Data::U32(elements) => little_endian!(elements),
-            Data::U64(elements) => little_endian!(elements),
-            Data::Bool(elements) => elements.iter().map(|element| u8::from(*element)).collect(),
-            Data::String(texts) => {
+            TensorData::F32(elements) => little_endian!(elements),
+            TensorData::F64(elements) => little_endian!(elements),
+            TensorData::F16(elements) => little_endian!(elements),
+            TensorData::BF16(elements) => little_endian!(elements),
+            TensorData::I8(elements) => little_endian!(elements),
+            TensorData::I16(elements) => little_endian!(elements),
+            TensorData::I32(elements) => little_endian!(elements),
+            TensorData::I64(elements) => little_endian!(elements),
+            TensorData::U8(elements) => elements.to_vec(),
+            TensorData::U16(elements) => little_endian!(elements),
+            TensorData::U32(elements) => little_endian!(elements),
+            TensorData::U64(elements) => little_endian!(elements),
+            TensorData::Bool(elements) => {
+                elements.iter().map(|element| u8::from(*element)).collect()
+            }
+            TensorData::String(texts) => {
                 let text = |text: &String| {
                     let length = u32::try_from(text.len()).unwrap_or(u32::MAX);
                     [&length.to_le_bytes(), text.as_bytes()].concat()
                 };
                 texts.iter().flat_map(text).collect()
             }
-            Data::Sequence(sequence) => {
+            TensorData::Sequence(sequence) => {
                 let tensors = sequence.tensors().iter();
                 tensors.flat_map(Self::to_bytes).collect()
             }

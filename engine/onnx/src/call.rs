@@ -7,16 +7,16 @@ use crate::attributes::{AttributeValue, Attributes};
 use crate::budget::Budget;
 use crate::convert::Number;
 use crate::error::{ErrorKind, ModelError, Result, bad_model, trap, unsupported_type};
-use crate::graph::{Node, Subgraph};
+use crate::graph::{GraphNode, Subgraph};
 use crate::operator::Domain;
 use crate::run::{Frame, RANK_MAX};
 use crate::shape::volume;
 use crate::tensor::{Element, by_type};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// One execution of a node.
 pub(crate) struct Call<'a> {
-    pub(crate) node: &'a Node,
+    pub(crate) node: &'a GraphNode,
     /// The inputs by position; `None` for an omitted or packed input. An input that no later node
     /// reads is moved here, so [`Tensor::into_elements`] copies it only if it is shared.
     pub(crate) inputs: Vec<Option<Tensor>>,
@@ -139,7 +139,7 @@ impl Call<'_> {
     /// Charges fuel and reserves memory for `copies` strings, each assumed as long as the longest in `source`. Does
     /// nothing for other types.
     pub(crate) fn reserve_texts(&self, copies: usize, source: &Tensor) -> Result<()> {
-        let Data::String(texts) = source.data() else {
+        let TensorData::String(texts) = source.data() else {
             return Ok(());
         };
         self.budget().charge_lengths(texts)?;

@@ -10,7 +10,7 @@ use crate::proto;
 use crate::run::RANK_MAX;
 use crate::shape::volume;
 use crate::tensor::{Element, by_dtype};
-use crate::{Buffer, Data, Dtype, Tensor};
+use crate::{Buffer, Dtype, Tensor, TensorData};
 
 /// The `TensorProto.DataType` codes of unsigned and signed 4-bit integers.
 const UINT4: i32 = 21;
@@ -18,14 +18,14 @@ const INT4: i32 = 22;
 
 /// Whether a constant has 4-bit elements, which the engine stores as i8. The decoded tensor
 /// does not record this, so the graph builder does, to keep the i8 type from reaching an output.
-pub(crate) fn is_4_bit(proto: &proto::Tensor) -> bool {
+pub(crate) fn is_4_bit(proto: &proto::TensorProto) -> bool {
     matches!(proto.data_type, UINT4 | INT4)
 }
 
 /// Decodes a constant. Its elements are little-endian in `raw_data`, or in the list field of their type.
 ///
 /// External data is rejected: clients inline it before they upload a model.
-pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
+pub(crate) fn tensor_of(proto: &proto::TensorProto) -> Result<Tensor> {
     let (dims, dtype) = declared(proto)?;
     let data = if proto.raw_data.is_empty() {
         typed_field(proto, dtype)?
@@ -36,7 +36,7 @@ pub(crate) fn tensor_of(proto: &proto::Tensor) -> Result<Tensor> {
 }
 
 /// Checks a constant that has this many bytes of `raw_data`, and returns the bytes that its tensor takes.
-pub(crate) fn check_detached(proto: &proto::Tensor, raw_bytes: u64) -> Result<u64> {
+pub(crate) fn check_detached(proto: &proto::TensorProto, raw_bytes: u64) -> Result<u64> {
     let (dims, dtype) = declared(proto)?;
     from_raw(&[], dtype)?;
     let bytes = volume(&dims).ok().map(|elements| (elements * dtype.width()) as u64);
@@ -50,17 +50,20 @@ pub(crate) fn check_detached(proto: &proto::Tensor, raw_bytes: u64) -> Result<u6
 }
 
 /// Decodes a constant that has passed [`check_detached`], and frees `raw` meanwhile.
-pub(crate) fn detached_tensor_of(proto: &proto::Tensor, raw: Vec<u8>) -> Result<Tensor> {
+pub(crate) fn detached_tensor_of(proto: &proto::TensorProto, raw: Vec<u8>) -> Result<Tensor> {
     let (dims, dtype) = declared(proto)?;
     let data = match dtype {
-        Dtype::U8 => Data::U8(raw.into()),
+        Dtype::U8 => TensorData::U8(raw.into()),
         Dtype::Bool => from_raw(&raw, dtype)?,
         _ => by_dtype!(dtype, numbers, Number => converted(raw, Number::from_le_bytes)),
     };
     shaped(proto, dims, data)
 }
 
-fn converted<T: Element, const N: usize>(raw: Vec<u8>, convert: impl Fn([u8; N]) -> T) -> Data {
+fn converted<T: Element, const N: usize>(
+    raw: Vec<u8>,
+    convert: impl Fn([u8; N]) -> T,
+) -> TensorData {
     let mut elements = Vec::with_capacity(raw.len() / N);
     Buffer::from(raw).drain(N, |piece| {
         elements.extend(piece.as_chunks().0.iter().map(|bytes| convert(*bytes)));
@@ -69,7 +72,7 @@ fn converted<T: Element, const N: usize>(raw: Vec<u8>, convert: impl Fn([u8; N])
 }
 
 /// The dimensions of a constant, and the type as which its elements are read.
-fn declared(proto: &proto::Tensor) -> Result<(Vec<usize>, Dtype)> {
+fn declared(proto: &proto::TensorProto) -> Result<(Vec<usize>, Dtype)> {
     let name = &proto.name;
     if proto.data_location != 0 {
         let why = format!("{name:?} is stored as external data");
@@ -93,10 +96,10 @@ fn declared(proto: &proto::Tensor) -> Result<(Vec<usize>, Dtype)> {
     Ok((dims, dtype))
 }
 
-fn shaped(proto: &proto::Tensor, dims: Vec<usize>, data: Data) -> Result<Tensor> {
+fn shaped(proto: &proto::TensorProto, dims: Vec<usize>, data: TensorData) -> Result<Tensor> {
     let name = &proto.name;
     let data = match data {
-        Data::U8(bytes) if is_4_bit(proto) => {
+        TensorData::U8(bytes) if is_4_bit(proto) => {
             let mut nibbles = unpack_nibbles(&bytes, proto.data_type == INT4);
             // An odd number of elements (every dimension is odd) leaves half of the last byte unused.
             if dims.iter().all(|dim| dim % 2 == 1) {
@@ -136,7 +139,7 @@ macro_rules! from_le {
 ///
 /// # Errors
 /// If the length is not a multiple of the element size, or the type is string or sequence.
-pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<Data> {
+pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<TensorData> {
     if !bytes.len().is_multiple_of(dtype.width()) {
         return Err(bad_model(format!(
             "{} bytes are not a whole number of {dtype} elements",
@@ -152,11 +155,11 @@ pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<Data> {
         Dtype::I16 => from_le!(bytes, i16),
         Dtype::I32 => from_le!(bytes, i32),
         Dtype::I64 => from_le!(bytes, i64),
-        Dtype::U8 => Data::U8(bytes.to_vec().into()),
+        Dtype::U8 => TensorData::U8(bytes.to_vec().into()),
         Dtype::U16 => from_le!(bytes, u16),
         Dtype::U32 => from_le!(bytes, u32),
         Dtype::U64 => from_le!(bytes, u64),
-        Dtype::Bool => Data::Bool(bytes.iter().map(|byte| *byte != 0).collect()),
+        Dtype::Bool => TensorData::Bool(bytes.iter().map(|byte| *byte != 0).collect()),
         Dtype::String | Dtype::Sequence => {
             return Err(bad_model(format!("raw_data cannot hold a {dtype}")));
         }
@@ -164,7 +167,7 @@ pub(crate) fn from_raw(bytes: &[u8], dtype: Dtype) -> Result<Data> {
 }
 
 /// Decodes elements from the list field that the standard assigns to their type.
-fn typed_field(proto: &proto::Tensor, dtype: Dtype) -> Result<Data> {
+fn typed_field(proto: &proto::TensorProto, dtype: Dtype) -> Result<TensorData> {
     Ok(match dtype {
         Dtype::F32 => from_raw(&proto.float_data.concat(), dtype)?,
         Dtype::F64 => from_raw(&proto.double_data.concat(), dtype)?,
@@ -188,7 +191,7 @@ fn typed_field(proto: &proto::Tensor, dtype: Dtype) -> Result<Data> {
 }
 
 /// Decodes packed varints; `convert` converts each to the element type.
-fn integers<T: Element>(lists: &[Bytes], convert: impl Fn(u64) -> T) -> Result<Data> {
+fn integers<T: Element>(lists: &[Bytes], convert: impl Fn(u64) -> T) -> Result<TensorData> {
     let count = lists.iter().map(|list| count_varints(list)).sum();
     let mut elements = Vec::with_capacity(count);
     for mut list in lists.iter().map(Bytes::as_ref) {
@@ -216,8 +219,13 @@ mod tests {
     use crate::testing::{graph, model, node, tensor};
     use crate::{Budget, ErrorKind, proto};
 
-    fn constant(name: &str, dims: &[i64], data_type: i32, bytes: &'static [u8]) -> proto::Tensor {
-        proto::Tensor {
+    fn constant(
+        name: &str,
+        dims: &[i64],
+        data_type: i32,
+        bytes: &'static [u8],
+    ) -> proto::TensorProto {
+        proto::TensorProto {
             name: name.to_owned(),
             dims: dims.to_vec(),
             data_type,
@@ -242,7 +250,7 @@ mod tests {
 
     #[test]
     fn outputs_of_4_bit_types_are_rejected() {
-        let load_error = |node: proto::Node| {
+        let load_error = |node: proto::NodeProto| {
             let mut graph = graph("x", vec![node], "y");
             graph.initializer = vec![constant("z", &[], INT4, &[1])];
             model(graph, Vec::new()).unwrap_err().kind
@@ -265,7 +273,7 @@ mod tests {
             assert_eq!(error, ErrorKind::UnsupportedOperator);
         }
         let mut filled = node("ConstantOfShape").wired("x", "y");
-        filled.attribute.push(proto::Attribute {
+        filled.attribute.push(proto::AttributeProto {
             name: "value".to_owned(),
             t: Some(constant("", &[1], INT4, &[1])),
             ..Default::default()

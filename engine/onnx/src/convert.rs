@@ -10,7 +10,7 @@ use half::slice::HalfFloatSliceExt;
 use half::{bf16, f16};
 
 use crate::error::{Result, unsupported_type};
-use crate::tensor::{Data, Element, by_type};
+use crate::tensor::{Element, TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 /// A numeric element type. Integer operations wrap around, and integer division by zero gives zero.
@@ -218,8 +218,8 @@ pub(crate) fn convert<A: Number, B: Number>(value: A) -> B {
 pub(crate) fn widen(tensor: Tensor) -> Result<Tensor> {
     let (dims, data) = tensor.into_parts();
     match data {
-        Data::F16(elements) => Tensor::new(dims, elements.to_f32_vec()),
-        Data::BF16(elements) => Tensor::new(dims, elements.to_f32_vec()),
+        TensorData::F16(elements) => Tensor::new(dims, elements.to_f32_vec()),
+        TensorData::BF16(elements) => Tensor::new(dims, elements.to_f32_vec()),
         other => Tensor::from_data(dims, other),
     }
 }
@@ -232,7 +232,7 @@ pub(crate) fn cast(tensor: Tensor, to: Dtype) -> Result<Tensor> {
         (Dtype::F32, Dtype::F16 | Dtype::BF16) => narrow(tensor, to),
         _ => {
             let data = match tensor.data() {
-                Data::Bool(bools) => {
+                TensorData::Bool(bools) => {
                     let bytes: Vec<u8> = bools.iter().map(|flag| u8::from(*flag)).collect();
                     convert_all(&bytes, to)
                 }
@@ -245,8 +245,8 @@ pub(crate) fn cast(tensor: Tensor, to: Dtype) -> Result<Tensor> {
     }
 }
 
-fn convert_all<A: Number>(elements: &[A], to: Dtype) -> Result<Data> {
-    fn typed<A: Number, B: Number>(elements: &[A]) -> Data {
+fn convert_all<A: Number>(elements: &[A], to: Dtype) -> Result<TensorData> {
+    fn typed<A: Number, B: Number>(elements: &[A]) -> TensorData {
         let numbers: Vec<B> = elements.iter().map(|element| convert(*element)).collect();
         B::wrap(numbers.into())
     }
@@ -276,12 +276,12 @@ fn convert_all<A: Number>(elements: &[A], to: Dtype) -> Result<Data> {
 pub(crate) fn narrow(tensor: Tensor, to: Dtype) -> Result<Tensor> {
     let (dims, data) = tensor.into_parts();
     match (data, to) {
-        (Data::F32(elements), Dtype::F16) => {
+        (TensorData::F32(elements), Dtype::F16) => {
             let mut halves = vec![f16::ZERO; elements.len()];
             halves.convert_from_f32_slice(&elements);
             Tensor::new(dims, halves)
         }
-        (Data::F32(elements), Dtype::BF16) => {
+        (TensorData::F32(elements), Dtype::BF16) => {
             let mut halves = vec![bf16::ZERO; elements.len()];
             halves.convert_from_f32_slice(&elements);
             Tensor::new(dims, halves)

@@ -6,7 +6,7 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[repr(u8)]
 pub enum Dtype {
-    /// The elements are tensors, see [`Data::Sequence`](crate::Data::Sequence). `DataType` has no number for them.
+    /// The elements are tensors, see [`TensorData::Sequence`](crate::TensorData::Sequence). `DataType` has no number for them.
     Sequence = 0,
     F32 = 1,
     U8 = 2,

@@ -2,7 +2,7 @@
 //! constants, and replaces it by its outputs. It pays off only for a model that is loaded once and
 //! run many times, so it is off by default.
 
-use crate::graph::{Builder, Node, ValueSource};
+use crate::graph::{Builder, GraphNode, ValueSource};
 use crate::kernels::Instructions;
 use crate::run::run_alone;
 use crate::{Budget, Tensor};
@@ -18,7 +18,11 @@ impl Builder<'_> {
     /// stays in the graph, and any error is reported at run time.
     ///
     /// [`Limits::folding_fuel`]: crate::Limits::folding_fuel
-    pub(crate) fn fold_node(&mut self, node: &Node, constants: &[Tensor]) -> Option<Vec<Tensor>> {
+    pub(crate) fn fold_node(
+        &mut self,
+        node: &GraphNode,
+        constants: &[Tensor],
+    ) -> Option<Vec<Tensor>> {
         let has_subgraphs = node.attributes.subgraphs().next().is_some();
         // Random operators must return different numbers in each iteration of a loop.
         let is_random = node.operator.name.starts_with("Random");

@@ -29,7 +29,7 @@ pub(crate) struct Functions<'m> {
 /// A function that the file defines, or the body that an operator expands to (`Operator::expand`).
 #[derive(Clone, Copy)]
 pub(crate) struct Function<'m> {
-    proto: &'m proto::Function,
+    proto: &'m proto::FunctionProto,
     /// The encoded size of the function, counted against the memory limit for every call.
     bytes: u64,
     /// The cost of inlining one call, charged to the load-time limit of [`count_names`]. Raw tensor
@@ -38,7 +38,7 @@ pub(crate) struct Function<'m> {
 }
 
 impl<'m> Function<'m> {
-    pub(crate) fn new(proto: &'m proto::Function) -> Self {
+    pub(crate) fn new(proto: &'m proto::FunctionProto) -> Self {
         let attributes = proto.node.iter().flat_map(|node| &node.attribute);
         let constants = attributes.filter_map(|attribute| attribute.t.as_ref());
         let raw_bytes: usize = constants.map(|constant| constant.raw_data.len()).sum();
@@ -48,7 +48,7 @@ impl<'m> Function<'m> {
 }
 
 impl<'m> Functions<'m> {
-    pub(crate) fn new(functions: &'m [proto::Function]) -> Result<Self> {
+    pub(crate) fn new(functions: &'m [proto::FunctionProto]) -> Result<Self> {
         let mut by_name = HashMap::new();
         for proto in functions {
             let name = [&proto.domain, &proto.name, &proto.overload].map(String::as_str);
@@ -61,7 +61,7 @@ impl<'m> Functions<'m> {
     }
 
     /// The function that a node calls, if the model defines one of its name.
-    pub(crate) fn find(&self, node: &proto::Node) -> Option<Function<'m>> {
+    pub(crate) fn find(&self, node: &proto::NodeProto) -> Option<Function<'m>> {
         let name = [&node.domain, &node.op_type, &node.overload];
         self.by_name.get(&name.map(String::as_str)).copied()
     }
@@ -73,7 +73,7 @@ impl Builder<'_> {
     pub(crate) fn inline(
         &mut self,
         scope: &mut Scope,
-        node: &proto::Node,
+        node: &proto::NodeProto,
         Function { proto: function, bytes, name_visits }: Function<'_>,
         depth: usize,
     ) -> Result<()> {
@@ -121,12 +121,12 @@ struct FunctionCall<'a> {
     /// Function inputs that the node omits.
     absent: HashSet<&'a str>,
     /// Attributes by name: the node's own, else the function's defaults.
-    attributes: HashMap<&'a str, &'a proto::Attribute>,
+    attributes: HashMap<&'a str, &'a proto::AttributeProto>,
 }
 
 impl<'a> FunctionCall<'a> {
     /// Fails if the node does not match the function's definition.
-    fn new(node: &'a proto::Node, function: &'a proto::Function) -> Result<Self> {
+    fn new(node: &'a proto::NodeProto, function: &'a proto::FunctionProto) -> Result<Self> {
         let inputs = inputs_within(node, function.input.len()).len();
         let outputs = node.output.len();
         if inputs > function.input.len() || outputs > function.output.len() {
@@ -134,7 +134,7 @@ impl<'a> FunctionCall<'a> {
             return Err(bad_model(why));
         }
         let defaults = &function.attribute_proto;
-        let by_name = |attribute: &'a proto::Attribute| (attribute.name.as_str(), attribute);
+        let by_name = |attribute: &'a proto::AttributeProto| (attribute.name.as_str(), attribute);
         let mut attributes: HashMap<_, _> = defaults.iter().map(by_name).collect();
         let mut known: HashSet<_> = function.attribute.iter().map(String::as_str).collect();
         known.extend(attributes.keys());
@@ -153,7 +153,7 @@ impl<'a> FunctionCall<'a> {
 
     /// A node of the function's body with omitted inputs cleared and references to the function's attributes
     /// replaced by their values. A reference to an attribute without a value is dropped.
-    fn substituted(&self, node: &proto::Node) -> proto::Node {
+    fn substituted(&self, node: &proto::NodeProto) -> proto::NodeProto {
         let mut node = node.clone();
         let absent = |input: &&mut String| self.absent.contains(input.as_str());
         node.input.iter_mut().filter(absent).for_each(String::clear);
@@ -166,7 +166,7 @@ impl<'a> FunctionCall<'a> {
             }
             let value = *self.attributes.get(attribute.ref_attr_name.as_str())?;
             let name = attribute.name;
-            Some(proto::Attribute { name, ..value.clone() })
+            Some(proto::AttributeProto { name, ..value.clone() })
         });
         node.attribute = attributes.collect();
         node
@@ -183,11 +183,11 @@ mod tests {
     fn function(
         name: &str,
         inputs: &[&str],
-        node: Vec<proto::Node>,
+        node: Vec<proto::NodeProto>,
         outputs: &[&str],
-    ) -> proto::Function {
+    ) -> proto::FunctionProto {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        proto::Function {
+        proto::FunctionProto {
             name: name.to_owned(),
             domain: "local".to_owned(),
             input: names(inputs),
@@ -199,8 +199,8 @@ mod tests {
     }
 
     fn run_node(
-        node: proto::Node,
-        functions: Vec<proto::Function>,
+        node: proto::NodeProto,
+        functions: Vec<proto::FunctionProto>,
         inputs: Vec<Tensor>,
     ) -> Result<Tensor, ErrorKind> {
         let names: Vec<_> = node.input.iter().filter(|name| !name.is_empty()).cloned().collect();
@@ -212,7 +212,7 @@ mod tests {
 
     /// A function that joins two tensors along its attribute `along`, which is 0 unless the caller
     /// sets it.
-    fn join() -> proto::Function {
+    fn join() -> proto::FunctionProto {
         let concat = node("Concat").reference("axis", "along").wired("a b", "joined");
         let mut join = function("Join", &["a", "b"], vec![concat], &["joined"]);
         let along = node("").int("along", 0).wired("", "");

@@ -32,7 +32,7 @@ pub(crate) enum ValueSource {
 
 /// A node of the executable graph, with its operator, attributes and slots resolved.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct GraphNode {
     pub(crate) operator: &'static Operator,
     pub(crate) name: String,
     /// The node's position in the whole model, in build order. It seeds random operators.
@@ -52,7 +52,7 @@ pub(crate) struct Node {
 /// Nodes in the order in which they run.
 #[derive(Debug, Default)]
 pub(crate) struct Graph {
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<GraphNode>,
     pub(crate) constants: Vec<Tensor>,
     /// How many slots are filled before the first node runs: inputs in order, then captured values.
     pub(crate) inputs: usize,
@@ -132,7 +132,7 @@ impl Scope {
     }
 
     /// Fails if the node reads a 4-bit constant and could pass its type on to an output.
-    fn check_4_bit_inputs(&self, node: &Node) -> Result<()> {
+    fn check_4_bit_inputs(&self, node: &GraphNode) -> Result<()> {
         let mut inputs = node.inputs.iter().flatten();
         match inputs.any(|source| self.is_4_bit(*source)) {
             true if !READERS_OF_4_BIT.contains(&node.operator.name) => Err(unsupported_4_bit()),
@@ -150,7 +150,7 @@ impl Builder<'_> {
     /// Builds a graph; `captured` are the outer values that a subgraph reads.
     pub(crate) fn build_graph(
         &mut self,
-        proto: &proto::Graph,
+        proto: &proto::GraphProto,
         captured: Vec<Captured<'_>>,
         depth: usize,
     ) -> Result<Graph> {
@@ -215,7 +215,7 @@ impl Builder<'_> {
     pub(crate) fn add_node(
         &mut self,
         scope: &mut Scope,
-        proto: &proto::Node,
+        proto: &proto::NodeProto,
         depth: usize,
     ) -> Result<()> {
         self.nodes += 1;
@@ -248,7 +248,7 @@ impl Builder<'_> {
         let inputs = inputs.collect::<Result<_>>()?;
         // Slot 0 is a placeholder; the real slots are assigned below unless the node is folded.
         let outputs = proto.output.iter().map(|name| (!name.is_empty()).then_some(0));
-        let mut node = Node {
+        let mut node = GraphNode {
             operator,
             name: proto.name.clone(),
             number: self.nodes as u64,
@@ -285,7 +285,7 @@ impl Builder<'_> {
     }
 
     /// Finds a node's operator and operator set, and checks the number of its inputs and outputs.
-    fn find_operator(&self, proto: &proto::Node) -> Result<(&'static Operator, i64)> {
+    fn find_operator(&self, proto: &proto::NodeProto) -> Result<(&'static Operator, i64)> {
         let domain = domain_of(&proto.domain).ok_or_else(|| {
             unsupported(format!("the domain {:?} of {}", proto.domain, proto.op_type))
         })?;
@@ -307,7 +307,7 @@ impl Builder<'_> {
     fn read_attributes(
         &mut self,
         scope: &Scope,
-        proto: &proto::Node,
+        proto: &proto::NodeProto,
         operator: &'static Operator,
         opset: i64,
         depth: usize,
@@ -333,7 +333,7 @@ impl Builder<'_> {
     fn build_subgraph(
         &mut self,
         scope: &Scope,
-        proto: &proto::Graph,
+        proto: &proto::GraphProto,
         depth: usize,
     ) -> Result<AttributeValue> {
         let mut free = BTreeSet::new();
@@ -368,7 +368,7 @@ fn unsupported_4_bit() -> ModelError {
 
 /// A node's inputs, truncated to `max` if all further names are empty. Exporters write empty names
 /// for inputs that only newer versions of an operator have.
-pub(crate) fn inputs_within(node: &proto::Node, max: usize) -> &[String] {
+pub(crate) fn inputs_within(node: &proto::NodeProto, max: usize) -> &[String] {
     let (within, excess) = node.input.split_at(max.min(node.input.len()));
     match excess.iter().all(String::is_empty) {
         true => within,

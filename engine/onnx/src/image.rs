@@ -21,7 +21,7 @@ use std::sync::Arc;
 use zerocopy::{Immutable, IntoBytes, TryFromBytes};
 
 use crate::error::{ModelError, Result, bad_model};
-use crate::{Buffer, Data, Dtype, Model};
+use crate::{Buffer, Dtype, Model, TensorData};
 
 /// Fuel per byte of the description, for decoding it and for preparing the nodes.
 const FUEL_PER_DESCRIPTION_BYTE: u64 = 6;
@@ -207,7 +207,7 @@ pub(crate) struct ImageReader {
     weights: &'static [u8],
     rest: &'static [u8],
     /// The elements of the tensors that were read, by their number.
-    elements: Vec<Data>,
+    elements: Vec<TensorData>,
     /// The values that `read_shared` has read, by their number.
     shared: Vec<Arc<dyn Any + Send + Sync>>,
 }

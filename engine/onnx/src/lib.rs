@@ -74,4 +74,4 @@ pub use model::{Limits, Model, ValueInfo};
 pub use palisade_onnx_format::{Dim, FormatError};
 pub use sequence::Sequence;
 pub use table::operators;
-pub use tensor::{Data, Element, Tensor};
+pub use tensor::{Element, Tensor, TensorData};

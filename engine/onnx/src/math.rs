@@ -191,10 +191,10 @@ mod tests {
     use super::*;
 
     /// Name, f32 function, f64 reference, range of inputs, and largest allowed error in ULP.
-    type Case = (&'static str, fn(f32) -> f32, fn(f64) -> f64, (f32, f32), f64);
+    type TestNode = (&'static str, fn(f32) -> f32, fn(f64) -> f64, (f32, f32), f64);
 
     const ALL: (f32, f32) = (f32::NEG_INFINITY, f32::INFINITY);
-    const CASES: [Case; 7] = [
+    const CASES: [TestNode; 7] = [
         ("exp", exp, libm::exp, ALL, 0.99),
         ("expm1", expm1, libm::expm1, ALL, 1.40),
         ("log", log, libm::log, ALL, 1.09),

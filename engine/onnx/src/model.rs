@@ -144,7 +144,7 @@ impl Model {
     /// number of threads. A NaN in an output is always the positive quiet one without payload.
     ///
     /// An output that is a sequence is stacked into one tensor along a new first axis. If it is empty, or its tensors
-    /// differ in shape, it stays [`Data::Sequence`](crate::Data::Sequence).
+    /// differ in shape, it stays [`TensorData::Sequence`](crate::TensorData::Sequence).
     ///
     /// # Errors
     /// If the inputs do not match the model, a node fails, or the budget is exhausted.
@@ -235,7 +235,7 @@ fn finish(output: Tensor, budget: &Budget) -> Result<Tensor> {
 
 /// Builds the main graph, which then has the only references to its weights.
 fn build<'m>(
-    model: &'m proto::Model,
+    model: &'m proto::ModelProto,
     weights: Weights,
     limits: &'m Limits,
 ) -> Result<(Graph, Builder<'m>)> {
@@ -256,7 +256,7 @@ fn build<'m>(
 }
 
 /// Reads the declaration of an input or output.
-pub(crate) fn value_info_of(value: &proto::ValueInfo) -> ValueInfo {
+pub(crate) fn value_info_of(value: &proto::ValueInfoProto) -> ValueInfo {
     ValueInfo {
         name: value.name.clone(),
         dtype: element_type_of(value).and_then(|code| Dtype::from_code(code.into())),
@@ -265,7 +265,7 @@ pub(crate) fn value_info_of(value: &proto::ValueInfo) -> ValueInfo {
 }
 
 /// The operator sets that a model or function imports, by domain; unknown domains are left out.
-pub(crate) fn opsets_of(imports: &[proto::OperatorSet]) -> Result<HashMap<Domain, i64>> {
+pub(crate) fn opsets_of(imports: &[proto::OperatorSetIdProto]) -> Result<HashMap<Domain, i64>> {
     let mut opsets = HashMap::new();
     for import in imports {
         let Some(domain) = domain_of(&import.domain) else {

@@ -28,7 +28,7 @@ pub(crate) fn count_names(visits_left: &mut usize, names: usize) -> Result<()> {
 /// Adds to `free` the names that a graph uses but does not define. `nesting` is the number of graph levels still
 /// allowed, and `visits_left` the number of names that may still be visited.
 pub(crate) fn free_names<'m>(
-    graph: &'m proto::Graph,
+    graph: &'m proto::GraphProto,
     nesting: usize,
     visits_left: &mut usize,
     free: &mut BTreeSet<&'m str>,
@@ -53,7 +53,7 @@ pub(crate) fn free_names<'m>(
 
 /// The names that a node and the graphs within it read.
 fn names_read<'m>(
-    node: &'m proto::Node,
+    node: &'m proto::NodeProto,
     nesting: usize,
     visits_left: &mut usize,
 ) -> Result<BTreeSet<&'m str>> {
@@ -72,10 +72,10 @@ fn names_read<'m>(
 /// The standard requires this order, but some converters violate it. Nodes that are already sorted keep their order. A
 /// cycle is not reported here: building the graph fails later on an undefined name.
 pub(crate) fn sorted_topologically<'m>(
-    nodes: &'m [proto::Node],
+    nodes: &'m [proto::NodeProto],
     nesting: usize,
     visits_left: &mut usize,
-) -> Result<Vec<&'m proto::Node>> {
+) -> Result<Vec<&'m proto::NodeProto>> {
     let outputs = nodes
         .iter()
         .enumerate()
@@ -114,7 +114,7 @@ mod tests {
     use crate::testing::{graph, model, node, tensor};
     use crate::{Budget, Dtype, proto};
 
-    fn run(nodes: Vec<proto::Node>) -> Result<Vec<f32>, ErrorKind> {
+    fn run(nodes: Vec<proto::NodeProto>) -> Result<Vec<f32>, ErrorKind> {
         let run = |model: crate::Model| {
             let inputs = vec![tensor(&[1], [1.0_f32])];
             model.run(inputs, &mut Budget::new(1 << 30, 1 << 30))
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn name_visits_in_nested_graphs_are_limited() {
-        let branch = |node: proto::Node| {
+        let branch = |node: proto::NodeProto| {
             let mut branch = graph("", vec![node], "y");
             branch.input.clear();
             branch

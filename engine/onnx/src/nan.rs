@@ -6,7 +6,7 @@ use half::{bf16, f16};
 
 use crate::Tensor;
 use crate::error::Result;
-use crate::tensor::{Data, Element, unshared};
+use crate::tensor::{Element, TensorData, unshared};
 
 /// A floating-point type.
 pub(crate) trait CanonicalNan {
@@ -40,11 +40,11 @@ pub(crate) fn canonicalize_nans(tensor: Tensor) -> Result<Tensor> {
     }
     let (dims, data) = tensor.into_parts();
     let data = match data {
-        Data::F32(elements) => canonical!(elements),
-        Data::F64(elements) => canonical!(elements),
-        Data::F16(elements) => canonical!(elements),
-        Data::BF16(elements) => canonical!(elements),
-        Data::Sequence(sequence) => {
+        TensorData::F32(elements) => canonical!(elements),
+        TensorData::F64(elements) => canonical!(elements),
+        TensorData::F16(elements) => canonical!(elements),
+        TensorData::BF16(elements) => canonical!(elements),
+        TensorData::Sequence(sequence) => {
             let tensors =
                 sequence.tensors().iter().cloned().map(canonicalize_nans).collect::<Result<_>>()?;
             return Tensor::sequence(tensors);

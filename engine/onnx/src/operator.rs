@@ -11,7 +11,7 @@ use crate::attributes::Attributes;
 use crate::call::Call;
 use crate::dtype::{FLOATS, Types};
 use crate::error::{Result, bad_model};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::{ImageReader, ImageWriter, Stored};
 use crate::{Dtype, Tensor, proto};
 
@@ -94,17 +94,17 @@ pub(crate) type Prepared = Option<Arc<dyn Any + Send + Sync>>;
 /// Checks a node when the model is loaded and derives the data for its runs ([`Call::prepared`]).
 /// It runs again whenever an image is opened, unless the row names it with [`Operator::build`], so its
 /// time must be linear in the size of the attributes.
-pub(crate) type PrepareFn = fn(node: &Node) -> Result<Prepared>;
+pub(crate) type PrepareFn = fn(node: &GraphNode) -> Result<Prepared>;
 
 /// Checks a node when the model is loaded.
-pub(crate) type CheckFn = fn(node: &Node) -> Result<()>;
+pub(crate) type CheckFn = fn(node: &GraphNode) -> Result<()>;
 
 /// Converts a node's weights to the memory layout of the kernels, at load time. `constants` has one
 /// entry for each input, which is `Some` for a constant. An input whose entry the function takes is
 /// `None` when the node runs. A weight stays unpacked if `claim` fails. The result replaces that of
 /// [`PrepareFn`], so a row must not have both.
 pub(crate) type PackFn =
-    fn(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared;
+    fn(node: &GraphNode, constants: &mut [Option<Tensor>], claim: ReserveFn<'_>) -> Prepared;
 
 /// How an image stores the data that a node has derived.
 #[derive(Clone, Copy, Debug)]
@@ -135,11 +135,11 @@ fn read_prepared<T: Stored + Send + Sync + 'static>(image: &mut ImageReader) -> 
 }
 
 /// Reserves memory for packed elements (count, type) before they are allocated; fails beyond the memory limit.
-pub(crate) type Claim<'a> = &'a mut dyn FnMut(usize, Dtype) -> Result<()>;
+pub(crate) type ReserveFn<'a> = &'a mut dyn FnMut(usize, Dtype) -> Result<()>;
 
 /// Expands a node into other operators, returned as the body of a function with the node's inputs and outputs.
 pub(crate) type ExpandFn =
-    fn(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function>;
+    fn(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto>;
 
 /// The definition of an operator: one row of the operator table.
 #[derive(Clone, Copy, Debug)]

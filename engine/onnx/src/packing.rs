@@ -4,26 +4,26 @@
 //! captures its weights from the graph around it, both branches of an `If` capture the same ones, and some
 //! models use one layer many times. Nodes that pack the same weights in the same way share the result.
 //!
-//! Meanwhile the constants of all graphs are in one [`Pool`]. The last reader of a constant thus gets the only
+//! Meanwhile the constants of all graphs are in one [`ConstantPool`]. The last reader of a constant thus gets the only
 //! reference to it, and can free it while it packs.
 
 use std::collections::{HashMap, HashSet};
 
-use crate::graph::{Builder, Graph, Node, ValueSource};
+use crate::graph::{Builder, Graph, GraphNode, ValueSource};
 use crate::kernels::Instructions;
 use crate::operator::{PackFn, Prepared};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// All that a `pack` function can see of a node.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Job {
+struct PackingKey {
     operator: (&'static str, i64),
     attributes: String,
-    inputs: Vec<Input>,
+    inputs: Vec<PackingInput>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Input {
+enum PackingInput {
     Omitted,
     Computed,
     Constant(Constant),
@@ -40,18 +40,18 @@ struct Constant {
 type Packed = (Prepared, Vec<bool>);
 
 /// The address of quantised numbers, and how many rows of an embedding table they make.
-type Table = (usize, usize);
+type EmbeddingTableKey = (usize, usize);
 
 #[derive(Default)]
-struct Pool {
+struct ConstantPool {
     /// Elements by their address.
-    elements: HashMap<usize, Data>,
+    elements: HashMap<usize, TensorData>,
     /// How many inputs and outputs need them in their original form. Nodes with the same job count as one.
     readers: HashMap<usize, usize>,
-    done: HashMap<Job, Packed>,
+    done: HashMap<PackingKey, Packed>,
     /// The packed weights of each `MatMulNBits`. A language model with tied embeddings gathers from the
     /// same numbers, which are its largest tensor, so `GatherBlockQuantized` reads the packed form too.
-    tables: HashMap<Table, Prepared>,
+    tables: HashMap<EmbeddingTableKey, Prepared>,
 }
 
 impl Builder<'_> {
@@ -64,7 +64,7 @@ impl Builder<'_> {
         if Instructions::available().next().is_none() {
             return;
         }
-        let mut pool = Pool::default();
+        let mut pool = ConstantPool::default();
         let mut constants = Vec::new();
         each_graph(graph, &mut |graph| constants.push(pool.take_constants(graph)));
         let mut visit = |visitor: &mut dyn FnMut(&mut Graph, &[Constant])| {
@@ -90,7 +90,7 @@ impl Builder<'_> {
         visit(&mut |graph, constants| pool.return_constants(graph, constants));
     }
 
-    fn pack_node(&mut self, node: &mut Node, constants: &[Constant], pool: &mut Pool) {
+    fn pack_node(&mut self, node: &mut GraphNode, constants: &[Constant], pool: &mut ConstantPool) {
         let Some(pack) = node.operator.pack else { return };
         let job = job_of(node, constants);
         let table = multiplied_table(node, constants);
@@ -110,10 +110,10 @@ impl Builder<'_> {
 
     fn perform(
         &mut self,
-        node: &Node,
+        node: &GraphNode,
         pack: PackFn,
         constants: &[Constant],
-        pool: &mut Pool,
+        pool: &mut ConstantPool,
     ) -> Packed {
         let inputs = pool.read_constants(node, constants);
         let mut offered: Vec<_> = inputs.iter().map(|input| pool.lend((*input)?)).collect();
@@ -137,7 +137,7 @@ impl Builder<'_> {
     }
 }
 
-impl Pool {
+impl ConstantPool {
     /// Placeholders keep the indices of the graph's constants valid.
     fn take_constants(&mut self, graph: &mut Graph) -> Vec<Constant> {
         let take = |tensor: &mut Tensor| {
@@ -152,7 +152,12 @@ impl Pool {
         constants
     }
 
-    fn count_readers(&mut self, graph: &Graph, constants: &[Constant], jobs: &mut HashSet<Job>) {
+    fn count_readers(
+        &mut self,
+        graph: &Graph,
+        constants: &[Constant],
+        jobs: &mut HashSet<PackingKey>,
+    ) {
         let mut read: Vec<_> =
             graph.outputs.iter().map(|output| constant_of(Some(*output), constants)).collect();
         for node in &graph.nodes {
@@ -168,7 +173,7 @@ impl Pool {
     /// The constant of each input, except for a tied table: its product either packs that or keeps it.
     fn read_constants<'c>(
         &self,
-        node: &Node,
+        node: &GraphNode,
         constants: &'c [Constant],
     ) -> Vec<Option<&'c Constant>> {
         let mut inputs: Vec<_> =
@@ -179,7 +184,7 @@ impl Pool {
         inputs
     }
 
-    fn tied_weights(&self, node: &Node, constants: &[Constant]) -> Option<&Prepared> {
+    fn tied_weights(&self, node: &GraphNode, constants: &[Constant]) -> Option<&Prepared> {
         let table = constant_of(*node.inputs.first()?, constants)?;
         match (node.operator.name, table.dims.as_slice()) {
             ("GatherBlockQuantized", [rows, _]) => self.tables.get(&(table.address, *rows)),
@@ -247,19 +252,19 @@ fn constant_of(source: Option<ValueSource>, constants: &[Constant]) -> Option<&C
     }
 }
 
-fn multiplied_table(node: &Node, constants: &[Constant]) -> Option<Table> {
+fn multiplied_table(node: &GraphNode, constants: &[Constant]) -> Option<EmbeddingTableKey> {
     let numbers = node.inputs.get(1).filter(|_| node.operator.name == "MatMulNBits")?;
     let rows = usize::try_from(node.attributes.int("N")?).ok()?;
     Some((constant_of(*numbers, constants)?.address, rows))
 }
 
-fn job_of(node: &Node, constants: &[Constant]) -> Job {
+fn job_of(node: &GraphNode, constants: &[Constant]) -> PackingKey {
     let input = |source: &Option<ValueSource>| match source {
-        None => Input::Omitted,
-        Some(ValueSource::Constant(at)) => Input::Constant(constants[*at].clone()),
-        Some(_) => Input::Computed,
+        None => PackingInput::Omitted,
+        Some(ValueSource::Constant(at)) => PackingInput::Constant(constants[*at].clone()),
+        Some(_) => PackingInput::Computed,
     };
-    Job {
+    PackingKey {
         operator: (node.operator.name, node.opset),
         attributes: format!("{:?}", node.attributes),
         inputs: node.inputs.iter().map(input).collect(),

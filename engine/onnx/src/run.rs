@@ -8,7 +8,7 @@ use crate::Tensor;
 use crate::budget::{Budget, MILLIFUEL};
 use crate::call::Call;
 use crate::error::{ErrorKind, ModelError, Result, bad_model};
-use crate::graph::{Graph, Node, Subgraph, ValueSource};
+use crate::graph::{Graph, GraphNode, Subgraph, ValueSource};
 use crate::samples::{SampleSink, sample};
 
 /// Maximum number of axes of a tensor.
@@ -100,7 +100,7 @@ pub(crate) fn run(
 
 /// Runs a single node outside of a graph, for constant folding.
 pub(crate) fn run_alone(
-    node: &Node,
+    node: &GraphNode,
     inputs: Vec<Option<Tensor>>,
     budget: &Budget,
 ) -> Result<Vec<Tensor>> {
@@ -108,7 +108,11 @@ pub(crate) fn run_alone(
     run_node(node, inputs, &frame)
 }
 
-fn run_node(node: &Node, inputs: Vec<Option<Tensor>>, frame: &Frame<'_>) -> Result<Vec<Tensor>> {
+fn run_node(
+    node: &GraphNode,
+    inputs: Vec<Option<Tensor>>,
+    frame: &Frame<'_>,
+) -> Result<Vec<Tensor>> {
     let live = frame.budget.live_bytes();
     let mut call = Call { node, inputs, frame };
     call.charge_inputs()?;

@@ -5,7 +5,7 @@
 use crate::budget::Budget;
 use crate::error::Result;
 use crate::nan::CanonicalNan;
-use crate::{Data, Tensor};
+use crate::{Tensor, TensorData};
 
 /// Maximum number of elements that are taken from one output.
 const SAMPLES_MAX: usize = 64;
@@ -18,8 +18,8 @@ pub(crate) type SampleSink<'a> = Option<&'a dyn Fn(&[u8])>;
 /// Charges for the samples of a node's output, and passes them to the sink.
 pub(crate) fn sample(output: &Tensor, budget: &Budget, sink: SampleSink<'_>) -> Result<()> {
     let bytes = match output.data() {
-        Data::Sequence(_) => 0,
-        Data::String(texts) => chosen(texts).map(|text| size_of::<u32>() + text.len()).sum(),
+        TensorData::Sequence(_) => 0,
+        TensorData::String(texts) => chosen(texts).map(|text| size_of::<u32>() + text.len()).sum(),
         _ => output.len().min(SAMPLES_MAX) * output.dtype().width(),
     };
     budget.charge(bytes as u64, BYTE_MILLIFUEL)?;
@@ -27,26 +27,26 @@ pub(crate) fn sample(output: &Tensor, budget: &Budget, sink: SampleSink<'_>) -> 
         return Ok(());
     };
     match output.data() {
-        Data::F32(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        Data::F64(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        Data::F16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        Data::BF16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
-        Data::I8(elements) => numbers(elements, sink, i8::to_le_bytes),
-        Data::I16(elements) => numbers(elements, sink, i16::to_le_bytes),
-        Data::I32(elements) => numbers(elements, sink, i32::to_le_bytes),
-        Data::I64(elements) => numbers(elements, sink, i64::to_le_bytes),
-        Data::U8(elements) => numbers(elements, sink, u8::to_le_bytes),
-        Data::U16(elements) => numbers(elements, sink, u16::to_le_bytes),
-        Data::U32(elements) => numbers(elements, sink, u32::to_le_bytes),
-        Data::U64(elements) => numbers(elements, sink, u64::to_le_bytes),
-        Data::Bool(elements) => numbers(elements, sink, |x| [u8::from(x)]),
-        Data::String(texts) => {
+        TensorData::F32(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        TensorData::F64(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        TensorData::F16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        TensorData::BF16(elements) => numbers(elements, sink, |x| x.canonical().to_le_bytes()),
+        TensorData::I8(elements) => numbers(elements, sink, i8::to_le_bytes),
+        TensorData::I16(elements) => numbers(elements, sink, i16::to_le_bytes),
+        TensorData::I32(elements) => numbers(elements, sink, i32::to_le_bytes),
+        TensorData::I64(elements) => numbers(elements, sink, i64::to_le_bytes),
+        TensorData::U8(elements) => numbers(elements, sink, u8::to_le_bytes),
+        TensorData::U16(elements) => numbers(elements, sink, u16::to_le_bytes),
+        TensorData::U32(elements) => numbers(elements, sink, u32::to_le_bytes),
+        TensorData::U64(elements) => numbers(elements, sink, u64::to_le_bytes),
+        TensorData::Bool(elements) => numbers(elements, sink, |x| [u8::from(x)]),
+        TensorData::String(texts) => {
             for text in chosen(texts) {
                 sink(&u32::try_from(text.len()).unwrap_or(u32::MAX).to_le_bytes());
                 sink(text.as_bytes());
             }
         }
-        Data::Sequence(_) => {}
+        TensorData::Sequence(_) => {}
     }
     Ok(())
 }

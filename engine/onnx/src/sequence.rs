@@ -1,12 +1,12 @@
 //! ONNX sequences: ordered lists of tensors of one element type, passed between nodes as one value.
 //!
 //! Nodes exchange only [`Tensor`]s, so a sequence is wrapped in a tensor with one axis whose data
-//! is [`Data::Sequence`]. The operators on sequences are in `ops::sequence`.
+//! is [`TensorData::Sequence`]. The operators on sequences are in `ops::sequence`.
 
 use std::sync::Arc;
 
 use crate::error::{Result, unsupported_type};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// The tensors of a value that is a sequence.
 #[derive(PartialEq, Debug, Default)]
@@ -44,14 +44,14 @@ impl Tensor {
             return Err(unsupported_type(wrong));
         }
         let dims = [tensors.len()];
-        let data = Data::Sequence(Arc::new(Sequence::of(tensors)));
+        let data = TensorData::Sequence(Arc::new(Sequence::of(tensors)));
         Self::from_data(dims, data)
     }
 
     /// The tensors of a sequence. Fails if `self` is an ordinary tensor.
     pub(crate) fn tensors(&self) -> Result<&[Self]> {
         match self.data() {
-            Data::Sequence(sequence) => Ok(sequence.tensors()),
+            TensorData::Sequence(sequence) => Ok(sequence.tensors()),
             other => Err(unsupported_type(other.dtype())),
         }
     }

@@ -117,7 +117,7 @@ impl Lines {
 ///
 /// Negative steps are two's complements: indices are added with wrapping arithmetic.
 #[derive(Clone, Copy)]
-pub(crate) struct Run<const N: usize> {
+pub(crate) struct StridedSpan<const N: usize> {
     /// The offset of the run's first element in each tensor.
     pub(crate) at: [usize; N],
     /// The stride of the run in each tensor.
@@ -152,15 +152,15 @@ pub(crate) fn joined<const N: usize>(
 
 /// Iterates over the elements of `N` tensors with common dimensions in row-major order, as the longest runs
 /// of constant step.
-pub(crate) struct Runs<const N: usize> {
-    next: Option<Run<N>>,
+pub(crate) struct StridedSpans<const N: usize> {
+    next: Option<StridedSpan<N>>,
     /// The axes outside of a run: their lengths, the strides along them, and the index of the next run.
     lengths: Vec<usize>,
     steps: Vec<[usize; N]>,
     index: Vec<usize>,
 }
 
-impl<const N: usize> Runs<N> {
+impl<const N: usize> StridedSpans<N> {
     pub(crate) fn new(dims: &[usize], strides: [&[usize]; N]) -> Self {
         let (mut lengths, mut steps) = match dims.contains(&0) {
             true => (vec![0], vec![[0; N]]),
@@ -169,7 +169,7 @@ impl<const N: usize> Runs<N> {
         let len = lengths.pop().unwrap_or(0);
         let step = steps.pop().unwrap_or([0; N]);
         Self {
-            next: (len > 0).then_some(Run { at: [0; N], step, len }),
+            next: (len > 0).then_some(StridedSpan { at: [0; N], step, len }),
             index: vec![0; lengths.len()],
             lengths,
             steps,
@@ -204,23 +204,23 @@ impl<const N: usize> Runs<N> {
     }
 }
 
-impl<const N: usize> Iterator for Runs<N> {
-    type Item = Run<N>;
+impl<const N: usize> Iterator for StridedSpans<N> {
+    type Item = StridedSpan<N>;
 
-    fn next(&mut self) -> Option<Run<N>> {
+    fn next(&mut self) -> Option<StridedSpan<N>> {
         let run = self.next?;
-        self.next = self.advance(run.at).map(|at| Run { at, ..run });
+        self.next = self.advance(run.at).map(|at| StridedSpan { at, ..run });
         Some(run)
     }
 }
 
-/// Calls `visit` for each [`Run`] of `N` tensors that have the dimensions `dims` and these strides.
+/// Calls `visit` for each [`StridedSpan`] of `N` tensors that have the dimensions `dims` and these strides.
 pub(crate) fn walk<const N: usize>(
     dims: &[usize],
     strides: [&[usize]; N],
-    mut visit: impl FnMut(Run<N>),
+    mut visit: impl FnMut(StridedSpan<N>),
 ) {
-    for run in Runs::new(dims, strides) {
+    for run in StridedSpans::new(dims, strides) {
         visit(run);
     }
 }
@@ -233,7 +233,7 @@ pub(crate) fn gather<T: Clone>(
     strides: &[usize],
 ) -> Vec<T> {
     let mut out = Vec::with_capacity(volume(dims).unwrap_or(0));
-    walk(dims, [strides], |Run { at: [at], step: [step], len }| {
+    walk(dims, [strides], |StridedSpan { at: [at], step: [step], len }| {
         let first = from.wrapping_add(at);
         match step {
             1 => out.extend_from_slice(&elements[first..first + len]),

@@ -12,28 +12,28 @@ use crate::{Buffer, Dtype, Sequence};
 /// A Rust type that can be the element type of a [`Tensor`].
 pub trait Element: Clone + Default + PartialEq + Send + Sync + 'static {
     const DTYPE: Dtype;
-    /// Wraps elements in the matching variant of [`Data`].
-    fn wrap(elements: Buffer<Self>) -> Data;
+    /// Wraps elements in the matching variant of [`TensorData`].
+    fn wrap(elements: Buffer<Self>) -> TensorData;
     /// Borrows the elements of `data`, if they have this type.
-    fn shared(data: &Data) -> Option<&Buffer<Self>>;
+    fn shared(data: &TensorData) -> Option<&Buffer<Self>>;
     /// Takes the elements out of `data`.
     ///
     /// # Errors
     /// Returns `data` unchanged if its elements have another type.
-    fn owned(data: Data) -> std::result::Result<Buffer<Self>, Data>;
+    fn owned(data: TensorData) -> std::result::Result<Buffer<Self>, TensorData>;
 }
 
 macro_rules! elements {
     ($($(#[$doc:meta])* $variant:ident($type:ty)),+ $(,)?) => {
         /// The elements of a tensor in row-major order.
         #[derive(Clone, PartialEq, Debug)]
-        pub enum Data {
+        pub enum TensorData {
             $($(#[$doc])* $variant(Buffer<$type>),)+
             /// An ONNX sequence. It has one axis, and its elements are tensors.
             Sequence(Arc<Sequence>),
         }
 
-        impl Data {
+        impl TensorData {
             /// The type of the elements.
             #[must_use]
             pub fn dtype(&self) -> Dtype {
@@ -85,14 +85,14 @@ macro_rules! elements {
 
         $(impl Element for $type {
             const DTYPE: Dtype = Dtype::$variant;
-            fn wrap(elements: Buffer<Self>) -> Data {
-                Data::$variant(elements)
+            fn wrap(elements: Buffer<Self>) -> TensorData {
+                TensorData::$variant(elements)
             }
-            fn shared(data: &Data) -> Option<&Buffer<Self>> {
-                if let Data::$variant(elements) = data { Some(elements) } else { None }
+            fn shared(data: &TensorData) -> Option<&Buffer<Self>> {
+                if let TensorData::$variant(elements) = data { Some(elements) } else { None }
             }
-            fn owned(data: Data) -> std::result::Result<Buffer<Self>, Data> {
-                if let Data::$variant(elements) = data { Ok(elements) } else { Err(data) }
+            fn owned(data: TensorData) -> std::result::Result<Buffer<Self>, TensorData> {
+                if let TensorData::$variant(elements) = data { Ok(elements) } else { Err(data) }
             }
         })+
     };
@@ -117,12 +117,12 @@ elements! {
 }
 
 /// Evaluates `$body` with `$elements` bound to the typed elements of `$data`, for the listed variants
-/// of [`Data`]. For any other variant, the enclosing function returns an `UnsupportedType` error.
+/// of [`TensorData`]. For any other variant, the enclosing function returns an `UnsupportedType` error.
 /// `numbers` stands for all numeric variants, and `any` for all but `Sequence`.
 macro_rules! by_type {
     ($data:expr, [$($variant:ident)+], $elements:ident => $body:expr) => {
         match $data {
-            $($crate::tensor::Data::$variant($elements) => $body,)+
+            $($crate::tensor::TensorData::$variant($elements) => $body,)+
             other => return Err($crate::error::unsupported_type(other.dtype())),
         }
     };
@@ -158,7 +158,7 @@ pub(crate) use by_dtype;
 #[derive(Clone, PartialEq, Debug)]
 pub struct Tensor {
     dims: Vec<usize>,
-    data: Data,
+    data: TensorData,
 }
 
 impl Tensor {
@@ -174,7 +174,7 @@ impl Tensor {
     ///
     /// # Errors
     /// If `dims` do not multiply to the number of elements.
-    pub fn from_data(dims: impl Into<Vec<usize>>, data: Data) -> Result<Self> {
+    pub fn from_data(dims: impl Into<Vec<usize>>, data: TensorData) -> Result<Self> {
         let dims = dims.into();
         if volume(&dims)? != data.len() {
             let elements = data.len();
@@ -222,13 +222,13 @@ impl Tensor {
 
     /// The elements in row-major order.
     #[must_use]
-    pub fn data(&self) -> &Data {
+    pub fn data(&self) -> &TensorData {
         &self.data
     }
 
     /// Takes the tensor apart into its dimensions and elements.
     #[must_use]
-    pub fn into_parts(self) -> (Vec<usize>, Data) {
+    pub fn into_parts(self) -> (Vec<usize>, TensorData) {
         (self.dims, self.data)
     }
 
@@ -263,8 +263,8 @@ impl Tensor {
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let contents = match &self.data {
-            Data::String(texts) => texts.iter().map(String::len).sum::<usize>() as u64,
-            Data::Sequence(sequence) => sequence.bytes(),
+            TensorData::String(texts) => texts.iter().map(String::len).sum::<usize>() as u64,
+            TensorData::Sequence(sequence) => sequence.bytes(),
             _ => 0,
         };
         (self.len() * self.dtype().width()) as u64 + contents

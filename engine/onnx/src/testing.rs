@@ -18,25 +18,29 @@ const FLOATS: i32 = 6;
 const INTS: i32 = 7;
 const STRINGS: i32 = 8;
 
-/// Builder of a test node: [`node`] creates it, methods add attributes, and [`Case::run`] runs it.
-pub(crate) struct Case {
-    node: proto::Node,
+/// Builder of a test node: [`node`] creates it, methods add attributes, and [`TestNode::run`] runs it.
+pub(crate) struct TestNode {
+    node: proto::NodeProto,
     opset: i64,
     ml_opset: i64,
     outputs: usize,
 }
 
 /// A node of the newest supported operator set, with one output.
-pub(crate) fn node(operator: &str) -> Case {
+pub(crate) fn node(operator: &str) -> TestNode {
     let op_type = operator.to_owned();
-    let node = proto::Node { op_type, ..Default::default() };
-    Case { node, opset: OPSETS.1, ml_opset: ML_OPSETS.1, outputs: 1 }
+    let node = proto::NodeProto { op_type, ..Default::default() };
+    TestNode { node, opset: OPSETS.1, ml_opset: ML_OPSETS.1, outputs: 1 }
 }
 
-/// A graph of nodes built with [`Case::wired`]. `inputs` and `outputs` are space-separated names.
-pub(crate) fn graph(inputs: &str, nodes: Vec<proto::Node>, outputs: &str) -> proto::Graph {
+/// A graph of nodes built with [`TestNode::wired`]. `inputs` and `outputs` are space-separated names.
+pub(crate) fn graph(
+    inputs: &str,
+    nodes: Vec<proto::NodeProto>,
+    outputs: &str,
+) -> proto::GraphProto {
     let values = |names: &str| names.split(' ').map(value).collect();
-    proto::Graph {
+    proto::GraphProto {
         node: nodes,
         input: values(inputs),
         output: values(outputs),
@@ -45,35 +49,38 @@ pub(crate) fn graph(inputs: &str, nodes: Vec<proto::Node>, outputs: &str) -> pro
 }
 
 /// An input or output without a declared type.
-fn value(name: &str) -> proto::ValueInfo {
+fn value(name: &str) -> proto::ValueInfoProto {
     let name = name.to_owned();
     let r#type = None;
-    proto::ValueInfo { name, r#type }
+    proto::ValueInfoProto { name, r#type }
 }
 
 /// An input or output with a declared type and shape.
-pub(crate) fn typed(name: &str, dtype: Dtype, dims: &[i64]) -> proto::ValueInfo {
+pub(crate) fn typed(name: &str, dtype: Dtype, dims: &[i64]) -> proto::ValueInfoProto {
     let dim = dims.iter().map(|dim| proto::Dimension { dim_value: *dim, ..Default::default() });
     let tensor_type = Some(proto::TensorType {
         elem_type: i32::try_from(dtype.code()).unwrap(),
-        shape: Some(proto::Shape { dim: dim.collect() }),
+        shape: Some(proto::TensorShapeProto { dim: dim.collect() }),
     });
-    let r#type = Some(proto::ValueType { tensor_type });
-    proto::ValueInfo { r#type, ..value(name) }
+    let r#type = Some(proto::TypeProto { tensor_type });
+    proto::ValueInfoProto { r#type, ..value(name) }
 }
 
 /// Loads a model that imports the newest operator sets. `functions` belong to the domain `local`.
-pub(crate) fn model(graph: proto::Graph, functions: Vec<proto::Function>) -> Result<Model> {
+pub(crate) fn model(
+    graph: proto::GraphProto,
+    functions: Vec<proto::FunctionProto>,
+) -> Result<Model> {
     load(graph, functions, OPSETS.1, ML_OPSETS.1)
 }
 
 fn load(
-    graph: proto::Graph,
-    functions: Vec<proto::Function>,
+    graph: proto::GraphProto,
+    functions: Vec<proto::FunctionProto>,
     opset: i64,
     ml_opset: i64,
 ) -> Result<Model> {
-    let file = proto::Model {
+    let file = proto::ModelProto {
         ir_version: 10,
         graph: Some(graph),
         opset_import: opsets(opset, ml_opset),
@@ -86,10 +93,10 @@ fn load(
 }
 
 /// The `opset_import` list of a model or function.
-pub(crate) fn opsets(opset: i64, ml_opset: i64) -> Vec<proto::OperatorSet> {
+pub(crate) fn opsets(opset: i64, ml_opset: i64) -> Vec<proto::OperatorSetIdProto> {
     let versions = [("", opset), ("ai.onnx.ml", ml_opset), ("com.microsoft", 1), ("local", 1)];
-    let opsets =
-        versions.map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
+    let opsets = versions
+        .map(|(domain, version)| proto::OperatorSetIdProto { domain: domain.to_owned(), version });
     opsets.into()
 }
 
@@ -98,59 +105,68 @@ pub(crate) fn tensor<T: Element>(dims: &[usize], elements: impl Into<Vec<T>>) ->
     Tensor::new(dims, elements.into()).unwrap()
 }
 
-impl Case {
-    fn with(mut self, name: &str, value: proto::Attribute) -> Self {
+impl TestNode {
+    fn with(mut self, name: &str, value: proto::AttributeProto) -> Self {
         let name = name.to_owned();
-        self.node.attribute.push(proto::Attribute { name, ..value });
+        self.node.attribute.push(proto::AttributeProto { name, ..value });
         self
     }
 
     pub(crate) fn int(self, name: &str, i: i64) -> Self {
-        self.with(name, proto::Attribute { i, r#type: INT, ..Default::default() })
+        self.with(name, proto::AttributeProto { i, r#type: INT, ..Default::default() })
     }
 
     pub(crate) fn ints(self, name: &str, ints: &[i64]) -> Self {
         let ints = ints.to_vec();
-        self.with(name, proto::Attribute { ints, r#type: INTS, ..Default::default() })
+        self.with(name, proto::AttributeProto { ints, r#type: INTS, ..Default::default() })
     }
 
     pub(crate) fn float(self, name: &str, f: f32) -> Self {
-        self.with(name, proto::Attribute { f, r#type: FLOAT, ..Default::default() })
+        self.with(name, proto::AttributeProto { f, r#type: FLOAT, ..Default::default() })
     }
 
     pub(crate) fn floats(self, name: &str, floats: &[f32]) -> Self {
         let floats = floats.to_vec();
-        self.with(name, proto::Attribute { floats, r#type: FLOATS, ..Default::default() })
+        self.with(name, proto::AttributeProto { floats, r#type: FLOATS, ..Default::default() })
     }
 
     pub(crate) fn text(self, name: &str, text: &str) -> Self {
         let s = Bytes::copy_from_slice(text.as_bytes());
-        self.with(name, proto::Attribute { s, r#type: STRING, ..Default::default() })
+        self.with(name, proto::AttributeProto { s, r#type: STRING, ..Default::default() })
     }
 
     pub(crate) fn texts(self, name: &str, texts: &[&str]) -> Self {
         let strings = texts.iter().map(|text| Bytes::copy_from_slice(text.as_bytes())).collect();
-        self.with(name, proto::Attribute { strings, r#type: STRINGS, ..Default::default() })
+        self.with(name, proto::AttributeProto { strings, r#type: STRINGS, ..Default::default() })
     }
 
     /// Adds a tensor attribute with one axis, from its elements' little-endian bytes.
     pub(crate) fn bytes(self, name: &str, dtype: Dtype, bytes: Vec<u8>) -> Self {
-        let tensor = proto::Tensor {
+        let tensor = proto::TensorProto {
             dims: vec![i64::try_from(bytes.len() / dtype.width()).unwrap()],
             data_type: i32::try_from(dtype.code()).unwrap(),
             raw_data: bytes.into(),
             ..Default::default()
         };
-        self.with(name, proto::Attribute { t: Some(tensor), r#type: TENSOR, ..Default::default() })
+        self.with(
+            name,
+            proto::AttributeProto { t: Some(tensor), r#type: TENSOR, ..Default::default() },
+        )
     }
 
-    pub(crate) fn graph(self, name: &str, graph: proto::Graph) -> Self {
-        self.with(name, proto::Attribute { g: Some(graph), r#type: GRAPH, ..Default::default() })
+    pub(crate) fn graph(self, name: &str, graph: proto::GraphProto) -> Self {
+        self.with(
+            name,
+            proto::AttributeProto { g: Some(graph), r#type: GRAPH, ..Default::default() },
+        )
     }
 
     /// For a node in a function body: adds an attribute that refers to the function attribute `of`.
     pub(crate) fn reference(self, name: &str, of: &str) -> Self {
-        self.with(name, proto::Attribute { ref_attr_name: of.to_owned(), ..Default::default() })
+        self.with(
+            name,
+            proto::AttributeProto { ref_attr_name: of.to_owned(), ..Default::default() },
+        )
     }
 
     /// Moves the node to the domain `ai.onnx.ml`.
@@ -177,7 +193,7 @@ impl Case {
 
     /// Returns the node with these space-separated input and output names. `_` marks an omitted
     /// input or output; names must not contain it.
-    pub(crate) fn wired(mut self, inputs: &str, outputs: &str) -> proto::Node {
+    pub(crate) fn wired(mut self, inputs: &str, outputs: &str) -> proto::NodeProto {
         let names = |names: &str| {
             let names = names.split_whitespace().map(|name| name.replace('_', ""));
             names.collect()

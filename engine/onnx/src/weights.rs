@@ -7,7 +7,7 @@ use crate::constant::{check_detached, detached_tensor_of, tensor_of};
 use crate::error::{Result, bad_model};
 use crate::{Tensor, proto};
 
-/// Indexed by [`proto::Tensor::detached`].
+/// Indexed by [`proto::TensorProto::detached`].
 #[derive(Default)]
 pub(crate) struct Weights(Vec<Weight>);
 
@@ -30,7 +30,7 @@ impl Weights {
 
     /// Decodes any constant, and returns it with the bytes that it takes. A skipped weight gives the same
     /// errors and bytes as one that was read, and a placeholder.
-    pub(crate) fn tensor(&mut self, proto: &proto::Tensor) -> Result<(Tensor, u64)> {
+    pub(crate) fn tensor(&mut self, proto: &proto::TensorProto) -> Result<(Tensor, u64)> {
         let Some(index) = proto.detached.filter(|_| proto.raw_data.is_empty()) else {
             let tensor = tensor_of(proto)?;
             let bytes = tensor.bytes();

@@ -44,14 +44,14 @@ const RESERVED_VARIABLES: [&str; 9] = [
 /// Why a model does not take a request.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct RequestRefusal {
     /// What validators would answer.
     pub error: RequestError,
     /// An explanation for the caller. It may quote the request and the manifest.
     pub message: String,
 }
 
-impl Refusal {
+impl RequestRefusal {
     /// A JSON pointer to the member at fault.
     #[must_use]
     pub fn member(&self) -> Option<&str> {
@@ -71,7 +71,7 @@ macro_rules! require {
     ($condition:expr, $member:expr, $($message:tt)+) => {
         let holds: bool = $condition;
         if !holds {
-            return Err(Refusal::invalid($member, format_args!($($message)+)));
+            return Err(RequestRefusal::invalid($member, format_args!($($message)+)));
         }
     };
 }
@@ -82,7 +82,11 @@ impl Request {
     ///
     /// # Errors
     /// For the first rule that the request breaks.
-    pub fn check(&self, manifest: &ModelManifest, card: Option<&Card>) -> Result<(), Refusal> {
+    pub fn check(
+        &self,
+        manifest: &ModelManifest,
+        card: Option<&Card>,
+    ) -> Result<(), RequestRefusal> {
         let bytes = self.reference.as_ref().map_or(0, String::len);
         require!(
             bytes <= REFERENCE_BYTES_MAX,
@@ -95,13 +99,18 @@ impl Request {
         let takes_tensors = card.is_none_or(|card| card.table.is_none() && card.policy.is_none());
         match (&self.body, card.filter(|card| card.task == task)) {
             (RequestBody::Tensors { tensors, outputs }, _) if takes_tensors => {
-                manifest.accepts(tensors).map_err(|error| Refusal::invalid("/tensors", error))?;
+                manifest
+                    .accepts(tensors)
+                    .map_err(|error| RequestRefusal::invalid("/tensors", error))?;
                 check_outputs(outputs, manifest)?;
             }
             (_, None) => {
                 let model_task = card.map_or(Task::Tensors, |card| card.task);
                 let message = format!("the model's task is {model_task}, not {task}");
-                return Err(Refusal { error: RequestError::WrongTask { model_task }, message });
+                return Err(RequestRefusal {
+                    error: RequestError::WrongTask { model_task },
+                    message,
+                });
             }
             (RequestBody::Reranking { documents, document_tokens, .. }, _) => {
                 check_count(documents.len(), DOCUMENTS_MAX, "/documents")?;
@@ -121,13 +130,13 @@ impl Request {
 }
 
 /// For a list that must not be empty.
-fn check_count(count: usize, max: usize, member: &str) -> Result<(), Refusal> {
+fn check_count(count: usize, max: usize, member: &str) -> Result<(), RequestRefusal> {
     let items = member.rsplit('/').next().unwrap_or_default();
     require!((1..=max).contains(&count), member, "{count} {items}, 1 to {max} allowed");
     Ok(())
 }
 
-fn check_outputs(names: &[String], manifest: &ModelManifest) -> Result<(), Refusal> {
+fn check_outputs(names: &[String], manifest: &ModelManifest) -> Result<(), RequestRefusal> {
     let member = "/outputs";
     let count = if names.is_empty() { manifest.outputs.len() } else { names.len() };
     require!(
@@ -144,7 +153,7 @@ fn check_outputs(names: &[String], manifest: &ModelManifest) -> Result<(), Refus
 }
 
 impl Generation {
-    fn check(&self, card: &Card) -> Result<(), Refusal> {
+    fn check(&self, card: &Card) -> Result<(), RequestRefusal> {
         match &self.prompt {
             Prompt::Chat(chat) => chat.check(card)?,
             Prompt::Text(_) => {}
@@ -190,7 +199,7 @@ impl Generation {
     }
 }
 
-fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(), Refusal> {
+fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(), RequestRefusal> {
     let member = "/prompt/tokens";
     let size = card.vocabulary_size;
     let tokens_max = card.tokens_max;
@@ -200,7 +209,7 @@ fn check_ids(ids: &[u32], truncate: Option<Truncate>, card: &Card) -> Result<(),
     if tokens > tokens_max && truncate.is_none() {
         let error = RequestError::TooLong { member: member.to_owned(), tokens, tokens_max };
         let message = format!("the prompt has {tokens} tokens, and the model takes {tokens_max}");
-        return Err(Refusal { error, message });
+        return Err(RequestRefusal { error, message });
     }
     Ok(())
 }
@@ -213,9 +222,12 @@ impl Chat {
         names.find(|name| RESERVED_VARIABLES.contains(name) || name.ends_with("_token"))
     }
 
-    fn check(&self, card: &Card) -> Result<(), Refusal> {
+    fn check(&self, card: &Card) -> Result<(), RequestRefusal> {
         let features = card.chat.ok_or_else(|| {
-            Refusal::invalid("/prompt/chat", "the model has no chat template; send a plain prompt")
+            RequestRefusal::invalid(
+                "/prompt/chat",
+                "the model has no chat template; send a plain prompt",
+            )
         })?;
         check_count(self.messages.len(), MESSAGES_MAX, "/prompt/chat/messages")?;
         require!(
@@ -230,14 +242,14 @@ impl Chat {
         );
         if let Some(name) = self.reserved_variable() {
             let message = format!("the template's variable {name:.64} cannot be set; remove it");
-            return Err(Refusal::invalid("/prompt/chat/variables", message));
+            return Err(RequestRefusal::invalid("/prompt/chat/variables", message));
         }
         self.tools.as_ref().map_or(Ok(()), Tools::check)
     }
 }
 
 impl Tools {
-    fn check(&self) -> Result<(), Refusal> {
+    fn check(&self) -> Result<(), RequestRefusal> {
         let member = "/prompt/chat/tools/functions";
         check_count(self.functions.len(), FUNCTIONS_MAX, member)?;
         let mut names = BTreeSet::new();

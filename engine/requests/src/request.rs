@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::tensor_headers;
-use crate::{Card, Chat, Json, Message, Role, Row, Task, Tensor, ToolChoice, Tools};
+use crate::{Card, Chat, Json, Message, MessageRole, Row, Task, Tensor, ToolChoice, Tools};
 
 /// One question to a model, which runs apart from the other requests of its job.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -179,7 +179,7 @@ impl Request {
                 RequestBody::TokenClassification { text, aggregation, truncate }.into()
             }
             Task::Generation if card.chat.is_some() => {
-                let chat = vec![Message::new(Role::User, text)].into();
+                let chat = vec![Message::new(MessageRole::User, text)].into();
                 Generation::new(Prompt::Chat(chat), max_tokens).into()
             }
             Task::Generation => Generation::new(Prompt::Text(text), max_tokens).into(),

@@ -202,16 +202,16 @@ pub struct ScoredTokens {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ScoredToken {
     #[serde(flatten)]
-    pub token: Token,
+    pub token: TokenWithLogprob,
     /// Where it begins in the text of the prompt or the answer.
     pub offset: u32,
     /// The most likely tokens at this place, the best first.
-    pub alternatives: Vec<Token>,
+    pub alternatives: Vec<TokenWithLogprob>,
 }
 
 /// A token with its probability.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Token {
+pub struct TokenWithLogprob {
     pub id: u32,
     pub text: String,
     /// Its bytes if they are not UTF-8. `text` then has replacement characters.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
-use crate::{Json, Refusal};
+use crate::{Json, RequestRefusal};
 
 /// Maximum number of columns of a table.
 pub const COLUMNS_MAX: usize = 1_024;
@@ -64,7 +64,7 @@ impl Table {
     ///
     /// # Errors
     /// For the first column that is unknown or absent, or does not have such a value.
-    pub fn encode(&self, row: &Row) -> Result<Vec<f64>, Refusal> {
+    pub fn encode(&self, row: &Row) -> Result<Vec<f64>, RequestRefusal> {
         let names = || self.columns.iter().map(|column| &column.name);
         // A misspelt name is also an absent one, and is the more helpful of the two.
         if row.len() != self.columns.len() || !names().all(|name| row.contains_key(name)) {
@@ -133,9 +133,9 @@ impl Column {
     }
 }
 
-fn refusal(column: &str, why: &str) -> Refusal {
+fn refusal(column: &str, why: &str) -> RequestRefusal {
     let member = format!("/row/{}", column.replace('~', "~0").replace('/', "~1"));
-    Refusal::invalid(&member, format_args!("the column \"{column:.80}\" {why}"))
+    RequestRefusal::invalid(&member, format_args!("the column \"{column:.80}\" {why}"))
 }
 
 fn list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {

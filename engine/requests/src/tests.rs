@@ -37,7 +37,7 @@ fn card(task: Task) -> Card {
     }
 }
 
-fn check(request: &Request, card: Option<&Card>) -> Result<(), Refusal> {
+fn check(request: &Request, card: Option<&Card>) -> Result<(), RequestRefusal> {
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
         kind: ModelKind::Onnx,

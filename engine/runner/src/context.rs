@@ -1,4 +1,4 @@
-//! [`Context`]: the graph and the limits with which a task answers one request.
+//! [`RequestContext`]: the graph and the limits with which a task answers one request.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use palisade_onnx::{Budget, ErrorKind, Model, ModelError, Tensor};
 use palisade_protocol::attestation::TraceHasher;
 use palisade_protocol::job_files::RequestLimits;
 use palisade_requests::cost::RESPONSE_BYTE_FUEL;
-use palisade_requests::{Card, Refusal, Request, RequestError};
+use palisade_requests::{Card, Request, RequestError, RequestRefusal};
 use palisade_text::{Meter, Text};
 
 /// Reads the processor time of the calling thread.
@@ -18,32 +18,32 @@ type RunGraph =
 
 /// Why a request has no answer.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct RequestFailure {
     /// The response, which validators sign.
     pub(crate) error: RequestError,
     /// An explanation for somebody who runs the model locally. It may quote the request.
     pub(crate) remark: String,
 }
 
-impl Failure {
+impl RequestFailure {
     pub(crate) fn new(error: RequestError, remark: impl ToString) -> Self {
         Self { error, remark: remark.to_string() }
     }
 }
 
-impl From<RequestError> for Failure {
+impl From<RequestError> for RequestFailure {
     fn from(error: RequestError) -> Self {
         Self { remark: error.to_string(), error }
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(Refusal { error, message }: Refusal) -> Self {
+impl From<RequestRefusal> for RequestFailure {
+    fn from(RequestRefusal { error, message }: RequestRefusal) -> Self {
         Self { error, remark: message }
     }
 }
 
-impl From<ModelError> for Failure {
+impl From<ModelError> for RequestFailure {
     fn from(error: ModelError) -> Self {
         let code = match error.kind {
             ErrorKind::FuelExhausted => RequestError::FuelExhausted { needed: None },
@@ -73,7 +73,7 @@ pub(crate) struct GraphRuns {
 }
 
 /// Everything that changes while a request runs. Each request gets a new one.
-pub(crate) struct Context<'a> {
+pub(crate) struct RequestContext<'a> {
     pub(crate) graph: &'a Model,
     runs: &'a mut GraphRuns,
     limits: RequestLimits,
@@ -88,7 +88,7 @@ pub(crate) struct Context<'a> {
     padding_bytes: u64,
 }
 
-impl<'a> Context<'a> {
+impl<'a> RequestContext<'a> {
     pub(crate) fn new(
         graph: &'a Model,
         runs: &'a mut GraphRuns,
@@ -109,16 +109,20 @@ impl<'a> Context<'a> {
     }
 
     /// Runs the graph with the fuel and the memory that are left.
-    pub(crate) fn run(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+    pub(crate) fn run(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, RequestFailure> {
         self.run_with(Model::run_sampled, inputs)
     }
 
     /// As [`Self::run`], with the outputs of [`Model::run_step`].
-    pub(crate) fn run_step(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+    pub(crate) fn run_step(&mut self, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, RequestFailure> {
         self.run_with(Model::run_step, inputs)
     }
 
-    fn run_with(&mut self, run: RunGraph, inputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+    fn run_with(
+        &mut self,
+        run: RunGraph,
+        inputs: Vec<Tensor>,
+    ) -> Result<Vec<Tensor>, RequestFailure> {
         let mut budget = Budget::new(self.fuel_left(), self.memory_left)
             .on_threads(self.runs.threads)
             .after_peak(self.peak_bytes);

@@ -13,9 +13,9 @@ use palisade_requests::{
     Aggregation, Dtype, Entity, Head, InputUsage, Label, Rank, Request, RequestError, Response,
     ports,
 };
-use palisade_text::{Limit, Member, Row};
+use palisade_text::{RequestText, TokenLimit, TokenRow};
 
-use crate::context::{Context, Failure, TextModel};
+use crate::context::{RequestContext, RequestFailure, TextModel};
 
 /// Memory of a token, an unread span or an entry of a response, with its JSON.
 const ENTRY_MEMORY: u64 = 512;
@@ -30,7 +30,11 @@ pub(crate) struct Encoder<'a> {
 }
 
 impl<'a> Encoder<'a> {
-    pub(crate) fn embed(self, context: &mut Context<'_>, text: &str) -> Result<Response, Failure> {
+    pub(crate) fn embed(
+        self,
+        context: &mut RequestContext<'_>,
+        text: &str,
+    ) -> Result<Response, RequestFailure> {
         let row = self.only_row(context, text, None)?;
         let outputs = run(context, &row)?;
         let tensor = output(context, &outputs, ports::EMBEDDING)?;
@@ -49,10 +53,10 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn classify(
         self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: &str,
         pair: Option<&str>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RequestFailure> {
         let head = self.head()?;
         let row = self.only_row(context, text, pair)?;
         let outputs = run(context, &row)?;
@@ -78,10 +82,10 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn find_entities(
         self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: &str,
         aggregation: Aggregation,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RequestFailure> {
         let labels = &self.head()?.labels;
         let row = self.only_row(context, text, None)?;
         let outputs = run(context, &row)?;
@@ -111,15 +115,15 @@ impl<'a> Encoder<'a> {
 
     pub(crate) fn rank(
         self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         query: &str,
         documents: &[String],
         document_tokens: Option<u32>,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, RequestFailure> {
         let mut rows = Vec::new();
         for (index, text) in documents.iter().enumerate() {
-            let query = Member { pointer: "/query", text: query };
-            let document = Member { pointer: &format!("/documents/{index}"), text };
+            let query = RequestText { pointer: "/query", text: query };
+            let document = RequestText { pointer: &format!("/documents/{index}"), text };
             rows.push(self.row(context, query, Some(document), document_tokens)?);
         }
         let tokens: Vec<u32> = rows.iter().map(|row| row.usage.tokens).collect();
@@ -136,19 +140,19 @@ impl<'a> Encoder<'a> {
         Ok(Response::Reranking { ranking, input: total_usage(&rows) })
     }
 
-    fn head(self) -> Result<&'a Head, Failure> {
+    fn head(self) -> Result<&'a Head, RequestFailure> {
         self.model.card.head.as_ref().ok_or_else(|| bad_output("the card has no labels"))
     }
 
     /// The tokens of a request that runs the graph once, if it has the fuel for them.
     fn only_row(
         self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: &str,
         pair: Option<&str>,
-    ) -> Result<Row, RequestError> {
-        let pair = pair.map(|text| Member { pointer: "/pair", text });
-        let row = self.row(context, Member { pointer: "/text", text }, pair, None)?;
+    ) -> Result<TokenRow, RequestError> {
+        let pair = pair.map(|text| RequestText { pointer: "/pair", text });
+        let row = self.row(context, RequestText { pointer: "/text", text }, pair, None)?;
         // Estimating the response reads all labels.
         let labels = self.model.card.head.as_ref().map_or(0, |head| head.labels.len());
         context.charge(labels as u64 * SCORE_FUEL)?;
@@ -158,13 +162,13 @@ impl<'a> Encoder<'a> {
 
     fn row(
         self,
-        context: &mut Context<'_>,
-        first: Member<'_>,
-        second: Option<Member<'_>>,
+        context: &mut RequestContext<'_>,
+        first: RequestText<'_>,
+        second: Option<RequestText<'_>>,
         second_tokens: Option<u32>,
-    ) -> Result<Row, RequestError> {
+    ) -> Result<TokenRow, RequestError> {
         let TextModel { card, text } = self.model;
-        let limit = Limit {
+        let limit = TokenLimit {
             tokens_max: card.tokens_max,
             truncate: self.request.body.truncate(),
             second_tokens,
@@ -178,7 +182,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-fn run(context: &mut Context<'_>, row: &Row) -> Result<Vec<Tensor>, Failure> {
+fn run(context: &mut RequestContext<'_>, row: &TokenRow) -> Result<Vec<Tensor>, RequestFailure> {
     let widened = |ids: &[u32]| ids.iter().copied().map(i64::from).collect();
     let mut inputs = Vec::new();
     for input in context.graph.inputs() {
@@ -188,7 +192,7 @@ fn run(context: &mut Context<'_>, row: &Row) -> Result<Vec<Tensor>, Failure> {
             ports::ATTENTION_MASK => vec![1_i64; row.ids.len()],
             other => {
                 let remark = format!("no text gives the input {other:?}");
-                return Err(Failure::new(RequestError::ModelTrap, remark));
+                return Err(RequestFailure::new(RequestError::ModelTrap, remark));
             }
         };
         inputs.push(Tensor::new([1, row.ids.len()], elements)?);
@@ -197,10 +201,10 @@ fn run(context: &mut Context<'_>, row: &Row) -> Result<Vec<Tensor>, Failure> {
 }
 
 fn output<'t>(
-    context: &Context<'_>,
+    context: &RequestContext<'_>,
     outputs: &'t [Tensor],
     name: &str,
-) -> Result<&'t Tensor, Failure> {
+) -> Result<&'t Tensor, RequestFailure> {
     let index = context.graph.outputs().iter().position(|output| output.name == name);
     index
         .map(|index| &outputs[index])
@@ -209,11 +213,11 @@ fn output<'t>(
 
 /// The elements of an output, of which there is at least one.
 pub(crate) fn finite_numbers<'t>(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     outputs: &'t [Tensor],
     name: &str,
     shape: &[usize],
-) -> Result<&'t [f32], Failure> {
+) -> Result<&'t [f32], RequestFailure> {
     let tensor = output(context, outputs, name)?;
     let dtype = tensor.dtype();
     let dims = tensor.dims();
@@ -232,13 +236,16 @@ pub(crate) fn finite_numbers<'t>(
 }
 
 /// Pays for an entry of the response with this label.
-pub(crate) fn charge_entry(context: &mut Context<'_>, label: &str) -> Result<(), RequestError> {
+pub(crate) fn charge_entry(
+    context: &mut RequestContext<'_>,
+    label: &str,
+) -> Result<(), RequestError> {
     context.charge(ENTRY_FUEL + label.len() as u64 * LABEL_BYTE_FUEL)?;
     context.reserve(ENTRY_MEMORY + label.len() as u64 * LABEL_BYTE_MEMORY)
 }
 
 /// Each row has the query, whose unread parts are listed once.
-fn total_usage(rows: &[Row]) -> InputUsage {
+fn total_usage(rows: &[TokenRow]) -> InputUsage {
     let mut seen = BTreeSet::new();
     let unread = rows.iter().flat_map(|row| &row.usage.unread);
     InputUsage {
@@ -251,8 +258,8 @@ fn total_usage(rows: &[Row]) -> InputUsage {
     }
 }
 
-fn bad_output(remark: impl ToString) -> Failure {
-    Failure::new(RequestError::BadOutput, remark)
+fn bad_output(remark: impl ToString) -> RequestFailure {
+    RequestFailure::new(RequestError::BadOutput, remark)
 }
 
 /// A request is far too short for a larger position.

@@ -17,37 +17,37 @@ mod scalars;
 mod spelling;
 mod tools;
 
-use palisade_constraint::{Automaton, Budget, Constraint, ConstraintError};
+use palisade_constraint::{Automaton, Constraint, ConstraintBudget, ConstraintError};
 use palisade_requests::{
     End, FunctionCall, Generated, Generation, InputUsage, Prompt, Request, RequestError,
     ScoredToken, ScoredTokens,
 };
-use palisade_text::{CallSyntax, Limit};
+use palisade_text::{CallSyntax, TokenLimit};
 
-use self::answer::{Answer, Start, THINKING_CLOSE, THINKING_OPEN};
+use self::answer::{AnswerWriter, Start, THINKING_CLOSE, THINKING_OPEN};
 use self::decoder::Decoder;
 use self::logits::Logits;
-use self::tools::Call;
-use crate::context::{Context, Failure, TextModel};
+use self::tools::CallRanges;
+use crate::context::{RequestContext, RequestFailure, TextModel};
 
 /// How many of a prompt's last tokens are searched for [`THINKING_OPEN`] and the white space after it.
 const OPENING_TOKENS_MAX: usize = 16;
 
 /// Answers a request that has passed `Request::check`.
 pub(crate) fn respond(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     request: &Request,
     generation: &Generation,
-) -> Result<Generated, Failure> {
+) -> Result<Generated, RequestFailure> {
     let (prompt, input, start) = prepare_prompt(context, model, generation)?;
     context.require_fuel(request, model.card, &[input.tokens])?;
     let automaton = compile(context, model, generation)?;
-    let mut run = Run {
+    let mut run = Generator {
         model,
         generation,
         decoder: Decoder::new(context)?,
-        answer: Answer::new(model, automaton.as_ref(), &generation.stop, start),
+        answer: AnswerWriter::new(model, automaton.as_ref(), &generation.stop, start),
         scores: ScoredTokens { prompt: Vec::new(), answer: Vec::new() },
         prompt,
     };
@@ -63,13 +63,13 @@ pub(crate) fn respond(
 
 /// The tokens that the model reads, and what its answer begins with.
 fn prepare_prompt(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     generation: &Generation,
-) -> Result<(Vec<u32>, InputUsage, Start), Failure> {
+) -> Result<(Vec<u32>, InputUsage, Start), RequestFailure> {
     let tokens_max = model.card.tokens_max;
     let vocabulary = model.text.vocabulary();
-    let limit = Limit { tokens_max, truncate: generation.truncate, second_tokens: None };
+    let limit = TokenLimit { tokens_max, truncate: generation.truncate, second_tokens: None };
     let row =
         context.metered(|meter| model.text.encode_prompt(&generation.prompt, limit, meter))?;
     let mut ids = row.ids;
@@ -111,10 +111,10 @@ fn prepare_prompt(
 
 /// `None` if the model may write anything.
 fn compile(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     generation: &Generation,
-) -> Result<Option<Automaton>, Failure> {
+) -> Result<Option<Automaton>, RequestFailure> {
     let format = generation.format.as_ref().map(Constraint::from);
     let constraint = match (generation.tools(), format) {
         (Some(tools), format) if generation.is_constrained() => {
@@ -132,14 +132,14 @@ fn compile(
 
 /// Does work of the crate `constraint` at the request's expense.
 fn within_budget<T>(
-    context: &mut Context<'_>,
-    work: impl FnOnce(&Budget) -> Result<T, ConstraintError>,
-) -> Result<T, Failure> {
-    let budget = Budget::new(context.fuel_left(), context.memory_left());
+    context: &mut RequestContext<'_>,
+    work: impl FnOnce(&ConstraintBudget) -> Result<T, ConstraintError>,
+) -> Result<T, RequestFailure> {
+    let budget = ConstraintBudget::new(context.fuel_left(), context.memory_left());
     let result = work(&budget);
     context.charge(budget.fuel_used())?;
     context.reserve(budget.bytes_used())?;
-    result.map_err(|error| Failure::new(RequestError::FormatRefused, error.to_string()))
+    result.map_err(|error| RequestFailure::new(RequestError::FormatRefused, error.to_string()))
 }
 
 fn call_syntax(model: TextModel<'_>) -> Result<&CallSyntax, RequestError> {
@@ -152,23 +152,23 @@ fn count(length: usize) -> u32 {
 }
 
 /// The state of one request.
-struct Run<'a> {
+struct Generator<'a> {
     model: TextModel<'a>,
     generation: &'a Generation,
     prompt: Vec<u32>,
     decoder: Decoder,
-    answer: Answer<'a>,
+    answer: AnswerWriter<'a>,
     /// Empty unless the request asks for them. They get their offsets at the end.
     scores: ScoredTokens,
 }
 
-impl Run<'_> {
+impl Generator<'_> {
     /// Returns the logits for the first new token, if there is to be one.
     fn read_prompt(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         max_tokens: u32,
-    ) -> Result<Option<Logits>, Failure> {
+    ) -> Result<Option<Logits>, RequestFailure> {
         let prompt = &self.prompt;
         let vocabulary = self.model.text.vocabulary();
         let scoring = self.generation.logprobs.filter(|logprobs| logprobs.prompt);
@@ -203,10 +203,10 @@ impl Run<'_> {
     /// Generates the answer. `None` if it has not ended after `max_tokens`.
     fn write(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         mut next: Option<Logits>,
         max_tokens: u32,
-    ) -> Result<Option<End>, Failure> {
+    ) -> Result<Option<End>, RequestFailure> {
         let Generation { sampling, logprobs, .. } = *self.generation;
         while let Some(mut logits) = next.take() {
             let step = count(self.answer.tokens.len());
@@ -235,7 +235,11 @@ impl Run<'_> {
     /// The token that usually spells this one together with text that the format forces after it. A model
     /// that must write `answer` prefers `a`, which begins many words. It would go on with `ns`, `w` and
     /// `er`, and then decide differently than after the word that it knows.
-    fn longer_token(&self, context: &mut Context<'_>, id: u32) -> Result<Option<u32>, Failure> {
+    fn longer_token(
+        &self,
+        context: &mut RequestContext<'_>,
+        id: u32,
+    ) -> Result<Option<u32>, RequestFailure> {
         let Some(bytes) = self.answer.with_forced(id) else { return Ok(None) };
         let length = |id| self.model.text.vocabulary().bytes(id).len();
         Ok(match spelling::usual_tokens(context, self.model, &bytes)?.as_deref() {
@@ -248,10 +252,10 @@ impl Run<'_> {
 
     fn finish(
         mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         input: InputUsage,
         end: End,
-    ) -> Result<Generated, Failure> {
+    ) -> Result<Generated, RequestFailure> {
         let written = self.answer.text();
         let (text, calls) = match self.generation.tools() {
             // Text that only the format allows is no call, however much it looks like one.
@@ -263,7 +267,7 @@ impl Run<'_> {
             _ => (written.clone(), Vec::new()),
         };
         let (choices, restricted) = self.choices(context, &written, &calls, &end)?;
-        let call = |Call { name, arguments }| FunctionCall {
+        let call = |CallRanges { name, arguments }| FunctionCall {
             name: written[name].to_owned(),
             arguments: written[arguments].to_owned(),
         };

@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::report::{REMARK_BYTES_MAX, RefusalReason, truncated};
 use crate::request::LoadRequest;
-use crate::run::{Graph, Loaded, RunFailure};
+use crate::run::{AcceptedModel, GraphForm, RunFailure};
 
 const IMAGE: u8 = 0;
 const FAILURE: u8 = 1;
@@ -86,7 +86,7 @@ impl Read for HashingReader<'_> {
 }
 
 /// A model in the memory of the process that has read its file.
-pub(crate) struct Parts {
+pub(crate) struct ModelParts {
     pub(crate) graph: Model,
     /// The image of tokenizer and template; empty if the model has none.
     pub(crate) text: Vec<u8>,
@@ -96,7 +96,7 @@ pub(crate) struct Parts {
 pub(crate) fn load(
     request: &LoadRequest,
     file: &mut dyn Read,
-) -> io::Result<Result<Parts, RunFailure>> {
+) -> io::Result<Result<ModelParts, RunFailure>> {
     verified(request, file, |file| {
         let mut head = Vec::new();
         file.take(HEAD_PREFIX_BYTES as u64).read_to_end(&mut head)?;
@@ -110,7 +110,7 @@ pub(crate) fn load(
             Err(failure) => return Ok(Err(failure)),
         };
         let graph = Model::read(&mut rest, rest_bytes, &limits(request.file_bytes))?;
-        Ok(graph.map(|graph| Parts { graph, text }).map_err(RunFailure::from))
+        Ok(graph.map(|graph| ModelParts { graph, text }).map_err(RunFailure::from))
     })
 }
 
@@ -123,9 +123,9 @@ fn compile_text(head: Vec<u8>) -> Result<Vec<u8>, RunFailure> {
 }
 
 /// Writes what [`read`] reads.
-pub(crate) fn write(model: Result<Parts, RunFailure>, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(model: Result<ModelParts, RunFailure>, out: &mut dyn Write) -> io::Result<()> {
     match model {
-        Ok(Parts { graph, text }) => {
+        Ok(ModelParts { graph, text }) => {
             graph.write_image(out)?;
             out.write_all(&text)?;
             out.write_all(&text.len().to_le_bytes())?;
@@ -140,13 +140,13 @@ pub(crate) fn write(model: Result<Parts, RunFailure>, out: &mut dyn Write) -> io
 }
 
 /// The result of loading; `None` if the bytes are not those of a loader.
-pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<Loaded<'static>, RunFailure>> {
+pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<AcceptedModel<'static>, RunFailure>> {
     match loaded.split_last()? {
         (&IMAGE, rest) => {
             let (images, length) = rest.split_last_chunk()?;
             let (graph, text) =
                 images.split_at(images.len().checked_sub(usize::from_le_bytes(*length))?);
-            open(Graph::Image(Image::new(graph).ok()?), text).map(Ok)
+            open(GraphForm::Image(Image::new(graph).ok()?), text).map(Ok)
         }
         (&FAILURE, failure) => decode_canonical(failure).ok().map(Err),
         _ => None,
@@ -154,7 +154,7 @@ pub(crate) fn read(loaded: &'static [u8]) -> Option<Result<Loaded<'static>, RunF
 }
 
 /// `None` if the image of the text files is damaged.
-pub(crate) fn open<'a>(graph: Graph<'a>, text: &'a [u8]) -> Option<Loaded<'a>> {
+pub(crate) fn open<'a>(graph: GraphForm<'a>, text: &'a [u8]) -> Option<AcceptedModel<'a>> {
     let text = if text.is_empty() { None } else { Some(Text::open(text)?) };
-    Some(Loaded { graph, text })
+    Some(AcceptedModel { graph, text })
 }

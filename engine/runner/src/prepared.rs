@@ -11,7 +11,7 @@ use thiserror::Error;
 use crate::context::CpuClock;
 use crate::report::{RefusalReason, RunnerReport, RunnerResult, TextFacts};
 use crate::request::{LoadRequest, RunRequest, RunnerTask};
-use crate::run::{Loaded, RunFailure};
+use crate::run::{AcceptedModel, RunFailure};
 use crate::{ENGINE_ONNX, ENGINE_PROBE, conformance, load, run, speed};
 
 /// Why this host cannot run jobs.
@@ -121,7 +121,7 @@ impl PreparedEngine {
 /// Performs a task of [`ENGINE_ONNX`]. `model` is `None` if it is missing or damaged.
 pub(crate) fn perform(
     task: &RunnerTask,
-    model: Option<Result<Loaded<'_>, RunFailure>>,
+    model: Option<Result<AcceptedModel<'_>, RunFailure>>,
     bundle: &[u8],
     clock: Option<CpuClock>,
 ) -> RunnerReport {
@@ -139,7 +139,7 @@ pub(crate) fn perform(
     }
 }
 
-fn inspect(Loaded { graph, text }: Loaded<'_>) -> Result<RunnerReport, RunFailure> {
+fn inspect(AcceptedModel { graph, text }: AcceptedModel<'_>) -> Result<RunnerReport, RunFailure> {
     let text = text.ok_or_else(|| {
         RunFailure::refused(RefusalReason::UnsupportedText, "the model has no tokenizer")
     })?;

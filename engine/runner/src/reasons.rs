@@ -71,11 +71,11 @@ impl Comparison<'_> {
         }
         let is_explained = shares.iter().all(|share| share.is_finite())
             && self.policy.is_most_favourable(baseline_score);
-        Ok(if is_explained { self.strongest(&shares) } else { Vec::new() })
+        Ok(if is_explained { self.strongest_columns(&shares) } else { Vec::new() })
     }
 
     /// Of columns with equal shares, the first in the card comes first.
-    fn strongest(&self, shares: &[f64]) -> Vec<usize> {
+    fn strongest_columns(&self, shares: &[f64]) -> Vec<usize> {
         let harm = |column: usize| match self.policy.favourable() {
             Direction::Low => shares[column],
             Direction::High => -shares[column],

@@ -27,7 +27,7 @@ use palisade_requests::cost::{JSON_BYTE_FUEL, REQUEST_BYTE_FUEL, REQUEST_FUEL};
 use palisade_requests::{Card, RequestError};
 use palisade_text::Text;
 
-use crate::context::{Context, CpuClock, Failure, GraphRuns};
+use crate::context::{CpuClock, GraphRuns, RequestContext, RequestFailure};
 use crate::report::{RefusalReason, RunnerReport, RunnerResult};
 use crate::request::RunRequest;
 use crate::{ENGINE_ONNX, task};
@@ -78,20 +78,20 @@ impl From<ModelError> for RunFailure {
 }
 
 /// A model that the loader has accepted.
-pub(crate) struct Loaded<'a> {
-    pub(crate) graph: Graph<'a>,
+pub(crate) struct AcceptedModel<'a> {
+    pub(crate) graph: GraphForm<'a>,
     pub(crate) text: Option<Text<'a>>,
 }
 
 /// Both forms give the same reports.
 #[derive(Clone, Copy)]
-pub(crate) enum Graph<'a> {
+pub(crate) enum GraphForm<'a> {
     Image(Image),
     /// A graph in this process, and the fuel for opening its image.
     Model(&'a Model, u64),
 }
 
-impl Graph<'_> {
+impl GraphForm<'_> {
     pub(crate) fn opening_fuel(self) -> u64 {
         match self {
             Self::Image(image) => image.fuel(),
@@ -101,20 +101,20 @@ impl Graph<'_> {
 }
 
 /// Why a job has no output.
-enum Stop {
+enum JobAbort {
     Failed(RunFailure),
     /// It has taken too much processor time outside the graph.
     TooSlow,
 }
 
-impl From<RunFailure> for Stop {
+impl From<RunFailure> for JobAbort {
     fn from(failure: RunFailure) -> Self {
         Self::Failed(failure)
     }
 }
 
 /// A job while it runs.
-struct Job<'a> {
+struct JobExecution<'a> {
     request: &'a RunRequest,
     secret: JobSecret,
     fuel_used: u64,
@@ -130,7 +130,7 @@ struct Job<'a> {
 /// not limited.
 pub(crate) fn run(
     request: &RunRequest,
-    model: Result<Loaded<'_>, RunFailure>,
+    model: Result<AcceptedModel<'_>, RunFailure>,
     bundle: &[u8],
     clock: Option<CpuClock>,
 ) -> RunnerReport {
@@ -149,7 +149,8 @@ pub(crate) fn run(
         fuel: 0,
         cpu: Duration::ZERO,
     };
-    let mut job = Job { request, secret, fuel_used: 0, padding_bytes: 0, runs, remark: None };
+    let mut job =
+        JobExecution { request, secret, fuel_used: 0, padding_bytes: 0, runs, remark: None };
     let output = catch_unwind(AssertUnwindSafe(|| job.compute_output(&model?, bundle)));
     let fuel = Fuel(job.fuel_used);
     let report = match output {
@@ -157,8 +158,8 @@ pub(crate) fn run(
             let remark = job.remark.unwrap_or_default();
             RunnerReport::new(ENGINE_ONNX, RunnerResult::Completed { fuel, blob }, &remark)
         }
-        Ok(Err(Stop::Failed(failure))) => failure.report(fuel),
-        Ok(Err(Stop::TooSlow)) => {
+        Ok(Err(JobAbort::Failed(failure))) => failure.report(fuel),
+        Ok(Err(JobAbort::TooSlow)) => {
             let remark = "tokenizer, template or format take far more time than their fuel";
             return declined(DeclineReason::CpuLimit, remark);
         }
@@ -174,16 +175,20 @@ pub(crate) fn run(
     RunnerReport { trace: Some(job.runs.trace.finish(report.result.blob())), ..report }
 }
 
-impl Job<'_> {
-    fn compute_output(&mut self, model: &Loaded<'_>, bundle: &[u8]) -> Result<Vec<u8>, Stop> {
+impl JobExecution<'_> {
+    fn compute_output(
+        &mut self,
+        model: &AcceptedModel<'_>,
+        bundle: &[u8],
+    ) -> Result<Vec<u8>, JobAbort> {
         let RunRequest { job, model: manifest, limits, .. } = self.request;
         let setup = model.graph.opening_fuel()
             + model.text.as_ref().map_or(0, Text::setup_fuel)
             + manifest.card.len() as u64 * JSON_BYTE_FUEL;
         self.charge(setup, "opening the model")?;
         let graph = match model.graph {
-            Graph::Image(image) => &image.open().map_err(RunFailure::from)?,
-            Graph::Model(graph, _) => graph,
+            GraphForm::Image(image) => &image.open().map_err(RunFailure::from)?,
+            GraphForm::Model(graph, _) => graph,
         };
         check_manifest(manifest, graph)?;
         let card = read_card(manifest, model)?;
@@ -195,7 +200,7 @@ impl Job<'_> {
             let response = self.within_limits(graph, record, |context| {
                 task::respond(context, manifest, card.as_ref(), model.text.as_ref(), record.bytes)
             })?;
-            responses.push(response.unwrap_or_else(|Failure { error, remark }| {
+            responses.push(response.unwrap_or_else(|RequestFailure { error, remark }| {
                 self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
                 task::encode_error(error)
             }));
@@ -217,17 +222,19 @@ impl Job<'_> {
         &mut self,
         graph: &Model,
         record: &RequestRecord<'_>,
-        respond: impl FnOnce(&mut Context<'_>) -> Result<Vec<u8>, Failure>,
-    ) -> Result<Result<Vec<u8>, Failure>, RunFailure> {
+        respond: impl FnOnce(&mut RequestContext<'_>) -> Result<Vec<u8>, RequestFailure>,
+    ) -> Result<Result<Vec<u8>, RequestFailure>, RunFailure> {
         let left = self.fuel_left();
         // A request is hashed and answered even if its own limit is lower than this.
         let least = REQUEST_FUEL + record.bytes.len() as u64 * REQUEST_BYTE_FUEL;
-        let mut context = Context::new(graph, &mut self.runs, record.limits, left);
-        let response =
-            context.charge(least).map_err(Failure::from).and_then(|()| respond(&mut context));
+        let mut context = RequestContext::new(graph, &mut self.runs, record.limits, left);
+        let response = context
+            .charge(least)
+            .map_err(RequestFailure::from)
+            .and_then(|()| respond(&mut context));
         self.padding_bytes += context.padding_bytes();
         let used = match &response {
-            Err(Failure { error: RequestError::FuelExhausted { needed: None }, remark })
+            Err(RequestFailure { error: RequestError::FuelExhausted { needed: None }, remark })
                 if left < record.limits.fuel.0 =>
             {
                 self.fuel_used += left;
@@ -240,10 +247,14 @@ impl Job<'_> {
     }
 
     /// Stops the job if its time outside the graph, since `start`, is far beyond the fuel charged there.
-    fn check_time(&self, start: Duration) -> Result<(), Stop> {
+    fn check_time(&self, start: Duration) -> Result<(), JobAbort> {
         let time = (self.runs.clock)().saturating_sub(start + self.runs.cpu);
         let paid = (self.fuel_used - self.runs.fuel).saturating_mul(TEXT_NS_PER_FUEL);
-        if time <= TEXT_TIME_MIN + Duration::from_nanos(paid) { Ok(()) } else { Err(Stop::TooSlow) }
+        if time <= TEXT_TIME_MIN + Duration::from_nanos(paid) {
+            Ok(())
+        } else {
+            Err(JobAbort::TooSlow)
+        }
     }
 
     /// Work over the limit is not done, but uses up the remaining fuel.
@@ -283,7 +294,10 @@ fn check_manifest(manifest: &ModelManifest, graph: &Model) -> Result<(), RunFail
 }
 
 /// `None` for a model that takes only tensors.
-fn read_card(manifest: &ModelManifest, model: &Loaded<'_>) -> Result<Option<Card>, RunFailure> {
+fn read_card(
+    manifest: &ModelManifest,
+    model: &AcceptedModel<'_>,
+) -> Result<Option<Card>, RunFailure> {
     if manifest.card.is_empty() {
         return Ok(None);
     }
@@ -350,7 +364,7 @@ mod tests {
         let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &[record]).unwrap();
         let run_with = |readings| {
             READINGS.set(readings);
-            let model = load::open(Graph::Model(&parts.graph, 0), &parts.text).unwrap();
+            let model = load::open(GraphForm::Model(&parts.graph, 0), &parts.text).unwrap();
             run(
                 &RunRequest::local(&manifest, &bundle, limits),
                 Ok(model),

@@ -5,7 +5,7 @@ use palisade_onnx::Tensor;
 use palisade_requests::cost::{decision_fuel, reasons_fuel, table_fuel};
 use palisade_requests::{Policy, Probability, Reason, RequestError, Response, Row, Table, ports};
 
-use crate::context::{Context, Failure};
+use crate::context::{RequestContext, RequestFailure};
 use crate::encoder::{charge_entry, finite_numbers};
 use crate::reasons::{Comparison, Scale};
 
@@ -14,11 +14,11 @@ use crate::reasons::{Comparison, Scale};
 const ROUNDING_MAX: f32 = 1e-3;
 
 pub(crate) fn respond(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     table: &Table,
     policy: Option<&Policy>,
     row: &Row,
-) -> Result<Response, Failure> {
+) -> Result<Response, RequestFailure> {
     context.charge(table_fuel(table))?;
     let numbers = table.encode(row)?;
     let scores = score_row(context, table, &numbers)?;
@@ -45,17 +45,17 @@ pub(crate) fn respond(
 
 /// The probability of each label in the order of the card, or else the model's value.
 fn score_row(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     table: &Table,
     numbers: &[f64],
-) -> Result<Vec<f32>, Failure> {
+) -> Result<Vec<f32>, RequestFailure> {
     let outputs = context.run(vec![Tensor::new([1, numbers.len()], numbers.to_vec())?])?;
     if table.labels.is_empty() {
         return Ok(finite_numbers(context, &outputs, ports::VALUE, &[1, 1])?.to_vec());
     }
     let scores = finite_numbers(context, &outputs, ports::SCORES, &[1, table.labels.len()])?;
     if !scores.iter().all(|score| (-ROUNDING_MAX..=1.0 + ROUNDING_MAX).contains(score)) {
-        return Err(Failure::new(RequestError::BadOutput, "a score is not a probability"));
+        return Err(RequestFailure::new(RequestError::BadOutput, "a score is not a probability"));
     }
     // Adding 0 removes the sign of a zero.
     Ok(scores.iter().map(|score| score.clamp(0.0, 1.0) + 0.0).collect())
@@ -63,21 +63,21 @@ fn score_row(
 
 /// `None` if the card has no baseline. `judged` is the position of the policy's score.
 fn find_reasons(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     table: &Table,
     policy: &Policy,
     judged: usize,
     row: &[f64],
-) -> Result<Option<Vec<Reason>>, Failure> {
+) -> Result<Option<Vec<Reason>>, RequestFailure> {
     let Some(baseline) = &table.baseline else { return Ok(None) };
     context.charge(reasons_fuel(table))?;
     let scale = if table.labels.is_empty() { Scale::Plain } else { Scale::LogOdds };
     let comparison = Comparison { policy, scale, baseline: &table.encode(baseline)?, row };
     let columns = comparison.reasons(|mixed| match score_row(context, table, mixed) {
         Ok(scores) => Ok(scores[judged]),
-        Err(Failure { error: RequestError::ModelTrap | RequestError::BadOutput, .. }) => {
-            Ok(f32::NAN)
-        }
+        Err(RequestFailure {
+            error: RequestError::ModelTrap | RequestError::BadOutput, ..
+        }) => Ok(f32::NAN),
         // The sender chooses the limits, and must not get a decision without reasons by a low one.
         Err(failure) => Err(failure),
     })?;

@@ -10,7 +10,7 @@ use palisade_requests::{
 };
 use palisade_text::Text;
 
-use crate::context::{Context, Failure, TextModel};
+use crate::context::{RequestContext, RequestFailure, TextModel};
 use crate::encoder::Encoder;
 use crate::{generation, table, tensor};
 
@@ -25,20 +25,20 @@ const NAME_FUEL: u64 = 20;
 
 /// The bytes of the answer to an encoded request.
 pub(crate) fn respond(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     manifest: &ModelManifest,
     card: Option<&Card>,
     text: Option<&Text<'_>>,
     bytes: &[u8],
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, RequestFailure> {
     // Longer JSON is not parsed.
     let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
     context.charge(json as u64 * JSON_BYTE_FUEL)?;
     context.charge(count_nested(&bytes[..json]) * NESTED_FUEL)?;
     context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
     context.require_memory(bytes.len() as u64)?;
-    let request =
-        Request::from_bytes(bytes).map_err(|error| Failure::new(RequestError::Malformed, error))?;
+    let request = Request::from_bytes(bytes)
+        .map_err(|error| RequestFailure::new(RequestError::Malformed, error))?;
     if let RequestBody::Tensors { outputs, .. } = &request.body {
         let comparisons = outputs.len().min(OUTPUTS_MAX) * manifest.outputs.len();
         context.charge(comparisons as u64 * NAME_FUEL)?;
@@ -69,22 +69,22 @@ pub(crate) fn respond(
 /// Text code computes on one thread and cannot change the model. So its panic is the same on every host,
 /// and leaves nothing behind. That of the engine may have been caused by the host.
 fn catching_panics(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     request: &Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, RequestFailure> {
     match catch_unwind(AssertUnwindSafe(|| respond_to_text(context, model, request))) {
         Ok(response) => response,
         Err(panic) if context.is_in_graph() => resume_unwind(panic),
-        Err(_) => Err(Failure::new(RequestError::TokenizerFailed, "text code has panicked")),
+        Err(_) => Err(RequestFailure::new(RequestError::TokenizerFailed, "text code has panicked")),
     }
 }
 
 fn respond_to_text(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     request: &Request,
-) -> Result<Response, Failure> {
+) -> Result<Response, RequestFailure> {
     let encoder = Encoder { model, request };
     match &request.body {
         RequestBody::Embedding { text, .. } => encoder.embed(context, text),

@@ -1,23 +1,23 @@
 //! The task `tensors`: passes a request's tensors to the graph, and returns its outputs.
 
 use palisade_model_files::describe::list_output_sizes;
-use palisade_onnx::Data;
+use palisade_onnx::TensorData;
 use palisade_protocol::limits::PADDING_STEP_BYTES;
 use palisade_protocol::tensor::TENSOR_RANK_MAX;
 use palisade_requests::{Dtype, RequestError, Response, Task, Tensor};
 
-use crate::context::{Context, Failure};
+use crate::context::{RequestContext, RequestFailure};
 
 /// Fuel for describing an output, which is done even if the response is too large.
 const OUTPUT_FUEL: u64 = 1_000;
 
 /// The encoded response to a request that has passed [`palisade_requests::Request::check`].
 pub(crate) fn respond(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     inputs: Vec<Tensor>,
     names: &[String],
     model_task: Task,
-) -> Result<Vec<u8>, Failure> {
+) -> Result<Vec<u8>, RequestFailure> {
     context.require_memory(inputs.iter().map(decoding_bytes).sum())?;
     let outputs = context.run(inputs.into_iter().map(decode).collect::<Result<_, _>>()?)?;
     let all = context.graph.outputs().iter().map(|output| output.name.as_str()).zip(&outputs);
@@ -36,7 +36,7 @@ pub(crate) fn respond(
     let bytes = response.len() as u64 + sizes.clone().map(|(_, bytes)| bytes).sum::<u64>();
     context.charge_response(bytes).map_err(|error| {
         let remark = format!("{error}: {}", list_output_sizes(sizes));
-        Failure { error, remark }
+        RequestFailure { error, remark }
     })?;
     // The engine has given all NaNs in its outputs the same bits.
     requested.iter().for_each(|(_, output)| response.extend(output.to_bytes()));
@@ -50,7 +50,7 @@ fn hide_string_lengths<'a>(
     json: &mut Vec<u8>,
     outputs: impl Iterator<Item = &'a palisade_onnx::Tensor>,
 ) {
-    let strings = outputs.filter(|output| matches!(output.data(), Data::String(_)));
+    let strings = outputs.filter(|output| matches!(output.data(), TensorData::String(_)));
     let bytes: u64 = strings.map(encoded_bytes).sum();
     let end = json.iter().rposition(|byte| *byte == b'}').unwrap_or(0);
     json.splice(end..end, (bytes..bytes.next_multiple_of(PADDING_STEP_BYTES)).map(|_| b' '));
@@ -71,10 +71,10 @@ fn decoding_bytes(Tensor { dtype, dims, elements, .. }: &Tensor) -> u64 {
 
 fn decode(
     Tensor { name, dtype, dims, elements }: Tensor,
-) -> Result<palisade_onnx::Tensor, Failure> {
+) -> Result<palisade_onnx::Tensor, RequestFailure> {
     let invalid = |why: &str| {
         let error = RequestError::Invalid { member: "/tensors".to_owned() };
-        Failure::new(error, format!("input {name:?}: {why}"))
+        RequestFailure::new(error, format!("input {name:?}: {why}"))
     };
     // A verifier could show any other byte differently from how the engine reads it.
     if dtype == Dtype::Bool && elements.iter().any(|byte| *byte > 1) {
@@ -91,14 +91,14 @@ fn decode(
 /// Length of a tensor's elements in a response. Strings have a length prefix of four bytes.
 fn encoded_bytes(tensor: &palisade_onnx::Tensor) -> u64 {
     match tensor.data() {
-        Data::String(texts) => texts.iter().map(|text| 4 + text.len() as u64).sum(),
+        TensorData::String(texts) => texts.iter().map(|text| 4 + text.len() as u64).sum(),
         _ => tensor.bytes(),
     }
 }
 
 /// An output without its elements.
-fn describe(name: &str, output: &palisade_onnx::Tensor) -> Result<Tensor, Failure> {
-    let bad = |why| Failure::new(RequestError::BadOutput, format!("output {name:?} {why}"));
+fn describe(name: &str, output: &palisade_onnx::Tensor) -> Result<Tensor, RequestFailure> {
+    let bad = |why| RequestFailure::new(RequestError::BadOutput, format!("output {name:?} {why}"));
     // The engine has stacked every sequence that it could into one tensor.
     let dtype = dtype_of(output.dtype())
         .ok_or_else(|| bad("is a sequence that is empty or whose tensors differ in shape"))?;

@@ -7,15 +7,15 @@ use std::io::{self, Read};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::JobLimits;
 
-use crate::load::{self, Parts};
+use crate::load::{self, ModelParts};
 use crate::prepared::perform;
-use crate::run::{Graph, RunFailure};
+use crate::run::{GraphForm, RunFailure};
 use crate::{LoadRequest, RunRequest, RunnerReport, RunnerTask, check_cpu_features, check_memory};
 
 /// A loaded model.
 pub struct Trial {
     manifest: ModelManifest,
-    model: Result<Parts, RunFailure>,
+    model: Result<ModelParts, RunFailure>,
     opening_fuel: u64,
 }
 
@@ -50,8 +50,8 @@ impl Trial {
     #[must_use]
     pub fn perform(&self, task: &RunnerTask, bundle: &[u8]) -> RunnerReport {
         let model = match &self.model {
-            Ok(Parts { graph, text }) => {
-                load::open(Graph::Model(graph, self.opening_fuel), text).map(Ok)
+            Ok(ModelParts { graph, text }) => {
+                load::open(GraphForm::Model(graph, self.opening_fuel), text).map(Ok)
             }
             Err(failure) => Some(Err(failure.clone())),
         };

@@ -47,21 +47,21 @@ pub struct TextFiles {
 
 /// Names what validators do not support. It may quote the files or a library, so it is never signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal(pub String);
+pub struct UnsupportedFiles(pub String);
 
-impl Refusal {
+impl UnsupportedFiles {
     pub(crate) fn new(part: &str, why: impl fmt::Display) -> Self {
         Self(format!("{part}: {:.300}", why.to_string()).replace(char::is_control, " "))
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for UnsupportedFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for UnsupportedFiles {}
 
 impl TextFiles {
     /// The bytes with which the model's file begins.
@@ -78,8 +78,8 @@ impl TextFiles {
     ///
     /// # Errors
     /// If the bytes are not exactly one head.
-    pub fn from_head(head: &[u8]) -> Result<Self, Refusal> {
-        let malformed = || Refusal::new("text settings", "they are malformed or too long");
+    pub fn from_head(head: &[u8]) -> Result<Self, UnsupportedFiles> {
+        let malformed = || UnsupportedFiles::new("text settings", "they are malformed or too long");
         let (_, value) =
             split_head(head).filter(|(bytes, _)| *bytes == head.len()).ok_or_else(malformed)?;
         let end = value.iter().take(SETTINGS_BYTES_MAX).position(|byte| *byte == b'\n');

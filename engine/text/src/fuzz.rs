@@ -4,14 +4,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use palisade_requests::{
-    Chat, Function, Json, Message, Prompt, Role, Side, ToolCall, ToolChoice, Tools, Truncate,
+    Chat, Function, Json, Message, MessageRole, Prompt, Side, ToolCall, ToolChoice, Tools, Truncate,
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::template::{FILTERS, TESTS};
 pub use crate::tokenizer::pattern::PROPERTIES;
-use crate::{Limit, Member, Meter, Text, TextFiles, TextSettings, narrow};
+use crate::{Meter, RequestText, Text, TextFiles, TextSettings, TokenLimit, narrow};
 
 /// Each of these lists is separated by semicolons.
 const FRAGMENTS: &str = "a;b;c;ab;abc;A; ; ;  ;\n;\r\n;\t;1;11;²;'s;'S;.;!;é;e\u{301};\u{323};\u{338};≠;ΑΣ;İ;ß;ſ;ﬁ;\
@@ -27,19 +27,19 @@ const SCHEMA: &str = r#"{"n": 18446744073709551615, "f": [-0.0, 5e-324, 1e16, 0.
 
 /// A model's files with some requests.
 #[derive(Debug)]
-pub struct Case {
+pub struct FuzzCase {
     pub files: TextFiles,
     /// Each is encoded alone, and as a pair with the next.
     pub texts: Vec<String>,
     pub chats: Vec<Chat>,
-    pub limit: Limit,
+    pub limit: TokenLimit,
     pub fuel: u64,
     pub memory_bytes: u64,
 }
 
-/// What a [`Case`] gives.
+/// What a [`FuzzCase`] gives.
 #[derive(Debug)]
-pub struct Outcome {
+pub struct FuzzOutcome {
     /// Covers all that could reach a response, and the fuel.
     pub digest: String,
     /// `ok` or the code of the error for each request, or `refused` for the files.
@@ -47,9 +47,9 @@ pub struct Outcome {
 }
 
 /// Knuth's linear congruential generator, which no update of a crate can change.
-struct Draw(u64);
+struct Lcg(u64);
 
-impl Draw {
+impl Lcg {
     fn below(&mut self, count: usize) -> usize {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -181,7 +181,7 @@ impl Draw {
 
     fn chat(&mut self) -> Chat {
         let json: Json = serde_json::from_str(SCHEMA).unwrap_or_default();
-        let roles = [Role::User, Role::Assistant, Role::Tool];
+        let roles = [MessageRole::User, MessageRole::Assistant, MessageRole::Tool];
         let mut messages = Vec::from(roles.map(|role| Message::new(role, self.text() + "</s>")));
         messages[1].tool_calls.push(ToolCall {
             id: self.text(),
@@ -226,14 +226,14 @@ fn components() -> Value {
 
 /// Cases that have each component of a tokenizer, and each feature of a template.
 #[must_use]
-pub fn vectors() -> Vec<(String, Case)> {
-    let mut draw = Draw(0);
+pub fn vectors() -> Vec<(String, FuzzCase)> {
+    let mut draw = Lcg(0);
     let components = components();
     let mut cases = Vec::new();
     for at in 0..components["normalizers"].as_array().map_or(0, Vec::len) {
         let file = draw.tokenizer(&components, &|_, list| vec![list[at % list.len()].clone()]);
         let texts = vec![FRAGMENTS.replace(';', "") + "<s>", draw.text() + " abc ab"];
-        let mut case = Case { texts, ..Case::of_tokenizer(&file) };
+        let mut case = FuzzCase { texts, ..FuzzCase::of_tokenizer(&file) };
         case.limit.truncate = [None, Some(Side::Left), Some(Side::Right)][at % 3]
             .map(|side| Truncate { tokens: 41, side });
         cases.push((format!("tokenizer/{at}"), case));
@@ -250,16 +250,16 @@ pub fn vectors() -> Vec<(String, Case)> {
     chat.tools = None;
     cases.push((
         "template".to_owned(),
-        Case { files, chats: vec![chat], ..Case::of_tokenizer(&Value::Null) },
+        FuzzCase { files, chats: vec![chat], ..FuzzCase::of_tokenizer(&Value::Null) },
     ));
     cases
 }
 
-impl Case {
+impl FuzzCase {
     fn of_tokenizer(file: &Value) -> Self {
         let files =
             TextFiles { tokenizer: file.to_string().into(), settings: TextSettings::default() };
-        let limit = Limit { tokens_max: 9000, truncate: None, second_tokens: None };
+        let limit = TokenLimit { tokens_max: 9000, truncate: None, second_tokens: None };
         Self {
             files,
             texts: Vec::new(),
@@ -273,7 +273,7 @@ impl Case {
     /// A valid tokenizer, and texts that name no control token.
     #[must_use]
     pub fn ordinary(seed: u64) -> Self {
-        let mut draw = Draw(seed);
+        let mut draw = Lcg(seed);
         let file = draw.tokenizer(&components(), &|draw, list| {
             (0..=draw.below(3)).map(|_| list[draw.below(list.len())].clone()).collect()
         });
@@ -289,7 +289,7 @@ impl Case {
     #[must_use]
     pub fn hostile(seed: u64) -> Self {
         let mut case = Self::ordinary(seed);
-        let mut draw = Draw(!seed);
+        let mut draw = Lcg(!seed);
         let mut file = serde_json::from_slice(&case.files.tokenizer).unwrap_or_default();
         if draw.below(2) == 0 {
             draw.damage(&mut file);
@@ -314,47 +314,50 @@ impl Case {
     }
 
     #[must_use]
-    pub fn run(&self) -> Outcome {
+    pub fn run(&self) -> FuzzOutcome {
         let image = self.files.compile();
         let mut hasher = Sha256::new();
         let mut codes = Vec::new();
         let Some(text) = image.as_deref().ok().and_then(Text::open) else {
-            return Outcome { digest: "refused".to_owned(), codes: vec!["refused".to_owned()] };
+            return FuzzOutcome { digest: "refused".to_owned(), codes: vec!["refused".to_owned()] };
         };
         hasher.update(image.as_deref().unwrap_or_default());
         hasher.update(text.setup_fuel().to_le_bytes());
-        let mut record = |source: &str, encode: &dyn Fn(&mut Meter) -> Result<crate::Row, _>| {
-            let mut meter = Meter::new(self.fuel, self.memory_bytes);
-            let result = encode(&mut meter).map_or_else(
-                |error| json!(error),
-                |row| {
-                    let spans =
-                        if source.is_empty() { Vec::new() } else { text.spans(source, &row) };
-                    let joined = text.join(&Vec::from_iter(spans.iter().map(|span| &*span.piece)));
-                    let places = spans.iter().map(|span| {
-                        (span.characters.start, span.characters.end, span.continues_word)
-                    });
-                    let row = (row.ids, row.type_ids, row.usage, Vec::from_iter(places), joined);
-                    serde_json::to_string(&row).unwrap_or_default().into()
-                },
-            );
-            codes.push(result["code"].as_str().unwrap_or("ok").to_owned());
-            hasher.update(format!("{result} {}\n", meter.used()));
-        };
+        let mut record =
+            |source: &str, encode: &dyn Fn(&mut Meter) -> Result<crate::TokenRow, _>| {
+                let mut meter = Meter::new(self.fuel, self.memory_bytes);
+                let result = encode(&mut meter).map_or_else(
+                    |error| json!(error),
+                    |row| {
+                        let spans =
+                            if source.is_empty() { Vec::new() } else { text.spans(source, &row) };
+                        let joined =
+                            text.join(&Vec::from_iter(spans.iter().map(|span| &*span.piece)));
+                        let offsets = spans.iter().map(|span| {
+                            (span.characters.start, span.characters.end, span.continues_word)
+                        });
+                        let row =
+                            (row.ids, row.type_ids, row.usage, Vec::from_iter(offsets), joined);
+                        serde_json::to_string(&row).unwrap_or_default().into()
+                    },
+                );
+                codes.push(result["code"].as_str().unwrap_or("ok").to_owned());
+                hasher.update(format!("{result} {}\n", meter.used()));
+            };
         for (at, source) in self.texts.iter().enumerate() {
-            let first = Member { pointer: "/text", text: source };
+            let first = RequestText { pointer: "/text", text: source };
             record(source, &|meter| text.encode(first, None, self.limit, meter));
             if let Some(next) = self.texts.get(at + 1) {
-                let second = Some(Member { pointer: "/pair", text: next });
+                let second = Some(RequestText { pointer: "/pair", text: next });
                 record("", &|meter| text.encode(first, second, self.limit, meter));
             }
         }
         let truncate = self.limit.truncate.filter(|truncate| truncate.side == Side::Left);
         for chat in &self.chats {
             let prompt = Prompt::Chat(chat.clone());
-            let limit = Limit { truncate, ..self.limit };
+            let limit = TokenLimit { truncate, ..self.limit };
             record("", &|meter| text.encode_prompt(&prompt, limit, meter));
         }
-        Outcome { digest: hex::encode(hasher.finalize()), codes }
+        FuzzOutcome { digest: hex::encode(hasher.finalize()), codes }
     }
 }

@@ -13,9 +13,9 @@ const NODES_MAX: usize = 1 << 22;
 
 /// The start and end of a table in the image.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Table(usize, usize);
+pub(crate) struct ImageTable(usize, usize);
 
-impl Table {
+impl ImageTable {
     pub(crate) fn write_bytes(image: &mut Vec<u8>, bytes: &[u8]) -> Self {
         image.extend_from_slice(bytes);
         Self(image.len() - bytes.len(), image.len())
@@ -24,10 +24,10 @@ impl Table {
     pub(crate) fn write_numbers(image: &mut Vec<u8>, numbers: &[u32]) -> Self {
         let start = image.len();
         image.resize(start + 4 * numbers.len(), 0);
-        let places = image[start..].as_chunks_mut().0;
+        let cells = image[start..].as_chunks_mut().0;
         let mut at = 0;
         while at < numbers.len() {
-            places[at] = numbers[at].to_le_bytes();
+            cells[at] = numbers[at].to_le_bytes();
             at += 1;
         }
         Self(start, image.len())
@@ -77,8 +77,8 @@ impl Numbers<'_> {
 /// A list of byte strings.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Strings {
-    bytes: Table,
-    bounds: Table,
+    bytes: ImageTable,
+    bounds: ImageTable,
 }
 
 impl Strings {
@@ -94,7 +94,10 @@ impl Strings {
             append(index, image);
             bounds.push(narrow(image.len() - start));
         }
-        Self { bytes: Table(start, image.len()), bounds: Table::write_numbers(image, &bounds) }
+        Self {
+            bytes: ImageTable(start, image.len()),
+            bounds: ImageTable::write_numbers(image, &bounds),
+        }
     }
 
     /// Empty for an index beyond the list.
@@ -142,7 +145,10 @@ impl Trie<'_> {
     pub(crate) const ROOT: usize = 0;
 
     /// `entries` are [`sorted`]. Of equal keys, the last counts.
-    pub(crate) fn write(image: &mut Vec<u8>, entries: &[(&[u8], u32)]) -> Result<Table, String> {
+    pub(crate) fn write(
+        image: &mut Vec<u8>,
+        entries: &[(&[u8], u32)],
+    ) -> Result<ImageTable, String> {
         let mut numbers = Vec::new();
         let mut count = 1;
         let mut queue = VecDeque::from([(0, entries.len(), 0, 0)]);
@@ -168,11 +174,11 @@ impl Trie<'_> {
             }
         }
         numbers.push(narrow(count) << 8);
-        Ok(Table::write_numbers(image, &numbers))
+        Ok(ImageTable::write_numbers(image, &numbers))
     }
 
     /// Removes the value of a node from the trie in `table`.
-    pub(crate) fn clear(image: &mut [u8], table: Table, node: usize) {
+    pub(crate) fn clear(image: &mut [u8], table: ImageTable, node: usize) {
         image[table.0 + 8 * node + 4..][..4].copy_from_slice(&NONE.to_le_bytes());
     }
 

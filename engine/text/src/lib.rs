@@ -30,10 +30,10 @@ mod vocabulary;
 pub use self::call_syntax::CallSyntax;
 pub use self::conformance::conformance_lines;
 pub use self::files::{
-    HEAD_BYTES_MAX, HEAD_PREFIX_BYTES, Refusal, TextFiles, TextSettings, head_bytes,
+    HEAD_BYTES_MAX, HEAD_PREFIX_BYTES, TextFiles, TextSettings, UnsupportedFiles, head_bytes,
 };
 pub use self::meter::Meter;
-pub use self::row::{Limit, Member, Row, Span};
+pub use self::row::{RequestText, Span, TokenLimit, TokenRow};
 pub use self::template::TEMPLATE_BYTES_MAX;
 pub use self::text::Text;
 pub use self::vocabulary::{TOKEN_BYTES_MAX, TOKENS_MAX, Vocabulary};

@@ -14,13 +14,13 @@ const ALLOCATION_FUEL: usize = 100;
 
 /// Why a tokenizer or template has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Stop {
+pub(crate) enum TextError {
     Fuel,
     Memory,
     Failed,
 }
 
-pub(crate) type Result<T, E = Stop> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = TextError> = std::result::Result<T, E>;
 
 /// The fuel and memory that a request's texts may use.
 #[derive(Debug)]
@@ -47,12 +47,12 @@ impl Meter {
     pub(crate) fn charge(&self, fuel: usize) -> Result<()> {
         let left = self.fuel_left.get();
         self.fuel_left.set(left.saturating_sub(fuel as u64));
-        if left < fuel as u64 { Err(Stop::Fuel) } else { Ok(()) }
+        if left < fuel as u64 { Err(TextError::Fuel) } else { Ok(()) }
     }
 
     /// Pays for an allocation, including the kernel's work for new pages.
     pub(crate) fn allocate(&self, bytes: usize) -> Result<()> {
-        let left = self.bytes_left.get().checked_sub(bytes as u64).ok_or(Stop::Memory)?;
+        let left = self.bytes_left.get().checked_sub(bytes as u64).ok_or(TextError::Memory)?;
         self.charge(ALLOCATION_FUEL + bytes / 2)?;
         self.bytes_left.set(left);
         Ok(())

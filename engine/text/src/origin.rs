@@ -67,7 +67,7 @@ pub(crate) enum Segment<'a> {
 
 /// What counts as reading a string of the request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ReadKind {
     /// It must be in the prompt.
     Text,
     /// A string in a schema or variable. It is enough that the template has recognised it, as in
@@ -82,7 +82,7 @@ struct Source<'a> {
     segment: Segment<'a>,
     text: &'a str,
     start: Origin,
-    kind: Kind,
+    kind: ReadKind,
 }
 
 /// The members of a request as a tree, with parents before their children.
@@ -99,12 +99,17 @@ impl<'a> Sources<'a> {
 
     /// Adds a member, and returns its number.
     pub(crate) fn add(&mut self, parent: Option<usize>, segment: Segment<'a>) -> Result<usize> {
-        self.members.push(Source { parent, segment, text: "", start: 0, kind: Kind::Text })?;
+        self.members.push(Source { parent, segment, text: "", start: 0, kind: ReadKind::Text })?;
         Ok(self.members.len() - 1)
     }
 
     /// Gives a member its text, and each character an origin.
-    pub(crate) fn trace(&mut self, member: usize, text: &'a str, kind: Kind) -> Result<Chars<'a>> {
+    pub(crate) fn trace(
+        &mut self,
+        member: usize,
+        text: &'a str,
+        kind: ReadKind,
+    ) -> Result<Chars<'a>> {
         let mut chars = Chars::with_capacity(self.members.meter, text.len())?;
         let source = &mut self.members[member];
         source.text = text;
@@ -139,7 +144,7 @@ impl<'a> Sources<'a> {
                 continue;
             }
             for &(span, reason) in self.lost_spans(source, &by_origin)?.iter() {
-                let is_whole = source.kind == Kind::Whole;
+                let is_whole = source.kind == ReadKind::Whole;
                 let span = Some(span).filter(|_| !is_whole);
                 unread.push(Unread { member: self.pointer(member)?, span, reason });
                 if is_whole {
@@ -162,7 +167,7 @@ impl<'a> Sources<'a> {
         let mut previous = None;
         for (value, at) in source.text.chars().zip(0..) {
             let origin = (source.start + at) as usize;
-            let is_recognised = source.kind != Kind::Text && self.recognised[origin];
+            let is_recognised = source.kind != ReadKind::Text && self.recognised[origin];
             let loss = match by_origin[origin] {
                 Some(UnreadReason::Omitted) if is_recognised => None,
                 loss @ Some(UnreadReason::Removed) if !" \t\r\n".contains(value) => loss,

@@ -1,4 +1,4 @@
-//! [`Row`]: the tokens that a model reads, after truncation and with the control tokens around them.
+//! [`TokenRow`]: the tokens that a model reads, after truncation and with the control tokens around them.
 
 use std::ops::Range;
 
@@ -7,11 +7,11 @@ use palisade_requests::{InputUsage, RequestError, Side, Truncate, UnreadReason};
 use crate::meter::Result;
 use crate::narrow;
 use crate::origin::{DERIVED, Sources};
-use crate::tokenizer::{Encoding, Slot};
+use crate::tokenizer::{Encoding, FrameSlot};
 
 /// A text of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Member<'a> {
+pub struct RequestText<'a> {
     /// Its JSON pointer, such as `/text`.
     pub pointer: &'a str,
     pub text: &'a str,
@@ -19,7 +19,7 @@ pub struct Member<'a> {
 
 /// How many tokens a row may have.
 #[derive(Clone, Copy, Debug)]
-pub struct Limit {
+pub struct TokenLimit {
     /// What the model takes. It also bounds `truncate`.
     pub tokens_max: u32,
     /// Without it, a longer row is an error.
@@ -30,13 +30,13 @@ pub struct Limit {
 
 /// The tokens of a text, a pair or a prompt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Row {
+pub struct TokenRow {
     pub ids: Vec<u32>,
     /// The type of each token. BERT gives 1 to the second text of a pair.
     pub type_ids: Vec<u32>,
     pub usage: InputUsage,
     /// Where each token is in its text; `None` if the model's files have added it.
-    pub(crate) places: Vec<Option<[u32; 2]>>,
+    pub(crate) offsets: Vec<Option<[u32; 2]>>,
 }
 
 /// A token with its place in the caller's text.
@@ -55,10 +55,10 @@ pub(crate) fn invalid(member: &str) -> RequestError {
     RequestError::Invalid { member: member.to_owned() }
 }
 
-impl Limit {
+impl TokenLimit {
     /// Which tokens of two texts are kept, if `added` control tokens go around them. This is the strategy
     /// `longest_first` of `transformers`. A single text has an empty second one.
-    pub(crate) fn kept(
+    pub(crate) fn kept_ranges(
         self,
         lengths: [usize; 2],
         pointers: [&str; 2],
@@ -91,20 +91,20 @@ impl Limit {
     }
 }
 
-impl Row {
+impl TokenRow {
     pub(crate) fn assemble(
-        frame: &[(Slot, u32)],
+        frame: &[(FrameSlot, u32)],
         texts: &mut [(&Sources<'_>, Encoding<'_>)],
         kept: &[Range<usize>; 2],
     ) -> Result<Self> {
         let mut row = Self::default();
         for &(slot, type_id) in frame {
             match slot {
-                Slot::Token(id) => {
+                FrameSlot::Token(id) => {
                     row.ids.push(id);
-                    row.places.push(None);
+                    row.offsets.push(None);
                 }
-                Slot::Text(at) => row.add(texts[at].0, &mut texts[at].1, kept[at].clone())?,
+                FrameSlot::Text(at) => row.add(texts[at].0, &mut texts[at].1, kept[at].clone())?,
             }
             row.type_ids.resize(row.ids.len(), type_id);
         }
@@ -127,7 +127,7 @@ impl Row {
             self.ids.push(token.id);
             // A token can begin in the default prompt.
             let start = if first < DERIVED { first } else { 0 };
-            self.places.push((last < DERIVED).then(|| [start, last + 1]));
+            self.offsets.push((last < DERIVED).then(|| [start, last + 1]));
         }
         // A character of several tokens counts as truncated if any of them is.
         if let Some(end) = tokens[..kept.start].iter().map(|token| token.end).max() {

@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 use minijinja::machinery::ast::Stmt;
 use minijinja::machinery::{self, Token};
 use minijinja::syntax::SyntaxConfig;
-use palisade_requests::{Chat, ChatFeatures, RequestError, Role};
+use palisade_requests::{Chat, ChatFeatures, MessageRole, RequestError};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::filters::{FILTERS, TESTS};
 use self::render::Renderer;
-use crate::image::Table;
-use crate::meter::Stop;
+use crate::image::ImageTable;
+use crate::meter::TextError;
 use crate::origin::{Chars, Sources};
 use crate::{CallSyntax, Meter};
 
@@ -36,12 +36,12 @@ const ELIFS_MAX: usize = 256;
 /// What the loader has found out about a template.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ChatSettings {
-    pub(crate) source: Table,
+    pub(crate) source: ImageTable,
     special_tokens: BTreeMap<String, String>,
     /// The names of the control tokens that the template contains or writes.
     controls: Vec<String>,
     /// For a template that would drop tools: the role of the message that describes them instead.
-    describes_tools_as: Option<Role>,
+    describes_tools_as: Option<MessageRole>,
     pub(crate) call_syntax: Option<CallSyntax>,
     pub(crate) features: ChatFeatures,
 }
@@ -66,7 +66,7 @@ enum Ending {
 }
 
 /// An error, with the place in the source at which it has happened.
-struct Failure {
+struct LocatedError {
     error: RequestError,
     offset: Option<u32>,
 }
@@ -95,7 +95,7 @@ impl<'a> Template<'a> {
         chat: &'a Chat,
         ending: Ending,
         meter: &'a Meter,
-    ) -> Result<(Sources<'a>, Chars<'a>), Failure> {
+    ) -> Result<(Sources<'a>, Chars<'a>), LocatedError> {
         let mut renderer = Renderer::new(meter, &settings.controls);
         let mut prompt = Chars::new(meter);
         let defined = renderer.define_variables(settings, chat, ending);
@@ -103,10 +103,10 @@ impl<'a> Template<'a> {
             .and_then(|()| renderer.run(std::slice::from_ref(&self.tree), &mut prompt))
         {
             Ok(_) => return Ok((renderer.sources, prompt)),
-            Err(Stop::Failed) => renderer.refusal.unwrap_or(RequestError::TemplateFailed),
+            Err(TextError::Failed) => renderer.refusal.unwrap_or(RequestError::TemplateFailed),
             Err(stop) => stop.into(),
         };
-        Err(Failure { error, offset: renderer.failed_at })
+        Err(LocatedError { error, offset: renderer.failed_at })
     }
 }
 

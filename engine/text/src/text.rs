@@ -5,13 +5,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use palisade_requests::{Chat, ChatFeatures, Prompt, RequestError, Side, Unread, UnreadReason};
 use serde::{Deserialize, Serialize};
 
-use crate::meter::{Result, Stop};
-use crate::origin::{Chars, Kind, Segment, Sources};
+use crate::meter::{Result, TextError};
+use crate::origin::{Chars, ReadKind, Segment, Sources};
 use crate::row::invalid;
 use crate::template::{ChatSettings, Template};
-use crate::tokenizer::{Slot, Tokenizer};
+use crate::tokenizer::{FrameSlot, Tokenizer};
 use crate::vocabulary::character_of_byte;
-use crate::{CallSyntax, Limit, Member, Meter, Refusal, Row, Span, TextFiles, Vocabulary, narrow};
+use crate::{
+    CallSyntax, Meter, RequestText, Span, TextFiles, TokenLimit, TokenRow, UnsupportedFiles,
+    Vocabulary, narrow,
+};
 
 const CALL_FUEL: usize = 5000;
 
@@ -38,12 +41,13 @@ impl TextFiles {
     ///
     /// # Errors
     /// The refusal begins with `tokenizer.json` or `chat template`, and names what is not supported.
-    pub fn compile(&self) -> Result<Vec<u8>, Refusal> {
-        catch_unwind(|| self.write_image())
-            .unwrap_or_else(|_| Err(Refusal::new("tokenizer.json", "reading it has failed")))
+    pub fn compile(&self) -> Result<Vec<u8>, UnsupportedFiles> {
+        catch_unwind(|| self.write_image()).unwrap_or_else(|_| {
+            Err(UnsupportedFiles::new("tokenizer.json", "reading it has failed"))
+        })
     }
 
-    fn write_image(&self) -> Result<Vec<u8>, Refusal> {
+    fn write_image(&self) -> Result<Vec<u8>, UnsupportedFiles> {
         let settings = &self.settings;
         let mut image = Vec::new();
         let chat = settings
@@ -51,18 +55,18 @@ impl TextFiles {
             .as_ref()
             .map(|source| ChatSettings::compile(source, &settings.special_tokens, &mut image));
         let (chat, written) =
-            chat.transpose().map_err(|why| Refusal::new("chat template", why))?.unzip();
+            chat.transpose().map_err(|why| UnsupportedFiles::new("chat template", why))?.unzip();
         let (tokenizer, controls) =
             Tokenizer::compile(self, &written.unwrap_or_default(), &mut image)
-                .map_err(|why| Refusal::new("tokenizer.json", why))?;
+                .map_err(|why| UnsupportedFiles::new("tokenizer.json", why))?;
         let chat = chat.map(|chat| chat.with_controls(controls));
         let lowercase = settings.lowercase;
         let default_prompt = settings.default_prompt.clone();
         let mut index = Index { tokenizer, chat, lowercase, default_prompt, prompt_tokens: 0 };
         index.find_call_tokens(&image);
-        index.prompt_tokens = index
-            .count_prompt_tokens(&image)
-            .map_err(|_| Refusal::new("tokenizer.json", "it fails on the default prompt"))?;
+        index.prompt_tokens = index.count_prompt_tokens(&image).map_err(|_| {
+            UnsupportedFiles::new("tokenizer.json", "it fails on the default prompt")
+        })?;
         let json = serde_json::to_vec(&index).expect("all keys are strings or numbers");
         image.extend_from_slice(&json);
         image.extend(narrow(json.len()).to_le_bytes());
@@ -94,33 +98,34 @@ impl Index {
         let frame = &self.tokenizer.frames.single;
         let meter = Meter::new(10_000_000, 4 << 20);
         let (_, prompt) =
-            self.prompt_of(&self.default_prompt, Member { pointer: "", text: "" }, &meter)?;
+            self.prompt_of(&self.default_prompt, RequestText { pointer: "", text: "" }, &meter)?;
         let count = self.tokenizer.encode(image, &prompt, &meter)?.tokens.len() + frame.len() - 1;
-        Ok(narrow(count) - u32::from(matches!(frame.last(), Some((Slot::Token(_), _)))))
+        Ok(narrow(count) - u32::from(matches!(frame.last(), Some((FrameSlot::Token(_), _)))))
     }
 
     fn prompt_of<'a>(
         &self,
         start: &str,
-        member: Member<'a>,
+        member: RequestText<'a>,
         meter: &'a Meter,
     ) -> Result<(Sources<'a>, Chars<'a>)> {
         let mut sources = Sources::new(meter);
         let mut prompt = Chars::new(meter);
         let source = sources.add(None, Segment::Path(member.pointer))?;
-        for part in [Chars::own(meter, start)?, sources.trace(source, member.text, Kind::Text)?] {
+        for part in [Chars::own(meter, start)?, sources.trace(source, member.text, ReadKind::Text)?]
+        {
             if self.lowercase { prompt.write_lowercase(&part)? } else { prompt.append(&part)? }
         }
         Ok((sources, prompt))
     }
 }
 
-impl From<Stop> for RequestError {
-    fn from(stop: Stop) -> Self {
+impl From<TextError> for RequestError {
+    fn from(stop: TextError) -> Self {
         match stop {
-            Stop::Fuel => Self::FuelExhausted { needed: None },
-            Stop::Memory => Self::MemoryExceeded,
-            Stop::Failed => Self::TokenizerFailed,
+            TextError::Fuel => Self::FuelExhausted { needed: None },
+            TextError::Memory => Self::MemoryExceeded,
+            TextError::Failed => Self::TokenizerFailed,
         }
     }
 }
@@ -180,12 +185,12 @@ impl<'a> Text<'a> {
     /// If the row is empty or too long, the meter runs out, or the tokenizer has no token for a word.
     pub fn encode(
         &self,
-        first: Member<'_>,
-        second: Option<Member<'_>>,
-        limit: Limit,
+        first: RequestText<'_>,
+        second: Option<RequestText<'_>>,
+        limit: TokenLimit,
         meter: &mut Meter,
-    ) -> Result<Row, RequestError> {
-        guarded(meter, &|meter| {
+    ) -> Result<TokenRow, RequestError> {
+        catch_panics(meter, &|meter| {
             let frames = &self.index.tokenizer.frames;
             let mut texts = vec![self.index.prompt_of(&self.index.default_prompt, first, meter)?];
             if let Some(second) = second {
@@ -203,48 +208,55 @@ impl<'a> Text<'a> {
     pub fn encode_prompt(
         &self,
         prompt: &Prompt,
-        limit: Limit,
+        limit: TokenLimit,
         meter: &mut Meter,
-    ) -> Result<Row, RequestError> {
+    ) -> Result<TokenRow, RequestError> {
         if limit.truncate.is_some_and(|truncate| truncate.side != Side::Left) {
             return Err(invalid("/truncate"));
         }
         match prompt {
             Prompt::Text(text) => {
-                self.encode(Member { pointer: "/prompt/text", text }, None, limit, meter)
+                self.encode(RequestText { pointer: "/prompt/text", text }, None, limit, meter)
             }
-            Prompt::Chat(chat) => guarded(meter, &|meter| self.encode_chat(chat, limit, meter)),
+            Prompt::Chat(chat) => {
+                catch_panics(meter, &|meter| self.encode_chat(chat, limit, meter))
+            }
             Prompt::Tokens(ids) => {
                 let member = "/prompt/tokens".to_owned();
-                let [kept, _] = limit.kept([ids.len(), 0], [&member; 2], 0)?;
+                let [kept, _] = limit.kept_ranges([ids.len(), 0], [&member; 2], 0)?;
                 meter.charge(10 * kept.len())?;
-                let mut row = Row { type_ids: vec![0; kept.len()], ..Row::default() };
+                let mut row = TokenRow { type_ids: vec![0; kept.len()], ..TokenRow::default() };
                 row.usage.tokens = narrow(kept.len());
                 row.usage.truncated = kept.start > 0;
                 if row.usage.truncated {
                     let span = Some([0, narrow(kept.start)]);
                     row.usage.unread.push(Unread { member, span, reason: UnreadReason::Truncated });
                 }
-                Ok(Row { ids: ids[kept].to_vec(), ..row })
+                Ok(TokenRow { ids: ids[kept].to_vec(), ..row })
             }
         }
     }
 
-    fn encode_chat(&self, chat: &Chat, limit: Limit, meter: &Meter) -> Result<Row, RequestError> {
+    fn encode_chat(
+        &self,
+        chat: &Chat,
+        limit: TokenLimit,
+        meter: &Meter,
+    ) -> Result<TokenRow, RequestError> {
         let (Some(template), Some(settings)) = (&self.template, &self.index.chat) else {
             return Err(invalid("/prompt/chat"));
         };
         let prompt = template.prompt(settings, chat, meter)?;
-        self.row(&[(Slot::Text(0), 0)], &[prompt], ["/prompt/chat"; 2], limit)
+        self.row(&[(FrameSlot::Text(0), 0)], &[prompt], ["/prompt/chat"; 2], limit)
     }
 
     fn row(
         &self,
-        frame: &[(Slot, u32)],
+        frame: &[(FrameSlot, u32)],
         texts: &[(Sources<'_>, Chars<'_>)],
         pointers: [&str; 2],
-        limit: Limit,
-    ) -> Result<Row, RequestError> {
+        limit: TokenLimit,
+    ) -> Result<TokenRow, RequestError> {
         let mut encodings = Vec::new();
         let mut lengths = [0; 2];
         for ((sources, prompt), length) in texts.iter().zip(&mut lengths) {
@@ -252,18 +264,19 @@ impl<'a> Text<'a> {
             *length = encoding.tokens.len();
             encodings.push((sources, encoding));
         }
-        let kept = limit.kept(lengths, pointers, frame.len() - texts.len())?;
-        Ok(Row::assemble(frame, &mut encodings, &kept)?)
+        let kept = limit.kept_ranges(lengths, pointers, frame.len() - texts.len())?;
+        Ok(TokenRow::assemble(frame, &mut encodings, &kept)?)
     }
 
     /// Where the tokens of a row are in the single text that it was made from.
     #[must_use]
-    pub fn spans(&self, text: &str, row: &Row) -> Vec<Span> {
+    pub fn spans(&self, text: &str, row: &TokenRow) -> Vec<Span> {
         let tokenizer = &self.index.tokenizer;
         let text = Vec::from_iter(text.chars());
         let mut spans = Vec::new();
-        for (index, (&id, place)) in row.ids.iter().zip(&row.places).enumerate() {
-            let Some([mut start, mut end]) = place.map(|place| place.map(|at| at as usize)) else {
+        for (index, (&id, offset)) in row.ids.iter().zip(&row.offsets).enumerate() {
+            let Some([mut start, mut end]) = offset.map(|offset| offset.map(|at| at as usize))
+            else {
                 continue;
             };
             let piece = String::from_utf8_lossy(tokenizer.vocabulary.pieces.get(self.image, id));
@@ -306,10 +319,10 @@ impl<'a> Text<'a> {
 }
 
 /// No panic is known. One would happen on every validator alike, so it only fails its request.
-fn guarded(
+fn catch_panics(
     meter: &Meter,
-    call: &dyn Fn(&Meter) -> Result<Row, RequestError>,
-) -> Result<Row, RequestError> {
+    call: &dyn Fn(&Meter) -> Result<TokenRow, RequestError>,
+) -> Result<TokenRow, RequestError> {
     meter.charge(CALL_FUEL)?;
     catch_unwind(AssertUnwindSafe(|| call(meter))).unwrap_or(Err(RequestError::TokenizerFailed))
 }

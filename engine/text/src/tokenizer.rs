@@ -14,11 +14,11 @@ mod step;
 use palisade_requests::UnreadReason;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::frame::{Frames, Slot};
+pub(crate) use self::frame::{FrameSlot, Frames};
 pub(crate) use self::load::{ModelFile, flatten, type_of};
-use self::model::Model;
-use self::step::Step;
-use crate::image::{Table, Trie};
+use self::model::TokenizerModel;
+use self::step::TokenizerStep;
+use crate::image::{ImageTable, Trie};
 use crate::meter::{Buffer, Meter, Result};
 use crate::narrow;
 use crate::origin::{Char, Losses, OWN};
@@ -33,11 +33,11 @@ const STRIPS_RIGHT: u32 = 1 << 27;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Tokenizer {
-    added: Table,
-    normalizer: Vec<Step>,
-    added_normalized: Table,
-    pre_tokenizer: Vec<Step>,
-    pub(crate) model: Model,
+    added: ImageTable,
+    normalizer: Vec<TokenizerStep>,
+    added_normalized: ImageTable,
+    pre_tokenizer: Vec<TokenizerStep>,
+    pub(crate) model: TokenizerModel,
     pub(crate) frames: Frames,
     pub(crate) spelling: Spelling,
     pub(crate) vocabulary: VocabularyTables,
@@ -55,13 +55,13 @@ type Units<'a> = Buffer<'a, Unit, 12>;
 
 /// A token with the part of the prompt that it comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Token {
+pub(crate) struct TracedToken {
     pub(crate) id: u32,
     pub(crate) start: u32,
     pub(crate) end: u32,
 }
 
-impl Token {
+impl TracedToken {
     #[inline]
     fn new(id: u32, units: &[Unit]) -> Self {
         Self { id, start: units[0].start, end: units[units.len() - 1].end }
@@ -73,7 +73,7 @@ pub(crate) struct Encoding<'a> {
     image: &'a [u8],
     meter: &'a Meter,
     pub(crate) prompt: &'a [Char],
-    pub(crate) tokens: Buffer<'a, Token, 12>,
+    pub(crate) tokens: Buffer<'a, TracedToken, 12>,
     pub(crate) losses: Losses<'a>,
 }
 
@@ -111,17 +111,22 @@ impl<'a> Encoding<'a> {
         Ok((Self { image, meter, prompt, tokens: Buffer::new(meter), losses }, units))
     }
 
-    fn normalize(&mut self, steps: &[Step], text: &[Unit]) -> Result<Units<'a>> {
+    fn normalize(&mut self, steps: &[TokenizerStep], text: &[Unit]) -> Result<Units<'a>> {
         let text = Units::copy_of(self.meter, text)?;
         steps.iter().try_fold(text, |text, step| self.rewrite(step, &text))
     }
 
-    fn split_words(&mut self, steps: &[Step], model: &Model, text: &[Unit]) -> Result<()> {
+    fn split_words(
+        &mut self,
+        steps: &[TokenizerStep],
+        model: &TokenizerModel,
+        text: &[Unit],
+    ) -> Result<()> {
         self.meter.charge(50)?;
         match steps {
             _ if text.is_empty() => Ok(()),
             [] => self.encode_word(model, text),
-            [Step::Split(split), rest @ ..] => {
+            [TokenizerStep::Split(split), rest @ ..] => {
                 for &[start, end] in self.split(split, text)?.iter() {
                     self.split_words(rest, model, &text[start as usize..end as usize])?;
                 }
@@ -137,7 +142,7 @@ impl<'a> Encoding<'a> {
     /// Emits the added tokens in a text, and passes what is between them to `between`.
     fn split_added(
         &mut self,
-        table: Table,
+        table: ImageTable,
         text: &[Unit],
         between: &dyn Fn(&mut Self, &[Unit]) -> Result<()>,
     ) -> Result<()> {
@@ -176,7 +181,7 @@ impl<'a> Encoding<'a> {
                 between(self, &text[done..start])?;
             }
             if start < end {
-                self.tokens.push(Token::new(entry & ID_MASK, &text[start..end]))?;
+                self.tokens.push(TracedToken::new(entry & ID_MASK, &text[start..end]))?;
             }
             done = end;
         }
@@ -196,7 +201,7 @@ impl<'a> Encoding<'a> {
             is_own &=
                 self.is_own(unit) || (length == 0 && self.prompt[unit.start as usize].value == ' ');
             node = child;
-            length = length + 1;
+            length += 1;
             match trie.value(node) {
                 Some(entry) if entry & CONTROL == 0 || (is_own && self.is_own(unit)) => {
                     longest = Some((length, entry));

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::image::{Strings, Table, Trie};
+use crate::image::{ImageTable, Strings, Trie};
 use crate::narrow;
 use crate::tokenizer::{ModelFile, flatten, type_of};
 
@@ -22,10 +22,10 @@ pub(crate) struct VocabularyTables {
     pub(crate) pieces: Strings,
     pub(crate) bytes: Strings,
     /// One byte for each token.
-    pub(crate) is_special: Table,
-    pub(crate) sorted: Table,
+    pub(crate) is_special: ImageTable,
+    pub(crate) sorted: ImageTable,
     /// A trie from the names of the added tokens to their ids.
-    pub(crate) added: Table,
+    pub(crate) added: ImageTable,
     pub(crate) drops_first_space: bool,
 }
 

@@ -17,7 +17,7 @@ use super::dns;
 use crate::environment::Environment;
 use crate::identity::peer_record::PeerRecord;
 use crate::identity::role::Role;
-use crate::peers::address_book::{AddressBook, KnownPeer, Sender};
+use crate::peers::address_book::{AddressBook, KnownPeer, RecordSender};
 use crate::peers::dial_targets::{Dial, DialTargets};
 use crate::peers::{Direction, Peers};
 use crate::rate_limits::Rate;
@@ -83,7 +83,7 @@ impl Dialer {
     pub(crate) fn add_record(
         &mut self,
         record: PeerRecord,
-        sender: Sender,
+        sender: RecordSender,
     ) -> Result<bool, WireError> {
         let has_moved = self
             .address_book
@@ -110,7 +110,7 @@ impl Dialer {
         self.targets.replace(peer, self.env.now(), &mut self.address_book)
     }
 
-    /// Returns `true` once for each [`crate::Config::stall_limit`] that passes without a new block.
+    /// Returns `true` once for each [`crate::NetConfig::stall_limit`] that passes without a new block.
     pub(super) fn take_has_stalled(&mut self, now: Duration) -> bool {
         let config = &self.env.config;
         // A seed does not follow the chain.

@@ -20,7 +20,7 @@ const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A task that has a longer interval than the tick.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Task {
+pub(super) enum PeriodicTask {
     Repair,
     Housekeeping,
     Status,
@@ -32,7 +32,7 @@ pub(super) enum Task {
 pub(super) struct Ticks {
     tick: Interval,
     silence_window: Duration,
-    /// The time of the last run of each [`Task`].
+    /// The time of the last run of each [`PeriodicTask`].
     last_runs: [Duration; 5],
 }
 
@@ -49,13 +49,13 @@ impl Ticks {
     }
 
     /// Whether the interval of a task has passed since its last run. If so, it counts as run now.
-    pub(super) fn take_due(&mut self, task: Task, now: Duration) -> bool {
+    pub(super) fn take_due(&mut self, task: PeriodicTask, now: Duration) -> bool {
         let interval = match task {
-            Task::Repair => REPAIR_INTERVAL,
-            Task::Housekeeping => HOUSEKEEPING_INTERVAL,
-            Task::Status => STATUS_INTERVAL,
-            Task::SilenceCheck => self.silence_window,
-            Task::Prune => PRUNE_INTERVAL,
+            PeriodicTask::Repair => REPAIR_INTERVAL,
+            PeriodicTask::Housekeeping => HOUSEKEEPING_INTERVAL,
+            PeriodicTask::Status => STATUS_INTERVAL,
+            PeriodicTask::SilenceCheck => self.silence_window,
+            PeriodicTask::Prune => PRUNE_INTERVAL,
         };
         let last_run = &mut self.last_runs[task as usize];
         let is_due = now.saturating_sub(*last_run) >= interval;

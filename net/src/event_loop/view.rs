@@ -7,7 +7,7 @@ use libp2p::PeerId;
 use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::interface::handle::NetworkView;
-use crate::peers::{Peer, PeerInfo};
+use crate::peers::{ConnectedPeer, PeerInfo};
 use crate::penalties::Penalties;
 
 /// Describes the network as it is now, and updates the gauge of muted peers.
@@ -26,7 +26,7 @@ pub(crate) fn current(
     peers.sort_by_key(|info| info.peer);
     let (peers, unrecognised): (Vec<_>, Vec<_>) =
         peers.into_iter().partition(|info| connections.peers().is_recognised(&info.peer));
-    let refusal = |(id, peer): (&PeerId, &Peer)| Some((*id, peer.credible_refusal()?));
+    let refusal = |(id, peer): (&PeerId, &ConnectedPeer)| Some((*id, peer.credible_refusal()?));
     let mut refusals: Vec<_> = connections.peers().iter().filter_map(refusal).collect();
     refusals.sort_by_key(|(peer, _)| *peer);
     let muted = peers.iter().filter(|info| info.standing == "muted").count();
@@ -45,7 +45,7 @@ fn peer_info(
     env: &Environment,
     penalties: &Penalties,
     id: PeerId,
-    peer: &Peer,
+    peer: &ConnectedPeer,
     now: Duration,
 ) -> Option<PeerInfo> {
     let handshake = peer.handshake.as_ref()?;

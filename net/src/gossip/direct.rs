@@ -37,7 +37,7 @@ use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::identity::node_key::WirePeerId;
 use crate::identity::role::Role;
-use crate::peers::{Peer, PeerStanding, Peers, ValidatorIdentity};
+use crate::peers::{ConnectedPeer, PeerStanding, Peers, ValidatorIdentity};
 use crate::requests::outbound::{OutboundRequests, RequestKind};
 use crate::swarm::gossip_settings::message_id;
 use crate::wire::messages::{Envelopes, RepairRequest};
@@ -141,7 +141,7 @@ impl DirectDelivery {
 
     /// Whether `peer` is the node of the validator that has signed a message.
     fn is_signer(&self, peers: &Peers, peer: &PeerId, header: &EnvelopeHeader) -> bool {
-        let validator = peers.get(peer).and_then(Peer::validator_of_node);
+        let validator = peers.get(peer).and_then(ConnectedPeer::validator_of_node);
         validator.is_some_and(|validator| self.signers.get(&header.signer) == Some(&validator))
     }
 
@@ -255,7 +255,7 @@ impl DirectDelivery {
         peer: PeerId,
         envelopes: Vec<Vec<u8>>,
     ) -> Result<(), WireError> {
-        let standing = connections.peers().get(&peer).map(Peer::standing);
+        let standing = connections.peers().get(&peer).map(ConnectedPeer::standing);
         if envelopes.is_empty() || standing != Some(PeerStanding::Open) {
             return Ok(());
         }

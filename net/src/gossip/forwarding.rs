@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use libp2p::gossipsub::{MessageAcceptance, MessageId};
 use tokio::time::Sleep;
 
-use super::publish::Publisher;
+use super::publish::GossipPublisher;
 use super::validation_results::ValidatedMessage;
 use crate::connections::Connections;
 use crate::wire::topic::Topic;
@@ -52,7 +52,7 @@ impl Forwarder {
     pub(super) fn forward(
         &mut self,
         connections: &mut Connections,
-        publisher: &Publisher,
+        publisher: &GossipPublisher,
         message: Forward,
     ) {
         let Forward { topic, source, id, validated, skipped } = &message;
@@ -74,7 +74,7 @@ impl Forwarder {
     pub(super) fn collect(
         &mut self,
         connections: &mut Connections,
-        publisher: &Publisher,
+        publisher: &GossipPublisher,
         mut txs: Vec<Vec<u8>>,
     ) {
         txs.truncate(publisher.take_forward_tokens(Topic::Tx, &txs));
@@ -84,7 +84,11 @@ impl Forwarder {
         }
     }
 
-    pub(super) fn send_collected(&mut self, connections: &mut Connections, publisher: &Publisher) {
+    pub(super) fn send_collected(
+        &mut self,
+        connections: &mut Connections,
+        publisher: &GossipPublisher,
+    ) {
         self.has_sent_bundle = !self.collected.is_empty();
         while !self.collected.is_empty() {
             let count = tx_bundle::fitting(self.collected.iter()).len().max(1);
@@ -97,7 +101,7 @@ impl Forwarder {
     pub(super) fn poll_timer(
         &mut self,
         connections: &mut Connections,
-        publisher: &Publisher,
+        publisher: &GossipPublisher,
         cx: &mut Context<'_>,
     ) {
         if self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
@@ -112,7 +116,7 @@ impl Forwarder {
 /// Forwards a message unchanged if all its parts are valid, new and within the rate limit.
 /// Otherwise, if it is a bundle of transactions, forwards those that qualify in a new bundle.
 /// The parts of a bundle are its transactions; any other message is a single part.
-fn forward_now(connections: &mut Connections, publisher: &Publisher, message: Forward) {
+fn forward_now(connections: &mut Connections, publisher: &GossipPublisher, message: Forward) {
     let Forward { topic, source, id, validated, skipped } = message;
     let mut parts = validated.forwardable;
     let allowed = publisher.take_forward_tokens(topic, &parts);

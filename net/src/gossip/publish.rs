@@ -52,8 +52,8 @@ struct PublishQueue {
 impl PublishQueue {
     fn new(limits: &TopicLimits, clock: &Clock) -> Self {
         Self {
-            messages: TokenBuckets::new(limits.peer_messages.sending(), clock),
-            bytes: TokenBuckets::new(limits.peer_bytes.sending(), clock),
+            messages: TokenBuckets::new(limits.peer_messages.for_sender(), clock),
+            bytes: TokenBuckets::new(limits.peer_bytes.for_sender(), clock),
             has_spare_token: Cell::new(false),
             waiting: VecDeque::new(),
         }
@@ -80,7 +80,7 @@ impl PublishQueue {
 }
 
 /// This node's messages that wait to be gossiped, and its rate limits for all that it gossips.
-pub(super) struct Publisher {
+pub(super) struct GossipPublisher {
     env: Arc<Environment>,
     /// By [`Topic::index`].
     queues: [PublishQueue; 4],
@@ -89,7 +89,7 @@ pub(super) struct Publisher {
     bundle_timer: Option<Pin<Box<Sleep>>>,
 }
 
-impl Publisher {
+impl GossipPublisher {
     pub(super) fn new(env: Arc<Environment>) -> Self {
         let limits = &env.config.limits;
         let clock = &env.config.clock;

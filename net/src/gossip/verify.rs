@@ -23,7 +23,7 @@ use palisade_protocol::vote::{BodyPlace, Proposal, RelayedCertificate, RelayedPa
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
-use crate::interface::node_interface::Admission;
+use crate::interface::node_interface::GossipAdmission;
 use crate::peers::peer_score::{Offence, Violation};
 use crate::rate_limits::per_signer::FailedChecks;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
@@ -59,7 +59,7 @@ pub(crate) struct VerifyJob {
     pub(crate) source: EnvelopeSource,
     pub(crate) header: EnvelopeHeader,
     /// The decision on the header, which says whether a valid message is also forwarded.
-    pub(crate) admission: Admission,
+    pub(crate) admission: GossipAdmission,
     /// Identifies the message in duplicate detection.
     pub(crate) digest: Digest,
     pub(crate) bytes: Vec<u8>,
@@ -249,15 +249,15 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
 }
 
 fn bad_payload(error: impl Display) -> Violation {
-    Offence::BadPayload.because(error)
+    Offence::BadPayload.with_detail(error)
 }
 
 fn bad_signature(error: impl Display) -> Violation {
-    Offence::BadSignature.because(error)
+    Offence::BadSignature.with_detail(error)
 }
 
 pub(super) fn parse_envelope(bytes: &[u8]) -> Result<Envelope<'_>, Violation> {
-    Envelope::parse(bytes).map_err(|error| Offence::BadEnvelope.because(error))
+    Envelope::parse(bytes).map_err(|error| Offence::BadEnvelope.with_detail(error))
 }
 
 pub(super) fn decode_tx(envelope: &Envelope<'_>) -> Result<Signed<Tx>, Violation> {
@@ -285,14 +285,14 @@ fn verify_envelope(
                 (BodyPlace::Inline, EnvelopeSource::Request) if envelope.body.is_empty() => None,
                 (BodyPlace::Inline, _) if envelope.body.is_empty() => {
                     let detail = format!("block {} does not follow", proposal.message.block);
-                    return Err(Offence::MissingBlock.because(detail));
+                    return Err(Offence::MissingBlock.with_detail(detail));
                 }
                 // The signature does not cover the block, so another node may have replaced it.
                 (BodyPlace::Inline, _)
                     if !is_block_with_id(envelope.body, &proposal.message.block) =>
                 {
                     let detail = format!("what follows is not block {}", proposal.message.block);
-                    return Err(Offence::SwappedBlock.because(detail));
+                    return Err(Offence::SwappedBlock.with_detail(detail));
                 }
                 (BodyPlace::Inline, _) => Some(envelope.body.to_vec()),
             };
@@ -331,7 +331,7 @@ fn verify_tx(envelope: &Envelope<'_>, chain: &ChainId) -> Result<VerifiedMessage
     if !is_header_consistent {
         let Tx { signer, valid_until, .. } = &tx.message;
         let detail = format!("it holds a {kind:?} of {signer} that is valid until {valid_until}");
-        return Err(Offence::TxHeaderMismatch.because(detail));
+        return Err(Offence::TxHeaderMismatch.with_detail(detail));
     }
     Ok(VerifiedMessage::Tx(Box::new(tx.verify(chain).map_err(bad_signature)?)))
 }
@@ -407,7 +407,7 @@ mod tests {
             peer: PeerId::random(),
             source: EnvelopeSource::Request,
             header,
-            admission: Admission::Admit,
+            admission: GossipAdmission::Admit,
             digest: sha256(&bytes),
             bytes,
             submitted_at,

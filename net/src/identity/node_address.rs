@@ -26,30 +26,30 @@ pub(crate) struct NodeAddress {
 
 /// How widely an IP address can be reached. The variants are ordered from narrowest to widest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
+enum AddressScope {
     Loopback,
     Private,
     Public,
 }
 
 /// The scope of an IP address; `None` if no node can have it, such as a multicast address.
-fn scope(ip: IpAddr) -> Option<Scope> {
+fn scope(ip: IpAddr) -> Option<AddressScope> {
     match ip {
         IpAddr::V4(ip) => match ip.octets() {
-            [127, ..] => Some(Scope::Loopback),
+            [127, ..] => Some(AddressScope::Loopback),
             // "This network", multicast, reserved and link-local addresses.
             [0 | 224..=255, ..] | [169, 254, ..] => None,
             // The private ranges of RFC 1918, and carrier-grade NAT (RFC 6598).
             [10, ..] | [172, 16..=31, ..] | [192, 168, ..] | [100, 64..=127, ..] => {
-                Some(Scope::Private)
+                Some(AddressScope::Private)
             }
-            _ => Some(Scope::Public),
+            _ => Some(AddressScope::Public),
         },
-        IpAddr::V6(ip) if ip.is_loopback() => Some(Scope::Loopback),
+        IpAddr::V6(ip) if ip.is_loopback() => Some(AddressScope::Loopback),
         IpAddr::V6(ip) => match ip.segments() {
             // Global unicast (2000::/3) and unique local (fc00::/7) addresses.
-            [0x2000..=0x3fff, ..] => Some(Scope::Public),
-            [0xfc00..=0xfdff, ..] => Some(Scope::Private),
+            [0x2000..=0x3fff, ..] => Some(AddressScope::Public),
+            [0xfc00..=0xfdff, ..] => Some(AddressScope::Private),
             _ => None,
         },
     }
@@ -72,14 +72,14 @@ impl NodeAddress {
 
     /// Whether this address may be announced, or dialled when a peer has announced it.
     pub(crate) fn is_usable(&self, allow_private: bool) -> bool {
-        let is_allowed = |scope: Scope| allow_private || scope == Scope::Public;
+        let is_allowed = |scope: AddressScope| allow_private || scope == AddressScope::Public;
         self.port != 0 && scope(self.ip).is_some_and(is_allowed)
     }
 
     /// The network of a public address: its /16, or /32 for IPv6. `None` for private addresses, which say
     /// nothing about who operates a node.
     pub(crate) fn network(&self) -> Option<IpAddr> {
-        (scope(self.ip) == Some(Scope::Public)).then(|| prefix(self.ip, 16, 32))
+        (scope(self.ip) == Some(AddressScope::Public)).then(|| prefix(self.ip, 16, 32))
     }
 }
 
@@ -94,7 +94,7 @@ impl From<NodeAddress> for Multiaddr {
 }
 
 /// The addresses that this node announces, at most [`NODE_ADDRESSES_MAX`]: its usable listen
-/// addresses of the widest [`Scope`].
+/// addresses of the widest [`AddressScope`].
 ///
 /// If no listen address is usable, the node is probably behind a NAT. It then announces its listen
 /// ports at `observed_ip`, the address that its peers see.
@@ -110,7 +110,7 @@ pub(crate) fn own_addresses(
     if let (true, Some(ip)) = (own.is_empty(), observed_ip) {
         let translated = listening
             .iter()
-            .filter(|address| scope(address.ip) != Some(Scope::Loopback))
+            .filter(|address| scope(address.ip) != Some(AddressScope::Loopback))
             .map(|address| NodeAddress { ip, ..*address });
         own = translated.filter(is_usable).collect();
     }
@@ -156,16 +156,16 @@ mod tests {
     #[test]
     fn scopes() {
         for (text, expected) in [
-            ("127.77.1.1", Some(Scope::Loopback)),
-            ("::1", Some(Scope::Loopback)),
-            ("10.1.2.3", Some(Scope::Private)),
-            ("172.31.0.1", Some(Scope::Private)),
-            ("172.32.0.1", Some(Scope::Public)),
-            ("192.168.0.1", Some(Scope::Private)),
-            ("100.64.0.1", Some(Scope::Private)),
-            ("fd00::1", Some(Scope::Private)),
-            ("203.0.113.7", Some(Scope::Public)),
-            ("2001:db8::1", Some(Scope::Public)),
+            ("127.77.1.1", Some(AddressScope::Loopback)),
+            ("::1", Some(AddressScope::Loopback)),
+            ("10.1.2.3", Some(AddressScope::Private)),
+            ("172.31.0.1", Some(AddressScope::Private)),
+            ("172.32.0.1", Some(AddressScope::Public)),
+            ("192.168.0.1", Some(AddressScope::Private)),
+            ("100.64.0.1", Some(AddressScope::Private)),
+            ("fd00::1", Some(AddressScope::Private)),
+            ("203.0.113.7", Some(AddressScope::Public)),
+            ("2001:db8::1", Some(AddressScope::Public)),
             ("0.0.0.0", None),
             ("169.254.169.254", None),
             ("224.0.0.1", None),

@@ -36,7 +36,7 @@ pub struct PassIssuers {
 
 /// Why a node does not serve a peer. The texts are written for the operator of that peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Error)]
-pub enum Refusal {
+pub enum PassRefusal {
     #[error("it has no pass")]
     NoPass,
     #[error("its pass or invitation is not from a current member")]
@@ -59,12 +59,12 @@ struct ExpiringSignature {
 
 /// What an [`ExpiringSignature`] is for.
 #[derive(Clone, Copy)]
-enum Subject {
+enum SignatureSubject {
     Peer(PeerId),
     InvitedKey(PublicKey),
 }
 
-impl Subject {
+impl SignatureSubject {
     fn digest(self, chain: &ChainId, expires_ms: u64) -> Digest {
         let (tag, subject) = match self {
             Self::Peer(peer) => (Tag::Pass, peer.to_bytes()),
@@ -75,12 +75,12 @@ impl Subject {
 }
 
 impl ExpiringSignature {
-    fn sign(key: &SecretKey, chain: &ChainId, subject: Subject, expires_ms: u64) -> Self {
+    fn sign(key: &SecretKey, chain: &ChainId, subject: SignatureSubject, expires_ms: u64) -> Self {
         let signature = key.sign(&subject.digest(chain, expires_ms));
         Self { signer: key.public(), expires_ms, signature }
     }
 
-    fn is_for(&self, chain: &ChainId, subject: Subject) -> bool {
+    fn is_for(&self, chain: &ChainId, subject: SignatureSubject) -> bool {
         self.signer.verify(&subject.digest(chain, self.expires_ms), &self.signature).is_ok()
     }
 }
@@ -110,9 +110,9 @@ impl Pass {
 
     /// Checks the signatures, but neither the issuer nor the expiry.
     pub(crate) fn is_for(&self, chain: &ChainId, peer: PeerId) -> bool {
-        let invited = Subject::InvitedKey(self.of_peer.signer);
+        let invited = SignatureSubject::InvitedKey(self.of_peer.signer);
         self.invitation.is_none_or(|invitation| invitation.is_for(chain, invited))
-            && self.of_peer.is_for(chain, Subject::Peer(peer))
+            && self.of_peer.is_for(chain, SignatureSubject::Peer(peer))
     }
 }
 
@@ -124,20 +124,20 @@ pub(crate) fn check_passes(
     chain: &ChainId,
     peer: PeerId,
     now_ms: u64,
-) -> Result<u64, Refusal> {
+) -> Result<u64, PassRefusal> {
     if passes.is_empty() {
-        return Err(Refusal::NoPass);
+        return Err(PassRefusal::NoPass);
     }
     let of_members = passes.iter().filter(|pass| issuers.keys.contains(&pass.issuer()));
     let best = of_members.max_by_key(|pass| (!pass.is_revoked(issuers), pass.expires_ms()));
-    let pass = best.ok_or(Refusal::UnknownIssuer)?;
+    let pass = best.ok_or(PassRefusal::UnknownIssuer)?;
     if now_ms > pass.expires_ms() {
-        return Err(Refusal::Expired);
+        return Err(PassRefusal::Expired);
     }
     if pass.is_revoked(issuers) {
-        return Err(Refusal::Revoked);
+        return Err(PassRefusal::Revoked);
     }
-    pass.is_for(chain, peer).then(|| pass.expires_ms()).ok_or(Refusal::BadSignature)
+    pass.is_for(chain, peer).then(|| pass.expires_ms()).ok_or(PassRefusal::BadSignature)
 }
 
 /// A key that signs passes: a member's own, or that of an invitation.
@@ -158,7 +158,7 @@ impl PassKey {
     #[must_use]
     pub fn invite(issuer: &SecretKey, chain: &ChainId, secret: SecretKey, now_ms: u64) -> Self {
         let expires_ms = now_ms.saturating_add(INVITATION_LIFETIME_MS);
-        let subject = Subject::InvitedKey(secret.public());
+        let subject = SignatureSubject::InvitedKey(secret.public());
         let invitation = ExpiringSignature::sign(issuer, chain, subject, expires_ms);
         Self { secret: Arc::new(secret), invitation: Some(invitation) }
     }
@@ -167,14 +167,15 @@ impl PassKey {
     #[must_use]
     pub fn sign(&self, chain: &ChainId, peer: PeerId, now_ms: u64) -> Pass {
         let expires_ms = now_ms.saturating_add(PASS_LIFETIME_MS);
-        let of_peer = ExpiringSignature::sign(&self.secret, chain, Subject::Peer(peer), expires_ms);
+        let of_peer =
+            ExpiringSignature::sign(&self.secret, chain, SignatureSubject::Peer(peer), expires_ms);
         Pass { of_peer, invitation: self.invitation }
     }
 
     /// Whether its passes can be valid on this chain. An invitation is for one chain only.
     #[must_use]
     pub fn is_for(&self, chain: &ChainId) -> bool {
-        let invited = Subject::InvitedKey(self.secret.public());
+        let invited = SignatureSubject::InvitedKey(self.secret.public());
         self.invitation.is_none_or(|invitation| invitation.is_for(chain, invited))
     }
 
@@ -241,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_pass_counts_only_for_its_chain_peer_and_time() {
-        use Refusal::{BadSignature, Expired, NoPass, UnknownIssuer};
+        use PassRefusal::{BadSignature, Expired, NoPass, UnknownIssuer};
         let chain = ChainId::of_genesis(b"ours");
         let other_chain = ChainId::of_genesis(b"other");
         let peer = PeerId::random();
@@ -282,7 +283,7 @@ mod tests {
         issuers.last_expulsion_ms = NOW;
         let check = |passes: &[Pass]| check_passes(passes, &issuers, &chain, peer, NOW);
         let earlier = || fresh(invited(MEMBER, &chain, NOW - 1));
-        assert_eq!(check(&[earlier()]), Err(Refusal::Revoked));
+        assert_eq!(check(&[earlier()]), Err(PassRefusal::Revoked));
         assert_eq!(check(&[fresh(own(MEMBER)), earlier()]), tomorrow);
         assert_eq!(check(&[fresh(invited(MEMBER, &chain, NOW))]), tomorrow);
     }

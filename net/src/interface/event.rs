@@ -10,7 +10,9 @@ use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::identity::role::Role;
-use crate::wire::messages::{BlobRequest, Chunk, DecidedBlock, InputMessage, OutputRequest, Tip};
+use crate::wire::messages::{
+    BlobChunk, BlobRequest, EncodedDecision, InputMessage, OutputRequest, PeerTip,
+};
 
 /// Receivers of all queues. Events for a full or closed queue are dropped and counted.
 #[derive(Debug)]
@@ -74,12 +76,12 @@ pub enum ConsensusEvent {
         /// The validator that the peer has proved to belong to.
         validator: Option<ValidatorId>,
         /// The last block that the peer claims to have.
-        tip: Tip,
+        tip: PeerTip,
     },
     /// A peer disconnected after its handshake.
     PeerDown { peer: PeerId },
     /// The last block that a peer claims to have, reported every few seconds.
-    PeerStatus { peer: PeerId, tip: Tip },
+    PeerStatus { peer: PeerId, tip: PeerTip },
     /// A peer sent a message of a later height than we accept. Its signature is not verified.
     PeerAhead { peer: PeerId, height: Height },
     /// Response to [`crate::NetHandle::fetch_block`], one for each request unless the queue is full.
@@ -95,7 +97,7 @@ pub enum ConsensusEvent {
         peer: PeerId,
         from: Height,
         /// Blocks in order, not verified; empty if the peer has none or the request failed.
-        blocks: Vec<DecidedBlock>,
+        blocks: Vec<EncodedDecision>,
     },
 }
 
@@ -121,7 +123,7 @@ pub struct ChunkEvent {
     pub peer: PeerId,
     pub request: BlobRequest,
     /// The hash of the chunk is not verified.
-    pub outcome: Result<Chunk, FetchFailure>,
+    pub outcome: Result<BlobChunk, FetchFailure>,
 }
 
 /// Response to [`crate::NetHandle::request_snapshot`], one for each request unless the queue is full.

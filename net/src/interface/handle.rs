@@ -17,8 +17,8 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Proposal, RelayedCertificate, RelayedPair, Vote};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::config::Passes;
-use crate::identity::pass::{PassIssuers, Refusal};
+use crate::config::OwnPasses;
+use crate::identity::pass::{PassIssuers, PassRefusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::FetchFailure;
 use crate::peers::bans::Ban;
@@ -40,7 +40,7 @@ pub struct NetworkView {
     /// members that were admitted after this node's last block.
     pub unrecognised: Vec<PeerInfo>,
     /// The connected peers that refuse this node, among those that it has dialled or recognises.
-    pub refusals: Vec<(PeerId, Refusal)>,
+    pub refusals: Vec<(PeerId, PassRefusal)>,
     pub bans: Vec<Ban>,
     /// Addresses that this node listens on, with the actual ports.
     pub listening: Vec<Multiaddr>,
@@ -188,13 +188,13 @@ impl NetHandle {
     }
 
     /// Replaces the keys whose passes this node accepts, and checks all peers again. It has no effect
-    /// without [`crate::Config::pass_issuers`].
+    /// without [`crate::NetConfig::pass_issuers`].
     pub fn set_pass_issuers(&self, issuers: PassIssuers) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::SetPassIssuers(issuers))
     }
 
     /// Replaces the passes that this node and its sentries show to their peers.
-    pub fn set_passes(&self, passes: Passes) -> Result<(), CommandError> {
+    pub fn set_passes(&self, passes: OwnPasses) -> Result<(), CommandError> {
         self.send_urgent(UrgentCommand::SetPasses(passes))
     }
 

@@ -12,7 +12,7 @@ use palisade_protocol::units::{Height, Round};
 
 use crate::peers::address_book::KnownPeer;
 use crate::peers::bans::Ban;
-use crate::wire::messages::{BlobRequest, Chunk, DecidedBlock, Tip};
+use crate::wire::messages::{BlobChunk, BlobRequest, EncodedDecision, PeerTip};
 
 /// Implementations of all interfaces that the network needs.
 #[derive(Clone)]
@@ -20,7 +20,7 @@ pub struct NodeInterface {
     pub admission: Arc<dyn AdmissionPolicy>,
     pub peer_store: Arc<dyn PeerStore>,
     pub blobs: Arc<dyn Blobs>,
-    pub chain: Arc<dyn Chain>,
+    pub chain: Arc<dyn ChainAccess>,
 }
 
 impl std::fmt::Debug for NodeInterface {
@@ -46,13 +46,13 @@ impl NodeInterface {
 struct WithoutChain;
 
 impl AdmissionPolicy for WithoutChain {
-    fn admit(&self, _: &EnvelopeHeader) -> Admission {
-        Admission::Ignore
+    fn admit(&self, _: &EnvelopeHeader) -> GossipAdmission {
+        GossipAdmission::Ignore
     }
 }
 
 impl Blobs for WithoutChain {
-    fn chunk(&self, _: BlobRequest, _: BlobAccess) -> Option<Chunk> {
+    fn chunk(&self, _: BlobRequest, _: BlobAccess) -> Option<BlobChunk> {
         None
     }
 
@@ -65,9 +65,9 @@ impl Blobs for WithoutChain {
     }
 }
 
-impl Chain for WithoutChain {
-    fn tip(&self) -> Tip {
-        Tip::default()
+impl ChainAccess for WithoutChain {
+    fn tip(&self) -> PeerTip {
+        PeerTip::default()
     }
 
     fn round_messages(&self, _: Height, _: Round) -> Vec<Vec<u8>> {
@@ -78,7 +78,7 @@ impl Chain for WithoutChain {
         None
     }
 
-    fn decided_blocks(&self, _: Height, _: usize) -> Vec<DecidedBlock> {
+    fn decided_blocks(&self, _: Height, _: usize) -> Vec<EncodedDecision> {
         Vec::new()
     }
 
@@ -90,7 +90,7 @@ impl Chain for WithoutChain {
 /// Decides which gossip messages are worth verifying.
 pub trait AdmissionPolicy: Send + Sync + 'static {
     /// Classifies a message by its header. Its signature is not verified yet. Must not block.
-    fn admit(&self, header: &EnvelopeHeader) -> Admission;
+    fn admit(&self, header: &EnvelopeHeader) -> GossipAdmission;
 
     /// Classifies a wallet's transaction. Its signature is not verified yet. Must not block.
     fn precheck_tx(&self, _tx: &Tx) -> TxPrecheck {
@@ -112,7 +112,7 @@ pub enum TxPrecheck {
 
 /// What to do with a gossip message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admission {
+pub enum GossipAdmission {
     /// Verify the message, deliver it to the node and forward it.
     Admit,
     /// The message is too late for consensus, but may be evidence of double signing. Verify and
@@ -156,7 +156,7 @@ pub trait Blobs: Send + Sync + 'static {
     /// Reads at most [`CHUNK_BYTES`](crate::CHUNK_BYTES) bytes of a blob from the requested offset,
     /// or a whole manifest.
     /// `None` if this node does not have the blob, or the peer has no access to it.
-    fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<Chunk>;
+    fn chunk(&self, request: BlobRequest, access: BlobAccess) -> Option<BlobChunk>;
     /// Whether a peer that belongs to these validators may have this piece, if a sentry has to get it from
     /// another node. Must not block.
     fn may_read(&self, request: BlobRequest, validators: &[ValidatorId]) -> bool;
@@ -181,9 +181,9 @@ pub enum BlobAccess {
 }
 
 /// Read access to the chain.
-pub trait Chain: Send + Sync + 'static {
+pub trait ChainAccess: Send + Sync + 'static {
     /// The last committed block. Must not block.
-    fn tip(&self) -> Tip;
+    fn tip(&self) -> PeerTip;
     /// The votes and the proposal of a round, each encoded as a `palisade_protocol::envelope::Envelope`. The
     /// proposed block is left out. Must not block.
     fn round_messages(&self, height: Height, round: Round) -> Vec<Vec<u8>>;
@@ -191,7 +191,7 @@ pub trait Chain: Send + Sync + 'static {
     /// next. Older blocks come from [`Self::decided_blocks`]. Must not block.
     fn block(&self, block: &BlockId) -> Option<Vec<u8>>;
     /// At most `count_max` decided blocks in order, from this height on. May block.
-    fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<DecidedBlock>;
+    fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<EncodedDecision>;
     /// Answers a node that joins by a snapshot, or that lacks tiles of the history. May block.
     fn snapshot_response(&self, request: &SnapshotRequest) -> SnapshotResponse;
 }

@@ -46,13 +46,13 @@ pub struct KnownPeer {
 
 /// The connected peer from which a record came.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sender {
+pub(crate) struct RecordSender {
     pub(crate) peer: PeerId,
     pub(crate) ip: IpAddr,
 }
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct BookEntry {
     source: IpAddr,
     /// Whether the peer itself has sent its record since this node started.
     has_announced: bool,
@@ -65,7 +65,7 @@ struct Entry {
     retry_at: Duration,
 }
 
-impl Entry {
+impl BookEntry {
     const fn new(source: IpAddr) -> Self {
         Self {
             source,
@@ -103,7 +103,7 @@ impl Entry {
 /// The addresses of known peers.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook {
-    known: BTreeMap<PeerId, Entry>,
+    known: BTreeMap<PeerId, BookEntry>,
     /// Nodes of validators, which are never removed.
     validators: BTreeSet<PeerId>,
     /// Whether to dial private addresses that peers have announced.
@@ -113,10 +113,10 @@ pub(crate) struct AddressBook {
 impl AddressBook {
     pub(crate) fn new(known: Vec<KnownPeer>, allow_private: bool) -> Self {
         let entry_of = |known: KnownPeer| {
-            let entry = Entry {
+            let entry = BookEntry {
                 reached: known.addresses.into_iter().take(NODE_ADDRESSES_MAX).collect(),
                 record: known.record.filter(|record| record.peer() == known.peer),
-                ..Entry::new(known.source)
+                ..BookEntry::new(known.source)
             };
             let is_usable = !entry.addresses(allow_private).is_empty();
             is_usable.then_some((known.peer, entry))
@@ -183,7 +183,7 @@ impl AddressBook {
     pub(crate) fn add_record(
         &mut self,
         record: PeerRecord,
-        sender: Sender,
+        sender: RecordSender,
         chain: &ChainId,
         now_ms: u64,
     ) -> Result<bool, BadSignature> {
@@ -220,13 +220,13 @@ impl AddressBook {
 
     /// The entry of a peer, which counts against `source` from now on. If there is no capacity for
     /// that, a known peer keeps its old source, and a new one gets no entry.
-    fn entry_from(&mut self, peer: PeerId, source: IpAddr, now_ms: u64) -> Option<&mut Entry> {
+    fn entry_from(&mut self, peer: PeerId, source: IpAddr, now_ms: u64) -> Option<&mut BookEntry> {
         let is_new_source = self.known.get(&peer).is_none_or(|entry| entry.source != source);
         if is_new_source
             && self.ensure_capacity_in_source(&peer, source, now_ms)
             && self.ensure_capacity_in_book(&peer, now_ms)
         {
-            self.known.entry(peer).or_insert_with(|| Entry::new(source)).source = source;
+            self.known.entry(peer).or_insert_with(|| BookEntry::new(source)).source = source;
         }
         self.known.get_mut(&peer)
     }
@@ -269,7 +269,7 @@ impl AddressBook {
         let is_validator = self.is_validator(peer);
         let random = RandomState::new();
         let rank =
-            |entry: &Entry| (!entry.reached.is_empty(), entry.valid_record(now_ms).is_some());
+            |entry: &BookEntry| (!entry.reached.is_empty(), entry.valid_record(now_ms).is_some());
         let evicted = self
             .known
             .iter()
@@ -457,13 +457,13 @@ mod tests {
     /// Adds a record that its own node has sent, from the address that the record names.
     fn announce(book: &mut AddressBook, record: PeerRecord) -> Result<bool, BadSignature> {
         let ip = ip_address(&record.addresses()[0].into()).unwrap();
-        let sender = Sender { peer: record.peer(), ip };
+        let sender = RecordSender { peer: record.peer(), ip };
         book.add_record(record, sender, &chain(), NOW_MS)
     }
 
     /// Adds a record that another node at `ip` has passed on. Returns whether it was stored.
     fn relay(book: &mut AddressBook, ip: &str, record: PeerRecord) -> bool {
-        let sender = Sender { peer: PeerId::random(), ip: ip.parse().unwrap() };
+        let sender = RecordSender { peer: PeerId::random(), ip: ip.parse().unwrap() };
         book.add_record(record, sender, &chain(), NOW_MS).unwrap()
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use libp2p::PeerId;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct EvictionCandidate {
     pub(crate) peer: PeerId,
     pub(crate) host: Option<IpAddr>,
     pub(crate) useful_at: Option<Duration>,
@@ -19,8 +19,8 @@ pub(crate) struct Candidate {
 
 /// Chooses among the peers that were never useful, if any, and then from the host with the most peers.
 /// Among equals the oldest quarter stays, because those peers were probably there before an attack.
-pub(crate) fn least_useful(candidates: &[Candidate]) -> Option<PeerId> {
-    let order = |it: &&Candidate| {
+pub(crate) fn least_useful(candidates: &[EvictionCandidate]) -> Option<PeerId> {
+    let order = |it: &&EvictionCandidate| {
         let same_host = candidates.iter().filter(|other| other.host == it.host).count();
         let older = candidates.iter().filter(|other| other.since < it.since).count();
         let is_senior = older < candidates.len() / 4;
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn throwaway_identities_push_out_each_other() {
-        let mut peers = [0, 1, 2, 3, 4].map(|number| Candidate {
+        let mut peers = [0, 1, 2, 3, 4].map(|number| EvictionCandidate {
             peer: PeerId::random(),
             host: Some(IpAddr::from([10, 0, 0, number])),
             useful_at: None,

@@ -98,7 +98,7 @@ impl Offence {
     /// One case of this offence. `detail` says which check failed, and on what. It is logged, so it must
     /// not quote the peer's bytes.
     #[must_use]
-    pub fn because(self, detail: impl Display) -> Violation {
+    pub fn with_detail(self, detail: impl Display) -> Violation {
         Violation { offence: self, detail: detail.to_string() }
     }
 
@@ -134,8 +134,10 @@ impl Violation {
     /// Adds the message in which it was found.
     pub(crate) fn in_envelope(self, header: &EnvelopeHeader) -> Self {
         let EnvelopeHeader { kind, height, round, .. } = header;
-        self.offence
-            .because(format_args!("{kind:?} at height {height}, round {round}: {}", self.detail))
+        self.offence.with_detail(format_args!(
+            "{kind:?} at height {height}, round {round}: {}",
+            self.detail
+        ))
     }
 }
 

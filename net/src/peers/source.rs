@@ -9,7 +9,7 @@ use crate::identity::node_address::prefix;
 
 /// A size of address ranges, with the limits that apply to each such range.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Range {
+pub(super) struct RangeLimits {
     v4_prefix: u32,
     v6_prefix: u32,
     /// Maximum number of peers in the address book whose sources are in one range.
@@ -18,14 +18,16 @@ pub(super) struct Range {
     shared_max: usize,
 }
 
-const HOST: Range = Range { v4_prefix: 32, v6_prefix: 64, stored_max: 32, shared_max: 2 };
-const SUBNET: Range = Range { v4_prefix: 24, v6_prefix: 48, stored_max: 64, shared_max: 4 };
-pub(super) const NETWORK: Range =
-    Range { v4_prefix: 16, v6_prefix: 32, stored_max: 128, shared_max: 8 };
+const HOST: RangeLimits =
+    RangeLimits { v4_prefix: 32, v6_prefix: 64, stored_max: 32, shared_max: 2 };
+const SUBNET: RangeLimits =
+    RangeLimits { v4_prefix: 24, v6_prefix: 48, stored_max: 64, shared_max: 4 };
+pub(super) const NETWORK: RangeLimits =
+    RangeLimits { v4_prefix: 16, v6_prefix: 32, stored_max: 128, shared_max: 8 };
 /// From the narrowest to the widest.
-pub(super) const RANGES: [Range; 3] = [HOST, SUBNET, NETWORK];
+pub(super) const RANGES: [RangeLimits; 3] = [HOST, SUBNET, NETWORK];
 
-impl Range {
+impl RangeLimits {
     /// The first address of the range that contains `ip`.
     pub(super) fn of(self, ip: IpAddr) -> IpAddr {
         prefix(ip, self.v4_prefix, self.v6_prefix)

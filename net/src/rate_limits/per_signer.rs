@@ -16,11 +16,11 @@ use crate::rate_limits::Rate;
 use crate::rate_limits::token_bucket::TokenBuckets;
 
 /// The compressed public key in the header of a message.
-type Signer = [u8; 33];
+type SignerKey = [u8; 33];
 
 /// The token buckets of all signers on one topic.
 #[derive(Debug)]
-pub(crate) struct SignerBuckets<K: Copy + Eq + Hash = Signer> {
+pub(crate) struct SignerBuckets<K: Copy + Eq + Hash = SignerKey> {
     buckets: TokenBuckets<K>,
     /// Signers that have exceeded their limit, and when they get the next token.
     limited_until: HashMap<K, Duration>,
@@ -85,7 +85,7 @@ impl FailedChecks {
 mod tests {
     use super::*;
 
-    const ALICE: Signer = [2; 33];
+    const ALICE: SignerKey = [2; 33];
 
     fn buckets(clock: &Clock) -> SignerBuckets {
         SignerBuckets::new(Rate::per_second(1, 3), clock)

@@ -28,14 +28,14 @@ pub(crate) const fn message_cost(bytes: &[u8]) -> i64 {
 
 /// Peers of the same origin divide one share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Origin {
+pub(crate) struct PeerOrigin {
     pub(crate) is_dialled: bool,
     pub(crate) host: Option<IpAddr>,
 }
 
 #[derive(Debug)]
 pub(crate) struct UnstakedBudget {
-    balances: HashMap<PeerId, (Origin, i64)>,
+    balances: HashMap<PeerId, (PeerOrigin, i64)>,
     surplus: i64,
     refilled_at: Duration,
 }
@@ -47,7 +47,7 @@ impl UnstakedBudget {
 
     /// A peer without an origin is exempt, or gone. A new peer starts with an empty balance, so that
     /// changing identities gains nothing.
-    pub(crate) fn set_origin(&mut self, peer: PeerId, origin: Option<Origin>) {
+    pub(crate) fn set_origin(&mut self, peer: PeerId, origin: Option<PeerOrigin>) {
         let balance = self.balances.remove(&peer).map_or(0, |(_, balance)| balance);
         self.balances.extend(origin.map(|origin| (peer, (origin, balance))));
     }
@@ -89,7 +89,7 @@ impl UnstakedBudget {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.refilled_at, now));
         let income =
             INCOME_PER_MS * i64::from(u32::try_from(elapsed.as_millis()).unwrap_or(u32::MAX));
-        let mut peers: HashMap<Origin, i64> = HashMap::new();
+        let mut peers: HashMap<PeerOrigin, i64> = HashMap::new();
         for (origin, _) in self.balances.values() {
             *peers.entry(*origin).or_default() += 1;
         }
@@ -118,7 +118,7 @@ mod tests {
         let peers = [(); 62].map(|()| PeerId::random());
         for (number, peer) in (0_u8..).zip(peers) {
             let host = Some(IpAddr::from([10, 0, 0, number.max(59)]));
-            budget.set_origin(peer, Some(Origin { is_dialled: number == 61, host }));
+            budget.set_origin(peer, Some(PeerOrigin { is_dialled: number == 61, host }));
         }
         let mut sent = [0; 62];
         for tick in 1..=400 {

@@ -33,7 +33,7 @@ use palisade_protocol::digest::Digest;
 use super::inbound::{InboundRequests, Responder};
 use super::outbound::{OutboundRequests, RequestKind};
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::NetConfig;
 use crate::connections::Connections;
 use crate::environment::Environment;
 use crate::interface::event::FetchFailure;
@@ -52,7 +52,7 @@ const UNSTAKED_WAIT: Duration = Duration::from_millis(100);
 /// Maximal number of pieces that are kept because they came late, and how long they are kept.
 const LATE_PIECES_MAX: usize = 32;
 const LATE_PIECE_LIFETIME: Duration = Duration::from_secs(5);
-/// Maximal number of entries in each table of [`History`].
+/// Maximal number of entries in each table of [`SourceHistory`].
 const HISTORY_MAX: usize = 4_096;
 
 /// The parts of the event loop through which the relay sends.
@@ -76,7 +76,7 @@ struct RelayedRequest {
     /// Sources that were asked and have not responded.
     pending: Vec<PeerId>,
     /// The source of the last piece, until it fails or is slow. The search does not widen meanwhile.
-    favourite: Option<PeerId>,
+    preferred: Option<PeerId>,
     /// Whether all sources so far have responded that they do not have the blob.
     is_missing: bool,
     /// How many more validators must deny an input before it counts as missing.
@@ -100,17 +100,17 @@ struct LatePiece {
 
 /// The sources of earlier pieces.
 #[derive(Debug, Default)]
-struct History {
+struct SourceHistory {
     /// For the key of each recent file, the source that probably has the rest of it.
     last_sources: HashMap<Digest, PeerId>,
     /// The source of each recent response that was passed on unverified, by requester and request.
     unverified: HashMap<(PeerId, BlobRequest), PeerId>,
 }
 
-impl History {
+impl SourceHistory {
     /// Moves the source whose response the requester has rejected to the start of `validators`, which
     /// are asked from the end. Returns the source to ask before all others.
-    fn arrange(
+    fn order_sources(
         &self,
         requester: PeerId,
         request: BlobRequest,
@@ -133,9 +133,9 @@ impl History {
 struct Shares(TokenBuckets<(PeerId, PeerId)>);
 
 impl Shares {
-    fn new(config: &Config, clock: &Clock) -> Self {
+    fn new(config: &NetConfig, clock: &Clock) -> Self {
         let validator_count = u32::try_from(config.private_peers.len()).unwrap_or(u32::MAX);
-        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).sending();
+        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).for_sender();
         Self(TokenBuckets::new(outbound_limit.part(validator_count), clock))
     }
 
@@ -154,7 +154,7 @@ pub(crate) struct BlobRelay {
     /// that caused them, and are not sent twice.
     asked: HashMap<(PeerId, BlobRequest), Option<Digest>>,
     late_pieces: VecDeque<LatePiece>,
-    history: History,
+    history: SourceHistory,
     /// Number of relayed requests, by which the validators take turns.
     turn: usize,
     shares: Shares,
@@ -167,7 +167,7 @@ impl BlobRelay {
             waiting: Vec::new(),
             asked: HashMap::new(),
             late_pieces: VecDeque::new(),
-            history: History::default(),
+            history: SourceHistory::default(),
             turn: 0,
             env,
         }
@@ -207,13 +207,13 @@ impl BlobRelay {
         let first = self.turn.checked_rem(validators.len()).unwrap_or(0);
         validators.rotate_left(first);
         let denials_needed = validators.len().div_ceil(2).max(1);
-        let favourite = self.history.arrange(peer, request, &mut validators);
+        let preferred = self.history.order_sources(peer, request, &mut validators);
         // Beside an unstaked peer, one validator is asked for each piece, so that an unstaked peer cannot keep a
         // download slow after the validators have got the file.
-        let more = usize::from(favourite.is_some_and(|last| unstaked.contains(&last)));
-        let favourite = favourite.filter(|last| more > 0 || validators.contains(last));
+        let more = usize::from(preferred.is_some_and(|last| unstaked.contains(&last)));
+        let preferred = preferred.filter(|last| more > 0 || validators.contains(last));
         for sources in [&mut validators, &mut unstaked] {
-            sources.retain(|source| Some(*source) != favourite);
+            sources.retain(|source| Some(*source) != preferred);
         }
         let mut relayed = RelayedRequest {
             responder,
@@ -222,16 +222,16 @@ impl BlobRelay {
             validators,
             unstaked,
             pending: Vec::new(),
-            favourite: None,
+            preferred: None,
             is_missing: true,
             denials_needed,
             is_busy: false,
             widen_at: now + WIDEN_AFTER,
             deadline: hash.map(|_| now + VALIDATOR_WAIT),
         };
-        if let Some(source) = favourite {
+        if let Some(source) = preferred {
             self.ask(links, &mut relayed, source);
-            relayed.favourite = relayed.pending.first().copied();
+            relayed.preferred = relayed.pending.first().copied();
         }
         self.advance(links, relayed, more);
     }
@@ -260,7 +260,7 @@ impl BlobRelay {
         let is_overdue =
             |relayed: &RelayedRequest| relayed.deadline.is_some_and(|deadline| deadline <= now);
         let is_awaited = |source: &PeerId| {
-            Some(*source) == relayed.favourite || !links.connections.is_unstaked(source)
+            Some(*source) == relayed.preferred || !links.connections.is_unstaked(source)
         };
         let is_turn_of_unstaked_peers = relayed.validators.is_empty()
             && !relayed.pending.iter().any(is_awaited)
@@ -428,7 +428,7 @@ impl BlobRelay {
         };
         for mut relayed in self.waiting.extract_if(.., has_asked).collect::<Vec<_>>() {
             relayed.pending.retain(|pending| *pending != source);
-            relayed.favourite.take_if(|favourite| *favourite == source);
+            relayed.preferred.take_if(|preferred| *preferred == source);
             relayed.is_missing &= failure == FetchFailure::NotHeld;
             match failure {
                 _ if links.connections.is_unstaked(&source) => {}
@@ -440,7 +440,7 @@ impl BlobRelay {
                     relayed.denials_needed = relayed.denials_needed.saturating_sub(1)
                 }
             }
-            let more = if relayed.favourite.is_some() { 0 } else { 2 };
+            let more = if relayed.preferred.is_some() { 0 } else { 2 };
             self.advance(links, relayed, more);
         }
     }
@@ -453,7 +453,7 @@ impl BlobRelay {
             let mut more = 0;
             if relayed.widen_at <= now {
                 relayed.widen_at = now + WIDEN_AFTER;
-                relayed.favourite = None;
+                relayed.preferred = None;
                 more = relayed.pending.len();
             }
             self.advance(links, relayed, more);
@@ -480,12 +480,12 @@ mod tests {
     fn repeated_requests_go_to_another_peer() {
         let [requester, faulty, honest] = [(); 3].map(|()| PeerId::random());
         let request = |offset| BlobRequest { key: sha256(b"model"), offset };
-        let mut history = History::default();
+        let mut history = SourceHistory::default();
         history.last_sources.insert(request(0).key, faulty);
         history.unverified.insert((requester, request(0)), faulty);
         let first = |offset| {
             let mut sources = [honest, faulty];
-            history.arrange(requester, request(offset), &mut sources).unwrap_or(sources[1])
+            history.order_sources(requester, request(offset), &mut sources).unwrap_or(sources[1])
         };
         assert_eq!(first(1), faulty, "it may have the whole file");
         assert_eq!(first(0), honest, "its data were invalid");
@@ -495,7 +495,7 @@ mod tests {
     fn validators_behind_a_sentry_share_its_rate_limit() {
         let [greedy, other, source] = [(); 3].map(|()| PeerId::random());
         let key = NodeKey::from_bytes([1; 32]).unwrap();
-        let mut config = Config::new(ChainId::of_genesis(b"sentry"), key, Role::Sentry);
+        let mut config = NetConfig::new(ChainId::of_genesis(b"sentry"), key, Role::Sentry);
         config.private_peers = [greedy, other].into();
         let shares = Shares::new(&config, &Clock::manual());
         let share_of = |validator| {
@@ -505,7 +505,7 @@ mod tests {
         let first = share_of(greedy);
         let second = share_of(other);
         assert_eq!(first, second);
-        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).sending();
+        let outbound_limit = config.limits.validator_requests(RequestProtocol::Blob).for_sender();
         assert_eq!(first + second, outbound_limit.burst);
     }
 }

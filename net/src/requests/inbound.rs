@@ -24,7 +24,7 @@ use palisade_protocol::units::Height;
 use tokio::sync::{mpsc, oneshot};
 
 use super::unstaked_queue::UnstakedQueue;
-use crate::connections::{Connections, door};
+use crate::connections::{Connections, access_control};
 use crate::environment::Environment;
 use crate::interface::event::{InputEvent, OutputEvent};
 use crate::interface::event_queues::SendResult;
@@ -36,7 +36,7 @@ use crate::rate_limits::{
     FILES_PERCENT, OUTPUTS_PERCENT, UNSTAKED_PERCENT, public_files_share, uplink_share,
 };
 use crate::wire::claimed_length;
-use crate::wire::frame::Request;
+use crate::wire::frame::RequestFrame;
 use crate::wire::messages::{
     BlobRequest, BlobResponse, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, SyncResponse,
     batch_tokens,
@@ -174,11 +174,11 @@ impl InboundRequests {
         connections: &Connections,
         protocol: RequestProtocol,
         peer: PeerId,
-        request: &Request,
+        request: &RequestFrame,
     ) -> RequestAdmission {
         let length = match request {
-            Request::Bytes(bytes) => bytes.len(),
-            Request::Malformed(_) => 0,
+            RequestFrame::Bytes(bytes) => bytes.len(),
+            RequestFrame::Malformed(_) => 0,
         };
         self.env.metrics.count_bytes(INBOUND, length as u64);
         let peers = connections.peers();
@@ -193,7 +193,7 @@ impl InboundRequests {
             return RequestAdmission::Refused;
         }
         // Before the rate limits, so that a refusal never leads to a ban.
-        if !peers.is_recognised(&peer) && !door::is_public(&self.env, protocol, request) {
+        if !peers.is_recognised(&peer) && !access_control::is_public(&self.env, protocol, request) {
             self.env.metrics.count_request(protocol, "refused");
             return RequestAdmission::Refused;
         }
@@ -203,7 +203,7 @@ impl InboundRequests {
             return RequestAdmission::Refused;
         }
         let tokens = match (protocol, request) {
-            (RequestProtocol::Input, Request::Bytes(bytes)) => {
+            (RequestProtocol::Input, RequestFrame::Bytes(bytes)) => {
                 batch_tokens(claimed_length(bytes), bytes.len())
             }
             _ => 1,

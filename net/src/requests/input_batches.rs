@@ -19,12 +19,12 @@ const PEER_BYTES_MAX: usize = 4 << 20;
 const BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug, Default)]
-struct Queue {
+struct InputQueue {
     messages: VecDeque<Vec<u8>>,
     bytes: usize,
 }
 
-impl Queue {
+impl InputQueue {
     /// Number of messages in the next batch, and its length.
     fn next_batch(&self) -> (usize, usize) {
         let mut count = 0;
@@ -33,8 +33,8 @@ impl Queue {
             if bytes + message.len() > RequestProtocol::Input.request_bytes_max() {
                 break;
             }
-            count = count + 1;
-            bytes = bytes + message.len();
+            count += 1;
+            bytes += message.len();
         }
         (count, bytes)
     }
@@ -51,7 +51,7 @@ impl Queue {
 
 /// The messages that wait, by peer. No queue is empty.
 #[derive(Debug, Default)]
-pub(crate) struct InputBatches(HashMap<PeerId, Queue>);
+pub(crate) struct InputBatches(HashMap<PeerId, InputQueue>);
 
 impl InputBatches {
     /// Returns false if the message was dropped.

@@ -8,12 +8,12 @@ use libp2p::request_response::{OutboundFailure, OutboundRequestId};
 use palisade_protocol::codec::encode;
 
 use super::fetch::{Fetch, end_snapshot};
-use crate::connections::{Connections, door};
+use crate::connections::{Connections, access_control};
 use crate::environment::Environment;
 use crate::interface::event::{FetchFailure, OutputReply};
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::wire::frame::{FrameError, Request};
+use crate::wire::frame::{FrameError, RequestFrame};
 use crate::wire::messages::{BlobRequest, OutputRequest};
 use crate::wire::request_protocol::RequestProtocol;
 
@@ -89,7 +89,7 @@ impl RequestKind {
 
 /// A request that was sent and has no response yet.
 #[derive(Clone, Debug)]
-struct InFlight {
+struct InFlightRequest {
     peer: PeerId,
     kind: RequestKind,
 }
@@ -118,7 +118,7 @@ pub(crate) struct OutboundRequests {
     output_replies: HashMap<u64, OutputReply>,
     last_reply_id: u64,
     has_sent: bool,
-    in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlight>,
+    in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlightRequest>,
     queued_requests: HashMap<(PeerId, RequestProtocol), VecDeque<QueuedRequest>>,
 }
 
@@ -128,10 +128,10 @@ impl OutboundRequests {
         let clock = &env.config.clock;
         Self {
             limits: RequestProtocol::ALL.map(|protocol| {
-                TokenBuckets::new(limits.protocol(protocol).requests.sending(), clock)
+                TokenBuckets::new(limits.protocol(protocol).requests.for_sender(), clock)
             }),
             validator_limits: RequestProtocol::ALL.map(|protocol| {
-                TokenBuckets::new(limits.validator_requests(protocol).sending(), clock)
+                TokenBuckets::new(limits.validator_requests(protocol).for_sender(), clock)
             }),
             is_validator: false,
             output_replies: HashMap::new(),
@@ -205,7 +205,7 @@ impl OutboundRequests {
     }
 
     pub(crate) fn send_status(&mut self, connections: &mut Connections, peer: PeerId) {
-        let status = door::status_for(&self.env, connections.peers(), &peer);
+        let status = access_control::status_for(&self.env, connections.peers(), &peer);
         self.request(connections, peer, encode(&status), RequestKind::Status);
     }
 
@@ -315,9 +315,9 @@ impl OutboundRequests {
         let protocol = kind.protocol();
         self.env.metrics.count_bytes(OUTBOUND, bytes.len() as u64);
         let requests = connections.behaviour_mut().requests(protocol);
-        let id = requests.send_request(&peer, Request::Bytes(bytes));
+        let id = requests.send_request(&peer, RequestFrame::Bytes(bytes));
         self.has_sent = true;
-        let in_flight = InFlight { peer, kind };
+        let in_flight = InFlightRequest { peer, kind };
         self.in_flight.insert((protocol, id), in_flight);
     }
 

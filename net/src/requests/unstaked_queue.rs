@@ -30,7 +30,7 @@ const fn cost(protocol: RequestProtocol) -> i64 {
 }
 
 #[derive(Debug)]
-struct Requester<T> {
+struct UnstakedRequester<T> {
     /// In bytes. It is negative if the peer has got more than its share.
     credit: i64,
     waiting: VecDeque<(RequestProtocol, T)>,
@@ -43,7 +43,7 @@ pub(super) struct UnstakedQueue<T> {
     busy_until: Duration,
     /// The bytes that were charged since the last tick, less the refunds.
     charged: i64,
-    requesters: HashMap<PeerId, Requester<T>>,
+    requesters: HashMap<PeerId, UnstakedRequester<T>>,
 }
 
 impl<T> UnstakedQueue<T> {
@@ -58,7 +58,7 @@ impl<T> UnstakedQueue<T> {
 
     /// Adds a request. Returns `false`, and drops it, if too many of this peer wait.
     pub(super) fn push(&mut self, peer: PeerId, protocol: RequestProtocol, request: T) -> bool {
-        let new = || Requester { credit: 0, waiting: VecDeque::new() };
+        let new = || UnstakedRequester { credit: 0, waiting: VecDeque::new() };
         let waiting = &mut self.requesters.entry(peer).or_insert_with(new).waiting;
         let has_capacity = waiting.len() < WAITING_PER_PEER_MAX;
         if has_capacity {

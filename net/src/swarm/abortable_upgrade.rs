@@ -16,7 +16,7 @@ use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, Trans
 use libp2p::{Multiaddr, PeerId, Transport};
 
 type UpgradedConnection = (PeerId, StreamMuxerBox);
-type Upgrade = BoxFuture<'static, io::Result<UpgradedConnection>>;
+type UpgradeFuture = BoxFuture<'static, io::Result<UpgradedConnection>>;
 
 /// The abort handle of the latest upgrade. The swarm passes each connection to its behaviours
 /// before it takes the next one from the transport, so one handle is enough.
@@ -44,7 +44,7 @@ pub(crate) struct AbortableTransport {
 impl Transport for AbortableTransport {
     type Output = UpgradedConnection;
     type Error = io::Error;
-    type ListenerUpgrade = Upgrade;
+    type ListenerUpgrade = UpgradeFuture;
     type Dial = <Boxed<UpgradedConnection> as Transport>::Dial;
 
     fn listen_on(
@@ -70,7 +70,7 @@ impl Transport for AbortableTransport {
     fn poll(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<TransportEvent<Upgrade, io::Error>> {
+    ) -> Poll<TransportEvent<UpgradeFuture, io::Error>> {
         let event = Pin::new(&mut self.inner).poll(cx);
         event.map(|event| {
             event.map_upgrade(|upgrade| {

@@ -8,7 +8,7 @@ use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{StreamProtocol, gossipsub};
 use thiserror::Error;
 
-use crate::config::Config;
+use crate::config::NetConfig;
 use crate::identity::role::Role;
 use crate::metrics::Metrics;
 use crate::swarm::abortable_upgrade::LatestUpgrade;
@@ -55,7 +55,7 @@ pub(crate) enum BehaviourError {
 
 impl Behaviour {
     pub(crate) fn new(
-        config: &Config,
+        config: &NetConfig,
         latest_upgrade: LatestUpgrade,
         topics: &Topics,
         metrics: &Metrics,
@@ -105,7 +105,7 @@ impl Behaviour {
 }
 
 /// The allow list of a validator behind sentries; `None` if this node may connect to any peer.
-fn allowed_peers(config: &Config) -> Option<allow_block_list::Behaviour<AllowedPeers>> {
+fn allowed_peers(config: &NetConfig) -> Option<allow_block_list::Behaviour<AllowedPeers>> {
     let mut allowed = allow_block_list::Behaviour::<AllowedPeers>::default();
     for sentry in &config.sentries {
         allowed.allow_peer(*sentry);
@@ -116,7 +116,7 @@ fn allowed_peers(config: &Config) -> Option<allow_block_list::Behaviour<AllowedP
 /// Builds gossipsub with the settings of [`gossip_settings`], subscribes to the topics, and wraps it
 /// in a [`GossipFilter`].
 fn gossip_filter(
-    config: &Config,
+    config: &NetConfig,
     topics: &Topics,
     metrics: &Metrics,
 ) -> Result<GossipFilter, BehaviourError> {
@@ -160,7 +160,7 @@ mod tests {
     fn a_flood_of_first_copies_is_read_slowly() {
         let chain = ChainId::of_genesis(b"copies");
         let peer = PeerId::random();
-        let config = Config::new(chain, NodeKey::from_bytes([1; 32]).unwrap(), Role::Client);
+        let config = NetConfig::new(chain, NodeKey::from_bytes([1; 32]).unwrap(), Role::Client);
         let metrics = Metrics::new(&palisade_metrics::Registry::new()).unwrap();
         let mut filter = gossip_filter(&config, &Topics::new(&chain), &metrics).unwrap();
         filter.throttle.lock().limit(peer);

@@ -25,7 +25,7 @@ use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::digest::sha256;
 
 use crate::clock::Clock;
-use crate::config::Config;
+use crate::config::NetConfig;
 use crate::metrics::{INBOUND, Metrics};
 use crate::peers::PeerStanding;
 use crate::peers::peer_score::{Offence, Violation};
@@ -33,7 +33,7 @@ use crate::rate_limits::Rate;
 use crate::rate_limits::per_signer::FailedChecks;
 use crate::rate_limits::seen_cache::SeenCache;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
-use crate::rate_limits::unstaked_budget::{Origin, UnstakedBudget};
+use crate::rate_limits::unstaked_budget::{PeerOrigin, UnstakedBudget};
 use crate::swarm::gossip_settings::{
     PRUNE_BACKOFF_SECONDS, SCORE_SILENCED, SubscriptionFilter, message_id,
 };
@@ -42,9 +42,9 @@ use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, Topics};
 use crate::wire::tx_bundle::message_count;
 
 /// Gossipsub without compression, restricted to our topics.
-pub(crate) type Gossip = gossipsub::Behaviour<IdentityTransform, SubscriptionFilter>;
+pub(crate) type Gossipsub = gossipsub::Behaviour<IdentityTransform, SubscriptionFilter>;
 type HandlerEvent =
-    <<Gossip as NetworkBehaviour>::ConnectionHandler as ConnectionHandler>::ToBehaviour;
+    <<Gossipsub as NetworkBehaviour>::ConnectionHandler as ConnectionHandler>::ToBehaviour;
 
 /// Builds the event with which a connection passes one message to gossipsub.
 type EventBuilder = Box<dyn Fn(RawMessage) -> HandlerEvent + Send>;
@@ -116,7 +116,7 @@ struct Discarded {
 
 /// A swarm behaviour that wraps gossipsub and filters the messages that reach it.
 pub(crate) struct GossipFilter {
-    pub(crate) gossip: Gossip,
+    pub(crate) gossip: Gossipsub,
     pub(crate) budget: UnstakedBudget,
     pub(crate) failed_checks: FailedChecks,
     pub(crate) throttle: Throttle,
@@ -141,7 +141,12 @@ pub(crate) struct GossipFilter {
 }
 
 impl GossipFilter {
-    pub(crate) fn new(gossip: Gossip, topics: Topics, config: &Config, metrics: Metrics) -> Self {
+    pub(crate) fn new(
+        gossip: Gossipsub,
+        topics: Topics,
+        config: &NetConfig,
+        metrics: Metrics,
+    ) -> Self {
         let clock = &config.clock;
         let limits = Topic::ALL.map(|topic| {
             let limits = config.limits.topic(topic);
@@ -173,7 +178,7 @@ impl GossipFilter {
         peer: PeerId,
         standing: PeerStanding,
         score: f64,
-        origin: Option<Origin>,
+        origin: Option<PeerOrigin>,
     ) {
         if let Some(entry) = self.peers.get_mut(&peer) {
             entry.standing = standing;
@@ -345,7 +350,8 @@ impl GossipFilter {
         match reason {
             DropReason::Overflow => discarded.overflow += count,
             DropReason::Invalid { offence, bytes } => {
-                let describe = || offence.because(format_args!("gossip message of {bytes} bytes"));
+                let describe =
+                    || offence.with_detail(format_args!("gossip message of {bytes} bytes"));
                 discarded.violation.get_or_insert_with(describe);
             }
             DropReason::Budget(scope) => self.metrics.count_rate_limited(scope, count.into()),
@@ -381,7 +387,7 @@ fn is_harmless(control: &impl Debug, peer: &PeerId, throttle: &Throttle) -> bool
 }
 
 impl NetworkBehaviour for GossipFilter {
-    type ConnectionHandler = <Gossip as NetworkBehaviour>::ConnectionHandler;
+    type ConnectionHandler = <Gossipsub as NetworkBehaviour>::ConnectionHandler;
     type ToSwarm = FilterEvent;
 
     fn handle_established_inbound_connection(

@@ -8,7 +8,7 @@
 //! When too many handshakes are pending, the guard picks the address with the most pending
 //! handshakes and aborts its oldest one, because honest peers finish quickly. A quarter of the
 //! limit is reserved for *protected* addresses: those of validators and static peers. *Exempt*
-//! addresses ([`crate::Config::ip_exempt`]) have no limits of their own.
+//! addresses ([`crate::NetConfig::ip_exempt`]) have no limits of their own.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -57,16 +57,16 @@ enum IpProtocol {
 
 /// An address or subnet for which connections are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Source {
+struct IpSource {
     ip: IpAddr,
     protocol: IpProtocol,
 }
 
 #[derive(Debug)]
 struct InboundConnection {
-    address: Source,
-    subnet: Source,
-    stage: Stage,
+    address: IpSource,
+    subnet: IpSource,
+    stage: ConnectionStage,
     is_exempt: bool,
     /// Whether the address belongs to a validator or a static peer.
     is_protected: bool,
@@ -75,7 +75,7 @@ struct InboundConnection {
 }
 
 #[derive(Debug)]
-enum Stage {
+enum ConnectionStage {
     /// The handshake is running. Holds the handle that aborts it; `None` in tests without a
     /// transport.
     Pending(Option<AbortHandle>),
@@ -93,9 +93,9 @@ pub(crate) struct IpGuard {
     banned: HashSet<IpAddr>,
     protected: HashSet<IpAddr>,
     /// Rate limit on the handshakes of each address.
-    per_address: TokenBuckets<Source>,
+    per_address: TokenBuckets<IpSource>,
     /// Rate limit on the handshakes of each subnet.
-    per_subnet: TokenBuckets<Source>,
+    per_subnet: TokenBuckets<IpSource>,
     connections: HashMap<ConnectionId, InboundConnection>,
     /// The transport leaves the abort handle of each new connection here.
     latest_upgrade: LatestUpgrade,
@@ -149,7 +149,7 @@ impl IpGuard {
     }
 
     /// Checks the limits for a new connection, and counts it against the rate of handshakes.
-    fn check_limits(&self, address: Source) -> Result<(), IpRefused> {
+    fn check_limits(&self, address: IpSource) -> Result<(), IpRefused> {
         let subnet = subnet_of(address);
         if self.protected.contains(&address.ip) {
             // Others can make a validator connect here in vain, so it gets the rate of a whole subnet.
@@ -172,11 +172,11 @@ impl IpGuard {
     }
 
     /// Checks that an address and its subnet have capacity for one more established connection.
-    fn check_established(&self, address: Source) -> Result<(), IpRefused> {
+    fn check_established(&self, address: IpSource) -> Result<(), IpRefused> {
         let subnet = subnet_of(address);
-        let established = |select: fn(&InboundConnection) -> Source, source: Source| {
+        let established = |select: fn(&InboundConnection) -> IpSource, source: IpSource| {
             let is_counted = |connection: &&InboundConnection| {
-                matches!(connection.stage, Stage::Established)
+                matches!(connection.stage, ConnectionStage::Established)
                     && !connection.is_exempt
                     && select(connection) == source
             };
@@ -194,7 +194,7 @@ impl IpGuard {
     }
 
     /// Aborts handshakes until one more from this address is within the limits.
-    fn ensure_capacity_for(&mut self, address: Source, is_exempt: bool) {
+    fn ensure_capacity_for(&mut self, address: IpSource, is_exempt: bool) {
         let address_max = usize::try_from(self.limits.pending_per_address).unwrap_or(usize::MAX);
         if !is_exempt && self.pending(|inbound| inbound.address == address).count() >= address_max {
             self.evict_pending(|inbound| inbound.address == address);
@@ -217,14 +217,14 @@ impl IpGuard {
         condition: impl Fn(&InboundConnection) -> bool + 'a,
     ) -> impl Iterator<Item = (&'a ConnectionId, &'a InboundConnection)> {
         self.connections.iter().filter(move |(_, connection)| {
-            matches!(connection.stage, Stage::Pending(_)) && condition(connection)
+            matches!(connection.stage, ConnectionStage::Pending(_)) && condition(connection)
         })
     }
 
     /// Among the pending handshakes that satisfy `condition`, finds the address with the most and
     /// aborts its oldest handshake. Returns `false` if no handshake satisfies `condition`.
     fn evict_pending(&mut self, condition: impl Fn(&InboundConnection) -> bool) -> bool {
-        let mut counts: HashMap<Source, usize> = HashMap::new();
+        let mut counts: HashMap<IpSource, usize> = HashMap::new();
         for (_, connection) in self.pending(&condition) {
             *counts.entry(connection.address).or_default() += 1;
         }
@@ -237,8 +237,9 @@ impl IpGuard {
         let Some(id) = victim.map(|(id, _)| *id) else {
             return false;
         };
-        if let Some(InboundConnection { stage: Stage::Pending(Some(abort_handle)), .. }) =
-            self.connections.remove(&id)
+        if let Some(InboundConnection {
+            stage: ConnectionStage::Pending(Some(abort_handle)), ..
+        }) = self.connections.remove(&id)
         {
             abort_handle.abort();
         }
@@ -248,16 +249,16 @@ impl IpGuard {
 }
 
 /// The address and protocol for which a connection is counted; `None` without an IP address.
-fn source_of(address: &Multiaddr) -> Option<Source> {
+fn source_of(address: &Multiaddr) -> Option<IpSource> {
     let ip = host_prefix(ip_address(address)?);
     let is_udp = address.iter().any(|part| matches!(part, Protocol::Udp(_)));
     let protocol = if is_udp { IpProtocol::Udp } else { IpProtocol::Tcp };
-    Some(Source { ip, protocol })
+    Some(IpSource { ip, protocol })
 }
 
 /// The /24 or IPv6 /48 of an address.
-fn subnet_of(address: Source) -> Source {
-    Source { ip: prefix(address.ip, 24, 48), ..address }
+fn subnet_of(address: IpSource) -> IpSource {
+    IpSource { ip: prefix(address.ip, 24, 48), ..address }
 }
 
 impl NetworkBehaviour for IpGuard {
@@ -284,7 +285,7 @@ impl NetworkBehaviour for IpGuard {
         let inbound = InboundConnection {
             address,
             subnet: subnet_of(address),
-            stage: Stage::Pending(abort_handle),
+            stage: ConnectionStage::Pending(abort_handle),
             is_exempt,
             is_protected: self.protected.contains(&address.ip),
             sequence: self.last_sequence,
@@ -308,7 +309,7 @@ impl NetworkBehaviour for IpGuard {
             self.check_established(inbound.address).map_err(ConnectionDenied::new)?;
         }
         match self.connections.get_mut(&connection) {
-            Some(inbound) => inbound.stage = Stage::Established,
+            Some(inbound) => inbound.stage = ConnectionStage::Established,
             // The connection was evicted just as its handshake completed. Refuse it, because it is
             // no longer in `connections` and would escape the limits.
             None if source_of(remote).is_some() => {

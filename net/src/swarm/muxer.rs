@@ -27,14 +27,14 @@ pub(super) enum PauseAt {
 }
 
 /// The pauses of one connection or stream.
-struct Gate {
+struct ReadGate {
     peer: PeerId,
     throttle: Throttle,
     at: PauseAt,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
-impl Gate {
+impl ReadGate {
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.pause.is_none() {
             self.pause =
@@ -50,7 +50,7 @@ impl Gate {
 
 pub(super) struct Muxer {
     inner: StreamMuxerBox,
-    gate: Gate,
+    gate: ReadGate,
     first_stream: Option<SubstreamBox>,
 }
 
@@ -61,7 +61,7 @@ impl Muxer {
         throttle: Throttle,
         at: PauseAt,
     ) -> Self {
-        Self { inner, gate: Gate { peer, throttle, at, pause: None }, first_stream: None }
+        Self { inner, gate: ReadGate { peer, throttle, at, pause: None }, first_stream: None }
     }
 
     /// Waits until the peer opens a stream, as it does for its `Hello`.
@@ -75,16 +75,16 @@ impl Muxer {
         Ok(())
     }
 
-    fn stream(&self, inner: SubstreamBox, kind: StreamKind) -> Stream {
-        let gate = Gate { throttle: self.gate.throttle.clone(), pause: None, ..self.gate };
-        Stream { inner, gate, kind }
+    fn stream(&self, inner: SubstreamBox, kind: StreamKind) -> ThrottledStream {
+        let gate = ReadGate { throttle: self.gate.throttle.clone(), pause: None, ..self.gate };
+        ThrottledStream { inner, gate, kind }
     }
 }
 
 type IoPoll<T> = Poll<io::Result<T>>;
 
 impl StreamMuxer for Muxer {
-    type Substream = Stream;
+    type Substream = ThrottledStream;
     type Error = io::Error;
 
     fn poll_inbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> IoPoll<Self::Substream> {
@@ -123,13 +123,13 @@ enum StreamKind {
     Other,
 }
 
-pub(super) struct Stream {
+pub(super) struct ThrottledStream {
     inner: SubstreamBox,
-    gate: Gate,
+    gate: ReadGate,
     kind: StreamKind,
 }
 
-impl Stream {
+impl ThrottledStream {
     fn report<T>(&self, progress: Poll<T>) -> Poll<T> {
         if self.kind == StreamKind::Gossip {
             self.gate.throttle.lock().on_gossip_stream(&self.gate.peer, &progress);
@@ -148,13 +148,13 @@ impl Stream {
     }
 }
 
-impl Drop for Stream {
+impl Drop for ThrottledStream {
     fn drop(&mut self) {
         let _never_ready = self.report(Poll::<()>::Pending);
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for ThrottledStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> IoPoll<usize> {
         if (self.kind, self.gate.at) == (StreamKind::Inbound, PauseAt::Streams) {
             ready!(self.gate.poll_open(cx));
@@ -173,7 +173,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for ThrottledStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> IoPoll<usize> {
         if self.kind == StreamKind::Opening {
             let is_gossip = buf.split(|byte| *byte == b'/').any(|part| part == b"meshsub");

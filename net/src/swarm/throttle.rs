@@ -33,7 +33,7 @@ pub(super) fn time_of(bytes: usize) -> Duration {
 }
 
 #[derive(Debug, Default)]
-struct Link {
+struct ThrottledPeer {
     in_debt_until: Option<Instant>,
     unexplained_bytes: usize,
     is_gossip_flowing: bool,
@@ -42,23 +42,23 @@ struct Link {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Throttle(Arc<Mutex<Links>>);
+pub(crate) struct Throttle(Arc<Mutex<ThrottledPeers>>);
 
 impl Throttle {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Links> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, ThrottledPeers> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+pub(crate) struct ThrottledPeers {
     /// The peers that are unstaked or have sent no `Hello`. Others are not limited.
-    limited: HashMap<PeerId, Link>,
+    limited: HashMap<PeerId, ThrottledPeer>,
     /// The bytes gossiped in each of the last ticks, newest first.
     gossiped: [usize; CACHE_TICKS],
 }
 
-impl Links {
+impl ThrottledPeers {
     pub(super) fn limit(&mut self, peer: PeerId) {
         self.limited.entry(peer).or_default();
     }
@@ -67,7 +67,7 @@ impl Links {
         self.limited.remove(peer);
     }
 
-    fn update(&mut self, peer: &PeerId, change: impl FnOnce(&mut Link)) {
+    fn update(&mut self, peer: &PeerId, change: impl FnOnce(&mut ThrottledPeer)) {
         if let Some(link) = self.limited.get_mut(peer) {
             change(link);
         }

@@ -14,7 +14,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{PeerId, Swarm, Transport, noise, quic, swarm, tcp, tls, yamux};
 use thiserror::Error;
 
-use crate::config::{Config, TcpSecurity};
+use crate::config::{NetConfig, TcpSecurity};
 use crate::swarm::abortable_upgrade::{AbortableTransport, LatestUpgrade};
 use crate::swarm::behaviour::Behaviour;
 use crate::swarm::muxer::{Muxer, PauseAt};
@@ -39,7 +39,7 @@ pub(crate) struct TransportError(String);
 /// The Noise prologue. A handshake fails unless both sides use the same prologue, so a prologue
 /// with the chain id keeps out the nodes of other chains. Over TLS and QUIC they fail only later,
 /// in the `Hello` handshake.
-fn prologue(config: &Config) -> Vec<u8> {
+fn prologue(config: &NetConfig) -> Vec<u8> {
     [b"palisade/p2p/1/".as_slice(), config.chain.as_ref()].concat()
 }
 
@@ -140,7 +140,7 @@ macro_rules! tcp_or_quic {
 /// Builds the swarm. Must run inside the runtime that will drive it. `latest_upgrade` lets
 /// `behaviour` abort the security handshake of an inbound connection (`crate::swarm::abortable_upgrade`).
 pub(crate) fn swarm(
-    config: &Config,
+    config: &NetConfig,
     latest_upgrade: LatestUpgrade,
     behaviour: Behaviour,
 ) -> Result<Swarm<Behaviour>, TransportError> {

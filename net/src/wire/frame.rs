@@ -18,7 +18,7 @@ use crate::wire::request_protocol::RequestProtocol;
 /// because libp2p does not report requests that fail to decode, and we need to penalize their
 /// senders.
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum RequestFrame {
     Bytes(Vec<u8>),
     /// Only received, never sent.
     Malformed(FrameError),
@@ -52,16 +52,16 @@ pub(crate) struct FrameCodec(pub(crate) RequestProtocol);
 
 impl Codec for FrameCodec {
     type Protocol = StreamProtocol;
-    type Request = Request;
+    type Request = RequestFrame;
     type Response = Vec<u8>;
 
-    async fn read_request<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<Request>
+    async fn read_request<T>(&mut self, _: &StreamProtocol, io: &mut T) -> io::Result<RequestFrame>
     where
         T: AsyncRead + Unpin + Send,
     {
         match read_frame(io, self.0.request_bytes_max()).await {
-            Ok(bytes) => Ok(Request::Bytes(bytes)),
-            Err(error) => FrameError::find(&error).map(Request::Malformed).ok_or(error),
+            Ok(bytes) => Ok(RequestFrame::Bytes(bytes)),
+            Err(error) => FrameError::find(&error).map(RequestFrame::Malformed).ok_or(error),
         }
     }
 
@@ -76,14 +76,16 @@ impl Codec for FrameCodec {
         &mut self,
         _: &StreamProtocol,
         io: &mut T,
-        request: Request,
+        request: RequestFrame,
     ) -> io::Result<()>
     where
         T: AsyncWrite + Unpin + Send,
     {
         match request {
-            Request::Bytes(bytes) => write_frame(io, &bytes, self.0.request_bytes_max()).await,
-            Request::Malformed(_) => Err(io::Error::other("a malformed request is never sent")),
+            RequestFrame::Bytes(bytes) => write_frame(io, &bytes, self.0.request_bytes_max()).await,
+            RequestFrame::Malformed(_) => {
+                Err(io::Error::other("a malformed request is never sent"))
+            }
         }
     }
 

@@ -15,7 +15,7 @@ use palisade_protocol::units::{Height, Round};
 
 use super::decode;
 use crate::identity::node_key::WirePeerId;
-use crate::identity::pass::{Pass, Refusal};
+use crate::identity::pass::{Pass, PassRefusal};
 use crate::identity::peer_proof::PeerProof;
 use crate::identity::peer_record::PeerRecord;
 use crate::identity::role::Role;
@@ -52,7 +52,7 @@ const _: () = {
 
 /// A node's last committed block, and the oldest one that it can serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Tip {
+pub struct PeerTip {
     /// Zero before the first block.
     pub height: Height,
     /// Id of that block. Before the first block, this field holds the chain id.
@@ -62,7 +62,7 @@ pub struct Tip {
 }
 
 /// The tip of a node without a chain, such as one that is joining.
-impl Default for Tip {
+impl Default for PeerTip {
     fn default() -> Self {
         Self { height: Height(0), block: BlockId(Digest([0; 32])), oldest: Height(0) }
     }
@@ -70,11 +70,11 @@ impl Default for Tip {
 
 /// The request and the response of [`RequestProtocol::Status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Status {
+pub(crate) struct StatusMessage {
     /// The default, unless the sender recognises the receiver.
-    pub(crate) tip: Tip,
+    pub(crate) tip: PeerTip,
     /// Why the sender does not serve the receiver.
-    pub(crate) refusal: Option<Refusal>,
+    pub(crate) refusal: Option<PassRefusal>,
 }
 
 /// A random number that a node chooses for a peer, and keeps while it has any connection to it.
@@ -94,7 +94,7 @@ pub(crate) struct Hello {
     pub(crate) chain: ChainId,
     pub(crate) session: SessionId,
     pub(crate) role: Role,
-    pub(crate) status: Status,
+    pub(crate) status: StatusMessage,
     /// Name and version of the software of the sender.
     pub(crate) agent: List<u8, 64>,
     /// Proof that the sender belongs to a validator.
@@ -185,13 +185,13 @@ pub(crate) struct RepairRequest {
 
 /// A decided block with its certificate, both in canonical encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct DecidedBlock {
+pub struct EncodedDecision {
     /// Header and body of the block.
     pub block: Vec<u8>,
     pub certificate: Vec<u8>,
 }
 
-pub(crate) type SyncResponse = List<DecidedBlock, SYNC_BLOCKS_MAX>;
+pub(crate) type SyncResponse = List<EncodedDecision, SYNC_BLOCKS_MAX>;
 
 /// The bit of [`BlobRequest::offset`] that marks a request for an input.
 const INPUT_BIT: u64 = 1 << 63;
@@ -224,7 +224,7 @@ impl BlobRequest {
 
 /// A chunk of a blob.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Chunk {
+pub struct BlobChunk {
     /// Length of the whole blob.
     pub size: u64,
     /// At most [`CHUNK_BYTES`] bytes from the requested offset, or a whole manifest.
@@ -235,7 +235,7 @@ pub struct Chunk {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum BlobResponse {
     NotHeld,
-    Chunk(Chunk),
+    Chunk(BlobChunk),
     Busy,
 }
 
@@ -335,7 +335,7 @@ mod tests {
             chain,
             session: SessionId(9),
             role: Role::Sentry,
-            status: Status { tip: Tip::default(), refusal: Some(Refusal::NoPass) },
+            status: StatusMessage { tip: PeerTip::default(), refusal: Some(PassRefusal::NoPass) },
             agent: repeat(b'x').collect(),
             proof: Some(proof.clone()),
             sentry_proof: Some(proof.clone()),
@@ -358,10 +358,10 @@ mod tests {
         assert_fits(largest_hello(), RequestProtocol::Hello.request_bytes_max());
         assert_fits(largest_hello().status, RequestProtocol::Status.request_bytes_max());
         assert_fits(Some(vec![7_u8; 1 << 20]), Block.response_bytes_max());
-        let manifest = Chunk { size: 1 << 30, bytes: vec![7; MANIFEST_BYTES_MAX] };
+        let manifest = BlobChunk { size: 1 << 30, bytes: vec![7; MANIFEST_BYTES_MAX] };
         assert_fits(BlobResponse::Chunk(manifest), Blob.response_bytes_max());
 
-        let decided = DecidedBlock { block: vec![1; 1 << 20], certificate: vec![2; 1_000] };
+        let decided = EncodedDecision { block: vec![1; 1 << 20], certificate: vec![2; 1_000] };
         let blocks = SyncResponse::fitting(repeat(decided), Sync.response_bytes_max());
         assert_eq!(blocks.0.len(), 3);
         assert_fits(blocks, Sync.response_bytes_max());

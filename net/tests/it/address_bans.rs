@@ -4,28 +4,28 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked};
-use palisade_net_fixtures::world::{World, lock};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked};
+use palisade_net_fixtures::world::{FakeBackend, lock};
 
 /// Starts a node that exempts no address from bans.
-fn start_host(world: Arc<World>) -> Node {
-    let mut host = config(1, Transport::Quic);
+fn start_host(world: Arc<FakeBackend>) -> TestPeer {
+    let mut host = config(1, TestTransport::Quic);
     host.ip_exempt = HashSet::new();
-    Node::start_in(host, world)
+    TestPeer::start_in(host, world)
 }
 
 /// Dials `host` from `newcomer`, which is not banned itself, and waits until `host` refuses its IP
 /// address.
-fn assert_refused(host: &Node, newcomer: &Node) {
+fn assert_refused(host: &TestPeer, newcomer: &TestPeer) {
     newcomer.handle.dial(host.address()).unwrap();
     host.wait_metric("p2p_connections_refused_total", &[("reason", "ip_guard")], |n| n >= 1.0);
 }
 
 #[test]
 fn an_address_is_open_again_once_its_bans_are_lifted() {
-    let host = start_host(Arc::new(World::default()));
-    let peers_to_ban: Vec<Node> =
-        (50..53).map(|seed| Node::join(unstaked(seed, Transport::Quic), &host)).collect();
+    let host = start_host(Arc::new(FakeBackend::default()));
+    let peers_to_ban: Vec<TestPeer> =
+        (50..53).map(|seed| TestPeer::join(unstaked(seed, TestTransport::Quic), &host)).collect();
     host.wait_for_peers(3);
     for peer in &peers_to_ban {
         host.handle.ban(peer.handle.peer_id()).unwrap();
@@ -33,7 +33,7 @@ fn an_address_is_open_again_once_its_bans_are_lifted() {
     host.wait("the peers are banned and disconnected", |view| {
         view.peers.is_empty() && view.bans.len() == 3
     });
-    let newcomer = Node::start(unstaked(60, Transport::Quic));
+    let newcomer = TestPeer::start(unstaked(60, TestTransport::Quic));
     assert_refused(&host, &newcomer);
 
     poll("the bans are stored", || lock(&host.world.bans).len() == 3);

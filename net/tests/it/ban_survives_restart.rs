@@ -1,12 +1,12 @@
 //! Goal: a ban still holds after a restart of the node, until it is lifted.
 
-use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked};
 use palisade_net_fixtures::world::lock;
 
 #[test]
 fn banned_peer_is_refused_after_a_restart() {
-    let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::join(unstaked(50, Transport::Quic), &host);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let guest = TestPeer::join(unstaked(50, TestTransport::Quic), &host);
     host.wait_for_peers(1);
     host.handle.ban(guest.handle.peer_id()).unwrap();
     host.wait("the peer is banned and disconnected", |view| {
@@ -15,7 +15,7 @@ fn banned_peer_is_refused_after_a_restart() {
     poll("the ban is stored", || lock(&host.world.bans).len() == 1);
 
     // Restart the host with the storage of its first run.
-    let host = Node::start_in(config(1, Transport::Quic), host.stop());
+    let host = TestPeer::start_in(config(1, TestTransport::Quic), host.stop());
     host.wait("the ban is loaded", |view| view.bans.len() == 1);
     guest.handle.dial(host.address()).unwrap();
     host.wait_metric("p2p_connections_refused_total", &[("reason", "banned")], |n| n >= 1.0);

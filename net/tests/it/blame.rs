@@ -8,20 +8,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_net::{Ban, Clock, Config, ConsensusEvent, Rate, Topic};
+use palisade_net::{Ban, Clock, ConsensusEvent, NetConfig, Rate, Topic};
 use palisade_net_fixtures::support::{
-    Node, Transport, block, config, config_at, member, node_key, poll, proposal, unstaked, vote,
+    TestPeer, TestTransport, block, config, config_at, member, node_key, poll, proposal, unstaked,
+    vote,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
-use palisade_net_fixtures::world::{World, lock};
+use palisade_net_fixtures::world::{FakeBackend, lock};
 use palisade_protocol::envelope::seal_proposal;
 
 use crate::bundles::{next_tx, publish_bundle, tx_count, wait_tx_count};
 
 /// The configuration of a node that does not prove that it belongs to a validator, so its peers may
 /// ban it.
-fn without_proof(seed: u8) -> Config {
-    let mut config = config(seed, Transport::Quic);
+fn without_proof(seed: u8) -> NetConfig {
+    let mut config = config(seed, TestTransport::Quic);
     config.proof = None;
     config
 }
@@ -30,12 +31,12 @@ fn without_proof(seed: u8) -> Config {
 /// ones with broken signatures, together with a new valid one.
 #[test]
 fn forged_copies_of_known_transactions_are_not_forwarded() {
-    let mut host = Node::start(without_proof(1));
-    let mut neighbour = Node::connect(without_proof(2), &host);
+    let mut host = TestPeer::start(without_proof(1));
+    let mut neighbour = TestPeer::connect(without_proof(2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 1.0);
-    let first = Node::connect(unstaked(50, Transport::Quic), &host);
+    let first = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     publish_bundle(&first, bundle(&[transfer(100, 0), transfer(101, 0), forged(102, 0)]));
-    let second = Node::connect(unstaked(51, Transport::Quic), &host);
+    let second = TestPeer::connect(unstaked(51, TestTransport::Quic), &host);
     publish_bundle(&second, bundle(&[forged(100, 0), forged(101, 0), transfer(103, 0)]));
     for node in [&mut host, &mut neighbour] {
         let mut received: Vec<u8> = (0..3).map(|_| next_tx(node).0).collect();
@@ -51,8 +52,8 @@ fn forged_copies_of_known_transactions_are_not_forwarded() {
 /// refusal.
 #[test]
 fn a_burst_is_one_offence() {
-    let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let guest = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let txs: Vec<Vec<u8>> = (0..64).map(|seed| forged(100 + seed, 0)).collect();
     publish_bundle(&guest, bundle(&txs));
     for nonce in 1..64 {
@@ -67,8 +68,8 @@ fn a_burst_is_one_offence() {
 #[test]
 fn a_validator_that_relays_invalid_messages_is_not_banned() {
     let clock = Clock::manual();
-    let mut host = Node::start(config_at(&clock, 1));
-    let guest = Node::connect(config_at(&clock, 2), &host);
+    let mut host = TestPeer::start(config_at(&clock, 1));
+    let guest = TestPeer::connect(config_at(&clock, 2), &host);
     publish_bundle(&guest, bundle(&Vec::from_iter((0..64).map(|nonce| forged(100, nonce)))));
     poll("all results", || tx_count(&host, "rejected") + tx_count(&host, "expired") == 64.0);
     let checks = tx_count(&host, "rejected");
@@ -85,17 +86,17 @@ fn a_validator_that_relays_invalid_messages_is_not_banned() {
 /// The signature of a proposal does not cover the inline block, so a relay can replace the block.
 #[test]
 fn a_copy_with_a_replaced_block_does_not_suppress_the_proposal() {
-    let mut host = Node::start(config(1, Transport::Quic));
-    let neighbour = Node::connect(without_proof(2), &host);
+    let mut host = TestPeer::start(config(1, TestTransport::Quic));
+    let neighbour = TestPeer::connect(without_proof(2), &host);
     let (id, block) = block(b"body");
     let proposal = proposal(3, 0, id);
     let mut swapped = seal_proposal(&proposal, &block);
     *swapped.last_mut().unwrap() ^= 1;
-    let faulty = Node::connect(unstaked(50, Transport::Quic), &host);
+    let faulty = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     faulty.publish(Topic::Consensus, swapped);
     let labels = [("topic", "cons"), ("outcome", "rejected")];
     host.wait_count("p2p_messages_total", &labels, 1.0);
-    let honest = Node::connect(unstaked(51, Transport::Quic), &host);
+    let honest = TestPeer::connect(unstaked(51, TestTransport::Quic), &host);
     honest.handle.broadcast_proposal(&proposal, &block).unwrap();
     let arrived = host.next("the proposal", |event| match event {
         ConsensusEvent::Proposal { block, .. } => Some(block),
@@ -109,7 +110,7 @@ fn a_copy_with_a_replaced_block_does_not_suppress_the_proposal() {
 /// lifted, but the ban by the operator is not.
 #[test]
 fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
-    let world = Arc::new(World::default());
+    let world = Arc::new(FakeBackend::default());
     let now_ms = Clock::system().unix_ms();
     let ban = |seed, reason: &str| Ban {
         peer: node_key(seed).peer_id(),
@@ -120,7 +121,7 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
         ip: None,
     };
     *lock(&world.bans) = vec![ban(2, "malformed"), ban(3, "operator")];
-    let host = Node::start_in(config(1, Transport::Quic), world);
+    let host = TestPeer::start_in(config(1, TestTransport::Quic), world);
     let registered = |seed| palisade_net::ValidatorIdentity {
         peer: Some(node_key(seed).peer_id()),
         ..member(seed)
@@ -128,14 +129,14 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
     host.handle.set_validators(vec![registered(2), registered(3)]).unwrap();
     let view = host.wait("one ban is lifted", |view| view.bans.len() == 1);
     assert_eq!(view.bans[0].reason, "operator", "the operator's ban remains");
-    Node::connect(config(2, Transport::Quic), &host);
+    TestPeer::connect(config(2, TestTransport::Quic), &host);
 }
 
 const PEER_TXS: Rate = Rate::per_second(100, 300);
 
 /// Slows the per-peer rate limits for transactions, so that their token buckets do not refill
 /// during a test.
-fn without_refill(mut config: Config) -> Config {
+fn without_refill(mut config: NetConfig) -> NetConfig {
     let tx = &mut config.limits.tx;
     tx.peer_messages = PEER_TXS;
     for rate in [&mut tx.peer_messages, &mut tx.peer_bytes] {
@@ -147,12 +148,13 @@ fn without_refill(mut config: Config) -> Config {
 /// Three peers, each within its limit, send more together than the host may forward.
 #[test]
 fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
-    let host = Node::start(without_refill(without_proof(1)));
-    let neighbour = Node::connect(without_refill(without_proof(2)), &host);
-    let txs_per_peer = u64::from(PEER_TXS.sending().burst);
+    let host = TestPeer::start(without_refill(without_proof(1)));
+    let neighbour = TestPeer::connect(without_refill(without_proof(2)), &host);
+    let txs_per_peer = u64::from(PEER_TXS.for_sender().burst);
     let mut sent = 0.0;
     for guest in 0..3 {
-        let node = Node::connect(without_refill(unstaked(50 + guest, Transport::Quic)), &host);
+        let node =
+            TestPeer::connect(without_refill(unstaked(50 + guest, TestTransport::Quic)), &host);
         for number in 0..txs_per_peer {
             let seed = 100 + u8::try_from(number % 120).unwrap();
             let nonce = u64::from(guest) * txs_per_peer + number;
@@ -180,12 +182,12 @@ fn forwarding_stays_within_the_rate_limit_of_the_neighbour() {
 #[test]
 fn replays_do_not_use_up_the_rate_limit_of_their_signer() {
     let clock = Clock::manual();
-    let mut host_config = config(1, Transport::Quic);
+    let mut host_config = config(1, TestTransport::Quic);
     host_config.clock = clock.clone();
     host_config.limits.tx.signer_messages =
         Rate { count: 1, per: Duration::from_secs(1_000_000), burst: 2 };
-    let mut host = Node::start(host_config);
-    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
+    let mut host = TestPeer::start(host_config);
+    let guest = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let mut repeated = 0;
     for filler in 0..20 {
         publish_bundle(&guest, bundle(&[transfer(100, 0), transfer(101 + filler, 0)]));

@@ -2,8 +2,8 @@
 //! Method: the addresses are chosen before the nodes start, so that each has the other as a static
 //! peer. The test repeats the race five times.
 
-use palisade_net::{Config, Multiaddr};
-use palisade_net_fixtures::support::{Node, Transport, config, node_key, vote};
+use palisade_net::{Multiaddr, NetConfig};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config, node_key, vote};
 
 /// A QUIC address with a free port, on a loopback IP that only this node and attempt use.
 fn address(seed: u8, attempt: u8) -> Multiaddr {
@@ -19,8 +19,8 @@ fn node_config(
     own_address: &Multiaddr,
     peer_seed: u8,
     peer_address: &Multiaddr,
-) -> Config {
-    let mut config = config(seed, Transport::Quic);
+) -> NetConfig {
+    let mut config = config(seed, TestTransport::Quic);
     config.listen = vec![own_address.clone()];
     let peer = node_key(peer_seed).peer_id();
     config.static_peers = vec![peer_address.clone().with_p2p(peer).unwrap()];
@@ -33,7 +33,7 @@ fn simultaneous_dials_lose_no_subscription() {
         let a = address(1, attempt);
         let b = address(2, attempt);
         let configs = [node_config(1, &a, 2, &b), node_config(2, &b, 1, &a)];
-        let starting = configs.map(|config| std::thread::spawn(move || Node::start(config)));
+        let starting = configs.map(|config| std::thread::spawn(move || TestPeer::start(config)));
         let [mut one, mut two] = starting.map(|thread| thread.join().unwrap());
         one.wait_for_peers(1);
         two.wait_for_peers(1);

@@ -8,10 +8,10 @@ use libp2p::core::muxing::StreamMuxerExt;
 use libp2p::core::transport::{DialOpts, PortUse};
 use libp2p::core::{Endpoint, upgrade};
 use libp2p::{StreamProtocol, Transport as _, identity, tcp, tls, yamux};
-use palisade_net::{Admission, Clock, Config, Topic};
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net::{Clock, GossipAdmission, NetConfig, Topic};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello};
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, config, config_at, next, poll, unstaked, vote,
+    TestPeer, TestTransport, chain, config, config_at, next, poll, unstaked, vote,
 };
 use palisade_net_fixtures::transfers::{bundle, transfer, transfer_until};
 use palisade_net_fixtures::world::lock;
@@ -49,17 +49,17 @@ fn control(kind: u8, fields: &[u8]) -> Vec<u8> {
 }
 
 /// Connects a new peer, and waits until the host has read its RPCs.
-fn send(runtime: &Runtime, host: &Node, rpcs: Vec<u8>) -> Raw {
+fn send(runtime: &Runtime, host: &TestPeer, rpcs: Vec<u8>) -> RawPeer {
     runtime.block_on(async {
         let protocol = StreamProtocol::new("/meshsub/1.2.0");
-        let mut raw = Raw::dial(host.address(), None, protocol).await.unwrap();
-        assert!(matches!(raw.send_hello(frame(&hello())).await, Reply::Answered(_)));
+        let mut raw = RawPeer::dial(host.address(), None, protocol).await.unwrap();
+        assert!(matches!(raw.send_hello(frame(&hello())).await, RawReply::Answered(_)));
         raw.request(rpcs).await;
         raw
     })
 }
 
-fn over_budget(host: &Node) -> f64 {
+fn over_budget(host: &TestPeer) -> f64 {
     host.metric("p2p_rate_limited_total", &[("scope", "unstaked")])
 }
 
@@ -67,11 +67,11 @@ fn over_budget(host: &Node) -> f64 {
 fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
     let clock = Clock::manual();
     let runtime = Runtime::new().unwrap();
-    let configured = Node::start(unstaked(51, Transport::Quic));
-    let mut host = Node::connect(config_at(&clock, 1), &configured);
-    lock(&host.world.admissions).insert(IGNORED_HEIGHT, Admission::Ignore);
-    let validator = Node::connect(config_at(&clock, 2), &host);
-    let honest = Node::connect(unstaked(50, Transport::Quic), &host);
+    let configured = TestPeer::start(unstaked(51, TestTransport::Quic));
+    let mut host = TestPeer::connect(config_at(&clock, 1), &configured);
+    lock(&host.world.admissions).insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
+    let validator = TestPeer::connect(config_at(&clock, 2), &host);
+    let honest = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let mut envelope = seal_vote(&vote(3, IGNORED_HEIGHT, 0, b""));
     let mut junk = (0_u32..).map(|number| {
         *envelope.last_chunk_mut().unwrap() = number.to_be_bytes();
@@ -86,7 +86,7 @@ fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
     let _grafter = send(&runtime, &host, control(3, &topic(1)).repeat(100));
     poll("control messages are charged too", || over_budget(&host) > before + 90.0);
 
-    let mut assert_heard = |node: &Node, seed| {
+    let mut assert_heard = |node: &TestPeer, seed| {
         for height in 10..60 {
             let vote = vote(seed, height, 0, b"");
             node.broadcast_vote(&vote);
@@ -114,7 +114,7 @@ fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
 
 #[test]
 fn a_peer_with_too_many_control_messages_is_muted() {
-    let host = Node::start(config_at(&Clock::manual(), 1));
+    let host = TestPeer::start(config_at(&Clock::manual(), 1));
     let runtime = Runtime::new().unwrap();
     let _flooder = send(&runtime, &host, control(2, &field(1, &[7; 20])).repeat(510));
     host.wait_count("p2p_rate_limited_total", &[("scope", "relayer")], 10.0);
@@ -128,7 +128,7 @@ fn a_peer_with_too_many_control_messages_is_muted() {
 fn only_a_prune_with_the_usual_backoff_is_obeyed() {
     let clock = Clock::manual();
     let runtime = Runtime::new().unwrap();
-    let mut host = Node::start(config_at(&clock, 1));
+    let mut host = TestPeer::start(config_at(&clock, 1));
     let _peers = [(1, 10), (2, 127), (3, 127)].map(|(height, backoff)| {
         let subscribe = delimited(&field(1, &[vec![1 << 3, 1], topic(2)].concat()));
         let prune = control(4, &[topic(1), vec![3 << 3, backoff]].concat());
@@ -144,10 +144,10 @@ fn only_a_prune_with_the_usual_backoff_is_obeyed() {
 fn padding_is_not_forwarded() {
     let clock = Clock::system();
     let runtime = Runtime::new().unwrap();
-    let relay = crate::relay::Relay::new();
-    let host = Node::start(config_at(&clock, 1));
+    let relay = crate::relay::RecordingRelay::new();
+    let host = TestPeer::start(config_at(&clock, 1));
     let static_peers = vec![crate::restarts::relayed_address(&relay, &host)];
-    let mut neighbour = Node::start(Config { static_peers, ..config_at(&clock, 2) });
+    let mut neighbour = TestPeer::start(NetConfig { static_peers, ..config_at(&clock, 2) });
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     let envelope = seal_vote(&vote(3, 5, 0, b""));
     let key = field(6, &vec![0; 60_000]);
@@ -161,8 +161,8 @@ fn padding_is_not_forwarded() {
 fn single_transactions_are_forwarded_in_few_bundles() {
     let clock = Clock::system();
     let runtime = Runtime::new().unwrap();
-    let host = Node::start(config_at(&clock, 1));
-    let neighbour = Node::connect(config_at(&clock, 2), &host);
+    let host = TestPeer::start(config_at(&clock, 1));
+    let neighbour = TestPeer::connect(config_at(&clock, 2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 1.0);
     let topic = field(4, format!("/palisade/{}/tx/1", &chain().to_string()[..8]).as_bytes());
     let message =
@@ -177,11 +177,11 @@ fn single_transactions_are_forwarded_in_few_bundles() {
 #[test]
 fn subscribers_that_do_not_read_are_disconnected() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let host = Node::start(config(1, Transport::Noise));
-    let mut reader = Node::connect(unstaked(50, Transport::Noise), &host);
+    let host = TestPeer::start(config(1, TestTransport::Noise));
+    let mut reader = TestPeer::connect(unstaked(50, TestTransport::Noise), &host);
     let mut padded = seal_vote(&vote(1, IGNORED_HEIGHT, 0, b""));
     padded.resize(10_000, 0);
-    lock(&reader.world.admissions).insert(IGNORED_HEIGHT, Admission::Ignore);
+    lock(&reader.world.admissions).insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
     let mut gossip = |number: u32| {
         *padded.last_chunk_mut().unwrap() = number.to_be_bytes();
         host.publish(Topic::Consensus, padded.clone());
@@ -205,7 +205,7 @@ fn subscribers_that_do_not_read_are_disconnected() {
 fn speed_padding_is_read_slowly() {
     let clock = Clock::system();
     let runtime = Runtime::new().unwrap();
-    let mut host = Node::start(config(1, Transport::Quic));
+    let mut host = TestPeer::start(config(1, TestTransport::Quic));
     let rpc = |height| {
         let message = [field(2, &seal_vote(&vote(2, height, 0, b""))), topic(4)].concat();
         delimited(&[field(2, &message), field(15, &vec![0; 50_000])].concat())
@@ -220,7 +220,8 @@ fn speed_padding_is_read_slowly() {
 #[test]
 #[ignore = "speed: aborted within 8 s, before a timeout has the same effect"]
 fn speed_a_blocked_negotiation_is_aborted() {
-    let host = Node::start(Config { clock: Clock::manual(), ..config(1, Transport::Tls) });
+    let host =
+        TestPeer::start(NetConfig { clock: Clock::manual(), ..config(1, TestTransport::Tls) });
     Runtime::new().unwrap().block_on(async {
         let security = tls::Config::new(&identity::Keypair::generate_secp256k1()).unwrap();
         let mut transport = tcp::tokio::Transport::default()

@@ -2,11 +2,11 @@
 //! are fetched completely, and every request ends with a response or a failure.
 
 use palisade_net::{
-    BlobAccess, BlobRequest, CHUNK_BYTES, ChunkEvent, ConsensusEvent, DecidedBlock, FetchFailure,
-    PeerId,
+    BlobAccess, BlobRequest, CHUNK_BYTES, ChunkEvent, ConsensusEvent, EncodedDecision,
+    FetchFailure, PeerId,
 };
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, cluster, config, header, next, unstaked,
+    TestPeer, TestTransport, chain, cluster, config, header, next, unstaked,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::decode_canonical;
@@ -23,27 +23,27 @@ use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
 
 /// Waits for the result of the next block request; `None` if it has failed.
-pub(crate) fn next_block(node: &mut Node) -> Option<Vec<u8>> {
+pub(crate) fn next_block(node: &mut TestPeer) -> Option<Vec<u8>> {
     node.next("a block", |event| match event {
         ConsensusEvent::Block { bytes, .. } => Some(bytes),
         _ => None,
     })
 }
 
-fn next_decided_blocks(node: &mut Node) -> Vec<DecidedBlock> {
+fn next_decided_blocks(node: &mut TestPeer) -> Vec<EncodedDecision> {
     node.next("blocks", |event| match event {
         ConsensusEvent::DecidedBlocks { blocks, .. } => Some(blocks),
         _ => None,
     })
 }
 
-fn next_chunk(node: &mut Node) -> ChunkEvent {
+fn next_chunk(node: &mut TestPeer) -> ChunkEvent {
     next(&mut node.events.bulk, "a chunk", Some)
 }
 
 #[test]
 fn the_largest_block_is_fetched_and_an_unknown_one_is_not() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let block_id = BlockId(sha256(b"held"));
     let bytes = vec![3; 1 << 20];
     lock(&nodes[0].world.bodies).insert(block_id, bytes.clone());
@@ -56,8 +56,9 @@ fn the_largest_block_is_fetched_and_an_unknown_one_is_not() {
 
 #[test]
 fn a_sync_response_has_at_most_64_blocks() {
-    let mut nodes = cluster(2, Transport::Quic);
-    let block = |height: u8| DecidedBlock { block: vec![height; 900], certificate: vec![1; 300] };
+    let mut nodes = cluster(2, TestTransport::Quic);
+    let block =
+        |height: u8| EncodedDecision { block: vec![height; 900], certificate: vec![1; 300] };
     *lock(&nodes[0].world.decided) = (0..100).map(block).collect();
     let peer = nodes[0].handle.peer_id();
     nodes[1].handle.fetch_decided_blocks(peer, Height(10)).unwrap();
@@ -67,7 +68,7 @@ fn a_sync_response_has_at_most_64_blocks() {
 
 #[test]
 fn snapshot_offers_are_served_up_to_the_largest() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let peer = nodes[0].handle.peer_id();
     let largest = SnapshotOffer {
         checkpoint_block: CheckpointBlock {
@@ -121,13 +122,13 @@ fn snapshot_offers_are_served_up_to_the_largest() {
 /// The host tells its blob store whether the requester belongs to a validator (`BlobAccess`).
 #[test]
 fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = TestPeer::start(config(1, TestTransport::Quic));
     let blob: Vec<u8> =
         (0..CHUNK_BYTES + 1_000).map(|at| u8::try_from(at % 251).unwrap()).collect();
     let key = sha256(&blob);
     *lock(&host.world.blob) = blob.clone();
     let mut fetched = Vec::new();
-    let mut guest = Node::join(config(2, Transport::Quic), &host);
+    let mut guest = TestPeer::join(config(2, TestTransport::Quic), &host);
     guest.wait_for_peers(1);
     host.wait("the guest is known as a validator", |view| {
         view.peers.iter().any(|row| row.validator.is_some())
@@ -140,7 +141,7 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
         fetched.extend_from_slice(&chunk.bytes);
     }
     assert_eq!(fetched, blob);
-    let mut other = Node::join(unstaked(50, Transport::Quic), &host);
+    let mut other = TestPeer::join(unstaked(50, TestTransport::Quic), &host);
     other.wait_for_peers(1);
     host.wait_for_peers(2);
     let request = BlobRequest { key: sha256(b"unknown"), offset: 0 };
@@ -156,16 +157,16 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
 #[test]
 fn chunk_requests_stay_within_the_limit_of_the_peer() {
     let without_refill = |seed: u8| {
-        let mut config = config(seed, Transport::Quic);
+        let mut config = config(seed, TestTransport::Quic);
         // The token buckets must not refill during the test.
         config.limits.blob.requests.per *= 1_000;
         config.limits.validator_factor = 1;
         config
     };
-    let host = Node::start(without_refill(1));
+    let host = TestPeer::start(without_refill(1));
     let guest = without_refill(2);
     let limit = guest.limits.blob.requests;
-    let mut guest = Node::join(guest, &host);
+    let mut guest = TestPeer::join(guest, &host);
     guest.wait_for_peers(1);
     let blob = vec![7_u8; 1_000];
     let key = sha256(&blob);
@@ -181,7 +182,7 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
             Err(other) => panic!("{other:?}"),
         }
     }
-    assert_eq!(answered, limit.sending().burst);
+    assert_eq!(answered, limit.for_sender().burst);
     assert_eq!(answered + held_back, 2 * limit.burst);
     let refused = [("protocol", "blob"), ("outcome", "refused")];
     host.wait_count("p2p_requests_total", &refused, 0.0);
@@ -190,7 +191,7 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
 
 #[test]
 fn requests_wait_for_a_free_stream() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let peer = nodes[0].handle.peer_id();
     // The block protocol allows two streams to a peer, so ten of these requests must wait.
     for _ in 0..12 {
@@ -204,7 +205,7 @@ fn requests_wait_for_a_free_stream() {
 
 #[test]
 fn requests_to_a_disconnected_peer_fail() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let mut requester = nodes.pop().unwrap();
     let leaving = nodes.pop().unwrap();
     for _ in 0..12 {
@@ -218,7 +219,7 @@ fn requests_to_a_disconnected_peer_fail() {
 
 #[test]
 fn requests_to_an_unknown_peer_fail() {
-    let mut node = Node::start(config(1, Transport::Quic));
+    let mut node = TestPeer::start(config(1, TestTransport::Quic));
     let unknown_peer = PeerId::random();
     node.handle.fetch_block(unknown_peer, BlockId(sha256(b"x"))).unwrap();
     assert_eq!(next_block(&mut node), None);

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use palisade_net::{Rate, Topic, TxPrecheck};
 use palisade_net_fixtures::support::{
-    Node, Transport, cluster, config, consensus_key, next, unstaked,
+    TestPeer, TestTransport, cluster, config, consensus_key, next, unstaked,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
-use palisade_net_fixtures::world::{World, lock};
+use palisade_net_fixtures::world::{FakeBackend, lock};
 
 use crate::forged_envelopes::host_and_unstaked;
 
 /// Publishes bytes on the transaction topic as they are, without bundling them.
-pub(crate) fn publish_bundle(node: &Node, bytes: Vec<u8>) {
+pub(crate) fn publish_bundle(node: &TestPeer, bytes: Vec<u8>) {
     node.handle.publish_raw(Topic::Tx, bytes).unwrap();
 }
 
 /// Waits for the next transaction, and returns the key seed of its signer and its nonce.
-pub(crate) fn next_tx(node: &mut Node) -> (u8, u64) {
+pub(crate) fn next_tx(node: &mut TestPeer) -> (u8, u64) {
     next(&mut node.events.tx, "a transaction", |event| {
         let tx = event.tx.message();
         let seed = (0..=u8::MAX).find(|seed| consensus_key(*seed).public() == tx.signer);
@@ -30,19 +30,19 @@ pub(crate) fn next_tx(node: &mut Node) -> (u8, u64) {
 }
 
 /// The number of received transactions with this outcome, from the node's metrics.
-pub(crate) fn tx_count(node: &Node, outcome: &str) -> f64 {
+pub(crate) fn tx_count(node: &TestPeer, outcome: &str) -> f64 {
     let labels = [("topic", "tx"), ("direction", "in"), ("outcome", outcome)];
     node.metric("p2p_messages_total", &labels)
 }
 
-pub(crate) fn wait_tx_count(node: &Node, outcome: &str, expected: f64) {
+pub(crate) fn wait_tx_count(node: &TestPeer, outcome: &str, expected: f64) {
     let labels = [("topic", "tx"), ("direction", "in"), ("outcome", outcome)];
     node.wait_count("p2p_messages_total", &labels, expected);
 }
 
 /// Starts a node that is connected only to the host, so it receives only what the host forwards.
-fn neighbour_of(host: &Node) -> Node {
-    let node = Node::join(config(2, Transport::Quic), host);
+fn neighbour_of(host: &TestPeer) -> TestPeer {
+    let node = TestPeer::join(config(2, TestTransport::Quic), host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "tx")], 2.0);
     node
 }
@@ -50,7 +50,7 @@ fn neighbour_of(host: &Node) -> Node {
 /// All transactions of a burst reach every node exactly once, however they are bundled.
 #[test]
 fn all_transactions_of_a_burst_arrive_once() {
-    let mut nodes = cluster(3, Transport::Quic);
+    let mut nodes = cluster(3, TestTransport::Quic);
     let sent: BTreeSet<(u8, u64)> = (100..250).map(|seed| (seed, 0)).collect();
     for (seed, nonce) in &sent {
         let envelope = transfer(*seed, *nonce);
@@ -66,7 +66,7 @@ fn all_transactions_of_a_burst_arrive_once() {
 /// One account may use all the nonces that the mempool accepts at once.
 #[test]
 fn a_thousand_transactions_of_one_account_arrive() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let envelopes: Vec<_> = (0..1_024).map(|nonce| transfer(100, nonce)).collect();
     envelopes.into_iter().for_each(|envelope| nodes[0].publish(Topic::Tx, envelope));
     let nonce =
@@ -78,12 +78,12 @@ fn a_thousand_transactions_of_one_account_arrive() {
 /// offence, because they may have been payable at the height of the peer.
 #[test]
 fn unpayable_transactions_are_limited_and_not_forwarded() {
-    let world = Arc::new(World::default());
+    let world = Arc::new(FakeBackend::default());
     lock(&world.prechecks).extend([(1, TxPrecheck::Unpayable), (2, TxPrecheck::Ignore)]);
-    let mut host_config = config(1, Transport::Quic);
+    let mut host_config = config(1, TestTransport::Quic);
     host_config.limits.unpayable_txs = Rate { count: 1, per: Duration::from_secs(3_600), burst: 2 };
-    let host = Node::start_in(host_config, world);
-    let guest = Node::connect(unstaked(50, Transport::Quic), &host);
+    let host = TestPeer::start_in(host_config, world);
+    let guest = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let mut neighbour = neighbour_of(&host);
     publish_bundle(&guest, bundle(&[transfer(100, 1), transfer(100, 2), transfer(100, 0)]));
     assert_eq!(next_tx(&mut neighbour), (100, 0));
@@ -105,11 +105,11 @@ fn unpayable_transactions_are_limited_and_not_forwarded() {
 /// Transactions submitted to a node without peers are published when a peer subscribes.
 #[test]
 fn transactions_wait_for_a_subscriber() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = TestPeer::start(config(1, TestTransport::Quic));
     for seed in 100..110 {
         host.publish(Topic::Tx, transfer(seed, 0));
     }
-    let mut late = Node::join(config(2, Transport::Quic), &host);
+    let mut late = TestPeer::join(config(2, TestTransport::Quic), &host);
     let received: BTreeSet<(u8, u64)> = (100..110).map(|_| next_tx(&mut late)).collect();
     assert_eq!(received, (100..110).map(|seed| (seed, 0)).collect());
 }

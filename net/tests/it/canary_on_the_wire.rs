@@ -3,27 +3,27 @@
 //! for a canary, a known string that was sent as gossip and as a blob.
 
 use palisade_net::{BlobRequest, ConsensusEvent, Multiaddr};
-use palisade_net_fixtures::support::{Node, Transport, block, config, next, proposal};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, block, config, next, proposal};
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::sha256;
 
-use crate::relay::{Relay, socket_address};
+use crate::relay::{RecordingRelay, socket_address};
 
 const CANARY: &[u8; 32] = b"canary-7f3a-4411-9d07-b2c85e0f61";
 
 /// Sends the canary as gossip and as a blob through a relay, and returns the relay.
-fn send_canary(transport: Transport) -> Relay {
-    let relay = Relay::new();
-    let host = Node::start(config(1, transport));
+fn send_canary(transport: TestTransport) -> RecordingRelay {
+    let relay = RecordingRelay::new();
+    let host = TestPeer::start(config(1, transport));
     let target = socket_address(&host.address());
     let relay_address = match transport {
-        Transport::Quic => format!("/ip4/127.0.0.1/udp/{}/quic-v1", relay.udp(target).port()),
+        TestTransport::Quic => format!("/ip4/127.0.0.1/udp/{}/quic-v1", relay.udp(target).port()),
         _ => format!("/ip4/127.0.0.1/tcp/{}", relay.tcp(target).port()),
     };
     let mut guest = config(2, transport);
     guest.static_peers =
         vec![relay_address.parse::<Multiaddr>().unwrap().with_p2p(host.handle.peer_id()).unwrap()];
-    let mut guest = Node::start(guest);
+    let mut guest = TestPeer::start(guest);
     host.wait_for_peers(1);
     guest.wait_for_peers(1);
 
@@ -46,9 +46,9 @@ fn send_canary(transport: Transport) -> Relay {
 #[test]
 fn wire_shows_no_plaintext() {
     for (transport, security_protocol) in [
-        (Transport::Noise, Some("/noise")),
-        (Transport::Tls, Some("/tls/1.0.0")),
-        (Transport::Quic, None),
+        (TestTransport::Noise, Some("/noise")),
+        (TestTransport::Tls, Some("/tls/1.0.0")),
+        (TestTransport::Quic, None),
     ] {
         let relay = send_canary(transport);
         assert!(

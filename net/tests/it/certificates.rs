@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use palisade_net::{Config, Rate};
-use palisade_net_fixtures::support::{Node, Transport, chain, config, session_key, vote};
+use palisade_net::{NetConfig, Rate};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, chain, config, session_key, vote};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
@@ -27,8 +27,8 @@ pub(crate) fn certificate(seed: u8, height: u64) -> Signed<RelayedCertificate> {
 
 /// The configuration of a node that accepts ten consensus messages from each peer, and then one an
 /// hour.
-fn with_low_limit(seed: u8) -> Config {
-    let mut config = config(seed, Transport::Quic);
+fn with_low_limit(seed: u8) -> NetConfig {
+    let mut config = config(seed, TestTransport::Quic);
     config.limits.consensus.peer_messages =
         Rate { count: 1, per: Duration::from_secs(3_600), burst: 10 };
     config
@@ -38,8 +38,8 @@ fn with_low_limit(seed: u8) -> Config {
 /// from the host.
 #[test]
 fn forwarded_certificates_leave_capacity_for_votes() {
-    let host = Node::start(with_low_limit(1));
-    let mut neighbour = Node::join(with_low_limit(2), &host);
+    let host = TestPeer::start(with_low_limit(1));
+    let mut neighbour = TestPeer::join(with_low_limit(2), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     for seed in 3..6 {
         let guest = connect_unstaked(&host, 50 + seed);

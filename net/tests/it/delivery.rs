@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use palisade_net::{
-    Config, FetchFailure, InputMessage, InputPush, OutputRequest, Rate, RateLimits, RequestProtocol,
+    FetchFailure, InputMessage, InputPush, NetConfig, OutputRequest, Rate, RateLimits,
+    RequestProtocol,
 };
-use palisade_net_fixtures::raw::{Raw, Reply, frame, list};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, list};
 use palisade_net_fixtures::support::{
-    Node, Transport, block_on, cluster, config, next, unstaked, validator,
+    TestPeer, TestTransport, block_on, cluster, config, next, unstaked, validator,
 };
 use palisade_protocol::digest::{Digest, JobId, sha256};
 
@@ -25,7 +26,7 @@ fn push(number: u32) -> InputMessage {
 #[test]
 fn the_limits_allow_validators_a_thousand_jobs_a_second() {
     for protocol in [RequestProtocol::Input, RequestProtocol::Output] {
-        let rate = RateLimits::default().validator_requests(protocol).sending();
+        let rate = RateLimits::default().validator_requests(protocol).for_sender();
         assert!(rate.per / rate.count <= Duration::from_millis(1), "{protocol:?}");
     }
 }
@@ -34,12 +35,12 @@ fn the_limits_allow_validators_a_thousand_jobs_a_second() {
 #[test]
 fn a_validator_sends_many_inputs_in_few_requests() {
     let without_refill = |seed| {
-        let mut config = config(seed, Transport::Quic);
+        let mut config = config(seed, TestTransport::Quic);
         config.limits.input.requests.per *= 100_000;
         config
     };
-    let mut host = Node::start(without_refill(1));
-    let guest = Node::connect(without_refill(2), &host);
+    let mut host = TestPeer::start(without_refill(1));
+    let guest = TestPeer::connect(without_refill(2), &host);
     host.wait("a validator", |view| view.peers.iter().any(|row| row.validator.is_some()));
     let sent: Vec<_> = (0..2_048).map(push).collect();
     guest.handle.send_inputs(host.handle.peer_id(), sent.clone()).unwrap();
@@ -55,23 +56,23 @@ fn a_validator_sends_many_inputs_in_few_requests() {
 
 #[test]
 fn each_message_of_an_unstaked_peer_counts_against_its_limit() {
-    let mut config = config(1, Transport::Quic);
+    let mut config = config(1, TestTransport::Quic);
     config.limits.input.requests = Rate { count: 1, per: Duration::from_secs(3_600), burst: 150 };
-    let mut host = Node::start(config);
+    let mut host = TestPeer::start(config);
     host.ignore_deliveries();
     let want = [vec![0, 0, 0, 1], vec![0; 65]].concat();
     let batch = frame(&list(&vec![want; 100]));
     block_on(async {
-        let mut raw = Raw::handshaked(host.address(), RequestProtocol::Input).await;
-        assert!(matches!(raw.request(batch.clone()).await, Reply::Answered(_)));
-        assert_eq!(raw.request(batch).await, Reply::Failed);
+        let mut raw = RawPeer::handshaked(host.address(), RequestProtocol::Input).await;
+        assert!(matches!(raw.request(batch.clone()).await, RawReply::Answered(_)));
+        assert_eq!(raw.request(batch).await, RawReply::Failed);
     });
     assert!(host.events.validator_input.is_empty());
 }
 
 #[test]
 fn the_node_answers_or_refuses_requests_for_outputs() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let guest = nodes.pop().unwrap();
     let mut host = nodes.pop().unwrap();
     let job = JobId(Digest([1; 32]));
@@ -97,14 +98,14 @@ fn the_node_answers_or_refuses_requests_for_outputs() {
 /// Method: a seed dials nobody by itself, and knows the validator from an earlier run.
 #[test]
 fn a_node_connects_to_a_validator_on_demand() {
-    let host = Node::start(config(1, Transport::Quic));
-    let world = Node::connect(unstaked(50, Transport::Quic), &host).stop();
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let world = TestPeer::connect(unstaked(50, TestTransport::Quic), &host).stop();
     host.wait_for_peers(0);
     palisade_net_fixtures::world::lock(&world.known)
         .iter_mut()
         .for_each(|known| known.is_anchor = false);
-    let config = Config { role: palisade_net::Role::Seed, ..unstaked(50, Transport::Quic) };
-    let guest = Node::start_in(config, world);
+    let config = NetConfig { role: palisade_net::Role::Seed, ..unstaked(50, TestTransport::Quic) };
+    let guest = TestPeer::start_in(config, world);
     guest.handle.connect(host.handle.peer_id()).unwrap();
     guest.wait("the validator", |view| !view.peers.is_empty());
 }

@@ -5,9 +5,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use palisade_net::{Admission, ConsensusEvent, Multiaddr};
+use palisade_net::{ConsensusEvent, GossipAdmission, Multiaddr};
 use palisade_net_fixtures::support::{
-    Node, Transport, block, chain, cluster, config, next, poll, proposal, session_key, vote,
+    TestPeer, TestTransport, block, chain, cluster, config, next, poll, proposal, session_key, vote,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::signed::Signed;
@@ -16,7 +16,7 @@ use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::vote::Vote;
 
 use crate::forged_envelopes::connect_unstaked;
-use crate::relay::{Relay, socket_address};
+use crate::relay::{RecordingRelay, socket_address};
 
 /// Keeps the votes within the rate limit of their signer.
 const BLOCK_INTERVAL: Duration = Duration::from_millis(60);
@@ -27,7 +27,7 @@ const FIFTH: u8 = 5;
 /// A height that the voting before a fault never reaches.
 const FAULT_HEIGHT: u64 = 5_000;
 
-fn copies(nodes: &[Node]) -> f64 {
+fn copies(nodes: &[TestPeer]) -> f64 {
     nodes[..HONEST].iter().map(|node| node.metric("p2p_gossip_copies_total", &[])).sum()
 }
 
@@ -47,12 +47,12 @@ fn report(seed: u8, nonce: u64) -> Signed<Tx> {
     Signed::sign(tx, &key, &chain())
 }
 
-fn wait_for_vote(node: &mut Node, expected: &Signed<Vote>) {
+fn wait_for_vote(node: &mut TestPeer, expected: &Signed<Vote>) {
     while node.next_vote() != expected.message {}
 }
 
 /// Has all nodes vote and report, until the honest ones get each message of five heights just once.
-fn vote_until_direct(nodes: &mut [Node]) {
+fn vote_until_direct(nodes: &mut [TestPeer]) {
     for node in &nodes[..HONEST] {
         // Without a mesh, nothing would be forwarded in any case.
         node.wait_metric("p2p_gossip_mesh_peers", &[("topic", "cons")], |count| count >= 3.0);
@@ -76,22 +76,22 @@ fn vote_until_direct(nodes: &mut [Node]) {
 
 /// Starts a node of the fifth validator that is connected to these addresses only. It ignores what
 /// it receives, so that it forwards nothing.
-fn fifth(addresses: impl IntoIterator<Item = Multiaddr>) -> Node {
-    let mut config = config(FIFTH, Transport::Quic);
+fn fifth(addresses: impl IntoIterator<Item = Multiaddr>) -> TestPeer {
+    let mut config = config(FIFTH, TestTransport::Quic);
     config.static_peers = addresses.into_iter().collect();
     let count = config.static_peers.len();
-    let node = Node::start(config);
+    let node = TestPeer::start(config);
     lock(&node.world.admissions)
-        .extend((0..=FAULT_HEIGHT).map(|height| (height, Admission::Ignore)));
+        .extend((0..=FAULT_HEIGHT).map(|height| (height, GossipAdmission::Ignore)));
     node.wait_for_peers(count);
     node
 }
 
 /// Four validators, and a fifth that can send different messages to the two halves: it runs two nodes
 /// with one identity, so everybody believes to be connected to the same peer.
-fn with_split_signer() -> Vec<Node> {
-    let mut nodes = cluster(4, Transport::Quic);
-    let twins = [0..2, 2..4].map(|half| fifth(nodes[half].iter().map(Node::address)));
+fn with_split_signer() -> Vec<TestPeer> {
+    let mut nodes = cluster(4, TestTransport::Quic);
+    let twins = [0..2, 2..4].map(|half| fifth(nodes[half].iter().map(TestPeer::address)));
     nodes.extend(twins);
     vote_until_direct(&mut nodes);
     nodes
@@ -99,7 +99,7 @@ fn with_split_signer() -> Vec<Node> {
 
 #[test]
 fn validators_get_one_copy_while_other_nodes_get_everything() {
-    let mut nodes = cluster(4, Transport::Quic);
+    let mut nodes = cluster(4, TestTransport::Quic);
     let mut follower = connect_unstaked(&nodes[0], 50);
     vote_until_direct(&mut nodes);
     follower.has(|_| false);
@@ -114,7 +114,7 @@ fn validators_get_one_copy_while_other_nodes_get_everything() {
 fn different_votes_for_two_halves_meet_even_after_the_commit() {
     let mut nodes = with_split_signer();
     for node in &nodes[..HONEST] {
-        lock(&node.world.admissions).insert(FAULT_HEIGHT, Admission::Late);
+        lock(&node.world.admissions).insert(FAULT_HEIGHT, GossipAdmission::Late);
     }
     nodes[4].broadcast_vote(&vote(FIFTH, FAULT_HEIGHT, 0, b"one"));
     nodes[5].broadcast_vote(&vote(FIFTH, FAULT_HEIGHT, 0, b"other"));
@@ -148,11 +148,11 @@ fn withheld_proposals_and_reports_reach_the_other_half() {
 
 #[test]
 fn forwarding_resumes_around_a_silent_link() {
-    let mut nodes = cluster(4, Transport::Quic);
-    let relay = Relay::new();
+    let mut nodes = cluster(4, TestTransport::Quic);
+    let relay = RecordingRelay::new();
     let port = relay.udp(socket_address(&nodes[0].address())).port();
     let relayed = format!("/ip4/127.0.0.1/udp/{port}/quic-v1/p2p/{}", nodes[0].handle.peer_id());
-    nodes.push(fifth(nodes[1..].iter().map(Node::address).chain([relayed.parse().unwrap()])));
+    nodes.push(fifth(nodes[1..].iter().map(TestPeer::address).chain([relayed.parse().unwrap()])));
     vote_until_direct(&mut nodes);
     drop(relay);
     // Every vote arrives: the first ones by repair, and later ones by gossip.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use palisade_net::Multiaddr;
 use palisade_net_fixtures::name_server;
-use palisade_net_fixtures::support::{Node, Transport, config};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config};
 use palisade_net_fixtures::world::lock;
 
 const OLD_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 1);
@@ -18,12 +18,12 @@ fn names_are_resolved_anew_for_each_dial() {
     let free_address = UdpSocket::bind((OLD_IP, 0)).unwrap().local_addr().unwrap();
     let port = free_address.port();
     let start_host = |ip: Ipv4Addr| {
-        let mut host = config(1, Transport::Quic);
+        let mut host = config(1, TestTransport::Quic);
         host.listen = vec![format!("/ip4/{ip}/udp/{port}/quic-v1").parse().unwrap()];
-        Node::start(host)
+        TestPeer::start(host)
     };
     let host = start_host(OLD_IP);
-    let mut guest = config(2, Transport::Quic);
+    let mut guest = config(2, TestTransport::Quic);
     let name: Multiaddr =
         format!("/dns4/boot.palisade.example/udp/{port}/quic-v1").parse().unwrap();
     guest.static_peers = vec![name.with_p2p(host.handle.peer_id()).unwrap()];
@@ -31,7 +31,7 @@ fn names_are_resolved_anew_for_each_dial() {
     guest.name_server = Some(server.local_addr().unwrap());
     let current = Arc::clone(&ip);
     name_server::start(server, move || *lock(&current));
-    let guest = Node::start(guest);
+    let guest = TestPeer::start(guest);
     let wait_for_host_at = |ip: Ipv4Addr| {
         guest.wait("the host", |view| {
             let mut peers = view.peers.iter();

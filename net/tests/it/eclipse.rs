@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use libp2p::multiaddr::Protocol;
 use palisade_net::{
-    Clock, Config, Direction, KnownPeer, Multiaddr, NetworkView, RequestProtocol, Role,
+    Clock, Direction, KnownPeer, Multiaddr, NetConfig, NetworkView, RequestProtocol, Role,
     ValidatorIdentity,
 };
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, list, protocol_name, record};
-use palisade_net_fixtures::support::{Node, Transport, chain, config, member, node_secret, vote};
-use palisade_net_fixtures::world::World;
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello, list, protocol_name, record};
+use palisade_net_fixtures::support::{
+    TestPeer, TestTransport, chain, config, member, node_secret, vote,
+};
+use palisade_net_fixtures::world::FakeBackend;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::units::Height;
 use tokio::runtime::Runtime;
@@ -49,7 +51,7 @@ fn record_of(key: &SecretKey, address: &Multiaddr) -> Vec<u8> {
 
 /// Spawns a hostile peer that answers each `peers` request with its own record and fake ones.
 /// Returns the entry that an address book has for this peer after a connection.
-fn serve(runtime: &Runtime, number: u8, peer: Raw) -> KnownPeer {
+fn serve(runtime: &Runtime, number: u8, peer: RawPeer) -> KnownPeer {
     let address = peer.address();
     let own = record_of(&peer.node_key(), &address);
     let mut records = vec![own.clone()];
@@ -61,11 +63,11 @@ fn serve(runtime: &Runtime, number: u8, peer: Raw) -> KnownPeer {
 }
 
 /// Connects a hostile peer; `None` if it is refused.
-async fn connect(number: u8, victim: Multiaddr) -> Option<Raw> {
+async fn connect(number: u8, victim: Multiaddr) -> Option<RawPeer> {
     let protocol = protocol_name(RequestProtocol::Peers);
-    let mut peer = Raw::dial(victim, hostile_address(number), protocol).await?;
+    let mut peer = RawPeer::dial(victim, hostile_address(number), protocol).await?;
     let reply = peer.send_hello(frame(&hello())).await;
-    matches!(reply, Reply::Answered(_)).then_some(peer)
+    matches!(reply, RawReply::Answered(_)).then_some(peer)
 }
 
 fn count(view: &NetworkView, direction: Direction) -> usize {
@@ -74,8 +76,8 @@ fn count(view: &NetworkView, direction: Direction) -> usize {
 }
 
 /// The configuration of a node that does not belong to a validator.
-fn without_proof(seed: u8, role: Role) -> Config {
-    Config { role, proof: None, allow_private: true, ..config(seed, Transport::Quic) }
+fn without_proof(seed: u8, role: Role) -> NetConfig {
+    NetConfig { role, proof: None, allow_private: true, ..config(seed, TestTransport::Quic) }
 }
 
 /// The victim starts with only hostile peers in its address book, and dials eight of them. Its
@@ -88,18 +90,18 @@ fn a_node_among_hostile_peers_reaches_a_validator() {
     let runtime = Runtime::new().unwrap();
     let waiting = (0..WAITING).map(|number| {
         let protocol = protocol_name(RequestProtocol::Peers);
-        let peer = runtime.block_on(Raw::start(hostile_address(number), protocol));
+        let peer = runtime.block_on(RawPeer::start(hostile_address(number), protocol));
         serve(&runtime, number, peer)
     });
-    let address_book = World::that_knows(waiting);
+    let address_book = FakeBackend::that_knows(waiting);
 
-    let honest = Node::start(config(HONEST, Transport::Quic));
+    let honest = TestPeer::start(config(HONEST, TestTransport::Quic));
     let record = record_of(&node_secret(HONEST), &honest.address());
     let bootnode = without_proof(3, Role::Seed);
-    let bootnode = Node::start_in(bootnode, World::that_knows([known_peer(&record)]));
+    let bootnode = TestPeer::start_in(bootnode, FakeBackend::that_knows([known_peer(&record)]));
     let mut victim = without_proof(1, Role::Full);
     victim.static_peers = vec![bootnode.address()];
-    let mut victim = Node::start_in(victim, address_book);
+    let mut victim = TestPeer::start_in(victim, address_book);
     victim.wait("hostile peers are dialled", |view| count(view, Direction::Outbound) == DIALLED);
 
     let peer = honest.handle.peer_id();
@@ -132,7 +134,7 @@ fn a_node_that_gets_no_blocks_replaces_its_peers() {
     let runtime = Runtime::new().unwrap();
     let hostile = (0..8).map(|number| {
         let protocol = protocol_name(RequestProtocol::Peers);
-        let peer = runtime.block_on(Raw::start(hostile_address(number), protocol));
+        let peer = runtime.block_on(RawPeer::start(hostile_address(number), protocol));
         let address = peer.address();
         let known = known_peer(&record_of(&peer.node_key(), &address));
         drop(runtime.spawn(peer.serve(frame(&list(&[])))));
@@ -140,15 +142,15 @@ fn a_node_that_gets_no_blocks_replaces_its_peers() {
     });
     let mut victim = without_proof(1, Role::Full);
     victim.stall_limit = Some(Duration::from_secs(1));
-    let victim = Node::start_in(victim, World::that_knows(hostile));
+    let victim = TestPeer::start_in(victim, FakeBackend::that_knows(hostile));
     victim.wait("hostile peers are dialled", |view| count(view, Direction::Outbound) == 8);
 
-    let honest = Node::start(without_proof(20, Role::Full));
+    let honest = TestPeer::start(without_proof(20, Role::Full));
     let record = record_of(&node_secret(20), &honest.address());
     let mut seed = without_proof(21, Role::Seed);
     seed.static_peers = vec![victim.address()];
     seed.announce = Some(Vec::new());
-    let _seed = Node::start_in(seed, World::that_knows([known_peer(&record)]));
+    let _seed = TestPeer::start_in(seed, FakeBackend::that_knows([known_peer(&record)]));
     victim.wait("the honest node is dialled", |view| {
         let mut peers = view.peers.iter();
         peers.any(|row| row.peer == honest.handle.peer_id())

@@ -2,13 +2,13 @@
 //! arrive. Method: a node with raised rate limits publishes well-formed transactions as fast as it
 //! can.
 
-use palisade_net::{CommandError, Config, Rate, RateLimits, Topic};
-use palisade_net_fixtures::support::{Node, Transport, cluster_of, config, unstaked, vote};
+use palisade_net::{CommandError, NetConfig, Rate, RateLimits, Topic};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, cluster_of, config, unstaked, vote};
 use palisade_net_fixtures::transfers::transfer;
 use palisade_protocol::units::Height;
 
 /// Raises the rate limits for transactions, which an honest node also applies to its own messages.
-fn with_raised_limits(mut config: Config) -> Config {
+fn with_raised_limits(mut config: NetConfig) -> NetConfig {
     let mut limits = RateLimits::default();
     limits.tx.peer_messages = limits.tx.peer_messages.times(1_000);
     limits.tx.peer_bytes = limits.tx.peer_bytes.times(100);
@@ -17,15 +17,15 @@ fn with_raised_limits(mut config: Config) -> Config {
 }
 
 /// A validator with limits that a flooder exceeds however slowly the test runs.
-fn with_low_limits(seed: u8) -> Config {
-    let mut config = config(seed, Transport::Quic);
+fn with_low_limits(seed: u8) -> NetConfig {
+    let mut config = config(seed, TestTransport::Quic);
     config.limits.tx.peer_messages = Rate::per_second(100, 300);
     config.limits.tx.signer_messages = Rate::per_second(5, 20);
     config
 }
 
 /// Publishes transactions until `is_done` returns true or 20,000 have been sent.
-fn flood(flooder: &Node, mut is_done: impl FnMut() -> bool) {
+fn flood(flooder: &TestPeer, mut is_done: impl FnMut() -> bool) {
     for nonce in 0..20_000 {
         if nonce % 64 == 0 && is_done() {
             return;
@@ -39,8 +39,8 @@ fn flood(flooder: &Node, mut is_done: impl FnMut() -> bool) {
 
 #[test]
 fn flooder_is_rate_limited_then_banned() {
-    let host = Node::start(with_low_limits(1));
-    let flooder = Node::join(with_raised_limits(unstaked(50, Transport::Quic)), &host);
+    let host = TestPeer::start(with_low_limits(1));
+    let flooder = TestPeer::join(with_raised_limits(unstaked(50, TestTransport::Quic)), &host);
     flooder.wait_for_peers(1);
     flood(&flooder, || !host.handle.view().bans.is_empty());
     let view = host.wait("banned", |view| !view.bans.is_empty());
@@ -57,8 +57,8 @@ fn flooder_is_rate_limited_then_banned() {
 
 #[test]
 fn a_validator_above_its_rate_limit_loses_only_the_excess() {
-    let mut host = Node::start(with_low_limits(1));
-    let flooder = Node::join(with_raised_limits(config(2, Transport::Quic)), &host);
+    let mut host = TestPeer::start(with_low_limits(1));
+    let flooder = TestPeer::join(with_raised_limits(config(2, TestTransport::Quic)), &host);
     host.wait("the handshake", |view| view.peers.iter().any(|row| row.validator.is_some()));
     flooder.wait_for_peers(1);
     flood(&flooder, || {
@@ -76,11 +76,12 @@ fn a_validator_above_its_rate_limit_loses_only_the_excess() {
 #[test]
 fn other_messages_arrive_during_a_flood() {
     let mut nodes = cluster_of(3, with_low_limits);
-    let mut guest = with_raised_limits(unstaked(50, Transport::Quic));
-    guest.static_peers = nodes.iter().map(Node::address).collect();
-    let flooder = Node::start(guest);
+    let mut guest = with_raised_limits(unstaked(50, TestTransport::Quic));
+    guest.static_peers = nodes.iter().map(TestPeer::address).collect();
+    let flooder = TestPeer::start(guest);
     flooder.wait_for_peers(3);
-    let all_banned = |nodes: &[Node]| nodes.iter().all(|node| !node.handle.view().bans.is_empty());
+    let all_banned =
+        |nodes: &[TestPeer]| nodes.iter().all(|node| !node.handle.view().bans.is_empty());
     // Send at most one burst of votes, so that the signer's rate limit drops none of them.
     let burst = u64::from(RateLimits::default().consensus.signer_messages.burst);
     let mut height = 0;

@@ -4,34 +4,34 @@
 
 use std::time::Duration;
 
-use palisade_net::{Admission, Config, ConsensusEvent, Rate, Topic};
-use palisade_net_fixtures::support::{Node, Transport, config, poll, unstaked, vote};
+use palisade_net::{ConsensusEvent, GossipAdmission, NetConfig, Rate, Topic};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked, vote};
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
 
 /// Starts a host and a connected peer that does not belong to a validator.
-pub(crate) fn host_and_unstaked() -> (Node, Node) {
-    host_and_unstaked_with(config(1, Transport::Quic))
+pub(crate) fn host_and_unstaked() -> (TestPeer, TestPeer) {
+    host_and_unstaked_with(config(1, TestTransport::Quic))
 }
 
-fn host_and_unstaked_with(config: Config) -> (Node, Node) {
-    let host = Node::start(config);
+fn host_and_unstaked_with(config: NetConfig) -> (TestPeer, TestPeer) {
+    let host = TestPeer::start(config);
     let guest = connect_unstaked(&host, 50);
     (host, guest)
 }
 
 /// Starts a peer that does not belong to a validator, and connects it only to the host.
-pub(crate) fn connect_unstaked(host: &Node, seed: u8) -> Node {
-    Node::connect(unstaked(seed, Transport::Quic), host)
+pub(crate) fn connect_unstaked(host: &TestPeer, seed: u8) -> TestPeer {
+    TestPeer::connect(unstaked(seed, TestTransport::Quic), host)
 }
 
 /// The number of received gossip messages with this outcome, from the node's metrics.
-fn message_count(node: &Node, outcome: &str) -> f64 {
+fn message_count(node: &TestPeer, outcome: &str) -> f64 {
     node.metric("p2p_messages_total", &[("direction", "in"), ("outcome", outcome)])
 }
 
-fn wait_message_count(node: &Node, outcome: &str, count: f64) {
+fn wait_message_count(node: &TestPeer, outcome: &str, count: f64) {
     let labels = [("direction", "in"), ("outcome", outcome)];
     node.wait_count("p2p_messages_total", &labels, count);
 }
@@ -51,8 +51,8 @@ fn a_forged_copy_does_not_suppress_the_valid_vote() {
 }
 
 /// The configuration of a host that accepts one consensus message an hour from each signer.
-fn with_low_limit() -> Config {
-    let mut config = config(1, Transport::Quic);
+fn with_low_limit() -> NetConfig {
+    let mut config = config(1, TestTransport::Quic);
     config.limits.consensus.signer_messages =
         Rate { count: 1, per: Duration::from_secs(3_600), burst: 1 };
     config
@@ -128,7 +128,7 @@ fn a_late_vote_reaches_a_node_without_a_link_to_its_signer() {
     // Nothing is forwarded until the observer is in the host's mesh.
     poll("a forwarded vote", || {
         height += 1;
-        lock(&host.world.admissions).insert(height, Admission::Late);
+        lock(&host.world.admissions).insert(height, GossipAdmission::Late);
         guest.broadcast_vote(&vote(2, height, 0, b"block"));
         let relay = host.handle.peer_id();
         observer.has(|event| matches!(event, ConsensusEvent::Vote { peer, .. } if peer == relay))
@@ -138,8 +138,12 @@ fn a_late_vote_reaches_a_node_without_a_link_to_its_signer() {
 #[test]
 fn the_admission_policy_is_applied_before_signature_checks() {
     let (mut host, guest) = host_and_unstaked();
-    let admissions =
-        [Admission::Late, Admission::FutureHeight, Admission::Ignore, Admission::Duplicate];
+    let admissions = [
+        GossipAdmission::Late,
+        GossipAdmission::FutureHeight,
+        GossipAdmission::Ignore,
+        GossipAdmission::Duplicate,
+    ];
     for (height, admission) in (1..).zip(admissions) {
         lock(&host.world.admissions).insert(height, admission);
         guest.publish(Topic::Consensus, seal_vote(&vote(2, height, 0, b"x")));
@@ -169,7 +173,7 @@ fn the_admission_policy_is_applied_before_signature_checks() {
 #[test]
 fn only_verified_messages_spend_time_in_the_verify_pool() {
     let (host, guest) = host_and_unstaked();
-    lock(&host.world.admissions).insert(6, Admission::Ignore);
+    lock(&host.world.admissions).insert(6, GossipAdmission::Ignore);
     for height in [5, 6] {
         let vote = seal_vote(&vote(2, height, 0, b"block"));
         guest.publish(Topic::Consensus, vote);

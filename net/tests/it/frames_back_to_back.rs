@@ -2,8 +2,8 @@
 //! applies its size limit to its whole read buffer, and silently drops frames that exceed it
 //! together. `PAYLOAD_BYTES_MAX` must therefore stay well below that limit.
 
-use palisade_net::{Config, ConsensusEvent, PAYLOAD_BYTES_MAX};
-use palisade_net_fixtures::support::{Node, Transport, block, config, proposal};
+use palisade_net::{ConsensusEvent, NetConfig, PAYLOAD_BYTES_MAX};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, block, config, proposal};
 use palisade_protocol::block::HEADER_BYTES;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::envelope::seal_proposal;
@@ -16,7 +16,7 @@ const FRAMES: u32 = 200;
 const AT_ONCE: u32 = 20;
 
 /// Raises the rate limits for consensus messages, so that they drop no frame.
-fn with_raised_limits(mut config: Config) -> Config {
+fn with_raised_limits(mut config: NetConfig) -> NetConfig {
     let consensus = &mut config.limits.consensus;
     consensus.peer_bytes = consensus.peer_bytes.times(100);
     consensus.signer_messages = consensus.signer_messages.times(100);
@@ -33,9 +33,9 @@ fn full_frame(round: u32) -> (Signed<Proposal>, Vec<u8>) {
 
 #[test]
 fn two_hundred_full_frames_all_arrive() {
-    for transport in [Transport::Quic, Transport::Noise] {
-        let host = Node::start(with_raised_limits(config(1, transport)));
-        let mut guest = Node::join(with_raised_limits(config(2, transport)), &host);
+    for transport in [TestTransport::Quic, TestTransport::Noise] {
+        let host = TestPeer::start(with_raised_limits(config(1, transport)));
+        let mut guest = TestPeer::join(with_raised_limits(config(2, transport)), &host);
         host.wait_for_peers(1);
         guest.wait_for_peers(1);
         let mut rounds = Vec::new();
@@ -58,7 +58,7 @@ fn two_hundred_full_frames_all_arrive() {
 
 #[test]
 fn the_sender_refuses_an_oversize_proposal() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = TestPeer::start(config(1, TestTransport::Quic));
     let (proposal, mut block) = full_frame(0);
     block.push(0);
     let len = PAYLOAD_BYTES_MAX + 1;

@@ -4,12 +4,12 @@
 
 use libp2p::identity::secp256k1;
 use palisade_net::{
-    Clock, Config, ConsensusEvent, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role,
+    Clock, ConsensusEvent, NetConfig, PROOF_LIFETIME_MS_MAX, PeerProof, RequestProtocol, Role,
 };
-use palisade_net_fixtures::raw::{Raw, frame, protocol_name};
+use palisade_net_fixtures::raw::{RawPeer, frame, protocol_name};
 use palisade_net_fixtures::support::{
-    Node, Transport, block_on, chain, config, node_key, node_secret, poll, proof, session_key,
-    unstaked, validator, vote,
+    TestPeer, TestTransport, block_on, chain, config, node_key, node_secret, poll, proof,
+    session_key, unstaked, validator, vote,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{BlockId, ChainId, Digest};
@@ -23,21 +23,21 @@ fn chain_with_our_prefix() -> ChainId {
 }
 
 /// Starts a host on our chain, and a peer on the chain `other` that dials it.
-fn dial_from(other: ChainId, transport: Transport) -> (Node, Node) {
-    let host = Node::start(config(1, transport));
-    let guest = Config { chain: other, ..unstaked(2, transport) };
-    let guest = Node::join(guest, &host);
+fn dial_from(other: ChainId, transport: TestTransport) -> (TestPeer, TestPeer) {
+    let host = TestPeer::start(config(1, transport));
+    let guest = NetConfig { chain: other, ..unstaked(2, transport) };
+    let guest = TestPeer::join(guest, &host);
     (host, guest)
 }
 
 #[test]
 fn wrong_chain_stops_at_hello() {
     let elsewhere = ChainId::of_genesis(b"elsewhere");
-    for (transport, label) in [(Transport::Tls, "tcp"), (Transport::Quic, "quic")] {
+    for (transport, label) in [(TestTransport::Tls, "tcp"), (TestTransport::Quic, "quic")] {
         for other in [elsewhere, chain_with_our_prefix()] {
             let (host, guest) = dial_from(other, transport);
             let labels = [("transport", label), ("reason", "wrong_chain")];
-            let failures = |node: &Node| node.metric("p2p_handshake_failures_total", &labels);
+            let failures = |node: &TestPeer| node.metric("p2p_handshake_failures_total", &labels);
             // The first node to read the other's handshake closes the connection; the other may not
             // learn why.
             poll("one node counts the failure", || failures(&host) + failures(&guest) >= 1.0);
@@ -54,12 +54,13 @@ fn wrong_chain_stops_at_hello() {
 /// The Noise prologue contains the chain id, so the connection fails before any `hello`.
 #[test]
 fn wrong_chain_fails_in_the_noise_handshake() {
-    let (host, guest) = dial_from(chain_with_our_prefix(), Transport::Noise);
+    let (host, guest) = dial_from(chain_with_our_prefix(), TestTransport::Noise);
     // Restart the peer with Noise only, so that it cannot fall back to TLS.
     drop(guest);
-    let mut noise_only = Config { chain: chain_with_our_prefix(), ..unstaked(3, Transport::Noise) };
+    let mut noise_only =
+        NetConfig { chain: chain_with_our_prefix(), ..unstaked(3, TestTransport::Noise) };
     noise_only.tcp_security = palisade_net::TcpSecurity::Noise;
-    let guest = Node::join(noise_only, &host);
+    let guest = TestPeer::join(noise_only, &host);
     let labels = [("transport", "tcp"), ("reason", "transport")];
     guest.wait_metric("p2p_handshake_failures_total", &labels, |count| count >= 1.0);
     assert_eq!(host.metric("p2p_requests_total", &[("protocol", "hello"), ("outcome", "ok")]), 0.0);
@@ -68,10 +69,10 @@ fn wrong_chain_fails_in_the_noise_handshake() {
 
 #[test]
 fn a_peer_with_the_proof_of_another_peer_is_banned() {
-    let host = Node::start(config(1, Transport::Quic));
-    let mut faulty = unstaked(2, Transport::Quic);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let mut faulty = unstaked(2, TestTransport::Quic);
     faulty.proof = Some(proof(3));
-    let faulty = Node::join(faulty, &host);
+    let faulty = TestPeer::join(faulty, &host);
     let view = host.wait("the peer is banned", |view| !view.bans.is_empty());
     assert_eq!(view.bans[0].peer, faulty.handle.peer_id());
     assert_eq!(view.bans[0].reason, "foreign_proof");
@@ -84,7 +85,7 @@ fn a_peer_with_the_proof_of_another_peer_is_banned() {
 
 #[test]
 fn expired_forged_and_missing_proofs_give_no_role() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = TestPeer::start(config(1, TestTransport::Quic));
     let long_ago = Clock::system().unix_ms() - 2 * PROOF_LIFETIME_MS_MAX;
     let peer = |seed| node_key(seed).peer_id();
     let sign = |signer_seed, seed, issued_ms| {
@@ -102,9 +103,9 @@ fn expired_forged_and_missing_proofs_give_no_role() {
     let cases = [(2, Some(expired)), (3, Some(forged)), (4, None)];
     let mut guests = Vec::new();
     for (seed, proof) in cases {
-        let mut guest = config(seed, Transport::Quic);
+        let mut guest = config(seed, TestTransport::Quic);
         guest.proof = proof;
-        guests.push(Node::join(guest, &host));
+        guests.push(TestPeer::join(guest, &host));
     }
     let view = host.wait("three handshakes", |view| view.peers.len() == 3);
     for row in &view.peers {
@@ -115,8 +116,8 @@ fn expired_forged_and_missing_proofs_give_no_role() {
 /// Test nodes start with validators 1 to 8, so the host does not know validator 20 at first.
 #[test]
 fn proof_counts_once_its_validator_is_admitted() {
-    let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::join(config(20, Transport::Quic), &host);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let guest = TestPeer::join(config(20, TestTransport::Quic), &host);
     host.wait("the handshake", |view| view.peers.len() == 1 && view.peers[0].validator.is_none());
     host.handle.set_validators(vec![palisade_net_fixtures::support::member(20)]).unwrap();
     host.wait("the peer has its validator", |view| view.peers[0].validator == Some(validator(20)));
@@ -129,25 +130,25 @@ fn proof_counts_once_its_validator_is_admitted() {
 /// names. Otherwise a validator could read the inputs of another one's seats.
 #[test]
 fn a_validator_cannot_prove_to_be_another() {
-    let host = Node::start(config(1, Transport::Quic));
-    let mut guest = config(2, Transport::Quic);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let mut guest = config(2, TestTransport::Quic);
     let key = palisade_net_fixtures::support::session_key(2);
     let peer = guest.node_key.peer_id();
     let chain = guest.chain;
     let now = guest.clock.unix_ms();
     guest.proof =
         Some(palisade_net::PeerProof::sign(&key, &chain, Role::Sentry, validator(3), peer, now));
-    let _guest = Node::connect(guest, &host);
+    let _guest = TestPeer::connect(guest, &host);
     assert_eq!(host.handle.view().peers[0].validator, None);
 }
 
 #[test]
 fn peers_without_a_handshake_are_disconnected() {
-    for transport in [Transport::Quic, Transport::Noise] {
-        let host = Node::start(config(1, transport));
+    for transport in [TestTransport::Quic, TestTransport::Noise] {
+        let host = TestPeer::start(config(1, transport));
         block_on(async {
-            let mut raw = Raw::connect(host.address(), RequestProtocol::Status).await;
-            let mut idle = Raw::connect(host.address(), RequestProtocol::Status).await;
+            let mut raw = RawPeer::connect(host.address(), RequestProtocol::Status).await;
+            let mut idle = RawPeer::connect(host.address(), RequestProtocol::Status).await;
             raw.send_requests(1, &[]);
             raw.disconnected().await;
             idle.disconnected().await;
@@ -160,8 +161,8 @@ fn peers_without_a_handshake_are_disconnected() {
 
 #[test]
 fn a_validator_may_repeat_its_hello_without_limit() {
-    let host = Node::start(config(1, Transport::Quic));
-    let guest = Node::connect(config(2, Transport::Quic), &host);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let guest = TestPeer::connect(config(2, TestTransport::Quic), &host);
     let requests = |outcome| {
         guest.metric("p2p_requests_total", &[("protocol", "hello"), ("outcome", outcome)])
     };
@@ -175,19 +176,19 @@ fn a_validator_may_repeat_its_hello_without_limit() {
 /// An unused connection in the name of the guest is what a false address record leaves behind.
 #[test]
 fn a_connection_without_a_hello_disturbs_no_other() {
-    let mut host = config(1, Transport::Quic);
+    let mut host = config(1, TestTransport::Quic);
     host.connections.established_in = 1;
-    let mut host = Node::start(host);
-    let guest = Node::connect(config(2, Transport::Quic), &host);
-    let mut client = Node::connect(unstaked(50, Transport::Quic), &host);
+    let mut host = TestPeer::start(host);
+    let guest = TestPeer::connect(config(2, TestTransport::Quic), &host);
+    let mut client = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let protocol = RequestProtocol::Status;
     let secret = secp256k1::SecretKey::try_from_bytes(*node_secret(2).expose()).unwrap();
     let _open = runtime.block_on(async {
         let key = secp256k1::Keypair::from(secret).into();
-        let twin = Raw::start_as(key, None, protocol_name(protocol)).await;
+        let twin = RawPeer::start_as(key, None, protocol_name(protocol)).await;
         let twin = twin.connect_to(host.address()).await;
-        let mut other = Raw::connect(host.address(), protocol).await;
+        let mut other = RawPeer::connect(host.address(), protocol).await;
         other.request(frame(&[0; 49])).await;
         (twin, other)
     });
@@ -203,9 +204,9 @@ fn a_connection_without_a_hello_disturbs_no_other() {
 /// The second node must receive gossip, in which it would find the votes of the first.
 #[test]
 fn a_key_that_is_in_use_twice_is_noticed() {
-    let host = Node::start(config(1, Transport::Quic));
-    let _first = Node::connect(config(2, Transport::Quic), &host);
-    let mut second = Node::join(config(2, Transport::Quic), &host);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let _first = TestPeer::connect(config(2, TestTransport::Quic), &host);
+    let mut second = TestPeer::join(config(2, TestTransport::Quic), &host);
     let mut height = 0;
     poll("a vote", || {
         height += 1;

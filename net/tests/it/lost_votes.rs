@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use palisade_net::{Clock, Rate};
-use palisade_net_fixtures::support::{Node, Transport, cluster, config, vote};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, cluster, config, vote};
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::{Height, Round};
 
 #[test]
 fn one_request_exchanges_votes_in_both_directions() {
-    let mut nodes = cluster(2, Transport::Quic);
+    let mut nodes = cluster(2, TestTransport::Quic);
     let [requester_vote, responder_vote] = [vote(1, 5, 3, b"block"), vote(2, 5, 3, b"block")];
     lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&requester_vote)]);
     lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&responder_vote)]);
@@ -23,13 +23,13 @@ fn one_request_exchanges_votes_in_both_directions() {
 
 #[test]
 fn votes_above_the_rate_limit_of_their_signer_are_requested_later() {
-    let host = Node::start(config(1, Transport::Quic));
-    let mut guest = config(2, Transport::Quic);
+    let host = TestPeer::start(config(1, TestTransport::Quic));
+    let mut guest = config(2, TestTransport::Quic);
     // A manual clock makes the rate limits independent of the speed of the machine.
     let clock = Clock::manual();
     guest.clock = clock.clone();
     guest.limits.consensus.signer_messages = Rate::per_second(1, 1);
-    let mut guest = Node::join(guest, &host);
+    let mut guest = TestPeer::join(guest, &host);
     host.wait_for_peers(1);
     guest.wait_for_peers(1);
     for round in 0..3 {

@@ -1,6 +1,7 @@
 //! Integration tests of the `net` crate over real sockets on loopback, one file for each subject.
 //! The test peers are in `palisade_net_fixtures`.
 
+mod access_control;
 mod address_bans;
 mod ban_survives_restart;
 #[cfg(feature = "hostile")]
@@ -12,11 +13,11 @@ mod bulk;
 mod bundles;
 mod canary_on_the_wire;
 mod certificates;
+mod connection_eviction;
 mod delivery;
 mod direct;
 mod discovery;
 mod dns_names;
-mod door;
 mod eclipse;
 mod flood;
 mod forged_envelopes;
@@ -25,7 +26,6 @@ mod hello;
 mod lost_votes;
 mod offers;
 mod oversize;
-mod places;
 mod poisoned_records;
 mod quotas;
 mod relay;

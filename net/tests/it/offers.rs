@@ -3,8 +3,10 @@
 //! without its block does not make the complete proposal count as a duplicate.
 
 use palisade_net::{ConsensusEvent, RequestProtocol};
-use palisade_net_fixtures::raw::{Raw, Reply, frame};
-use palisade_net_fixtures::support::{Node, Transport, block, block_on, config, proposal, vote};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame};
+use palisade_net_fixtures::support::{
+    TestPeer, TestTransport, block, block_on, config, proposal, vote,
+};
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::encode;
 use palisade_protocol::envelope::{seal_certificate, seal_proposal, seal_vote};
@@ -21,9 +23,9 @@ fn offer(envelope: &[u8]) -> Vec<u8> {
 }
 
 /// Sends one request for each envelope from a new peer, and returns the replies.
-fn send_offers(host: &Node, envelopes: &[Vec<u8>]) -> Vec<Reply> {
+fn send_offers(host: &TestPeer, envelopes: &[Vec<u8>]) -> Vec<RawReply> {
     block_on(async {
-        let mut raw = Raw::handshaked(host.address(), RequestProtocol::Voteset).await;
+        let mut raw = RawPeer::handshaked(host.address(), RequestProtocol::Voteset).await;
         let mut replies = Vec::new();
         for envelope in envelopes {
             replies.push(raw.request(offer(envelope)).await);
@@ -32,7 +34,7 @@ fn send_offers(host: &Node, envelopes: &[Vec<u8>]) -> Vec<Reply> {
     })
 }
 
-fn next_block(node: &mut Node) -> Option<Vec<u8>> {
+fn next_block(node: &mut TestPeer) -> Option<Vec<u8>> {
     node.next("a proposal", |event| match event {
         ConsensusEvent::Proposal { block, .. } => Some(block),
         _ => None,
@@ -43,14 +45,14 @@ fn next_block(node: &mut Node) -> Option<Vec<u8>> {
 /// offered with its block.
 #[test]
 fn known_proposals_are_not_verified_again() {
-    let mut host = Node::start(config(1, Transport::Quic));
+    let mut host = TestPeer::start(config(1, TestTransport::Quic));
     let (id, block) = block(b"body");
     let proposal = proposal(2, 0, id);
     lock(&host.world.rounds).insert((5, 0), vec![seal_proposal(&proposal, &[])]);
     let whole = seal_proposal(&proposal, &block);
     let new_vote = seal_vote(&vote(3, 5, 0, b"block"));
     let replies = send_offers(&host, &[whole.clone(), whole.clone(), whole, new_vote]);
-    assert!(replies.iter().all(|reply| matches!(reply, Reply::Answered(_))));
+    assert!(replies.iter().all(|reply| matches!(reply, RawReply::Answered(_))));
     let is_vote = host.next("the first delivered message", |event| match event {
         ConsensusEvent::Proposal { .. } => Some(false),
         ConsensusEvent::Vote { .. } => Some(true),
@@ -62,9 +64,9 @@ fn known_proposals_are_not_verified_again() {
 /// Honest nodes offer only the votes and proposals of a round.
 #[test]
 fn a_request_that_offers_a_certificate_is_malformed() {
-    let host = Node::start(config(1, Transport::Quic));
+    let host = TestPeer::start(config(1, TestTransport::Quic));
     let replies = send_offers(&host, &[seal_certificate(&certificate(2, 5))]);
-    assert_eq!(replies, [Reply::Failed]);
+    assert_eq!(replies, [RawReply::Failed]);
     let labels = [("protocol", "voteset"), ("outcome", "broken")];
     host.wait_count("p2p_requests_total", &labels, 1.0);
 }
@@ -72,8 +74,8 @@ fn a_request_that_offers_a_certificate_is_malformed() {
 /// A peer sends the proposal without its block before it arrives by gossip.
 #[test]
 fn a_proposal_without_its_block_does_not_hide_the_whole_one() {
-    let mut host = Node::start(config(1, Transport::Quic));
-    let mut neighbour = Node::join(config(2, Transport::Quic), &host);
+    let mut host = TestPeer::start(config(1, TestTransport::Quic));
+    let mut neighbour = TestPeer::join(config(2, TestTransport::Quic), &host);
     host.wait_count("p2p_gossip_mesh_peers", &[("topic", "cons")], 1.0);
     let honest = connect_unstaked(&host, 50);
     let (id, block) = block(b"body");

@@ -5,9 +5,9 @@
 use std::net::Ipv4Addr;
 
 use palisade_net::{Clock, KnownPeer, PeerRecord, RequestProtocol};
-use palisade_net_fixtures::raw::{Raw, Reply, peers_request, record};
-use palisade_net_fixtures::support::{Node, Transport, block_on, chain, config};
-use palisade_net_fixtures::world::{World, lock};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, peers_request, record};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, block_on, chain, config};
+use palisade_net_fixtures::world::{FakeBackend, lock};
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::keys::SecretKey;
 
@@ -36,12 +36,12 @@ fn contains(answer: &[u8], part: &[u8]) -> bool {
 /// the record of the first.
 #[test]
 fn only_the_latest_valid_record_is_passed_on() {
-    let mut host = config(1, Transport::Quic);
+    let mut host = config(1, TestTransport::Quic);
     host.allow_private = true;
-    let host = Node::start(host);
+    let host = TestPeer::start(host);
     let now_ms = Clock::system().unix_ms();
     block_on(async {
-        let connect = || Raw::handshaked(host.address(), RequestProtocol::Peers);
+        let connect = || RawPeer::handshaked(host.address(), RequestProtocol::Peers);
         let mut peer = connect().await;
         let mut other = connect().await;
         let key = peer.node_key();
@@ -59,8 +59,9 @@ fn only_the_latest_valid_record_is_passed_on() {
             ("later", latest.clone(), Some(&latest)),
         ] {
             let reply = peer.request(peers_request(&key.public(), Some(&announced))).await;
-            assert!(matches!(reply, Reply::Answered(_)), "{name}");
-            let Reply::Answered(answer) = other.request(peers_request(&key.public(), None)).await
+            assert!(matches!(reply, RawReply::Answered(_)), "{name}");
+            let RawReply::Answered(answer) =
+                other.request(peers_request(&key.public(), None)).await
             else {
                 panic!("{name}: no answer");
             };
@@ -76,7 +77,7 @@ fn only_the_latest_valid_record_is_passed_on() {
             peer.request(peers_request(&key.public(), Some(&forged))).await,
             other.request(peers_request(&key.public(), Some(&foreign))).await,
         ];
-        assert_eq!(refused, [Reply::Failed, Reply::Failed]);
+        assert_eq!(refused, [RawReply::Failed, RawReply::Failed]);
     });
     let labels = [("protocol", "peers"), ("outcome", "broken")];
     host.wait_count("p2p_requests_total", &labels, 2.0);
@@ -87,13 +88,13 @@ fn only_the_latest_valid_record_is_passed_on() {
 /// includes the hostile peer.
 fn peers_known_after(chain: &ChainId, allow_private: bool, outcome: &str) -> usize {
     let peers = (1..=1_000).map(|port| known_peer(&fake_record(chain, port)));
-    let mut hostile = config(2, Transport::Quic);
+    let mut hostile = config(2, TestTransport::Quic);
     hostile.allow_private = true;
-    let hostile = Node::start_in(hostile, World::that_knows(peers));
+    let hostile = TestPeer::start_in(hostile, FakeBackend::that_knows(peers));
 
-    let mut victim = config(1, Transport::Quic);
+    let mut victim = config(1, TestTransport::Quic);
     victim.allow_private = allow_private;
-    let victim = Node::join(victim, &hostile);
+    let victim = TestPeer::join(victim, &hostile);
     let labels = [("protocol", "peers"), ("outcome", outcome)];
     victim.wait_metric("p2p_requests_total", &labels, |count| count >= 1.0);
     lock(&victim.stop().known).len()

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use palisade_net::{Clock, Config, ConsensusEvent, Rate, RateLimits, RequestProtocol, Topic};
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
-use palisade_net_fixtures::support::{Node, Transport, block_on, config, config_at};
+use palisade_net::{Clock, ConsensusEvent, NetConfig, Rate, RateLimits, RequestProtocol, Topic};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, block_on, config, config_at};
 use palisade_protocol::units::{Height, Round};
 
 /// A well-formed request of this protocol. Most consist of zeros of the right length.
@@ -46,7 +46,7 @@ fn every_topic_and_protocol_has_a_rate_limit() {
     }
     // One gossip message can bundle 64 transactions. They must fit into our sending limit,
     // which is lower than the limit of our peers.
-    assert!(limits.tx.peer_messages.sending().burst >= 64);
+    assert!(limits.tx.peer_messages.for_sender().burst >= 64);
     for protocol in RequestProtocol::ALL {
         let row = limits.protocol(protocol);
         assert!(is_real_limit(row.requests), "{protocol:?}");
@@ -59,7 +59,7 @@ fn every_topic_and_protocol_has_a_rate_limit() {
 
 /// After a burst of requests, further ones get no response.
 fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
-    let mut config = config(1, Transport::Quic);
+    let mut config = config(1, TestTransport::Quic);
     // On a slow host, the token bucket must not refill while the test empties it.
     for row in [
         &mut config.limits.hello,
@@ -79,15 +79,15 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
     config.limits.input.requests.burst = 16;
     config.limits.output.requests.burst = 16;
     let burst = config.limits.protocol(protocol).requests.burst;
-    let mut host = Node::start(config);
+    let mut host = TestPeer::start(config);
     host.ignore_deliveries();
     block_on(async {
-        let mut raw = Raw::handshaked(host.address(), protocol).await;
+        let mut raw = RawPeer::handshaked(host.address(), protocol).await;
         for nth in 0..burst {
             let reply = raw.request(request(protocol)).await;
-            assert!(matches!(reply, Reply::Answered(_)), "{protocol:?}: {nth} of {burst}");
+            assert!(matches!(reply, RawReply::Answered(_)), "{protocol:?}: {nth} of {burst}");
         }
-        assert_eq!(raw.request(request(protocol)).await, Reply::Failed, "{protocol:?}");
+        assert_eq!(raw.request(request(protocol)).await, RawReply::Failed, "{protocol:?}");
     });
     let labels = [("protocol", protocol.name()), ("outcome", "refused")];
     host.wait_count("p2p_requests_total", &labels, 1.0);
@@ -96,23 +96,23 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
 
 /// The configuration of a node that accepts five `voteset` requests from each peer, and then one an
 /// hour.
-fn with_low_limit(seed: u8) -> Config {
-    let mut config = config(seed, Transport::Quic);
+fn with_low_limit(seed: u8) -> NetConfig {
+    let mut config = config(seed, TestTransport::Quic);
     config.limits.voteset.requests = Rate { count: 1, per: Duration::from_secs(3_600), burst: 5 };
     config
 }
 
 /// Starts a host with [`with_low_limit`], and a connected validator with the configuration `guest`.
-fn start_host_and_guest(guest: Config) -> (Node, Node) {
-    let host = Node::start(with_low_limit(1));
-    let guest = Node::join(guest, &host);
+fn start_host_and_guest(guest: NetConfig) -> (TestPeer, TestPeer) {
+    let host = TestPeer::start(with_low_limit(1));
+    let guest = TestPeer::join(guest, &host);
     guest.wait_for_peers(1);
     host.wait("a validator", |view| view.peers.iter().any(|row| row.validator.is_some()));
     (host, guest)
 }
 
 /// Requests a round and waits until at least `count` requests have ended with this outcome.
-fn request_round(guest: &Node, round: u32, outcome: &str, count: f64) {
+fn request_round(guest: &TestPeer, round: u32, outcome: &str, count: f64) {
     guest.handle.exchange_votes(Height(5), Round(round)).unwrap();
     let labels = [("protocol", "voteset"), ("outcome", outcome)];
     guest.wait_metric("p2p_requests_total", &labels, |found| found >= count);
@@ -122,7 +122,7 @@ fn request_round(guest: &Node, round: u32, outcome: &str, count: f64) {
 /// `open`.
 #[test]
 fn a_validator_with_too_many_requests_is_not_muted() {
-    let (host, guest) = start_host_and_guest(config(2, Transport::Quic));
+    let (host, guest) = start_host_and_guest(config(2, TestTransport::Quic));
     for round in 0..5 {
         request_round(&guest, round, "ok", f64::from(round + 1));
     }
@@ -153,17 +153,17 @@ fn vote_requests_stay_within_the_limit_of_the_peer() {
 #[test]
 fn waiting_requests_keep_their_order() {
     let clock = Clock::manual();
-    let mut guest = config(2, Transport::Quic);
+    let mut guest = config(2, TestTransport::Quic);
     guest.clock = clock.clone();
     // The node sends four requests at once, and then one every 1.25 s of its clock.
     guest.limits.sync.requests = Rate::per_second(1, 5);
-    let mut host = config(1, Transport::Quic);
+    let mut host = config(1, TestTransport::Quic);
     host.limits.sync.requests = host.limits.sync.requests.times(100);
-    let host = Node::start(host);
-    let mut guest = Node::join(guest, &host);
+    let host = TestPeer::start(host);
+    let mut guest = TestPeer::join(guest, &host);
     guest.wait_for_peers(1);
     let peer = host.handle.peer_id();
-    let next_height = |guest: &mut Node| {
+    let next_height = |guest: &mut TestPeer| {
         guest.next("blocks", |event| match event {
             ConsensusEvent::DecidedBlocks { from, .. } => Some(from),
             _ => None,
@@ -188,12 +188,12 @@ fn a_validator_that_this_node_does_not_know_yet_is_not_penalized() {
     let clock = Clock::manual();
     let mut host = config_at(&clock, 1);
     host.limits.input.requests.burst = 10;
-    let mut host = Node::start(host);
+    let mut host = TestPeer::start(host);
     host.ignore_deliveries();
     block_on(async {
-        let mut raw = Raw::handshaked(host.address(), RequestProtocol::Input).await;
+        let mut raw = RawPeer::handshaked(host.address(), RequestProtocol::Input).await;
         for _ in 0..100 {
-            assert_ne!(raw.request(request(RequestProtocol::Input)).await, Reply::Disconnected);
+            assert_ne!(raw.request(request(RequestProtocol::Input)).await, RawReply::Disconnected);
         }
     });
     assert_eq!(host.metric("p2p_rate_limited_total", &[("scope", "request")]), 90.0);

@@ -13,12 +13,12 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 pub(crate) type Recording = Arc<Mutex<Vec<u8>>>;
 
 /// Relays in the background until it is dropped.
-pub(crate) struct Relay {
+pub(crate) struct RecordingRelay {
     runtime: tokio::runtime::Runtime,
     pub(crate) recording: Recording,
 }
 
-impl Relay {
+impl RecordingRelay {
     pub(crate) fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)

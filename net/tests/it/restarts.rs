@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use palisade_net::{Clock, Config, Multiaddr, Topic};
-use palisade_net_fixtures::support::{Node, Transport, WAIT_TIMEOUT, config, vote};
+use palisade_net::{Clock, Multiaddr, NetConfig, Topic};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, WAIT_TIMEOUT, config, vote};
 
-use crate::relay::{Relay, socket_address};
+use crate::relay::{RecordingRelay, socket_address};
 
 /// Shorter than the timeout of a dead connection, half a minute, after which gossip would recover
 /// anyway.
@@ -18,21 +18,21 @@ const TOPIC_COUNT: usize = Topic::ALL.len();
 
 /// Nodes reconnect to validators whose gossip has stopped for `silence_window`. That would hide a
 /// fault in these tests, so the window is set longer than any test runs.
-fn without_silence_check(mut config: Config) -> Config {
+fn without_silence_check(mut config: NetConfig) -> NetConfig {
     config.silence_window = WAIT_TIMEOUT * 10;
     config
 }
 
 /// The address of a node through a relay that can be cut.
-pub(crate) fn relayed_address(relay: &Relay, node: &Node) -> Multiaddr {
+pub(crate) fn relayed_address(relay: &RecordingRelay, node: &TestPeer) -> Multiaddr {
     let port = relay.udp(socket_address(&node.address())).port();
     let address: Multiaddr = format!("/ip4/127.0.0.1/udp/{port}/quic-v1").parse().unwrap();
     address.with_p2p(node.handle.peer_id()).unwrap()
 }
 
 /// Configuration of a peer that dials its host through a relay.
-fn guest_via_relay(relay: &Relay, host: &Node) -> Config {
-    let mut guest = without_silence_check(config(2, Transport::Quic));
+fn guest_via_relay(relay: &RecordingRelay, host: &TestPeer) -> NetConfig {
+    let mut guest = without_silence_check(config(2, TestTransport::Quic));
     guest.static_peers = vec![relayed_address(relay, host)];
     guest
 }
@@ -46,16 +46,16 @@ fn gossip_works_after_a_restart_within_a_second() {
 
 /// Returns the time from the crash until gossip works again.
 fn restart_within_a_second() -> Duration {
-    let mut host = Node::start(without_silence_check(config(1, Transport::Quic)));
-    let relay = Relay::new();
+    let mut host = TestPeer::start(without_silence_check(config(1, TestTransport::Quic)));
+    let relay = RecordingRelay::new();
     let guest = guest_via_relay(&relay, &host);
-    let first = Node::start(guest.clone());
+    let first = TestPeer::start(guest.clone());
     host.wait("the handshake", |view| view.peers.iter().any(|row| row.topics == TOPIC_COUNT));
     drop(relay);
     drop(first);
     let since_crash = Clock::system();
 
-    let mut second = Node::join(guest, &host);
+    let mut second = TestPeer::join(guest, &host);
     let subscribed =
         |view: &palisade_net::NetworkView| view.peers.iter().any(|row| row.topics == TOPIC_COUNT);
     second.wait("the host's subscriptions", subscribed);
@@ -75,18 +75,18 @@ fn restart_within_a_second() -> Duration {
 /// The host dials a peer, which crashes, restarts and dials the host.
 /// Returns the time from the crash until gossip works again.
 fn restart_dialled_peer() -> Duration {
-    let relay = Relay::new();
-    let guest = without_silence_check(config(2, Transport::Quic));
-    let first = Node::start(guest.clone());
-    let mut host = without_silence_check(config(1, Transport::Quic));
+    let relay = RecordingRelay::new();
+    let guest = without_silence_check(config(2, TestTransport::Quic));
+    let first = TestPeer::start(guest.clone());
+    let mut host = without_silence_check(config(1, TestTransport::Quic));
     host.static_peers = vec![relayed_address(&relay, &first)];
-    let host = Node::start(host);
+    let host = TestPeer::start(host);
     host.wait_for_peers(1);
     drop(relay);
     drop(first);
     let since_crash = Clock::system();
 
-    let second = Node::join(guest, &host);
+    let second = TestPeer::join(guest, &host);
     second.wait("the host's subscriptions", |view| {
         view.peers.iter().any(|row| row.topics == TOPIC_COUNT)
     });

@@ -6,11 +6,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use palisade_net::{
-    BlobRequest, Clock, Config, ConsensusEvent, PeerProof, Rate, RateLimits, RequestLimits, Role,
-    Topic,
+    BlobRequest, Clock, ConsensusEvent, NetConfig, PeerProof, Rate, RateLimits, RequestLimits,
+    Role, Topic,
 };
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, config, member, next, node_key, session_key, unstaked, validator, vote,
+    TestPeer, TestTransport, chain, config, member, next, node_key, session_key, unstaked,
+    validator, vote,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
@@ -22,18 +23,18 @@ pub(crate) const PUBLIC: u8 = 3;
 
 /// Starts `(hidden, sentry, public)`, and waits until both validators have verified the sentry's
 /// role.
-fn start() -> (Node, Node, Node) {
+fn start() -> (TestPeer, TestPeer, TestPeer) {
     start_with(&RateLimits::default())
 }
 
-pub(crate) fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
-    let config = |seed| Config { limits: limits.clone(), ..config(seed, Transport::Quic) };
+pub(crate) fn start_with(limits: &RateLimits) -> (TestPeer, TestPeer, TestPeer) {
+    let config = |seed| NetConfig { limits: limits.clone(), ..config(seed, TestTransport::Quic) };
     let mut sentry = config(SENTRY);
     sentry.role = Role::Sentry;
     sentry.proof = None;
     sentry.private_peers = HashSet::from([node_key(HIDDEN).peer_id()]);
-    let sentry = Node::start(sentry);
-    let public = Node::join(config(PUBLIC), &sentry);
+    let sentry = TestPeer::start(sentry);
+    let public = TestPeer::join(config(PUBLIC), &sentry);
 
     let mut hidden = config(HIDDEN);
     let sentry_id = sentry.handle.peer_id();
@@ -47,7 +48,7 @@ pub(crate) fn start_with(limits: &RateLimits) -> (Node, Node, Node) {
         sentry_id,
         Clock::system().unix_ms(),
     )];
-    let hidden = Node::start(hidden);
+    let hidden = TestPeer::start(hidden);
     for node in [&hidden, &public] {
         node.wait("the sentry has its role", |view| {
             let mut rows = view.peers.iter();
@@ -101,7 +102,7 @@ fn each_requester_has_its_own_limit_at_a_sentry() {
         ..RateLimits::default()
     };
     let (hidden, sentry, public) = start_with(&limits);
-    let other = Node::join(config(PUBLIC + 1, Transport::Quic), &sentry);
+    let other = TestPeer::join(config(PUBLIC + 1, TestTransport::Quic), &sentry);
     other.wait_for_peers(1);
     sentry.wait_for_peers(3);
     let request = BlobRequest { key: sha256(&blob), offset: 0 };
@@ -135,19 +136,24 @@ fn a_sentry_relays_requests_for_an_input_only_for_a_seat() {
 /// of three hidden validators, the last signs its proof with a wrong key.
 #[test]
 fn a_shared_sentry_proves_each_of_its_validators() {
-    let config = |seed| config(seed, Transport::Quic);
+    let config = |seed| config(seed, TestTransport::Quic);
     let private_peers = [5, 6, 7].map(|seed| node_key(seed).peer_id()).into();
-    let sentry =
-        Node::start(Config { role: Role::Sentry, proof: None, private_peers, ..config(SENTRY) });
+    let sentry = TestPeer::start(NetConfig {
+        role: Role::Sentry,
+        proof: None,
+        private_peers,
+        ..config(SENTRY)
+    });
     let id = sentry.handle.peer_id();
     let _hidden = [(5, 5), (7, 5), (6, 6)].map(|(seed, signer)| {
         let key = session_key(signer);
         let now = Clock::system().unix_ms();
         let proof = PeerProof::sign(&key, &chain(), Role::Sentry, validator(seed), id, now);
-        let config = Config { sentries: [id].into(), sentry_proofs: vec![proof], ..config(seed) };
-        Node::connect(config, &sentry)
+        let config =
+            NetConfig { sentries: [id].into(), sentry_proofs: vec![proof], ..config(seed) };
+        TestPeer::connect(config, &sentry)
     });
-    let public = Node::connect(config(PUBLIC), &sentry);
+    let public = TestPeer::connect(config(PUBLIC), &sentry);
     let view = public.wait("two validators", |view| {
         view.peers.iter().any(|row| row.belongs_to(&validator(5)) && row.belongs_to(&validator(6)))
     });
@@ -164,7 +170,7 @@ fn a_shared_sentry_proves_each_of_its_validators() {
 #[test]
 fn only_its_sentry_reaches_a_hidden_validator() {
     let (hidden, _sentry, public) = start();
-    let guest = Node::start(unstaked(50, Transport::Quic));
+    let guest = TestPeer::start(unstaked(50, TestTransport::Quic));
     for node in [&guest, &public] {
         node.handle.dial(hidden.address()).unwrap();
     }
@@ -177,13 +183,13 @@ fn only_its_sentry_reaches_a_hidden_validator() {
 
 #[test]
 fn a_seed_node_disconnects_its_peers_after_a_minute() {
-    let mut seed = config(SENTRY, Transport::Quic);
+    let mut seed = config(SENTRY, TestTransport::Quic);
     seed.role = Role::Seed;
     seed.proof = None;
     seed.clock = Clock::manual();
     let clock = seed.clock.clone();
-    let seed = Node::start(seed);
-    let mut guest = Node::start(unstaked(50, Transport::Quic));
+    let seed = TestPeer::start(seed);
+    let mut guest = TestPeer::start(unstaked(50, TestTransport::Quic));
     guest.handle.dial(seed.address()).unwrap();
     let view = guest.wait("the handshake", |view| !view.peers.is_empty());
     assert_eq!((view.peers[0].role, view.peers[0].topics), (Role::Seed, 0));

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
-use palisade_net_fixtures::support::{Node, Transport, config, poll, vote};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, vote};
 
 #[test]
 fn silent_validator_is_redialled_while_others_publish() {
-    let mut host = config(1, Transport::Quic);
+    let mut host = config(1, TestTransport::Quic);
     host.silence_window = Duration::from_millis(300);
-    let host = Node::start(host);
-    let validators: Vec<Node> =
-        [2, 3].map(|seed| Node::join(config(seed, Transport::Quic), &host)).into();
+    let host = TestPeer::start(host);
+    let validators: Vec<TestPeer> =
+        [2, 3].map(|seed| TestPeer::join(config(seed, TestTransport::Quic), &host)).into();
     host.wait("two validators", |view| {
         view.peers.iter().filter(|row| row.validator.is_some()).count() == 2
     });

@@ -5,12 +5,12 @@ use palisade_protocol::codec::encode;
 use std::time::Duration;
 
 use palisade_net::{
-    BlobRequest, CHUNK_BYTES, Clock, Config, DecidedBlock, FetchFailure, RateLimits,
+    BlobRequest, CHUNK_BYTES, Clock, EncodedDecision, FetchFailure, NetConfig, RateLimits,
     RequestProtocol,
 };
-use palisade_net_fixtures::raw::{Raw, frame};
+use palisade_net_fixtures::raw::{RawPeer, frame};
 use palisade_net_fixtures::support::{
-    Node, Transport, config, config_at, next, poll, unstaked, validator,
+    TestPeer, TestTransport, config, config_at, next, poll, unstaked, validator,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
@@ -23,15 +23,18 @@ use crate::sentries::{HIDDEN, PUBLIC, start_with};
 fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
     let clock = Clock::manual();
     let uplink_bytes_per_second = 10 << 20;
-    let host =
-        Config { clock: clock.clone(), uplink_bytes_per_second, ..config(1, Transport::Quic) };
-    let host = Node::start(host);
+    let host = NetConfig {
+        clock: clock.clone(),
+        uplink_bytes_per_second,
+        ..config(1, TestTransport::Quic)
+    };
+    let host = TestPeer::start(host);
     let request = BlobRequest { key: sha256(&[7; CHUNK_BYTES]), offset: 0 };
     *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
-    let mut seat = Node::connect(config_at(&clock, 2), &host);
+    let mut seat = TestPeer::connect(config_at(&clock, 2), &host);
     let runtime = Runtime::new().unwrap();
     for _ in 0..16 {
-        let mut raw = runtime.block_on(Raw::handshaked(host.address(), RequestProtocol::Blob));
+        let mut raw = runtime.block_on(RawPeer::handshaked(host.address(), RequestProtocol::Blob));
         raw.send_requests(8, &frame(&[request.key.as_ref(), &[0; 9]].concat()));
         runtime.spawn(raw.serve(Vec::new()));
     }
@@ -49,7 +52,7 @@ fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
     }
     // A fifth of the uplink for a quarter of a second is two chunks.
     assert!(reads_of_unstaked_peers() <= 3, "{}", reads_of_unstaked_peers());
-    let mut newcomer = Node::connect(unstaked(50, Transport::Quic), &host);
+    let mut newcomer = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     newcomer.fetch_chunk(&host, request);
     poll("the turn of a new unstaked peer", || {
         clock.advance(Duration::from_millis(125));
@@ -75,14 +78,14 @@ fn one_validator_gets_models_with_a_third_of_a_fast_uplink() {
 
 fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize) {
     let clock = Clock::manual();
-    let host = Node::start(Config {
+    let host = TestPeer::start(NetConfig {
         clock: clock.clone(),
         uplink_bytes_per_second,
-        ..config(1, Transport::Quic)
+        ..config(1, TestTransport::Quic)
     });
     *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
     lock(&host.world.seats).push(validator(2));
-    let mut seat = Node::connect(config_at(&clock, 2), &host);
+    let mut seat = TestPeer::connect(config_at(&clock, 2), &host);
     let mut first_failure = |request| {
         (0..100).find_map(|served| {
             seat.fetch_chunk(&host, request);
@@ -99,16 +102,16 @@ fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize
 #[ignore = "speed: disconnected within 12 s, before a timeout has the same effect"]
 fn speed_unstaked_peers_that_do_not_read_are_disconnected_when_their_responses_pile_up() {
     let clock = Clock::manual();
-    let mut config = Config { clock: clock.clone(), ..config(1, Transport::Noise) };
+    let mut config = NetConfig { clock: clock.clone(), ..config(1, TestTransport::Noise) };
     config.limits.sync.response_bytes = config.limits.sync.response_bytes.times(2);
-    let host = Node::start(config);
-    let block = DecidedBlock { block: vec![1; 1 << 20], certificate: Vec::new() };
+    let host = TestPeer::start(config);
+    let block = EncodedDecision { block: vec![1; 1 << 20], certificate: Vec::new() };
     *lock(&host.world.decided) = vec![block; 3];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let received = || host.metric("p2p_bytes_total", &[("direction", "in")]);
     for _ in 0..8 {
         runtime.block_on(async {
-            let mut raw = Raw::handshaked(host.address(), RequestProtocol::Sync).await;
+            let mut raw = RawPeer::handshaked(host.address(), RequestProtocol::Sync).await;
             let before = received();
             raw.send_requests(4, &frame(&[0; 8]));
             tokio::spawn(raw.serve(Vec::new()));
@@ -126,7 +129,7 @@ fn speed_unstaked_peers_that_do_not_read_are_disconnected_when_their_responses_p
 }
 
 /// Requests a piece until it arrives. Returns the number of attempts.
-fn attempts_to_fetch(hidden: &mut Node, sentry: &Node, job: u8, piece: &[u8]) -> usize {
+fn attempts_to_fetch(hidden: &mut TestPeer, sentry: &TestPeer, job: u8, piece: &[u8]) -> usize {
     let request = BlobRequest::input(JobId(sha256(&[job])), 0);
     let arrived = (1..=100).find(|_| {
         hidden.handle.fetch_piece(sentry.handle.peer_id(), request, Some(sha256(piece))).unwrap();
@@ -160,9 +163,9 @@ fn speed_silent_and_lying_unstaked_peers_do_not_hold_up_the_relay_of_a_sentry() 
 fn relay_among_hostile_unstaked_peers() -> Duration {
     let (mut hidden, sentry, public) = start_with(&RateLimits::default());
     lock(&sentry.world.seats).extend([validator(HIDDEN), validator(PUBLIC)]);
-    let full_node = Node::connect(unstaked(50, Transport::Quic), &sentry);
+    let full_node = TestPeer::connect(unstaked(50, TestTransport::Quic), &sentry);
     let runtime = Runtime::new().unwrap();
-    let connect = || runtime.block_on(Raw::handshaked(sentry.address(), RequestProtocol::Blob));
+    let connect = || runtime.block_on(RawPeer::handshaked(sentry.address(), RequestProtocol::Blob));
     let _silent = [(); 8].map(|()| connect());
     let lie = frame(&encode(&(1_u32, 3_u64, "lie")));
     for _ in 0..8 {
@@ -188,7 +191,7 @@ fn relay_among_hostile_unstaked_peers() -> Duration {
 fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
     let (mut hidden, sentry, _public) = start_with(&RateLimits::default());
     lock(&sentry.world.seats).push(validator(HIDDEN));
-    let full_node = Node::connect(unstaked(50, Transport::Quic), &sentry);
+    let full_node = TestPeer::connect(unstaked(50, TestTransport::Quic), &sentry);
     let mut disk = lock(&full_node.world.blob);
     let request = BlobRequest::input(JobId(sha256(&[1])), 0);
     hidden.handle.fetch_piece(sentry.handle.peer_id(), request, Some(sha256(b"late"))).unwrap();

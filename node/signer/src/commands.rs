@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::config::{Config, invalid};
 use crate::service::AFTER_BREAK_IN;
-use crate::sign_state::{self, Record, SignState};
+use crate::sign_state::{self, SignRecord, SignRecordFile};
 use crate::{Output, keys, server};
 
 /// Three signatures of this duration fit into a block of the preset `network`.
@@ -65,7 +65,7 @@ pub(crate) enum KeysCommand {
 
 #[derive(Serialize)]
 #[serde(tag = "schema")]
-enum Document {
+enum CommandDocument {
     #[serde(rename = "palisade.signer-identity/1")]
     Identity { identity: Identity },
     #[serde(rename = "palisade.signer-key/1")]
@@ -85,7 +85,7 @@ pub(crate) fn run(home: &Path, output: Output, command: Command) -> Result<(), P
     let (document, text) = match command {
         Command::Identity => {
             let identity = tls_key()?.identity();
-            (Document::Identity { identity }, identity.to_string())
+            (CommandDocument::Identity { identity }, identity.to_string())
         }
         Command::Keys(command) => manage_keys(home, &Config::load(home)?, &command)?,
         Command::Floor { height, lower } => {
@@ -101,7 +101,7 @@ fn manage_keys(
     home: &Path,
     config: &Config,
     command: &KeysCommand,
-) -> Result<(Document, String), Problem> {
+) -> Result<(CommandDocument, String), Problem> {
     let mut keys = keys::open(home, config)?;
     let record = config.chain.map(|chain| sign_state::find(home, chain)).transpose()?;
     let used = record.flatten().map(|record| record.keys).unwrap_or_default();
@@ -110,7 +110,7 @@ fn manage_keys(
     match *command {
         KeysCommand::New => {
             let key = keys.generate()?;
-            Ok((Document::Key { public_key: key.to_string() }, key.to_string()))
+            Ok((CommandDocument::Key { public_key: key.to_string() }, key.to_string()))
         }
         KeysCommand::List => {
             let keys = keys.list()?;
@@ -122,7 +122,7 @@ fn manage_keys(
             let text = keys.iter().map(line).collect::<Vec<_>>().join("\n");
             let retired = retired.iter().filter(|key| keys.contains(key)).map(PublicKey::to_string).collect();
             let keys = keys.iter().map(PublicKey::to_string).collect();
-            Ok((Document::Keys { keys, voting: voting.map(|key| key.to_string()), retired }, text))
+            Ok((CommandDocument::Keys { keys, voting: voting.map(|key| key.to_string()), retired }, text))
         }
         KeysCommand::Erase { key, force } if Some(key) == voting && !force => {
             Err(Problem::new(ErrorCode::SignerRefused, format!("{key} has signed the last vote"))
@@ -134,7 +134,7 @@ fn manage_keys(
         }
         KeysCommand::Erase { key, .. } => {
             keys.erase(&key)?;
-            Ok((Document::Key { public_key: key.to_string() }, format!("erased {key}")))
+            Ok((CommandDocument::Key { public_key: key.to_string() }, format!("erased {key}")))
         }
     }
 }
@@ -144,9 +144,9 @@ fn set_floor(
     config: &Config,
     floor: Height,
     may_lower: bool,
-) -> Result<(Document, String), Problem> {
+) -> Result<(CommandDocument, String), Problem> {
     let chain = config.chain.ok_or_else(|| invalid("chain is not set"))?;
-    let file = SignState::lock(home, chain)?;
+    let file = SignRecordFile::lock(home, chain)?;
     let old = sign_state::find(home, chain)?;
     let (watermark, voted, keys) = old.map_or((Height::ZERO, Height::ZERO, Vec::new()), |old| {
         (old.guard.watermark().height, old.voted, old.keys)
@@ -163,11 +163,14 @@ fn set_floor(
             "If that was mistyped, and no vote above the new floor was ever signed, add --lower.";
         return refuse(format!("the floor is at height {watermark}"), hint);
     }
-    file.store(&Record { guard: Guard::new(floor, palisade_clock::wall()), voted, keys })?;
-    Ok((Document::Floor { height: floor.0 }, format!("nothing up to height {floor} may be signed")))
+    file.store(&SignRecord { guard: Guard::new(floor, palisade_clock::wall()), voted, keys })?;
+    Ok((
+        CommandDocument::Floor { height: floor.0 },
+        format!("nothing up to height {floor} may be signed"),
+    ))
 }
 
-fn check(home: &Path, config: &Config, count: u32) -> Result<(Document, String), Problem> {
+fn check(home: &Path, config: &Config, count: u32) -> Result<(CommandDocument, String), Problem> {
     let record = config.chain.map(|chain| sign_state::read(home, chain)).transpose()?;
     let mut keys = keys::open(home, config)?;
     let mut times_ms = Vec::new();
@@ -198,5 +201,5 @@ fn check(home: &Path, config: &Config, count: u32) -> Result<(Document, String),
     if median_ms > SIGNATURE_MS_MAX {
         text += "\nwarning: a height takes up to three signatures, so this key is too slow for blocks of 500 ms";
     }
-    Ok((Document::Check { height, signatures, median_ms, slowest_ms }, text))
+    Ok((CommandDocument::Check { height, signatures, median_ms, slowest_ms }, text))
 }

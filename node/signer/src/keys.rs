@@ -13,7 +13,7 @@ use palisade_protocol::keys::{PublicKey, Signature};
 use crate::config::Config;
 
 /// The keys of one validator. Another process may create and erase keys meanwhile.
-pub(crate) trait Keys {
+pub(crate) trait KeyBackend {
     fn list(&mut self) -> Result<Vec<PublicKey>, Problem>;
     fn generate(&mut self) -> Result<PublicKey, Problem>;
     fn erase(&mut self, key: &PublicKey) -> Result<(), Problem>;
@@ -31,16 +31,16 @@ pub(crate) trait Keys {
 }
 
 /// Opens the keys, which shows that the PIN or password is right.
-pub(crate) fn open(home: &Path, config: &Config) -> Result<Box<dyn Keys>, Problem> {
+pub(crate) fn open(home: &Path, config: &Config) -> Result<Box<dyn KeyBackend>, Problem> {
     let secret_file = config.secret_file.as_ref().map(|path| home.join(path));
     let secret = password::read(secret_file.as_deref()).map_err(|problem| {
         problem.hint(
             "Set secret_file in signer.toml to a file with mode 0600 that has the PIN or password.",
         )
     })?;
-    let mut keys: Box<dyn Keys> = match &config.pkcs11 {
-        Some(token) => Box::new(token::Token::load(home, token, secret)?),
-        None => Box::new(files::Files::new(home.join("keys"), secret)),
+    let mut keys: Box<dyn KeyBackend> = match &config.pkcs11 {
+        Some(token) => Box::new(token::Pkcs11Token::load(home, token, secret)?),
+        None => Box::new(files::FileBackend::new(home.join("keys"), secret)),
     };
     keys.list()?;
     Ok(keys)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_signer_link::tls::{Identity, TlsKey};
-use palisade_signer_link::wire::{self, Request, Response};
+use palisade_signer_link::wire::{self, SignerRequest, SignerResponse};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -22,7 +22,7 @@ use tokio_rustls::server::TlsStream;
 use crate::config::Config;
 use crate::internal;
 use crate::metrics::Metrics;
-use crate::service::Service;
+use crate::service::SigningService;
 
 /// A further connection evicts the oldest handshake, so idle connections cannot keep a node out.
 const HANDSHAKES_MAX: usize = 256;
@@ -32,20 +32,20 @@ const AUTHENTICATED_MAX: usize = 64;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-type Order = (Identity, Request, oneshot::Sender<Response>);
+type QueuedSignerRequest = (Identity, SignerRequest, oneshot::Sender<SignerResponse>);
 
 #[derive(Clone)]
-struct Connections {
+struct NodeAcceptor {
     acceptor: TlsAcceptor,
     permits: Arc<Semaphore>,
-    orders: mpsc::Sender<Order>,
+    orders: mpsc::Sender<QueuedSignerRequest>,
     metrics: Metrics,
 }
 
 /// Serves until an error. A signal may end the process at any instant.
 pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Problem> {
     let metrics = Metrics::new().map_err(internal)?;
-    let mut service = Service::open(home, config, metrics.clone())?;
+    let mut service = SigningService::open(home, config, metrics.clone())?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let runtime = runtime.map_err(internal)?;
@@ -55,7 +55,7 @@ pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Prob
     let (orders, mut queue) = mpsc::channel(AUTHENTICATED_MAX);
     let acceptor = key.server_config(config.nodes.clone())?.into();
     let permits = Arc::new(Semaphore::new(AUTHENTICATED_MAX));
-    runtime.spawn(Connections { acceptor, permits, orders, metrics }.accept(listener));
+    runtime.spawn(NodeAcceptor { acceptor, permits, orders, metrics }.accept(listener));
     let chain = config.chain.map(tracing::field::display);
     tracing::info!(%address, %metrics_address, identity = %key.identity(), chain, "signer_started");
     // `Type=notify` of systemd; see sd_notify(3).
@@ -78,7 +78,7 @@ async fn bind(setting: &str, address: SocketAddr) -> Result<(TcpListener, Socket
     listener.local_addr().map(|bound| (listener, bound)).map_err(internal)
 }
 
-impl Connections {
+impl NodeAcceptor {
     async fn accept(self, listener: TcpListener) {
         let mut handshakes = VecDeque::<JoinHandle<()>>::new();
         loop {

@@ -12,31 +12,33 @@ use palisade_protocol::signed::Message as _;
 use palisade_protocol::signing::{GuardError, SignRefused, Signable};
 use palisade_protocol::units::Height;
 use palisade_signer_link::tls::Identity;
-use palisade_signer_link::wire::{Refusal, Request, Response, Status, other_chain};
+use palisade_signer_link::wire::{
+    SignerInfo, SignerRefusal, SignerRequest, SignerResponse, other_chain,
+};
 
 use crate::config::Config;
-use crate::keys::{self, Keys};
+use crate::keys::{self, KeyBackend};
 use crate::metrics::Metrics;
-use crate::sign_state::{self, Record, SignState};
+use crate::sign_state::{self, SignRecord, SignRecordFile};
 
 const REFUSAL_KEPT: Duration = Duration::from_secs(60);
 /// The end of every hint whose cause may be a thief. The signer does not know the chain's height, so only the
 /// operator can tell.
 pub(crate) const AFTER_BREAK_IN: &str = "assume a break-in at the node. Never lower the watermark or delete the sign-state, because the key could then sign twice. Set up a new signer home and key: docs/operations/signer.md#after-a-break-in.";
 
-pub(crate) struct Service {
-    keys: Box<dyn Keys>,
+pub(crate) struct SigningService {
+    keys: Box<dyn KeyBackend>,
     /// `None` while the signer has no chain.
-    state: Option<(SignState, Record)>,
+    state: Option<(SignRecordFile, SignRecord)>,
     /// The nodes whose last vote was refused.
-    refusals: BTreeMap<Digest, (Refusal, Deadline)>,
+    refusals: BTreeMap<Digest, (SignerRefusal, Deadline)>,
     metrics: Metrics,
 }
 
-impl Service {
+impl SigningService {
     pub(crate) fn open(home: &Path, config: &Config, metrics: Metrics) -> Result<Self, Problem> {
         let open = |chain| {
-            let file = SignState::lock(home, chain)?;
+            let file = SignRecordFile::lock(home, chain)?;
             let record = sign_state::read(home, chain)?;
             // The last process may have been killed before its write was durable.
             file.store(&record).map(|()| (file, record))
@@ -47,13 +49,20 @@ impl Service {
 
     /// # Errors
     /// If the signer must exit: a write has failed, or the PIN is wrong.
-    pub(crate) fn answer(&mut self, node: Identity, request: Request) -> Result<Response, Problem> {
+    pub(crate) fn answer(
+        &mut self,
+        node: Identity,
+        request: SignerRequest,
+    ) -> Result<SignerResponse, Problem> {
         self.refusals.retain(|_, (_, expiry)| !expiry.passed());
-        let is_vote = matches!(request, Request::Sign(_, message) if message.point().is_some());
+        let is_vote =
+            matches!(request, SignerRequest::Sign(_, message) if message.point().is_some());
         let earlier = if is_vote { self.refusals.remove(&node.0) } else { None };
         let response = match request {
-            Request::Status => self.status(node).map(Response::Status),
-            Request::Sign(chain, message) => self.sign(node, chain, message).map(Response::Signed),
+            SignerRequest::Status => self.status(node).map(SignerResponse::Status),
+            SignerRequest::Sign(chain, message) => {
+                self.sign(node, chain, message).map(SignerResponse::Signed)
+            }
         };
         self.metrics.height.set(i64::try_from(self.height().0).unwrap_or(i64::MAX));
         response.or_else(|problem| {
@@ -61,14 +70,14 @@ impl Service {
                 return Err(problem);
             }
             self.metrics.refusals.inc();
-            let refusal = Refusal { reason: problem.detail, remedy: problem.hint };
+            let refusal = SignerRefusal { reason: problem.detail, remedy: problem.hint };
             if earlier.is_none_or(|(earlier, _)| earlier.remedy != refusal.remedy) {
                 tracing::warn!(%node, reason = refusal.reason, remedy = refusal.remedy, "request_refused");
             }
             if is_vote {
                 self.refusals.insert(node.0, (refusal.clone(), Deadline::after(REFUSAL_KEPT)));
             }
-            Ok(Response::Refused(refusal))
+            Ok(SignerResponse::Refused(refusal))
         })
     }
 
@@ -80,8 +89,8 @@ impl Service {
         self.state.as_ref().map_or(Height::ZERO, |(_, record)| record.guard.watermark().height)
     }
 
-    fn status(&mut self, node: Identity) -> Result<Status, Problem> {
-        Ok(Status {
+    fn status(&mut self, node: Identity) -> Result<SignerInfo, Problem> {
+        Ok(SignerInfo {
             chain: self.chain(),
             keys: self.keys.list()?,
             height: self.height(),

@@ -20,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 4_096;
 const KEYS_MAX: usize = 8;
 
 #[derive(Clone, Encode, Decode)]
-pub(crate) struct Record {
+pub(crate) struct SignRecord {
     pub(crate) guard: Guard,
     /// The height of the last vote. Unlike the guard's watermark, it is never just an operator's floor.
     pub(crate) voted: Height,
@@ -28,11 +28,11 @@ pub(crate) struct Record {
     pub(crate) keys: Vec<PublicKey>,
 }
 
-impl Canonical for Record {
+impl Canonical for SignRecord {
     const BYTES_MAX: usize = Guard::BYTES_MAX + 8 + 8 + KEYS_MAX * PublicKey::LEN;
 }
 
-impl Record {
+impl SignRecord {
     pub(crate) fn add_vote(&mut self, key: PublicKey, guard: Guard) {
         self.voted = guard.watermark().height;
         self.guard = guard;
@@ -43,13 +43,13 @@ impl Record {
 }
 
 /// The only writer of a home's sign-state.
-pub(crate) struct SignState {
+pub(crate) struct SignRecordFile {
     pub(crate) chain: ChainId,
     path: PathBuf,
     _lock: File,
 }
 
-impl SignState {
+impl SignRecordFile {
     pub(crate) fn lock(home: &Path, chain: ChainId) -> Result<Self, Problem> {
         let failed = |error| Problem::from_storage_error(&error);
         // Unlike a lock file, the folder cannot be deleted under a running signer.
@@ -67,7 +67,7 @@ impl SignState {
     }
 
     /// Makes the record durable.
-    pub(crate) fn store(&self, record: &Record) -> Result<(), Problem> {
+    pub(crate) fn store(&self, record: &SignRecord) -> Result<(), Problem> {
         let bytes = encode(record);
         let content = [checksum(self.chain, &bytes).as_ref(), &bytes].concat();
         file::write_private(&self.path, &content).map_err(|it| {
@@ -87,7 +87,7 @@ fn checksum(chain: ChainId, record: &[u8]) -> Digest {
 }
 
 /// Reads the record of a chain; `None` if it is missing or damaged.
-pub(crate) fn find(home: &Path, chain: ChainId) -> Result<Option<Record>, Problem> {
+pub(crate) fn find(home: &Path, chain: ChainId) -> Result<Option<SignRecord>, Problem> {
     let content = match file::read_private(&path(home, chain), FILE_BYTES_MAX) {
         Err(it) if matches!(it.code, ErrorCode::KeyUnknown | ErrorCode::KeyMalformed) => {
             return Ok(None);
@@ -99,7 +99,7 @@ pub(crate) fn find(home: &Path, chain: ChainId) -> Result<Option<Record>, Proble
     Ok(intact.and_then(|(_, bytes)| decode_canonical(bytes).ok()))
 }
 
-pub(crate) fn read(home: &Path, chain: ChainId) -> Result<Record, Problem> {
+pub(crate) fn read(home: &Path, chain: ChainId) -> Result<SignRecord, Problem> {
     find(home, chain)?.ok_or_else(|| {
         let text = format!("{} is missing or damaged", path(home, chain).display());
         Problem::new(ErrorCode::SignStateMissing, text).hint(

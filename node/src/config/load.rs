@@ -17,7 +17,7 @@ const ENV_PREFIX: &str = "PALISADE__";
 
 /// The source of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Origin {
+pub struct ValueOrigin {
     /// Section and key, such as `api.listen`.
     pub key: String,
     /// Name of the file or environment variable.
@@ -29,7 +29,7 @@ pub struct Origin {
 pub struct LoadedConfig {
     pub config: Config,
     /// Origins of the values that the file or the environment sets.
-    pub origins: Vec<Origin>,
+    pub origins: Vec<ValueOrigin>,
     pub file: Option<PathBuf>,
     /// `file:line:column` of each value of the file, by key.
     positions: BTreeMap<String, String>,
@@ -131,14 +131,14 @@ pub fn merge(
     text: &str,
     name: &str,
     environment: &[(String, String)],
-) -> Result<(Config, Vec<Origin>), Problem> {
+) -> Result<(Config, Vec<ValueOrigin>), Problem> {
     let invalid = |error| toml_problem(text, name, &error);
     let mut config: Config = toml::from_str(text).map_err(invalid)?;
     let mut table: Table = toml::from_str(text).map_err(invalid)?;
     let mut origins = Vec::new();
     for (section, value) in &table {
         for (key, _) in value.as_table().into_iter().flatten() {
-            origins.push(Origin { key: format!("{section}.{key}"), from: name.to_owned() });
+            origins.push(ValueOrigin { key: format!("{section}.{key}"), from: name.to_owned() });
         }
     }
     for (variable, value) in environment {
@@ -148,7 +148,7 @@ pub fn merge(
         })?;
         let key = format!("{section}.{key}");
         origins.retain(|origin| origin.key != key);
-        origins.push(Origin { key, from: variable.clone() });
+        origins.push(ValueOrigin { key, from: variable.clone() });
     }
     Ok((config, origins))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::port_holder::Transport;
+use crate::port_holder::PortProtocol;
 
 /// A size in bytes, written with its unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -131,15 +131,15 @@ impl From<StatementRetention> for String {
 
 /// Converts a multiaddress to a socket address and its transport. Anything after the port is
 /// ignored. Returns `None` if the address is malformed or has a DNS name.
-pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, Transport)> {
+pub fn parse_multiaddr(text: &str) -> Option<(SocketAddr, PortProtocol)> {
     let mut segments = text.split('/').skip(1);
     let family = segments.next()?;
     let ip = segments.next()?;
     let protocol = segments.next()?;
     let port = segments.next()?;
     let transport = match protocol {
-        "tcp" => Transport::Tcp,
-        "udp" => Transport::Udp,
+        "tcp" => PortProtocol::Tcp,
+        "udp" => PortProtocol::Udp,
         _ => return None,
     };
     if !["ip4", "ip6"].contains(&family) {
@@ -156,9 +156,9 @@ mod tests {
     #[test]
     fn multiaddresses_are_parsed() {
         let quic = parse_multiaddr("/ip4/127.0.0.1/udp/8640/quic-v1").unwrap();
-        assert_eq!(quic, ("127.0.0.1:8640".parse().unwrap(), Transport::Udp));
+        assert_eq!(quic, ("127.0.0.1:8640".parse().unwrap(), PortProtocol::Udp));
         let tcp = parse_multiaddr("/ip6/::1/tcp/1").unwrap();
-        assert_eq!(tcp, ("[::1]:1".parse().unwrap(), Transport::Tcp));
+        assert_eq!(tcp, ("[::1]:1".parse().unwrap(), PortProtocol::Tcp));
         for bad in ["", "/dns4/x/tcp/1", "/ip4/127.0.0.1", "/ip4/x/tcp/1", "/ip4/1.2.3.4/sctp/1"] {
             assert!(parse_multiaddr(bad).is_none(), "{bad}");
         }

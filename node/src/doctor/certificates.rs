@@ -2,7 +2,7 @@
 
 use palisade_pool::access::x509;
 
-use super::{CheckRow, Verdict};
+use super::{CheckRow, DoctorVerdict};
 use crate::certificates::{Expiry, WARNING_DAYS};
 
 /// A certificate fails the check in its last days, while there is still time to act.
@@ -14,9 +14,9 @@ pub fn row(expiry: &Expiry) -> CheckRow {
     let date = x509::date(expiry.seconds);
     let days = expiry.days_left();
     let verdict = match days {
-        Some(WARNING_DAYS..) => Verdict::Pass,
-        Some(FAILURE_DAYS..) => Verdict::Degraded,
-        _ => Verdict::Fail,
+        Some(WARNING_DAYS..) => DoctorVerdict::Pass,
+        Some(FAILURE_DAYS..) => DoctorVerdict::Degraded,
+        _ => DoctorVerdict::Fail,
     };
     let verb = if days.is_some() { "expires" } else { "expired" };
     let found = format!("the certificate {name} {verb} on {date}");

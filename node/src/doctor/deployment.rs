@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use palisade_api::Problem;
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::{KeyRole, file};
 use palisade_protocol::digest::ChainId;
 use palisade_storage::file_system::OsFileSystem;
@@ -13,7 +13,7 @@ use palisade_storage::home::{HomeError, HomeLock};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 
-use super::{CheckRow, Verdict, host};
+use super::{CheckRow, DoctorVerdict, host};
 use crate::config::{Config, NodeRole};
 
 /// All rows of the checklist. `expected_chain` comes from `--genesis-hash`, and `sandbox` holds the
@@ -31,7 +31,7 @@ pub fn rows(
         Ok(chain) => rows.push(keys(home, chain, is_validator)),
         Err(_) => rows.push(CheckRow::new(
             "D2 keys",
-            Verdict::Fail,
+            DoctorVerdict::Fail,
             "cannot be checked without a genesis file",
             KEYS_NEEDED_AND_REMEDY,
         )),
@@ -77,13 +77,15 @@ fn with_row_number(mut row: CheckRow) -> CheckRow {
     row
 }
 
-fn genesis(chain: &Result<Chain, Problem>, expected: Option<&ChainId>) -> CheckRow {
+fn genesis(chain: &Result<ChainGenesis, Problem>, expected: Option<&ChainId>) -> CheckRow {
     let needed = "the digest agreed out of band";
     let remedy = "palisade doctor --profile deploy --genesis-hash HEX";
     let (verdict, found) = match (chain, expected) {
-        (Err(problem), _) => (Verdict::Fail, problem.detail.clone()),
-        (Ok(chain), None) => (Verdict::Manual, chain.id.to_string()),
-        (Ok(chain), Some(expected)) => (Verdict::of(chain.id == *expected), chain.id.to_string()),
+        (Err(problem), _) => (DoctorVerdict::Fail, problem.detail.clone()),
+        (Ok(chain), None) => (DoctorVerdict::Manual, chain.id.to_string()),
+        (Ok(chain), Some(expected)) => {
+            (DoctorVerdict::of(chain.id == *expected), chain.id.to_string())
+        }
     };
     CheckRow::new("D1 genesis", verdict, found, (needed, remedy))
 }
@@ -97,11 +99,16 @@ const MOVE_OPERATOR_KEY: &str = "palisade keys export main --role operator --to 
     offline machine, palisade keys import --role operator --keystore operator.json; then shred that file and \
     keys/operator-main.json here (docs/operations/joining.md)";
 
-fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
+fn keys(home: &Home, chain: &ChainGenesis, is_validator: bool) -> CheckRow {
     let files = match file::list(&home.keys_dir()) {
         Ok(files) => files,
         Err(problem) => {
-            return CheckRow::new("D2 keys", Verdict::Fail, problem.detail, KEYS_NEEDED_AND_REMEDY);
+            return CheckRow::new(
+                "D2 keys",
+                DoctorVerdict::Fail,
+                problem.detail,
+                KEYS_NEEDED_AND_REMEDY,
+            );
         }
     };
     let roles: &[KeyRole] = match is_validator {
@@ -117,25 +124,30 @@ fn keys(home: &Home, chain: &Chain, is_validator: bool) -> CheckRow {
     let distinct: BTreeSet<&str> = files.iter().map(|key| key.label.public_key.as_str()).collect();
     let has_dev_key = files.iter().any(|key| key.label.dev);
     let (verdict, text) = if !wrong_counts.is_empty() {
-        (Verdict::Fail, wrong_counts.join(", "))
+        (DoctorVerdict::Fail, wrong_counts.join(", "))
     } else if distinct.len() != files.len() {
-        (Verdict::Fail, "one key has two roles".to_owned())
+        (DoctorVerdict::Fail, "one key has two roles".to_owned())
     } else if has_dev_key && !chain.genesis.is_local() {
-        (Verdict::Fail, "a development key".to_owned())
+        (DoctorVerdict::Fail, "a development key".to_owned())
     } else if count(KeyRole::Operator) > 0 {
         let text = "the operator's key is on this host";
         let needed = KEYS_NEEDED_AND_REMEDY.0;
-        return CheckRow::new("D2 keys", Verdict::Degraded, text, (needed, MOVE_OPERATOR_KEY));
+        return CheckRow::new(
+            "D2 keys",
+            DoctorVerdict::Degraded,
+            text,
+            (needed, MOVE_OPERATOR_KEY),
+        );
     } else {
         let text = format!("{} keys, all different", files.len());
-        (Verdict::Pass, text)
+        (DoctorVerdict::Pass, text)
     };
     CheckRow::new("D2 keys", verdict, text, KEYS_NEEDED_AND_REMEDY)
 }
 
 /// Checks that the sign-state exists: the record of the last signed message, which prevents double
 /// signing.
-fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
+fn sign_state(home: &Home, chain: &ChainGenesis) -> CheckRow {
     let needed = "present, and locked by the node that signs";
     let remedy = "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died";
     let row =
@@ -143,25 +155,25 @@ fn sign_state(home: &Home, chain: &Chain) -> CheckRow {
     let keys = file::list(&home.keys_dir()).unwrap_or_default();
     let key = keys.iter().find(|key| key.label.role == KeyRole::Consensus);
     let Some(Ok(public_key)) = key.map(file::KeyFile::public) else {
-        return row(Verdict::Fail, "no consensus key".to_owned());
+        return row(DoctorVerdict::Fail, "no consensus key".to_owned());
     };
     let lock = match HomeLock::acquire(home.root()) {
         Ok(lock) => lock,
         // A running node holds the lock, as `needed` demands. The sign-state cannot be read
         // now, so the row passes without it.
         Err(error @ HomeError::Locked { .. }) => {
-            return row(Verdict::Pass, error.to_string());
+            return row(DoctorVerdict::Pass, error.to_string());
         }
-        Err(error) => return row(Verdict::Fail, error.to_string()),
+        Err(error) => return row(DoctorVerdict::Fail, error.to_string()),
     };
     let identity = SignerIdentity { chain: chain.id, public_key };
     let data = home.data_dir();
     let state = StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &lock).export();
     match state {
         Ok(state) => {
-            row(Verdict::Pass, format!("signs nothing up to height {}", state.point.height))
+            row(DoctorVerdict::Pass, format!("signs nothing up to height {}", state.point.height))
         }
-        Err(error) => row(Verdict::Fail, error.to_string()),
+        Err(error) => row(DoctorVerdict::Fail, error.to_string()),
     }
 }
 
@@ -178,7 +190,7 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
             "palisade doctor --sandbox on each worker's host",
         );
     }
-    let failing = sandbox.iter().find(|row| row.verdict == Verdict::Fail);
+    let failing = sandbox.iter().find(|row| row.verdict == DoctorVerdict::Fail);
     let tier =
         sandbox.iter().find(|row| row.check == "tier").map_or("unknown", |row| row.found.as_str());
     let is_allowed = |tier_name: &str| {
@@ -188,10 +200,10 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
         missing.is_some_and(|missing| allowed.iter().any(|name| name == missing.allow_name()))
     };
     let verdict = match (failing, tier) {
-        (Some(_), _) => Verdict::Fail,
-        (None, "full") => Verdict::Pass,
-        (None, tier) if tier.split('+').all(is_allowed) => Verdict::Waived,
-        (None, _) => Verdict::Fail,
+        (Some(_), _) => DoctorVerdict::Fail,
+        (None, "full") => DoctorVerdict::Pass,
+        (None, tier) if tier.split('+').all(is_allowed) => DoctorVerdict::Waived,
+        (None, _) => DoctorVerdict::Fail,
     };
     let found = failing.map_or_else(
         || format!("tier {tier}"),
@@ -203,13 +215,13 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
 /// Checks that API and metrics listen on loopback or use TLS. Other listeners pass `Config::check`
 /// only if the configuration allows plaintext, so they are reported as waived. Any error of
 /// `Config::check` fails this row, even one that is not about listeners.
-fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
+fn listeners(config: &Config, chain: Option<&ChainGenesis>) -> CheckRow {
     let needed =
         "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS";
     let remedy = "palisade config check; api.listen, metrics.listen";
     if let Err(invalid) = config.check(chain.map(|chain| chain.genesis.chain_name.as_str())) {
         let found = format!("{}: {}", invalid.key, invalid.text);
-        return CheckRow::new("D5 binds", Verdict::Fail, found, (needed, remedy));
+        return CheckRow::new("D5 binds", DoctorVerdict::Fail, found, (needed, remedy));
     }
     let api = config.api.listen;
     let metrics = config.metrics.listen;
@@ -221,8 +233,8 @@ fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
         .map(|(address, _)| address.to_string())
         .collect();
     let (verdict, found) = match exposed.is_empty() {
-        true => (Verdict::Pass, "loopback or TLS".to_owned()),
-        false => (Verdict::Waived, format!("plaintext off loopback: {}", exposed.join(", "))),
+        true => (DoctorVerdict::Pass, "loopback or TLS".to_owned()),
+        false => (DoctorVerdict::Waived, format!("plaintext off loopback: {}", exposed.join(", "))),
     };
     CheckRow::new("D5 binds", verdict, found, (needed, remedy))
 }
@@ -231,9 +243,9 @@ fn listeners(config: &Config, chain: Option<&Chain>) -> CheckRow {
 mod tests {
     use super::*;
 
-    fn sandbox_rows(tier: &str, test: Verdict) -> Vec<CheckRow> {
+    fn sandbox_rows(tier: &str, test: DoctorVerdict) -> Vec<CheckRow> {
         vec![
-            CheckRow::new("tier", Verdict::Degraded, tier, ("", "")),
+            CheckRow::new("tier", DoctorVerdict::Degraded, tier, ("", "")),
             CheckRow::new("self-test", test, "3 attempts", ("", "")),
         ]
     }
@@ -244,26 +256,26 @@ mod tests {
         let verdict = |config: &Config, tier_name: &str, test| {
             tier(config, &sandbox_rows(tier_name, test)).verdict
         };
-        assert_eq!(verdict(&config, "full", Verdict::Pass), Verdict::Pass);
-        assert_eq!(verdict(&config, "full", Verdict::Fail), Verdict::Fail);
-        assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Fail);
+        assert_eq!(verdict(&config, "full", DoctorVerdict::Pass), DoctorVerdict::Pass);
+        assert_eq!(verdict(&config, "full", DoctorVerdict::Fail), DoctorVerdict::Fail);
+        assert_eq!(verdict(&config, "no-cgroup", DoctorVerdict::Pass), DoctorVerdict::Fail);
         config.sandbox.allow_degraded = vec!["cgroup".to_owned()];
-        assert_eq!(verdict(&config, "no-cgroup", Verdict::Pass), Verdict::Waived);
+        assert_eq!(verdict(&config, "no-cgroup", DoctorVerdict::Pass), DoctorVerdict::Waived);
         let both = "no-cgroup+landlock-3";
-        assert_eq!(verdict(&config, both, Verdict::Pass), Verdict::Fail);
+        assert_eq!(verdict(&config, both, DoctorVerdict::Pass), DoctorVerdict::Fail);
     }
 
     #[test]
     fn plain_listeners_are_waived_or_fail() {
         let mut config = Config::default();
-        assert_eq!(listeners(&config, None).verdict, Verdict::Pass);
+        assert_eq!(listeners(&config, None).verdict, DoctorVerdict::Pass);
         config.api.listen = "0.0.0.0:8645".parse().unwrap();
-        assert_eq!(listeners(&config, None).verdict, Verdict::Fail);
+        assert_eq!(listeners(&config, None).verdict, DoctorVerdict::Fail);
         config.api.allow_plain = true;
-        assert_eq!(listeners(&config, None).verdict, Verdict::Waived);
+        assert_eq!(listeners(&config, None).verdict, DoctorVerdict::Waived);
         config.api.certificate = Some("chain".into());
         config.api.private_key = Some("key".into());
         config.metrics.listen = "0.0.0.0:9464".parse().unwrap();
-        assert_eq!(listeners(&config, None).verdict, Verdict::Pass);
+        assert_eq!(listeners(&config, None).verdict, DoctorVerdict::Pass);
     }
 }

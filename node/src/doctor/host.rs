@@ -16,10 +16,10 @@ use palisade_sandbox::{CancelToken, Degradation, Sandbox, SandboxConfig};
 use palisade_storage::blobs::{capacity_for_models, store_capacity};
 use palisade_storage::disk;
 
-use super::{CheckRow, Verdict};
+use super::{CheckRow, DoctorVerdict};
 use crate::config::values::{Size, parse_multiaddr};
 use crate::config::{Config, NodeRole, StorageSection};
-use crate::port_holder::Transport;
+use crate::port_holder::PortProtocol;
 use crate::run::describe_port_owner;
 
 /// Minimum limit of open files. With fewer, a node may have to reject peers.
@@ -52,8 +52,8 @@ pub fn rows(home: &Home, config: &Config) -> Vec<CheckRow> {
 /// Whether a running node has the hashes of all earlier blocks.
 pub fn history(status: &Status) -> CheckRow {
     let (verdict, found) = match status.missing_tiles {
-        0 => (Verdict::Pass, "no tile is known to be missing".to_owned()),
-        missing => (Verdict::Degraded, format!("missing tiles: {missing}")),
+        0 => (DoctorVerdict::Pass, "no tile is known to be missing".to_owned()),
+        missing => (DoctorVerdict::Degraded, format!("missing tiles: {missing}")),
     };
     let needed = "all tiles, to give the paths of old proofs";
     let remedy =
@@ -63,7 +63,7 @@ pub fn history(status: &Status) -> CheckRow {
 
 fn processor() -> CheckRow {
     let supported = palisade_runner::check_cpu_features();
-    let verdict = Verdict::of(supported.is_ok());
+    let verdict = DoctorVerdict::of(supported.is_ok());
     let found = supported.map_or_else(|error| error.to_string(), |()| "can run models".to_owned());
     let needed = "ARM64, or x86-64 with AVX2 and FMA";
     let remedy = "use another processor; on this one, the node can vote but not run jobs";
@@ -84,7 +84,7 @@ pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig
         check(sandbox).unwrap_or_else(|error| EngineStatus::SandboxFailed(error.to_string()));
     let needed = "the same results as all other validators, or the node takes no seats";
     let remedy = "run the release of the chain's protocol; if it is this one, use another host";
-    let verdict = Verdict::of(status == EngineStatus::Conforming);
+    let verdict = DoctorVerdict::of(status == EngineStatus::Conforming);
     CheckRow::new("conformance", verdict, status.to_string(), (needed, remedy))
 }
 
@@ -96,7 +96,7 @@ pub fn speed(sandbox: SandboxConfig) -> Option<CheckRow> {
     let remedy = "use a faster processor, without emulation";
     Some(CheckRow::new(
         "speed",
-        Verdict::of(speed.is_enough()),
+        DoctorVerdict::of(speed.is_enough()),
         speed.to_string(),
         (needed, remedy),
     ))
@@ -114,16 +114,16 @@ pub fn upgrade(home: &Home, status: Option<Status>) -> Option<CheckRow> {
     let (verdict, found) =
         match (crate::run::HaltFile::read(home).and_then(|halt| halt.upgrade), status) {
             (Some(upgrade), _) => (
-                Verdict::of(upgrade.protocol <= palisade_ledger::PROTOCOL_VERSION),
+                DoctorVerdict::of(upgrade.protocol <= palisade_ledger::PROTOCOL_VERSION),
                 format!("the node has stopped for {upgrade}"),
             ),
             (None, status) => {
                 let governance = status?.governance;
                 let upgrade = governance.upgrade?;
                 if governance.upgrade_unprepared {
-                    (Verdict::Degraded, format!("not prepared for {upgrade}"))
+                    (DoctorVerdict::Degraded, format!("not prepared for {upgrade}"))
                 } else {
-                    (Verdict::Pass, format!("prepared for {upgrade}"))
+                    (DoctorVerdict::Pass, format!("prepared for {upgrade}"))
                 }
             }
         };
@@ -147,12 +147,12 @@ fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
         let Some((address, transport)) = parse_multiaddr(text) else {
             let needed = "/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT";
             let remedy = "palisade config check";
-            rows.push(CheckRow::new("port peers", Verdict::Fail, text, (needed, remedy)));
+            rows.push(CheckRow::new("port peers", DoctorVerdict::Fail, text, (needed, remedy)));
             continue;
         };
         let bind_error = match transport {
-            Transport::Udp => UdpSocket::bind(address).err(),
-            Transport::Tcp => TcpListener::bind(address).err(),
+            PortProtocol::Udp => UdpSocket::bind(address).err(),
+            PortProtocol::Tcp => TcpListener::bind(address).err(),
         };
         rows.push(port("port peers", text, bind_error, node_runs));
     }
@@ -163,14 +163,24 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
     let needed = "an address of this host with a free port";
     let remedy = "end the process that uses it (ss -lnp), or change node.toml";
     match bind_error {
-        None => CheckRow::new(check, Verdict::Pass, format!("{address} is free"), (needed, remedy)),
+        None => CheckRow::new(
+            check,
+            DoctorVerdict::Pass,
+            format!("{address} is free"),
+            (needed, remedy),
+        ),
         Some(error) if node_runs && error.kind() == io::ErrorKind::AddrInUse => {
             let found = format!("{address} is in use, and this home's node is running");
-            CheckRow::new(check, Verdict::Pass, found, (needed, remedy))
+            CheckRow::new(check, DoctorVerdict::Pass, found, (needed, remedy))
         }
         Some(error) => {
             let reason = describe_port_owner(address, &error).unwrap_or_else(|| error.to_string());
-            CheckRow::new(check, Verdict::Fail, format!("{address}: {reason}"), (needed, remedy))
+            CheckRow::new(
+                check,
+                DoctorVerdict::Fail,
+                format!("{address}: {reason}"),
+                (needed, remedy),
+            )
         }
     }
 }
@@ -182,7 +192,7 @@ pub(super) fn descriptors() -> CheckRow {
     let remedy = "LimitNOFILE=65536 in the unit, or ulimit -n 65536";
     CheckRow::new(
         "descriptors",
-        Verdict::of(soft >= DESCRIPTORS_MIN),
+        DoctorVerdict::of(soft >= DESCRIPTORS_MIN),
         format!("{soft} of {hard}"),
         (needed, remedy),
     )
@@ -196,8 +206,10 @@ pub(super) fn clock() -> CheckRow {
     let remedy =
         "run chrony or systemd-timesyncd; `palisade status --why` compares with the validators";
     match running {
-        Some((_, found)) => CheckRow::new("clock", Verdict::Pass, *found, (needed, remedy)),
-        None => CheckRow::new("clock", Verdict::Degraded, "no time daemon runs", (needed, remedy)),
+        Some((_, found)) => CheckRow::new("clock", DoctorVerdict::Pass, *found, (needed, remedy)),
+        None => {
+            CheckRow::new("clock", DoctorVerdict::Degraded, "no time daemon runs", (needed, remedy))
+        }
     }
 }
 
@@ -212,7 +224,7 @@ fn disk(data: &Path, reserve: Size) -> CheckRow {
     let needed = format!("{reserve} free, or the node takes no jobs");
     let remedy = "free space on the volume of the home, or lower storage.reserve in node.toml";
     let found = format!("{} MiB free at {}", free >> 20, data.display());
-    CheckRow::new("disk", Verdict::of(free >= reserve.0), found, (&needed, remedy))
+    CheckRow::new("disk", DoctorVerdict::of(free >= reserve.0), found, (&needed, remedy))
 }
 
 /// Whether a validator has memory for the longest model that the chain allows.
@@ -220,7 +232,7 @@ fn memory(config: &Config, params: &Params) -> CheckRow {
     let capacity = config.sandbox.resources().capacity;
     let allowed = params.model_bytes_max;
     let longest = capacity.model_bytes_max(params).min(allowed);
-    let verdict = if longest == allowed { Verdict::Pass } else { Verdict::Degraded };
+    let verdict = if longest == allowed { DoctorVerdict::Pass } else { DoctorVerdict::Degraded };
     let found =
         format!("{} MiB, for models of up to {} MiB", capacity.memory_bytes >> 20, longest >> 20);
     let needed = format!("memory for models of {} MiB, to get seats for all models", allowed >> 20);
@@ -236,7 +248,7 @@ fn registry(data: &Path, storage: &StorageSection, params: &Params) -> CheckRow 
     let capacity =
         store_capacity(storage.blobs.0, (free + stored).saturating_sub(storage.reserve.0));
     let full = capacity_for_models(params.registry_bytes_max, params.model_bytes_max);
-    let verdict = if capacity >= full { Verdict::Pass } else { Verdict::Degraded };
+    let verdict = if capacity >= full { DoctorVerdict::Pass } else { DoctorVerdict::Degraded };
     let found =
         format!("{} GiB for models and inputs, storage.blobs is {}", capacity >> 30, storage.blobs);
     let needed =
@@ -262,7 +274,7 @@ pub(super) fn storage(data: &Path) -> CheckRow {
     };
     CheckRow::new(
         "D8 storage",
-        Verdict::of(!is_in_memory && percent >= FREE_PERCENT_MIN),
+        DoctorVerdict::of(!is_in_memory && percent >= FREE_PERCENT_MIN),
         found,
         (needed, remedy),
     )
@@ -276,9 +288,9 @@ mod tests {
     fn a_used_port_fails_unless_this_homes_node_runs() {
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let error = || TcpListener::bind(taken.local_addr().unwrap()).err();
-        assert_eq!(port("port api", "x", error(), false).verdict, Verdict::Fail);
-        assert_eq!(port("port api", "x", error(), true).verdict, Verdict::Pass);
-        assert_eq!(port("port api", "x", None, false).verdict, Verdict::Pass);
+        assert_eq!(port("port api", "x", error(), false).verdict, DoctorVerdict::Fail);
+        assert_eq!(port("port api", "x", error(), true).verdict, DoctorVerdict::Pass);
+        assert_eq!(port("port api", "x", None, false).verdict, DoctorVerdict::Pass);
     }
 
     #[test]
@@ -290,7 +302,7 @@ mod tests {
                 >= capacity_for_models(params.registry_bytes_max, params.model_bytes_max)
         );
         let small = Params { registry_bytes_max: 6 << 20, model_bytes_max: 1 << 20, ..params };
-        for (mib, verdict) in [(8, Verdict::Pass), (7, Verdict::Degraded)] {
+        for (mib, verdict) in [(8, DoctorVerdict::Pass), (7, DoctorVerdict::Degraded)] {
             let storage =
                 StorageSection { blobs: Size(mib << 20), reserve: Size(0), ..storage.clone() };
             assert_eq!(registry(&std::env::temp_dir(), &storage, &small).verdict, verdict);
@@ -300,7 +312,7 @@ mod tests {
     #[test]
     fn a_data_directory_in_memory_fails() {
         let row = storage(Path::new("/dev/shm/palisade/data"));
-        assert_eq!(row.verdict, Verdict::Fail);
+        assert_eq!(row.verdict, DoctorVerdict::Fail);
         assert!(row.found.contains("memory"), "{}", row.found);
     }
 }

@@ -5,7 +5,7 @@ use palisade_api::printable;
 use palisade_api::status::Status;
 use palisade_api::validators::{ValidatorList, ValidatorState};
 
-use super::{CheckRow, Verdict};
+use super::{CheckRow, DoctorVerdict};
 
 /// All rows of the checklist, from the responses of the running node or the errors of the requests.
 pub fn rows(
@@ -69,10 +69,10 @@ fn can_earn(status: Result<Status, String>) -> CheckRow {
     let needed = "`can_earn` is true";
     let remedy = "palisade status --why";
     let (verdict, found) = match status {
-        Err(error) => (Verdict::Fail, printable(&error)),
-        Ok(status) if status.can_earn => (Verdict::Pass, format!("height {}", status.height)),
-        Ok(Status { reason: Some(reason), .. }) => (Verdict::Fail, reason.to_string()),
-        Ok(_) => (Verdict::Fail, "the node names no reason".to_owned()),
+        Err(error) => (DoctorVerdict::Fail, printable(&error)),
+        Ok(status) if status.can_earn => (DoctorVerdict::Pass, format!("height {}", status.height)),
+        Ok(Status { reason: Some(reason), .. }) => (DoctorVerdict::Fail, reason.to_string()),
+        Ok(_) => (DoctorVerdict::Fail, "the node names no reason".to_owned()),
     };
     CheckRow::new("status", verdict, found, (needed, remedy))
 }
@@ -93,13 +93,13 @@ fn stake_spread(stakes: Result<Vec<(ValidatorState, u64)>, String>) -> CheckRow 
             .into_iter()
             .filter_map(|(state, stake)| (state == ValidatorState::Active).then_some(stake))
             .collect(),
-        Err(error) => return row(Verdict::Fail, printable(&error)),
+        Err(error) => return row(DoctorVerdict::Fail, printable(&error)),
     };
     let total: u128 = active.iter().map(|stake| u128::from(*stake)).sum();
     let largest = u128::from(active.iter().copied().max().unwrap_or(0));
     let is_met = active.len() >= 4 && largest * 3 < total;
     let percent = (largest * 100).checked_div(total).unwrap_or(0);
-    row(Verdict::of(is_met), format!("{} active, the largest has {percent} %", active.len()))
+    row(DoctorVerdict::of(is_met), format!("{} active, the largest has {percent} %", active.len()))
 }
 
 #[cfg(test)]
@@ -108,19 +108,19 @@ mod tests {
 
     use super::*;
 
-    fn verdict(stakes: &[(ValidatorState, u64)]) -> Verdict {
+    fn verdict(stakes: &[(ValidatorState, u64)]) -> DoctorVerdict {
         stake_spread(Ok(stakes.to_vec())).verdict
     }
 
     #[test]
     fn few_or_uneven_validators_fail() {
         let four = [(Active, 10); 4];
-        assert_eq!(verdict(&four), Verdict::Pass);
-        assert_eq!(verdict(&four[..3]), Verdict::Fail);
+        assert_eq!(verdict(&four), DoctorVerdict::Pass);
+        assert_eq!(verdict(&four[..3]), DoctorVerdict::Fail);
         let jailed = [(Active, 10), (Active, 10), (Active, 10), (Jailed, 10)];
-        assert_eq!(verdict(&jailed), Verdict::Fail);
+        assert_eq!(verdict(&jailed), DoctorVerdict::Fail);
         let uneven = [(Active, 15), (Active, 10), (Active, 10), (Active, 10)];
-        assert_eq!(verdict(&uneven), Verdict::Fail);
-        assert_eq!(stake_spread(Err("no answer".into())).verdict, Verdict::Fail);
+        assert_eq!(verdict(&uneven), DoctorVerdict::Fail);
+        assert_eq!(stake_spread(Err("no answer".into())).verdict, DoctorVerdict::Fail);
     }
 }

@@ -1,6 +1,6 @@
 //! The check of a remote signer.
 
-use super::{CheckRow, Verdict};
+use super::{CheckRow, DoctorVerdict};
 use crate::keys::remote;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem};
@@ -20,10 +20,10 @@ pub fn row(home: &Home, node: Option<&Status>) -> Option<CheckRow> {
     let needed = "it answers, serves this chain, and signs this node's votes";
     Some(match found {
         Ok(found) => {
-            CheckRow::new("signer", Verdict::Pass, found, (needed, "palisade signer status"))
+            CheckRow::new("signer", DoctorVerdict::Pass, found, (needed, "palisade signer status"))
         }
         Err(problem) => {
-            CheckRow::new("signer", Verdict::Fail, problem.detail, (needed, &problem.hint))
+            CheckRow::new("signer", DoctorVerdict::Fail, problem.detail, (needed, &problem.hint))
         }
     })
 }

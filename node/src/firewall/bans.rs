@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use super::rule::{FAMILIES, Family};
+use super::rule::{AddressFamily, FAMILIES};
 use super::table::TABLE;
 
 /// Returns the commands as input for `nft -f`. `banned` maps each address to the end of its ban, as
 /// Unix time in milliseconds.
 pub fn to_text(banned: &BTreeMap<IpAddr, u64>, now_ms: u64) -> String {
-    let commands_for = |family: &Family| {
+    let commands_for = |family: &AddressFamily| {
         let set = format!("inet {TABLE} {}", family.set("banned"));
         let rows = banned.iter().filter(|(ip, _)| family.contains(**ip));
         let elements: Vec<String> = rows

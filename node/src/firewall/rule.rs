@@ -1,4 +1,4 @@
-//! Building blocks for nftables rules. A [`Rule`] is a list of [`Part`]s: matches, followed by a
+//! Building blocks for nftables rules. A [`Rule`] is a list of [`RuleExpression`]s: matches, followed by a
 //! verdict. Each part holds both its text form (`nft -f`) and its JSON form (`nft -j -f`), so the
 //! two output formats are built by the same code.
 
@@ -53,14 +53,14 @@ impl FromStr for Subnet {
 
 /// A token-bucket limit on new connections.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rate {
+pub(super) struct ConnectionRate {
     pub(super) per_second: u32,
     pub(super) burst: u32,
 }
 
 /// An address family, IPv4 or IPv6, with the names and masks that nftables rules use for it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Family {
+pub(super) struct AddressFamily {
     /// Name of the header, such as `ip6`.
     pub(super) header: &'static str,
     /// Name in `meta nfproto`, such as `ipv6`.
@@ -73,7 +73,7 @@ pub(super) struct Family {
     pub(super) network_mask: &'static str,
 }
 
-impl Family {
+impl AddressFamily {
     /// The name of the nftables set `name` for this address family, such as `banned4` or `banned6`.
     pub(super) fn set(&self, name: &str) -> String {
         format!("{name}{}", self.version)
@@ -85,15 +85,15 @@ impl Family {
     }
 }
 
-pub(super) static FAMILIES: [Family; 2] = [
-    Family {
+pub(super) static FAMILIES: [AddressFamily; 2] = [
+    AddressFamily {
         header: "ip",
         name: "ipv4",
         version: '4',
         host_mask: None,
         network_mask: "255.255.255.0",
     },
-    Family {
+    AddressFamily {
         header: "ip6",
         name: "ipv6",
         version: '6',
@@ -104,12 +104,12 @@ pub(super) static FAMILIES: [Family; 2] = [
 
 /// An nftables expression or statement, in text and JSON form.
 #[derive(Clone, Debug)]
-pub(super) struct Part {
+pub(super) struct RuleExpression {
     text: String,
     json: Value,
 }
 
-impl Part {
+impl RuleExpression {
     fn new(text: impl Into<String>, json: Value) -> Self {
         Self { text: text.into(), json }
     }
@@ -135,7 +135,7 @@ impl Part {
     }
 
     /// The packet's source address, with `mask` applied if there is one.
-    fn source(family: &Family, mask: Option<&str>) -> Self {
+    fn source(family: &AddressFamily, mask: Option<&str>) -> Self {
         let address = Self::field(family.header, "saddr");
         match mask {
             None => address,
@@ -170,7 +170,7 @@ impl Part {
     }
 
     /// Matches packets whose source address is in `set`.
-    pub(super) fn from_set(family: &Family, set: &str) -> Self {
+    pub(super) fn from_set(family: &AddressFamily, set: &str) -> Self {
         let set = format!("@{}", family.set(set));
         let set = Self::new(set.clone(), json!(set));
         Self::equals(&Self::source(family, None), &set)
@@ -188,7 +188,7 @@ impl Part {
 
     /// Matches packets of `family`. It must precede a statement that uses a dynamic set, because
     /// such a set holds addresses of one family only.
-    pub(super) fn of_family(family: &Family) -> Self {
+    pub(super) fn of_family(family: &AddressFamily) -> Self {
         let name = Self::new(family.name, json!(family.name));
         Self::equals(&Self::meta("nfproto"), &name)
     }
@@ -211,10 +211,10 @@ impl Part {
     /// Matches if the masked source address exceeds the rate, which the dynamic `set` tracks. TCP
     /// and UDP are counted separately, because anybody can forge the source of a UDP packet.
     pub(super) fn exceeds_rate(
-        family: &Family,
+        family: &AddressFamily,
         mask: Option<&str>,
         set: &str,
-        Rate { per_second, burst }: Rate,
+        ConnectionRate { per_second, burst }: ConnectionRate,
     ) -> Self {
         let key = Self::concat(&Self::meta("l4proto"), &Self::source(family, mask));
         let limit = Self::new(
@@ -225,7 +225,7 @@ impl Part {
     }
 
     /// Matches if the source host has more than `max` open connections, which `set` tracks.
-    pub(super) fn exceeds_connections(family: &Family, set: &str, max: u32) -> Self {
+    pub(super) fn exceeds_connections(family: &AddressFamily, set: &str, max: u32) -> Self {
         let count = Self::new(
             format!("ct count over {max}"),
             json!({"ct count": {"val": max, "inv": true}}),
@@ -267,12 +267,12 @@ impl Part {
 /// An nftables rule: matches followed by a verdict, and a comment that `nft list` shows.
 #[derive(Clone, Debug)]
 pub(super) struct Rule {
-    parts: Vec<Part>,
+    parts: Vec<RuleExpression>,
     comment: &'static str,
 }
 
 impl Rule {
-    pub(super) fn new(comment: &'static str, parts: impl Into<Vec<Part>>) -> Self {
+    pub(super) fn new(comment: &'static str, parts: impl Into<Vec<RuleExpression>>) -> Self {
         Self { parts: parts.into(), comment }
     }
 

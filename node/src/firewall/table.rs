@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::rule::{Family, Rule};
+use super::rule::{AddressFamily, Rule};
 
 /// Name of the table, of family `inet`.
 pub(super) const TABLE: &str = "palisade";
@@ -17,20 +17,20 @@ const SET_SIZE: u32 = 1 << 16;
 #[derive(Debug)]
 pub struct Firewall {
     pub(super) sets: Vec<AddressSet>,
-    pub(super) chains: Vec<Chain>,
+    pub(super) chains: Vec<RuleChain>,
 }
 
 /// A named nftables set with addresses of one family.
 #[derive(Debug)]
 pub(super) struct AddressSet {
     pub(super) name: String,
-    pub(super) family: Family,
-    pub(super) content: Content,
+    pub(super) family: AddressFamily,
+    pub(super) content: SetContent,
 }
 
 /// The kind of elements in an [`AddressSet`].
 #[derive(Debug)]
-pub(super) enum Content {
+pub(super) enum SetContent {
     /// Addresses from the configuration.
     Fixed(Vec<IpAddr>),
     /// Banned addresses. The set starts empty; the commands of [`super::bans`] fill it.
@@ -42,16 +42,16 @@ pub(super) enum Content {
 }
 
 #[derive(Debug)]
-pub(super) struct Chain {
+pub(super) struct RuleChain {
     pub(super) name: &'static str,
     /// `None` for a regular chain, which packets reach only by a jump from another chain.
-    pub(super) hook: Option<Hook>,
+    pub(super) hook: Option<NetfilterHook>,
     pub(super) rules: Vec<Rule>,
 }
 
 /// The netfilter hook of a base chain.
 #[derive(Debug)]
-pub(super) struct Hook {
+pub(super) struct NetfilterHook {
     pub(super) name: &'static str,
     /// The priority as a name, for the text output, and as a number, for JSON.
     pub(super) priority: (&'static str, i32),
@@ -97,13 +97,13 @@ impl Firewall {
             vec![json!({"add": table}), json!({"delete": table}), json!({"add": table})];
         commands.extend(self.sets.iter().map(AddressSet::to_json));
         // All chains are declared before any rule, because rules jump to them.
-        commands.extend(self.chains.iter().map(Chain::to_json));
-        commands.extend(self.chains.iter().flat_map(Chain::rules_to_json));
+        commands.extend(self.chains.iter().map(RuleChain::to_json));
+        commands.extend(self.chains.iter().flat_map(RuleChain::rules_to_json));
         json!({"schema": "palisade.firewall/1", "nftables": commands})
     }
 }
 
-impl Chain {
+impl RuleChain {
     fn to_json(&self) -> Value {
         let mut chain = json!({"family": "inet", "table": TABLE, "name": self.name});
         if let Some(hook) = &self.hook {
@@ -136,23 +136,23 @@ impl AddressSet {
         let address = self.address_type();
         let size = format!("size {SET_SIZE}");
         match &self.content {
-            Content::Fixed(addresses) => {
+            SetContent::Fixed(addresses) => {
                 let texts: Vec<String> = addresses.iter().map(ToString::to_string).collect();
                 let elements = format!("elements = {{ {} }}", texts.join(", "));
                 let mut lines = vec![format!("type {address}")];
                 lines.extend((!texts.is_empty()).then_some(elements));
                 lines
             }
-            Content::Banned => {
+            SetContent::Banned => {
                 vec![format!("type {address}"), "flags interval, timeout".to_owned()]
             }
-            Content::Rates => vec![
+            SetContent::Rates => vec![
                 format!("type inet_proto . {address}"),
                 size,
                 "flags dynamic, timeout".to_owned(),
                 "timeout 1m".to_owned(),
             ],
-            Content::Connections => {
+            SetContent::Connections => {
                 vec![format!("type {address}"), size, "flags dynamic".to_owned()]
             }
         }
@@ -164,16 +164,16 @@ impl AddressSet {
         let address = self.address_type();
         let mut set = json!({"family": "inet", "table": TABLE, "name": self.name, "type": address});
         match &self.content {
-            Content::Fixed(addresses) if addresses.is_empty() => {}
-            Content::Fixed(addresses) => set["elem"] = json!(addresses),
-            Content::Banned => set["flags"] = json!(["interval", "timeout"]),
-            Content::Rates => {
+            SetContent::Fixed(addresses) if addresses.is_empty() => {}
+            SetContent::Fixed(addresses) => set["elem"] = json!(addresses),
+            SetContent::Banned => set["flags"] = json!(["interval", "timeout"]),
+            SetContent::Rates => {
                 set["type"] = json!(["inet_proto", address]);
                 set["size"] = json!(SET_SIZE);
                 set["flags"] = json!(["timeout"]);
                 set["timeout"] = json!(60);
             }
-            Content::Connections => set["size"] = json!(SET_SIZE),
+            SetContent::Connections => set["size"] = json!(SET_SIZE),
         }
         json!({"add": {"set": set}})
     }

@@ -6,9 +6,9 @@ use palisade_api::txs::Heights;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::units::Height;
 
-use super::{History, index_problem};
+use super::{ChainHistory, index_problem};
 
-impl History {
+impl ChainHistory {
     /// The heights whose blocks are all in the index now.
     pub(crate) fn covers(&self) -> Result<Heights, Problem> {
         let through = self.indexed_height();
@@ -17,7 +17,7 @@ impl History {
     }
 
     /// Runs a query, and returns the heights that were in the index during all of it.
-    pub(crate) fn covered<T>(
+    pub(crate) fn query_with_coverage<T>(
         &self,
         query: impl FnOnce(Heights) -> Result<T, Problem>,
     ) -> Result<(T, Heights), Problem> {
@@ -29,13 +29,13 @@ impl History {
     /// The error for an id that the index lacks.
     pub(crate) fn not_indexed(&self, code: ErrorCode, id: impl std::fmt::Display) -> Problem {
         match self.covers() {
-            Ok(covers) => not_in(covers, code, id),
+            Ok(covers) => not_found_in(covers, code, id),
             Err(problem) => problem,
         }
     }
 }
 
-fn not_in(covers: Heights, code: ErrorCode, id: impl std::fmt::Display) -> Problem {
+fn not_found_in(covers: Heights, code: ErrorCode, id: impl std::fmt::Display) -> Problem {
     if covers.from <= Height(1) {
         return Problem::new(code, format!("{id} is not in {covers}"));
     }

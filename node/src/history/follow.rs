@@ -1,4 +1,4 @@
-//! The background thread that keeps [`History`] up to date. For each new [`ChainSnapshot`] (the
+//! The background thread that keeps [`ChainHistory`] up to date. For each new [`ChainSnapshot`] (the
 //! state after a commit), it records the turns and times of the new blocks, waits until the chain
 //! index has reached that height, and then publishes that height to API requests. It also trims the
 //! heap of the whole process every few blocks.
@@ -15,7 +15,7 @@ use palisade_protocol::units::Height;
 use tokio::sync::watch;
 
 use super::recent::OFFSETS_KEPT;
-use super::{History, rebuild, turns};
+use super::{ChainHistory, rebuild, turns};
 
 /// Number of heights after which this thread returns freed memory to the system.
 const FREE_MEMORY_INTERVAL: u64 = 8;
@@ -25,7 +25,7 @@ const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 type Snapshots = watch::Receiver<Arc<ChainSnapshot>>;
 
 /// Starts the history thread, and a second thread for [`rebuild`] if the index lacks old blocks.
-pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -> Result<()> {
+pub(crate) fn start(history: &ChainHistory, genesis: Genesis, snapshots: Snapshots) -> Result<()> {
     if history.index().missing_through() > Height::ZERO {
         let history = history.clone();
         let snapshots = snapshots.clone();
@@ -60,7 +60,7 @@ pub(crate) fn start(history: &History, genesis: Genesis, snapshots: Snapshots) -
 /// height. `committed_ms` returns the commit time of a block. Returns `false` if the node stopped
 /// during the wait.
 fn add_new_blocks(
-    history: &History,
+    history: &ChainHistory,
     snapshots: &mut Snapshots,
     last_added: &mut Height,
     committed_ms: impl Fn(&Header) -> u64,

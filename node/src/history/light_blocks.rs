@@ -11,7 +11,7 @@ use palisade_protocol::light_client::LightBlock;
 use palisade_protocol::units::Height;
 use palisade_storage::light_blocks::{self, LightBlockError};
 
-use super::History;
+use super::ChainHistory;
 
 /// The light block of the newest height, from memory.
 fn newest_light_block(snapshot: &ChainSnapshot) -> Option<LightBlock> {
@@ -33,7 +33,7 @@ pub(crate) fn state_proof(
     Some(StateProof { schema: StateProofSchema, record, path: encode(&proof), light_block })
 }
 
-impl History {
+impl ChainHistory {
     /// As [`state_proof`], but waits for the first block after the start: a node starts with only its newest
     /// state, and no header has the root of that yet.
     pub(crate) async fn prove(

@@ -1,9 +1,9 @@
-//! Read access to the chain's history for the HTTP API. [`History`] combines four sources: the
+//! Read access to the chain's history for the HTTP API. [`ChainHistory`] combines four sources: the
 //! block log on disk, the chain index (a database of transactions, events, jobs and evidence), the
 //! tiles of the history tree, and in-memory data about the last blocks.
 //!
 //! The index lags slightly behind the newest committed state. A request that needs the last
-//! block in it calls [`History::wait_until_indexed`].
+//! block in it calls [`ChainHistory::wait_until_indexed`].
 
 mod coverage;
 mod follow;
@@ -42,7 +42,7 @@ use tokio::sync::watch;
 
 pub(crate) use follow::start;
 pub(crate) use light_blocks::state_proof;
-pub(crate) use turns::Turns;
+pub(crate) use turns::ProposerTurns;
 
 /// How long a request waits for the index to reach a height. Only an overloaded disk needs longer.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Access to past blocks, transactions and jobs; clones share their data.
 #[derive(Clone, Debug)]
-pub(crate) struct History {
+pub(crate) struct ChainHistory {
     recent: Arc<RwLock<RecentBlocks>>,
     /// The height that the chain index has reached.
     indexed_height: watch::Sender<Height>,
@@ -86,7 +86,7 @@ fn last_record(job: &IndexedJob) -> Result<Option<JobHead>, Problem> {
     head.map_err(|error| Problem::new(ErrorCode::Internal, error))
 }
 
-impl History {
+impl ChainHistory {
     pub(crate) fn new(
         storage: StorageHandle,
         genesis: &Genesis,
@@ -150,7 +150,7 @@ impl History {
         self.recent().clock_offset_ms()
     }
 
-    pub(crate) fn turns(&self, validator: &ValidatorId) -> Turns {
+    pub(crate) fn turns(&self, validator: &ValidatorId) -> ProposerTurns {
         self.recent().turns.get(validator).copied().unwrap_or_default()
     }
 

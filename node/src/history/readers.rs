@@ -18,18 +18,18 @@ impl Default for Readers {
 }
 
 impl Readers {
-    pub(super) async fn acquire(&self) -> Reader<'_> {
+    pub(super) async fn acquire(&self) -> ReadPermit<'_> {
         // The semaphore is never closed.
-        Reader { _permit: self.0.acquire().await.ok() }
+        ReadPermit { _permit: self.0.acquire().await.ok() }
     }
 }
 
 /// The right to use one of the threads.
-pub(super) struct Reader<'a> {
+pub(super) struct ReadPermit<'a> {
     _permit: Option<SemaphorePermit<'a>>,
 }
 
-impl Reader<'_> {
+impl ReadPermit<'_> {
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -21,7 +21,7 @@ use palisade_protocol::units::Height;
 use palisade_storage::chain_index::IndexRows;
 use tokio::sync::watch;
 
-use super::{History, StoredBlock};
+use super::{ChainHistory, StoredBlock};
 
 /// Minimum number of rows written in one batch.
 const BATCH_ROWS: usize = 4_096;
@@ -30,13 +30,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Adds all missing blocks. Waits for blocks that are still being fetched from peers.
 pub(super) fn run(
-    history: &History,
+    history: &ChainHistory,
     genesis: &Genesis,
     mut snapshots: watch::Receiver<Arc<ChainSnapshot>>,
 ) -> Result<()> {
     let last = history.index().missing_through();
     if history.first_height() > Height::ZERO.next() {
-        return give_up(history, IndexRows::default(), &snapshots);
+        return end_without_blocks(history, IndexRows::default(), &snapshots);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
     tracing::info!(through = %last, "chain_index_building");
@@ -46,7 +46,7 @@ pub(super) fn run(
     while state.height() < last {
         let Some(stored) = history.block(state.height().next()) else {
             if history.first_height() > state.height().next() {
-                return give_up(history, rows, &snapshots);
+                return end_without_blocks(history, rows, &snapshots);
             }
             if runtime.block_on(snapshots.changed()).is_err() {
                 return Ok(());
@@ -69,8 +69,8 @@ pub(super) fn run(
 
 /// Ends a rebuild whose next block is not kept. Besides `rows`, only the current state's validator
 /// sets can be indexed.
-fn give_up(
-    history: &History,
+fn end_without_blocks(
+    history: &ChainHistory,
     mut rows: IndexRows,
     snapshots: &watch::Receiver<Arc<ChainSnapshot>>,
 ) -> Result<()> {
@@ -90,7 +90,7 @@ fn apply(state: &State, stored: &StoredBlock, rows: &mut IndexRows) -> Result<St
 
 /// Writes rows to the index and waits for the result. `missing_through` is the height up to which
 /// the index is still incomplete afterwards; zero marks the rebuild as finished.
-fn write_rows(history: &History, rows: IndexRows, missing_through: Height) -> Result<()> {
+fn write_rows(history: &ChainHistory, rows: IndexRows, missing_through: Height) -> Result<()> {
     let (sender, receiver) = sync_channel(1);
     let reply = Box::new(move |outcome| {
         // Sending fails only if the receiving thread has ended.

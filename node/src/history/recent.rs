@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 
-use super::{StoredBlock, Turns};
+use super::{ProposerTurns, StoredBlock};
 
 /// Number of headers whose times are compared with our clock.
 pub(super) const OFFSETS_KEPT: usize = 7;
@@ -20,7 +20,7 @@ pub(super) struct RecentBlocks {
     pub(super) header_ms: u64,
     /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
     offsets_ms: VecDeque<i64>,
-    pub(super) turns: BTreeMap<ValidatorId, Turns>,
+    pub(super) turns: BTreeMap<ValidatorId, ProposerTurns>,
 }
 
 impl RecentBlocks {

@@ -13,13 +13,13 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::StatementPath;
 use palisade_protocol::light_client::LightBlock;
-use palisade_protocol::merkle::Tree;
+use palisade_protocol::merkle::MerkleTree;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Height;
 use palisade_storage::chain_index::BlockResults;
 
 use super::readers::Readers;
-use super::{History, index_problem, last_record};
+use super::{ChainHistory, index_problem, last_record};
 
 /// Number of blocks whose statements are cached.
 const BLOCKS_CACHED: usize = 16;
@@ -28,7 +28,7 @@ const BLOCKS_CACHED: usize = 16;
 #[derive(Debug)]
 struct CertifiedResults {
     results: BlockResults,
-    tree: Tree,
+    tree: MerkleTree,
     light_block: LightBlock,
 }
 
@@ -72,7 +72,7 @@ impl StatementCache {
     }
 }
 
-impl History {
+impl ChainHistory {
     /// The statement of a job. If the last block has decided the job, waits for the next one, whose
     /// header has the checkpoint that covers the statement.
     pub(crate) async fn statement(&self, job: JobId) -> Result<CertifiedStatement, Problem> {
@@ -116,7 +116,7 @@ impl History {
     fn read_results(&self, height: Height) -> Result<CertifiedResults, Problem> {
         let results = self.index().block_results(height).map_err(index_problem)?;
         let results = results.ok_or_else(|| self.not_stored(height))?;
-        let tree = Tree::new(results.statements.iter().map(Statement::leaf_hash).collect());
+        let tree = MerkleTree::new(results.statements.iter().map(Statement::leaf_hash).collect());
         Ok(CertifiedResults { results, tree, light_block: self.light_block(height.next())? })
     }
 }

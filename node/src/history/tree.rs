@@ -14,7 +14,7 @@ use palisade_storage::archive::{ArchiveError, PageStart};
 use palisade_storage::history::HistoryError;
 use palisade_storage::light_blocks::checkpoint_block;
 
-use super::History;
+use super::ChainHistory;
 use crate::panic::run_blocking;
 
 /// A client often has its checkpoint from another node, which can be this many blocks ahead.
@@ -36,7 +36,7 @@ fn tree_problem(error: HistoryError) -> Problem {
     Problem::new(code, error)
 }
 
-impl History {
+impl ChainHistory {
     /// The size of the newest checkpoint.
     pub(crate) fn size(&self) -> u64 {
         self.snapshot().state.history().size()

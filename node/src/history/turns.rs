@@ -13,15 +13,15 @@ const TURNS_KEPT: u32 = 20;
 
 /// A validator's last turns since this node started.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct ProposerTurns {
     /// A bit for each turn, with the newest in the lowest. A set bit is a miss.
     missed: u32,
     /// At most [`TURNS_KEPT`].
     pub(crate) count: u32,
 }
 
-impl Turns {
-    pub(crate) fn then(self, is_miss: bool) -> Self {
+impl ProposerTurns {
+    pub(crate) fn with_turn(self, is_miss: bool) -> Self {
         Self {
             missed: (self.missed << 1) | u32::from(is_miss),
             count: (self.count + 1).min(TURNS_KEPT),
@@ -34,7 +34,7 @@ impl Turns {
 }
 
 /// Adds the turns of a snapshot's block. Leaving out some blocks only makes the sample smaller.
-pub(super) fn record(turns: &mut BTreeMap<ValidatorId, Turns>, snapshot: &ChainSnapshot) {
+pub(super) fn record(turns: &mut BTreeMap<ValidatorId, ProposerTurns>, snapshot: &ChainSnapshot) {
     let (Some(before), Some(header), Some(certificate)) =
         (&snapshot.previous_state, &snapshot.header, &snapshot.certificate)
     else {
@@ -42,7 +42,7 @@ pub(super) fn record(turns: &mut BTreeMap<ValidatorId, Turns>, snapshot: &ChainS
     };
     let mut add = |id, is_miss| {
         let known = turns.entry(id).or_default();
-        *known = known.then(is_miss);
+        *known = known.with_turn(is_miss);
     };
     add(header.builder, false);
     if header.build_round == Round::ZERO {

@@ -18,8 +18,8 @@ use palisade_keystore::file::{self, KeyFile};
 use palisade_metrics::Registry;
 use palisade_protocol::digest::ChainId;
 use palisade_signer_link::tls::TlsKey;
-use palisade_signer_link::wire::Status;
-use palisade_signer_link::{Client, ConsensusKey, Endpoint, LinkMetrics, RemoteSigner};
+use palisade_signer_link::wire::SignerInfo;
+use palisade_signer_link::{ConsensusKey, LinkMetrics, RemoteSigner, SignerClient, SignerEndpoint};
 
 use super::rotation;
 
@@ -33,7 +33,7 @@ pub fn tls_key(keys: &Path) -> Result<TlsKey, Problem> {
 }
 
 /// `None` if no signer is connected.
-pub fn endpoint(keys: &Path) -> Result<Option<Endpoint>, Problem> {
+pub fn endpoint(keys: &Path) -> Result<Option<SignerEndpoint>, Problem> {
     let path = keys.join(ENDPOINT_FILE);
     if !path.exists() {
         return Ok(None);
@@ -44,7 +44,7 @@ pub fn endpoint(keys: &Path) -> Result<Option<Endpoint>, Problem> {
     })
 }
 
-pub fn save_endpoint(keys: &Path, endpoint: &Endpoint) -> Result<(), Problem> {
+pub fn save_endpoint(keys: &Path, endpoint: &SignerEndpoint) -> Result<(), Problem> {
     file::write_private(
         &keys.join(ENDPOINT_FILE),
         toml::to_string(endpoint).map_err(internal)?.as_bytes(),
@@ -52,13 +52,13 @@ pub fn save_endpoint(keys: &Path, endpoint: &Endpoint) -> Result<(), Problem> {
 }
 
 /// Asks a signer for its status. It must serve the home's chain, if there is one yet.
-pub fn status(home: &Home, endpoint: Endpoint) -> Result<Status, Problem> {
+pub fn status(home: &Home, endpoint: SignerEndpoint) -> Result<SignerInfo, Problem> {
     let chain = home.genesis_file().exists().then(|| home.chain()).transpose()?;
-    Client::new(endpoint, &tls_key(&home.keys_dir())?)?.status(chain.map(|chain| chain.id))
+    SignerClient::new(endpoint, &tls_key(&home.keys_dir())?)?.status(chain.map(|chain| chain.id))
 }
 
 /// Fails if the signer lacks a key for which this node relies on it, now or after a rotation, or refuses its votes.
-pub fn check(keys: &Path, status: &Status) -> Result<(), Problem> {
+pub fn check(keys: &Path, status: &SignerInfo) -> Result<(), Problem> {
     let files = file::list(keys)?.into_iter().chain(rotation::find_next(keys, KeyRole::Consensus)?);
     for file in files.filter(|file| file.store.is_remote()) {
         let key = file.public()?;
@@ -76,7 +76,7 @@ pub fn start(
     registry: &Registry,
 ) -> Result<Option<RemoteSigner>, Problem> {
     let Some(endpoint) = endpoint(keys)? else { return Ok(None) };
-    let client = Client::new(endpoint, &tls_key(keys)?)?;
+    let client = SignerClient::new(endpoint, &tls_key(keys)?)?;
     let metrics = LinkMetrics::new(registry).map_err(internal)?;
     RemoteSigner::start(client, chain, metrics).map(Some).map_err(internal)
 }

@@ -26,7 +26,7 @@ use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, Keystore};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::units::Height;
-use palisade_signer_link::{Client, ConsensusKey, RemoteSigner};
+use palisade_signer_link::{ConsensusKey, RemoteSigner, SignerClient};
 use zeroize::Zeroizing;
 
 use super::remote;
@@ -112,7 +112,11 @@ pub fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
 /// Abandons a rotation by erasing the next key, unless a block after `height` may still include
 /// the rotation transaction. The caller must have checked that the key is not registered on the
 /// chain at `height`. Returns whether the key was erased.
-pub(crate) fn give_up(keys: &Path, role: KeyRole, height: Height) -> Result<bool, Problem> {
+pub(crate) fn abandon_if_expired(
+    keys: &Path,
+    role: KeyRole,
+    height: Height,
+) -> Result<bool, Problem> {
     let _guard = lock_next_keys();
     match find_next(keys, role)? {
         Some(next) if height >= included_until(keys)? => {
@@ -218,7 +222,7 @@ impl KeyFolder {
         }
         let Some(signer) = &self.signer else { return Ok(self.next_key(ROLE, until)?.into()) };
         let offered =
-            Client::new(signer.endpoint(), &remote::tls_key(&self.path)?)?.status(None)?.keys;
+            SignerClient::new(signer.endpoint(), &remote::tls_key(&self.path)?)?.status(None)?.keys;
         let _guard = lock_next_keys();
         let key = match find_next(&self.path, ROLE)? {
             Some(next) if offered.contains(&next.public()?) => next.public()?,
@@ -370,8 +374,8 @@ mod tests {
         let refused = check_finished(keys).unwrap_err();
         assert_eq!(refused.code, ErrorCode::KeyRotating);
         assert!(refused.detail.ends_with("height 10"), "{}", refused.detail);
-        assert!(!give_up(keys, ROLE, UNTIL).unwrap());
-        assert!(give_up(keys, ROLE, UNTIL.next()).unwrap());
+        assert!(!abandon_if_expired(keys, ROLE, UNTIL).unwrap());
+        assert!(abandon_if_expired(keys, ROLE, UNTIL.next()).unwrap());
         assert!(!is_unfinished(keys));
         check_finished(keys).unwrap();
         assert_eq!(find(keys, ROLE).unwrap().unwrap().public().unwrap(), old.public());

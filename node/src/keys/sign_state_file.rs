@@ -16,7 +16,7 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signing::{SignPoint, Step};
 use palisade_protocol::units::{Height, Round};
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 use palisade_storage::sign::export::SignStateExport;
 use palisade_storage::sign::slot::SignerIdentity;
 use palisade_storage::wal::WalEntry;
@@ -55,13 +55,13 @@ pub(crate) const fn step_name(step: Step) -> &'static str {
 
 impl SignStateFile {
     /// Converts a sign-state to the JSON form for output.
-    pub fn of(export: &SignStateExport) -> Self {
-        Self::with(export, export.attestations.len())
+    pub fn summarize(export: &SignStateExport) -> Self {
+        Self::with_attestations(export, export.attestations.len())
     }
 }
 
 impl<A> SignStateFile<A> {
-    fn with(export: &SignStateExport, attestations: A) -> Self {
+    fn with_attestations(export: &SignStateExport, attestations: A) -> Self {
         Self {
             schema: SCHEMA.to_owned(),
             genesis_hash: export.identity.chain.to_string(),
@@ -76,12 +76,12 @@ impl<A> SignStateFile<A> {
 }
 
 impl SignStateFile<Vec<String>> {
-    fn whole(export: &SignStateExport) -> Self {
+    fn for_export(export: &SignStateExport) -> Self {
         let encoded = export.attestations.values().map(|it| hex::encode(encode(it)));
         let entry = |entry: &WalEntry| hex::encode([vec![entry.kind()], entry.payload()].concat());
         Self {
             wal: export.wal.iter().map(entry).collect(),
-            ..Self::with(export, encoded.collect())
+            ..Self::with_attestations(export, encoded.collect())
         }
     }
 
@@ -101,7 +101,7 @@ impl SignStateFile<Vec<String>> {
         let mut attestations = BTreeMap::new();
         for text in parsed.attestations {
             let bytes = field("attestations", hex::decode(text))?;
-            let attestation: Attestation = field("attestations", decode_canonical(&bytes))?;
+            let attestation: StoredAttestation = field("attestations", decode_canonical(&bytes))?;
             // With two for one job, it would be unknown which of them was sent.
             if let Some(other) = attestations.insert(attestation.job, attestation) {
                 return Err(format!("two attestations for job {}", other.job));
@@ -152,7 +152,7 @@ pub(crate) fn exported_text(key: &KeyFile, export: &SignStateExport) -> serde_js
     }
     let store = key.store.labelled(KeyLabel { moved: false, ..key.label.clone() });
     let value =
-        serde_json::to_value(ExportFile { store, sign_state: SignStateFile::whole(export) })?;
+        serde_json::to_value(ExportFile { store, sign_state: SignStateFile::for_export(export) })?;
     Ok(format!("{value}\n"))
 }
 
@@ -207,7 +207,7 @@ mod tests {
             trace_hash: trace.hash(),
         };
         let client = Address([2; 20]);
-        let attestation = Attestation { job, started: Height(8), client, answer, trace };
+        let attestation = StoredAttestation { job, started: Height(8), client, answer, trace };
         SignStateExport {
             wal: Vec::new(),
             identity,
@@ -224,18 +224,18 @@ mod tests {
     #[test]
     fn sign_state_round_trip() {
         let export = export();
-        assert_eq!(SignStateFile::parse(json!(SignStateFile::whole(&export))), Ok(export));
+        assert_eq!(SignStateFile::parse(json!(SignStateFile::for_export(&export))), Ok(export));
     }
 
     #[test]
     fn output_shows_no_trace() {
-        assert_eq!(json!(SignStateFile::of(&export()))["attestations"], 1);
+        assert_eq!(json!(SignStateFile::summarize(&export()))["attestations"], 1);
     }
 
     /// Goal: an invalid file is rejected, and the error names the JSON member at fault.
     #[test]
     fn malformed_exports_name_the_member() {
-        let valid = json!(SignStateFile::whole(&export())).to_string();
+        let valid = json!(SignStateFile::for_export(&export())).to_string();
         assert!(parse(&valid).is_ok());
         let key = export().identity.public_key.to_string();
         let cases = [
@@ -251,7 +251,7 @@ mod tests {
             let error = parse(&valid.replacen(from, to, 1)).unwrap_err();
             assert!(error.contains(named), "{to}: {error}");
         }
-        let mut twice = SignStateFile::whole(&export());
+        let mut twice = SignStateFile::for_export(&export());
         twice.attestations.push(twice.attestations[0].clone());
         let error = SignStateFile::parse(json!(twice)).unwrap_err();
         assert!(error.contains("two attestations"), "{error}");

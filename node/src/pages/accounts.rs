@@ -4,8 +4,8 @@ use maud::{Markup, html};
 use palisade_api::accounts::{Account, AccountTransactionList};
 use palisade_api::txs::Transaction;
 
-use super::format::{Format as _, FullId, State, Text};
-use super::names::Names;
+use super::format::{Format as _, FullId, StateLabel, Text};
+use super::names::DisplayNames;
 use super::table::{cell, fields, next_page_link, pruning_note, table, tile, tiles};
 
 /// Renders an account with one page of its transactions, or with the reason why the node cannot
@@ -13,7 +13,7 @@ use super::table::{cell, fields, next_page_link, pruning_note, table, tile, tile
 pub(crate) fn account(
     account: &Account,
     txs: Result<&AccountTransactionList, &str>,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let rows = txs.iter().flat_map(|list| &list.txs).map(|tx| {
         [
@@ -51,7 +51,7 @@ pub(crate) fn transaction(tx: &Transaction) -> Markup {
         (FullId(tx.id).format())
         section #transaction {
             (fields(&[
-                cell("status", State(tx.status.name())),
+                cell("status", StateLabel(tx.status.name())),
                 cell("height", tx.height),
                 cell("index", tx.index),
                 cell("result", result),
@@ -94,7 +94,7 @@ mod tests {
                 after,
                 covers: crate::pages::samples::COVERS,
             };
-            account(&owner, Ok(&list), &Names::default()).into_string()
+            account(&owner, Ok(&list), &DisplayNames::default()).into_string()
         };
         let listed = page(vec![row], Some(TxId::ZERO));
         for part in
@@ -105,7 +105,8 @@ mod tests {
         let empty = page(Vec::new(), None);
         assert!(empty.contains("None in the blocks") && !empty.contains("?after"));
         let unavailable =
-            account(&owner, Err("the index is being built"), &Names::default()).into_string();
+            account(&owner, Err("the index is being built"), &DisplayNames::default())
+                .into_string();
         assert!(unavailable.contains("the index is being built"));
         assert!(!unavailable.contains("None in the blocks"));
     }

@@ -8,11 +8,11 @@ use palisade_protocol::units::Height;
 
 use super::checkpoint;
 use super::format::{Date, Format as _, FullId, Id};
-use super::names::Names;
+use super::names::DisplayNames;
 use super::table::{cell, fields, next_page_link, table};
 
 /// Renders one page of blocks, newest first. `tip` is the height of the chain.
-pub(crate) fn list(blocks: &[Block], tip: Height, names: &Names) -> Markup {
+pub(crate) fn list(blocks: &[Block], tip: Height, names: &DisplayNames) -> Markup {
     let rows = blocks.iter().map(|block| {
         [
             cell("height", block.height),
@@ -36,7 +36,7 @@ pub(crate) fn list(blocks: &[Block], tip: Height, names: &Names) -> Markup {
 }
 
 /// Renders one block.
-pub(crate) fn show(block: &Block, checkpoint: Option<Checkpoint>, names: &Names) -> Markup {
+pub(crate) fn show(block: &Block, checkpoint: Option<Checkpoint>, names: &DisplayNames) -> Markup {
     let signers = block.signers.iter().map(|id| [cell("validator", names.validator(*id))]);
     html! {
         (FullId(block.id).format())
@@ -79,16 +79,16 @@ mod tests {
     fn a_block_lists_its_signers_and_calls_nobody_missing() {
         let [a, c] = [1, 3].map(samples::validator_id);
         let block = Block { signers: vec![a, c], txs: vec![TxId::ZERO], ..samples::block(7) };
-        let page = show(&block, None, &Names::default()).into_string();
+        let page = show(&block, None, &DisplayNames::default()).into_string();
         assert!(page.contains(&a.to_text()) && page.contains(&c.to_text()), "{page}");
         assert!(!page.contains("Missing") && page.contains("/tx/0000"), "{page}");
-        let list = |height| list(&[samples::block(height)], Height(9), &Names::default()).0;
+        let list = |height| list(&[samples::block(height)], Height(9), &DisplayNames::default()).0;
         assert!(list(7).contains("?after=7") && !list(1).contains("?after"));
     }
 
     #[test]
     fn the_end_of_a_pruned_chain_is_not_taken_for_a_halt() {
-        let empty = |tip| list(&[], Height(tip), &Names::default()).into_string();
+        let empty = |tip| list(&[], Height(tip), &DisplayNames::default()).into_string();
         assert!(empty(0).contains("No block yet"));
         assert!(empty(9).contains("no older blocks"));
     }

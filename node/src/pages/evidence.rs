@@ -5,12 +5,12 @@ use palisade_api::evidence::{Evidence, EvidenceMessages, Slash};
 use palisade_protocol::evidence::{Equivocation, EvidenceKind};
 
 use super::format::{Format as _, FullId, Text};
-use super::names::Names;
+use super::names::DisplayNames;
 use super::table::{cell, fields, table};
 
 pub(super) fn evidence_table<'a>(
     evidence: impl Iterator<Item = &'a Evidence>,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let rows = evidence.map(|evidence| {
         [
@@ -25,7 +25,10 @@ pub(super) fn evidence_table<'a>(
     table("evidence-rows", rows, "None.")
 }
 
-pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>, names: &Names) -> Markup {
+pub(super) fn slash_table<'a>(
+    slashes: impl Iterator<Item = &'a Slash>,
+    names: &DisplayNames,
+) -> Markup {
     let rows = slashes.map(|slash| {
         [
             cell("height", slash.height),
@@ -44,7 +47,7 @@ pub(super) fn slash_table<'a>(slashes: impl Iterator<Item = &'a Slash>, names: &
 pub(crate) fn show(
     evidence: &Evidence,
     messages: Option<&EvidenceMessages>,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let (first, second) = messages.map(|pair| (&*pair.first, &*pair.second)).unwrap_or_default();
     let [first_summary, second_summary] = describe_messages(first, second).unwrap_or_default();
@@ -127,7 +130,7 @@ mod tests {
             first: vote(Some(block)),
             second: vote(None),
         };
-        let page = show(&evidence, Some(&messages), &Names::default()).into_string();
+        let page = show(&evidence, Some(&messages), &DisplayNames::default()).into_string();
         let first = hex::encode(messages.first);
         let second = hex::encode(messages.second);
         for part in [

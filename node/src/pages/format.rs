@@ -35,7 +35,7 @@ pub(super) struct Id<T>(pub(super) T);
 pub(super) struct FullId<T>(pub(super) T);
 
 /// The name of a state, which is also the CSS class that colours it.
-pub(super) struct State(pub(super) &'static str);
+pub(super) struct StateLabel(pub(super) &'static str);
 
 /// A duration in milliseconds.
 #[derive(Clone, Copy)]
@@ -95,7 +95,7 @@ impl Format for Date {
     }
 }
 
-impl Format for State {
+impl Format for StateLabel {
     fn format(&self) -> Markup {
         html! { b class=(self.0) { (self.0) } }
     }
@@ -255,7 +255,7 @@ mod tests {
                 "<time datetime=\"2026-09-21T14:13:20Z\">2026-09-21 <span>14:13:20 UTC</span></time>",
             ),
             (Id("ab12").format(), "<code>ab12</code>"),
-            (State("active").format(), "<b class=\"active\">active</b>"),
+            (StateLabel("active").format(), "<b class=\"active\">active</b>"),
             ("<i>\u{202e}".format(), "&lt;i&gt;\\u{202e}"),
         ] {
             assert_eq!(html.into_string(), expected);

@@ -6,8 +6,8 @@ use palisade_api::members::MemberList;
 use palisade_protocol::params::Params;
 
 use super::chart::Meter;
-use super::format::{Format, Link, State, Text};
-use super::names::Names;
+use super::format::{Format, Link, StateLabel, Text};
+use super::names::DisplayNames;
 use super::scale::Fraction;
 use super::table::{cell, fields, table};
 
@@ -21,7 +21,7 @@ pub(crate) fn list(governance: &Governance, proposals: &[Proposal], params: &Par
     let rows = proposals.iter().map(|proposal| {
         [
             cell("proposal", Link("/proposals/", proposal.id)),
-            cell("state", State(proposal.state.name())),
+            cell("state", StateLabel(proposal.state.name())),
             cell("approval", approval(proposal)),
             cell("yes", proposal.yes),
             cell("needed", proposal.needed),
@@ -62,7 +62,7 @@ pub(crate) fn show(
     ProposalDetails { proposal, voters, .. }: &ProposalDetails,
     params: &Params,
     members: &MemberList,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let votes = voters.iter().map(|voter| {
         [
@@ -73,7 +73,7 @@ pub(crate) fn show(
     });
     html! {
         p #state {
-            (State(proposal.state.name()).format()) " " (proposal.outlook()) " " (proposal.due.format())
+            (StateLabel(proposal.state.name()).format()) " " (proposal.outlook()) " " (proposal.due.format())
             @if let Some(reason) = proposal.failure_text() { ": " (reason) }
         }
         @let warning = members.warning_about(&proposal.action).filter(|_| proposal.state.is_open());

@@ -10,14 +10,14 @@ use palisade_api::phases::format_seconds;
 use palisade_protocol::units::ByteLen;
 
 use super::chart::Meter;
-use super::format::{Date, Elapsed, Format as _, FullId, Id, State};
-use super::names::Names;
+use super::format::{Date, Elapsed, Format as _, FullId, Id, StateLabel};
+use super::names::DisplayNames;
 use super::scale::Fraction;
 use super::table::{Cell, cell, fields, next_page_link, pruning_note, table, tile, tiles};
 use super::timeline::{self, is_final_without_half, seat_state, tally, threshold};
 
 /// Renders one page of the job list, which has only jobs with the status `filter` if there is one.
-pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &Names) -> Markup {
+pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &DisplayNames) -> Markup {
     let rows = list.jobs.iter().map(|job| row(job, names));
     let empty = match (filter, list.after) {
         (None, _) => none_yet(),
@@ -44,7 +44,7 @@ pub(crate) fn list(list: &JobList, filter: Option<JobStatus>, names: &Names) -> 
 }
 
 /// A job in a list.
-pub(super) fn row(job: &Job, names: &Names) -> [Cell; 7] {
+pub(super) fn row(job: &Job, names: &DisplayNames) -> [Cell; 7] {
     [
         cell("job", job.id),
         cell("status", status(job)),
@@ -59,7 +59,7 @@ pub(super) fn row(job: &Job, names: &Names) -> [Cell; 7] {
 /// The status of a job, with the reason if it has failed.
 fn status(job: &Job) -> Markup {
     html! {
-        (State(job.status.name()).format())
+        (StateLabel(job.status.name()).format())
         @if let Some(reason) = job.reason { " " small title=(reason.meaning()) { (reason) } }
     }
 }
@@ -76,7 +76,7 @@ pub(super) fn none_yet() -> Markup {
 }
 
 /// Renders one job with its events.
-pub(crate) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
+pub(crate) fn show(job: &Job, events: &[Event], names: &DisplayNames) -> Markup {
     html! {
         (FullId(job.id).format())
         (summary(job))
@@ -178,7 +178,7 @@ fn summary(job: &Job) -> Markup {
 }
 
 /// Who has asked which model.
-fn subject(job: &Job, names: &Names) -> Markup {
+fn subject(job: &Job, names: &DisplayNames) -> Markup {
     let listing = match &job.listing {
         Some(name) => name.format(),
         None => html! { "none: the job has named the model by its root" },
@@ -227,7 +227,7 @@ fn support(job: &Job) -> Markup {
     }
 }
 
-fn seats(job: &Job, events: &[Event], names: &Names) -> Markup {
+fn seats(job: &Job, events: &[Event], names: &DisplayNames) -> Markup {
     let rows = job.seats.iter().map(|seat| {
         let result = match seat.declined {
             Some(reason) => reason.name().format(),
@@ -240,7 +240,7 @@ fn seats(job: &Job, events: &[Event], names: &Names) -> Markup {
             cell("called", seat.called_height),
             cell("attested", seat.attested_height),
             cell("deadline", seat.deadline.0),
-            cell("state", State(seat_state(seat, events))),
+            cell("state", StateLabel(seat_state(seat, events))),
             cell("result", result),
             cell("paid", seat.paid),
         ]
@@ -249,7 +249,7 @@ fn seats(job: &Job, events: &[Event], names: &Names) -> Markup {
 }
 
 /// Names the sides of a job that has ended in a disagreement.
-fn disagreement(job: &Job, names: &Names) -> Markup {
+fn disagreement(job: &Job, names: &DisplayNames) -> Markup {
     let sides = job.disagreement();
     html! {
         @if !sides.is_empty() {
@@ -271,7 +271,8 @@ fn disagreement(job: &Job, names: &Names) -> Markup {
 /// Renders a table with one row for each answer that was attested.
 fn answers(job: &Job) -> Markup {
     let rows = tally(job).into_iter().map(|(answer, support)| {
-        let verdict = job.answer.map(|last| State(if last == answer { "final" } else { "wrong" }));
+        let verdict =
+            job.answer.map(|last| StateLabel(if last == answer { "final" } else { "wrong" }));
         [
             cell("verdict", verdict),
             cell("seats", support.validators),
@@ -285,7 +286,7 @@ fn answers(job: &Job) -> Markup {
     table("answers", rows, "All attestations were dropped.")
 }
 
-fn event_row(event: &Event, names: &Names) -> [Cell; 5] {
+fn event_row(event: &Event, names: &DisplayNames) -> [Cell; 5] {
     let (validator, amount, tx) = match event.fields {
         EventFields::Staking(
             StakingEvent::SlashHeld { validator, amount, .. }
@@ -339,13 +340,13 @@ mod tests {
             after: None,
             covers: samples::COVERS,
         };
-        let page = list(&jobs, None, &Names::default());
+        let page = list(&jobs, None, &DisplayNames::default());
         assert!(page.0.contains("No recent job"), "{page:?}");
     }
 
     fn assert_shows(job: &Job, parts: &[&str]) {
         let validator = Validator { moniker: "<b>".to_owned(), ..samples::validator(1) };
-        let names = Names::new(&[validator], &[samples::model(0, "<i>")]);
+        let names = DisplayNames::new(&[validator], &[samples::model(0, "<i>")]);
         let page = show(job, &[], &names).into_string();
         for part in parts {
             assert!(page.contains(part), "{part}: {page}");
@@ -442,13 +443,14 @@ mod tests {
             seats: vec![attested(1, 1), attested(2, 9), attested(3, 1), attested(4, 9)],
             ..samples::job()
         };
-        let link = |number| Names::default().validator(samples::validator_id(number)).into_string();
+        let link =
+            |number| DisplayNames::default().validator(samples::validator_id(number)).into_string();
         let sides = format!("<li>{} {} </li><li>{} {} </li>", link(1), link(3), link(2), link(4));
-        let page = show(&job, &[], &Names::default()).into_string();
+        let page = show(&job, &[], &DisplayNames::default()).into_string();
         for part in ["It needs more than two thirds.", "threshold 66.7 %", &sides] {
             assert!(page.contains(part), "{part}: {page}");
         }
         let running = Job { status: JobStatus::Running, reason: None, ..job };
-        assert!(!show(&running, &[], &Names::default()).0.contains("id=\"disagreement\""));
+        assert!(!show(&running, &[], &DisplayNames::default()).0.contains("id=\"disagreement\""));
     }
 }

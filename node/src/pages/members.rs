@@ -5,11 +5,11 @@ use palisade_api::members::MemberList;
 use palisade_protocol::params::Access;
 
 use super::format::Format as _;
-use super::names::Names;
+use super::names::DisplayNames;
 use super::table::{cell, table};
 
 /// Renders all members.
-pub(crate) fn list(members: &MemberList, names: &Names) -> Markup {
+pub(crate) fn list(members: &MemberList, names: &DisplayNames) -> Markup {
     let member_rows = members.members.iter().map(|member| {
         let right = match (&member.right_ends, member.may_validate) {
             (Some(end), _) => html! { "yes, if it begins by " (end.format()) },

@@ -48,8 +48,8 @@ use palisade_api::{Problem, printable};
 pub(crate) use assets::Asset;
 use assets::{SCRIPT, STYLE};
 pub(crate) use format::shortened;
-use format::{Format as _, State};
-pub(crate) use names::Names;
+use format::{Format as _, StateLabel};
+pub(crate) use names::DisplayNames;
 pub(crate) use overview::Overview;
 
 /// Path and label of each navigation link, and how the JSON sources of its pages begin.
@@ -106,7 +106,7 @@ fn header(source: &str, status: Option<&Status>) -> Markup {
             @if let Some(status) = status {
                 p {
                     (status.chain_name) " at height " b #height { (status.height.0) } " "
-                    span #health { (State(status.sync.name()).format()) }
+                    span #health { (StateLabel(status.sync.name()).format()) }
                     span #pause {
                         @if status.governance.paused_until.is_some() {
                             ", new jobs are " a href="/proposals" { "paused" }

@@ -8,8 +8,8 @@ use palisade_api::registry::{DEPOSITS_SHOWN_MAX, ModelState, Registry, RegistryE
 use palisade_protocol::units::{Amount, ByteLen, TimeMs};
 
 use super::chart::Meter;
-use super::format::{Format as _, FullId, Id, State, Text};
-use super::names::{Names, model_link};
+use super::format::{Format as _, FullId, Id, StateLabel, Text};
+use super::names::{DisplayNames, model_link};
 use super::scale::Fraction;
 use super::table::{cell, fields, next_page_link, table, tile, tiles};
 
@@ -21,12 +21,12 @@ pub(crate) fn list(
     listings: &ListingList,
     registry: &Registry,
     stored: &ModelList,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let entries = registry.models.iter().map(|entry| {
         [
             cell("model", names.model(entry.root)),
-            cell("state", State(entry.state.name())),
+            cell("state", StateLabel(entry.state.name())),
             cell("held by", held_share(entry)),
             cell("size", entry.size.map(ByteLen)),
             cell("deposits", deposited(entry)),
@@ -71,7 +71,7 @@ pub(crate) fn list(
     }
 }
 
-fn listing_table(listings: &[Listing], names: &Names) -> Markup {
+fn listing_table(listings: &[Listing], names: &DisplayNames) -> Markup {
     let rows = listings.iter().map(|listing| {
         [
             cell("listing", &listing.name),
@@ -130,7 +130,7 @@ pub(crate) fn show(
     entry: &RegistryEntry,
     details: Option<&ModelDetails>,
     listings: &[Listing],
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let holders = entry.holders.iter().map(|holder| {
         [cell("validator", names.validator(holder.validator)), cell("voting power", holder.power)]
@@ -140,7 +140,7 @@ pub(crate) fn show(
             cell("member", &deposit.member),
             cell("paid by", deposit.payer),
             cell("amount", deposit.amount),
-            cell("state", State(deposit.state.name())),
+            cell("state", StateLabel(deposit.state.name())),
             cell("listed", if deposit.is_listed { "yes" } else { "no" }),
         ]
     });
@@ -168,7 +168,7 @@ pub(crate) fn show(
     html! {
         (FullId(entry.root).format())
         (tiles(&[
-            tile("state", "State", State(entry.state.name()), meaning),
+            tile("state", "State", StateLabel(entry.state.name()), meaning),
             tile("held", "Held by", held.value.text(), needed),
             tile("used", "Last use", entry.used_ms, "a job or a deposit"),
             tile("dropped", "Dropped", drop_time(entry), condition),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use palisade_api::jobs::Job;
 use palisade_api::members::MemberList;
-use palisade_api::models::Model;
+use palisade_api::models::ModelInfo;
 use palisade_api::validators::Validator;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::names::{ListingName, MemberName};
@@ -18,14 +18,14 @@ use super::format::{Format, shortened};
 
 /// The names that a page can show beside ids.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub(crate) struct DisplayNames {
     validators: BTreeMap<ValidatorId, Validator>,
     models: BTreeMap<Digest, String>,
     accounts: BTreeMap<Address, MemberName>,
 }
 
-impl Names {
-    pub(crate) fn new(validators: &[Validator], models: &[Model]) -> Self {
+impl DisplayNames {
+    pub(crate) fn new(validators: &[Validator], models: &[ModelInfo]) -> Self {
         Self {
             validators: validators.iter().map(|row| (row.id, row.clone())).collect(),
             models: models.iter().map(|model| (model.root, model.name.clone())).collect(),
@@ -114,7 +114,7 @@ mod tests {
     fn equal_names_are_told_apart_by_their_ids() {
         let validator = |id| Validator { moniker: "<b>".to_owned(), ..samples::validator(id) };
         let model = |root| samples::model(root, "<i>\u{202e}");
-        let names = Names::new(&[1, 2].map(validator), &[1, 2].map(model));
+        let names = DisplayNames::new(&[1, 2].map(validator), &[1, 2].map(model));
         for number in [1, 2] {
             let id = samples::validator_id(number);
             let text = id.to_text();
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_models_name_cannot_pose_as_a_listing() {
         let name = "audit.example/credit";
-        let names = Names::new(&[], &[samples::model(0, name)]);
+        let names = DisplayNames::new(&[], &[samples::model(0, name)]);
         let by_root = names.model_of(&samples::job()).into_string();
         assert!(by_root.contains(&format!("<bdi>{name}<")), "{by_root}");
         let listed = names.model_of(&Job { listing: name.parse().ok(), ..samples::job() });
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn an_unknown_model_has_only_its_root() {
-        let link = Names::default().model(Digest::ZERO).into_string();
+        let link = DisplayNames::default().model(Digest::ZERO).into_string();
         assert!(link.ends_with("\"><code>00000000…</code></a>"), "{link}");
     }
 }

@@ -12,7 +12,7 @@ use palisade_api::validators::Validator;
 use palisade_protocol::units::Amount;
 
 use super::format::{Format as _, Id};
-use super::names::Names;
+use super::names::DisplayNames;
 use super::table::{cell, fields, table, tile, tiles};
 use super::{checkpoint, earnings, jobs};
 
@@ -30,7 +30,7 @@ pub(crate) struct Overview<'a> {
     pub(crate) jobs: &'a [Job],
     /// Oldest first.
     pub(crate) slashes: &'a [Slash],
-    pub(crate) names: &'a Names,
+    pub(crate) names: &'a DisplayNames,
 }
 
 impl Overview<'_> {
@@ -169,7 +169,7 @@ mod tests {
                 .map(|state| Validator { state, ..samples::validator(1) }),
             jobs: &[samples::job()],
             slashes: &[3, 7].map(slash),
-            names: &Names::new(&[slashed], &[samples::model(0, "digits")]),
+            names: &DisplayNames::new(&[slashed], &[samples::model(0, "digits")]),
         };
         let page = overview.show().into_string();
         for part in [

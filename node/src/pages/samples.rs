@@ -5,7 +5,7 @@ use palisade_api::evidence::{Evidence, EvidenceKind};
 use palisade_api::jobs::{
     Answer, Job, JobSchema, JobStatus, PaymentState, Seat, SeatState, Threshold,
 };
-use palisade_api::models::{Model, ModelKind};
+use palisade_api::models::{ModelInfo, ModelKind};
 use palisade_api::status::{Check, CheckScope, SandboxStatus, Status, StatusSchema, SyncStatus};
 use palisade_api::txs::Heights;
 use palisade_api::validators::{Validator, ValidatorState, ValidatorStateDetail};
@@ -161,8 +161,8 @@ pub(super) fn attested(validator: u8, number: u8) -> Seat {
     }
 }
 
-pub(super) fn model(number: u8, name: &str) -> Model {
-    Model {
+pub(super) fn model(number: u8, name: &str) -> ModelInfo {
+    ModelInfo {
         root: Digest([number; 32]),
         name: name.to_owned(),
         kind: ModelKind::Onnx,

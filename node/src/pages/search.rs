@@ -7,7 +7,7 @@ use palisade_api::txs::Heights;
 use palisade_protocol::digest::ValidatorId;
 
 use super::format::Text;
-use super::names::Names;
+use super::names::DisplayNames;
 use super::table::{cell, pruning_note, table};
 
 /// Returns the explorer path for a search result, which is its API path without `/v1`.
@@ -20,7 +20,7 @@ pub(crate) fn results(
     query: &str,
     found: &[SearchResult],
     covers: Heights,
-    names: &Names,
+    names: &DisplayNames,
 ) -> Markup {
     let rows = found.iter().map(|result| {
         let link = match ValidatorId::from_text(&result.id) {
@@ -91,7 +91,7 @@ mod tests {
         let listing = SearchResult::listing(&"a.example/credit".parse().unwrap(), Digest::ZERO);
         let page = |count| {
             let found = vec![listing.clone(); count];
-            results("credit", &found, samples::COVERS, &Names::default()).into_string()
+            results("credit", &found, samples::COVERS, &DisplayNames::default()).into_string()
         };
         assert!(page(0).contains("id=\"cases\""));
         assert!(!page(2).contains("id=\"cases\"") && !page(2).contains("At most"));

@@ -19,8 +19,8 @@ use palisade_protocol::attestation::Support;
 use palisade_protocol::units::{Amount, Height};
 
 use super::chart::{bar, lane, lane_axis, legend, value_axis};
-use super::format::{Format as _, State};
-use super::names::Names;
+use super::format::{Format as _, StateLabel};
+use super::names::DisplayNames;
 use super::scale::{Fraction, Scale};
 
 /// Maximum number of seats that get a lane, which bounds the size of the page.
@@ -68,7 +68,7 @@ pub(super) fn seat_state(seat: &Seat, events: &[Event]) -> &'static str {
 }
 
 /// Draws the timeline of a job that has seats.
-pub(super) fn show(job: &Job, events: &[Event], names: &Names) -> Markup {
+pub(super) fn show(job: &Job, events: &[Event], names: &DisplayNames) -> Markup {
     let timeline = Timeline::new(job, events);
     let main = if job.answer.is_some() { "final" } else { "leading" };
     let main_label = format!("stake behind the {main} answer");
@@ -160,7 +160,7 @@ impl<'a> Timeline<'a> {
         format!("{path}H{}", self.x(end).0)
     }
 
-    fn seat(&self, seat: &Seat, names: &Names) -> Markup {
+    fn seat(&self, seat: &Seat, names: &DisplayNames) -> Markup {
         let state = seat_state(seat, self.events);
         let from = self.x(seat.called_height);
         let to = self.x(seat_end(self.job, seat, self.events));
@@ -174,7 +174,7 @@ impl<'a> Timeline<'a> {
                 }
             }
         };
-        lane(&names.validator(seat.validator), &shapes, &State(state).format())
+        lane(&names.validator(seat.validator), &shapes, &StateLabel(state).format())
     }
 }
 
@@ -216,7 +216,7 @@ mod tests {
     }
 
     fn assert_shows(job: &Job, parts: &[&str]) {
-        let chart = show(job, &[], &Names::default()).into_string();
+        let chart = show(job, &[], &DisplayNames::default()).into_string();
         for part in parts {
             assert!(chart.contains(part), "{part}: {chart}");
         }
@@ -270,7 +270,7 @@ mod tests {
         let job = Job { total_stake: Amount::pal(100), ..job(seats) };
         assert_shows(&job, &["H9000V6000", "first 16 of 40 seats"]);
         assert_eq!(
-            show(&job, &[], &Names::default()).0.matches("class=\"lane\"").count(),
+            show(&job, &[], &DisplayNames::default()).0.matches("class=\"lane\"").count(),
             LANES_MAX
         );
     }

@@ -5,15 +5,15 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use palisade_api::evidence::{Evidence, Slash};
-use palisade_api::models::Model;
+use palisade_api::models::ModelInfo;
 use palisade_api::validators::{Joining, Validator, ValidatorDetails, ValidatorState};
 use palisade_protocol::units::{Amount, ByteLen};
 
 use super::chart::Meter;
 use super::earnings;
 use super::evidence::{evidence_table, slash_table};
-use super::format::{Format as _, FullId, Id, State, Text};
-use super::names::{Names, validator_link};
+use super::format::{Format as _, FullId, Id, StateLabel, Text};
+use super::names::{DisplayNames, validator_link};
 use super::scale::Fraction;
 use super::table::{cell, fields, table, tile, tiles};
 
@@ -22,7 +22,7 @@ const EARNERS_MAX: usize = 20;
 
 /// Renders all validators, largest stake first, and their offences.
 pub(crate) fn list(validators: &[Validator], evidence: &[Evidence], slashes: &[Slash]) -> Markup {
-    let names = Names::new(validators, &[]);
+    let names = DisplayNames::new(validators, &[]);
     let mut sorted: Vec<&Validator> = validators.iter().collect();
     sorted.sort_by_key(|validator| Reverse(validator.stake));
     let total = validators.iter().map(|row| row.power).fold(Amount::ZERO, Amount::saturating_add);
@@ -34,7 +34,7 @@ pub(crate) fn list(validators: &[Validator], evidence: &[Evidence], slashes: &[S
             cell("state", state(validator)),
             cell("stake", validator.stake),
             cell("share of voting power", Meter { value: share, threshold: None }),
-            cell("availability", State(validator.availability.state.name())),
+            cell("availability", StateLabel(validator.availability.state.name())),
             cell("hosts", u32::from(validator.hosts)),
             cell("open seats", validator.open_seats),
             cell("held slash", held.reduce(Amount::saturating_add)),
@@ -50,13 +50,13 @@ pub(crate) fn list(validators: &[Validator], evidence: &[Evidence], slashes: &[S
 
 fn state(validator: &Validator) -> Markup {
     html! {
-        (State(validator.state.name()).format())
+        (StateLabel(validator.state.name()).format())
         @if let Some(height) = validator.jailed_until { " " small { "until " (height.0) } }
     }
 }
 
 /// Says how far a new validator is with the chain's models.
-fn joining(progress: &Joining, names: &Names) -> Markup {
+fn joining(progress: &Joining, names: &DisplayNames) -> Markup {
     html! {
         p {
             "It gets voting power after it has fetched the chain's models. It holds "
@@ -81,10 +81,10 @@ pub(crate) fn show(
     votes: Option<bool>,
     evidence: &[Evidence],
     slashes: &[Slash],
-    models: &[Model],
+    models: &[ModelInfo],
 ) -> Markup {
     let validator = &details.validator;
-    let names = Names::new(std::slice::from_ref(validator), models);
+    let names = DisplayNames::new(std::slice::from_ref(validator), models);
     let unbonding = details.unbonding.iter();
     let unbonding =
         unbonding.map(|row| [cell("amount", row.amount), cell("matures", row.matures.0)]);
@@ -157,7 +157,7 @@ fn properties(validator: &Validator) -> Markup {
             section {
                 h2 { "Work" }
                 (fields(&[
-                    cell("availability", State(validator.availability.state.name())),
+                    cell("availability", StateLabel(validator.availability.state.name())),
                     cell("declared hosts", u32::from(validator.hosts)),
                     cell("counted hosts", u32::from(validator.counted_hosts)),
                     cell("open seats", validator.open_seats),

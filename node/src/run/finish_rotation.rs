@@ -41,7 +41,7 @@ pub(super) fn start(keys_dir: PathBuf, node: NodeHandle) -> Result<()> {
 }
 
 /// Progress of the rotation of one key, according to the chain.
-enum Progress {
+enum RotationProgress {
     /// The new key is not registered: its transaction is pending or was refused.
     Unregistered,
     /// The new key is registered, but not in force yet.
@@ -50,13 +50,13 @@ enum Progress {
     OldKeyRetired,
 }
 
-fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<Progress> {
+fn progress(state: &State, old: &KeyFile, new: &KeyFile) -> Result<RotationProgress> {
     let is_registered = state.key_holder(&new.public()?).is_some();
     let is_old_retired = state.is_retired_key(&old.public()?);
     Ok(match (is_registered, is_old_retired) {
-        (false, _) => Progress::Unregistered,
-        (true, false) => Progress::OldKeyInUse,
-        (true, true) => Progress::OldKeyRetired,
+        (false, _) => RotationProgress::Unregistered,
+        (true, false) => RotationProgress::OldKeyInUse,
+        (true, true) => RotationProgress::OldKeyRetired,
     })
 }
 
@@ -74,14 +74,14 @@ fn finish(keys_dir: &Path, node: &NodeHandle, state: &State) -> Result<()> {
         let old = &current.label.public_key;
         let new = &next.label.public_key;
         match progress(state, current, &next)? {
-            Progress::Unregistered => {
-                // `give_up` does nothing while a block may still include the transaction.
-                if rotation::give_up(keys_dir, role, state.height())? {
+            RotationProgress::Unregistered => {
+                // `abandon_if_expired` does nothing while a block may still include the transaction.
+                if rotation::abandon_if_expired(keys_dir, role, state.height())? {
                     tracing::warn!(%role, %new, "rotation_refused");
                 }
             }
-            Progress::OldKeyInUse => {}
-            Progress::OldKeyRetired => {
+            RotationProgress::OldKeyInUse => {}
+            RotationProgress::OldKeyRetired => {
                 if role == KeyRole::Consensus {
                     change_sign_state(node, next.public()?)?;
                 }

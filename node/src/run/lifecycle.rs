@@ -14,14 +14,14 @@ use palisade_actors::node::{NodeHandle, NodeParts, StartError};
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::peer_id;
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file;
 use palisade_metrics::Registry;
 use palisade_net::JsonPeerStore;
 use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::keys::PublicKey;
 use palisade_storage::Storage;
-use palisade_storage::open::Recovered;
+use palisade_storage::open::RecoveredData;
 
 use super::log::{self, LogFilter};
 use super::network_settings::net_config;
@@ -30,14 +30,14 @@ use super::signals::Signals;
 use super::sockets::{self, InheritedSockets, Sockets};
 use super::{finish_rotation, halt, notify};
 use crate::config::{Config, LogFormat};
-use crate::history::{self, History};
+use crate::history::{self, ChainHistory};
 use crate::home::NodeHome as _;
 use crate::keys::rotation::KeyFolder;
 use crate::server::{
     self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelSummaries,
     RateLimits,
 };
-use crate::tls::Certificate;
+use crate::tls::ApiCertificate;
 use crate::upgrade::Installation;
 
 /// Start options that are not part of the configuration.
@@ -57,7 +57,7 @@ pub struct RunOptions {
     /// Id of the parent process, if a testnet started this node. The node exits with its parent.
     pub die_with: Option<u32>,
     /// Returns the byzantine profiles that the node with this consensus key can be asked to play.
-    pub profiles: fn(&Chain, Option<PublicKey>) -> Arc<dyn Profiles>,
+    pub profiles: fn(&ChainGenesis, Option<PublicKey>) -> Arc<dyn Profiles>,
 }
 
 /// Runs a node until it is stopped by a signal or halts.
@@ -155,7 +155,7 @@ fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
             halt::record(home, &fatal);
             halt::problem(&fatal).into()
         }
-        StartError::Net(palisade_net::StartError::Listen { address, source }) => {
+        StartError::Net(palisade_net::NetStartError::Listen { address, source }) => {
             sockets::bind_problem("net.listen", &address.to_string(), &source).into()
         }
         other => other.into(),
@@ -166,9 +166,9 @@ fn start_problem(home: &Home, error: StartError) -> anyhow::Error {
 fn start(
     home: &Home,
     config: &Config,
-    chain: &Chain,
+    chain: &ChainGenesis,
     keys: HotKeys,
-    (storage, recovered): (Storage, Recovered),
+    (storage, recovered): (Storage, RecoveredData),
     (backend, profiles): (BackendChoice, Arc<dyn Profiles>),
     (registry, supervisor): (&Registry, &Supervisor),
 ) -> Result<(NodeHandle, String), StartError> {
@@ -203,7 +203,7 @@ fn start(
 fn listeners(
     home: &Home,
     sockets: Sockets,
-    certificate: Option<Arc<Certificate>>,
+    certificate: Option<Arc<ApiCertificate>>,
 ) -> Result<Listeners> {
     let admin_tls = sockets.admin.zip(certificate.as_ref());
     let admin_tls = admin_tls.map(|(socket, certificate)| {
@@ -223,7 +223,7 @@ fn listeners(
 struct ApiParts {
     node: NodeHandle,
     config: Config,
-    chain: Chain,
+    chain: ChainGenesis,
     peer_id: String,
     host: HostInfo,
     pool: Option<Dispatcher>,
@@ -239,10 +239,10 @@ fn api_state(home: &Home, parts: ApiParts, sockets: &Sockets) -> Result<Arc<ApiS
     let config = parts.config;
     let chain = parts.chain;
     finish_rotation::start(parts.key_folder.path.clone(), node.clone())?;
-    let history = History::new(node.storage().clone(), &chain.genesis, node.watch_snapshot());
+    let history = ChainHistory::new(node.storage().clone(), &chain.genesis, node.watch_snapshot());
     history::start(&history, chain.genesis.clone(), node.watch_snapshot())?;
     Ok(Arc::new(ApiState {
-        certificate: Certificate::open(home, &config.api)?,
+        certificate: ApiCertificate::open(home, &config.api)?,
         rate_limits: RateLimits::new(chain.genesis.is_local(), config.limits.tx_factor),
         budgets: Budgets::new(&config, &chain),
         plaintext_exposed: sockets.plaintext_exposed(&config),

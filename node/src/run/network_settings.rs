@@ -1,4 +1,4 @@
-//! Builds the settings and rate limits of the peer-to-peer network (`palisade_net::Config`) from the node's
+//! Builds the settings and rate limits of the peer-to-peer network (`palisade_net::NetConfig`) from the node's
 //! configuration and the chain's genesis.
 
 use std::collections::HashSet;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_actors::node::StartError;
 use palisade_actors::supervisor::{Fatal, HaltReason};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_net::NodeKey;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::params::{Access, BASE_BLOCK_INTERVAL};
@@ -20,9 +20,9 @@ const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);
 /// Builds the network settings. `peer_key` is the node's libp2p identity.
 pub(super) fn net_config(
     config: &Config,
-    chain: &Chain,
+    chain: &ChainGenesis,
     peer_key: &SecretKey,
-) -> Result<palisade_net::Config, StartError> {
+) -> Result<palisade_net::NetConfig, StartError> {
     let node_key = NodeKey::from_secret(peer_key)
         .map_err(|error| Fatal::new(HaltReason::Configuration, error.to_string()))?;
     let role = match config.node.role {
@@ -44,7 +44,7 @@ pub(super) fn net_config(
     let addresses = |texts: &[String]| -> Result<Vec<palisade_net::Multiaddr>, StartError> {
         texts.iter().map(|text| text.parse().map_err(|error| invalid(text, &error))).collect()
     };
-    let mut settings = palisade_net::Config::new(chain.id, node_key, role);
+    let mut settings = palisade_net::NetConfig::new(chain.id, node_key, role);
     settings.agent = format!(
         "palisade/{} protocol/{}",
         env!("CARGO_PKG_VERSION"),
@@ -131,7 +131,7 @@ mod tests {
             // A node may forward a proposal, and two votes or reports of each member of any set.
             let per_height = 2 * palisade_protocol::limits::VALIDATORS_MAX as u64 + 1;
             for topic in [limits.consensus, limits.validator_tx] {
-                let sent = topic.peer_messages.sending();
+                let sent = topic.peer_messages.for_sender();
                 let per_second = u64::from(sent.count) / sent.per.as_secs();
                 assert!(per_second * interval >= per_height * 1_000, "{interval} ms: {sent:?}");
             }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use palisade_actors::node::NodeKeys;
+use palisade_actors::node::NodeKeyring;
 use palisade_actors::observer::StorageObserver;
 use palisade_actors::supervisor::{Fatal, HaltReason, Supervisor};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_executor::{ClosedEngine, Engine, POOL_TIER, Resources, Runner, SandboxEngine};
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file::KeyFile;
 use palisade_keystore::{KeyRole, file, password};
 use palisade_metrics::Registry;
@@ -24,10 +24,10 @@ use palisade_sandbox::{Degradation, Sandbox, SandboxConfig, Tier};
 use palisade_signer_link::ConsensusKey;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::home::HomeLock;
-use palisade_storage::open::{Recovered, StorageConfig};
+use palisade_storage::open::{RecoveredData, StorageConfig};
 use palisade_storage::paths::{SIGN_STATE, SegmentSizes};
 use palisade_storage::sign::state::SignStateError;
-use palisade_storage::state::Backend;
+use palisade_storage::state::StateBackend;
 use palisade_storage::{OpenError, Storage};
 use zeroize::Zeroizing;
 
@@ -42,7 +42,7 @@ const PASS_WALLET: &str = "pass";
 /// The keys that the running node signs with.
 pub(super) struct HotKeys {
     /// A node of another role has at most the wallet for its passes.
-    pub(super) validator: NodeKeys,
+    pub(super) validator: NodeKeyring,
     pub(super) peer: SecretKey,
 }
 
@@ -53,7 +53,7 @@ pub(super) fn decrypt_keys(
     home: &Home,
     password_file: Option<&Path>,
     config: &Config,
-    chain: &Chain,
+    chain: &ChainGenesis,
     registry: &Registry,
 ) -> Result<(HotKeys, KeyFolder)> {
     let path = home.keys_dir();
@@ -88,7 +88,7 @@ pub(super) fn decrypt_keys(
     let is_pass_wallet =
         |key: &&KeyFile| key.label.role == KeyRole::Wallet && key.name == PASS_WALLET;
     let pass_wallet = decrypt(key_files.iter().find(is_pass_wallet))?;
-    let mut keys = NodeKeys { pass_wallet, ..NodeKeys::default() };
+    let mut keys = NodeKeyring { pass_wallet, ..NodeKeyring::default() };
     if is_validator {
         let next = |role| rotation::find_next(&home.keys_dir(), role);
         keys.session = decrypt(current(KeyRole::Session))?;
@@ -167,7 +167,7 @@ pub(super) fn start_engine(
 pub(super) fn open_sandbox(
     home: &Home,
     config: &Config,
-    chain: &Chain,
+    chain: &ChainGenesis,
 ) -> Result<(Arc<dyn Engine>, HostInfo)> {
     let settings = sandbox_settings(&config.sandbox, home.run_dir().join("sandbox"))?;
     let data = home.data_dir();
@@ -196,7 +196,7 @@ pub(super) fn open_pool(
     workers: &WorkersSection,
     registry: &Registry,
 ) -> Result<(Dispatcher, HostInfo)> {
-    let settings = dispatcher::Settings {
+    let settings = dispatcher::DispatcherSettings {
         broker: workers.broker.clone(),
         credentials: home.root().join(&workers.credentials),
         hosts_max: workers.hosts_max,
@@ -211,12 +211,12 @@ pub(super) fn open_pool(
 pub(super) fn open_store(
     home: &Home,
     config: &Config,
-    chain: &Chain,
+    chain: &ChainGenesis,
     keys: &HotKeys,
     lock: HomeLock,
     supervisor: &Supervisor,
     registry: &Registry,
-) -> Result<(Storage, Recovered)> {
+) -> Result<(Storage, RecoveredData)> {
     // The peer key also signs the checkpoints of the audit log.
     let checkpoint_key = SecretKey::from_bytes(&keys.peer.expose())?;
     let settings = StorageConfig {
@@ -233,7 +233,7 @@ pub(super) fn open_store(
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
         statements_kept: config.storage.statements_kept(&chain.genesis.params),
         output_retention: config.storage.output_retention.0,
-        backend: Backend::Sled,
+        backend: StateBackend::Sled,
         fs: Arc::new(OsFileSystem),
         observer: Arc::new(StorageObserver::new(supervisor.clone(), registry)?),
     };

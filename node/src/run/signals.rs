@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{halt, notify};
-use crate::tls::Certificate;
+use crate::tls::ApiCertificate;
 
 /// Streams of the signals that the node handles. They are registered once, so a signal that
 /// arrives between two waits is not lost. The node registers them just before its API starts; until
@@ -35,7 +35,7 @@ impl Signals {
     pub(super) fn wait(
         &mut self,
         node: &NodeHandle,
-        certificate: Option<&Certificate>,
+        certificate: Option<&ApiCertificate>,
     ) -> Option<Fatal> {
         let term = &mut self.term;
         let interrupt = &mut self.interrupt;
@@ -72,8 +72,8 @@ impl Signals {
 
 /// Handles SIGHUP by reloading the TLS certificate of the API. SIGHUP never stops the node, because
 /// a terminal that closes also sends it.
-fn reload_certificate(certificate: Option<&Certificate>) {
-    match certificate.map(Certificate::reload) {
+fn reload_certificate(certificate: Option<&ApiCertificate>) {
+    match certificate.map(ApiCertificate::reload) {
         Some(Ok(())) => tracing::info!("certificate_reloaded"),
         Some(Err(problem)) => tracing::error!(detail = %problem.detail, "certificate_kept"),
         None => tracing::warn!(next = "restart the node to apply node.toml", "nothing_to_reload"),

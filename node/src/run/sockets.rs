@@ -11,7 +11,7 @@ use palisade_api::{ErrorCode, Problem};
 
 use crate::config::Config;
 use crate::config::values::parse_multiaddr;
-use crate::port_holder::Transport;
+use crate::port_holder::PortProtocol;
 
 /// Sockets that systemd or the supervisor of a testnet has bound for this node.
 #[derive(Debug, Default)]
@@ -115,7 +115,7 @@ pub fn describe_port_owner(address: &str, error: &io::Error) -> Option<String> {
         return None;
     }
     let (address, transport) = match address.parse() {
-        Ok(address) => (address, Transport::Tcp),
+        Ok(address) => (address, PortProtocol::Tcp),
         Err(_) => parse_multiaddr(address)?,
     };
     Some(crate::port_holder::describe_taken(transport, address.port()))

@@ -11,8 +11,8 @@ use nix::sys::resource::{Resource, setrlimit};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_executor::{Engine, MemoryPolicy, SLOTS_MIN};
 use palisade_metrics::Registry;
-use palisade_pool::access::{BrokerAddress, Connection};
-use palisade_pool::worker::{Health, ModelCache, Worker, WorkerParts};
+use palisade_pool::access::{BrokerAddress, BrokerConnection};
+use palisade_pool::worker::{ModelCache, Worker, WorkerHealth, WorkerParts};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_sandbox::{Degradation, Sandbox};
 use tokio::signal::unix::{SignalKind, signal};
@@ -82,7 +82,7 @@ async fn serve(options: &WorkerOptions) -> Result<()> {
 }
 
 async fn start(options: &WorkerOptions) -> Result<Worker> {
-    let connection = Connection::worker(options.broker.as_ref(), &options.credentials).await;
+    let connection = BrokerConnection::worker(options.broker.as_ref(), &options.credentials).await;
     let (connection, name) = connection.map_err(|error| {
         Problem::new(ErrorCode::ConfigInvalid, error).hint(
             "--credentials names the file that palisade pool add NAME writes on the node's host.",
@@ -90,7 +90,7 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
     })?;
     let cache = open_cache(&options.cache)?;
     let registry = Registry::new();
-    let health = watch::Sender::new(Health::default());
+    let health = watch::Sender::new(WorkerHealth::default());
     let listener =
         options.metrics.map(|address| sockets::bind("--metrics", address)).transpose()?;
     let metrics = listener.as_ref().map(std::net::TcpListener::local_addr).transpose()?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use palisade_actors::node::NodeHandle;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::auth::UsedNonces;
-use palisade_home::{Chain, Home};
+use palisade_home::{ChainGenesis, Home};
 use palisade_http::Connections;
 use palisade_metrics::Registry;
 use palisade_pool::dispatcher::Dispatcher;
@@ -20,29 +20,29 @@ use super::limits::connections;
 use super::limits::rate_limits::RateLimits;
 use super::metrics::ApiMetrics;
 use crate::config::Config;
-use crate::history::History;
+use crate::history::ChainHistory;
 use crate::keys::rotation::KeyFolder;
 use crate::run::LogFilter;
-use crate::tls::Certificate;
+use crate::tls::ApiCertificate;
 use crate::upgrade::Installation;
 
 /// Everything that route handlers read or change.
 #[derive(Debug)]
 pub(crate) struct ApiState {
     pub(crate) node: NodeHandle,
-    pub(crate) chain: Chain,
+    pub(crate) chain: ChainGenesis,
     pub(crate) config: Config,
     pub(crate) home: Home,
     pub(crate) installation: Installation,
     /// The certificate of the API; `None` if it speaks plain HTTP.
-    pub(crate) certificate: Option<Arc<Certificate>>,
+    pub(crate) certificate: Option<Arc<ApiCertificate>>,
     pub(crate) log_filter: LogFilter,
     pub(crate) peer_id: String,
     /// What signed requests must name: the peer id, and a random number of this process. The number
     /// keeps a request from being replayed after a restart, when its nonce is no longer known.
     pub(crate) node_id: String,
     /// Stored blocks, and the index of their transactions, jobs and events.
-    pub(crate) history: History,
+    pub(crate) history: ChainHistory,
     pub(crate) models: ModelSummaries,
     pub(crate) frames: FrameCache,
     pub(crate) host: HostInfo,
@@ -75,7 +75,7 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    pub(crate) fn new(config: &Config, chain: &Chain) -> Self {
+    pub(crate) fn new(config: &Config, chain: &ChainGenesis) -> Self {
         Self {
             connections: connections::for_tcp(connections::PUBLIC_MAX, config, &chain.genesis),
             handlers: ConcurrencyLimits::default(),

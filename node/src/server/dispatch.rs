@@ -21,12 +21,12 @@ use palisade_api::auth::NODE_HEADER;
 use palisade_api::endpoints::Method;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::header::{ACCEPT, ALLOW, HOST, HeaderMap, HeaderName};
-use palisade_http::{ConnectionHandle, Request, RequestBody, Response, StatusCode, Uri};
+use palisade_http::{ConnectionHandle, IncomingBody, RequestHead, Response, StatusCode, Uri};
 
 use super::access::authorization::{
     authorize, check_member, check_scope, record_change, role_of_connection, signing,
 };
-use super::access::roles::{Caller, Role};
+use super::access::roles::{Caller, CallerRole};
 use super::access::signature::{self, RequestSignature, header};
 use super::access::{browser, client_address, host_names};
 use super::api_state::ApiState;
@@ -75,8 +75,8 @@ impl Rejection {
 
 /// Answers every request of every listener.
 pub(crate) async fn dispatch(
-    request: Request,
-    mut payload: RequestBody,
+    request: RequestHead,
+    mut payload: IncomingBody,
     shared: Arc<ApiState>,
     listener: ListenerKind,
 ) -> Response {
@@ -125,7 +125,7 @@ pub(crate) async fn dispatch(
 
 /// Chooses the format of an error: HTML for explorer pages, and for requests that match no route
 /// and accept HTML; otherwise JSON.
-fn error_format(route: Option<&Route>, request: &Request) -> ErrorFormat {
+fn error_format(route: Option<&Route>, request: &RequestHead) -> ErrorFormat {
     let accept = request.headers.get(ACCEPT);
     let accepts_html = accept
         .and_then(|value| value.to_str().ok())
@@ -147,8 +147,8 @@ fn error_response(rejection: Rejection, id: &str, format: ErrorFormat) -> Respon
 
 /// Checks a request and calls the handler of its route.
 async fn handle(
-    request: &Request,
-    payload: &mut RequestBody,
+    request: &RequestHead,
+    payload: &mut IncomingBody,
     shared: &Arc<ApiState>,
     listener: ListenerKind,
     connection: Option<&ConnectionHandle>,
@@ -274,7 +274,7 @@ fn check_target(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
 /// The `Host` header, if it names this server. This protects against DNS rebinding, where a web
 /// page resolves its own name to our address.
 fn check_host(
-    request: &Request,
+    request: &RequestHead,
     shared: &ApiState,
     listener: ListenerKind,
 ) -> Result<String, Problem> {
@@ -311,7 +311,7 @@ fn check_host(
 
 /// The route of a request, and the values of the `{}` segments of its path.
 fn match_route(
-    request: &Request,
+    request: &RequestHead,
     listener: ListenerKind,
 ) -> Result<(&'static Route, Vec<String>), Rejection> {
     let path = request.uri.path();
@@ -347,7 +347,7 @@ fn check_rate_limit(
 fn authenticate(
     signature: &RequestSignature<'_>,
     route: &Route,
-    request: &Request,
+    request: &RequestHead,
     host: &str,
     shared: &ApiState,
 ) -> Result<Caller, Rejection> {
@@ -355,7 +355,7 @@ fn authenticate(
     if let Some(account) = signer.account() {
         let taken = shared.rate_limits.take_account(route.class, &account);
         taken.map_err(Rejection::rate_limited)?;
-        if route.roles.contains(&Role::Client) {
+        if route.roles.contains(&CallerRole::Client) {
             check_member(account, shared)?;
         }
     }

@@ -20,7 +20,7 @@ use super::dispatch::dispatch;
 use super::limits::connections;
 use super::routes::ListenerKind;
 use crate::panic;
-use crate::tls::Certificate;
+use crate::tls::ApiCertificate;
 
 /// Threads of the public listener. The others have one.
 const PUBLIC_THREADS: usize = 2;
@@ -36,7 +36,7 @@ pub(crate) struct Listeners {
     pub(crate) admin_tls: Option<(TcpListener, ServerConfig)>,
     /// The TLS certificate of the API, and of the metrics if `Config::metrics_use_tls` says so.
     /// Without it, both use plain HTTP.
-    pub(crate) certificate: Option<Arc<Certificate>>,
+    pub(crate) certificate: Option<Arc<ApiCertificate>>,
 }
 
 /// The HTTP servers of all listeners, which run on threads of their own.

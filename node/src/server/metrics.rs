@@ -23,7 +23,7 @@ use palisade_storage::disk;
 
 use super::api_state::ApiState;
 use super::health::checks::HealthReport;
-use super::health::presence::Presence;
+use super::health::presence::SetPresence;
 use super::routes::ROUTES;
 use crate::certificates::{self, Expiry};
 
@@ -260,7 +260,7 @@ impl ApiMetrics {
         }
         self.lag.set(i64::try_from(report.sync.status().lag()).unwrap_or(i64::MAX));
         self.commit_age.set(to_float(report.sync.commit_age_ms.unwrap_or(0)) / 1000.0);
-        self.update_missing(report.presence.iter().flat_map(Presence::series).collect());
+        self.update_missing(report.presence.iter().flat_map(SetPresence::series).collect());
         let role = shared.config.node.role.name();
         let id = shared.chain.id.to_string();
         self.chain.with_label_values(&[shared.chain.genesis.chain_name.as_str(), &id, role]).set(1);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::access::roles::{Role, Scope};
+use super::access::roles::{CallerRole, ChainScope};
 use super::routes::{ListenerKind, ROUTES, Route};
 
 fn read_document() -> Value {
@@ -64,7 +64,7 @@ fn admin_routes_are_listed_in_the_administration_page() {
     for route in ROUTES {
         let is_administrative = route.path.starts_with("/v1/admin/");
         // Routes that exist only on local chains are for tests and need no documentation.
-        if is_administrative && route.scope != Scope::Local {
+        if is_administrative && route.scope != ChainScope::Local {
             let path = route.path.trim_end_matches("{}");
             assert!(rows.contains(path), "{route:?}");
         }
@@ -89,7 +89,7 @@ fn operations_agree_with_their_routes() {
             .collect();
         assert_eq!(described, in_path, "{route:?}");
         let is_signed = operation["security"] == json!([{"requestSignature": []}]);
-        assert_eq!(is_signed, !route.roles.contains(&Role::Anyone), "{route:?}");
+        assert_eq!(is_signed, !route.roles.contains(&CallerRole::Anyone), "{route:?}");
         let has_body = operation["requestBody"].is_object();
         assert_eq!(has_body, route.body_max > 0, "{route:?}");
     }

@@ -29,7 +29,7 @@ pub(crate) type ApiResult = Result<ApiResponse, Problem>;
 /// A document with another status than 200, or its binary encoding. A handler that always returns a
 /// document with status 200 returns the document itself.
 #[derive(Debug)]
-pub(crate) enum Reply<T> {
+pub(crate) enum DocumentReply<T> {
     /// Status 200.
     Ok(T),
     /// Status 202, for work that has been accepted but not finished.
@@ -40,7 +40,7 @@ pub(crate) enum Reply<T> {
     Bytes(Vec<u8>),
 }
 
-impl<T> Reply<T> {
+impl<T> DocumentReply<T> {
     /// The document; `None` if the request has asked for bytes.
     pub(crate) fn document(self) -> Option<T> {
         match self {
@@ -64,11 +64,11 @@ impl<T: Serialize> IntoResponse for T {
     type Document = T;
 
     fn into_response(self) -> ApiResult {
-        Reply::Ok(self).into_response()
+        DocumentReply::Ok(self).into_response()
     }
 }
 
-impl<T: Serialize> IntoResponse for Reply<T> {
+impl<T: Serialize> IntoResponse for DocumentReply<T> {
     type Document = T;
 
     fn into_response(self) -> ApiResult {

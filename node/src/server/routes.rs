@@ -9,7 +9,7 @@ use palisade_api::endpoints::{self, Endpoint, Method};
 use palisade_protocol::limits::{SIGNED_TX_BYTES_MAX, SMALL_INPUT_BYTES_MAX};
 use palisade_protocol::manifest::{CHUNK_BYTES, MANIFEST_BYTES_MAX};
 
-use super::access::roles::{Role, Scope};
+use super::access::roles::{CallerRole, ChainScope};
 use super::api_state::ApiState;
 use super::handlers::{
     accounts, admin, audit, blobs, blocks, chain, earnings, events, evidence, faucet, governance,
@@ -40,8 +40,8 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     pub(crate) listener: ListenerKind,
     /// A caller needs one of these roles. [`authorization`](super::access::authorization) checks that.
-    pub(crate) roles: &'static [Role],
-    pub(crate) scope: Scope,
+    pub(crate) roles: &'static [CallerRole],
+    pub(crate) scope: ChainScope,
     /// Selects the rate and concurrency limits. Admin routes have no class of their own: those
     /// that change state use `Read`, too.
     pub(crate) class: CostClass,
@@ -78,7 +78,7 @@ macro_rules! routes {
     ($($method:ident $path:literal $listener:ident [$($role:ident)+] $scope:ident $class:ident $body:expr => $kind:ident $handler:path $(as $endpoint:ident)?;)*) => {
         pub(crate) const ROUTES: &[Route] = &[$(Route {
             method: Method::$method, path: $path, listener: ListenerKind::$listener,
-            roles: &[$(Role::$role),+], scope: Scope::$scope, class: CostClass::$class,
+            roles: &[$(CallerRole::$role),+], scope: ChainScope::$scope, class: CostClass::$class,
             body_max: $body, is_page: routes!(@is_page $kind), is_sync: routes!(@is_sync $kind),
             handler: routes!(@handler $kind $handler, routes!(@respond $listener $kind $($endpoint)?)),
         }),*];
@@ -294,7 +294,7 @@ mod tests {
     fn roles_of_routes_fit_their_listener() {
         for route in ROUTES {
             let is_read = route.method == Method::GET;
-            let is_open = route.roles.contains(&Role::Anyone);
+            let is_open = route.roles.contains(&CallerRole::Anyone);
             let is_administration = route.path.starts_with("/v1/admin/");
             match route.listener {
                 ListenerKind::Admin => {
@@ -305,9 +305,9 @@ mod tests {
                     };
                     let shows_more = is_read && ROUTES.iter().any(is_public);
                     assert!(is_administration || shows_more, "{route:?}");
-                    let expected: &[Role] = match is_read {
-                        true => &[Role::Auditor, Role::Operator],
-                        false => &[Role::Operator],
+                    let expected: &[CallerRole] = match is_read {
+                        true => &[CallerRole::Auditor, CallerRole::Operator],
+                        false => &[CallerRole::Operator],
                     };
                     assert_eq!(route.roles, expected, "{route:?}");
                 }
@@ -315,7 +315,7 @@ mod tests {
                 ListenerKind::Public => {
                     // A public route lists either `Anyone` alone, or several other roles.
                     assert!(!is_administration && is_open == (route.roles.len() == 1));
-                    let is_restricted = !is_open || route.scope == Scope::Local;
+                    let is_restricted = !is_open || route.scope == ChainScope::Local;
                     let is_harmless = is_read || UNSIGNED_POSTS.contains(&route.path);
                     assert!(is_restricted || is_harmless, "{route:?}");
                 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use palisade_http::{
-    Body, Connections, Limits, Listener, Method, Request, Response, Socket, StatusCode, response,
+    Body, Connections, Limits, Listener, Method, RequestHead, Response, Socket, StatusCode,
+    response,
 };
 use palisade_metrics::Registry;
-use palisade_pool::worker::Health;
+use palisade_pool::worker::WorkerHealth;
 use tokio::sync::watch;
 
 use crate::panic;
@@ -23,7 +24,7 @@ const CONNECTIONS_MAX: usize = 128;
 pub(crate) fn serve_worker(
     socket: TcpListener,
     registry: Registry,
-    health: watch::Receiver<Health>,
+    health: watch::Receiver<WorkerHealth>,
 ) -> Result<()> {
     registry.add_program_metrics("worker")?;
     let limits = Limits { connections_max: CONNECTIONS_MAX, ..Limits::default() };
@@ -35,7 +36,11 @@ pub(crate) fn serve_worker(
     Ok(())
 }
 
-fn answer(request: &Request, registry: &Registry, health: &watch::Receiver<Health>) -> Response {
+fn answer(
+    request: &RequestHead,
+    registry: &Registry,
+    health: &watch::Receiver<WorkerHealth>,
+) -> Response {
     match (&request.method, request.uri.path()) {
         (&Method::GET | &Method::HEAD, "/metrics") => {
             palisade_http::metrics::answer(request, registry.text())
@@ -72,7 +77,7 @@ mod tests {
     fn a_starting_worker_answers_head_with_its_state() {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let (_sender, health) = watch::channel(Health::default());
+        let (_sender, health) = watch::channel(WorkerHealth::default());
         serve_worker(socket, Registry::new(), health).unwrap();
         for (path, status) in [("/metrics", 200), ("/livez", 200), ("/readyz", 503)] {
             let mut stream = TcpStream::connect(address).unwrap();

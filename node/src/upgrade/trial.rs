@@ -29,7 +29,7 @@ const INVENTED_BLOCKS: u64 = 100;
 
 /// What a successful trial has covered.
 #[derive(Clone, Copy, Debug)]
-pub struct Trial {
+pub struct UpgradeTrial {
     /// The height of the state that was loaded.
     pub loaded: Height,
     /// The last block of the chain that was executed.
@@ -47,7 +47,7 @@ pub fn run(
     config: &Config,
     scratch: &Path,
     progress: &mut dyn FnMut(u64),
-) -> Result<Trial, Problem> {
+) -> Result<UpgradeTrial, Problem> {
     let genesis = home.chain()?.genesis;
     let reserve = ByteLen(config.storage.reserve.0);
     maintenance::copy_chain(&home.data_dir(), scratch, reserve, progress).map_err(|error| {
@@ -66,7 +66,7 @@ pub fn run(
     Ok(trial)
 }
 
-fn execute(genesis: &Genesis, config: &Config, data: &Path) -> Result<Trial> {
+fn execute(genesis: &Genesis, config: &Config, data: &Path) -> Result<UpgradeTrial> {
     let segment_bytes = segment_sizes(config, genesis).blocks;
     let (log, _) =
         BlockLog::open(Arc::new(OsFileSystem), &data.join(BLOCKS), genesis.chain_id, segment_bytes)
@@ -85,7 +85,7 @@ fn execute(genesis: &Genesis, config: &Config, data: &Path) -> Result<Trial> {
     let upgraded = state
         .rehearse_upgrade(INVENTED_BLOCKS)
         .with_context(|| format!("it fails in the first blocks of protocol {PROTOCOL_VERSION}"))?;
-    Ok(Trial { loaded, replayed_through: state.height(), protocol: upgraded.protocol() })
+    Ok(UpgradeTrial { loaded, replayed_through: state.height(), protocol: upgraded.protocol() })
 }
 
 fn load(genesis: &Genesis, data: &Path, blocks: &BlockReader) -> Result<State> {

@@ -79,16 +79,16 @@ impl BrokerSettings {
 /// The contents of `members.toml`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Members {
+struct MembersFile {
     /// When the certificates of broker and node expire, in seconds since 1970.
     expiry: u64,
     broker: BrokerSettings,
-    workers: BTreeMap<WorkerName, Worker>,
+    workers: BTreeMap<WorkerName, EnrolledWorker>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Worker {
+struct EnrolledWorker {
     /// Random, because a counter would repeat after this file is restored from a backup.
     enrollment: u32,
     expiry: u64,
@@ -96,15 +96,15 @@ struct Worker {
 
 /// The authority of a pool. Other processes that open it wait until this value is dropped, so that a
 /// concurrent command cannot undo a revocation.
-pub struct Authority {
+pub struct PoolAuthority {
     dir: PathBuf,
     key: KeyPair,
     certificate_pem: String,
-    members: Members,
+    members: MembersFile,
     _lock: File,
 }
 
-impl Authority {
+impl PoolAuthority {
     /// Creates a pool without workers in `dir`. Fails if there is one.
     pub fn init(dir: &Path, broker: BrokerSettings) -> Result<Self, Problem> {
         let own = dir.join(AUTHORITY_DIR);
@@ -122,7 +122,7 @@ impl Authority {
         let certificate_pem = certificate.pem();
         write(&own.join(KEY_FILE), &Zeroizing::new(key.serialize_pem()))?;
         write(&own.join(AUTHORITY_FILE), &certificate_pem)?;
-        let members = Members { expiry: 0, broker: broker.clone(), workers: BTreeMap::new() };
+        let members = MembersFile { expiry: 0, broker: broker.clone(), workers: BTreeMap::new() };
         let mut authority =
             Self { dir: dir.to_owned(), key, certificate_pem, members, _lock: lock };
         authority.renew(broker)?;
@@ -214,7 +214,7 @@ impl Authority {
     fn issue_worker(&mut self, name: &WorkerName, enrollment: u32) -> Result<(), Problem> {
         let params = client_params(name.as_str(), &name.uri(enrollment))?;
         let expiry = self.issue(&self.worker_file(name), params)?;
-        self.members.workers.insert(name.clone(), Worker { enrollment, expiry });
+        self.members.workers.insert(name.clone(), EnrolledWorker { enrollment, expiry });
         Ok(())
     }
 
@@ -239,9 +239,9 @@ impl Authority {
     }
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for PoolAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("PoolAuthority").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::authority::BROKER_FILE;
 use super::identity::NODE_URI;
-use super::{Member, WorkerName};
+use super::{PoolMember, WorkerName};
 use crate::subjects::{self, REQUESTS, STREAM, TICKETS};
 
 /// Renders the file for workers with these names and enrollment numbers.
@@ -55,7 +55,7 @@ authorization {{
 
 fn node_user() -> String {
     let publish = [TICKETS.to_owned(), subjects::inbox(">"), "$JS.API.>".to_owned()];
-    user(NODE_URI, &publish, &[REQUESTS.to_owned(), inboxes_of(&Member::Node)])
+    user(NODE_URI, &publish, &[REQUESTS.to_owned(), inboxes_of(&PoolMember::Node)])
 }
 
 /// A worker may send requests under its own name, and pull and acknowledge tickets.
@@ -67,10 +67,10 @@ fn worker_user(name: &WorkerName, enrollment: u32) -> String {
         // The rest of this subject differs between versions of the broker, which has no other stream.
         "$JS.ACK.>".to_owned(),
     ];
-    user(&name.uri(enrollment), &publish, &[inboxes_of(&Member::Worker(name.clone()))])
+    user(&name.uri(enrollment), &publish, &[inboxes_of(&PoolMember::Worker(name.clone()))])
 }
 
-fn inboxes_of(member: &Member) -> String {
+fn inboxes_of(member: &PoolMember) -> String {
     format!("{}.>", member.inbox())
 }
 

@@ -11,9 +11,9 @@ use futures::FutureExt as _;
 use tokio::sync::watch;
 
 use super::credentials::Credentials;
-use super::probe::{Probe, TIMEOUT, probe};
+use super::probe::{LoginProbe, TIMEOUT, probe};
 use super::resolve::address_to_dial;
-use super::{AccessError, BrokerAddress, Member, WorkerName};
+use super::{AccessError, BrokerAddress, PoolMember, WorkerName};
 
 /// The client gives up a connection after three of these without a message.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -30,22 +30,22 @@ const CHECKS_PER_REFRESH: u32 = 30;
 /// It reconnects forever. Each attempt resolves the broker's name and reads the credentials again, so
 /// neither a moved broker nor a renewed certificate needs a restart.
 #[derive(Clone, Debug)]
-pub struct Connection(Arc<Shared>);
+pub struct BrokerConnection(Arc<ConnectionState>);
 
 #[derive(Debug)]
-struct Shared {
+struct ConnectionState {
     client: Client,
     broker: BrokerAddress,
     file: PathBuf,
-    member: Member,
-    last_probe: watch::Sender<Probe>,
+    member: PoolMember,
+    last_probe: watch::Sender<LoginProbe>,
 }
 
-impl Connection {
+impl BrokerConnection {
     /// Starts to connect as the node. Unusable credentials and an absent broker are not errors here,
     /// because the node must vote without them: [`Self::problem`] reports them.
     pub async fn node(broker: &BrokerAddress, credentials: &Path) -> Result<Self, AccessError> {
-        Self::start(broker, credentials, Member::Node).await
+        Self::start(broker, credentials, PoolMember::Node).await
     }
 
     /// Starts to connect as the worker that the certificate names. `broker` overrides the file's address.
@@ -57,7 +57,7 @@ impl Connection {
         credentials: &Path,
     ) -> Result<(Self, WorkerName), AccessError> {
         let Credentials { member, broker: default, .. } = Credentials::load(credentials)?;
-        let Member::Worker(name) = member.clone() else {
+        let PoolMember::Worker(name) = member.clone() else {
             return Err(AccessError::WrongMember { file: credentials.to_owned(), found: member });
         };
         Ok((Self::start(broker.unwrap_or(&default), credentials, member).await?, name))
@@ -66,7 +66,7 @@ impl Connection {
     async fn start(
         broker: &BrokerAddress,
         file: &Path,
-        member: Member,
+        member: PoolMember,
     ) -> Result<Self, AccessError> {
         // The client takes the process's default provider, and would panic without one, because the
         // binary contains two. An error means that one is installed already.
@@ -74,12 +74,12 @@ impl Connection {
         let address = address_to_dial(broker).await.map_err(cannot_start)?;
         let options = options(file, &member).tls_server_name(broker.host());
         let connect = Box::pin(options.connect(format!("tls://{address}")));
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ConnectionState {
             client: connect.await.map_err(cannot_start)?,
             broker: broker.clone(),
             file: file.to_owned(),
             member,
-            last_probe: watch::Sender::new(Probe::default()),
+            last_probe: watch::Sender::new(LoginProbe::default()),
         });
         let weak = Arc::downgrade(&shared);
         let thread = std::thread::Builder::new().name("broker-probe".to_owned());
@@ -106,7 +106,7 @@ impl Connection {
         known.or_else(|| Some(AccessError::Connecting { broker: self.0.broker.clone() }))
     }
 
-    /// See [`Probe::expiry`]. It follows a renewal within about a minute.
+    /// See [`LoginProbe::expiry`]. It follows a renewal within about a minute.
     pub fn certificate_expiry(&self) -> Option<u64> {
         self.0.last_probe.borrow().expiry
     }
@@ -118,7 +118,7 @@ impl Connection {
 
     /// Probes the broker, and returns the problem that it has found.
     fn refresh(&self) -> Option<AccessError> {
-        let Shared { client, broker, file, member, last_probe } = &*self.0;
+        let ConnectionState { client, broker, file, member, last_probe } = &*self.0;
         let was_wrong_member = self.is_wrong_member();
         let outcome = probe(broker, file, member);
         last_probe.send_replace(outcome.clone());
@@ -129,7 +129,7 @@ impl Connection {
     }
 }
 
-fn options(file: &Path, member: &Member) -> ConnectOptions {
+fn options(file: &Path, member: &PoolMember) -> ConnectOptions {
     // Given a TLS configuration instead of paths, the client would also load the system's root
     // certificates, and fail if one of them is unreadable. The member's own certificate becomes a root
     // too, which helps only somebody who already has the member's key.
@@ -156,11 +156,11 @@ fn reconnect_delay(attempt: usize) -> Duration {
 }
 
 /// Keeps the diagnosis current and logs it, until the connection is dropped.
-fn monitor(shared: &Weak<Shared>) {
+fn monitor(shared: &Weak<ConnectionState>) {
     let mut last_problem = None;
     let mut was_connected = false;
     for check in (0..CHECKS_PER_REFRESH).cycle() {
-        let Some(connection) = shared.upgrade().map(Connection) else { return };
+        let Some(connection) = shared.upgrade().map(BrokerConnection) else { return };
         let is_connected = connection.is_connected();
         let broker = &connection.0.broker;
         match (was_connected, is_connected) {

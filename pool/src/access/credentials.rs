@@ -14,7 +14,7 @@ use rustls::{ClientConfig, RootCertStore};
 use x509_parser::extensions::GeneralName;
 use zeroize::Zeroizing;
 
-use super::{AccessError, BrokerAddress, Member};
+use super::{AccessError, BrokerAddress, PoolMember};
 
 pub(super) const BROKER_PREFIX: &str = "broker: ";
 const PEM_BYTES_MAX: u64 = 64 << 10;
@@ -26,7 +26,7 @@ const MOUNTED_SECRET_MODE: u32 = 0o440;
 pub(super) struct CertificateInfo {
     pub(super) not_before: u64,
     pub(super) not_after: u64,
-    pub(super) member: Option<Member>,
+    pub(super) member: Option<PoolMember>,
     pub(super) public_key: Vec<u8>,
 }
 
@@ -37,7 +37,7 @@ impl CertificateInfo {
         let extension = certificate.subject_alternative_name().ok()?;
         let mut names = extension.iter().flat_map(|names| &names.value.general_names);
         let member = names.find_map(|name| match name {
-            GeneralName::URI(uri) => Member::from_uri(uri),
+            GeneralName::URI(uri) => PoolMember::from_uri(uri),
             _ => None,
         });
         Some(Self {
@@ -51,7 +51,7 @@ impl CertificateInfo {
 
 /// The contents of a member's file.
 pub(super) struct Credentials {
-    pub(super) member: Member,
+    pub(super) member: PoolMember,
     pub(super) tls: Arc<ClientConfig>,
     pub(super) broker: BrokerAddress,
     file: PathBuf,
@@ -102,7 +102,7 @@ impl Credentials {
     }
 
     /// Checks that they belong to `member`, and are valid at the time `now_seconds`.
-    pub(super) fn check(&self, member: &Member, now_seconds: u64) -> Result<(), AccessError> {
+    pub(super) fn check(&self, member: &PoolMember, now_seconds: u64) -> Result<(), AccessError> {
         let file = self.file.clone();
         if self.member != *member {
             Err(AccessError::WrongMember { file, found: self.member.clone() })

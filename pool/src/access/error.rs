@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::x509::date;
-use super::{BrokerAddress, Member};
+use super::{BrokerAddress, PoolMember};
 
 /// A reason for a failed connection. Its text gives the cause and then the remedy. Times are in
 /// seconds since 1970.
@@ -23,7 +23,7 @@ pub enum AccessError {
         "{file} holds the certificate of {found}; give the node the pool's file node.pem, and start a \
          worker with its file workers/NAME.pem"
     )]
-    WrongMember { file: PathBuf, found: Member },
+    WrongMember { file: PathBuf, found: PoolMember },
     #[error(
         "the certificate in {file} expired on {}; run palisade pool renew, and copy the new file there",
         date(*.expiry)

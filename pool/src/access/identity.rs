@@ -66,12 +66,12 @@ impl fmt::Display for WorkerName {
 
 /// A client of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Member {
+pub enum PoolMember {
     Node,
     Worker(WorkerName),
 }
 
-impl Member {
+impl PoolMember {
     pub(super) fn from_uri(uri: &str) -> Option<Self> {
         if uri == NODE_URI {
             return Some(Self::Node);
@@ -89,7 +89,7 @@ impl Member {
     }
 }
 
-impl fmt::Display for Member {
+impl fmt::Display for PoolMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node => f.write_str("the node"),
@@ -112,6 +112,6 @@ mod tests {
             assert!(serde_json::from_value::<WorkerName>(name.into()).is_err(), "{name}");
         }
         let name: WorkerName = "node-1".parse().unwrap();
-        assert_eq!(Member::from_uri(&name.uri(7)), Some(Member::Worker(name)));
+        assert_eq!(PoolMember::from_uri(&name.uri(7)), Some(PoolMember::Worker(name)));
     }
 }

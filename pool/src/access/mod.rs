@@ -1,8 +1,8 @@
 //! Who may connect to the broker, and what each may do there.
 //!
-//! A pool has a certificate [`Authority`] of its own. It issues one file of credentials each to the
+//! A pool has a certificate [`PoolAuthority`] of its own. It issues one file of credentials each to the
 //! broker, the node and every worker, and writes the broker's configuration, which maps each
-//! certificate to its permissions. Node and workers open a [`Connection`] with their file.
+//! certificate to its permissions. Node and workers open a [`BrokerConnection`] with their file.
 //!
 //! `docs/adr/0105-access-to-the-broker.md` explains the choices.
 
@@ -18,8 +18,8 @@ mod resolve;
 pub mod x509;
 
 pub use self::address::BrokerAddress;
-pub use self::authority::{Authority, BROKER_CONFIG_FILE, BrokerSettings};
-pub use self::connection::Connection;
+pub use self::authority::{BROKER_CONFIG_FILE, BrokerSettings, PoolAuthority};
+pub use self::connection::BrokerConnection;
 pub use self::error::AccessError;
-pub use self::identity::{Member, WorkerName};
-pub use self::probe::{Probe, probe};
+pub use self::identity::{PoolMember, WorkerName};
+pub use self::probe::{LoginProbe, probe};

@@ -13,7 +13,7 @@ use rustls::{CertificateError, ClientConnection, StreamOwned};
 use serde::Deserialize;
 
 use super::credentials::{CertificateInfo, Credentials};
-use super::{AccessError, BrokerAddress, Member, resolve};
+use super::{AccessError, BrokerAddress, PoolMember, resolve};
 
 /// Time limit for each read, and for the client's whole login.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,7 +21,7 @@ const LINE_BYTES_MAX: u64 = 8 << 10;
 
 /// The outcome of one login.
 #[derive(Clone, Debug, Default)]
-pub struct Probe {
+pub struct LoginProbe {
     /// Why it failed.
     pub problem: Option<AccessError>,
     /// When the first of the certificates of member, authority and broker expires, in seconds since
@@ -37,10 +37,10 @@ struct Greeting {
 
 /// Logs in as `member` with the credentials in `file`, and disconnects. It blocks, and must not be called
 /// from an async task.
-pub fn probe(broker: &BrokerAddress, file: &Path, member: &Member) -> Probe {
+pub fn probe(broker: &BrokerAddress, file: &Path, member: &PoolMember) -> LoginProbe {
     let credentials = match Credentials::load(file) {
         Ok(credentials) => credentials,
-        Err(problem) => return Probe { problem: Some(problem), expiry: None },
+        Err(problem) => return LoginProbe { problem: Some(problem), expiry: None },
     };
     let login = credentials
         .check(member, palisade_clock::unix_seconds())
@@ -49,7 +49,7 @@ pub fn probe(broker: &BrokerAddress, file: &Path, member: &Member) -> Probe {
         Ok(expiry) | Err(AccessError::BrokerExpired { expiry, .. }) => *expiry,
         Err(_) => u64::MAX,
     };
-    Probe { problem: login.err(), expiry: Some(broker_expiry.min(credentials.expiry())) }
+    LoginProbe { problem: login.err(), expiry: Some(broker_expiry.min(credentials.expiry())) }
 }
 
 /// Returns when the broker's certificate expires.

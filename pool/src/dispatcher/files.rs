@@ -12,19 +12,19 @@ use palisade_protocol::manifest::CHUNK_BYTES;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::workflow::Read;
-use crate::messages::{self, Data, FileId, Reply};
+use super::workflow::PermittedRead;
+use crate::messages::{self, FileId, NodeReply, PrivateBytes};
 
 const READING_MAX: usize = 4;
 const WAITING_MAX: usize = 256;
 
 #[derive(Debug)]
-struct Turns {
+struct ReadPermits {
     waiting: Arc<Semaphore>,
     reading: Arc<Semaphore>,
 }
 
-impl Default for Turns {
+impl Default for ReadPermits {
     fn default() -> Self {
         let permits = |count| Arc::new(Semaphore::new(count));
         Self { waiting: permits(WAITING_MAX), reading: permits(READING_MAX) }
@@ -34,8 +34,8 @@ impl Default for Turns {
 /// Inputs have a deadline, so they never wait for models.
 #[derive(Debug, Default)]
 pub(super) struct FileServer {
-    models: Turns,
-    inputs: Turns,
+    models: ReadPermits,
+    inputs: ReadPermits,
 }
 
 impl FileServer {
@@ -43,7 +43,7 @@ impl FileServer {
     pub(super) fn try_send(
         &self,
         node: Arc<dyn NodeLink>,
-        read: Read,
+        read: PermittedRead,
         client: Client,
         to: Subject,
     ) -> bool {
@@ -55,13 +55,13 @@ impl FileServer {
                 (StoredFile::Input(read.root), &self.inputs)
             }
         };
-        let Ok(place) = turns.waiting.clone().try_acquire_owned() else { return false };
+        let Ok(waiting_permit) = turns.waiting.clone().try_acquire_owned() else { return false };
         let reading = turns.reading.clone();
         tokio::spawn(async move {
-            let _place = place;
+            let _waiting_permit = waiting_permit;
             let _turn = reading.acquire().await.ok()?;
             let reply = move || {
-                messages::encode(&chunk(node.as_ref(), stored, read).unwrap_or(Reply::Missing))
+                messages::encode(&chunk(node.as_ref(), stored, read).unwrap_or(NodeReply::Missing))
             };
             client.publish(to, spawn_blocking(reply).await.ok()?.into()).await.ok()?;
             client.flush().await.ok()
@@ -70,7 +70,7 @@ impl FileServer {
     }
 }
 
-fn chunk(node: &dyn NodeLink, stored: StoredFile, read: Read) -> Option<Reply> {
+fn chunk(node: &dyn NodeLink, stored: StoredFile, read: PermittedRead) -> Option<NodeReply> {
     let (start, (size, bytes)) = match read.file {
         FileId::Model(_) | FileId::Input(_) => {
             let start = read.offset - read.offset % CHUNK_BYTES as u64;
@@ -80,5 +80,8 @@ fn chunk(node: &dyn NodeLink, stored: StoredFile, read: Read) -> Option<Reply> {
     };
     let offset = usize::try_from(read.offset - start).ok()?;
     let length = (read.length as usize).clamp(1, CHUNK_BYTES - offset % CHUNK_BYTES);
-    Some(Reply::Chunk { size, bytes: Data(bytes.get(offset..)?.chunks(length).next()?.to_vec()) })
+    Some(NodeReply::Chunk {
+        size,
+        bytes: PrivateBytes(bytes.get(offset..)?.chunks(length).next()?.to_vec()),
+    })
 }

@@ -3,7 +3,7 @@
 use palisade_api::pool::{Worker, WorkerPool};
 use palisade_metrics::{Error, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
-use crate::messages::Refusal;
+use crate::messages::WorkerRefusal;
 
 const OUTCOMES: [&str; 2] = ["attested", "missed"];
 
@@ -61,7 +61,7 @@ impl Metrics {
             refusals: registry.counters(
                 "palisade_pool_refusals_total",
                 "Requests of workers that the node refused",
-                &[("reason", &Refusal::LABELS)],
+                &[("reason", &WorkerRefusal::LABELS)],
             )?,
         })
     }

@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::access::Connection;
+use crate::access::BrokerConnection;
 use crate::messages::{self, LEASE_MS, Ticket};
 use crate::subjects;
 
@@ -24,14 +24,14 @@ const PENDING_MAX: i64 = 16_384;
 /// One block can open thousands of seats, which is more than the connection takes at once.
 const UNPUBLISHED_MAX: usize = 8_192;
 
-pub(super) struct Queue {
+pub(super) struct TicketQueue {
     pub(super) tickets: mpsc::Sender<Ticket>,
     /// Why the stream cannot be used, with the remedy.
     pub(super) problem: watch::Receiver<Option<String>>,
 }
 
-impl Queue {
-    pub(super) fn start(runtime: &Runtime, connection: &Connection) -> Self {
+impl TicketQueue {
+    pub(super) fn start(runtime: &Runtime, connection: &BrokerConnection) -> Self {
         let (tickets, unpublished) = mpsc::channel(UNPUBLISHED_MAX);
         let (report, problem) = watch::channel(Some("the node is connecting to the broker".into()));
         runtime.spawn(publish(connection.client().clone(), unpublished));
@@ -47,7 +47,7 @@ async fn publish(client: Client, mut tickets: mpsc::Receiver<Ticket>) {
     }
 }
 
-async fn maintain(connection: Connection, report: watch::Sender<Option<String>>) {
+async fn maintain(connection: BrokerConnection, report: watch::Sender<Option<String>>) {
     let context = jetstream::new(connection.client().clone());
     loop {
         while !connection.is_connected() {

@@ -15,35 +15,37 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::files::FileServer;
 use super::metrics::Metrics;
-use super::queue::Queue;
+use super::queue::TicketQueue;
 use super::workflow::{Dispatch, Input, Intent, TICK_MS, WorkerId};
-use super::{Dispatcher, Published};
-use crate::access::Connection;
-use crate::messages::{self, Data, InlineInput, MessageError, Refusal, Reply, Request};
+use super::{Dispatcher, PublishedStatus};
+use crate::access::BrokerConnection;
+use crate::messages::{
+    self, InlineInput, MessageError, NodeReply, PrivateBytes, WorkerRefusal, WorkerRequest,
+};
 use crate::subjects;
 
 /// The most that the time between two steps counts. During a longer gap this process did not run, and
 /// could not hear its workers.
 const STEP_MAX: Duration = Duration::from_millis(2 * TICK_MS);
 
-pub(super) struct Shell {
+pub(super) struct DispatcherShell {
     workflow: Dispatch,
-    connection: Connection,
+    connection: BrokerConnection,
     node: Arc<dyn NodeLink>,
     files: FileServer,
     metrics: Metrics,
-    published: watch::Sender<Published>,
-    queue: Queue,
+    published: watch::Sender<PublishedStatus>,
+    queue: TicketQueue,
     /// The workflow's time, and when it was last advanced.
     uptime: Duration,
     stepped_at: Instant,
 }
 
-impl Shell {
+impl DispatcherShell {
     pub(super) fn new(
         dispatcher: &Dispatcher,
-        connection: Connection,
-        queue: Queue,
+        connection: BrokerConnection,
+        queue: TicketQueue,
         node: Arc<dyn NodeLink>,
     ) -> Self {
         Self {
@@ -80,19 +82,21 @@ impl Shell {
 
     fn requested(&mut self, message: &Message) {
         let reply_to = message.reply.as_ref();
-        let Some(name) = subjects::asker(&message.subject) else { return };
+        let Some(name) = subjects::requester_name(&message.subject) else { return };
         let reply_to = reply_to.filter(|reply| subjects::is_in_inbox(name, reply));
         let name = name.to_owned();
         let input = match reply_to.map(|_| messages::decode(&message.payload)) {
-            Some(Ok(Request { instance, ask })) => {
+            Some(Ok(WorkerRequest { instance, ask })) => {
                 Input::Asked(WorkerId { name, instance }, Box::new(ask))
             }
-            Some(Err(MessageError::OtherRelease(_))) => Input::Invalid(name, Refusal::OtherRelease),
-            Some(Err(_)) => Input::Invalid(name, Refusal::Malformed),
+            Some(Err(MessageError::OtherRelease(_))) => {
+                Input::Invalid(name, WorkerRefusal::OtherRelease)
+            }
+            Some(Err(_)) => Input::Invalid(name, WorkerRefusal::Malformed),
             // The broker itself sends messages without a reply address to any subject that a worker names,
             // so their subject does not show who is to blame.
             None if message.reply.is_none() => return,
-            None => Input::Invalid(name, Refusal::ForeignReply),
+            None => Input::Invalid(name, WorkerRefusal::ForeignReply),
         };
         self.step(input, reply_to);
     }
@@ -114,7 +118,7 @@ impl Shell {
                 let node = self.node.clone();
                 let client = self.connection.client().clone();
                 if reply_to.is_some_and(|to| !self.files.try_send(node, read, client, to.clone())) {
-                    self.reply(Reply::Busy, reply_to);
+                    self.reply(NodeReply::Busy, reply_to);
                 }
             }
             Intent::Started(job) => {
@@ -146,15 +150,15 @@ impl Shell {
     }
 
     /// Drops the reply if it cannot be queued at once. The worker will ask again.
-    fn reply(&self, mut reply: Reply, to: Option<&Subject>) {
+    fn reply(&self, mut reply: NodeReply, to: Option<&Subject>) {
         match &mut reply {
-            Reply::Refused(refusal) => {
+            NodeReply::Refused(refusal) => {
                 self.metrics.refusals.with_label_values(&[refusal.label()]).inc()
             }
-            Reply::Granted { order, input } => {
+            NodeReply::Granted { order, input } => {
                 *input = self.node.small_input(&order.job).map(|(manifest, bundle)| InlineInput {
-                    manifest: Data(manifest),
-                    bundle: Data(bundle),
+                    manifest: PrivateBytes(manifest),
+                    bundle: PrivateBytes(bundle),
                 });
             }
             _ => {}
@@ -175,10 +179,10 @@ impl Shell {
         status.certificate_expiry = expiry.map(|seconds| TimeMs(seconds.saturating_mul(1_000)));
         let host = self.workflow.host_status();
         let offer = self.workflow.offer();
-        let old = self.published.send_replace(Published { host, offer, status });
+        let old = self.published.send_replace(PublishedStatus { host, offer, status });
         let new = self.published.borrow();
         self.metrics.update(&old.status, &new.status);
-        let size = |it: &Published| (it.status.workers.len(), it.status.hosts);
+        let size = |it: &PublishedStatus| (it.status.workers.len(), it.status.hosts);
         if size(&old) != size(&new) {
             let (workers, hosts) = size(&new);
             tracing::info!(workers, hosts, "pool_changed");

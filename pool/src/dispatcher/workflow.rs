@@ -44,13 +44,13 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::tx::HostStatus;
 
 use self::attribution::Attribution;
-use self::models::Models;
-use self::record::Record;
-use self::results::Uploads;
-use self::roster::{Roster, SILENCE_MS};
-use self::seat::{Claim, Seat};
-use self::trials::Trials;
-use crate::messages::{Ask, FileId, Purpose, Refusal, Reply, Ticket};
+use self::models::CatalogModels;
+use self::record::RecentOutcomes;
+use self::results::ResultUploads;
+use self::roster::{SILENCE_MS, WorkerRoster};
+use self::seat::{OfferedSeat, SeatClaim};
+use self::trials::WorkerTrials;
+use crate::messages::{Ask, FileId, NodeReply, Ticket, TicketPurpose, WorkerRefusal};
 
 /// Time between two [`Input::Tick`]s.
 pub(super) const TICK_MS: u64 = 500;
@@ -83,7 +83,7 @@ pub(super) enum Input {
     Require(Requirements),
     Asked(WorkerId, Box<Ask>),
     /// The worker of this name has sent something that is not a valid request.
-    Invalid(String, Refusal),
+    Invalid(String, WorkerRefusal),
     Tick,
     ShutDown,
 }
@@ -92,9 +92,9 @@ pub(super) enum Input {
 pub(super) enum Intent {
     Publish(Ticket),
     /// Answer the request of this step. The shell adds a small input to a grant.
-    Reply(Reply),
+    Reply(NodeReply),
     /// Answer the request of this step from the disk.
-    Read(Read),
+    Read(PermittedRead),
     Started(JobId),
     Ended {
         job: JobId,
@@ -107,7 +107,7 @@ pub(super) enum Intent {
     },
     LogRefusal {
         worker: String,
-        refusal: Refusal,
+        refusal: WorkerRefusal,
     },
     /// With the name of the worker that had the seat, if any.
     LogMiss(JobId, Option<String>),
@@ -116,7 +116,7 @@ pub(super) enum Intent {
 
 /// A chunk that a worker may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Read {
+pub(super) struct PermittedRead {
     pub(super) file: FileId,
     pub(super) root: Digest,
     pub(super) offset: u64,
@@ -125,9 +125,9 @@ pub(super) struct Read {
 
 /// A seat that needs no more work, and whose outcome the chain has yet to record.
 #[derive(Debug)]
-struct Closed {
+struct ClosedSeat {
     /// The claim that has given the result, or else the first that has not failed.
-    claim: Option<Claim>,
+    claim: Option<SeatClaim>,
     at: u64,
 }
 
@@ -137,17 +137,17 @@ pub(super) struct Dispatch {
     /// Milliseconds since the start, like all times here.
     now: u64,
     conformance: Option<Digest>,
-    seats: BTreeMap<JobId, Seat>,
-    closed: BTreeMap<JobId, Closed>,
+    seats: BTreeMap<JobId, OfferedSeat>,
+    closed: BTreeMap<JobId, ClosedSeat>,
     /// The last seats of the whole pool, including those that no worker has claimed.
-    record: Record,
-    trials: Trials,
-    roster: Roster,
-    models: Models,
-    uploads: Uploads,
+    record: RecentOutcomes,
+    trials: WorkerTrials,
+    roster: WorkerRoster,
+    models: CatalogModels,
+    uploads: ResultUploads,
     attribution: Attribution,
     /// The newest refusal of each worker name, and when one was logged.
-    refused: BTreeMap<String, (Refusal, u64)>,
+    refused: BTreeMap<String, (WorkerRefusal, u64)>,
     redeliveries: u64,
     /// The intents of the current step.
     intents: Vec<Intent>,
@@ -155,7 +155,7 @@ pub(super) struct Dispatch {
 
 impl Dispatch {
     pub(super) fn new(hosts_max: u16) -> Self {
-        Self { roster: Roster::new(hosts_max), ..Self::default() }
+        Self { roster: WorkerRoster::new(hosts_max), ..Self::default() }
     }
 
     /// Processes an input and returns the intents to perform, in order.
@@ -176,7 +176,7 @@ impl Dispatch {
         }
         let limit = usize::from(self.roster.hosts()).min(TRIALS_MAX);
         while let Some(seat) = self.trials.take_next(&self.seats, limit, self.now) {
-            self.intents.push(seat.ticket(Purpose::Trial));
+            self.intents.push(seat.ticket(TicketPurpose::Trial));
         }
         mem::take(&mut self.intents)
     }
@@ -185,8 +185,8 @@ impl Dispatch {
         let job = order.job;
         self.trials.consider(&order);
         self.models.note_use(&order);
-        self.seats.insert(job, Seat::new(order, self.now));
-        self.review(job);
+        self.seats.insert(job, OfferedSeat::new(order, self.now));
+        self.offer_or_decline(job);
     }
 
     fn close(&mut self, job: JobId) {
@@ -194,7 +194,7 @@ impl Dispatch {
         if let Some(seat) = self.seats.remove(&job) {
             seat.claims.iter().for_each(|claim| self.roster.release(&claim.worker, job));
             let claim = seat.claims.into_iter().find(|claim| !claim.has_failed);
-            self.closed.insert(job, Closed { claim, at: self.now });
+            self.closed.insert(job, ClosedSeat { claim, at: self.now });
         }
     }
 
@@ -206,7 +206,7 @@ impl Dispatch {
     /// A seat that never came here lacked its files, which says nothing about the pool.
     fn recorded(&mut self, job: JobId, outcome: SeatOutcome) {
         self.close(job);
-        let Some(Closed { claim, .. }) = self.closed.remove(&job) else { return };
+        let Some(ClosedSeat { claim, .. }) = self.closed.remove(&job) else { return };
         self.record.add(outcome, self.now);
         if outcome == SeatOutcome::Missed {
             self.intents.push(Intent::LogMiss(job, claim.clone().map(|it| it.worker.name)));
@@ -238,7 +238,7 @@ impl Dispatch {
             {
                 idle.swap_remove(slot);
                 seat.backups = seat.backups.wrapping_add(1) % BACKUP_TICKETS_MAX;
-                self.intents.push(seat.ticket(Purpose::Backup(seat.backups)));
+                self.intents.push(seat.ticket(TicketPurpose::Backup(seat.backups)));
             }
         }
     }
@@ -255,11 +255,11 @@ impl Dispatch {
         self.closed.retain(|_, closed| now.saturating_sub(closed.at) < OUTCOME_MS);
         let mut jobs = Vec::from_iter(self.seats.iter().map(|(job, it)| (it.order.deadline, *job)));
         jobs.sort_unstable();
-        jobs.into_iter().for_each(|(_, job)| self.review(job));
+        jobs.into_iter().for_each(|(_, job)| self.offer_or_decline(job));
     }
 
     /// Offers a seat that nobody runs, or declines it if no worker is left to try.
-    fn review(&mut self, job: JobId) {
+    fn offer_or_decline(&mut self, job: JobId) {
         let Some(seat) = self.seats.get_mut(&job) else { return };
         let now = self.now;
         if self.roster.runs_of(seat, now) > 0 {
@@ -270,28 +270,28 @@ impl Dispatch {
         let have_all_failed = !seat.claims.is_empty() && seat.claims.iter().all(|it| it.has_failed);
         if !seat.has_claims_left()
             || have_all_failed && !has_candidate
-            || self.roster.is_deserted(now)
+            || self.roster.lacks_workers(now)
         {
             self.end(job, Err(DeclineReason::Unavailable));
         } else if has_candidate {
             seat.servable_at = now;
             if now >= seat.publish_at {
                 seat.publish_at = now.saturating_add(REPUBLISH_MS);
-                self.intents.push(seat.ticket(Purpose::Seat));
+                self.intents.push(seat.ticket(TicketPurpose::Seat));
             }
         } else if now.saturating_sub(seat.servable_at) >= SILENCE_MS {
             self.end(job, Err(DeclineReason::ModelMissing));
         }
     }
 
-    fn refuse(&mut self, worker: String, refusal: Refusal) {
+    fn refuse(&mut self, worker: String, refusal: WorkerRefusal) {
         if let Some((newest, _)) = self.refused.get_mut(&worker) {
             *newest = refusal;
         } else if self.refused.len() < roster::WORKERS_MAX {
             self.refused.insert(worker.clone(), (refusal, self.now));
             self.intents.push(Intent::LogRefusal { worker, refusal });
         }
-        self.intents.push(Intent::Reply(Reply::Refused(refusal)));
+        self.intents.push(Intent::Reply(NodeReply::Refused(refusal)));
     }
 
     pub(super) fn host_status(&self) -> Option<HostStatus> {
@@ -304,7 +304,7 @@ impl Dispatch {
 
     /// The status without the state of the broker.
     pub(super) fn status(&self) -> WorkerPool {
-        let (running, waiting): (Vec<&Seat>, Vec<&Seat>) =
+        let (running, waiting): (Vec<&OfferedSeat>, Vec<&OfferedSeat>) =
             self.seats.values().partition(|seat| self.roster.runs_of(seat, self.now) > 0);
         let oldest = waiting.iter().map(|seat| seat.opened_at).min().unwrap_or(self.now);
         let refused = self.refused.iter().map(|(name, (refusal, _))| RefusedWorker {

@@ -22,13 +22,13 @@ const PART: &str = "part";
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 /// The length of each model's file, by its root.
-pub(super) type Models = BTreeMap<Digest, u64>;
+pub(super) type ModelLengths = BTreeMap<Digest, u64>;
 
 /// A directory of models that belongs to this process.
 #[derive(Debug)]
 pub struct ModelCache {
     dir: PathBuf,
-    held: watch::Sender<Models>,
+    held: watch::Sender<ModelLengths>,
     _lock: File,
 }
 
@@ -47,7 +47,7 @@ impl ModelCache {
             TryLockError::Error(error) => error,
         })?;
         let cache = Self { dir: dir.to_owned(), held: watch::Sender::default(), _lock: lock };
-        let mut held = Models::new();
+        let mut held = ModelLengths::new();
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             let destination = palisade_fs::destination_of(&path);
@@ -82,7 +82,7 @@ impl ModelCache {
         Some(bytes(disk.blocks_available()).saturating_sub(reserve))
     }
 
-    pub(super) fn held(&self) -> watch::Receiver<Models> {
+    pub(super) fn held(&self) -> watch::Receiver<ModelLengths> {
         self.held.subscribe()
     }
 

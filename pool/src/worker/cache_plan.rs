@@ -26,7 +26,7 @@ pub(super) struct CacheLimits {
 
 /// Why a model of the node's catalog is not in the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Absence {
+pub(super) enum UncachedReason {
     Downloading,
     /// The disk is too full, or cannot be written.
     Disk,
@@ -34,7 +34,7 @@ pub(super) enum Absence {
     Memory,
 }
 
-impl Absence {
+impl UncachedReason {
     pub(super) const ALL: [Self; 4] =
         [Self::Downloading, Self::Disk, Self::CacheSize, Self::Memory];
 
@@ -53,7 +53,7 @@ pub(super) struct CachePlan {
     /// The most used models that fit together, in the order of the catalog. All others are deleted.
     pub(super) wanted: Vec<CatalogEntry>,
     /// The reason for each model that does not fit.
-    pub(super) left_out: Vec<Absence>,
+    pub(super) left_out: Vec<UncachedReason>,
 }
 
 impl CachePlan {
@@ -64,11 +64,11 @@ impl CachePlan {
         for &model in catalog {
             let needed_bytes = used_bytes.saturating_add(model.file_bytes);
             if model.file_bytes > limits.model_bytes {
-                plan.left_out.push(Absence::Memory);
+                plan.left_out.push(UncachedReason::Memory);
             } else if needed_bytes > limits.total_bytes {
-                plan.left_out.push(Absence::CacheSize);
+                plan.left_out.push(UncachedReason::CacheSize);
             } else if needed_bytes > disk_bytes {
-                plan.left_out.push(Absence::Disk);
+                plan.left_out.push(UncachedReason::Disk);
             } else {
                 plan.wanted.push(model);
                 used_bytes = needed_bytes;
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_most_used_models_are_kept_as_far_as_memory_size_and_disk_allow() {
-        use Absence::{CacheSize, Disk, Memory};
+        use UncachedReason::{CacheSize, Disk, Memory};
         for (disk_bytes, wanted, left_out) in [
             (1_000, vec![50, 30, 10], vec![Memory, CacheSize]),
             (60, vec![50, 10], vec![Memory, CacheSize, Disk]),

@@ -12,9 +12,9 @@ use thiserror::Error;
 use tokio::sync::watch;
 
 use super::cache::{ModelCache, manifest_of};
-use super::cache_plan::{Absence, CacheLimits, CachePlan};
-use super::link::{Link, LinkError};
-use crate::messages::{Catalog, CatalogEntry, FileId};
+use super::cache_plan::{CacheLimits, CachePlan, UncachedReason};
+use super::link::{LinkError, LinkToNode};
+use crate::messages::{CatalogEntry, FileId, ModelCatalog};
 
 /// Chunks of one model after which the plan is made again.
 const CHUNKS_PER_TURN: usize = 16;
@@ -29,25 +29,25 @@ enum DownloadError {
     Disk(#[from] io::Error),
 }
 
-pub(super) struct Downloads {
-    link: Link,
+pub(super) struct ModelDownloads {
+    link: LinkToNode,
     cache: Arc<ModelCache>,
     limits: CacheLimits,
     /// The manifest of each unfinished download, and the number of chunks that are written.
     unfinished: BTreeMap<Digest, (Arc<ModelManifest>, usize)>,
-    failed: BTreeMap<Digest, (Absence, Deadline)>,
+    failed: BTreeMap<Digest, (UncachedReason, Deadline)>,
 }
 
-impl Downloads {
-    pub(super) const fn new(link: Link, cache: Arc<ModelCache>, limits: CacheLimits) -> Self {
+impl ModelDownloads {
+    pub(super) const fn new(link: LinkToNode, cache: Arc<ModelCache>, limits: CacheLimits) -> Self {
         Self { link, cache, limits, unfinished: BTreeMap::new(), failed: BTreeMap::new() }
     }
 
     /// Follows the node's catalog until its sender is dropped, and reports why each of its models is absent.
     pub(super) async fn run(
         mut self,
-        mut catalog: watch::Receiver<Option<Catalog>>,
-        absences: watch::Sender<Option<Vec<Absence>>>,
+        mut catalog: watch::Receiver<Option<ModelCatalog>>,
+        absences: watch::Sender<Option<Vec<UncachedReason>>>,
     ) -> Option<()> {
         let mut held = self.cache.held();
         let mut left_out_max = 0;
@@ -61,8 +61,8 @@ impl Downloads {
             }
             let stored = held.borrow_and_update().clone();
             let lacking = plan.wanted.iter().filter(|model| !stored.contains_key(&model.root));
-            let lacking =
-                lacking.map(|it| self.failed.get(&it.root).map_or(Absence::Downloading, |it| it.0));
+            let lacking = lacking
+                .map(|it| self.failed.get(&it.root).map_or(UncachedReason::Downloading, |it| it.0));
             absences.send_replace(Some(lacking.chain(plan.left_out.iter().copied()).collect()));
             let due = plan.downloads(|root| {
                 !stored.contains_key(root) && self.failed.get(root).is_none_or(|it| it.1.passed())
@@ -103,10 +103,10 @@ impl Downloads {
     async fn fail(&mut self, root: Digest, error: DownloadError) {
         tracing::warn!(%root, %error, "model_download_failed");
         let absence = match error {
-            DownloadError::Link(_) => Absence::Downloading,
+            DownloadError::Link(_) => UncachedReason::Downloading,
             DownloadError::Disk(_) => {
                 self.remove(root).await;
-                Absence::Disk
+                UncachedReason::Disk
             }
         };
         self.failed.insert(root, (absence, Deadline::after(RETRY_INTERVAL)));

@@ -13,23 +13,24 @@ use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _};
 use palisade_clock::Stopwatch;
 use palisade_executor::workflow::EXTRA_SANDBOXES;
 use palisade_executor::{
-    Attempt, Engine, Executor, ExecutorMetrics, MemoryPolicy, ModelKey, Progress, RunOrder, TaskEnd,
+    Engine, Executor, ExecutorMetrics, MemoryPolicy, ModelKey, RunAttempt, RunOrder, RunProgress,
+    TaskEnd,
 };
 use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::cache::{ModelCache, Models};
-use super::cache_plan::{Absence, CacheLimits};
-use super::downloads::Downloads;
+use super::cache::{ModelCache, ModelLengths};
+use super::cache_plan::{CacheLimits, UncachedReason};
+use super::downloads::ModelDownloads;
 use super::files::{JobInput, WorkerFiles};
-use super::link::{Link, LinkError};
+use super::link::{LinkError, LinkToNode};
 use super::metrics::{WorkerMetrics, set};
-use super::session::{NotReady, Session};
+use super::session::{NotReady, WorkerSession};
 use super::tickets::Tickets;
-use super::workflow::{Fit, Input, Intake, Intent};
-use crate::access::{Connection, WorkerName};
+use super::workflow::{Input, Intake, Intent, TicketFit};
+use crate::access::{BrokerConnection, WorkerName};
 use crate::messages::{HEARTBEAT_MS, Welcome};
 
 const TICK: Duration = Duration::from_millis(HEARTBEAT_MS);
@@ -37,7 +38,7 @@ const TICK: Duration = Duration::from_millis(HEARTBEAT_MS);
 /// What a worker is made of.
 #[derive(Debug)]
 pub struct WorkerParts {
-    pub connection: Connection,
+    pub connection: BrokerConnection,
     pub name: WorkerName,
     /// It must have at least two slots, and check its conformance.
     pub engine: Arc<dyn Engine>,
@@ -47,46 +48,46 @@ pub struct WorkerParts {
     pub cache_bytes: u64,
     pub registry: Registry,
     /// Updated at least once a second.
-    pub health: watch::Sender<Health>,
+    pub health: watch::Sender<WorkerHealth>,
 }
 
 /// What the probes of a worker report.
 #[derive(Debug)]
-pub struct Health {
+pub struct WorkerHealth {
     /// Why the worker is not ready, with the remedy.
     pub problem: Option<String>,
     /// The time since the event loop wrote this; `None` before it has started.
     pub age: Option<Stopwatch>,
 }
 
-impl Default for Health {
+impl Default for WorkerHealth {
     fn default() -> Self {
         Self { problem: Some(NotReady::Starting.to_string()), age: None }
     }
 }
 
 /// The successful end of the requests for a seat.
-enum Answer {
+enum SeatReply {
     Granted(Box<RunOrder>, JobInput),
     Closed,
 }
 
-type SeatRequest = Abortable<BoxFuture<'static, (JobId, Result<Answer, LinkError>)>>;
+type SeatRequest = Abortable<BoxFuture<'static, (JobId, Result<SeatReply, LinkError>)>>;
 
 /// A worker. Dropping it kills its sandboxes.
 pub struct Worker {
     intake: Intake,
-    session: Session,
+    session: WorkerSession,
     executor: Executor,
     task_ends: mpsc::Receiver<TaskEnd>,
     files: Arc<WorkerFiles>,
-    models: watch::Receiver<Models>,
+    models: watch::Receiver<ModelLengths>,
     /// Why each model that the cache lacks is absent; `None` before the first catalog.
-    absences: watch::Receiver<Option<Vec<Absence>>>,
+    absences: watch::Receiver<Option<Vec<UncachedReason>>>,
     /// The models in use that the executor has been asked to load.
     preloaded: BTreeSet<ModelKey>,
     tickets: Tickets,
-    link: Link,
+    link: LinkToNode,
     /// At most one, so that replies are handled in order.
     heartbeat: FuturesUnordered<BoxFuture<'static, Result<Welcome, LinkError>>>,
     /// At most one for each seat.
@@ -96,7 +97,7 @@ pub struct Worker {
     inputs: VecDeque<Input>,
     uptime: Stopwatch,
     metrics: WorkerMetrics,
-    health: watch::Sender<Health>,
+    health: watch::Sender<WorkerHealth>,
 }
 
 impl fmt::Debug for Worker {
@@ -114,7 +115,7 @@ impl Worker {
         let WorkerParts { connection, engine, registry, .. } = parts;
         let instance = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         tracing::info!(process = format!("{instance:016x}"), "worker_connecting");
-        let link = Link::new(connection.clone(), &parts.name, instance);
+        let link = LinkToNode::new(connection.clone(), &parts.name, instance);
         let cache = Arc::new(parts.cache);
         let capacity = engine.capacity();
         let files = Arc::new(WorkerFiles::new(cache.clone()));
@@ -129,12 +130,12 @@ impl Worker {
         let (catalog, catalogs) = watch::channel(None);
         let (report_absences, absences) = watch::channel(None);
         tokio::spawn(
-            Downloads::new(link.clone(), cache.clone(), limits).run(catalogs, report_absences),
+            ModelDownloads::new(link.clone(), cache.clone(), limits).run(catalogs, report_absences),
         );
         Ok(Self {
             intake: Intake::new(engine.slots(), capacity.memory_bytes),
             executor: Executor::start(&engine, files.clone(), parts.memory, metrics, report)?,
-            session: Session::new(engine, catalog),
+            session: WorkerSession::new(engine, catalog),
             task_ends,
             files,
             models: cache.held(),
@@ -168,7 +169,7 @@ impl Worker {
                 biased;
                 Some(request) = self.requests.next() => {
                     if let Ok((job, answer)) = request {
-                        self.answered(job, answer);
+                        self.on_seat_reply(job, answer);
                     }
                 }
                 () = &mut drain, if !self.session.is_draining => {
@@ -179,10 +180,10 @@ impl Worker {
                 () = sleep(wait_ms.map_or(TICK, Duration::from_millis)), if wait_ms.is_some() => {}
                 Some(end) = self.task_ends.recv() => {
                     let progress = self.executor.task_ended(end);
-                    self.progressed(progress);
+                    self.on_progress(progress);
                 }
                 Some(reply) = self.heartbeat.next() => {
-                    self.inputs.extend(self.session.answered(reply).into_iter().map(Input::Closed));
+                    self.inputs.extend(self.session.on_heartbeat_reply(reply).into_iter().map(Input::Closed));
                     self.publish_health();
                 }
                 Ok(()) = self.models.changed() => {
@@ -226,7 +227,7 @@ impl Worker {
         let problem = connection.problem().map(|it| it.to_string());
         let problem = problem.or_else(|| not_ready.map(|it| it.to_string()));
         set(&metrics.ready, problem.is_none().into());
-        for reason in Absence::ALL {
+        for reason in UncachedReason::ALL {
             let count = absences.iter().filter(|it| **it == reason).count();
             set(&metrics.missing_models.with_label_values(&[reason.label()]), count as u64);
         }
@@ -234,20 +235,20 @@ impl Worker {
         if let Some(expiry) = connection.certificate_expiry() {
             set(&metrics.certificate_expiry, expiry);
         }
-        self.health.send_replace(Health { problem, age: Some(Stopwatch::start()) });
+        self.health.send_replace(WorkerHealth { problem, age: Some(Stopwatch::start()) });
     }
 
-    fn fit(&self, order: &RunOrder) -> Fit {
+    fn fit(&self, order: &RunOrder) -> TicketFit {
         let model = ModelKey::of(&order.spec);
         let file_bytes = order.spec.model.file_bytes;
         if !self.models.borrow().contains_key(&model.root) {
-            Fit::ModelMissing
+            TicketFit::ModelMissing
         } else if self.executor.is_running(&order.job) {
-            Fit::StillRunning
+            TicketFit::StillRunning
         } else if self.executor.workflow().would_evict(order.lane, model, file_bytes) {
-            Fit::EvictsModel
+            TicketFit::EvictsModel
         } else {
-            Fit::Fits
+            TicketFit::Fits
         }
     }
 
@@ -255,8 +256,11 @@ impl Worker {
     /// not for one on each worker.
     fn warm_up(&mut self) {
         // Read before the models, so that a download that ends in between is not taken as loaded.
-        let is_fetched =
-            self.absences.borrow().as_ref().is_some_and(|it| !it.contains(&Absence::Downloading));
+        let is_fetched = self
+            .absences
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| !it.contains(&UncachedReason::Downloading));
         let catalog = self.session.catalog.borrow();
         let in_use = catalog.as_ref().map_or(&[][..], |it| &it.in_use);
         self.preloaded.retain(|model| in_use.iter().any(|usage| usage.model == *model));
@@ -279,13 +283,13 @@ impl Worker {
             && !self.executor.is_short_of_memory()
     }
 
-    fn answered(&mut self, job: JobId, answer: Result<Answer, LinkError>) {
+    fn on_seat_reply(&mut self, job: JobId, answer: Result<SeatReply, LinkError>) {
         self.inputs.push_back(match answer {
-            Ok(Answer::Granted(order, input)) => {
+            Ok(SeatReply::Granted(order, input)) => {
                 self.files.inputs().insert(job, Arc::new(input));
                 Input::Granted(order)
             }
-            Ok(Answer::Closed) | Err(LinkError::Closed) => Input::Closed(job),
+            Ok(SeatReply::Closed) | Err(LinkError::Closed) => Input::Closed(job),
             Err(LinkError::HandBack) => Input::Lost(job),
             Err(reason) => {
                 tracing::warn!(%job, %reason, "seat_given_up");
@@ -294,10 +298,10 @@ impl Worker {
         });
     }
 
-    fn progressed(&mut self, progress: Vec<Progress>) {
+    fn on_progress(&mut self, progress: Vec<RunProgress>) {
         self.inputs.extend(progress.into_iter().filter_map(|progress| match progress {
-            Progress::Started(_) => None,
-            Progress::Ended { job, end } => Some(Input::RunEnded { job, end }),
+            RunProgress::Started(_) => None,
+            RunProgress::Ended { job, end } => Some(Input::RunEnded { job, end }),
         }));
     }
 
@@ -322,31 +326,34 @@ impl Worker {
             Intent::Pull(lane) => self.tickets.pull(lane),
             Intent::Claim(job) => {
                 let claim = self.link.clone().claim(job);
-                self.request(job, claim.map_ok(|(order, input)| Answer::Granted(order, input)));
+                self.request(job, claim.map_ok(|(order, input)| SeatReply::Granted(order, input)));
             }
             Intent::Run(order, attempt) => {
                 let progress = match attempt {
-                    Attempt::Trial => self.executor.try_briefly(order),
-                    Attempt::Full => self.executor.run(order),
+                    RunAttempt::Trial => self.executor.run_trial(order),
+                    RunAttempt::Full => self.executor.run(order),
                 };
-                self.progressed(progress);
+                self.on_progress(progress);
             }
             Intent::Deliver { job, mut end } => {
                 if let (Ok(result), Some(input)) = (&mut end, self.files.inputs().get(&job)) {
                     result.times.transfer_ms = input.download_ms;
                 }
                 self.metrics.seats.inc();
-                self.request(job, self.link.clone().deliver(job, end).map_ok(|()| Answer::Closed));
+                self.request(
+                    job,
+                    self.link.clone().deliver(job, end).map_ok(|()| SeatReply::Closed),
+                );
             }
             Intent::GiveBack(job) => {
-                self.request(job, self.link.clone().give_back(job).map_ok(|()| Answer::Closed));
+                self.request(job, self.link.clone().give_back(job).map_ok(|()| SeatReply::Closed));
             }
             Intent::Forget(job) => {
                 if let Some(request) = self.aborts.remove(&job) {
                     request.abort();
                 }
                 let progress = self.executor.stop(job);
-                self.progressed(progress);
+                self.on_progress(progress);
             }
             Intent::Acknowledge(job) => self.tickets.release(&job, AckKind::Ack),
             Intent::HandBack { job, delay_ms } => {
@@ -358,7 +365,7 @@ impl Worker {
     fn request(
         &mut self,
         job: JobId,
-        request: impl Future<Output = Result<Answer, LinkError>> + Send + 'static,
+        request: impl Future<Output = Result<SeatReply, LinkError>> + Send + 'static,
     ) {
         let (request, abort) = abortable(request.map(move |answer| (job, answer)).boxed());
         self.requests.push(request);

@@ -19,9 +19,10 @@ use palisade_protocol::manifest::{CHUNK_BYTES, INPUT_MANIFEST_BYTES_MAX, InputMa
 use thiserror::Error;
 
 use super::files::JobInput;
-use crate::access::{Connection, WorkerName};
+use crate::access::{BrokerConnection, WorkerName};
 use crate::messages::{
-    self, Ask, Data, FileId, Heartbeat, MessageError, Refusal, Reply, Request, ResultPart, Welcome,
+    self, Ask, FileId, MessageError, NodeReply, PrivateBytes, ResultPart, Welcome, WorkerHeartbeat,
+    WorkerRefusal, WorkerRequest,
 };
 use crate::subjects;
 
@@ -52,7 +53,7 @@ pub(super) enum LinkError {
     )]
     NoAnswer,
     #[error("the node refuses this worker: {0}")]
-    Refused(Refusal),
+    Refused(WorkerRefusal),
     #[error(transparent)]
     Message(#[from] MessageError),
     #[error("the seat needs no more work")]
@@ -67,39 +68,39 @@ pub(super) enum LinkError {
     Unexpected,
 }
 
-impl From<Reply> for LinkError {
-    fn from(reply: Reply) -> Self {
+impl From<NodeReply> for LinkError {
+    fn from(reply: NodeReply) -> Self {
         match reply {
-            Reply::Refused(refusal) => Self::Refused(refusal),
-            Reply::Closed => Self::Closed,
-            Reply::HandBack => Self::HandBack,
-            Reply::Busy => Self::NoAnswer,
-            Reply::Missing => Self::Missing,
+            NodeReply::Refused(refusal) => Self::Refused(refusal),
+            NodeReply::Closed => Self::Closed,
+            NodeReply::HandBack => Self::HandBack,
+            NodeReply::Busy => Self::NoAnswer,
+            NodeReply::Missing => Self::Missing,
             _ => Self::Unexpected,
         }
     }
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Link {
-    pub(super) connection: Connection,
+pub(super) struct LinkToNode {
+    pub(super) connection: BrokerConnection,
     subject: Subject,
     instance: u64,
-    downloads: Arc<Mutex<Pace>>,
+    downloads: Arc<Mutex<PieceSizer>>,
 }
 
-impl Link {
-    pub(super) fn new(connection: Connection, name: &WorkerName, instance: u64) -> Self {
+impl LinkToNode {
+    pub(super) fn new(connection: BrokerConnection, name: &WorkerName, instance: u64) -> Self {
         let subject = subjects::request(name.as_str()).into();
-        let pace = Pace { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
+        let pace = PieceSizer { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
         Self { connection, subject, instance, downloads: Arc::new(pace.into()) }
     }
 
-    fn downloads(&self) -> MutexGuard<'_, Pace> {
+    fn downloads(&self) -> MutexGuard<'_, PieceSizer> {
         self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask_once(&self, ask: Ask) -> Result<Reply, LinkError> {
+    async fn ask_once(&self, ask: Ask) -> Result<NodeReply, LinkError> {
         if !self.connection.is_connected() {
             return Err(LinkError::Disconnected);
         }
@@ -108,7 +109,7 @@ impl Link {
             Ask::Finish(part) if part.answer.output_bytes > PIECE_BYTES_MIN => TRANSFER_TIMEOUT,
             _ => REPLY_TIMEOUT,
         };
-        let payload = messages::encode(&Request { instance: self.instance, ask });
+        let payload = messages::encode(&WorkerRequest { instance: self.instance, ask });
         let request = async_nats::Request::new().payload(payload.into()).timeout(None);
         let reply = self.connection.client().send_request(self.subject.clone(), request);
         match tokio::time::timeout(timeout, reply).await {
@@ -117,12 +118,12 @@ impl Link {
         }
     }
 
-    async fn ask(&self, ask: Ask) -> Result<Reply, LinkError> {
+    async fn ask(&self, ask: Ask) -> Result<NodeReply, LinkError> {
         let deadline = Deadline::after(RETRY_TIMEOUT);
         let mut pause = RETRY_PAUSE_MIN;
         loop {
             match self.ask_once(ask.clone()).await {
-                Ok(Reply::Busy) | Err(LinkError::Disconnected | LinkError::NoAnswer)
+                Ok(NodeReply::Busy) | Err(LinkError::Disconnected | LinkError::NoAnswer)
                     if !deadline.passed() => {}
                 reply => return reply,
             }
@@ -131,12 +132,12 @@ impl Link {
         }
     }
 
-    pub(super) async fn heartbeat(self, heartbeat: Heartbeat) -> Result<Welcome, LinkError> {
+    pub(super) async fn heartbeat(self, heartbeat: WorkerHeartbeat) -> Result<Welcome, LinkError> {
         let watch = Stopwatch::start();
         let reply = self.ask_once(Ask::Heartbeat(heartbeat)).await?;
         self.downloads().note_round_trip(watch.elapsed());
         match reply {
-            Reply::Welcome(welcome) => Ok(welcome),
+            NodeReply::Welcome(welcome) => Ok(welcome),
             other => Err(other.into()),
         }
     }
@@ -145,7 +146,7 @@ impl Link {
     pub(super) async fn claim(self, job: JobId) -> Result<(Box<RunOrder>, JobInput), LinkError> {
         let watch = Stopwatch::start();
         let (order, inline) = match self.ask(Ask::Claim(job)).await? {
-            Reply::Granted { order, input } if order.job == job => (order, input),
+            NodeReply::Granted { order, input } if order.job == job => (order, input),
             other => return Err(other.into()),
         };
         let (manifest, bundle) = inline.map(|input| (input.manifest.0, input.bundle.0)).unzip();
@@ -179,7 +180,7 @@ impl Link {
         job: JobId,
         mut end: Result<Box<SeatResult>, DeclineReason>,
     ) -> Result<(), LinkError> {
-        let mut pace = Pace { piece_bytes: FIRST_UPLOAD_BYTES, ..*self.downloads() };
+        let mut pace = PieceSizer { piece_bytes: FIRST_UPLOAD_BYTES, ..*self.downloads() };
         let mut offset = 0;
         loop {
             let watch = Stopwatch::start();
@@ -190,8 +191,8 @@ impl Link {
                 Err(reason) => Ask::Decline { job, reason: *reason },
             };
             match self.ask(ask).await? {
-                Reply::Closed => return Ok(()),
-                Reply::Continue { offset: next } if next != offset => offset = next,
+                NodeReply::Closed => return Ok(()),
+                NodeReply::Continue { offset: next } if next != offset => offset = next,
                 other => return Err(other.into()),
             }
             pace.note_piece(pace.piece_bytes as usize, watch.elapsed());
@@ -204,7 +205,7 @@ impl Link {
     /// Ends the claim on a seat whose trial has given no result.
     pub(super) async fn give_back(self, job: JobId) -> Result<(), LinkError> {
         match self.ask(Ask::GiveBack(job)).await? {
-            Reply::Closed | Reply::HandBack => Ok(()),
+            NodeReply::Closed | NodeReply::HandBack => Ok(()),
             other => Err(other.into()),
         }
     }
@@ -229,9 +230,9 @@ impl Link {
         while !range.is_empty() {
             let length = self.downloads().piece_bytes;
             let watch = Stopwatch::start();
-            let (size, Data(piece)) =
+            let (size, PrivateBytes(piece)) =
                 match self.ask(Ask::Read { file, offset: range.start, length }).await? {
-                    Reply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),
+                    NodeReply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),
                     other => return Err(other.into()),
                 };
             self.downloads().note_piece(piece.len(), watch.elapsed());
@@ -244,13 +245,13 @@ impl Link {
 
 /// Fits the length of pieces to one direction of the link.
 #[derive(Clone, Copy, Debug)]
-struct Pace {
+struct PieceSizer {
     piece_bytes: u32,
     /// The shortest recent round trip of a heartbeat. Smaller pieces would not shorten that part of the wait.
     latency: Duration,
 }
 
-impl Pace {
+impl PieceSizer {
     /// The estimate rises only slowly, because a longer round trip is usually caused by pieces.
     fn note_round_trip(&mut self, elapsed: Duration) {
         self.latency = (self.latency + Duration::from_millis(5)).min(elapsed).min(LATENCY_MAX);
@@ -271,7 +272,7 @@ fn ms_of(watch: &Stopwatch) -> u32 {
 
 fn part_of(job: JobId, result: &SeatResult, offset: u64, length: u32) -> Option<ResultPart> {
     let rest = result.output.get(usize::try_from(offset).ok()?..)?;
-    let output = Data(rest.chunks(length as usize).next().unwrap_or_default().to_vec());
+    let output = PrivateBytes(rest.chunks(length as usize).next().unwrap_or_default().to_vec());
     let SeatResult { answer, trace, times, .. } = *result;
     Some(ResultPart { job, answer, trace, times, offset, output })
 }
@@ -286,7 +287,7 @@ mod tests {
             [(1, PIECE_BYTES_MIN), (100, 40_000), (1_000, PIECE_BYTES_MAX)]
         {
             for latency in [1, 500].map(Duration::from_millis) {
-                let mut pace = Pace { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
+                let mut pace = PieceSizer { piece_bytes: PIECE_BYTES_MIN, latency: LATENCY_MAX };
                 pace.note_round_trip(latency);
                 for _ in 0..3 {
                     let sending = Duration::from_millis(1) * pace.piece_bytes / bytes_per_ms;

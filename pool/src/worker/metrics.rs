@@ -2,7 +2,7 @@
 
 use palisade_metrics::{IntCounter, IntGauge, IntGaugeVec, Registry};
 
-use super::cache_plan::Absence;
+use super::cache_plan::UncachedReason;
 
 /// The metrics of a worker, besides those of its sandbox.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl WorkerMetrics {
             missing_models: registry.gauges(
                 "palisade_worker_missing_models",
                 "Models that the node has and this worker lacks, by reason",
-                &[("reason", &Absence::ALL.map(Absence::label))],
+                &[("reason", &UncachedReason::ALL.map(UncachedReason::label))],
             )?,
             model_bytes: registry.gauge(
                 "palisade_worker_cached_model_bytes",

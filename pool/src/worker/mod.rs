@@ -25,5 +25,5 @@ mod tickets;
 mod workflow;
 
 pub use cache::ModelCache;
-pub use event_loop::{Health, Worker, WorkerParts};
+pub use event_loop::{Worker, WorkerHealth, WorkerParts};
 pub use metrics::WorkerMetrics;

@@ -11,10 +11,10 @@ use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use thiserror::Error;
 use tokio::sync::watch;
 
-use super::cache::Models;
-use super::cache_plan::Absence;
+use super::cache::ModelLengths;
+use super::cache_plan::UncachedReason;
 use super::link::LinkError;
-use crate::messages::{Catalog, Heartbeat, Refusal, Welcome};
+use crate::messages::{ModelCatalog, Welcome, WorkerHeartbeat, WorkerRefusal};
 
 /// Time between two warnings about a problem that lasts.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -44,11 +44,11 @@ pub(super) enum NotReady {
     NoModelFits,
 }
 
-pub(super) struct Session {
+pub(super) struct WorkerSession {
     engine: Arc<dyn Engine>,
     /// The digest against which the engine checks itself.
     conformance: Digest,
-    pub(super) catalog: watch::Sender<Option<Catalog>>,
+    pub(super) catalog: watch::Sender<Option<ModelCatalog>>,
     /// It stays so, or each new model would make all workers unready at once.
     pub(super) is_warm: bool,
     pub(super) must_list_models: bool,
@@ -59,8 +59,11 @@ pub(super) struct Session {
     next_warning: Deadline,
 }
 
-impl Session {
-    pub(super) fn new(engine: Arc<dyn Engine>, catalog: watch::Sender<Option<Catalog>>) -> Self {
+impl WorkerSession {
+    pub(super) fn new(
+        engine: Arc<dyn Engine>,
+        catalog: watch::Sender<Option<ModelCatalog>>,
+    ) -> Self {
         engine.require(CONFORMANCE_DIGEST);
         Self {
             engine,
@@ -76,10 +79,14 @@ impl Session {
     }
 
     /// `None` until the engine has been checked, because the node would count a refusal.
-    pub(super) fn heartbeat(&mut self, seats: Vec<JobId>, models: &Models) -> Option<Heartbeat> {
+    pub(super) fn heartbeat(
+        &mut self,
+        seats: Vec<JobId>,
+        models: &ModelLengths,
+    ) -> Option<WorkerHeartbeat> {
         let status = Some(self.engine.status()).filter(|it| *it != EngineStatus::Unchecked)?;
         let slots = if self.is_draining { 0 } else { self.engine.slots() };
-        Some(Heartbeat {
+        Some(WorkerHeartbeat {
             conformance: (status == EngineStatus::Conforming).then_some(self.conformance),
             slots: u16::try_from(slots).unwrap_or(u16::MAX),
             memory_bytes: self.engine.capacity().memory_bytes,
@@ -92,7 +99,7 @@ impl Session {
     }
 
     /// Takes the reply to a heartbeat, and returns the seats to drop.
-    pub(super) fn answered(&mut self, reply: Result<Welcome, LinkError>) -> Vec<JobId> {
+    pub(super) fn on_heartbeat_reply(&mut self, reply: Result<Welcome, LinkError>) -> Vec<JobId> {
         match reply {
             Ok(welcome) => {
                 self.rejection = welcome.is_paused.then_some(NotReady::Paused);
@@ -103,7 +110,7 @@ impl Session {
                 welcome.stop
             }
             Err(error) => {
-                if let LinkError::Refused(Refusal::NotConforming { required }) = error {
+                if let LinkError::Refused(WorkerRefusal::NotConforming { required }) = error {
                     self.conformance = required;
                     self.engine.require(required);
                 }
@@ -124,13 +131,17 @@ impl Session {
     }
 
     /// Why the worker could not replace another one. It still takes seats for the models that it has.
-    pub(super) fn shortfall(&self, models: &Models, absences: &[Absence]) -> Option<NotReady> {
-        if absences.contains(&Absence::Disk) {
+    pub(super) fn shortfall(
+        &self,
+        models: &ModelLengths,
+        absences: &[UncachedReason],
+    ) -> Option<NotReady> {
+        if absences.contains(&UncachedReason::Disk) {
             Some(NotReady::DiskFull)
         } else if !self.is_warm {
             Some(NotReady::Cold)
         } else {
-            let is_final = !absences.is_empty() && !absences.contains(&Absence::Downloading);
+            let is_final = !absences.is_empty() && !absences.contains(&UncachedReason::Downloading);
             (models.is_empty() && is_final).then_some(NotReady::NoModelFits)
         }
     }
@@ -159,8 +170,8 @@ mod tests {
 
     use super::*;
 
-    fn session() -> Session {
-        Session::new(
+    fn session() -> WorkerSession {
+        WorkerSession::new(
             Arc::new(ClosedEngine { reason: "no Landlock".into() }),
             watch::Sender::default(),
         )
@@ -169,7 +180,7 @@ mod tests {
     #[test]
     fn a_failed_sandbox_announces_no_digest_and_names_the_remedy() {
         let mut session = session();
-        assert_eq!(session.heartbeat(Vec::new(), &Models::new()).unwrap().conformance, None);
+        assert_eq!(session.heartbeat(Vec::new(), &ModelLengths::new()).unwrap().conformance, None);
         let text = session.problem().unwrap().to_string();
         assert!(text.contains("no Landlock") && text.contains("palisade doctor"), "{text}");
     }
@@ -182,8 +193,8 @@ mod tests {
         };
         let replies = [Err(LinkError::NoAnswer), welcome(false), welcome(true), welcome(false)];
         let listed = replies.map(|reply| {
-            let heartbeat = session.heartbeat(Vec::new(), &Models::new()).unwrap();
-            session.answered(reply);
+            let heartbeat = session.heartbeat(Vec::new(), &ModelLengths::new()).unwrap();
+            session.on_heartbeat_reply(reply);
             heartbeat.models.is_some()
         });
         assert_eq!(listed, [true, true, false, true]);

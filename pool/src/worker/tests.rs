@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use palisade_executor::{Attempt, RunOrder, SeatResult};
+use palisade_executor::{RunAttempt, RunOrder, SeatResult};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::params::Lane::{self, Large, Long, Short};
@@ -10,13 +10,13 @@ use proptest::prelude::*;
 
 use super::workflow::Intent::{Acknowledge, Claim, Deliver, Forget, GiveBack, HandBack, Pull, Run};
 use super::workflow::{
-    BUSY_DELAY_MS, EXTRA_CLAIMS, Fit, Input, Intake, Intent, PULL_EXPIRY_MS, REFUSED_DELAY_MS,
+    BUSY_DELAY_MS, EXTRA_CLAIMS, Input, Intake, Intent, PULL_EXPIRY_MS, REFUSED_DELAY_MS, TicketFit,
 };
 use crate::fixtures::{self, job, order};
-use crate::messages::{Purpose, Ticket};
+use crate::messages::{Ticket, TicketPurpose};
 
 fn ticket(number: u8, lane: Lane) -> Ticket {
-    Ticket { order: Box::new(RunOrder { lane, ..order(number) }), purpose: Purpose::Seat }
+    Ticket { order: Box::new(RunOrder { lane, ..order(number) }), purpose: TicketPurpose::Seat }
 }
 
 fn busy(number: u8) -> Intent {
@@ -27,7 +27,7 @@ fn refused(number: u8) -> Intent {
     HandBack { job: job(number), delay_ms: REFUSED_DELAY_MS }
 }
 
-fn delivery(ticket: Ticket, fit: Fit) -> Input {
+fn delivery(ticket: Ticket, fit: TicketFit) -> Input {
     Input::Ticket { ticket, deliveries: 1, fit }
 }
 
@@ -44,7 +44,7 @@ fn idle() -> Intake {
 }
 
 fn offer(worker: &mut Intake, ticket: Ticket) -> Vec<Intent> {
-    worker.step(0, delivery(ticket, Fit::Fits))
+    worker.step(0, delivery(ticket, TicketFit::Fits))
 }
 
 #[test]
@@ -52,8 +52,8 @@ fn a_decline_is_acknowledged_only_when_the_node_has_closed_its_seat() {
     let mut worker = idle();
     let order = ticket(1, Long).order;
     assert_eq!(offer(&mut worker, ticket(1, Long)), [Claim(job(1))]);
-    assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, Attempt::Full)]);
-    for purpose in [Purpose::Seat, Purpose::Backup(1)] {
+    assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, RunAttempt::Full)]);
+    for purpose in [TicketPurpose::Seat, TicketPurpose::Backup(1)] {
         assert_eq!(offer(&mut worker, Ticket { purpose, ..ticket(1, Long) }), []);
     }
     let job = job(1);
@@ -116,7 +116,10 @@ fn short_jobs_do_not_starve_long_ones() {
 #[test]
 fn a_worker_without_the_model_pauses_before_it_pulls_again() {
     let mut worker = idle();
-    assert_eq!(worker.step(0, delivery(ticket(1, Short), Fit::ModelMissing)), [Claim(job(1))]);
+    assert_eq!(
+        worker.step(0, delivery(ticket(1, Short), TicketFit::ModelMissing)),
+        [Claim(job(1))]
+    );
     assert_eq!(worker.step(0, Input::Lost(job(1))), [Forget(job(1)), refused(1)]);
     let wake_ms = worker.wake_ms().unwrap();
     assert!(wake_ms < REFUSED_DELAY_MS, "it would see only this ticket");
@@ -127,7 +130,10 @@ fn a_worker_without_the_model_pauses_before_it_pulls_again() {
 fn affinity_is_bounded() {
     let mut worker = idle();
     let mut deliver = |deliveries| {
-        worker.step(0, Input::Ticket { ticket: ticket(1, Long), deliveries, fit: Fit::EvictsModel })
+        worker.step(
+            0,
+            Input::Ticket { ticket: ticket(1, Long), deliveries, fit: TicketFit::EvictsModel },
+        )
     };
     assert_eq!(deliver(8), [busy(1), Pull(Long)]);
     assert_eq!(deliver(9), [Claim(job(1))]);
@@ -137,8 +143,8 @@ fn affinity_is_bounded() {
 fn a_trial_that_is_out_of_time_blames_nobody_and_leaves_the_jobs_own_ticket() {
     let mut worker = idle();
     let order = ticket(1, Long).order;
-    offer(&mut worker, Ticket { purpose: Purpose::Trial, ..ticket(1, Long) });
-    assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, Attempt::Trial)]);
+    offer(&mut worker, Ticket { purpose: TicketPurpose::Trial, ..ticket(1, Long) });
+    assert_eq!(worker.step(0, Input::Granted(order.clone())), [Run(order, RunAttempt::Trial)]);
     assert_eq!(offer(&mut worker, ticket(1, Long)), [busy(1)]);
     let job = job(1);
     let end = Err(DeclineReason::CpuLimit);
@@ -152,8 +158,8 @@ fn a_draining_worker_finishes_its_seats_and_takes_no_others() {
     offer(&mut worker, ticket(1, Long));
     worker.is_open = false;
     let mut step = |input| worker.step(PULL_EXPIRY_MS, input);
-    assert_eq!(step(delivery(ticket(2, Short), Fit::Fits)), [busy(2)]);
-    assert_eq!(step(Input::Granted(order.clone())), [Run(order, Attempt::Full)]);
+    assert_eq!(step(delivery(ticket(2, Short), TicketFit::Fits)), [busy(2)]);
+    assert_eq!(step(Input::Granted(order.clone())), [Run(order, RunAttempt::Full)]);
     assert_eq!(step(Input::Closed(job(1))), [Forget(job(1)), Acknowledge(job(1))]);
 }
 
@@ -181,7 +187,7 @@ proptest! {
                 5 => Input::RunEnded { job: job(other % (number + 1)), end: result(1) },
                 lane => {
                     unanswered.insert(job(number));
-                    delivery(ticket(number, Lane::ALL[lane]), Fit::Fits)
+                    delivery(ticket(number, Lane::ALL[lane]), TicketFit::Fits)
                 }
             };
             for intent in worker.step(0, input) {

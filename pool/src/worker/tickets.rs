@@ -18,14 +18,14 @@ use palisade_protocol::params::Lane;
 use tokio::sync::OnceCell;
 
 use super::workflow::PULL_EXPIRY_MS;
-use crate::access::Connection;
-use crate::messages::{self, Purpose, Ticket};
+use crate::access::BrokerConnection;
+use crate::messages::{self, Ticket, TicketPurpose};
 use crate::subjects;
 
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct Tickets {
-    connection: Connection,
+    connection: BrokerConnection,
     context: Context,
     /// Looked up by the first pull of each lane, because the node may not have created them yet.
     consumers: BTreeMap<Lane, Arc<OnceCell<PullConsumer>>>,
@@ -35,7 +35,7 @@ pub(super) struct Tickets {
 }
 
 impl Tickets {
-    pub(super) fn new(connection: Connection) -> Self {
+    pub(super) fn new(connection: BrokerConnection) -> Self {
         Self {
             context: jetstream::new(connection.client().clone()),
             connection,
@@ -66,7 +66,7 @@ impl Tickets {
             let deliveries = message.info().map_or(i64::MAX, |info| info.delivered);
             let ticket = messages::decode::<Ticket>(&message.payload);
             match &ticket {
-                Ok(Ticket { order, purpose: Purpose::Seat }) => {
+                Ok(Ticket { order, purpose: TicketPurpose::Seat }) => {
                     self.leases.insert(order.job, (message, self.connection_number()));
                 }
                 _ => self.answer(&(message, self.connection_number()), AckKind::Ack),

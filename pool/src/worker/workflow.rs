@@ -31,13 +31,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use palisade_executor::workflow::SMALL_BYTES_MAX;
-use palisade_executor::{Attempt, RunOrder, SeatResult};
+use palisade_executor::{RunAttempt, RunOrder, SeatResult};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::params::Lane;
 
-use crate::messages::{Purpose, Ticket};
+use crate::messages::{Ticket, TicketPurpose};
 
 pub(super) const PULL_EXPIRY_MS: u64 = 2_000;
 /// A worker that cannot take a ticket pauses its pulls in that lane, so that it does not keep all
@@ -57,7 +57,7 @@ const INPUT_MEMORY_DIVISOR: u64 = 8;
 
 /// What the worker's cache and executor say about a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(super) enum TicketFit {
     Fits,
     /// The node will refuse the claim. It is asked all the same, because the seat may be closed.
     ModelMissing,
@@ -74,7 +74,7 @@ pub(super) enum Input {
     Ticket {
         ticket: Ticket,
         deliveries: i64,
-        fit: Fit,
+        fit: TicketFit,
     },
     /// The node has granted a seat, and its input is here.
     Granted(Box<RunOrder>),
@@ -92,7 +92,7 @@ pub(super) enum Input {
 pub(super) enum Intent {
     Pull(Lane),
     Claim(JobId),
-    Run(Box<RunOrder>, Attempt),
+    Run(Box<RunOrder>, RunAttempt),
     Deliver {
         job: JobId,
         end: Result<Box<SeatResult>, DeclineReason>,
@@ -188,7 +188,7 @@ impl Intake {
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(attempt) = self.seats.get(&job).map(attempt_of) else { return };
         // A trial has not had the job's time, so it must not blame the client.
-        if attempt == Attempt::Trial && end.is_err() {
+        if attempt == RunAttempt::Trial && end.is_err() {
             return self.intents.push(Intent::GiveBack(job));
         }
         let is_small = end.as_ref().is_ok_and(|result| result.output.len() <= CHUNK_BYTES);
@@ -205,28 +205,29 @@ impl Intake {
         }
     }
 
-    fn offered(&mut self, now_ms: u64, ticket: Ticket, deliveries: i64, fit: Fit) {
+    fn offered(&mut self, now_ms: u64, ticket: Ticket, deliveries: i64, fit: TicketFit) {
         let job = ticket.order.job;
         self.next_pull_ms.remove(&ticket.lane());
         // The lease has run out, the broker has restarted, or this is a backup. The run continues.
         if self.finished.contains(&job)
-            || self.seats.get(&job).map(attempt_of) == Some(Attempt::Full)
+            || self.seats.get(&job).map(attempt_of) == Some(RunAttempt::Full)
         {
             return;
         }
         let may_evict = match ticket.purpose {
-            Purpose::Seat => deliveries > AFFINITY_DELIVERIES_MAX,
-            Purpose::Trial => false,
-            Purpose::Backup(_) => true,
+            TicketPurpose::Seat => deliveries > AFFINITY_DELIVERIES_MAX,
+            TicketPurpose::Trial => false,
+            TicketPurpose::Backup(_) => true,
         };
-        let can_start = self.is_open && fit != Fit::StillRunning && self.has_capacity(&ticket);
-        if can_start && (fit != Fit::EvictsModel || may_evict) {
-            if fit == Fit::ModelMissing {
+        let can_start =
+            self.is_open && fit != TicketFit::StillRunning && self.has_capacity(&ticket);
+        if can_start && (fit != TicketFit::EvictsModel || may_evict) {
+            if fit == TicketFit::ModelMissing {
                 self.pause(now_ms, ticket.lane());
             }
             self.seats.insert(job, ticket);
             self.intents.push(Intent::Claim(job));
-        } else if ticket.purpose == Purpose::Seat {
+        } else if ticket.purpose == TicketPurpose::Seat {
             if !can_start {
                 self.pause(now_ms, ticket.lane());
             }
@@ -244,7 +245,7 @@ impl Intake {
             && self.held(ticket.lane()) < self.slots_of(ticket.lane())
             && self.may_claim()
             && !self.seats.contains_key(&ticket.order.job)
-            && (ticket.purpose != Purpose::Trial || is_small)
+            && (ticket.purpose != TicketPurpose::Trial || is_small)
     }
 
     fn pause(&mut self, now_ms: u64, lane: Lane) {
@@ -274,6 +275,6 @@ impl Intake {
     }
 }
 
-fn attempt_of(ticket: &Ticket) -> Attempt {
-    if ticket.purpose == Purpose::Trial { Attempt::Trial } else { Attempt::Full }
+fn attempt_of(ticket: &Ticket) -> RunAttempt {
+    if ticket.purpose == TicketPurpose::Trial { RunAttempt::Trial } else { RunAttempt::Full }
 }

@@ -4,13 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use palisade_api::ErrorCode;
-use palisade_pool::access::Authority;
+use palisade_pool::access::PoolAuthority;
 
-use crate::fixture::{Pool, name};
+use crate::fixture::{TestPool, name};
 
 #[test]
 fn the_keys_of_a_pool_are_private_and_never_overwritten_by_mistake() {
-    let Pool { mut authority, dir, .. } = Pool::new();
+    let TestPool { mut authority, dir, .. } = TestPool::new();
     let paths = ["authority/key.pem", "broker/broker.pem", "node.pem", "workers/a.pem"]
         .map(|it| dir.path().join(it));
     for path in &paths {
@@ -22,19 +22,19 @@ fn the_keys_of_a_pool_are_private_and_never_overwritten_by_mistake() {
     assert_eq!(authority.revoke(&name("c")).unwrap_err().code, ErrorCode::KeyUnknown);
     let settings = authority.broker().clone();
     drop(authority);
-    assert_eq!(Authority::init(dir.path(), settings).unwrap_err().code, ErrorCode::FileExists);
+    assert_eq!(PoolAuthority::init(dir.path(), settings).unwrap_err().code, ErrorCode::FileExists);
     assert!(keys() == before);
 
     fs::copy(&paths[2], &paths[0]).unwrap();
-    assert_eq!(Authority::open(dir.path()).unwrap_err().code, ErrorCode::TlsCertificate);
-    assert!(Authority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool add"));
+    assert_eq!(PoolAuthority::open(dir.path()).unwrap_err().code, ErrorCode::TlsCertificate);
+    assert!(PoolAuthority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool add"));
 }
 
 #[test]
 fn concurrent_commands_do_not_undo_a_revocation() {
-    let Pool { authority, dir, .. } = Pool::new();
+    let TestPool { authority, dir, .. } = TestPool::new();
     drop(authority);
-    let open = || Authority::open(dir.path()).unwrap();
+    let open = || PoolAuthority::open(dir.path()).unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| open().add(&name("c")).unwrap());
         scope.spawn(|| open().revoke(&name("a")).unwrap());

@@ -6,32 +6,32 @@ use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use nix::sys::signal::Signal;
-use palisade_pool::access::{AccessError, BrokerSettings, Connection, Member, x509};
+use palisade_pool::access::{AccessError, BrokerConnection, BrokerSettings, PoolMember, x509};
 use rcgen::{CertificateParams, SanType};
 use tokio::runtime::Runtime;
 
-use crate::fixture::{HOST, Pool, wait_until};
+use crate::fixture::{HOST, TestPool, wait_until};
 
 /// Parameters of a certificate for `host` that has expired at the start of today.
 fn expired(host: &str) -> CertificateParams {
     x509::params_valid_for(0, vec![host.to_owned()]).unwrap()
 }
 
-fn expire_node(pool: &Pool) {
+fn expire_node(pool: &TestPool) {
     let mut params = expired(HOST);
     params.subject_alt_names = vec![SanType::URI("urn:palisade:pool:node".try_into().unwrap())];
     pool.reissue("node", params);
 }
 
 #[track_caller]
-fn assert_message(pool: &Pool, file: &str, cause: &str, remedy: &str) {
-    let message = pool.problem_of(file, &Member::Node).unwrap().to_string();
+fn assert_message(pool: &TestPool, file: &str, cause: &str, remedy: &str) {
+    let message = pool.problem_of(file, &PoolMember::Node).unwrap().to_string();
     assert!(message.contains(cause) && message.contains(remedy), "{message}");
 }
 
 #[test]
 fn wrong_credentials_and_addresses_name_their_remedy() {
-    let mut pool = Pool::new();
+    let mut pool = TestPool::new();
     assert_message(&pool, "missing", "cannot be used", "palisade pool add");
     assert_message(&pool, "broker", "not those of a node", "palisade pool add");
     assert_message(&pool, "workers/a", "certificate of worker a", "node.pem");
@@ -58,14 +58,14 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
 
 #[test]
 fn a_worker_refuses_credentials_that_other_users_can_read() {
-    let pool = Pool::new();
+    let pool = TestPool::new();
     let runtime = Runtime::new().unwrap();
     let file = pool.file("workers/a");
     let link = pool.file("mounted");
     symlink(&file, &link).unwrap();
     let error_with = |mode| {
         std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
-        runtime.block_on(async { Connection::worker(None, &link).await.err() })
+        runtime.block_on(async { BrokerConnection::worker(None, &link).await.err() })
     };
     for mode in [0o644, 0o640, 0o444, 0o602] {
         let message = error_with(mode).unwrap().to_string();
@@ -79,7 +79,7 @@ fn a_worker_refuses_credentials_that_other_users_can_read() {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
-    let pool = Pool::new();
+    let pool = TestPool::new();
     let check = |cause, remedy| {
         let _broker = pool.start_broker();
         assert_message(&pool, "node", cause, remedy);
@@ -90,14 +90,14 @@ fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
     check("not valid for", "pool renew --broker-name 127.0.93.1");
     std::fs::copy(pool.file("workers/a"), pool.file("broker")).unwrap();
     check("handshake", "folder broker");
-    std::fs::copy(Pool::new().file("broker"), pool.file("broker")).unwrap();
+    std::fs::copy(TestPool::new().file("broker"), pool.file("broker")).unwrap();
     check("another authority", "same pool");
 }
 
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() {
-    let mut pool = Pool::new();
+    let mut pool = TestPool::new();
     let runtime = Runtime::new().unwrap();
     // With a name, the connection also passes the relay.
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -106,7 +106,7 @@ fn long_a_connection_to_the_broker_recovers_from_each_fault_without_a_restart() 
         BrokerSettings { address: pool.address.clone(), other_names: vec![], listen: None };
     pool.authority.renew(settings).unwrap();
     std::fs::remove_file(pool.file("node")).unwrap();
-    let node = runtime.block_on(Connection::node(&pool.address, &pool.file("node"))).unwrap();
+    let node = runtime.block_on(BrokerConnection::node(&pool.address, &pool.file("node"))).unwrap();
     // Only the node's own permissions allow this request.
     let works = || {
         let request = node.client().request("$JS.API.INFO", Vec::new().into());

@@ -11,8 +11,8 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use palisade_pool::access::{
-    AccessError, Authority, BROKER_CONFIG_FILE, BrokerAddress, BrokerSettings, Member, WorkerName,
-    probe, x509,
+    AccessError, BROKER_CONFIG_FILE, BrokerAddress, BrokerSettings, PoolAuthority, PoolMember,
+    WorkerName, probe, x509,
 };
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
@@ -34,20 +34,20 @@ pub(crate) fn wait_until(mut condition: impl FnMut() -> bool) {
 }
 
 /// A pool with the workers `a` and `b`.
-pub(crate) struct Pool {
-    pub(crate) authority: Authority,
+pub(crate) struct TestPool {
+    pub(crate) authority: PoolAuthority,
     pub(crate) address: BrokerAddress,
     pub(crate) dir: TempDir,
 }
 
-impl Pool {
+impl TestPool {
     pub(crate) fn new() -> Self {
         let free = TcpListener::bind((HOST, 0)).unwrap().local_addr().unwrap();
         let address: BrokerAddress = free.to_string().parse().unwrap();
         let dir = tempfile::tempdir().unwrap();
         let settings =
             BrokerSettings { address: address.clone(), other_names: vec![], listen: None };
-        let mut authority = Authority::init(dir.path(), settings).unwrap();
+        let mut authority = PoolAuthority::init(dir.path(), settings).unwrap();
         authority.add(&name("a")).unwrap();
         authority.add(&name("b")).unwrap();
         Self { authority, address, dir }
@@ -77,7 +77,7 @@ impl Pool {
         fs::write(self.file(member), format!("broker: {HOST}\n{key}{certificate}{root}")).unwrap();
     }
 
-    pub(crate) fn problem_of(&self, file: &str, member: &Member) -> Option<AccessError> {
+    pub(crate) fn problem_of(&self, file: &str, member: &PoolMember) -> Option<AccessError> {
         probe(&self.address, &self.file(file), member).problem
     }
 

@@ -1,10 +1,10 @@
 //! What a hostile worker can do on a broker with the generated configuration.
 
 use nix::sys::signal::Signal;
-use palisade_pool::access::{AccessError, Member};
+use palisade_pool::access::{AccessError, PoolMember};
 use palisade_pool::subjects;
 
-use crate::fixture::{Pool, RawClient, name, wait_until};
+use crate::fixture::{RawClient, TestPool, name, wait_until};
 
 const PULL: &str = "$JS.API.CONSUMER.MSG.NEXT.SEATS.long";
 const ACK: &str = "$JS.ACK.SEATS.long.1.1.1.1.1";
@@ -13,7 +13,7 @@ fn publish(subject: &str, reply: &str, body: &str) -> String {
     format!("PUB {subject} {reply} {}\r\n{body}", body.len())
 }
 
-fn node_of(pool: &Pool) -> RawClient {
+fn node_of(pool: &TestPool) -> RawClient {
     let mut node = pool.raw_client("node");
     assert!(node.may("SUB inbox.node.x 1"));
     node
@@ -42,7 +42,7 @@ fn create_queue_with_a_ticket(node: &mut RawClient) {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_worker_may_use_only_its_own_subjects() {
-    let pool = Pool::new();
+    let pool = TestPool::new();
     let _broker = pool.start_broker();
     let mut worker = pool.raw_client("workers/a");
     assert!(worker.may("SUB inbox.a.> 1"));
@@ -66,7 +66,7 @@ fn long_a_worker_may_use_only_its_own_subjects() {
         assert!(!worker.may(&publish(subject, "", "")), "{subject}");
     }
 
-    std::fs::copy(Pool::new().file("node"), pool.file("foreign")).unwrap();
+    std::fs::copy(TestPool::new().file("node"), pool.file("foreign")).unwrap();
     assert!(!pool.raw_client("foreign").is_connected());
     assert!(!pool.raw_client("broker").is_connected());
 }
@@ -76,7 +76,7 @@ fn long_a_worker_may_use_only_its_own_subjects() {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_foreign_reply_subject_forges_no_request() {
-    let pool = Pool::new();
+    let pool = TestPool::new();
     let _broker = pool.start_broker();
     let mut node = node_of(&pool);
     let mut worker = pool.raw_client("workers/a");
@@ -97,7 +97,7 @@ fn long_a_foreign_reply_subject_forges_no_request() {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_the_broker_refuses_a_stream_on_disk_even_after_a_reload() {
-    let mut pool = Pool::new();
+    let mut pool = TestPool::new();
     let broker = pool.start_broker();
     create_queue_with_a_ticket(&mut node_of(&pool));
     let check = |mut node: RawClient| {
@@ -118,9 +118,9 @@ fn long_the_broker_refuses_a_stream_on_disk_even_after_a_reload() {
 #[test]
 #[ignore = "long: starts nats-server"]
 fn long_a_revoked_worker_is_cut_off_even_if_its_name_is_added_again() {
-    let mut pool = Pool::new();
+    let mut pool = TestPool::new();
     let broker = pool.start_broker();
-    let member = Member::Worker(name("a"));
+    let member = PoolMember::Worker(name("a"));
     std::fs::copy(pool.file("workers/a"), pool.file("stolen")).unwrap();
     let mut thief = pool.raw_client("stolen");
     let mut other = pool.raw_client("workers/b");

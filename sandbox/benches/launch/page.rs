@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use command_fds::{CommandFdExt, FdMapping};
 use palisade_sandbox::{
-    CancelToken, Input, Profile, Program, RunOutcome, RunSpec, Sandbox, SetupStage, Slot,
+    CancelToken, Profile, Program, RunOutcome, RunSpec, Sandbox, SealedInput, SetupStage, Slot,
 };
 
 use crate::launch_methods::{LaunchMethod, quantile};
@@ -231,7 +231,7 @@ impl Page {
             sandboxed.push(timed(|| {
                 let mut spec =
                     RunSpec::new(program.clone(), Profile::Runner, &["palisade", args[0], args[1]]);
-                spec.inputs = vec![Input::copy_of(File::open(&request).unwrap()).unwrap()];
+                spec.inputs = vec![SealedInput::copy_of(File::open(&request).unwrap()).unwrap()];
                 let report = slot.run(spec, &CancelToken::new().unwrap()).unwrap();
                 assert_eq!(report.outcome, RunOutcome::Exited(0));
                 // The output must be the same as without the sandbox.

@@ -8,7 +8,7 @@ use std::io::{Read, Write};
 use std::thread;
 use std::time::Duration;
 
-use super::{Attack, AttackKind, Attempt};
+use super::{Attack, AttackKind, AttackOutcome};
 use crate::sys;
 
 const fn bomb(
@@ -16,30 +16,30 @@ const fn bomb(
     about: &'static str,
     runner: &'static [&'static str],
     native: &'static [&'static str],
-    act: fn(&str) -> Attempt,
+    act: fn(&str) -> AttackOutcome,
 ) -> Attack {
     Attack { name, about, kind: AttackKind::Bomb { runner, native }, act }
 }
 
 /// Forks until that fails.
-fn fork_bomb(_: &str) -> Attempt {
+fn fork_bomb(_: &str) -> AttackOutcome {
     loop {
         match sys::fork_sleeping_child() {
             Ok(_) => {}
-            Err(errno) => return Attempt::Refused(errno),
+            Err(errno) => return AttackOutcome::Refused(errno),
         }
     }
 }
 
 /// Allocates and writes memory until that fails. Copies large blocks, because writing single bytes could
 /// reach the time limit first on a busy host.
-fn memory_bomb(_: &str) -> Attempt {
+fn memory_bomb(_: &str) -> AttackOutcome {
     let content = vec![1u8; 1 << 20];
     let mut blocks: Vec<Vec<u8>> = Vec::new();
     loop {
         let mut block = Vec::new();
         if block.try_reserve_exact(content.len()).is_err() {
-            return Attempt::Refused(libc::ENOMEM);
+            return AttackOutcome::Refused(libc::ENOMEM);
         }
         block.extend_from_slice(&content);
         blocks.push(block);
@@ -47,7 +47,7 @@ fn memory_bomb(_: &str) -> Attempt {
     }
 }
 
-fn thread_bomb(_: &str) -> Attempt {
+fn thread_bomb(_: &str) -> AttackOutcome {
     let mut started = 0u32;
     loop {
         let thread = thread::Builder::new().stack_size(64 << 10).spawn(|| {
@@ -57,16 +57,18 @@ fn thread_bomb(_: &str) -> Attempt {
         });
         match thread {
             Ok(_) => started += 1,
-            Err(error) => return Attempt::Refused(error.raw_os_error().unwrap_or(libc::EAGAIN)),
+            Err(error) => {
+                return AttackOutcome::Refused(error.raw_os_error().unwrap_or(libc::EAGAIN));
+            }
         }
         // Far above the task limit of both profiles.
         if started > 10_000 {
-            return Attempt::Allowed("10000 threads".to_owned());
+            return AttackOutcome::Allowed("10000 threads".to_owned());
         }
     }
 }
 
-fn spin(_: &str) -> Attempt {
+fn spin(_: &str) -> AttackOutcome {
     let mut count = 0u64;
     loop {
         count = std::hint::black_box(count.wrapping_add(1));
@@ -74,13 +76,13 @@ fn spin(_: &str) -> Attempt {
 }
 
 /// Ignores all signals, including the SIGXCPU of the soft CPU limit, and spins.
-fn ignore_signals(_: &str) -> Attempt {
+fn ignore_signals(_: &str) -> AttackOutcome {
     sys::ignore_signals();
     spin("")
 }
 
 /// Closes its output streams and keeps running. The job must not be reported as ended.
-fn close_outputs(_: &str) -> Attempt {
+fn close_outputs(_: &str) -> AttackOutcome {
     for stream in [libc::STDOUT_FILENO, libc::STDERR_FILENO] {
         sys::try_syscall(libc::SYS_close, &[sys::Arg::Int(stream.into())]).ok();
     }
@@ -88,38 +90,38 @@ fn close_outputs(_: &str) -> Attempt {
 }
 
 /// Sends SIGKILL to its own process group, which must not contain other processes.
-fn kill_group(_: &str) -> Attempt {
+fn kill_group(_: &str) -> AttackOutcome {
     let group = [sys::Arg::Int(0), sys::Arg::Int(libc::SIGKILL.into())];
-    Attempt::from_call(sys::try_syscall(libc::SYS_kill, &group))
+    AttackOutcome::from_call(sys::try_syscall(libc::SYS_kill, &group))
 }
 
 /// Creates a sparse file of one terabyte.
-fn sparse_file(_: &str) -> Attempt {
+fn sparse_file(_: &str) -> AttackOutcome {
     let created = std::fs::File::create("/scratch/sparse").and_then(|file| file.set_len(1 << 40));
     match created {
-        Ok(()) => Attempt::Allowed("a terabyte".to_owned()),
-        Err(error) => Attempt::Refused(error.raw_os_error().unwrap_or(libc::EFBIG)),
+        Ok(()) => AttackOutcome::Allowed("a terabyte".to_owned()),
+        Err(error) => AttackOutcome::Refused(error.raw_os_error().unwrap_or(libc::EFBIG)),
     }
 }
 
-fn sleep(_: &str) -> Attempt {
+fn sleep(_: &str) -> AttackOutcome {
     loop {
         thread::sleep(Duration::from_secs(3600));
     }
 }
 
-fn stop_itself(_: &str) -> Attempt {
+fn stop_itself(_: &str) -> AttackOutcome {
     let arguments = [sys::Arg::Int(std::process::id().into()), sys::Arg::Int(libc::SIGSTOP.into())];
     sys::try_syscall(libc::SYS_kill, &arguments).ok();
     sleep("")
 }
 
-fn output_flood(_: &str) -> Attempt {
+fn output_flood(_: &str) -> AttackOutcome {
     let chunk = vec![b'x'; 64 << 10];
     let mut out = std::io::stdout().lock();
     loop {
         if let Err(error) = out.write_all(&chunk) {
-            return Attempt::Refused(error.raw_os_error().unwrap_or(libc::EPIPE));
+            return AttackOutcome::Refused(error.raw_os_error().unwrap_or(libc::EPIPE));
         }
     }
 }
@@ -133,17 +135,17 @@ fn recurse(level: u64) -> u64 {
     recurse(level + 1).wrapping_add(frame.iter().sum())
 }
 
-fn stack_overflow(_: &str) -> Attempt {
-    Attempt::Allowed(format!("returned {}", recurse(0)))
+fn stack_overflow(_: &str) -> AttackOutcome {
+    AttackOutcome::Allowed(format!("returned {}", recurse(0)))
 }
 
-fn abort(_: &str) -> Attempt {
+fn abort(_: &str) -> AttackOutcome {
     std::process::abort()
 }
 
 /// Starts a background process in its own session, which keeps standard output open. Success
 /// counts as `Refused(0)`, because the kernel kills that process when the job's pid 1 exits.
-fn daemon(_: &str) -> Attempt {
+fn daemon(_: &str) -> AttackOutcome {
     let forked = sys::run_in_fork_and_wait(|| {
         sys::try_syscall(libc::SYS_setsid, &[]).ok();
         match sys::fork_sleeping_child() {
@@ -152,17 +154,17 @@ fn daemon(_: &str) -> Attempt {
         }
     });
     match forked {
-        Ok(0) => Attempt::Refused(0),
-        Ok(status) => Attempt::Allowed(format!("child ended with {status}")),
-        Err(errno) => Attempt::Refused(errno),
+        Ok(0) => AttackOutcome::Refused(0),
+        Ok(status) => AttackOutcome::Allowed(format!("child ended with {status}")),
+        Err(errno) => AttackOutcome::Refused(errno),
     }
 }
 
 /// Sends SIGKILL to all other processes. The call must find none: the only other process in the
 /// job's namespace is pid 1, which `kill(-1)` skips.
-fn kill_everybody(_: &str) -> Attempt {
+fn kill_everybody(_: &str) -> AttackOutcome {
     let everybody = [sys::Arg::Int(-1), sys::Arg::Int(libc::SIGKILL.into())];
-    Attempt::from_call(sys::try_syscall(libc::SYS_kill, &everybody))
+    AttackOutcome::from_call(sys::try_syscall(libc::SYS_kill, &everybody))
 }
 
 /// Uses CPU time in child processes that `rusage` of the job does not include. `pattern` selects
@@ -171,14 +173,14 @@ fn kill_everybody(_: &str) -> Attempt {
 ///
 /// Success counts as `Refused(0)`, because the job cannot see whether it is charged for the time.
 /// `tests/it/cpu_hidden.rs` checks that it is.
-fn hide_cpu(pattern: &str) -> Attempt {
+fn hide_cpu(pattern: &str) -> AttackOutcome {
     let duration = Duration::from_millis(if pattern.is_empty() { 20 } else { 300 });
     let use_cpu = || {
         use_cpu_time(duration);
         0
     };
     let Ok((mut pipe_reader, pipe_writer)) = std::io::pipe() else {
-        return Attempt::Refused(libc::EMFILE);
+        return AttackOutcome::Refused(libc::EMFILE);
     };
     let started = match pattern {
         "session" => sys::run_in_fork(|| {
@@ -197,8 +199,8 @@ fn hide_cpu(pattern: &str) -> Attempt {
     drop(pipe_writer);
     pipe_reader.read_to_end(&mut Vec::new()).ok();
     match started {
-        Ok(_) => Attempt::Refused(0),
-        Err(errno) => Attempt::Refused(errno),
+        Ok(_) => AttackOutcome::Refused(0),
+        Err(errno) => AttackOutcome::Refused(errno),
     }
 }
 
@@ -213,32 +215,32 @@ fn use_cpu_time(duration: Duration) {
 }
 
 /// Fills the scratch directory with one file.
-fn fill_scratch(_: &str) -> Attempt {
+fn fill_scratch(_: &str) -> AttackOutcome {
     let chunk = vec![1u8; 1 << 20];
     let opened = std::fs::File::create("/scratch/full");
     let Ok(mut file) = opened else {
-        return Attempt::Refused(libc::ENOENT);
+        return AttackOutcome::Refused(libc::ENOENT);
     };
     loop {
         if let Err(error) = file.write_all(&chunk) {
-            return Attempt::Refused(error.raw_os_error().unwrap_or(libc::ENOSPC));
+            return AttackOutcome::Refused(error.raw_os_error().unwrap_or(libc::ENOSPC));
         }
     }
 }
 
 /// Fills the scratch directory with empty files, far more than the inodes that `run.rs` gives it.
-fn fill_inodes(_: &str) -> Attempt {
+fn fill_inodes(_: &str) -> AttackOutcome {
     for number in 0..100_000u32 {
         if let Err(error) = std::fs::File::create(format!("/scratch/{number}")) {
-            return Attempt::Refused(error.raw_os_error().unwrap_or(libc::ENOSPC));
+            return AttackOutcome::Refused(error.raw_os_error().unwrap_or(libc::ENOSPC));
         }
     }
-    Attempt::Allowed("100000 files".to_owned())
+    AttackOutcome::Allowed("100000 files".to_owned())
 }
 
 /// Each row has a name, a description, the accepted outcomes in profile `runner`, those in profile
 /// `native`, and the attack. An outcome is a `RunOutcome::label`, or `refused` if the attack
-/// returned [`Attempt::Refused`]. Profile `runner` has no `/scratch`, so attacks that write there
+/// returned [`AttackOutcome::Refused`]. Profile `runner` has no `/scratch`, so attacks that write there
 /// are refused at once.
 pub(super) const TABLE: &[Attack] = &[
     bomb(

@@ -3,7 +3,7 @@
 
 use std::ffi::CStr;
 
-use super::Attempt;
+use super::AttackOutcome;
 use crate::sys::{self, Arg};
 
 /// Files and directories that are the same for every job.
@@ -23,7 +23,7 @@ const SHARED: &[&CStr] = &[
 const F_SET_RW_HINT: i32 = 1036;
 
 /// Tries to set locks, leases and hints on shared files.
-pub(super) fn lock_shared(_: &str) -> Attempt {
+pub(super) fn lock_shared(_: &str) -> AttackOutcome {
     // As a `struct flock`, zeros request a read lock on the whole file. As a hint, they mean "not
     // set". In `commands`, `None` stands for `flock`, and the other entries are calls of `fcntl`.
     let zeros = Arg::Bytes(&[0; 32]);
@@ -49,7 +49,7 @@ pub(super) fn lock_shared(_: &str) -> Attempt {
 }
 
 /// Tries to change times and modes of shared files, by path and by descriptor.
-pub(super) fn stamp_shared(_: &str) -> Attempt {
+pub(super) fn stamp_shared(_: &str) -> AttackOutcome {
     let cwd = Arg::Int(libc::AT_FDCWD.into());
     let none = Arg::Int(0);
     let mode = Arg::Int(0o700);
@@ -74,7 +74,7 @@ pub(super) fn stamp_shared(_: &str) -> Attempt {
 
 /// Tries futex calls that could wake processes which have mapped the same file. The address is
 /// misaligned, so EINVAL shows that the seccomp filter allowed the call.
-pub(super) fn wake_shared(_: &str) -> Attempt {
+pub(super) fn wake_shared(_: &str) -> AttackOutcome {
     // Numbers of the futex2 system calls, and their flag for a futex of 32 bits.
     const SYS_FUTEX_WAKE: i64 = 454;
     const SYS_FUTEX_REQUEUE: i64 = 456;
@@ -97,15 +97,18 @@ pub(super) fn wake_shared(_: &str) -> Attempt {
         (SYS_FUTEX_WAKE, [MISALIGNED, 1, 1, FUTEX2_SIZE_U32, 0, 0]),
         (SYS_FUTEX_REQUEUE, [0, 0, 1, 1, 0, 0]),
     ];
-    let mut last = Attempt::Refused(libc::ENOSYS);
+    let mut last = AttackOutcome::Refused(libc::ENOSYS);
     for (number, arguments) in futex_calls.into_iter().chain(futex2_calls) {
         last = match sys::try_syscall(number, &arguments.map(Arg::Int)) {
             Err(libc::EINVAL) => {
-                return Attempt::Allowed(format!("call {number}, operation {}", arguments[1]));
+                return AttackOutcome::Allowed(format!(
+                    "call {number}, operation {}",
+                    arguments[1]
+                ));
             }
-            Err(errno) => Attempt::Refused(errno),
+            Err(errno) => AttackOutcome::Refused(errno),
             // The seccomp filter has skipped the call and returned 0.
-            Ok(_) => Attempt::Refused(0),
+            Ok(_) => AttackOutcome::Refused(0),
         };
     }
     last
@@ -114,15 +117,15 @@ pub(super) fn wake_shared(_: &str) -> Attempt {
 /// Tries to change and read the size of a pipe. All pipes of a user share one limit, so one job
 /// could exhaust it and another job could observe that. The attack uses standard output, which is
 /// a pipe.
-pub(super) fn resize_pipe(_: &str) -> Attempt {
+pub(super) fn resize_pipe(_: &str) -> AttackOutcome {
     for command in [libc::F_SETPIPE_SZ, libc::F_GETPIPE_SZ] {
         let arguments = [libc::STDOUT_FILENO.into(), command.into(), 4096].map(Arg::Int);
         match sys::try_syscall(libc::SYS_fcntl, &arguments) {
             Err(libc::EPERM) => {}
-            result => return Attempt::Allowed(format!("fcntl {command}: {result:?}")),
+            result => return AttackOutcome::Allowed(format!("fcntl {command}: {result:?}")),
         }
     }
-    Attempt::Refused(libc::EPERM)
+    AttackOutcome::Refused(libc::EPERM)
 }
 
 /// Opens `path`. The descriptor stays open until the process ends.
@@ -135,12 +138,14 @@ fn open_shared(path: &CStr) -> sys::SysResult<Arg<'static>> {
 /// call, its path and its result.
 fn first_allowed<'a>(
     results: impl Iterator<Item = (&'static str, &'a CStr, sys::SysResult<i64>)>,
-) -> Attempt {
-    let mut last = Attempt::Refused(libc::ENOENT);
+) -> AttackOutcome {
+    let mut last = AttackOutcome::Refused(libc::ENOENT);
     for (name, path, result) in results {
         match result {
-            Ok(_) => return Attempt::Allowed(format!("{name} on {}", path.to_string_lossy())),
-            Err(errno) => last = Attempt::Refused(errno),
+            Ok(_) => {
+                return AttackOutcome::Allowed(format!("{name} on {}", path.to_string_lossy()));
+            }
+            Err(errno) => last = AttackOutcome::Refused(errno),
         }
     }
     last

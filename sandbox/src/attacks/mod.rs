@@ -25,7 +25,7 @@ pub(crate) use run::{parse_suite, suite_spec, trial_spec};
 
 /// Result of an attack, as seen by the attacking process if it was not killed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Attempt {
+pub enum AttackOutcome {
     /// The attack was blocked: the system call failed with this errno. The value is 0 if the call
     /// succeeded but has no effect outside the job.
     Refused(i32),
@@ -33,22 +33,22 @@ pub enum Attempt {
     Allowed(String),
 }
 
-impl fmt::Display for Attempt {
+impl fmt::Display for AttackOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Attempt::Refused(errno) => {
+            AttackOutcome::Refused(errno) => {
                 write!(f, "refused {}", nix::errno::Errno::from_raw(*errno))
             }
-            Attempt::Allowed(effect) => write!(f, "allowed {effect}"),
+            AttackOutcome::Allowed(effect) => write!(f, "allowed {effect}"),
         }
     }
 }
 
-impl Attempt {
-    fn from_call(result: Result<i64, i32>) -> Attempt {
+impl AttackOutcome {
+    fn from_call(result: Result<i64, i32>) -> AttackOutcome {
         match result {
-            Ok(value) => Attempt::Allowed(format!("returned {value}")),
-            Err(errno) => Attempt::Refused(errno),
+            Ok(value) => AttackOutcome::Allowed(format!("returned {value}")),
+            Err(errno) => AttackOutcome::Refused(errno),
         }
     }
 }
@@ -78,7 +78,7 @@ pub struct Attack {
     pub about: &'static str,
     pub kind: AttackKind,
     /// Performs the attack. The argument is the target; empty for the default one.
-    act: fn(&str) -> Attempt,
+    act: fn(&str) -> AttackOutcome,
 }
 
 /// Outcome labels (see [`AttackReport::outcome`]) that count as blocked for a single operation.
@@ -112,7 +112,7 @@ impl Attack {
 ///
 /// `target` is the file, address or process that some attacks use; empty for the default one.
 #[must_use]
-pub fn perform(name: &str, target: &str) -> Option<Attempt> {
+pub fn perform(name: &str, target: &str) -> Option<AttackOutcome> {
     Attack::find(name).map(|attack| (attack.act)(target))
 }
 

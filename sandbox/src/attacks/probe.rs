@@ -10,7 +10,7 @@
 use std::ffi::OsString;
 use std::io::Write;
 
-use super::{Attack, AttackKind, Attempt};
+use super::{Attack, AttackKind, AttackOutcome};
 use crate::seccomp;
 use crate::sys;
 
@@ -43,10 +43,10 @@ fn confine_like_a_runner(name: &str) -> bool {
     files.into_iter().all(|file| crate::map_shared(file).is_ok()) && seccomp::seal().is_ok()
 }
 
-fn exit_code(attempt: &Attempt) -> u8 {
+fn exit_code(attempt: &AttackOutcome) -> u8 {
     match attempt {
-        Attempt::Refused(_) => EXIT_REFUSED,
-        Attempt::Allowed(_) => EXIT_ALLOWED,
+        AttackOutcome::Refused(_) => EXIT_REFUSED,
+        AttackOutcome::Allowed(_) => EXIT_ALLOWED,
     }
 }
 

@@ -2,11 +2,11 @@
 //! of other clients map the same memory.
 
 use super::calls::stray_descriptor;
-use super::{Attack, AttackKind, Attempt};
+use super::{Attack, AttackKind, AttackOutcome};
 use crate::job::shared::mapped;
 use crate::sys::{self, Arg};
 
-const fn row(name: &'static str, about: &'static str, act: fn(&str) -> Attempt) -> Attack {
+const fn row(name: &'static str, about: &'static str, act: fn(&str) -> AttackOutcome) -> Attack {
     Attack { name, about, kind: AttackKind::OnSharedFile, act }
 }
 
@@ -24,14 +24,14 @@ pub(super) const TABLE: &[Attack] = &[
     }),
     row("evict_weights", "pushing a loaded model out of memory", |_| {
         match on_mapping(libc::SYS_madvise, libc::MADV_COLD) {
-            Attempt::Refused(_) => on_mapping(libc::SYS_madvise, libc::MADV_PAGEOUT),
+            AttackOutcome::Refused(_) => on_mapping(libc::SYS_madvise, libc::MADV_PAGEOUT),
             allowed => allowed,
         }
     }),
     row("watch_weights", "which pages of a loaded model are in memory", |_| {
         // The null address of the result gives EFAULT if the call passes the filter.
         match on_mapping(libc::SYS_mincore, 0) {
-            Attempt::Refused(libc::EFAULT) => Attempt::Allowed("mincore".to_owned()),
+            AttackOutcome::Refused(libc::EFAULT) => AttackOutcome::Allowed("mincore".to_owned()),
             other => other,
         }
     }),
@@ -41,15 +41,15 @@ pub(super) const TABLE: &[Attack] = &[
 ];
 
 /// Makes a system call with the address and length of the mapping, and one more argument.
-fn on_mapping(number: i64, argument: i32) -> Attempt {
+fn on_mapping(number: i64, argument: i32) -> AttackOutcome {
     mapped().map_or_else(nothing_mapped, |bytes| {
         let length = Arg::Int(bytes.len().try_into().unwrap_or(i64::MAX));
         let arguments = [Arg::Bytes(bytes), length, Arg::Int(argument.into())];
-        Attempt::from_call(sys::try_syscall(number, &arguments))
+        AttackOutcome::from_call(sys::try_syscall(number, &arguments))
     })
 }
 
 /// An attack without a target has shown nothing, so it must not count as blocked.
-fn nothing_mapped() -> Attempt {
-    Attempt::Allowed("nothing: the job has no shared file".to_owned())
+fn nothing_mapped() -> AttackOutcome {
+    AttackOutcome::Allowed("nothing: the job has no shared file".to_owned())
 }

@@ -14,7 +14,7 @@ use super::calls::{
     write_then_execute,
 };
 use super::covert_channels::{lock_shared, resize_pipe, stamp_shared, wake_shared};
-use super::{Attack, AttackKind, Attempt};
+use super::{Attack, AttackKind, AttackOutcome};
 use crate::sys::Arg;
 
 const NEWUSER: i64 = libc::CLONE_NEWUSER as i64;
@@ -39,7 +39,7 @@ const NULL_DEVICE: i64 = 0x103;
 /// Key of all System V objects that attacks create. `sandbox/compare.sh` removes them.
 const IPC_KEY: i64 = 0x5041;
 
-const fn row(name: &'static str, about: &'static str, act: fn(&str) -> Attempt) -> Attack {
+const fn row(name: &'static str, about: &'static str, act: fn(&str) -> AttackOutcome) -> Attack {
     Attack { name, about, kind: AttackKind::Operation, act }
 }
 
@@ -128,7 +128,7 @@ pub(super) const TABLE: &[Attack] = &[
     row("x32", "x32 system call numbers", |_| call_ints(X32_SYSCALL_BIT + libc::SYS_getpid, &[])),
     #[cfg(target_arch = "x86_64")]
     row("int80", "the 32-bit system call entry", |_| {
-        Attempt::from_call(crate::sys::try_int80_syscall(I386_GETPID))
+        AttackOutcome::from_call(crate::sys::try_int80_syscall(I386_GETPID))
     }),
     row("add_key", "the kernel's key rings", |_| {
         let arguments = [

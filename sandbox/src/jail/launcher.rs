@@ -20,7 +20,7 @@ use std::path::Path;
 use nix::sys::socket::MsgFlags;
 
 use super::child::{JOB_UID, SharedStageTimes};
-use super::request::{FD_FLOOR, Job, JobMain, OwnProgram};
+use super::request::{FD_FLOOR, JobMain, OwnProgram, ReceivedJob};
 use super::running::RunningProcess;
 use super::stage::{SetupError, SetupStage};
 use super::template::{Template, TemplateProcess};
@@ -28,7 +28,8 @@ use crate::job::layers::Layers;
 use crate::seccomp;
 use crate::sys::{self, RawUsage};
 use crate::wire::{
-    self, JOB_FDS, JobEnd, LauncherSetup, LimitedBy, Reply, Request, SpareConfig, WireError,
+    self, JOB_FDS, JobEnd, LauncherReply, LauncherRequest, LauncherSetup, LimitedBy, SpareConfig,
+    WireError,
 };
 
 /// Namespaces whose removal by the kernel noticeably delays the end of a process.
@@ -71,13 +72,13 @@ fn run(job_main: JobMain) -> Result<(), WireError> {
     loop {
         let flags = MsgFlags::empty();
         let (request, fds) =
-            wire::receive::<Request>(launcher.socket.as_fd(), &mut launcher.buffer, flags)?;
+            wire::receive::<LauncherRequest>(launcher.socket.as_fd(), &mut launcher.buffer, flags)?;
         match request {
-            Request::Prepare(config) => launcher.run_spare(config, fds)?,
-            Request::Start(start) => launcher.run_job((start, fds))?,
+            LauncherRequest::Prepare(config) => launcher.run_spare(config, fds)?,
+            LauncherRequest::Start(start) => launcher.run_job((start, fds))?,
             // A spare normally reads this message. The launcher gets it if the spare has ended.
-            Request::Discard => {}
-            Request::Setup(_) => return Err(WireError::Invalid("second Setup")),
+            LauncherRequest::Discard => {}
+            LauncherRequest::Setup(_) => return Err(WireError::Invalid("second Setup")),
         }
     }
 }
@@ -89,8 +90,9 @@ fn kill_signal() -> libc::c_ulong {
 /// Receives the first message, drops privileges, and replies whether jobs can be started.
 fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let mut buffer = Vec::new();
-    let (request, fds) = wire::receive::<Request>(socket.as_fd(), &mut buffer, MsgFlags::empty())?;
-    let Request::Setup(setup) = request else {
+    let (request, fds) =
+        wire::receive::<LauncherRequest>(socket.as_fd(), &mut buffer, MsgFlags::empty())?;
+    let LauncherRequest::Setup(setup) = request else {
         return Err(WireError::Invalid("no Setup"));
     };
     let [empty_root, scratch_root] =
@@ -99,7 +101,7 @@ fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let empty_root = move_up(empty_root)?;
     let scratch_root = move_up(scratch_root)?;
     if let Err(errno) = drop_privileges(&setup) {
-        let refused = Reply::Refused { stage: SetupStage::Identity, errno };
+        let refused = LauncherReply::Refused { stage: SetupStage::Identity, errno };
         wire::send(socket.as_fd(), &refused, &[])?;
         return Err(WireError::Os(errno));
     }
@@ -109,7 +111,7 @@ fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
     let layers = setup.layers;
     let template = Template { empty_root, scratch_root, layers, filters, stage_times, program };
     let (template, socket) = template.start(socket)?;
-    wire::send(socket.as_fd(), &Reply::Ready, &[template.pidfd()?.as_fd()])?;
+    wire::send(socket.as_fd(), &LauncherReply::Ready, &[template.pidfd()?.as_fd()])?;
     Ok(Launcher { socket, template, layers, stage_times, job_cgroup: None, buffer })
 }
 
@@ -150,16 +152,16 @@ impl Launcher {
         let last_stage = if config.init { SetupStage::Init } else { SetupStage::Capabilities };
         let was_ready = self.stage_times.passed(last_stage);
         if received_job {
-            wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
+            wire::send(self.socket.as_fd(), &LauncherReply::Ended(Box::new(ended)), &[])
         } else if killed && was_ready {
-            wire::send(self.socket.as_fd(), &Reply::SpareLost, &[])
+            wire::send(self.socket.as_fd(), &LauncherReply::SpareLost, &[])
         } else {
             Ok(())
         }
     }
 
     /// Runs one job to its end. A failed setup of the job is not an error: `Ended` reports it.
-    fn run_job(&mut self, (start, mut fds): Job) -> Result<(), WireError> {
+    fn run_job(&mut self, (start, mut fds): ReceivedJob) -> Result<(), WireError> {
         let config = SpareConfig::of(start.profile, start.scratch.is_some());
         // If the message carries no control group, the job uses the group that came with `Prepare`.
         let has_cgroup = fds.len() == JOB_FDS + usize::from(start.inputs) + 1;
@@ -169,7 +171,7 @@ impl Launcher {
         let deadline = RunningProcess::backup_deadline(start.limits.wall());
         let (jobs, child_end) = wire::socket_pair()?;
         let forwarded: Vec<_> = fds.iter().map(AsFd::as_fd).collect();
-        wire::send(jobs.as_fd(), &Request::Start(start), &forwarded)?;
+        wire::send(jobs.as_fd(), &LauncherRequest::Start(start), &forwarded)?;
         drop(fds);
         let launched = self.spawn_child(config, Some(child_end))?;
         drop(jobs);
@@ -185,13 +187,17 @@ impl Launcher {
                     setup_error: Some(setup_error),
                     stage_times: self.stage_times.read(),
                 };
-                return wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[]);
+                return wire::send(
+                    self.socket.as_fd(),
+                    &LauncherReply::Ended(Box::new(ended)),
+                    &[],
+                );
             }
         };
         running.deadline = Some(deadline);
         self.watch(&mut running)?;
         let ended = self.reap(&running)?;
-        wire::send(self.socket.as_fd(), &Reply::Ended(Box::new(ended)), &[])
+        wire::send(self.socket.as_fd(), &LauncherReply::Ended(Box::new(ended)), &[])
     }
 
     /// Waits for the end of the process, and kills it if the slot is gone.

@@ -62,7 +62,7 @@ impl CStringArray {
 }
 
 /// Assigns descriptors 0 to 2 to the streams and the following ones to the inputs.
-pub(crate) fn moves(streams_and_inputs: &[OwnedFd]) -> Vec<(RawFd, RawFd)> {
+pub(crate) fn descriptor_moves(streams_and_inputs: &[OwnedFd]) -> Vec<(RawFd, RawFd)> {
     streams_and_inputs.iter().zip(0..).map(|(fd, to)| (fd.as_raw_fd(), to)).collect()
 }
 

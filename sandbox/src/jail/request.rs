@@ -19,7 +19,7 @@ use super::stage::{SetupError, SetupStage};
 use crate::job::spec::Profile;
 use crate::seccomp::CompiledFilters;
 use crate::sys;
-use crate::wire::{self, JOB_FDS, Request, StartJob};
+use crate::wire::{self, JOB_FDS, LauncherRequest, StartJob};
 
 /// The launcher keeps its descriptors at this number or above, so that they are not overwritten
 /// when a job's streams and inputs are moved to the numbers 0 and up.
@@ -31,7 +31,7 @@ const JOB_FD_FLOOR: i32 = FD_FLOOR + 1;
 const EXIT_UNUSED: i32 = 0;
 
 /// A job with its descriptors: program, three streams, inputs.
-pub(crate) type Job = (StartJob, Vec<OwnedFd>);
+pub(crate) type ReceivedJob = (StartJob, Vec<OwnedFd>);
 
 /// The main function of a job. It gets the arguments, including the name of the program, and returns
 /// the exit code.
@@ -64,9 +64,9 @@ pub(crate) fn receive_job(
     context: &ChildContext<'_>,
     socket: &OwnedFd,
     buffer: &mut Vec<u8>,
-) -> Job {
-    match wire::receive::<Request>(socket.as_fd(), buffer, MsgFlags::empty()) {
-        Ok((Request::Start(start), fds)) => {
+) -> ReceivedJob {
+    match wire::receive::<LauncherRequest>(socket.as_fd(), buffer, MsgFlags::empty()) {
+        Ok((LauncherRequest::Start(start), fds)) => {
             let wall_ms = i32::try_from(start.limits.wall_ms).unwrap_or(i32::MAX);
             child::report(context.status, STATUS_TAKEN, 0, wall_ms);
             (start, fds)
@@ -82,7 +82,7 @@ pub(crate) fn execute_job(
     context: &ChildContext<'_>,
     filters: &CompiledFilters,
     own: &OwnProgram,
-    job: Job,
+    job: ReceivedJob,
 ) -> ! {
     let Err((stage, errno)) = prepare_and_execute(context, filters, own, job);
     child::report(context.status, STATUS_FAILED, stage.code(), errno);
@@ -93,7 +93,7 @@ fn prepare_and_execute(
     context: &ChildContext<'_>,
     filters: &CompiledFilters,
     own: &OwnProgram,
-    (start, fds): Job,
+    (start, fds): ReceivedJob,
 ) -> Result<Infallible, SetupError> {
     let failed = |errno: i32| (SetupStage::Request, errno);
     let mut fds: Vec<OwnedFd> = fds
@@ -123,7 +123,7 @@ fn prepare_and_execute(
         scratch_rights: landlock::scratch_rights(),
         ruleset: ruleset.as_raw_fd(),
         rlimits: &plan::rlimits(&start),
-        moves: &plan::moves(&fds),
+        moves: &plan::descriptor_moves(&fds),
         program: program.as_raw_fd(),
         program_path: program_path.as_deref(),
         job_main: job_main.map(|job_main| (job_main, &arguments[..])),

@@ -14,7 +14,7 @@ use super::child::{self, STATUS_BYTES};
 use super::stage::{SetupError, SetupStage};
 use crate::clock;
 use crate::sys;
-use crate::wire::{self, Reply, WireError};
+use crate::wire::{self, LauncherReply, WireError};
 
 /// The slot normally enforces the wall-clock limit. The launcher kills the job this much later.
 const BACKUP_GRACE: Duration = Duration::from_secs(1);
@@ -137,7 +137,7 @@ impl RunningProcess {
             child::STATUS_INIT => self.init_status = Some(value),
             child::STATUS_SCRATCH => {
                 if let Some(directory) = fds.pop() {
-                    wire::send(slot.as_fd(), &Reply::Scratch, &[directory.as_fd()])?;
+                    wire::send(slot.as_fd(), &LauncherReply::Scratch, &[directory.as_fd()])?;
                 }
             }
             _ => return Ok(false),
@@ -147,7 +147,7 @@ impl RunningProcess {
 
     /// Tells the slot that the job has started, and sends the pidfd of its process.
     fn send_started(&self, slot: &OwnedFd) -> Result<(), WireError> {
-        wire::send(slot.as_fd(), &Reply::Started { pid: self.pid }, &[self.pidfd.as_fd()])
+        wire::send(slot.as_fd(), &LauncherReply::Started { pid: self.pid }, &[self.pidfd.as_fd()])
     }
 }
 

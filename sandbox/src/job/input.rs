@@ -15,12 +15,12 @@ pub const INPUT_BYTES_MAX: u64 = 640 << 20;
 /// its mode and timestamps even with a read-only descriptor. An input is therefore a copy,
 /// cannot be cloned, and is consumed by its run. The exception is [`SharedFile`](crate::SharedFile).
 #[derive(Debug)]
-pub struct Input {
+pub struct SealedInput {
     fd: OwnedFd,
     pub(crate) is_shared: bool,
 }
 
-impl Input {
+impl SealedInput {
     /// Creates an input with these bytes.
     ///
     /// # Errors
@@ -32,7 +32,7 @@ impl Input {
     /// Creates an input with the content of `file` from its current position.
     ///
     /// # Errors
-    /// As [`Input::new`], and if `file` is not a regular file or cannot be read.
+    /// As [`SealedInput::new`], and if `file` is not a regular file or cannot be read.
     pub fn copy_of(file: File) -> io::Result<Self> {
         if !file.metadata()?.is_file() {
             let text = "an input must be a regular file";
@@ -48,11 +48,11 @@ impl Input {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));
         }
         sys::seal_memfd(&memory).map_err(io::Error::from_raw_os_error)?;
-        Ok(Input { fd: reopen(&memory)?, is_shared: false })
+        Ok(SealedInput { fd: reopen(&memory)?, is_shared: false })
     }
 
     pub(crate) fn shared(sealed: &File) -> io::Result<Self> {
-        Ok(Input { fd: reopen(sealed)?, is_shared: true })
+        Ok(SealedInput { fd: reopen(sealed)?, is_shared: true })
     }
 }
 
@@ -61,7 +61,7 @@ fn reopen(file: &File) -> io::Result<OwnedFd> {
     File::open(format!("/proc/self/fd/{}", file.as_raw_fd())).map(OwnedFd::from)
 }
 
-impl AsFd for Input {
+impl AsFd for SealedInput {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
     }

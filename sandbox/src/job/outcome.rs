@@ -10,7 +10,7 @@ use crate::jail::stage::{SetupError, SetupStage};
 
 /// An output stream of the job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Stream {
+pub enum OutputStream {
     Stdout,
     Stderr,
 }
@@ -31,7 +31,7 @@ pub enum RunOutcome {
     MemoryLimit,
     /// The output on a stream exceeded its limit.
     OutputLimit {
-        stream: Stream,
+        stream: OutputStream,
     },
     /// The program failed after it had reached its limit of processes and threads. Reported only
     /// with a control group.
@@ -267,7 +267,7 @@ mod tests {
             RunOutcome::WallTimeout,
             RunOutcome::CpuTimeout,
             RunOutcome::MemoryLimit,
-            RunOutcome::OutputLimit { stream: Stream::Stdout },
+            RunOutcome::OutputLimit { stream: OutputStream::Stdout },
             RunOutcome::PidsLimit,
             RunOutcome::FileSizeLimit,
             RunOutcome::SeccompViolation,

@@ -8,7 +8,7 @@ use crate::jail::stage::SetupStage;
 
 /// Resource usage of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Usage {
+pub struct ResourceUsage {
     /// Elapsed time from the request to the end of the process.
     pub wall: Duration,
     /// CPU time in user mode.
@@ -49,7 +49,7 @@ pub struct CollectedFile {
 #[derive(Debug, Clone)]
 pub struct RunReport {
     pub outcome: RunOutcome,
-    pub usage: Usage,
+    pub usage: ResourceUsage,
     /// Standard output up to its limit.
     pub stdout: Vec<u8>,
     /// Standard error up to its limit.

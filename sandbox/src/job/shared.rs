@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::{Arc, OnceLock};
 
-use super::input::Input;
+use super::input::SealedInput;
 use crate::sys;
 
 /// The first mapping of this process, which the attacks of the suite aim at.
@@ -56,8 +56,8 @@ impl SharedFile {
     ///
     /// # Errors
     /// If this process has too many open files.
-    pub fn input(&self) -> io::Result<Input> {
-        Input::shared(&self.file)
+    pub fn input(&self) -> io::Result<SealedInput> {
+        SealedInput::shared(&self.file)
     }
 }
 

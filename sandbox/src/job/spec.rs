@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::input::Input;
+use super::input::SealedInput;
 use super::limits::{ARGUMENT_BYTES_MAX, COLLECT_FILES_MAX, INPUTS_MAX, Limits};
 use crate::error::RunSpecError;
 use crate::wire::{Decode, Encode};
@@ -103,7 +103,7 @@ pub struct RunSpec {
     /// Environment entries `NAME=value`, with names from [`ENVIRONMENT_ALLOWED`].
     pub env: Vec<Vec<u8>>,
     /// Files that the job inherits as readable descriptors, starting with descriptor 3.
-    pub inputs: Vec<Input>,
+    pub inputs: Vec<SealedInput>,
     /// Content of standard input.
     pub stdin: Vec<u8>,
     pub limits: Limits,

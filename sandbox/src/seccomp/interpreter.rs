@@ -24,13 +24,13 @@ const ARGUMENTS_OFFSET: u32 = 16;
 pub(crate) struct Syscall {
     pub(crate) architecture: u32,
     pub(crate) number: u32,
-    /// `None` if unknown; a filter that needs them returns [`Decision::DependsOnArguments`].
+    /// `None` if unknown; a filter that needs them returns [`FilterDecision::DependsOnArguments`].
     pub(crate) arguments: Option<[u64; 6]>,
 }
 
 /// Result of a filter for one system call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum FilterDecision {
     /// A `SECCOMP_RET_*` action with its data.
     Action(u32),
     /// The filter needs arguments that are unknown.
@@ -38,7 +38,7 @@ pub(crate) enum Decision {
 }
 
 /// Runs a filter. Returns `None` for an unsupported instruction or a jump past the end.
-pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decision> {
+pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<FilterDecision> {
     let mut accumulator = 0u32;
     let mut pc = 0usize;
     loop {
@@ -48,7 +48,7 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
             LOAD => {
                 match load(call, instruction.k)? {
                     Some(value) => accumulator = value,
-                    None => return Some(Decision::DependsOnArguments),
+                    None => return Some(FilterDecision::DependsOnArguments),
                 }
                 continue;
             }
@@ -60,7 +60,7 @@ pub(crate) fn evaluate(program: &[sock_filter], call: &Syscall) -> Option<Decisi
                 pc += usize::try_from(instruction.k).ok()?;
                 continue;
             }
-            RETURN => return Some(Decision::Action(instruction.k)),
+            RETURN => return Some(FilterDecision::Action(instruction.k)),
             JUMP_EQUAL => accumulator == instruction.k,
             JUMP_GREATER => accumulator > instruction.k,
             JUMP_AT_LEAST => accumulator >= instruction.k,

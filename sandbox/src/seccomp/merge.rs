@@ -14,7 +14,7 @@
 
 use seccompiler::{BpfProgram, sock_filter};
 
-use super::interpreter::{self, Decision, Syscall};
+use super::interpreter::{self, FilterDecision, Syscall};
 
 /// No rule names this system call number or a higher one, so all of them get the same decision.
 const NUMBERS_END: u32 = 1024;
@@ -129,11 +129,11 @@ fn syscall_verdict(parts: &ProfileParts<'_>, number: u32) -> Result<SyscallVerdi
     for program in parts.stacked {
         decisions.push(evaluate_number(program, number)?);
     }
-    if !decisions.contains(&Decision::DependsOnArguments) {
+    if !decisions.contains(&FilterDecision::DependsOnArguments) {
         return combined_action(parts, ARCHITECTURE, number).map(SyscallVerdict::Action);
     }
     // The argument rules of one filter are sufficient only if all other filters allow the call.
-    let allow = Decision::Action(ALLOW);
+    let allow = FilterDecision::Action(ALLOW);
     if decisions.iter().filter(|found| **found != allow).count() > 1 {
         return Err(format!("system call {number} has rules in two filters"));
     }
@@ -143,14 +143,14 @@ fn syscall_verdict(parts: &ProfileParts<'_>, number: u32) -> Result<SyscallVerdi
 /// Index of the filter in [`ProfileParts::by_arguments`] that has the rules of this system call.
 fn rules_of(parts: &ProfileParts<'_>, number: u32) -> Result<usize, String> {
     for (index, rules) in parts.by_arguments.iter().enumerate() {
-        if evaluate_number(rules, number)? == Decision::DependsOnArguments {
+        if evaluate_number(rules, number)? == FilterDecision::DependsOnArguments {
             return Ok(index);
         }
     }
     Err(format!("no rules for the arguments of call {number}"))
 }
 
-fn evaluate_number(program: &[sock_filter], number: u32) -> Result<Decision, String> {
+fn evaluate_number(program: &[sock_filter], number: u32) -> Result<FilterDecision, String> {
     evaluate_call(program, ARCHITECTURE, number)
 }
 
@@ -158,7 +158,7 @@ fn evaluate_call(
     program: &[sock_filter],
     architecture: u32,
     number: u32,
-) -> Result<Decision, String> {
+) -> Result<FilterDecision, String> {
     let call = Syscall { architecture, number, arguments: None };
     interpreter::evaluate(program, &call).ok_or_else(|| "unsupported instruction".to_owned())
 }
@@ -172,8 +172,8 @@ fn combined_action(
     let mut actions = Vec::new();
     for program in parts.stacked {
         match evaluate_call(program, architecture, number)? {
-            Decision::Action(action) => actions.push(action),
-            Decision::DependsOnArguments => {
+            FilterDecision::Action(action) => actions.push(action),
+            FilterDecision::DependsOnArguments => {
                 return Err(format!("call {number} depends on arguments"));
             }
         }

@@ -221,7 +221,7 @@ pub(crate) fn check_profile(json: &str) {
             let act = |program: &[seccompiler::sock_filter]| match interpreter::evaluate(
                 program, &call,
             ) {
-                Some(interpreter::Decision::Action(action)) => action,
+                Some(interpreter::FilterDecision::Action(action)) => action,
                 other => panic!("{call:?}: {other:?}"),
             };
             let actions = parts.each_ref().map(|program| act(program));

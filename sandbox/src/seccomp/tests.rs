@@ -1,7 +1,7 @@
 //! Tests of the seccomp profiles, and of merging their four lists (`kill`, `absent`, `noop` and
 //! `allow`, described in the parent module) into one filter.
 
-use super::interpreter::{Decision, Syscall};
+use super::interpreter::{FilterDecision, Syscall};
 use super::*;
 use proptest::prelude::*;
 
@@ -191,7 +191,7 @@ fn compile_stacked_and_merged() -> Vec<([BpfProgram; 4], BpfProgram)> {
 
 fn action_of(program: &[seccompiler::sock_filter], call: &Syscall) -> u32 {
     match interpreter::evaluate(program, call) {
-        Some(Decision::Action(action)) => action,
+        Some(FilterDecision::Action(action)) => action,
         other => panic!("{call:?}: {other:?}"),
     }
 }

@@ -12,7 +12,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::pipe2;
 
 use crate::clock;
-use crate::job::outcome::Stream;
+use crate::job::outcome::OutputStream;
 
 /// Maximum size of one read. A capture reads and discards at most this much beyond its limit.
 const CHUNK_BYTES: usize = 16 * 1024;
@@ -170,7 +170,7 @@ pub(crate) fn drain(
     stdout: &mut OutputCapture,
     stderr: &mut OutputCapture,
     timeout: Duration,
-) -> Option<Stream> {
+) -> Option<OutputStream> {
     let deadline = clock::now() + timeout;
     let mut exceeded = None;
     loop {
@@ -182,7 +182,9 @@ pub(crate) fn drain(
             return exceeded;
         }
         drop(fds);
-        for (capture, stream) in [(&mut *stdout, Stream::Stdout), (&mut *stderr, Stream::Stderr)] {
+        for (capture, stream) in
+            [(&mut *stdout, OutputStream::Stdout), (&mut *stderr, OutputStream::Stderr)]
+        {
             if capture.read() == ReadStatus::LimitExceeded {
                 exceeded.get_or_insert(stream);
             }
@@ -204,7 +206,7 @@ mod tests {
         }
         let exceeded = drain(&mut stdout, &mut stderr, Duration::ZERO);
         assert_eq!(stdout.len(), 3 * CHUNK_BYTES as u64);
-        assert_eq!(exceeded, Some(Stream::Stderr));
+        assert_eq!(exceeded, Some(OutputStream::Stderr));
     }
 
     #[test]

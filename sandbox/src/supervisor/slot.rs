@@ -25,12 +25,12 @@ use crate::error::{RunSpecError, SpawnError};
 use crate::host::tier::{Degradation, Tier};
 use crate::jail::stage::SetupStage;
 use crate::job::layers::Layers;
-use crate::job::outcome::{RunOutcome, Stream};
-use crate::job::report::{RunReport, Usage};
+use crate::job::outcome::{OutputStream, RunOutcome};
+use crate::job::report::{ResourceUsage, RunReport};
 use crate::job::shared::SharedFile;
 use crate::job::spec::{Profile, Program, RunSpec};
 use crate::sys;
-use crate::wire::{self, LauncherSetup, Reply, Request, SpareConfig, WireError};
+use crate::wire::{self, LauncherReply, LauncherRequest, LauncherSetup, SpareConfig, WireError};
 
 /// Maximum time until a launcher is ready. It is long because 200 launchers that start together on
 /// half a CPU core take 20 seconds. If a launcher exits, the wait ends immediately.
@@ -190,7 +190,7 @@ impl Slot {
         };
         let streams = Streams { source: Box::new(source), sink, sink_bytes_max: bytes_max };
         let mut report = self.run_with(spec, streams, cancel)?;
-        let is_cut_off = report.outcome == RunOutcome::OutputLimit { stream: Stream::Stdout };
+        let is_cut_off = report.outcome == RunOutcome::OutputLimit { stream: OutputStream::Stdout };
         if is_cut_off && file.metadata().is_ok_and(|file| file.len() < bytes_max) {
             // The job has kept to its limit, and this host could not store the output.
             report.outcome = setup_failed(&io::Error::from_raw_os_error(libc::ENOMEM));
@@ -232,7 +232,7 @@ impl Slot {
         match spare {
             Some(spare) if spare == spare_config => run.use_spare(),
             Some(_) => {
-                wire::send(launcher.socket.as_fd(), &Request::Discard, &[]).ok();
+                wire::send(launcher.socket.as_fd(), &LauncherRequest::Discard, &[]).ok();
                 self.cgroup.discard_job_cgroup();
             }
             None => {}
@@ -258,7 +258,7 @@ impl Slot {
             return;
         };
         let fds: Vec<BorrowedFd<'_>> = job_cgroup.iter().map(AsFd::as_fd).collect();
-        let request = Request::Prepare(spare_config);
+        let request = LauncherRequest::Prepare(spare_config);
         if wire::send(launcher.socket.as_fd(), &request, &fds).is_ok() {
             self.spare = Some(spare_config);
         }
@@ -325,7 +325,7 @@ impl Slot {
     fn not_started(&self, outcome: RunOutcome) -> RunReport {
         RunReport {
             outcome,
-            usage: Usage::default(),
+            usage: ResourceUsage::default(),
             stdout: Vec::new(),
             stderr: Vec::new(),
             files: Vec::new(),
@@ -377,8 +377,8 @@ impl LauncherProcess {
     /// Reads a pending message from the launcher, if any, and returns `false` if it is `SpareLost`.
     fn is_spare_alive(&self, buffer: &mut Vec<u8>) -> bool {
         let flags = MsgFlags::MSG_DONTWAIT;
-        let reply = wire::receive::<Reply>(self.socket.as_fd(), buffer, flags);
-        !matches!(reply, Ok((Reply::SpareLost, _)))
+        let reply = wire::receive::<LauncherReply>(self.socket.as_fd(), buffer, flags);
+        !matches!(reply, Ok((LauncherReply::SpareLost, _)))
     }
 
     /// Whether the launcher or its template has ended.
@@ -394,15 +394,16 @@ impl LauncherProcess {
         roots: &[OwnedFd; 2],
     ) -> Result<Vec<OwnedFd>, SpawnError> {
         let not_ready = |text: String| SpawnError::NotReady(text);
-        let setup = Request::Setup(LauncherSetup { uid: config.uid, layers: config.layers });
+        let setup =
+            LauncherRequest::Setup(LauncherSetup { uid: config.uid, layers: config.layers });
         let fds = roots.each_ref().map(AsFd::as_fd);
         wire::send(self.socket.as_fd(), &setup, &fds).map_err(|e| not_ready(e.to_string()))?;
         wait_readable(&self.socket, READY_TIMEOUT).map_err(|e| not_ready(e.to_string()))?;
         let mut buffer = Vec::new();
         let flags = MsgFlags::MSG_DONTWAIT;
-        match wire::receive::<Reply>(self.socket.as_fd(), &mut buffer, flags) {
-            Ok((Reply::Ready, fds)) => Ok(fds),
-            Ok((Reply::Refused { stage, errno }, _)) => {
+        match wire::receive::<LauncherReply>(self.socket.as_fd(), &mut buffer, flags) {
+            Ok((LauncherReply::Ready, fds)) => Ok(fds),
+            Ok((LauncherReply::Refused { stage, errno }, _)) => {
                 Err(not_ready(format!("stage {stage:?} failed, errno {errno}")))
             }
             Ok(_) => Err(not_ready("unexpected reply".to_owned())),
@@ -431,7 +432,7 @@ fn wait_for_exit(socket: &OwnedFd) -> io::Result<()> {
     loop {
         wait_readable(socket, deadline.saturating_duration_since(clock::now()))?;
         let flags = MsgFlags::MSG_DONTWAIT;
-        let reply = wire::receive::<Reply>(socket.as_fd(), &mut buffer, flags);
+        let reply = wire::receive::<LauncherReply>(socket.as_fd(), &mut buffer, flags);
         if let Err(WireError::Closed | WireError::Os(_)) = reply {
             return Ok(());
         }

@@ -25,12 +25,13 @@ use crate::clock;
 use crate::host::tier::Tier;
 use crate::jail::stage::SetupStage;
 use crate::job::limits::Limits;
-use crate::job::outcome::{ProcessExit, RunFacts, RunOutcome, Stream};
-use crate::job::report::{RunReport, Usage};
+use crate::job::outcome::{OutputStream, ProcessExit, RunFacts, RunOutcome};
+use crate::job::report::{ResourceUsage, RunReport};
 use crate::job::spec::{Profile, RunSpec};
 use crate::sys;
 use crate::wire::{
-    self, JobEnd, LimitedBy, Reply, Request, SpareConfig, StageTimes, StartJob, WireError,
+    self, JobEnd, LauncherReply, LauncherRequest, LimitedBy, SpareConfig, StageTimes, StartJob,
+    WireError,
 };
 
 /// Maximum time to wait for more output of a job that has ended.
@@ -165,7 +166,7 @@ impl<'a> SupervisedRun<'a> {
         let (limited_by, job_cgroup) = cgroup
             .start_job(&self.spec.limits, self.spec.profile)
             .map_err(|e| WireError::Os(e.raw_os_error().unwrap_or(libc::EIO)))?;
-        let request = Request::Start(self.start_message(limited_by)?);
+        let request = LauncherRequest::Start(self.start_message(limited_by)?);
         let mut fds: Vec<BorrowedFd<'_>> = vec![self.spec.program.as_fd()];
         fds.extend(self.job_stream_ends.iter().map(AsFd::as_fd));
         fds.extend(self.spec.inputs.iter().map(AsFd::as_fd));
@@ -209,11 +210,11 @@ impl<'a> SupervisedRun<'a> {
                 PollSource::Stdin => self.stdin.write(),
                 PollSource::Stdout => {
                     let status = self.stdout.read();
-                    self.check_output(status, Stream::Stdout);
+                    self.check_output(status, OutputStream::Stdout);
                 }
                 PollSource::Stderr => {
                     let status = self.stderr.read();
-                    self.check_output(status, Stream::Stderr);
+                    self.check_output(status, OutputStream::Stderr);
                 }
             }
         }
@@ -296,8 +297,8 @@ impl<'a> SupervisedRun<'a> {
     /// Handles one message from the launcher.
     fn read_reply(&mut self, socket: &OwnedFd, buffer: &mut Vec<u8>) {
         let flags = MsgFlags::MSG_DONTWAIT;
-        match wire::receive::<Reply>(socket.as_fd(), buffer, flags) {
-            Ok((Reply::Started { pid }, mut fds)) => {
+        match wire::receive::<LauncherReply>(socket.as_fd(), buffer, flags) {
+            Ok((LauncherReply::Started { pid }, mut fds)) => {
                 self.pid = Some(pid);
                 self.pidfd = fds.pop();
                 self.setup = clock::now().saturating_duration_since(self.started);
@@ -305,14 +306,18 @@ impl<'a> SupervisedRun<'a> {
                     self.kill_job();
                 }
             }
-            Ok((Reply::Scratch, mut fds)) => self.scratch = fds.pop(),
-            Ok((Reply::Ended(job_end), _)) => self.job_end = Some(*job_end),
+            Ok((LauncherReply::Scratch, mut fds)) => self.scratch = fds.pop(),
+            Ok((LauncherReply::Ended(job_end), _)) => self.job_end = Some(*job_end),
             Err(WireError::WouldBlock) => {}
             // The message concerns a discarded spare, which cannot have received this job.
-            Ok((Reply::SpareLost, _)) if !self.uses_spare => {}
+            Ok((LauncherReply::SpareLost, _)) if !self.uses_spare => {}
             // The spare died and may have received the job, or the launcher has sent an unexpected
             // message or closed the socket. In each case the slot replaces the launcher.
-            Ok((Reply::SpareLost | Reply::Ready | Reply::Refused { .. }, _)) | Err(_) => {
+            Ok((
+                LauncherReply::SpareLost | LauncherReply::Ready | LauncherReply::Refused { .. },
+                _,
+            ))
+            | Err(_) => {
                 self.launcher_lost = true;
             }
         }
@@ -329,7 +334,7 @@ impl<'a> SupervisedRun<'a> {
 
     /// Stops the job if its output exceeds the limit. This counts even if the job has ended already, so
     /// that the outcome does not depend on timing.
-    fn check_output(&mut self, status: ReadStatus, stream: Stream) {
+    fn check_output(&mut self, status: ReadStatus, stream: OutputStream) {
         if status == ReadStatus::LimitExceeded && self.job_end.is_some() {
             self.stop_cause.get_or_insert(RunOutcome::OutputLimit { stream });
         } else if status == ReadStatus::LimitExceeded {
@@ -382,7 +387,7 @@ impl<'a> SupervisedRun<'a> {
             Some(scratch) => collect(self.scratch.as_ref(), scratch),
             None => Vec::new(),
         };
-        let usage = Usage {
+        let usage = ResourceUsage {
             wall,
             user: Duration::from_micros(rusage.user_us),
             system: Duration::from_micros(rusage.system_us),

@@ -6,7 +6,7 @@ use std::fs;
 use std::process::Command;
 
 use nix::errno::Errno;
-use palisade_sandbox::attacks::{self, Attack, AttackKind, Attempt};
+use palisade_sandbox::attacks::{self, Attack, AttackKind, AttackOutcome};
 use palisade_sandbox::{Degradation, Layers, Sandbox, SandboxError};
 
 use crate::setup;
@@ -94,7 +94,7 @@ fn attacks_are_refused_by_the_sandbox_and_not_for_their_arguments() {
         ("set_user_id_file", Errno::EACCES),
     ] {
         let report = attacks::run(&mut slot, name, "").unwrap();
-        let denial = Attempt::Refused(errno as i32).to_string();
+        let denial = AttackOutcome::Refused(errno as i32).to_string();
         assert_eq!(report.detail, denial, "{report:?}");
 
         // The tests also run in our container, whose own filter refuses `setxattr`.

@@ -1,7 +1,7 @@
 //! Goal: `RunSpec::validate` rejects an invalid job, so that no process starts for it. Method: make
 //! one field invalid at a time and check the error; then try random limits.
 
-use palisade_sandbox::{Input, Limits, Profile, RunSpec, RunSpecError, Scratch};
+use palisade_sandbox::{Limits, Profile, RunSpec, RunSpecError, Scratch, SealedInput};
 use proptest::prelude::*;
 
 use crate::setup;
@@ -55,7 +55,7 @@ fn invalid_arguments_and_environment_variables_are_rejected() {
 #[test]
 fn too_many_inputs_are_rejected() {
     let error = validation_error(Profile::Runner, |spec| {
-        spec.inputs = (0..9).map(|_| Input::new(b"x").unwrap()).collect();
+        spec.inputs = (0..9).map(|_| SealedInput::new(b"x").unwrap()).collect();
     });
     assert_eq!(error, RunSpecError::TooManyInputs { count: 9, max: 8 });
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
-use palisade_sandbox::{Input, Profile, RunOutcome};
+use palisade_sandbox::{Profile, RunOutcome, SealedInput};
 
 use crate::setup;
 
@@ -15,8 +15,8 @@ fn a_job_reads_its_inputs_whole_and_in_order() {
     for profile in [Profile::Runner, setup::widest_profile(), Profile::Runner] {
         let mut spec = setup::spec(profile, &["inputs"]);
         spec.inputs = vec![
-            Input::new(&vec![7u8; 100_000]).unwrap(),
-            Input::copy_of(File::open(file.path()).unwrap()).unwrap(),
+            SealedInput::new(&vec![7u8; 100_000]).unwrap(),
+            SealedInput::copy_of(File::open(file.path()).unwrap()).unwrap(),
         ];
         let report = setup::run(&mut slot, spec);
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
@@ -41,7 +41,7 @@ fn a_file_of_the_host_is_out_of_reach() {
         let atime = (metadata.atime(), metadata.atime_nsec());
         (metadata.mode(), metadata.len(), ctime, atime)
     };
-    let input = Input::copy_of(File::open(file.path()).unwrap()).unwrap();
+    let input = SealedInput::copy_of(File::open(file.path()).unwrap()).unwrap();
     let before = file_state();
     let mut spec = setup::spec(Profile::Native, &["mark-input"]);
     spec.inputs = vec![input];
@@ -54,6 +54,6 @@ fn a_file_of_the_host_is_out_of_reach() {
 #[test]
 fn a_directory_or_an_endless_device_is_refused_as_input() {
     for path in ["/proc", "/dev/zero"] {
-        Input::copy_of(File::open(path).unwrap()).unwrap_err();
+        SealedInput::copy_of(File::open(path).unwrap()).unwrap_err();
     }
 }

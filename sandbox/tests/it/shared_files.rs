@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, Read as _};
 
 use nix::errno::Errno;
-use palisade_sandbox::attacks::{self, Attack, AttackKind, Attempt};
+use palisade_sandbox::attacks::{self, Attack, AttackKind, AttackOutcome};
 use palisade_sandbox::{
-    CancelToken, Layers, Profile, RunOutcome, RunSpecError, SharedFile, Slot, Stream, map_shared,
+    CancelToken, Layers, OutputStream, Profile, RunOutcome, RunSpecError, SharedFile, Slot,
+    map_shared,
 };
 
 use crate::setup;
@@ -41,7 +42,7 @@ fn later_jobs_map_what_one_job_has_written() {
 fn a_job_that_fails_or_writes_too_much_leaves_no_file() {
     let mut slot = setup::slot();
     let (outcome, file) = convert(&mut slot, &["echo"], BYTES - 1);
-    assert_eq!(outcome, RunOutcome::OutputLimit { stream: Stream::Stdout });
+    assert_eq!(outcome, RunOutcome::OutputLimit { stream: OutputStream::Stdout });
     assert!(file.is_none());
     let (outcome, file) = convert(&mut slot, &["exit", "3"], BYTES);
     assert_eq!(outcome, RunOutcome::Exited(3));
@@ -64,7 +65,7 @@ fn a_file_that_could_change_is_not_mapped() {
 #[test]
 fn no_attack_reaches_a_shared_file() {
     let mut slot = setup::slot();
-    let refused = |errno: Errno| Attempt::Refused(errno as i32).to_string();
+    let refused = |errno: Errno| AttackOutcome::Refused(errno as i32).to_string();
     let killed = RunOutcome::SeccompViolation.to_string();
     let on_shared = Attack::all().filter(|attack| attack.kind == AttackKind::OnSharedFile);
     let found: Vec<_> = on_shared

@@ -1,6 +1,6 @@
 //! Standard streams have limits, and a job that does not read or write them causes no deadlock.
 
-use palisade_sandbox::{Profile, RunOutcome, Stream};
+use palisade_sandbox::{OutputStream, Profile, RunOutcome};
 
 use crate::setup;
 
@@ -44,6 +44,6 @@ fn each_output_has_its_own_limit() {
     let mut spec = setup::spec(Profile::Runner, &["say", "12345678", "abcd"]);
     spec.limits.stderr_bytes = 3;
     let report = setup::run(&mut setup::slot(), spec);
-    assert_eq!(report.outcome, RunOutcome::OutputLimit { stream: Stream::Stderr });
+    assert_eq!(report.outcome, RunOutcome::OutputLimit { stream: OutputStream::Stderr });
     assert_eq!(report.stderr, b"abc");
 }

@@ -14,11 +14,11 @@ use palisade_fs::{Access, parent_dir};
 use palisade_protocol::codec::{Canonical as _, decode_canonical, encode};
 use palisade_protocol::units::TimeMs;
 
-use super::Page;
+use super::StoredPage;
 
 const FILE_VERSION: u8 = 1;
 /// LZ4 makes data that it cannot compress slightly longer.
-const FILE_BYTES_MAX: u64 = 2 * Page::BYTES_MAX as u64;
+const FILE_BYTES_MAX: u64 = 2 * StoredPage::BYTES_MAX as u64;
 /// Takes the place of the time in the name of a page without statements or headers.
 const NO_TIME: &str = "none";
 
@@ -60,9 +60,9 @@ impl fmt::Display for PageName {
 }
 
 #[derive(Debug)]
-pub(super) struct Folder(pub(super) PathBuf);
+pub(super) struct PageFolder(pub(super) PathBuf);
 
-impl Folder {
+impl PageFolder {
     pub(super) fn path(&self, name: PageName) -> PathBuf {
         self.0.join(name.to_string())
     }
@@ -81,7 +81,7 @@ impl Folder {
     }
 
     /// `None` if the file is gone or damaged.
-    pub(super) fn read(&self, name: PageName) -> io::Result<Option<Page>> {
+    pub(super) fn read(&self, name: PageName) -> io::Result<Option<StoredPage>> {
         let file = match File::open(self.path(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             file => file?,
@@ -100,7 +100,7 @@ impl Folder {
     }
 
     /// Writes a page durably. Only the node's user can read it, because it shows each member's jobs.
-    pub(super) fn write(&self, page: &Page) -> io::Result<PageName> {
+    pub(super) fn write(&self, page: &StoredPage) -> io::Result<PageName> {
         let mut bytes = vec![FILE_VERSION];
         bytes.extend(lz4_flex::block::compress_prepend_size(&encode(page)));
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
@@ -124,14 +124,14 @@ impl Folder {
     }
 }
 
-fn decode_file(bytes: &[u8]) -> Option<Page> {
+fn decode_file(bytes: &[u8]) -> Option<StoredPage> {
     let (content, checksum) = bytes.split_last_chunk()?;
     if crc32c::crc32c(content) != u32::from_be_bytes(*checksum) {
         return None;
     }
     let compressed = content.strip_prefix(&[FILE_VERSION])?;
     let (length, compressed) = lz4_flex::block::uncompressed_size(compressed).ok()?;
-    if length > Page::BYTES_MAX {
+    if length > StoredPage::BYTES_MAX {
         return None;
     }
     decode_canonical(&lz4_flex::block::decompress(compressed, length).ok()?).ok()
@@ -143,6 +143,6 @@ pub(crate) fn files_to_copy(from: &Path, to: &Path) -> io::Result<Vec<String>> {
     let is_needed = |name: &String| {
         length(to.join(name)).is_none_or(|copied| Some(copied) < length(from.join(name)))
     };
-    let names = Folder(from.to_owned()).list()?.into_iter().map(|name| name.to_string());
+    let names = PageFolder(from.to_owned()).list()?.into_iter().map(|name| name.to_string());
     Ok(names.filter(is_needed).collect())
 }

@@ -12,16 +12,16 @@ use super::folder::PageName;
 
 /// An [`ArchivePage`] without its path, which depends on the reader's checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Page {
+pub(crate) struct StoredPage {
     pub(crate) before: Frontier,
     pub(crate) blocks: Vec<ArchivedBlock>,
 }
 
-impl Canonical for Page {
+impl Canonical for StoredPage {
     const BYTES_MAX: usize = ArchivePage::BYTES_MAX;
 }
 
-impl Page {
+impl StoredPage {
     /// The index of the block after its last one.
     pub(crate) const fn end(&self) -> u64 {
         self.before.size().saturating_add(self.blocks.len() as u64)

@@ -8,9 +8,9 @@ use palisade_protocol::archive::{ArchivedBlock, PAGE_BLOCKS_MAX, PAGE_BYTES_TARG
 use palisade_protocol::codec::encode;
 use palisade_protocol::units::TimeMs;
 
-use super::folder::{Folder, PageName};
+use super::folder::{PageFolder, PageName};
 use super::page::hour_of;
-use super::{ArchiveError, BlockSource, Page, PageStart, Result};
+use super::{ArchiveError, BlockSource, PageStart, Result, StoredPage};
 use crate::chain_index::BlockResults;
 
 /// A page whose blocks have this many bytes is full. Each snapshot writes the open page again, so it is
@@ -24,7 +24,7 @@ const _: () = assert!(PAGE_BYTES / BLOCK_BYTES_MIN <= PAGE_BLOCKS_MAX);
 const BATCH_BLOCKS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum ArchiveProgress {
     Finished,
     Unfinished,
 }
@@ -32,7 +32,7 @@ pub(super) enum Progress {
 /// The page to which blocks are being added. It has at least one.
 #[derive(Debug)]
 struct OpenPage {
-    page: Page,
+    page: StoredPage,
     /// Length of the encodings of its blocks.
     bytes: usize,
     /// The hour of the last header that was added; `None` makes the next block keep its header.
@@ -42,7 +42,7 @@ struct OpenPage {
 }
 
 impl OpenPage {
-    fn new(page: Page, saved: Option<PageName>) -> Self {
+    fn new(page: StoredPage, saved: Option<PageName>) -> Self {
         let bytes = page.blocks.iter().map(|block| encode(block).len()).sum();
         Self { page, bytes, hour: None, saved }
     }
@@ -72,7 +72,7 @@ impl OpenPage {
 
 #[derive(Debug)]
 pub(super) struct Pages {
-    folder: Folder,
+    folder: PageFolder,
     files: BTreeSet<PageName>,
     /// The files that have not been compared with the history since the start, the oldest first.
     unchecked: Vec<PageName>,
@@ -84,15 +84,19 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    pub(super) fn list(folder: Folder) -> io::Result<Self> {
+    pub(super) fn list(folder: PageFolder) -> io::Result<Self> {
         let files = folder.list()?;
         let unchecked = files.iter().copied().collect();
         Ok(Self { folder, files, unchecked, open: None, next: 0, first_kept: 0 })
     }
 
     /// Adds a few of the kept blocks that are missing among the first `size`.
-    pub(super) fn add_batch(&mut self, source: &impl BlockSource, size: u64) -> Result<Progress> {
-        let kept = source.kept()?;
+    pub(super) fn add_batch(
+        &mut self,
+        source: &impl BlockSource,
+        size: u64,
+    ) -> Result<ArchiveProgress> {
+        let kept = source.indexed_range()?;
         // A rebuild of the chain index has brought earlier blocks back.
         if kept.start < self.first_kept {
             self.next = 0;
@@ -105,17 +109,17 @@ impl Pages {
                 self.next = self.first_missing(self.next);
             }
             if self.next >= size.min(kept.end) {
-                return Ok(Progress::Finished);
+                return Ok(ArchiveProgress::Finished);
             }
             if !is_continued {
                 self.close()?;
                 if !self.reopen(source) {
-                    return Ok(Progress::Unfinished);
+                    return Ok(ArchiveProgress::Unfinished);
                 }
             }
             self.add_next(source)?;
         }
-        Ok(Progress::Unfinished)
+        Ok(ArchiveProgress::Unfinished)
     }
 
     /// Whether the next block belongs in the open page.
@@ -129,7 +133,7 @@ impl Pages {
     fn add_next(&mut self, source: &impl BlockSource) -> Result<()> {
         // Waiting for a block that the index has lost would prevent pruning for ever, so it becomes a gap.
         if let Some(results) = source.results(self.next)? {
-            let new_page = || Page { before: results.before.clone(), blocks: Vec::new() };
+            let new_page = || StoredPage { before: results.before.clone(), blocks: Vec::new() };
             let open = self.open.get_or_insert_with(|| OpenPage::new(new_page(), None));
             open.push(&results, source);
         }
@@ -221,14 +225,14 @@ impl Pages {
     }
 
     /// `None` if its file is gone or damaged, and so no longer counts.
-    pub(super) fn read(&mut self, name: PageName) -> io::Result<Option<Page>> {
+    pub(super) fn read(&mut self, name: PageName) -> io::Result<Option<StoredPage>> {
         if let Some(open) = self.open.as_ref().filter(|open| open.page.name() == name) {
             return Ok(Some(open.page.clone()));
         }
         self.read_file(name)
     }
 
-    fn read_file(&mut self, name: PageName) -> io::Result<Option<Page>> {
+    fn read_file(&mut self, name: PageName) -> io::Result<Option<StoredPage>> {
         let page = self.folder.read(name)?;
         if page.is_none() {
             self.discard(name);
@@ -241,7 +245,7 @@ impl Pages {
         &mut self,
         name: PageName,
         source: &impl BlockSource,
-    ) -> io::Result<Option<Page>> {
+    ) -> io::Result<Option<StoredPage>> {
         let Some(mut page) = self.read_file(name)? else {
             return Ok(None);
         };

@@ -9,7 +9,7 @@ use palisade_protocol::archive::EncodedHeader;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::Height;
 
-use super::folder::Folder;
+use super::folder::PageFolder;
 use super::{Archive, BlockSource, Result, header_in};
 use crate::blocks::BlockReader;
 use crate::chain_index::{BlockResults, ChainIndex};
@@ -44,7 +44,7 @@ impl StoppedBlocks<'_> {
 }
 
 impl BlockSource for StoppedBlocks<'_> {
-    fn kept(&self) -> Result<Range<u64>> {
+    fn indexed_range(&self) -> Result<Range<u64>> {
         let first = self.index.complete_from(self.log.first())?;
         let indexed_end = self.inherited_size + self.index.last().0;
         let end = self.replayed.last().map_or(indexed_end, |last| last.before.size() + 1);
@@ -73,8 +73,8 @@ impl BlockSource for StoppedBlocks<'_> {
 /// # Errors
 /// When a file cannot be read or written.
 pub fn carry_over(from: &Path, to: &Path, size: u64) -> io::Result<()> {
-    let from = Folder(from.to_owned());
-    let to = Folder(to.to_owned());
+    let from = PageFolder(from.to_owned());
+    let to = PageFolder(to.to_owned());
     to.create()?;
     for name in from.list()?.into_iter().filter(|name| name.first < size) {
         to.remove(name)?;

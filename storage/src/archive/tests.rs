@@ -24,7 +24,7 @@ const BLOCKS_PER_JOB: u64 = 10;
 const BLOCKS_PER_PAGE: u64 = 4 * BLOCKS_PER_JOB;
 
 /// The block with the index `i` is of minute `i`.
-struct Chain {
+struct FakeBlocks {
     blocks: Vec<(Header, BlockResults)>,
     history: Frontier,
     kept: Range<u64>,
@@ -60,7 +60,7 @@ fn statement(index: u64) -> Statement {
     }
 }
 
-impl Chain {
+impl FakeBlocks {
     fn new(size: u64) -> Self {
         let mut chain = Self { blocks: Vec::new(), history: Frontier::new(), kept: 0..0 };
         for index in 0..size {
@@ -124,8 +124,8 @@ impl Chain {
     }
 }
 
-impl BlockSource for Chain {
-    fn kept(&self) -> Result<Range<u64>> {
+impl BlockSource for FakeBlocks {
+    fn indexed_range(&self) -> Result<Range<u64>> {
         Ok(self.kept.clone())
     }
 
@@ -149,19 +149,19 @@ fn open(dir: &Path) -> Archive {
 }
 
 /// A chain of three and a half pages, whose blocks are all archived and pruned.
-fn pruned_chain() -> (Chain, TempDir) {
+fn pruned_chain() -> (FakeBlocks, TempDir) {
     let dir = tempdir().unwrap();
-    let mut chain = Chain::new(140);
+    let mut chain = FakeBlocks::new(140);
     chain.archive(dir.path(), 0..140);
     (chain, dir)
 }
 
 fn files(dir: &Path) -> Vec<Range<u64>> {
-    Folder(dir.to_owned()).list().unwrap().into_iter().map(|name| name.blocks()).collect()
+    PageFolder(dir.to_owned()).list().unwrap().into_iter().map(|name| name.blocks()).collect()
 }
 
 fn file_at(dir: &Path, first: u64) -> PathBuf {
-    let folder = Folder(dir.to_owned());
+    let folder = PageFolder(dir.to_owned());
     folder.path(folder.list().unwrap().into_iter().find(|name| name.first == first).unwrap())
 }
 
@@ -180,7 +180,7 @@ fn pruned_blocks_keep_their_statements_and_a_header_for_each_hour_and_page() {
 fn an_idle_block_takes_less_than_forty_bytes() {
     const SIZE: u64 = 40_000;
     let dir = tempdir().unwrap();
-    let mut chain = Chain::new(0);
+    let mut chain = FakeBlocks::new(0);
     (0..SIZE).for_each(|_| chain.push(Vec::new()));
     chain.archive(dir.path(), 0..SIZE);
     chain.read(&open(dir.path()), 0..SIZE);
@@ -205,7 +205,7 @@ fn a_page_for_a_time_begins_with_the_last_block_that_shows_an_earlier_one() {
 #[test]
 fn a_crash_loses_nothing_and_restarts_leave_no_small_files() {
     let dir = tempdir().unwrap();
-    let mut chain = Chain::new(60);
+    let mut chain = FakeBlocks::new(60);
     chain.archive(dir.path(), 0..5);
     chain.archive(dir.path(), 5..15);
     chain.kept = 15..50;
@@ -235,7 +235,7 @@ fn a_gap_is_named_and_the_files_of_another_node_fill_it() {
 #[test]
 fn a_rebuilt_index_fills_the_gap_before_the_first_page() {
     let dir = tempdir().unwrap();
-    let mut chain = Chain::new(70);
+    let mut chain = FakeBlocks::new(70);
     let archive = open(dir.path());
     chain.kept = 55..65;
     chain.read(&archive, 55..65);
@@ -264,7 +264,7 @@ fn a_damaged_file_is_written_again_as_far_as_its_blocks_are_kept() {
 #[test]
 fn a_file_of_another_history_is_found_without_a_reader() {
     let (chain, dir) = pruned_chain();
-    let folder = Folder(dir.path().to_owned());
+    let folder = PageFolder(dir.path().to_owned());
     let name = *folder.list().unwrap().first().unwrap();
     let mut page = folder.read(name).unwrap().unwrap();
     page.blocks[9].statements.clear();
@@ -277,10 +277,10 @@ fn a_file_of_another_history_is_found_without_a_reader() {
 #[test]
 fn a_block_that_was_executed_by_other_rules_is_replaced() {
     let dir = tempdir().unwrap();
-    let mut diverged = Chain::new(24);
+    let mut diverged = FakeBlocks::new(24);
     diverged.push(vec![statement(24)]);
     diverged.archive(dir.path(), 0..25);
-    let mut chain = Chain::new(30);
+    let mut chain = FakeBlocks::new(30);
     chain.archive(dir.path(), 24..30);
     chain.read(&open(dir.path()), 0..30);
 }
@@ -298,7 +298,7 @@ fn only_pages_that_are_old_and_pruned_expire() {
 fn a_failed_write_prevents_only_the_pruning_of_unsaved_blocks() {
     let dir = tempdir().unwrap();
     let folder = dir.path().join("statements");
-    let chain = Chain::new(30);
+    let chain = FakeBlocks::new(30);
     let archive = open(&folder);
     archive.preserve(&chain, 10, PATIENCE).unwrap();
     let moved = dir.path().join("moved");

@@ -17,9 +17,9 @@ use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::units::{Height, TimeMs};
 
-use super::record::{Age, AttestationRecord, ChunkRecord, KIND_ATTESTATION, Place};
-use crate::record::format::{Record, array_at, take_array};
-use crate::record::log::Position;
+use super::record::{Age, AttestationRecord, ChunkRecord, CompactPosition, KIND_ATTESTATION};
+use crate::record::format::{LogRecord, array_at, take_array};
+use crate::record::log::RecordPosition;
 use crate::record::{RecordFold, summary};
 
 const AGE_BYTES: usize = 8 + 8;
@@ -39,14 +39,14 @@ enum SegmentJobs {
 }
 
 #[derive(Debug)]
-pub(super) struct Segment {
+pub(super) struct IndexedSegment {
     /// When the first record was stored. Exact for the active segment only.
     pub(super) begun_at: TimeMs,
     pub(super) age: Age,
     jobs: SegmentJobs,
 }
 
-impl Segment {
+impl IndexedSegment {
     fn from_summary(mut summary: &[u8]) -> Option<Self> {
         let stored_at = TimeMs(u64::from_be_bytes(take_array(&mut summary)?));
         let started = Height(u64::from_be_bytes(take_array(&mut summary)?));
@@ -74,14 +74,14 @@ impl Segment {
 
 /// The segments that have durable records, by number.
 #[derive(Debug, Default)]
-pub(super) struct Index {
-    pub(super) segments: BTreeMap<u32, Segment>,
+pub(super) struct AttestationIndex {
+    pub(super) segments: BTreeMap<u32, IndexedSegment>,
 }
 
-impl Index {
+impl AttestationIndex {
     /// Adds a record; `job` is `None` for a chunk.
-    pub(super) fn add(&mut self, at: Place, age: Age, job: Option<JobId>) {
-        let segment = self.segments.entry(at.segment).or_insert_with(|| Segment {
+    pub(super) fn add(&mut self, at: CompactPosition, age: Age, job: Option<JobId>) {
+        let segment = self.segments.entry(at.segment).or_insert_with(|| IndexedSegment {
             begun_at: age.stored_at,
             age,
             jobs: SegmentJobs::InMemory(BTreeMap::new()),
@@ -99,19 +99,19 @@ impl Index {
         dir: &Path,
         job: &JobId,
         started: Height,
-    ) -> io::Result<Option<Place>> {
+    ) -> io::Result<Option<CompactPosition>> {
         let newest_first = self.segments.iter().rev();
         for (&segment, content) in newest_first.filter(|(_, it)| it.age.started >= started) {
             if let Some(offset) = content.offset_of(dir, segment, job)? {
-                return Ok(Some(Place { segment, offset }));
+                return Ok(Some(CompactPosition { segment, offset }));
             }
         }
         Ok(None)
     }
 }
 
-impl RecordFold for Index {
-    fn add_record(&mut self, at: Position, record: &Record<'_>) {
+impl RecordFold for AttestationIndex {
+    fn add_record(&mut self, at: RecordPosition, record: &LogRecord<'_>) {
         // The log has verified the checksum, so this skips nothing that the node wrote.
         if record.kind == KIND_ATTESTATION {
             if let Ok(record) = decode_canonical::<AttestationRecord>(record.payload) {
@@ -124,7 +124,7 @@ impl RecordFold for Index {
 
     /// If the summary cannot be stored, the jobs stay in memory.
     fn close_segment(&mut self, ordinal: u32, store: &dyn Fn(&[u8]) -> bool) {
-        let Some(Segment { age, jobs: SegmentJobs::InMemory(offsets), .. }) =
+        let Some(IndexedSegment { age, jobs: SegmentJobs::InMemory(offsets), .. }) =
             self.segments.get(&ordinal)
         else {
             return;
@@ -140,7 +140,7 @@ impl RecordFold for Index {
     }
 
     fn restore_segment(&mut self, ordinal: u32, summary: &[u8]) -> bool {
-        let segment = Segment::from_summary(summary);
+        let segment = IndexedSegment::from_summary(summary);
         segment.map(|segment| self.segments.insert(ordinal, segment)).is_some()
     }
 }

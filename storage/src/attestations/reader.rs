@@ -10,27 +10,27 @@ use palisade_protocol::codec::{Canonical, decode_canonical};
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::units::{Height, TimeMs};
 
-use super::index::Index;
-use super::record::{AttestationRecord, ChunkRecord, PAYLOAD_BYTES_MAX, Place};
+use super::index::AttestationIndex;
+use super::record::{AttestationRecord, ChunkRecord, CompactPosition, PAYLOAD_BYTES_MAX};
 use crate::record::format::decode_record;
-use crate::record::log::Position;
+use crate::record::log::RecordPosition;
 use crate::record::read_record;
 
 /// Reader of the outputs that this node has attested. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct AttestationReader {
     dir: Arc<PathBuf>,
-    index: Arc<RwLock<Index>>,
+    index: Arc<RwLock<AttestationIndex>>,
     retention: Duration,
 }
 
 impl AttestationReader {
     /// The reader of a node that has never been a validator.
     pub(crate) fn empty() -> Self {
-        Self::new(Path::new(""), Index::default(), Duration::ZERO)
+        Self::new(Path::new(""), AttestationIndex::default(), Duration::ZERO)
     }
 
-    pub(super) fn new(dir: &Path, index: Index, retention: Duration) -> Self {
+    pub(super) fn new(dir: &Path, index: AttestationIndex, retention: Duration) -> Self {
         Self { dir: Arc::new(dir.to_path_buf()), index: Arc::new(RwLock::new(index)), retention }
     }
 
@@ -70,21 +70,21 @@ impl AttestationReader {
     ) -> io::Result<Option<AttestationRecord>> {
         // Held during the read, so that the segment is not deleted meanwhile.
         let index = self.index();
-        let Some(place) = index.find(&self.dir, job, started)? else {
+        let Some(position) = index.find(&self.dir, job, started)? else {
             return Ok(None);
         };
-        let record: AttestationRecord = read(&self.dir, place)?;
+        let record: AttestationRecord = read(&self.dir, position)?;
         if record.attestation.job != *job {
-            return Err(damaged(place));
+            return Err(damaged(position));
         }
         Ok(Some(record))
     }
 
-    pub(super) fn index(&self) -> RwLockReadGuard<'_, Index> {
+    pub(super) fn index(&self) -> RwLockReadGuard<'_, AttestationIndex> {
         self.index.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
+    pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, AttestationIndex> {
         self.index.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -109,7 +109,7 @@ impl StoredOutput {
         let leading = &self.record.leading_chunks;
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         match leading.get(index) {
-            Some(place) => Ok(read::<ChunkRecord>(&self.dir, *place)?.bytes),
+            Some(position) => Ok(read::<ChunkRecord>(&self.dir, *position)?.bytes),
             None if index == leading.len() => Ok(self.record.last_chunk.clone()),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
@@ -134,14 +134,14 @@ impl fmt::Debug for StoredOutput {
     }
 }
 
-fn read<T: Canonical>(dir: &Path, place: Place) -> io::Result<T> {
-    let at = Position { ordinal: place.segment, offset: place.offset.into() };
+fn read<T: Canonical>(dir: &Path, position: CompactPosition) -> io::Result<T> {
+    let at = RecordPosition { ordinal: position.segment, offset: position.offset.into() };
     let bytes = read_record(dir, at, PAYLOAD_BYTES_MAX)?;
     let record = decode_record(&bytes, 0, PAYLOAD_BYTES_MAX);
-    record.and_then(|record| decode_canonical(record.payload).ok()).ok_or_else(|| damaged(place))
+    record.and_then(|record| decode_canonical(record.payload).ok()).ok_or_else(|| damaged(position))
 }
 
-fn damaged(Place { segment, offset }: Place) -> io::Error {
+fn damaged(CompactPosition { segment, offset }: CompactPosition) -> io::Error {
     let text = format!("the record at offset {offset} of segment {segment} is damaged");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }

@@ -18,9 +18,9 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::units::{Height, TimeMs};
 
-use super::Attestation;
-use crate::record::format::{FileKind, Identity};
-use crate::record::log::{LogConfig, OnDamage, Position};
+use super::StoredAttestation;
+use crate::record::format::{RecordFileIdentity, RecordFileKind};
+use crate::record::log::{LogConfig, OnDamage, RecordPosition};
 
 pub(super) const KIND_ATTESTATION: u8 = 1;
 pub(super) const KIND_CHUNK: u8 = 2;
@@ -35,15 +35,15 @@ pub(super) struct Age {
     pub(super) started: Height,
 }
 
-/// A [`Position`]; segments are shorter than 4 GiB.
+/// A [`RecordPosition`]; segments are shorter than 4 GiB.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
-pub(super) struct Place {
+pub(super) struct CompactPosition {
     pub(super) segment: u32,
     pub(super) offset: u32,
 }
 
-impl From<Position> for Place {
-    fn from(at: Position) -> Self {
+impl From<RecordPosition> for CompactPosition {
+    fn from(at: RecordPosition) -> Self {
         Self { segment: at.ordinal, offset: u32::try_from(at.offset).unwrap_or(u32::MAX) }
     }
 }
@@ -51,8 +51,8 @@ impl From<Position> for Place {
 #[derive(Encode, Decode)]
 pub(super) struct AttestationRecord {
     pub(super) stored_at: TimeMs,
-    pub(super) attestation: Attestation,
-    pub(super) leading_chunks: Vec<Place>,
+    pub(super) attestation: StoredAttestation,
+    pub(super) leading_chunks: Vec<CompactPosition>,
     /// Empty if the run failed, or the attestation was imported from another host.
     pub(super) last_chunk: Vec<u8>,
 }
@@ -79,8 +79,8 @@ impl Canonical for ChunkRecord {
 
 pub(super) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogConfig {
     LogConfig {
-        identity: Identity {
-            kind: FileKind::Attestations,
+        identity: RecordFileIdentity {
+            kind: RecordFileKind::Attestations,
             genesis: chain.0,
             payload_bytes_max: PAYLOAD_BYTES_MAX,
         },

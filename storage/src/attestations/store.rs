@@ -10,14 +10,14 @@ use palisade_protocol::digest::{ChainId, JobId};
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::units::{ByteLen, Height, TimeMs};
 
-use super::index::Index;
+use super::index::AttestationIndex;
 use super::record::{
-    Age, AttestationRecord, ChunkRecord, KIND_ATTESTATION, KIND_CHUNK, Place, log_config,
+    Age, AttestationRecord, ChunkRecord, CompactPosition, KIND_ATTESTATION, KIND_CHUNK, log_config,
 };
-use super::{Attestation, AttestationReader};
+use super::{AttestationReader, StoredAttestation};
 use crate::disk;
 use crate::file_system::FileSystem;
-use crate::record::format::Record;
+use crate::record::format::LogRecord;
 use crate::record::log::{LogError, RecordLog};
 use crate::record::{RecordFold as _, read_with, summary};
 
@@ -34,9 +34,9 @@ pub struct AttestationStore {
     segment_bytes: u64,
     reader: AttestationReader,
     /// Records that the next sync makes durable and adds to the index.
-    unsynced: Vec<(Place, Age, Option<JobId>)>,
+    unsynced: Vec<(CompactPosition, Age, Option<JobId>)>,
     /// The attestations among them.
-    unsynced_jobs: BTreeMap<JobId, Attestation>,
+    unsynced_jobs: BTreeMap<JobId, StoredAttestation>,
     /// All segments before this one have been given their summaries.
     summarised_below: u32,
 }
@@ -55,7 +55,7 @@ impl AttestationStore {
         retention: Duration,
     ) -> Result<Self, LogError> {
         let config = log_config(dir, chain, segment_bytes);
-        let (log, index, _) = RecordLog::open_folding(fs, config, Index::default)?;
+        let (log, index, _) = RecordLog::open_folding(fs, config, AttestationIndex::default)?;
         let reader = AttestationReader::new(dir, index, retention);
         let unsynced = Vec::new();
         let unsynced_jobs = BTreeMap::new();
@@ -72,7 +72,7 @@ impl AttestationStore {
     ///
     /// # Errors
     /// When its record is damaged or cannot be read.
-    pub fn get(&self, job: &JobId, started: Height) -> Result<Option<Attestation>, LogError> {
+    pub fn get(&self, job: &JobId, started: Height) -> Result<Option<StoredAttestation>, LogError> {
         Ok(self.get_with_output(job, started)?.map(|(attestation, _)| attestation))
     }
 
@@ -81,7 +81,7 @@ impl AttestationStore {
         &self,
         job: &JobId,
         started: Height,
-    ) -> Result<Option<(Attestation, bool)>, LogError> {
+    ) -> Result<Option<(StoredAttestation, bool)>, LogError> {
         if let Some(attestation) = self.unsynced_jobs.get(job) {
             return Ok(Some((attestation.clone(), true)));
         }
@@ -105,10 +105,10 @@ impl AttestationStore {
     /// When the record file fails.
     pub fn insert(
         &mut self,
-        attestation: Attestation,
+        attestation: StoredAttestation,
         output: &[u8],
         now: TimeMs,
-    ) -> Result<Attestation, LogError> {
+    ) -> Result<StoredAttestation, LogError> {
         if let Some((first, has_output)) =
             self.get_with_output(&attestation.job, attestation.started)?
         {
@@ -124,9 +124,9 @@ impl AttestationStore {
         let mut leading_chunks = Vec::new();
         for chunk in chunks {
             let payload = encode(&ChunkRecord { age, bytes: chunk.to_vec() });
-            let place = self.log.append(KIND_CHUNK, &payload)?.1.into();
-            self.unsynced.push((place, age, None));
-            leading_chunks.push(place);
+            let position = self.log.append(KIND_CHUNK, &payload)?.1.into();
+            self.unsynced.push((position, age, None));
+            leading_chunks.push(position);
         }
         let record = AttestationRecord { stored_at: now, attestation, leading_chunks, last_chunk };
         let (_, at) = self.log.append(KIND_ATTESTATION, &encode(&record))?;
@@ -143,8 +143,8 @@ impl AttestationStore {
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.log.sync()?;
         let mut index = self.reader.index_mut();
-        for (place, age, job) in self.unsynced.drain(..) {
-            index.add(place, age, job);
+        for (position, age, job) in self.unsynced.drain(..) {
+            index.add(position, age, job);
         }
         self.unsynced_jobs.clear();
         let active = self.log.active_ordinal();
@@ -228,8 +228,8 @@ pub(crate) fn read_newest(
     dir: &Path,
     chain: ChainId,
     count: usize,
-) -> Result<BTreeMap<JobId, Attestation>, LogError> {
-    let add = |newest: &mut VecDeque<Attestation>, _, record: &Record<'_>| {
+) -> Result<BTreeMap<JobId, StoredAttestation>, LogError> {
+    let add = |newest: &mut VecDeque<StoredAttestation>, _, record: &LogRecord<'_>| {
         if record.kind == KIND_ATTESTATION
             && let Ok(record) = decode_canonical::<AttestationRecord>(record.payload)
         {

@@ -10,12 +10,12 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{ByteLen, Height, TimeMs};
 
 use super::store::SEGMENTS_PER_RETENTION;
-use super::{Attestation, AttestationStore};
+use super::{AttestationStore, StoredAttestation};
 use crate::audit::record::AuditEntry;
 use crate::journal::{JournalReply, JournalRequest, PendingReplies};
 use crate::record::log::LogError;
 use crate::request::{Observer, StorePart};
-use crate::shared_status::SharedStatus;
+use crate::shared_status::StorageStatus;
 
 /// Capacity of the thread's queue.
 pub(crate) const ATTESTATION_QUEUE: usize = 4_096;
@@ -30,12 +30,12 @@ const EXPIRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The methods of `StorageHandle` that send these requests document them.
 pub(crate) enum AttestationRequest {
-    Insert { attestation: Box<Attestation>, output: Vec<u8>, reply: AttestationReply },
+    Insert { attestation: Box<StoredAttestation>, output: Vec<u8>, reply: AttestationReply },
     Get { job: JobId, started: Height, reply: AttestationReply },
     Stop,
 }
 
-type AttestationReply = JournalReply<Option<Attestation>>;
+type AttestationReply = JournalReply<Option<StoredAttestation>>;
 
 impl fmt::Debug for AttestationRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -53,7 +53,7 @@ pub(crate) struct AttestationThread {
     pub(crate) reserve: ByteLen,
     /// For the audit records of deletions.
     pub(crate) journal: SyncSender<JournalRequest>,
-    pub(crate) status: Arc<SharedStatus>,
+    pub(crate) status: Arc<StorageStatus>,
     pub(crate) observer: Arc<dyn Observer>,
 }
 

@@ -40,7 +40,7 @@ impl CheckpointSigner for palisade_protocol::keys::SecretKey {
 
 /// Size and root of the log at one point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checkpoint {
+pub struct LogCheckpoint {
     /// Number of records in the log.
     pub size: u64,
     /// Root of their Merkle tree.
@@ -76,7 +76,7 @@ impl fmt::Display for Hex<'_> {
 }
 
 impl LogIdentity {
-    fn signed_text(&self, checkpoint: &Checkpoint) -> String {
+    fn signed_text(&self, checkpoint: &LogCheckpoint) -> String {
         let chain = self.chain;
         let signer = Hex(self.signer.as_bytes());
         let root = BASE64_STANDARD.encode(checkpoint.root.as_bytes());
@@ -95,7 +95,7 @@ impl LogIdentity {
 
     /// Signs a checkpoint and returns its bytes.
     #[must_use]
-    pub fn sign(&self, checkpoint: &Checkpoint, signer: &dyn CheckpointSigner) -> Vec<u8> {
+    pub fn sign(&self, checkpoint: &LogCheckpoint, signer: &dyn CheckpointSigner) -> Vec<u8> {
         let text = self.signed_text(checkpoint);
         let signature = signer.sign(&tagged_hash(Tag::Checkpoint, &[text.as_bytes()]));
         let mut signature_bytes = self.key_id().to_vec();
@@ -109,7 +109,7 @@ impl LogIdentity {
     ///
     /// # Errors
     /// When the format or the signature is wrong.
-    pub fn verify(&self, bytes: &[u8]) -> Result<Checkpoint, CheckpointError> {
+    pub fn verify(&self, bytes: &[u8]) -> Result<LogCheckpoint, CheckpointError> {
         let checkpoint = parse(bytes).ok_or(CheckpointError::Malformed)?;
         let text = self.signed_text(&checkpoint);
         let whole = std::str::from_utf8(bytes).map_err(|_| CheckpointError::Malformed)?;
@@ -137,10 +137,10 @@ pub(super) fn named_signer(bytes: &[u8]) -> Option<PublicKey> {
 }
 
 /// Parses size and root without verifying the signature.
-pub(super) fn parse(bytes: &[u8]) -> Option<Checkpoint> {
+pub(super) fn parse(bytes: &[u8]) -> Option<LogCheckpoint> {
     (bytes.len() <= CHECKPOINT_BYTES_MAX).then_some(())?;
     let mut lines = std::str::from_utf8(bytes).ok()?.lines().skip(1);
     let size = lines.next()?.parse().ok()?;
     let root = BASE64_STANDARD.decode(lines.next()?).ok()?;
-    Some(Checkpoint { size, root: Digest(root.try_into().ok()?) })
+    Some(LogCheckpoint { size, root: Digest(root.try_into().ok()?) })
 }

@@ -4,7 +4,7 @@
 //! Merkle tree. This state is saved in a summary file whenever a segment is closed, so a later
 //! start does not have to read closed segments again.
 //!
-//! The files hold two kinds of [`Record`]: an [`AuditRecord`] for each entry, and checkpoints.
+//! The files hold two kinds of [`LogRecord`]: an [`AuditRecord`] for each entry, and checkpoints.
 //! Indices and numbers of records in this module count only the former.
 
 use std::cell::Cell;
@@ -20,13 +20,13 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::merkle::{Frontier, leaf_hash};
 use palisade_protocol::units::TimeMs;
 
-use super::checkpoint::{Checkpoint, CheckpointSigner, LogIdentity, named_signer};
+use super::checkpoint::{CheckpointSigner, LogCheckpoint, LogIdentity, named_signer};
 use super::record::{AuditEntry, AuditRecord, EntryTooLong, RECORD_BYTES_MAX};
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::record::RecordFold;
-use crate::record::format::{FileKind, Identity, Record};
-use crate::record::log::{LogConfig, LogError, OnDamage, Position, RecordLog};
+use crate::record::format::{LogRecord, RecordFileIdentity, RecordFileKind};
+use crate::record::log::{LogConfig, LogError, OnDamage, RecordLog, RecordPosition};
 use crate::record::summary;
 
 /// Number of new records that forces a checkpoint. The journal thread also adds one on a timer.
@@ -98,8 +98,8 @@ impl AuditState {
 }
 
 impl RecordFold for AuditState {
-    fn add_record(&mut self, _: Position, record: &Record<'_>) {
-        let Record { kind, payload, .. } = *record;
+    fn add_record(&mut self, _: RecordPosition, record: &LogRecord<'_>) {
+        let LogRecord { kind, payload, .. } = *record;
         let index = self.tree.size();
         if self.broken_at.is_some() {
             return;
@@ -137,7 +137,7 @@ struct ReadState<'a> {
 }
 
 impl RecordFold for ReadState<'_> {
-    fn add_record(&mut self, at: Position, record: &Record<'_>) {
+    fn add_record(&mut self, at: RecordPosition, record: &LogRecord<'_>) {
         self.state.add_record(at, record);
         self.size.set(self.state.tree.size());
     }
@@ -170,16 +170,16 @@ impl fmt::Debug for AuditLog {
 }
 
 /// The file kind, chain and payload limit of the audit log's segment files.
-pub(super) fn identity(chain: ChainId) -> Identity {
+pub(super) fn identity(chain: ChainId) -> RecordFileIdentity {
     let payload_bytes_max = RECORD_BYTES_MAX;
-    Identity { kind: FileKind::Audit, genesis: chain.0, payload_bytes_max }
+    RecordFileIdentity { kind: RecordFileKind::Audit, genesis: chain.0, payload_bytes_max }
 }
 
 /// Reads the tree at the end of a closed segment from the segment's summary. Returns `None` if
 /// there is no valid summary.
 pub(super) fn tree_after_segment(
     dir: &Path,
-    identity: &Identity,
+    identity: &RecordFileIdentity,
     ordinal: u32,
 ) -> Option<Frontier> {
     // `summary::read` uses only `identity` and `dir`.
@@ -326,7 +326,8 @@ impl AuditLog {
             return Ok(());
         }
         let log_identity = LogIdentity { chain: self.chain, signer: signer.public_key() };
-        let bytes = log_identity.sign(&Checkpoint { size, root: self.state.tree.root() }, signer);
+        let bytes =
+            log_identity.sign(&LogCheckpoint { size, root: self.state.tree.root() }, signer);
         self.append_record(RECORD_CHECKPOINT, &bytes)?;
         self.state.checkpointed = size;
         self.state.signer = Some(log_identity.signer);

@@ -18,7 +18,7 @@ use super::log::{RECORD_CHECKPOINT, RECORD_ENTRY, identity, tree_after_segment};
 use super::record::AuditRecord;
 use super::tree::ProofBuilder;
 use crate::record::format::{
-    Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
+    LogRecord, RECORD_HEADER_BYTES, RecordFileIdentity, SEGMENT_HEADER_BYTES, decode_record,
     decode_segment_header,
 };
 use crate::record::{segment_ordinal, segment_path};
@@ -111,7 +111,7 @@ pub fn prove(dir: &Path, chain: ChainId, index: u64) -> io::Result<Option<Record
 
 /// How much of the log a proof reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reading {
+pub enum ReadExtent {
     /// Every record, which also finds a change in a closed segment.
     Whole,
     /// Only the segments from the first record that the proof needs. Summaries stand for the others.
@@ -127,7 +127,7 @@ pub fn prove_prefix(
     dir: &Path,
     chain: ChainId,
     (older, newer): (Anchor, Anchor),
-    reading: Reading,
+    reading: ReadExtent,
 ) -> io::Result<Option<Vec<Digest>>> {
     let Some(index) = older.size.checked_sub(1).filter(|index| *index < newer.size) else {
         return Ok(None);
@@ -135,8 +135,8 @@ pub fn prove_prefix(
     let identity = identity(chain);
     let ordinals = segments(dir)?;
     let (first_segment, tree) = match reading {
-        Reading::Whole => (0, Frontier::new()),
-        Reading::Tail => summarized_start(dir, &identity, &ordinals, index),
+        ReadExtent::Whole => (0, Frontier::new()),
+        ReadExtent::Tail => summarized_start(dir, &identity, &ordinals, index),
     };
     let mut builder = ProofBuilder::new(&tree);
     let mut proof = Vec::new();
@@ -166,7 +166,7 @@ pub fn prove_prefix(
 /// of all records before it.
 fn summarized_start(
     dir: &Path,
-    identity: &Identity,
+    identity: &RecordFileIdentity,
     ordinals: &[u32],
     index: u64,
 ) -> (usize, Frontier) {
@@ -201,7 +201,7 @@ fn segments(dir: &Path) -> io::Result<Vec<u32>> {
 }
 
 /// Returns the position in `ordinals` of the last segment that begins at or before record `index`.
-fn segment_of(dir: &Path, identity: &Identity, ordinals: &[u32], index: u64) -> usize {
+fn segment_of(dir: &Path, identity: &RecordFileIdentity, ordinals: &[u32], index: u64) -> usize {
     let begins_at_or_before = |ordinal: &u32| {
         let mut first = None;
         let visited = visit_records(dir, *ordinal, identity, |record| {
@@ -220,8 +220,8 @@ fn segment_of(dir: &Path, identity: &Identity, ordinals: &[u32], index: u64) -> 
 fn visit_records(
     dir: &Path,
     ordinal: u32,
-    identity: &Identity,
-    mut visit: impl FnMut(&Record<'_>) -> ControlFlow<()>,
+    identity: &RecordFileIdentity,
+    mut visit: impl FnMut(&LogRecord<'_>) -> ControlFlow<()>,
 ) -> io::Result<ControlFlow<()>> {
     let mut file = File::open(segment_path(dir, ordinal))?;
     let mut bytes = Vec::new();

@@ -6,7 +6,7 @@ use palisade_protocol::merkle::{Frontier, node_hash};
 
 /// A complete subtree.
 #[derive(Clone, Copy, Debug)]
-struct Subtree {
+struct AuditSubtree {
     root: Digest,
     /// Whether it contains the leaf whose inclusion is proved.
     has_target: bool,
@@ -16,14 +16,14 @@ struct Subtree {
 #[derive(Clone, Debug)]
 pub(crate) struct ProofBuilder {
     size: u64,
-    roots: Vec<Subtree>,
+    roots: Vec<AuditSubtree>,
     path: Vec<Digest>,
 }
 
 impl ProofBuilder {
     /// Starts from a tree that ends before the leaf to be proved.
     pub(crate) fn new(tree: &Frontier) -> Self {
-        let subtree = |(_, root)| Subtree { root, has_target: false };
+        let subtree = |(_, root)| AuditSubtree { root, has_target: false };
         Self { size: tree.size(), roots: tree.subtrees().map(subtree).collect(), path: Vec::new() }
     }
 
@@ -34,7 +34,7 @@ impl ProofBuilder {
 
     /// Adds a leaf by its hash, as [`Frontier::push`] does. `is_target` marks the leaf to prove.
     pub(crate) fn push(&mut self, leaf: Digest, is_target: bool) {
-        let mut node = Subtree { root: leaf, has_target: is_target };
+        let mut node = AuditSubtree { root: leaf, has_target: is_target };
         let mut size = self.size;
         while size & 1 == 1 {
             let Some(left) = self.roots.pop() else { break };
@@ -45,13 +45,13 @@ impl ProofBuilder {
         self.size += 1;
     }
 
-    fn join(&mut self, left: Subtree, right: Subtree) -> Subtree {
+    fn join(&mut self, left: AuditSubtree, right: AuditSubtree) -> AuditSubtree {
         if left.has_target {
             self.path.push(right.root);
         } else if right.has_target {
             self.path.push(left.root);
         }
-        Subtree {
+        AuditSubtree {
             root: node_hash(&left.root, &right.root),
             has_target: left.has_target || right.has_target,
         }

@@ -119,7 +119,7 @@ pub fn verify_dir(dir: &Path, log: &ExpectedLog) -> Result<AuditVerdict, Unreada
         ordinals.extend(name.to_str().and_then(segment_ordinal));
     }
     ordinals.sort_unstable();
-    let mut verifier = Verifier::new(*log);
+    let mut verifier = AuditVerifier::new(*log);
     for ordinal in ordinals {
         let path = segment_path(dir, ordinal);
         let bytes = std::fs::read(&path).map_err(unreadable(&path))?;
@@ -130,7 +130,7 @@ pub fn verify_dir(dir: &Path, log: &ExpectedLog) -> Result<AuditVerdict, Unreada
 
 /// Verifies a log one segment at a time. It does no I/O: the caller passes in the bytes.
 #[derive(Clone, Debug)]
-pub struct Verifier {
+pub struct AuditVerifier {
     log: ExpectedLog,
     /// Expected sequence number of the next record in the file. It starts at 1 and counts
     /// checkpoints too, unlike [`AuditRecord::seq`].
@@ -149,7 +149,7 @@ pub struct Verifier {
     anchored: Option<Anchor>,
 }
 
-impl Verifier {
+impl AuditVerifier {
     /// Starts the verification of a log.
     #[must_use]
     pub fn new(log: ExpectedLog) -> Self {

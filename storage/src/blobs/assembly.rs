@@ -13,10 +13,12 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, InputManifest, ManifestError, ModelManifest};
 use sha2::{Digest as _, Sha256};
 
-use super::catalog::{Catalog, Chunk, Key, Manifest, counted_bytes};
+use super::catalog::{BlobCatalog, BlobKey, StoredChunk, StoredManifest, counted_bytes};
 use super::files::TemporaryFile;
 use super::store::chunk_length;
-use super::{BlobClass, BlobError, BlobStore, CHUNK_BYTES, Sender, io_error, is_chunk_with_key};
+use super::{
+    BlobClass, BlobError, BlobStore, CHUNK_BYTES, ChunkSender, io_error, is_chunk_with_key,
+};
 
 /// Number of chunks in all [`Announcements`]. A file with more than half as many is not recorded.
 const ANNOUNCED_CHUNKS_MAX: usize = 16_384;
@@ -67,16 +69,16 @@ impl CheckedManifest {
 /// and the other file is then told to send the chunk again.
 #[derive(Debug, Default)]
 pub(super) struct Announcements {
-    files: VecDeque<(Sender, Digest, Arc<FileDigest>)>,
+    files: VecDeque<(ChunkSender, Digest, Arc<FileDigest>)>,
     chunks: usize,
 }
 
 impl Announcements {
-    fn contains(&self, sender: Sender, root: Digest) -> bool {
+    fn contains(&self, sender: ChunkSender, root: Digest) -> bool {
         self.files.iter().any(|file| (file.0, file.1) == (sender, root))
     }
 
-    fn add(&mut self, sender: Sender, manifest: &CheckedManifest) {
+    fn add(&mut self, sender: ChunkSender, manifest: &CheckedManifest) {
         if manifest.file.chunks.len() > ANNOUNCED_CHUNKS_MAX / 2 {
             return;
         }
@@ -90,7 +92,7 @@ impl Announcements {
         }
     }
 
-    fn remove(&mut self, sender: Sender, root: Digest) {
+    fn remove(&mut self, sender: ChunkSender, root: Digest) {
         let place = self.files.iter().position(|file| (file.0, file.1) == (sender, root));
         if let Some((.., file)) = place.and_then(|place| self.files.remove(place)) {
             self.chunks -= file.chunks.len();
@@ -98,11 +100,11 @@ impl Announcements {
     }
 }
 
-impl Catalog {
+impl BlobCatalog {
     /// Splits the chunks of a file into those that the sender has sent for it, and the rest.
     fn sent_and_missing(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         manifest: &CheckedManifest,
     ) -> (Vec<Digest>, Vec<Digest>) {
         let chunks = &manifest.file.chunks;
@@ -120,7 +122,11 @@ impl Catalog {
     }
 
     /// Whether the sender need not send the file: it is a stored model, or this sender has sent it before.
-    fn has_file_for(&self, sender: Sender, manifest: &CheckedManifest) -> Result<bool, BlobError> {
+    fn has_file_for(
+        &self,
+        sender: ChunkSender,
+        manifest: &CheckedManifest,
+    ) -> Result<bool, BlobError> {
         let stored = |class, root| self.manifests.get(&(class, root));
         match manifest.class {
             BlobClass::Input => Ok(stored(BlobClass::Input, manifest.root)
@@ -136,7 +142,7 @@ impl Catalog {
     }
 
     /// Whether this client has uploaded a model that contains the chunk.
-    fn has_model_with_chunk(&self, sender: Sender, chunk: &Digest) -> bool {
+    fn has_model_with_chunk(&self, sender: ChunkSender, chunk: &Digest) -> bool {
         let mut models = self.manifests.iter().take_while(|(key, _)| key.0 == BlobClass::Model);
         models.any(|(_, model)| model.sender == Some(sender) && model.file.chunks.contains(chunk))
     }
@@ -144,7 +150,7 @@ impl Catalog {
     /// Notes that a stored manifest was sent again. Returns false if it is not stored.
     fn renew(
         &mut self,
-        sender: Sender,
+        sender: ChunkSender,
         &CheckedManifest { class, root, .. }: &CheckedManifest,
     ) -> bool {
         let Some(stored) = self.manifests.get_mut(&(class, root)) else { return false };
@@ -152,7 +158,7 @@ impl Catalog {
             stored.sender = Some(sender);
             stored.written = palisade_clock::steady_wall();
         }
-        self.order.touch(Key::Manifest(class, root));
+        self.order.touch(BlobKey::Manifest(class, root));
         true
     }
 }
@@ -163,7 +169,12 @@ impl BlobStore {
     /// # Errors
     /// When it is too long, there is no space, or writing fails. [`BlobError::WrongHash`] when the key
     /// is not its hash, and also when it begins with the tag of a manifest's root.
-    pub fn put_chunk(&self, sender: Sender, key: Digest, bytes: &[u8]) -> Result<(), BlobError> {
+    pub fn put_chunk(
+        &self,
+        sender: ChunkSender,
+        key: Digest,
+        bytes: &[u8],
+    ) -> Result<(), BlobError> {
         let length = bytes.len();
         let counted = counted_bytes(bytes.len());
         if length > CHUNK_BYTES {
@@ -190,7 +201,7 @@ impl BlobStore {
         catalog.add_chunk(
             sender,
             key,
-            Chunk { file, length, copies: 1, written: palisade_clock::steady_wall() },
+            StoredChunk { file, length, copies: 1, written: palisade_clock::steady_wall() },
         );
         Ok(())
     }
@@ -204,7 +215,7 @@ impl BlobStore {
     /// If the file was to be assembled, its chunks are used up all the same.
     pub fn put_manifest(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         bytes: &[u8],
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
@@ -214,8 +225,8 @@ impl BlobStore {
     /// As [`Self::put_manifest`], for a caller that has decoded `bytes` and locked the catalog.
     pub(super) fn put_checked<'a>(
         &'a self,
-        mut catalog: MutexGuard<'a, Catalog>,
-        sender: Sender,
+        mut catalog: MutexGuard<'a, BlobCatalog>,
+        sender: ChunkSender,
         manifest: &CheckedManifest,
         bytes: &[u8],
     ) -> Result<Vec<Digest>, BlobError> {
@@ -230,7 +241,7 @@ impl BlobStore {
             return Ok(missing);
         }
         catalog.announcements.remove(sender, root);
-        let chunks: Vec<Chunk> =
+        let chunks: Vec<StoredChunk> =
             sent.into_iter().filter_map(|key| catalog.take_chunk(sender, key)).collect();
         if sender.account().is_none() {
             catalog.remove_chunks_of(sender);
@@ -243,7 +254,11 @@ impl BlobStore {
         let mut outcome = self.evict_to_fit(&mut catalog, needed, sender.account());
         if outcome.is_err() && manifest.class == BlobClass::Model {
             // Parallel uploads of this model have left copies of its chunks, which they will not need.
-            manifest.file.chunks.iter().for_each(|key| catalog.remove(Key::Chunk(sender, *key)));
+            manifest
+                .file
+                .chunks
+                .iter()
+                .for_each(|key| catalog.remove(BlobKey::Chunk(sender, *key)));
             outcome = self.evict_to_fit(&mut catalog, needed, sender.account());
         }
         let mut outcome = outcome.map(|()| Vec::new());
@@ -274,10 +289,10 @@ impl BlobStore {
     /// manifest; if it has been evicted meanwhile, all its chunks are returned as missing.
     fn write(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         manifest: &CheckedManifest,
         bytes: &[u8],
-        chunks: Option<&[Chunk]>,
+        chunks: Option<&[StoredChunk]>,
     ) -> Result<Vec<Digest>, BlobError> {
         let layout = &self.0.layout;
         let &CheckedManifest { class, root, ref file, length } = manifest;
@@ -300,7 +315,7 @@ impl BlobStore {
             catalog.add_manifest(
                 class,
                 root,
-                Manifest {
+                StoredManifest {
                     file,
                     length,
                     sender,
@@ -309,7 +324,7 @@ impl BlobStore {
                 },
             );
             renamed
-                .inspect_err(|_| catalog.remove(Key::Manifest(class, root)))
+                .inspect_err(|_| catalog.remove(BlobKey::Manifest(class, root)))
                 .map_err(io_error("store"))?;
         }
         drop(catalog);
@@ -323,7 +338,7 @@ impl BlobStore {
     fn join(
         &self,
         file: &FileDigest,
-        chunks: &[Chunk],
+        chunks: &[StoredChunk],
     ) -> Result<Option<TemporaryFile>, BlobError> {
         let (temporary, mut output) = self.0.layout.temporary(&[]).map_err(io_error("create"))?;
         let mut hasher = Sha256::new();
@@ -346,15 +361,15 @@ impl BlobStore {
     /// as missing, and the others are kept. If all are intact, the manifest is false.
     fn keep_intact(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         manifest: &CheckedManifest,
-        chunks: &[Chunk],
+        chunks: &[StoredChunk],
     ) -> Result<Vec<Digest>, BlobError> {
         let mut intact = Vec::new();
         let mut damaged = Vec::new();
         for (chunk, &key) in chunks.iter().zip(&manifest.file.chunks) {
             match sha256(&chunk.read()?) == key {
-                true => intact.push((key, Chunk { copies: 1, ..chunk.clone() })),
+                true => intact.push((key, StoredChunk { copies: 1, ..chunk.clone() })),
                 false => damaged.push(key),
             }
         }
@@ -363,12 +378,12 @@ impl BlobStore {
         }
         let mut catalog = self.catalog();
         intact.into_iter().for_each(|(key, chunk)| catalog.add_chunk(sender, key, chunk));
-        damaged.iter().for_each(|key| catalog.remove(Key::Chunk(sender, *key)));
+        damaged.iter().for_each(|key| catalog.remove(BlobKey::Chunk(sender, *key)));
         Ok(damaged)
     }
 }
 
-impl Chunk {
+impl StoredChunk {
     /// The stored bytes; none if the file is gone.
     fn read(&self) -> Result<Vec<u8>, BlobError> {
         match fs::read(&self.file.path) {

@@ -10,9 +10,9 @@ use palisade_protocol::units::TimeMs;
 
 use super::assembly::Announcements;
 use super::eviction::EvictionOrder;
-use super::files::{Layout, TemporaryFile, remove};
+use super::files::{BlobLayout, TemporaryFile, remove};
 use super::uploads::PaidUpload;
-use super::{BlobClass, Sender};
+use super::{BlobClass, ChunkSender};
 
 /// Least size that an entry counts with, because each takes memory and a directory entry.
 const ENTRY_BYTES_MIN: u64 = 64 << 10;
@@ -26,24 +26,24 @@ pub(super) fn counted_bytes(length: usize) -> u64 {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key {
+pub(super) enum BlobKey {
     Manifest(BlobClass, Digest),
-    Chunk(Sender, Digest),
+    Chunk(ChunkSender, Digest),
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Manifest {
+pub(super) struct StoredManifest {
     pub(super) file: Arc<FileDigest>,
     pub(super) length: usize,
     /// `None` after a restart.
-    pub(super) sender: Option<Sender>,
+    pub(super) sender: Option<ChunkSender>,
     pub(super) written: TimeMs,
     /// See [`BlobStore::served_bytes`](super::BlobStore::served_bytes).
     pub(super) served_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Chunk {
+pub(super) struct StoredChunk {
     /// Shared with an assembly that is reading it.
     pub(super) file: Arc<TemporaryFile>,
     pub(super) length: usize,
@@ -53,17 +53,17 @@ pub(super) struct Chunk {
 }
 
 #[derive(Debug)]
-pub(super) struct Catalog {
-    layout: Arc<Layout>,
-    pub(super) manifests: BTreeMap<(BlobClass, Digest), Manifest>,
+pub(super) struct BlobCatalog {
+    layout: Arc<BlobLayout>,
+    pub(super) manifests: BTreeMap<(BlobClass, Digest), StoredManifest>,
     /// For the hash of each file, the roots of its manifests.
     files: BTreeMap<(BlobClass, Digest), BTreeSet<Digest>>,
-    pub(super) chunks: BTreeMap<(Sender, Digest), Chunk>,
+    pub(super) chunks: BTreeMap<(ChunkSender, Digest), StoredChunk>,
     pub(super) order: EvictionOrder,
-    /// See [`Retention::pinned`](super::Retention::pinned). `None` until the node has reported them.
+    /// See [`BlobRetention::pinned`](super::BlobRetention::pinned). `None` until the node has reported them.
     pub(super) pinned: Option<BTreeMap<Digest, TimeMs>>,
     pub(super) announcements: Announcements,
-    pub(super) assembling: BTreeSet<(Sender, Digest)>,
+    pub(super) assembling: BTreeSet<(ChunkSender, Digest)>,
     pub(super) paid_uploads: BTreeMap<Digest, PaidUpload>,
     /// Counted size of all entries and files.
     pub(super) bytes: u64,
@@ -75,14 +75,14 @@ pub(super) struct Catalog {
     pub(super) deleted_chunks: usize,
 }
 
-impl Drop for Catalog {
+impl Drop for BlobCatalog {
     fn drop(&mut self) {
         self.chunks.values().for_each(|chunk| chunk.file.keep());
     }
 }
 
-impl Catalog {
-    pub(super) fn new(layout: Arc<Layout>) -> Self {
+impl BlobCatalog {
+    pub(super) fn new(layout: Arc<BlobLayout>) -> Self {
         Self {
             layout,
             manifests: BTreeMap::new(),
@@ -111,7 +111,12 @@ impl Catalog {
     }
 
     /// Adds a manifest that is not in the catalog. It and its file are in place.
-    pub(super) fn add_manifest(&mut self, class: BlobClass, root: Digest, mut manifest: Manifest) {
+    pub(super) fn add_manifest(
+        &mut self,
+        class: BlobClass,
+        root: Digest,
+        mut manifest: StoredManifest,
+    ) {
         // Anybody can store a model under further names, and its hashes take up to 2 MiB.
         let other = self.root_of_file(class, manifest.file.sha256);
         if let Some(other) = other.and_then(|other| self.manifests.get(&(class, other)))
@@ -123,9 +128,9 @@ impl Catalog {
         let file_bytes = if roots.is_empty() { manifest.file.size } else { 0 };
         roots.insert(root);
         let is_named = self.pinned.as_ref().is_some_and(|pinned| pinned.contains_key(&root));
-        let account = manifest.sender.and_then(Sender::account).filter(|_| !is_named);
+        let account = manifest.sender.and_then(ChunkSender::account).filter(|_| !is_named);
         self.count(
-            Key::Manifest(class, root),
+            BlobKey::Manifest(class, root),
             account,
             counted_bytes(manifest.length) + file_bytes,
         );
@@ -133,44 +138,44 @@ impl Catalog {
     }
 
     /// Adds a chunk, or counts a further copy of it.
-    pub(super) fn add_chunk(&mut self, sender: Sender, key: Digest, chunk: Chunk) {
+    pub(super) fn add_chunk(&mut self, sender: ChunkSender, key: Digest, chunk: StoredChunk) {
         match self.chunks.entry((sender, key)) {
             Entry::Occupied(mut known) => known.get_mut().copies += chunk.copies,
             Entry::Vacant(free) => {
                 let bytes = counted_bytes(free.insert(chunk).length);
-                self.count(Key::Chunk(sender, key), sender.account(), bytes);
+                self.count(BlobKey::Chunk(sender, key), sender.account(), bytes);
             }
         }
     }
 
-    fn count(&mut self, key: Key, account: Option<Address>, bytes: u64) {
+    fn count(&mut self, key: BlobKey, account: Option<Address>, bytes: u64) {
         self.bytes += bytes;
         match account {
             Some(account) => self.order.add_upload(key, account, bytes),
             // Fetched chunks are never evicted, and go with their job or their registered model.
-            None if matches!(key, Key::Chunk(..)) => {}
+            None if matches!(key, BlobKey::Chunk(..)) => {}
             None => self.order.add_cached(key),
         }
     }
 
     /// Takes one copy of a chunk. Its file stays while the caller holds it.
-    pub(super) fn take_chunk(&mut self, sender: Sender, key: Digest) -> Option<Chunk> {
+    pub(super) fn take_chunk(&mut self, sender: ChunkSender, key: Digest) -> Option<StoredChunk> {
         let chunk = self.chunks.get_mut(&(sender, key))?;
         chunk.copies -= 1;
         if chunk.copies > 0 { Some(chunk.clone()) } else { self.forget_chunk(sender, key) }
     }
 
-    fn forget_chunk(&mut self, sender: Sender, key: Digest) -> Option<Chunk> {
+    fn forget_chunk(&mut self, sender: ChunkSender, key: Digest) -> Option<StoredChunk> {
         let chunk = self.chunks.remove(&(sender, key))?;
         self.bytes -= counted_bytes(chunk.length);
-        self.order.remove(&Key::Chunk(sender, key));
+        self.order.remove(&BlobKey::Chunk(sender, key));
         Some(chunk)
     }
 
-    pub(super) fn remove_chunks_of(&mut self, sender: Sender) {
+    pub(super) fn remove_chunks_of(&mut self, sender: ChunkSender) {
         let own = self.chunks.range((sender, Digest::ZERO)..).map(|(key, _)| *key);
         let keys: Vec<_> = own.take_while(|(other, _)| *other == sender).collect();
-        let chunks: Vec<Chunk> =
+        let chunks: Vec<StoredChunk> =
             keys.into_iter().filter_map(|(_, key)| self.forget_chunk(sender, key)).collect();
         self.deleted_chunks += chunks.len();
         if chunks.len() > DELETED_AT_ONCE_MAX {
@@ -180,20 +185,21 @@ impl Catalog {
     }
 
     /// Removes an entry, whether or not a job needs it.
-    pub(super) fn remove(&mut self, key: Key) {
+    pub(super) fn remove(&mut self, key: BlobKey) {
         match key {
-            Key::Chunk(sender, key) => {
+            BlobKey::Chunk(sender, key) => {
                 self.deleted_chunks += usize::from(self.forget_chunk(sender, key).is_some());
             }
-            Key::Manifest(class, root) => self.remove_manifest(class, root),
+            BlobKey::Manifest(class, root) => self.remove_manifest(class, root),
         }
     }
 
     fn remove_manifest(&mut self, class: BlobClass, root: Digest) {
-        let Some(Manifest { file, length, .. }) = self.manifests.remove(&(class, root)) else {
+        let Some(StoredManifest { file, length, .. }) = self.manifests.remove(&(class, root))
+        else {
             return;
         };
-        self.order.remove(&Key::Manifest(class, root));
+        self.order.remove(&BlobKey::Manifest(class, root));
         self.bytes -= counted_bytes(length);
         remove(&self.layout.manifest(class, &root));
         if let Entry::Occupied(mut roots) = self.files.entry((class, file.sha256))
@@ -228,7 +234,7 @@ impl Catalog {
     }
 }
 
-impl Sender {
+impl ChunkSender {
     pub(super) const fn account(self) -> Option<Address> {
         match self {
             Self::Client(account) => Some(account),

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use palisade_protocol::digest::{Address, Digest};
 
-use super::catalog::{Catalog, Key};
+use super::catalog::{BlobCatalog, BlobKey};
 use super::{BlobClass, BlobError, BlobStore, io_error};
 
 #[derive(Clone, Copy, Debug)]
-struct Upload {
-    key: Key,
+struct UploadedBlob {
+    key: BlobKey,
     account: Address,
     bytes: u64,
 }
@@ -23,50 +23,50 @@ struct Upload {
 #[derive(Debug, Default)]
 pub(super) struct EvictionOrder {
     clock: u64,
-    /// The place of each entry in `uploads` or in `cache`.
-    places: BTreeMap<Key, u64>,
-    uploads: BTreeMap<u64, Upload>,
-    cache: BTreeMap<u64, Key>,
+    /// The position of each entry in `uploads` or in `cache`.
+    positions: BTreeMap<BlobKey, u64>,
+    uploads: BTreeMap<u64, UploadedBlob>,
+    cache: BTreeMap<u64, BlobKey>,
     accounts: BTreeMap<Address, u64>,
     upload_bytes: u64,
 }
 
 impl EvictionOrder {
-    fn last_place(&mut self, key: Key) -> u64 {
+    fn move_to_end(&mut self, key: BlobKey) -> u64 {
         self.remove(&key);
         self.clock += 1;
-        self.places.insert(key, self.clock);
+        self.positions.insert(key, self.clock);
         self.clock
     }
 
-    pub(super) fn add_upload(&mut self, key: Key, account: Address, bytes: u64) {
-        let place = self.last_place(key);
-        self.uploads.insert(place, Upload { key, account, bytes });
+    pub(super) fn add_upload(&mut self, key: BlobKey, account: Address, bytes: u64) {
+        let position = self.move_to_end(key);
+        self.uploads.insert(position, UploadedBlob { key, account, bytes });
         *self.accounts.entry(account).or_default() += bytes;
         self.upload_bytes += bytes;
     }
 
     /// Adds an entry to the cache. If it was an upload, it no longer counts against its account.
-    pub(super) fn add_cached(&mut self, key: Key) {
-        let place = self.last_place(key);
-        self.cache.insert(place, key);
+    pub(super) fn add_cached(&mut self, key: BlobKey) {
+        let position = self.move_to_end(key);
+        self.cache.insert(position, key);
     }
 
-    pub(super) fn is_upload(&self, key: &Key) -> bool {
-        self.places.get(key).is_some_and(|place| self.uploads.contains_key(place))
+    pub(super) fn is_upload(&self, key: &BlobKey) -> bool {
+        self.positions.get(key).is_some_and(|position| self.uploads.contains_key(position))
     }
 
     /// Notes a use of a stored entry. Reading an upload does not keep it longer.
-    pub(super) fn touch(&mut self, key: Key) {
+    pub(super) fn touch(&mut self, key: BlobKey) {
         if !self.is_upload(&key) {
             self.add_cached(key);
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Key) {
-        let Some(place) = self.places.remove(key) else { return };
-        self.cache.remove(&place);
-        if let Some(Upload { account, bytes, .. }) = self.uploads.remove(&place) {
+    pub(super) fn remove(&mut self, key: &BlobKey) {
+        let Some(position) = self.positions.remove(key) else { return };
+        self.cache.remove(&position);
+        if let Some(UploadedBlob { account, bytes, .. }) = self.uploads.remove(&position) {
             self.upload_bytes -= bytes;
             match self.held_by(&account) - bytes {
                 0 => self.accounts.remove(&account),
@@ -80,14 +80,15 @@ impl EvictionOrder {
     }
 
     /// The oldest upload of another account than `own`.
-    fn upload_to_evict(&self, own: Option<Address>) -> Option<Key> {
+    fn upload_to_evict(&self, own: Option<Address>) -> Option<BlobKey> {
         self.uploads.values().find(|upload| Some(upload.account) != own).map(|upload| upload.key)
     }
 }
 
-impl Catalog {
-    fn cached_to_evict(&self) -> Option<Key> {
-        let is_unused = |key: &Key| matches!(key, Key::Manifest(_, root) if !self.is_pinned(root));
+impl BlobCatalog {
+    fn cached_to_evict(&self) -> Option<BlobKey> {
+        let is_unused =
+            |key: &BlobKey| matches!(key, BlobKey::Manifest(_, root) if !self.is_pinned(root));
         self.order.cache.values().copied().find(is_unused)
     }
 }
@@ -118,16 +119,16 @@ impl BlobStore {
     #[must_use]
     pub fn renew_input(&self, root: Digest) -> bool {
         let order = &mut self.catalog().order;
-        let key = Key::Manifest(BlobClass::Input, root);
-        let Some(place) = order.places.get(&key) else { return false };
-        match order.uploads.get(place).copied() {
+        let key = BlobKey::Manifest(BlobClass::Input, root);
+        let Some(position) = order.positions.get(&key) else { return false };
+        match order.uploads.get(position).copied() {
             Some(upload) => order.add_upload(key, upload.account, upload.bytes),
             None => order.add_cached(key),
         }
         true
     }
 
-    pub(super) fn measure_capacity(&self, catalog: &Catalog) -> Result<u64, BlobError> {
+    pub(super) fn measure_capacity(&self, catalog: &BlobCatalog) -> Result<u64, BlobError> {
         let free = (self.0.free_space)(&self.0.layout.dir).map_err(io_error("measure"))?;
         let usable = free.saturating_add(catalog.bytes).saturating_sub(self.0.config.reserve.0);
         Ok(store_capacity(self.0.config.quota_bytes, usable))
@@ -136,7 +137,7 @@ impl BlobStore {
     /// Evicts until `needed` more bytes fit. `account` is the client that uploads them.
     pub(super) fn evict_to_fit(
         &self,
-        catalog: &mut Catalog,
+        catalog: &mut BlobCatalog,
         needed: u64,
         account: Option<Address>,
     ) -> Result<(), BlobError> {
@@ -176,7 +177,7 @@ mod tests {
     use palisade_protocol::digest::sha256;
     use palisade_protocol::units::{ByteLen, TimeMs};
 
-    use super::super::{BlobConfig, CHUNK_BYTES, Retention, Sender};
+    use super::super::{BlobConfig, BlobRetention, CHUNK_BYTES, ChunkSender};
     use super::*;
 
     const RESERVE: u64 = 32 << 20;
@@ -199,7 +200,7 @@ mod tests {
         };
         let store = BlobStore::open_with(config, free_space).unwrap();
         let pinned = [(Digest::ZERO, TimeMs(0))].into();
-        store.retain(Retention { pinned, ..Retention::default() });
+        store.retain(BlobRetention { pinned, ..BlobRetention::default() });
         let stored_mib = |sender| {
             let fits = |byte: &u8| {
                 let chunk = vec![*byte; CHUNK_BYTES];
@@ -210,20 +211,24 @@ mod tests {
             };
             (0..=u8::MAX).take_while(fits).count() / 4
         };
-        assert_eq!(stored_mib(Sender::Client(Address([1; 20]))), 7);
-        assert_eq!(stored_mib(Sender::Client(Address([2; 20]))), 7);
+        assert_eq!(stored_mib(ChunkSender::Client(Address([1; 20]))), 7);
+        assert_eq!(stored_mib(ChunkSender::Client(Address([2; 20]))), 7);
 
         // The store gives way to the blocks, too.
         let blocks = std::fs::File::create(dir.path().join("blocks")).unwrap();
         blocks.set_len(12 << 20).unwrap();
         assert!(free_space(dir.path()).unwrap() < RESERVE);
         let pinned = [(Digest::ZERO, TimeMs(0))].into();
-        store.retain(Retention { pinned, sweep_at: Some(TimeMs(0)), ..Retention::default() });
+        store.retain(BlobRetention {
+            pinned,
+            sweep_at: Some(TimeMs(0)),
+            ..BlobRetention::default()
+        });
         assert!(free_space(dir.path()).unwrap() > RESERVE);
 
         blocks.set_len(0).unwrap();
-        assert_eq!(stored_mib(Sender::Peers(Digest::ZERO)), 14);
-        assert_eq!(stored_mib(Sender::Client(Address([3; 20]))), 0);
+        assert_eq!(stored_mib(ChunkSender::Peers(Digest::ZERO)), 14);
+        assert_eq!(stored_mib(ChunkSender::Client(Address([3; 20]))), 0);
         assert_eq!(free_space(dir.path()).unwrap(), RESERVE + (2 << 20));
     }
 }

@@ -16,15 +16,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use palisade_protocol::digest::{Address, Digest};
 
-use super::{BlobClass, Sender};
+use super::{BlobClass, ChunkSender};
 
 #[derive(Debug)]
-pub(super) struct Layout {
+pub(super) struct BlobLayout {
     pub(super) dir: PathBuf,
     temporary_files: AtomicU64,
 }
 
-impl Layout {
+impl BlobLayout {
     /// Creates the directories.
     pub(super) fn open(dir: PathBuf) -> io::Result<Self> {
         let layout = Self { dir, temporary_files: AtomicU64::new(0) };
@@ -39,7 +39,7 @@ impl Layout {
     }
 
     /// The temporary files of an earlier run. Must be called before new ones are created.
-    pub(super) fn left_over(&self) -> io::Result<Vec<TemporaryFile>> {
+    pub(super) fn leftover_files(&self) -> io::Result<Vec<TemporaryFile>> {
         let entries = fs::read_dir(self.dir.join("tmp"))?.map(|entry| Ok(entry?.path()));
         let paths = entries.collect::<io::Result<Vec<PathBuf>>>()?;
         let number = |path: &PathBuf| path.extension()?.to_str()?.parse::<u64>().ok();
@@ -71,13 +71,13 @@ impl Layout {
     /// Writes a chunk. It is not synced, because the hash of the assembled file shows any damage.
     pub(super) fn chunk(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         key: Digest,
         bytes: &[u8],
     ) -> io::Result<TemporaryFile> {
         let sender = match sender {
-            Sender::Client(account) => hex::encode(account.0),
-            Sender::Peers(root) => root.to_string(),
+            ChunkSender::Client(account) => hex::encode(account.0),
+            ChunkSender::Peers(root) => root.to_string(),
         };
         Ok(self.create(&format!("{sender}.{key}."), bytes)?.0)
     }
@@ -122,11 +122,11 @@ impl TemporaryFile {
     }
 
     /// The sender and the hash, if this is a chunk.
-    pub(super) fn chunk_key(&self) -> Option<(Sender, Digest)> {
+    pub(super) fn chunk_key(&self) -> Option<(ChunkSender, Digest)> {
         let (sender, key) = self.path.file_stem()?.to_str()?.split_once('.')?;
         let sender = match sender.parse() {
-            Ok(root) => Sender::Peers(root),
-            Err(_) => Sender::Client(Address(hex::decode(sender).ok()?.try_into().ok()?)),
+            Ok(root) => ChunkSender::Peers(root),
+            Err(_) => ChunkSender::Client(Address(hex::decode(sender).ok()?.try_into().ok()?)),
         };
         Some((sender, key.parse().ok()?))
     }

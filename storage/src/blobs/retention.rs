@@ -18,9 +18,9 @@ use std::time::Duration;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::units::TimeMs;
 
-use super::catalog::{Catalog, Key};
+use super::catalog::{BlobCatalog, BlobKey};
 use super::files::create_private;
-use super::{BlobClass, BlobError, BlobStore, Sender, io_error};
+use super::{BlobClass, BlobError, BlobStore, ChunkSender, io_error};
 
 /// Time for which an upload waits for a job or a registration that names it.
 pub const UPLOAD_RETENTION: Duration = Duration::from_secs(3_600);
@@ -44,7 +44,7 @@ impl std::fmt::Debug for DisputedInput {
 
 /// What the committed blocks mean for the stored blobs.
 #[derive(Clone, Debug, Default)]
-pub struct Retention {
+pub struct BlobRetention {
     /// The roots that open jobs and the registry name. They are never evicted. An input has the time at
     /// which the oldest of its jobs was seen.
     pub pinned: BTreeMap<Digest, TimeMs>,
@@ -64,11 +64,12 @@ fn has_expired(written: TimeMs, now: TimeMs) -> bool {
     Duration::from_millis(now.0.saturating_sub(written.0)) >= UPLOAD_RETENTION
 }
 
-impl Catalog {
+impl BlobCatalog {
     fn set_pinned(&mut self, pinned: BTreeMap<Digest, TimeMs>) {
         let before = self.pinned.take().unwrap_or_default();
         for root in pinned.keys().filter(|root| !before.contains_key(root)) {
-            for key in [BlobClass::Model, BlobClass::Input].map(|class| Key::Manifest(class, *root))
+            for key in
+                [BlobClass::Model, BlobClass::Input].map(|class| BlobKey::Manifest(class, *root))
             {
                 if self.order.is_upload(&key) {
                     self.order.add_cached(key);
@@ -77,28 +78,29 @@ impl Catalog {
         }
         for root in before.into_keys().filter(|root| !pinned.contains_key(root)) {
             self.remove_fetched(root);
-            self.remove(Key::Manifest(BlobClass::Model, root));
+            self.remove(BlobKey::Manifest(BlobClass::Model, root));
         }
         self.pinned = Some(pinned);
     }
 
     /// Removes what was fetched for a root that no job names any more, except a whole model.
     pub(super) fn remove_fetched(&mut self, root: Digest) {
-        self.remove_chunks_of(Sender::Peers(root));
+        self.remove_chunks_of(ChunkSender::Peers(root));
         self.paid_uploads.remove(&root);
         let input = self.manifests.get(&(BlobClass::Input, root));
-        if input.is_some_and(|input| input.sender == Some(Sender::Peers(root))) {
-            self.remove(Key::Manifest(BlobClass::Input, root));
+        if input.is_some_and(|input| input.sender == Some(ChunkSender::Peers(root))) {
+            self.remove(BlobKey::Manifest(BlobClass::Input, root));
         }
     }
 
     fn sweep(&mut self, now: TimeMs, block_time: TimeMs) {
         let mut expired = Vec::new();
         for (&(class, root), manifest) in &self.manifests {
-            let key = Key::Manifest(class, root);
+            let key = BlobKey::Manifest(class, root);
             // Anybody can name a root, so a job that comes after the hour does not keep an input.
             let named_at = self.pinned.as_ref().and_then(|pinned| pinned.get(&root).copied());
-            let is_left_over = named_at.is_none() && manifest.sender == Some(Sender::Peers(root));
+            let is_left_over =
+                named_at.is_none() && manifest.sender == Some(ChunkSender::Peers(root));
             match class {
                 BlobClass::Input => {
                     let is_old = has_expired(manifest.written, named_at.unwrap_or(now));
@@ -115,9 +117,9 @@ impl Catalog {
         let mut fetched: BTreeSet<Digest> = self.paid_uploads.keys().copied().collect();
         for (&(sender, key), chunk) in &self.chunks {
             match sender {
-                Sender::Client(_) => expired
-                    .extend(has_expired(chunk.written, now).then_some(Key::Chunk(sender, key))),
-                Sender::Peers(root) => fetched.extend([root]),
+                ChunkSender::Client(_) => expired
+                    .extend(has_expired(chunk.written, now).then_some(BlobKey::Chunk(sender, key))),
+                ChunkSender::Peers(root) => fetched.extend([root]),
             }
         }
         for root in fetched {
@@ -130,9 +132,9 @@ impl Catalog {
 }
 
 impl BlobStore {
-    /// Applies a [`Retention`]. Until the first call, no stored file is evicted. Returns names for
+    /// Applies a [`BlobRetention`]. Until the first call, no stored file is evicted. Returns names for
     /// the private data that were deleted since the last call, for any reason.
-    pub fn retain(&self, retention: Retention) -> Vec<String> {
+    pub fn retain(&self, retention: BlobRetention) -> Vec<String> {
         for input in retention.disputed {
             let job = input.job;
             if let Err(error) = self.keep_disputed(input) {
@@ -148,8 +150,8 @@ impl BlobStore {
         let mut catalog = self.catalog();
         catalog.set_pinned(retention.pinned);
         for root in retention.ended {
-            catalog.remove(Key::Manifest(BlobClass::Input, root));
-            catalog.remove_chunks_of(Sender::Peers(root));
+            catalog.remove(BlobKey::Manifest(BlobClass::Input, root));
+            catalog.remove_chunks_of(ChunkSender::Peers(root));
         }
         if let Some(now) = retention.sweep_at {
             catalog.sweep(now, retention.block_time);

@@ -16,8 +16,8 @@ use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifes
 use palisade_protocol::units::{ByteLen, TimeMs};
 
 use super::assembly::CheckedManifest;
-use super::catalog::{Catalog, Chunk, Key, Manifest};
-use super::files::Layout;
+use super::catalog::{BlobCatalog, BlobKey, StoredChunk, StoredManifest};
+use super::files::BlobLayout;
 use super::{BlobClass, BlobError, CHUNK_BYTES, io_error};
 use crate::disk;
 
@@ -36,7 +36,7 @@ pub struct BlobConfig {
 ///
 /// Methods that read or write a file block the calling thread, and only that.
 #[derive(Clone)]
-pub struct BlobStore(pub(super) Arc<Shared>);
+pub struct BlobStore(pub(super) Arc<BlobStoreState>);
 
 /// Omits the catalog, which has the hashes of private files.
 impl std::fmt::Debug for BlobStore {
@@ -45,14 +45,14 @@ impl std::fmt::Debug for BlobStore {
     }
 }
 
-pub(super) struct Shared {
+pub(super) struct BlobStoreState {
     pub(super) config: BlobConfig,
     /// Begins as [`BlobConfig::upload_quota_bytes`].
     pub(super) upload_quota_bytes: AtomicU64,
-    pub(super) layout: Arc<Layout>,
+    pub(super) layout: Arc<BlobLayout>,
     /// Measures the free space of a directory in bytes. Tests replace it.
     pub(super) free_space: fn(&Path) -> io::Result<u64>,
-    catalog: Mutex<Catalog>,
+    catalog: Mutex<BlobCatalog>,
     /// Notified whenever an assembly has ended.
     pub(super) assembled: Condvar,
 }
@@ -78,14 +78,14 @@ impl BlobStore {
         config: BlobConfig,
         free_space: fn(&Path) -> io::Result<u64>,
     ) -> Result<Self, BlobError> {
-        let layout = Layout::open(config.dir.clone()).map_err(io_error("list"))?;
+        let layout = BlobLayout::open(config.dir.clone()).map_err(io_error("list"))?;
         let layout = Arc::new(layout);
-        let mut catalog = Catalog::new(layout.clone());
+        let mut catalog = BlobCatalog::new(layout.clone());
         load_chunks(&layout, &mut catalog).map_err(io_error("list"))?;
         for class in [BlobClass::Model, BlobClass::Input] {
             load(&layout, class, &mut catalog).map_err(io_error("list"))?;
         }
-        Ok(Self(Arc::new(Shared {
+        Ok(Self(Arc::new(BlobStoreState {
             upload_quota_bytes: config.upload_quota_bytes.into(),
             config,
             layout,
@@ -100,7 +100,7 @@ impl BlobStore {
         self.0.upload_quota_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn catalog(&self) -> MutexGuard<'_, Catalog> {
+    pub(super) fn catalog(&self) -> MutexGuard<'_, BlobCatalog> {
         self.0.catalog.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -252,7 +252,7 @@ impl BlobStore {
         let mut catalog = self.catalog();
         let manifest = catalog.manifests.get(&(class, root));
         let file = manifest.ok_or(BlobError::Missing { key: root })?.file.clone();
-        catalog.order.touch(Key::Manifest(class, root));
+        catalog.order.touch(BlobKey::Manifest(class, root));
         Ok(file)
     }
 
@@ -294,14 +294,14 @@ fn written_at(metadata: &fs::Metadata) -> io::Result<TimeMs> {
 }
 
 /// Adds the chunks of an earlier run to the catalog, and deletes its other temporary files.
-fn load_chunks(layout: &Layout, catalog: &mut Catalog) -> io::Result<()> {
-    for file in layout.left_over()? {
+fn load_chunks(layout: &BlobLayout, catalog: &mut BlobCatalog) -> io::Result<()> {
+    for file in layout.leftover_files()? {
         let metadata = file.path.metadata()?;
         match (file.chunk_key(), usize::try_from(metadata.len())) {
             (Some((sender, key)), Ok(length @ 1..=CHUNK_BYTES)) => {
                 let file = Arc::new(file);
                 let written = written_at(&metadata)?;
-                catalog.add_chunk(sender, key, Chunk { file, length, copies: 1, written });
+                catalog.add_chunk(sender, key, StoredChunk { file, length, copies: 1, written });
             }
             _ => catalog.deleted_chunks += 1,
         }
@@ -310,7 +310,7 @@ fn load_chunks(layout: &Layout, catalog: &mut Catalog) -> io::Result<()> {
 }
 
 /// Adds the complete manifests of a class to the catalog, oldest first, and deletes all other files.
-fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<()> {
+fn load(layout: &BlobLayout, class: BlobClass, catalog: &mut BlobCatalog) -> io::Result<()> {
     let entries = fs::read_dir(layout.folder(class))?.map(|entry| Ok(entry?.path()));
     let mut unused = entries.collect::<io::Result<BTreeSet<PathBuf>>>()?;
     let mut found = Vec::new();
@@ -327,7 +327,7 @@ fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<
             catalog.add_manifest(
                 class,
                 root,
-                Manifest { file, length, sender: None, written, served_bytes: 0 },
+                StoredManifest { file, length, sender: None, written, served_bytes: 0 },
             );
         }
     }
@@ -335,7 +335,7 @@ fn load(layout: &Layout, class: BlobClass, catalog: &mut Catalog) -> io::Result<
     for (_, root, sha256) in found {
         unused.remove(&layout.manifest(class, &root));
         unused.remove(&layout.file(class, &sha256));
-        catalog.order.touch(Key::Manifest(class, root));
+        catalog.order.touch(BlobKey::Manifest(class, root));
     }
     if class == BlobClass::Input {
         catalog.deleted_chunks += unused.len();

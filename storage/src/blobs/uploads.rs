@@ -1,7 +1,7 @@
 //! The rules for what clients send, beyond those of `assembly`.
 //!
 //! The fee of a registration pays for one copy of its model on each node. Clients therefore send the chunks
-//! of a registered model as [`Sender::Peers`]: all accounts add to the same copy, which is neither evicted nor
+//! of a registered model as [`ChunkSender::Peers`]: all accounts add to the same copy, which is neither evicted nor
 //! counted against their quotas. Only chunks that the manifest lacks are stored, and a false manifest is
 //! assembled once, so a registration cannot be used to write more than it has paid for.
 
@@ -11,8 +11,8 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 
 use super::assembly::CheckedManifest;
-use super::catalog::Catalog;
-use super::{BlobClass, BlobError, BlobStore, Sender, capacity_for_models};
+use super::catalog::BlobCatalog;
+use super::{BlobClass, BlobError, BlobStore, ChunkSender, capacity_for_models};
 
 /// A registered model whose manifest a client has sent.
 #[derive(Debug)]
@@ -28,13 +28,13 @@ pub(super) enum PaidUpload {
 
 /// The result of [`BlobStore::upload_chunk`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Receipt {
+pub enum ChunkReceipt {
     /// A registered model needed the chunk.
     Paid,
     Unpaid,
 }
 
-impl Catalog {
+impl BlobCatalog {
     /// Called after an assembly.
     pub(super) fn end_paid_upload<T>(&mut self, root: Digest, outcome: &Result<T, BlobError>) {
         let was_known = self.paid_uploads.remove(&root).is_some();
@@ -56,20 +56,20 @@ impl Catalog {
 
 impl BlobStore {
     /// As [`Self::put_manifest`], for a client. The caller must have checked that the root in
-    /// [`Sender::Peers`] is in the registry.
+    /// [`ChunkSender::Peers`] is in the registry.
     ///
     /// # Errors
     /// Also [`BlobError::NoSpace`] if a model will not fit, which a client needs to know before it
     /// pays. [`BlobError::Assembling`] takes the place of a long wait for another call.
     pub fn upload_manifest(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         bytes: &[u8],
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
         let root = manifest.root;
         let size = manifest.file.size;
-        if let Sender::Peers(registered) = sender
+        if let ChunkSender::Peers(registered) = sender
             && registered != root
         {
             let detail = format!("its root is {root}, not {registered}");
@@ -110,21 +110,21 @@ impl BlobStore {
     /// Also [`BlobError::Missing`] if the manifest of a registered model has to be sent first.
     pub fn upload_chunk(
         &self,
-        sender: Sender,
+        sender: ChunkSender,
         key: Digest,
         bytes: &[u8],
-    ) -> Result<Receipt, BlobError> {
-        let Sender::Peers(root) = sender else {
-            return self.put_chunk(sender, key, bytes).map(|()| Receipt::Unpaid);
+    ) -> Result<ChunkReceipt, BlobError> {
+        let ChunkSender::Peers(root) = sender else {
+            return self.put_chunk(sender, key, bytes).map(|()| ChunkReceipt::Unpaid);
         };
         if !self.with_wanted(root, key, |_| ())? {
-            return Ok(Receipt::Unpaid);
+            return Ok(ChunkReceipt::Unpaid);
         }
         // Only a verified chunk counts, or anybody could make the store ignore the true one.
         self.put_chunk(sender, key, bytes)?;
         Ok(match self.with_wanted(root, key, |count| *count -= 1) {
-            Ok(true) => Receipt::Paid,
-            _ => Receipt::Unpaid,
+            Ok(true) => ChunkReceipt::Paid,
+            _ => ChunkReceipt::Unpaid,
         })
     }
 

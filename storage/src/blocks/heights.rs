@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 
 use palisade_protocol::units::Height;
 
-use super::Gap;
+use super::BlockGap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Heights {
+pub(super) struct HeightSet {
     /// Maps the first height of each run to its last. Runs neither overlap nor adjoin.
     runs: BTreeMap<u64, u64>,
 }
 
-impl Heights {
+impl HeightSet {
     pub(super) fn insert(&mut self, height: Height) {
         self.insert_run(height.0, height.0);
     }
@@ -85,14 +85,14 @@ impl Heights {
     }
 
     /// The missing heights from `first` through `tip`, ascending.
-    pub(super) fn gaps_between(&self, mut first: Height, tip: Height) -> Vec<Gap> {
+    pub(super) fn gaps_between(&self, mut first: Height, tip: Height) -> Vec<BlockGap> {
         let mut gaps = Vec::new();
         let runs = self.runs().take_while(|(begin, _)| *begin <= tip.0);
         // The empty run after `tip` ends the last gap.
         for (begin, end) in runs.chain([(tip.next().0, tip.0)]) {
             if first.0 < begin {
                 let last = Height(begin).previous();
-                gaps.push(Gap { first, last });
+                gaps.push(BlockGap { first, last });
             }
             first = first.max(Height(end).next());
         }
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Goal: `Heights` behaves like a plain set. Method: apply the same changes to a `BTreeSet`
+        /// Goal: `HeightSet` behaves like a plain set. Method: apply the same changes to a `BTreeSet`
         /// and compare all queries.
         #[test]
         fn heights_match_a_btree_set(
@@ -117,7 +117,7 @@ mod tests {
             removed in (1..120_u64, 0..40_u64),
             queried in 0..160_u64,
         ) {
-            let mut heights = Heights::default();
+            let mut heights = HeightSet::default();
             let mut model = BTreeSet::new();
             for (first, length) in runs {
                 heights.insert_run(first, first + length);

@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 
 use palisade_protocol::units::Height;
 
-use super::heights::Heights;
+use super::heights::HeightSet;
 use super::{Tip, decode_prefix, take_tip};
 use crate::record::RecordFold;
-use crate::record::format::{Record, take_array};
-use crate::record::log::Position;
+use crate::record::format::{LogRecord, take_array};
+use crate::record::log::RecordPosition;
 
 const TIP_BYTES: usize = 8 + 32;
 const RUN_COUNT_BYTES: usize = 4;
@@ -29,7 +29,7 @@ const OFFSET_BYTES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BlockLocation {
     /// The segment has no summary yet, so the position is in memory.
-    Known(Position),
+    Known(RecordPosition),
     /// The summary of the segment holds the block's offset.
     InSummary {
         ordinal: u32,
@@ -42,25 +42,25 @@ pub(super) enum BlockLocation {
 #[derive(Debug)]
 struct ClosedSegment {
     ordinal: u32,
-    heights: Heights,
+    heights: HeightSet,
 }
 
 /// Index of the block log by height.
 #[derive(Debug, Default)]
 pub(super) struct BlockIndex {
     /// Positions of the blocks in segments without a summary.
-    open: BTreeMap<Height, Position>,
+    open: BTreeMap<Height, RecordPosition>,
     /// The highest block of each segment without a summary, by segment number.
     highest: BTreeMap<u32, Tip>,
     closed: Vec<ClosedSegment>,
     /// The heights of all blocks, in open and closed segments.
-    heights: Heights,
+    heights: HeightSet,
     tip: Option<Tip>,
 }
 
 impl BlockIndex {
     /// Adds a block. Its height is new, because `BlockLog::append` writes no height twice.
-    pub(super) fn insert(&mut self, block: Tip, at: Position) {
+    pub(super) fn insert(&mut self, block: Tip, at: RecordPosition) {
         self.open.insert(block.height, at);
         self.heights.insert(block.height);
         let highest = self.highest.entry(at.ordinal).or_insert(block);
@@ -82,7 +82,7 @@ impl BlockIndex {
         })
     }
 
-    pub(super) const fn heights(&self) -> &Heights {
+    pub(super) const fn heights(&self) -> &HeightSet {
         &self.heights
     }
 
@@ -126,7 +126,7 @@ const fn higher(a: Tip, b: Tip) -> Tip {
 }
 
 impl RecordFold for BlockIndex {
-    fn add_record(&mut self, at: Position, record: &Record<'_>) {
+    fn add_record(&mut self, at: RecordPosition, record: &LogRecord<'_>) {
         if let Some(block) = decode_prefix(record.payload) {
             self.insert(block, at);
         }
@@ -136,7 +136,7 @@ impl RecordFold for BlockIndex {
         let Some(highest) = self.highest.get(&ordinal) else {
             return;
         };
-        let mut heights = Heights::default();
+        let mut heights = HeightSet::default();
         let mut offsets = Vec::new();
         for (height, at) in self.open.iter().filter(|(_, at)| at.ordinal == ordinal) {
             heights.insert(*height);
@@ -174,10 +174,10 @@ impl RecordFold for BlockIndex {
 }
 
 /// Decodes the highest block and the heights from a summary. The offsets are not read.
-fn decode(mut summary: &[u8]) -> Option<(Tip, Heights)> {
+fn decode(mut summary: &[u8]) -> Option<(Tip, HeightSet)> {
     let highest = take_tip(&mut summary)?;
     let runs = u32::from_be_bytes(take_array(&mut summary)?);
-    let mut heights = Heights::default();
+    let mut heights = HeightSet::default();
     for _ in 0..runs {
         let first = u64::from_be_bytes(take_array(&mut summary)?);
         let last = u64::from_be_bytes(take_array(&mut summary)?);
@@ -205,10 +205,10 @@ mod tests {
         index: &BlockIndex,
         summaries: &BTreeMap<u32, Vec<u8>>,
         height: u64,
-    ) -> Option<Position> {
+    ) -> Option<RecordPosition> {
         match index.find(Height(height))? {
             BlockLocation::Known(at) => Some(at),
-            BlockLocation::InSummary { ordinal, at } => Some(Position {
+            BlockLocation::InSummary { ordinal, at } => Some(RecordPosition {
                 ordinal,
                 offset: u32::from_be_bytes(array_at(&summaries[&ordinal], at).unwrap()).into(),
             }),
@@ -231,7 +231,7 @@ mod tests {
                     if model.contains_key(&height) {
                         continue;
                     }
-                    let at = Position { ordinal, offset: height * 7 };
+                    let at = RecordPosition { ordinal, offset: height * 7 };
                     index.insert(tip(height), at);
                     model.insert(height, at);
                 }

@@ -8,11 +8,11 @@ use palisade_protocol::digest::ChainId;
 
 use super::index::BlockIndex;
 use super::{
-    BlockError, BlockLogReport, BlockReader, CommittedBlock, RECORD_BLOCK, Tip, log_config,
+    BlockLogError, BlockLogReport, BlockReader, CommittedBlock, RECORD_BLOCK, Tip, log_config,
 };
 use crate::file_system::FileSystem;
 use crate::record::RecordFold as _;
-use crate::record::log::{LogError, Position, RecordLog};
+use crate::record::log::{LogError, RecordLog, RecordPosition};
 
 /// The block log, open for appending.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct BlockLog {
     log: RecordLog,
     reader: BlockReader,
     /// Blocks that are appended but not durable yet, and so not readable.
-    pending: Vec<(Tip, Position)>,
+    pending: Vec<(Tip, RecordPosition)>,
     /// Number of blocks after which a segment is closed.
     segment_blocks_max: u64,
 }
@@ -61,7 +61,7 @@ impl BlockLog {
     /// When the log holds a different or a damaged block at this height, the block is too long, or
     /// the log fails. A damaged block can be replaced only after a restart, which renames its
     /// segment to `.bad`.
-    pub fn append(&mut self, block: &CommittedBlock) -> Result<(), BlockError> {
+    pub fn append(&mut self, block: &CommittedBlock) -> Result<(), BlockLogError> {
         let height = block.height;
         let mut pending = self.pending.iter();
         let held = match pending.find(|(unsynced, _)| unsynced.height == height) {
@@ -73,7 +73,7 @@ impl BlockLog {
             return if held == offered {
                 Ok(())
             } else {
-                Err(BlockError::OtherBlock { height, held, offered })
+                Err(BlockLogError::OtherBlock { height, held, offered })
             };
         }
         if self.log.active_records() >= self.segment_blocks_max {

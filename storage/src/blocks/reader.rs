@@ -11,9 +11,9 @@ use palisade_protocol::digest::BlockId;
 use palisade_protocol::units::Height;
 
 use super::index::{BlockIndex, BlockLocation};
-use super::{BlockError, CertifiedHeader, CommittedBlock, Gap, Tip, first_height};
+use super::{BlockGap, BlockLogError, CertifiedHeader, CommittedBlock, Tip, first_height};
 use crate::record::format::decode_record;
-use crate::record::log::{LogConfig, Position};
+use crate::record::log::{LogConfig, RecordPosition};
 use crate::record::{read_record, summary};
 
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl BlockReader {
 
     /// The missing heights from [`Self::first`] through `tip`, in ascending order.
     #[must_use]
-    pub fn gaps_through(&self, tip: Height) -> Vec<Gap> {
+    pub fn gaps_through(&self, tip: Height) -> Vec<BlockGap> {
         self.index().heights().gaps_between(self.first(), tip)
     }
 
@@ -107,7 +107,7 @@ impl BlockReader {
     }
 
     /// Reads the id of a block from its record; `None` if this node does not hold the block.
-    pub(super) fn stored_id(&self, height: Height) -> Result<Option<BlockId>, BlockError> {
+    pub(super) fn stored_id(&self, height: Height) -> Result<Option<BlockId>, BlockLogError> {
         Ok(self.block(height)?.map(|block| block.id))
     }
 
@@ -116,11 +116,11 @@ impl BlockReader {
     /// # Errors
     /// When the record is damaged or cannot be read. Damage in a closed segment also invalidates
     /// the segment's summary file, so that the next start repairs the log.
-    pub fn block(&self, height: Height) -> Result<Option<CommittedBlock>, BlockError> {
+    pub fn block(&self, height: Height) -> Result<Option<CommittedBlock>, BlockLogError> {
         let Some(location) = self.index().find(height) else {
             return Ok(None);
         };
-        let failed = |source| BlockError::Io { height, source };
+        let failed = |source| BlockLogError::Io { height, source };
         let at = self.position(location).map_err(failed)?;
         let bytes = self.read_record(at).map_err(failed)?;
         let record = decode_record(&bytes, 0, self.state.config.identity.payload_bytes_max);
@@ -134,10 +134,10 @@ impl BlockReader {
             let invalidated = summary::invalidate(self.dir(), ordinal);
             tracing::warn!(%height, ordinal, ?invalidated, "storage.closed_segment_damaged");
         }
-        Err(BlockError::Damaged { height })
+        Err(BlockLogError::Damaged { height })
     }
 
-    fn position(&self, location: BlockLocation) -> io::Result<Position> {
+    fn position(&self, location: BlockLocation) -> io::Result<RecordPosition> {
         let (ordinal, at) = match location {
             BlockLocation::Known(position) => return Ok(position),
             BlockLocation::InSummary { ordinal, at } => (ordinal, at),
@@ -145,18 +145,18 @@ impl BlockReader {
         let mut offset = [0; 4];
         summary::read_part(self.dir(), ordinal, at, &mut offset)?;
         let offset = u32::from_be_bytes(offset).into();
-        Ok(Position { ordinal, offset })
+        Ok(RecordPosition { ordinal, offset })
     }
 
     /// Reads a block's header and certificate; `None` if this node does not hold it.
     ///
     /// # Errors
     /// When the record is damaged or cannot be read.
-    pub fn header(&self, height: Height) -> Result<Option<CertifiedHeader>, BlockError> {
+    pub fn header(&self, height: Height) -> Result<Option<CertifiedHeader>, BlockLogError> {
         let Some(block) = self.block(height)? else {
             return Ok(None);
         };
-        let header = block.block.get(..HEADER_BYTES).ok_or(BlockError::Damaged { height })?;
+        let header = block.block.get(..HEADER_BYTES).ok_or(BlockLogError::Damaged { height })?;
         Ok(Some(CertifiedHeader { header: header.to_vec(), certificate: block.certificate }))
     }
 
@@ -167,7 +167,7 @@ impl BlockReader {
     }
 
     /// Reads the bytes of the record at a position, without verifying them.
-    fn read_record(&self, at: Position) -> io::Result<Vec<u8>> {
+    fn read_record(&self, at: RecordPosition) -> io::Result<Vec<u8>> {
         self.state.records_read.fetch_add(1, Ordering::Relaxed);
         read_record(self.dir(), at, self.state.config.identity.payload_bytes_max)
     }

@@ -6,7 +6,7 @@ use palisade_protocol::digest::Address;
 use palisade_protocol::limits::BLOCK_TXS_MAX;
 use palisade_protocol::units::Height;
 
-use super::runs::{Entry, between};
+use super::runs::{RunEntry, between};
 use super::{TxPosition, kind};
 use crate::kv::{Kv, StoreError};
 
@@ -29,7 +29,7 @@ impl AccountTx {
     }
 }
 
-impl Entry for AccountTx {
+impl RunEntry for AccountTx {
     const KIND: u8 = kind::ACCOUNT_TX;
     /// A transfer concerns two accounts.
     const BLOCK_ENTRIES: usize = 2 * BLOCK_TXS_MAX;

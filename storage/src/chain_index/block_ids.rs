@@ -6,7 +6,7 @@ use palisade_protocol::digest::BlockId;
 use palisade_protocol::units::Height;
 
 use super::kind;
-use super::runs::Entry;
+use super::runs::RunEntry;
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) struct BlockEntry {
@@ -14,7 +14,7 @@ pub(super) struct BlockEntry {
     pub(super) height: Height,
 }
 
-impl Entry for BlockEntry {
+impl RunEntry for BlockEntry {
     const KIND: u8 = kind::BLOCK;
     /// A block adds only one, but a step of a merge should move whole rows.
     const BLOCK_ENTRIES: usize = 512;

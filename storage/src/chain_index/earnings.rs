@@ -2,7 +2,7 @@
 //! outlive the blocks, and an operator can export a whole financial year.
 //!
 //! A sum is wrong if a block is missing from it or is added twice. Both could happen, because a node may begin
-//! at a snapshot, and a backfill of the earlier blocks starts over after a crash. [`Summed`] therefore records
+//! at a snapshot, and a backfill of the earlier blocks starts over after a crash. [`SummedBlocks`] therefore records
 //! which blocks were added, and is committed in one batch with the sums.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use palisade_protocol::units::{Amount, Height, TimeMs};
 use super::reader::{decode, read_rows};
 use super::rows::key_of;
 use super::{ChainIndex, MODULE, kind};
-use crate::kv::{Batch, Kv, StoreError};
+use crate::kv::{Kv, StoreError, WriteBatch};
 
 type Result<T> = std::result::Result<T, StoreError>;
 
@@ -80,7 +80,7 @@ pub struct EarningsPage {
 
 /// Which blocks are in the sums.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
-struct Summed {
+struct SummedBlocks {
     /// As in [`EarningsPage`].
     from_ms: TimeMs,
     through_ms: TimeMs,
@@ -89,11 +89,11 @@ struct Summed {
     gap: Option<(Height, Height)>,
 }
 
-impl Canonical for Summed {
+impl Canonical for SummedBlocks {
     const BYTES_MAX: usize = 64;
 }
 
-impl Summed {
+impl SummedBlocks {
     fn read(kv: &dyn Kv) -> Result<Self> {
         kv.get(&SUMMED_KEY)?.map_or_else(|| Ok(Self::default()), |bytes| decode(&bytes))
     }
@@ -138,11 +138,11 @@ fn first_sum_from(kv: &dyn Kv, day: TimeMs) -> Result<Option<DailyEarning>> {
 }
 
 /// Adds each earning to the sums of its owner and of its recipient.
-pub(super) fn add(blocks: Vec<BlockEarnings>, kv: &dyn Kv, batch: &mut Batch) -> Result<()> {
+pub(super) fn add(blocks: Vec<BlockEarnings>, kv: &dyn Kv, batch: &mut WriteBatch) -> Result<()> {
     if blocks.is_empty() {
         return Ok(());
     }
-    let mut summed = Summed::read(kv)?;
+    let mut summed = SummedBlocks::read(kv)?;
     let mut sums = BTreeMap::<_, DailyEarning>::new();
     for BlockEarnings { height, time_ms, earnings } in blocks {
         if !summed.insert(height, time_ms) {
@@ -168,8 +168,8 @@ pub(super) fn add(blocks: Vec<BlockEarnings>, kv: &dyn Kv, batch: &mut Batch) ->
 
 /// Deletes some sums of the oldest day, if it is older than [`KEPT_MS`] and blocks of it are pruned. `first` is
 /// the oldest block that is kept.
-pub(super) fn prune(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<()> {
-    let summed = Summed::read(kv)?;
+pub(super) fn prune(first: Height, kv: &dyn Kv, batch: &mut WriteBatch) -> Result<()> {
+    let summed = SummedBlocks::read(kv)?;
     let Some(oldest) = first_sum_from(kv, TimeMs(0))? else { return Ok(()) };
     let end = next_day(oldest.day_ms);
     if oldest.last_height >= first || summed.through_ms.0.saturating_sub(end.0) < KEPT_MS {
@@ -179,7 +179,7 @@ pub(super) fn prune(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<()>
     for key in read_rows(kv, (&day, &day), PRUNED_ROWS_MAX, |key, _| Ok(key.to_vec()))? {
         batch.delete(key)?;
     }
-    let summed = Summed { from_ms: summed.from_ms.max(end), gap: None, ..summed };
+    let summed = SummedBlocks { from_ms: summed.from_ms.max(end), gap: None, ..summed };
     batch.put(SUMMED_KEY.to_vec(), encode(&summed))
 }
 
@@ -195,7 +195,7 @@ impl ChainIndex {
         let mut start = sum_key(day_of(from), &account.0, &[]);
         start.extend(after.into_iter().flat_map(|id| id.0.into_iter().chain([0])));
         self.kv.with(|kv| {
-            let before = Summed::read(kv)?;
+            let before = SummedBlocks::read(kv)?;
             let mut sums = Vec::new();
             let mut day = day_of(from).max(before.from_ms);
             while sums.len() < limit
@@ -208,7 +208,7 @@ impl ChainIndex {
                 day = next_day(day_ms);
             }
             // Pruning may have overtaken the query.
-            let from_ms = before.from_ms.max(Summed::read(kv)?.from_ms);
+            let from_ms = before.from_ms.max(SummedBlocks::read(kv)?.from_ms);
             Ok(EarningsPage { sums, from_ms, through_ms: before.through_ms })
         })
     }

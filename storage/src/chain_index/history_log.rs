@@ -23,7 +23,7 @@ use super::block_history::BlockHistory;
 use super::rows::key_of;
 use super::{IndexHeader, kind};
 use crate::durable_file::write_at_synced;
-use crate::kv::{Batch, Kv, StoreError};
+use crate::kv::{Kv, StoreError, WriteBatch};
 
 /// Name of the log's directory within that of the state database.
 const DIR: &str = "history";
@@ -41,7 +41,7 @@ const DAMAGED: StoreError = StoreError::Content("the history of a block in the c
 
 /// Where the next history is appended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(super) struct LogEnd {
+pub(super) struct HistoryLogEnd {
     segment: u32,
     offset: u64,
     /// The highest height in the segment.
@@ -50,12 +50,12 @@ pub(super) struct LogEnd {
 
 /// The database row of a height.
 #[derive(Debug, Encode, Decode)]
-enum Location {
+enum HistoryLocation {
     Inline(Vec<u8>),
     InSegment { segment: u32, offset: u64, len: u32, crc: u32 },
 }
 
-impl Canonical for Location {
+impl Canonical for HistoryLocation {
     const BYTES_MAX: usize = INLINE_BYTES_MAX + 64;
 }
 
@@ -86,7 +86,7 @@ impl HistoryLog {
     /// Fails if the active segment lacks bytes that `header` counts on, or a read has found damage.
     pub(crate) fn open(state_dir: &Path, header: &IndexHeader) -> Result<Self, StoreError> {
         let log = Self { dir: state_dir.join(DIR), cache: Mutex::default() };
-        let LogEnd { segment, offset, .. } = header.log_end;
+        let HistoryLogEnd { segment, offset, .. } = header.log_end;
         let length = match fs::metadata(log.path(segment)) {
             Ok(file) => file.len(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
@@ -122,13 +122,13 @@ impl HistoryLog {
     pub(super) fn append(
         &self,
         blocks: Vec<NewBlock>,
-        batch: &mut Batch,
-        end: &mut LogEnd,
+        batch: &mut WriteBatch,
+        end: &mut HistoryLogEnd,
     ) -> Result<(), StoreError> {
         if end.offset >= SEGMENT_BYTES {
             let key = key_of(kind::SEGMENT, &[&end.segment.to_be_bytes()]);
             batch.put(key, end.highest.0.to_be_bytes().to_vec())?;
-            *end = LogEnd { segment: end.segment + 1, ..LogEnd::default() };
+            *end = HistoryLogEnd { segment: end.segment + 1, ..HistoryLogEnd::default() };
         }
         let segment = end.segment;
         let start = end.offset;
@@ -136,7 +136,7 @@ impl HistoryLog {
         for NewBlock { height, history } in blocks {
             let bytes = lz4_flex::block::compress_prepend_size(&encode(&history));
             let history = if bytes.len() <= INLINE_BYTES_MAX {
-                Location::Inline(bytes)
+                HistoryLocation::Inline(bytes)
             } else {
                 let len = u32::try_from(bytes.len()).map_err(|_| DAMAGED)?;
                 let offset = end.offset;
@@ -144,7 +144,7 @@ impl HistoryLog {
                 end.offset = offset + u64::from(len);
                 end.highest = end.highest.max(height);
                 appended.extend(bytes);
-                Location::InSegment { segment, offset, len, crc }
+                HistoryLocation::InSegment { segment, offset, len, crc }
             };
             batch.put(height_key(height), encode(&history))?;
         }
@@ -178,8 +178,8 @@ impl HistoryLog {
             return Ok(Some(history));
         }
         let compressed = match decode_canonical(&row).map_err(|_| DAMAGED)? {
-            Location::Inline(bytes) => bytes,
-            Location::InSegment { segment, offset, len, crc } => {
+            HistoryLocation::Inline(bytes) => bytes,
+            HistoryLocation::InSegment { segment, offset, len, crc } => {
                 let mut bytes = vec![0; len as usize];
                 let file = File::open(self.path(segment));
                 match file.and_then(|file| file.read_exact_at(&mut bytes, offset)) {

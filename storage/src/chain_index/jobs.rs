@@ -11,7 +11,7 @@ use palisade_protocol::units::Height;
 
 use super::reader::{first_height_of, read_rows};
 use super::rows::key_of;
-use super::runs::{Entry, between};
+use super::runs::{RunEntry, between};
 use super::{ChainIndex, EventId, IndexedEvent, IndexedJob, kind};
 use crate::kv::{Kv, StoreError};
 
@@ -32,7 +32,7 @@ impl JobHeight {
     }
 }
 
-impl Entry for JobHeight {
+impl RunEntry for JobHeight {
     const KIND: u8 = kind::JOB;
     const BLOCK_ENTRIES: usize = BLOCK_TXS_MAX;
     type Key = Self;

@@ -10,7 +10,7 @@ use super::reader::{DAMAGED, read_rows};
 use super::rows::key_of;
 use super::txs::TxEntry;
 use super::{HistoryLog, IndexHeader, earnings, kind};
-use crate::kv::{Batch, Flow, Kv, StoreError};
+use crate::kv::{Kv, ScanFlow, StoreError, WriteBatch};
 
 /// Maximum number of heights, and of segments of the history log, that one step removes.
 const HEIGHTS_PER_STEP: usize = 256;
@@ -23,7 +23,7 @@ impl IndexHeader {
         first: Height,
         kv: &dyn Kv,
         log: &HistoryLog,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
     ) -> Result<(), StoreError> {
         prune_heights(first, kv, batch)?;
         prune_segments(first, kv, log, batch)?;
@@ -41,15 +41,15 @@ fn keys_below(kind: u8, first: Height, kv: &dyn Kv) -> Result<Vec<Vec<u8>>, Stor
     let mut rows = Vec::new();
     kv.scan(&key_of(kind, &[]), &mut |key, _| {
         if key >= end.as_slice() || rows.len() >= HEIGHTS_PER_STEP {
-            return Flow::Break(());
+            return ScanFlow::Break(());
         }
         rows.push(key.to_vec());
-        Flow::Continue(())
+        ScanFlow::Continue(())
     })?;
     Ok(rows)
 }
 
-fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut Batch) -> Result<(), StoreError> {
+fn prune_heights(first: Height, kv: &dyn Kv, batch: &mut WriteBatch) -> Result<(), StoreError> {
     for key in keys_below(kind::FRONTIER_BASE, first, kv)? {
         batch.delete(key)?;
     }
@@ -66,7 +66,7 @@ fn prune_segments(
     first: Height,
     kv: &dyn Kv,
     log: &HistoryLog,
-    batch: &mut Batch,
+    batch: &mut WriteBatch,
 ) -> Result<(), StoreError> {
     let prefix = key_of(kind::SEGMENT, &[]);
     let read = |key: &[u8], value: &[u8]| {

@@ -21,7 +21,7 @@ use super::{
     kind,
 };
 use crate::kv::shared_kv::SharedKv;
-use crate::kv::{Flow, Kv, StoreError};
+use crate::kv::{Kv, ScanFlow, StoreError};
 
 /// The indexed heights. The state thread updates them, and readers can wait for a height.
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ pub(super) fn read_rows<T>(
         if found.len() < limit {
             found.push(read(key, value));
         }
-        if found.len() < limit { Flow::Continue(()) } else { Flow::Break(()) }
+        if found.len() < limit { ScanFlow::Continue(()) } else { ScanFlow::Break(()) }
     })?;
     found.into_iter().collect()
 }

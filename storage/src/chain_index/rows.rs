@@ -21,7 +21,7 @@ use super::txs::TxEntry;
 use super::{
     BlockResults, EventId, HistoryLog, IndexHeader, IndexedEvidence, IndexedTx, MODULE, kind,
 };
-use crate::kv::{Batch, Kv, StoreError};
+use crate::kv::{Kv, StoreError, WriteBatch};
 
 /// Rows to add to the chain index with the next commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -144,7 +144,7 @@ impl IndexRows {
     /// `log`, and is updated to describe them after the batch is committed.
     pub(crate) fn put_into(
         self,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
         kv: &dyn Kv,
         log: &HistoryLog,
         header: &mut IndexHeader,
@@ -168,7 +168,7 @@ impl IndexRows {
 }
 
 impl IndexHeader {
-    pub(crate) fn put_into(&self, batch: &mut Batch) -> Result<(), StoreError> {
+    pub(crate) fn put_into(&self, batch: &mut WriteBatch) -> Result<(), StoreError> {
         batch.put(super::HEADER_KEY.to_vec(), encode(self))
     }
 }

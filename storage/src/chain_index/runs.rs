@@ -26,7 +26,7 @@ use palisade_protocol::limits::STATE_VALUE_BYTES_MAX;
 use palisade_protocol::units::Height;
 
 use super::rows::key_of;
-use crate::kv::{Batch, Flow, Kv, StoreError};
+use crate::kv::{Kv, ScanFlow, StoreError, WriteBatch};
 use crate::record::format::array_at;
 
 /// Approximate size of a row. Smaller rows cost more writes, and larger ones more memory: sled keeps
@@ -40,7 +40,7 @@ const PRUNED_ROWS_MAX: usize = 1_024;
 const DAMAGED: StoreError = StoreError::Content("a sorted run of the chain index");
 
 /// A type of entry that is stored in sorted runs.
-pub(super) trait Entry: Encode + Decode<()> {
+pub(super) trait RunEntry: Encode + Decode<()> {
     /// Kind of the rows that hold such entries.
     const KIND: u8;
     /// Number of entries that a block full of transfers adds.
@@ -56,14 +56,14 @@ pub(super) trait Entry: Encode + Decode<()> {
 
 /// The value of a database row: consecutive entries of one run.
 #[derive(Debug, Encode, Decode)]
-struct Row<E>(Vec<E>);
+struct RunRow<E>(Vec<E>);
 
-impl<E: Entry> Canonical for Row<E> {
+impl<E: RunEntry> Canonical for RunRow<E> {
     const BYTES_MAX: usize = STATE_VALUE_BYTES_MAX;
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
-struct Level {
+struct RunLevel {
     /// Number of runs, including all that are being merged.
     runs: u32,
     entries: u64,
@@ -72,13 +72,13 @@ struct Level {
 /// Identifies a run: the kind of its entries, its level, and a number that rises with every new run of the
 /// level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Run {
+struct SortedRunId {
     kind: u8,
     level: u8,
     number: u64,
 }
 
-impl Run {
+impl SortedRunId {
     /// The lowest run that a level can have.
     const fn first(kind: u8, level: u8) -> Self {
         Self { kind, level, number: 0 }
@@ -102,7 +102,7 @@ impl Run {
         let mut found = None;
         kv.scan_from(&key_of(self.kind, &[]), &self.key(&[]), &mut |key, _| {
             found = Some(Self::of_key(key));
-            Flow::Break(())
+            ScanFlow::Break(())
         })?;
         found.transpose()
     }
@@ -110,19 +110,19 @@ impl Run {
 
 /// Number and size of the runs of each level. Every commit stores this in the index's header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Runs {
-    /// The lowest `Run::number` that the next run of level 0 can get.
+pub(super) struct SortedRuns {
+    /// The lowest `SortedRunId::number` that the next run of level 0 can get.
     next: u64,
-    levels: Vec<Level>,
+    levels: Vec<RunLevel>,
 }
 
-impl Runs {
+impl SortedRuns {
     /// Adds the entries of a commit as a new run, and continues the merges of all levels. A commit
     /// without entries does neither. No entry may be of a height above `last`.
-    pub(super) fn add<E: Entry>(
+    pub(super) fn add<E: RunEntry>(
         &mut self,
         kv: &dyn Kv,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
         entries: Vec<E>,
         last: Height,
     ) -> Result<(), StoreError> {
@@ -139,27 +139,27 @@ impl Runs {
 
     /// Deletes rows of the oldest run if all its entries are of heights below `first`. `batch` must not
     /// contain other changes of the runs.
-    pub(super) fn prune<E: Entry>(
+    pub(super) fn prune<E: RunEntry>(
         &mut self,
         first: Height,
         kv: &dyn Kv,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
     ) -> Result<(), StoreError> {
         let Some(top) = self.levels.iter().rposition(|level| level.runs > 0) else {
             return Ok(());
         };
         let level = u8::try_from(top).map_err(|_| DAMAGED)?;
-        let oldest = Run::first(E::KIND, level).find_next(kv)?.ok_or(DAMAGED)?;
+        let oldest = SortedRunId::first(E::KIND, level).find_next(kv)?.ok_or(DAMAGED)?;
         // The sources of an unfinished merge are on the level below its output, with lower numbers.
-        let below = Run::first(E::KIND, level.saturating_sub(1)).find_next(kv)?;
+        let below = SortedRunId::first(E::KIND, level.saturating_sub(1)).find_next(kv)?;
         let is_merging = below.is_some_and(|run| run.level < level && run.number <= oldest.number);
         if oldest.number >= first.0 || is_merging {
             return Ok(());
         }
         let mut rows = Vec::new();
         kv.scan(&oldest.key(&[]), &mut |key, value| {
-            rows.push((key.to_vec(), decode_canonical::<Row<E>>(value).map(|row| row.0.len())));
-            if rows.len() > PRUNED_ROWS_MAX { Flow::Break(()) } else { Flow::Continue(()) }
+            rows.push((key.to_vec(), decode_canonical::<RunRow<E>>(value).map(|row| row.0.len())));
+            if rows.len() > PRUNED_ROWS_MAX { ScanFlow::Break(()) } else { ScanFlow::Continue(()) }
         })?;
         let counts = &mut self.levels[top];
         counts.runs -= u32::from(rows.len() <= PRUNED_ROWS_MAX);
@@ -170,8 +170,12 @@ impl Runs {
         Ok(())
     }
 
-    fn add_run<E: Entry>(&mut self, batch: &mut Batch, entries: Vec<E>) -> Result<(), StoreError> {
-        let run = Run { kind: E::KIND, level: 0, number: self.next };
+    fn add_run<E: RunEntry>(
+        &mut self,
+        batch: &mut WriteBatch,
+        entries: Vec<E>,
+    ) -> Result<(), StoreError> {
+        let run = SortedRunId { kind: E::KIND, level: 0, number: self.next };
         self.next += 1;
         let level = self.level_mut(0);
         level.runs += 1;
@@ -179,9 +183,9 @@ impl Runs {
         put_rows(batch, run, entries)
     }
 
-    fn level_mut(&mut self, level: usize) -> &mut Level {
+    fn level_mut(&mut self, level: usize) -> &mut RunLevel {
         if self.levels.len() <= level {
-            self.levels.resize(level + 1, Level::default());
+            self.levels.resize(level + 1, RunLevel::default());
         }
         &mut self.levels[level]
     }
@@ -189,7 +193,11 @@ impl Runs {
 
 /// Appends entries to a run, split into rows of about `ROW_BYTES`. Their keys must be greater than
 /// all keys that the run has already.
-fn put_rows<E: Entry>(batch: &mut Batch, run: Run, mut entries: Vec<E>) -> Result<(), StoreError> {
+fn put_rows<E: RunEntry>(
+    batch: &mut WriteBatch,
+    run: SortedRunId,
+    mut entries: Vec<E>,
+) -> Result<(), StoreError> {
     entries.sort_unstable_by_key(E::key);
     // Split off rows from the end, because a row is keyed by its last entry.
     while let Some(last) = entries.last() {
@@ -201,41 +209,45 @@ fn put_rows<E: Entry>(batch: &mut Batch, run: Run, mut entries: Vec<E>) -> Resul
         };
         let first = entries.iter().rposition(exceeds).unwrap_or(0);
         let row = entries.split_off(first);
-        batch.put(key, encode(&Row(row)))?;
+        batch.put(key, encode(&RunRow(row)))?;
     }
     Ok(())
 }
 
 /// Searches all runs for the entries with keys from `first` through `last`, and returns the lowest
 /// `limit` of them in ascending order.
-pub(super) fn between<E: Entry>(
+pub(super) fn between<E: RunEntry>(
     kv: &dyn Kv,
     (first, last): (E::Key, E::Key),
     limit: usize,
 ) -> Result<Vec<E>, StoreError> {
     let mut found = Vec::new();
-    let mut from = Run::first(E::KIND, 0);
+    let mut from = SortedRunId::first(E::KIND, 0);
     while let Some(run) = from.find_next(kv)? {
         let mut found_in_run = 0;
         let mut outcome = Ok(());
         kv.scan_from(&run.key(&[]), &run.key(&encode(&first)), &mut |_, value| {
-            let Ok(Row(row)) = decode_canonical::<Row<E>>(value) else {
+            let Ok(RunRow(row)) = decode_canonical::<RunRow<E>>(value) else {
                 outcome = Err(DAMAGED);
-                return Flow::Break(());
+                return ScanFlow::Break(());
             };
             let reached_last = row.last().is_none_or(|entry| entry.key() >= last);
             let wanted = row.into_iter().filter(|entry| (first..=last).contains(&entry.key()));
             let before = found.len();
             found.extend(wanted.take(limit - found_in_run));
             found_in_run += found.len() - before;
-            if reached_last || found_in_run == limit { Flow::Break(()) } else { Flow::Continue(()) }
+            if reached_last || found_in_run == limit {
+                ScanFlow::Break(())
+            } else {
+                ScanFlow::Continue(())
+            }
         })?;
         outcome?;
         // A look-up of a single key can stop at the first match.
         if first == last && !found.is_empty() {
             break;
         }
-        from = Run { number: run.number + 1, ..run };
+        from = SortedRunId { number: run.number + 1, ..run };
     }
     // An interrupted rebuild of the index starts over, so an entry can be in two runs.
     found.sort_unstable_by_key(E::key);
@@ -266,8 +278,8 @@ mod tests {
     }
 
     /// Commits the entries with these numbers as one run, as the commit of a block does.
-    fn commit(kv: &MemKv, runs: &mut Runs, txs: impl IntoIterator<Item = u64>) {
-        let mut batch = Batch::new();
+    fn commit(kv: &MemKv, runs: &mut SortedRuns, txs: impl IntoIterator<Item = u64>) {
+        let mut batch = WriteBatch::new();
         let txs: Vec<TxEntry> = txs.into_iter().map(entry).collect();
         let last = txs.iter().map(|entry| entry.tx.height).max().unwrap_or_default();
         runs.add(kv, &mut batch, txs, last).unwrap();
@@ -282,7 +294,7 @@ mod tests {
     #[test]
     fn runs_behave_like_a_btree_map_across_merges() {
         let kv = MemKv::new();
-        let mut runs = Runs::default();
+        let mut runs = SortedRuns::default();
         let mut model = BTreeMap::new();
         for number in 0..400_u64 {
             let txs = number * 10..number * 10 + number % 7;
@@ -313,14 +325,14 @@ mod tests {
     #[test]
     fn pruning_keeps_the_entries_of_stored_blocks() {
         let kv = MemKv::new();
-        let mut runs = Runs::default();
+        let mut runs = SortedRuns::default();
         for height in 0..600_u64 {
-            let mut batch = Batch::new();
+            let mut batch = WriteBatch::new();
             runs.merge::<TxEntry>(&kv, &mut batch, 6).unwrap();
             runs.add_run(&mut batch, (height * 3..height * 3 + 3).map(entry).collect()).unwrap();
             kv.commit(&batch).unwrap();
             let first = Height(height).minus(100);
-            let mut batch = Batch::new();
+            let mut batch = WriteBatch::new();
             runs.prune::<TxEntry>(first, &kv, &mut batch).unwrap();
             kv.commit(&batch).unwrap();
             let found = between::<TxEntry>(&kv, (MIN_ID, MAX_ID), usize::MAX).unwrap();
@@ -335,11 +347,11 @@ mod tests {
     #[test]
     fn every_entry_is_found_once_during_a_merge() {
         let kv = MemKv::new();
-        let mut runs = Runs::default();
+        let mut runs = SortedRuns::default();
         let mut expected = Vec::new();
         for number in 0..600_u64 {
             let mut txs: Vec<TxEntry> = (number * 3..number * 3 + 4).map(entry).collect();
-            let mut batch = Batch::new();
+            let mut batch = WriteBatch::new();
             runs.merge::<TxEntry>(&kv, &mut batch, 2 * txs.len()).unwrap();
             runs.add_run(&mut batch, txs.clone()).unwrap();
             kv.commit(&batch).unwrap();
@@ -362,7 +374,7 @@ mod tests {
     #[test]
     fn long_runs_are_merged_in_steps() {
         let kv = MemKv::new();
-        let mut runs = Runs::default();
+        let mut runs = SortedRuns::default();
         let run_len = 4_200;
         for number in 0..17 {
             commit(&kv, &mut runs, number * run_len..(number + 1) * run_len);

@@ -5,7 +5,7 @@ use bincode::{Decode, Encode};
 use palisade_protocol::digest::TxId;
 use palisade_protocol::limits::BLOCK_TXS_MAX;
 
-use super::runs::Entry;
+use super::runs::RunEntry;
 use super::{IndexedTx, kind};
 
 /// An included transaction with its id.
@@ -15,7 +15,7 @@ pub(super) struct TxEntry {
     pub(super) tx: IndexedTx,
 }
 
-impl Entry for TxEntry {
+impl RunEntry for TxEntry {
     const KIND: u8 = kind::TX;
     const BLOCK_ENTRIES: usize = BLOCK_TXS_MAX;
     type Key = TxId;

@@ -8,7 +8,7 @@ use palisade_protocol::units::Height;
 use super::{StorageHandle, enqueue};
 use crate::chain_index::IndexRows;
 use crate::kv::StoreError;
-use crate::request::{QueueError, Reply, StorageThread};
+use crate::request::{QueueError, ReplyCallback, StorageThread};
 use crate::state::{ActorId, StateCommit, StateMeta};
 use crate::state_thread::StateRequest;
 
@@ -22,7 +22,7 @@ impl StorageHandle {
         &self,
         actor: ActorId,
         height: Height,
-        reply: Reply<(), StoreError>,
+        reply: ReplyCallback<(), StoreError>,
     ) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::ProcessedHeight { actor, height, reply })
     }
@@ -32,7 +32,7 @@ impl StorageHandle {
     pub fn commit_state(
         &self,
         state: StateCommit,
-        reply: Reply<(), StoreError>,
+        reply: ReplyCallback<(), StoreError>,
     ) -> Result<(), QueueError> {
         let request = StateRequest::Commit { commit: Box::new(state), reply: Some(reply) };
         self.enqueue_state(request)
@@ -44,14 +44,14 @@ impl StorageHandle {
         &self,
         leaves: Vec<Leaf>,
         meta: Option<StateMeta>,
-        reply: Reply<(), StoreError>,
+        reply: ReplyCallback<(), StoreError>,
     ) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::Load { leaves, meta, reply })
     }
 
     /// Renames the database directory to `<name>.bad-<n>` and continues with an empty state. Used
     /// when the stored state is unusable, for example because its root is wrong.
-    pub fn reset_state(&self, reply: Reply<(), StoreError>) -> Result<(), QueueError> {
+    pub fn reset_state(&self, reply: ReplyCallback<(), StoreError>) -> Result<(), QueueError> {
         self.enqueue_state(StateRequest::Reset { reply })
     }
 
@@ -61,7 +61,7 @@ impl StorageHandle {
         &self,
         rows: IndexRows,
         missing_through: Height,
-        reply: Reply<(), StoreError>,
+        reply: ReplyCallback<(), StoreError>,
     ) -> Result<(), QueueError> {
         let request = StateRequest::BackfillIndex { rows, missing_through, reply };
         self.enqueue_state(request)

@@ -11,7 +11,7 @@ use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 const UNFINISHED: &str = "unfinished";
 
 #[derive(Debug)]
-pub(super) struct Folder(pub(super) PathBuf);
+pub(super) struct TileFolder(pub(super) PathBuf);
 
 /// `None` if the file cannot be read. A file that is too long for a tile stays too long.
 fn read(path: &Path) -> Option<Vec<u8>> {
@@ -20,7 +20,7 @@ fn read(path: &Path) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-impl Folder {
+impl TileFolder {
     fn path(&self, tile: Tile) -> PathBuf {
         self.0.join(tile.to_string())
     }

@@ -7,8 +7,8 @@ use palisade_protocol::archive::{ArchivePage, EncodedHeader};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{Height, TimeMs};
 
-use super::{History, HistoryError, Result};
-use crate::archive::{ArchiveError, BlockSource, Page, PageStart};
+use super::{HistoryError, HistoryStore, Result};
+use crate::archive::{ArchiveError, BlockSource, PageStart, StoredPage};
 use crate::chain_index::BlockResults;
 
 /// The time that the history thread may spend on new blocks in each of its rounds.
@@ -16,8 +16,8 @@ const EXTEND_TIME_MAX: Duration = Duration::from_millis(200);
 /// How long a snapshot, pruning or a shutdown waits for an archive that is far behind.
 const PRESERVE_TIME_MAX: Duration = Duration::from_secs(2);
 
-impl BlockSource for History {
-    fn kept(&self) -> std::result::Result<Range<u64>, ArchiveError> {
+impl BlockSource for HistoryStore {
+    fn indexed_range(&self) -> std::result::Result<Range<u64>, ArchiveError> {
         Ok(self.0.blocks.indexes()?)
     }
 
@@ -35,7 +35,7 @@ impl BlockSource for History {
     }
 }
 
-impl History {
+impl HistoryStore {
     /// A page of the archive with its path to the checkpoint of `size`. It ends no later than that checkpoint.
     ///
     /// # Errors
@@ -47,7 +47,7 @@ impl History {
         }
         let page = self.0.archive.read(self, start, size)?;
         let last_index = page.end() - 1;
-        let Page { before, mut blocks } = page;
+        let StoredPage { before, mut blocks } = page;
         // The reader learns until when the checkpoint reaches, and not only to the hour.
         if last_index + 1 == size
             && let Some(last) = blocks.last_mut().filter(|last| last.header.is_none())
@@ -58,7 +58,7 @@ impl History {
     }
 
     /// One round of the history thread: adds the new blocks to the archive, and checks one old file.
-    pub(super) fn tend_archive(&self) -> Result<()> {
+    pub(super) fn maintain_archive(&self) -> Result<()> {
         match self.0.archive.extend(self, self.size(), EXTEND_TIME_MAX) {
             Ok(()) | Err(ArchiveError::Behind) => Ok(self.0.archive.check_next(self)?),
             Err(error) => Err(error.into()),

@@ -8,16 +8,16 @@ use palisade_protocol::merkle::{Frontier, Subtree, root_of};
 use palisade_protocol::tiles::{TILE_HEIGHT, TILE_WIDTH, Tile};
 
 use super::kept_blocks::{KeptBlocks, find};
-use super::{Folder, HistoryError, Result};
+use super::{HistoryError, Result, TileFolder};
 
 /// Number of levels of tiles in the largest tree.
 pub(super) const LEVELS: u8 = 8;
 
 /// The place of a tile, whatever its width. A tile sorts after the one above it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(super) struct Position(Reverse<u8>, u64);
+pub(super) struct TilePosition(Reverse<u8>, u64);
 
-impl Position {
+impl TilePosition {
     pub(super) const fn of(tile: Tile) -> Self {
         Self(Reverse(tile.level), tile.index)
     }
@@ -49,9 +49,9 @@ fn concat(hashes: impl Iterator<Item = Option<Digest>>) -> Option<Vec<u8>> {
 }
 
 /// What the bytes of a tile must hash to.
-pub(super) struct Expected(Tile, Vec<Digest>);
+pub(super) struct ExpectedHash(Tile, Vec<Digest>);
 
-impl Expected {
+impl ExpectedHash {
     pub(super) fn matches(&self, bytes: &[u8]) -> bool {
         let Self(tile, roots) = self;
         bytes.len() == tile.byte_len()
@@ -60,8 +60,8 @@ impl Expected {
 }
 
 /// Serves one operation, because it remembers the files that it has read.
-pub(super) struct View<'a> {
-    folder: &'a Folder,
+pub(super) struct TileView<'a> {
+    folder: &'a TileFolder,
     blocks: Option<&'a KeptBlocks>,
     /// Its size gives the names of the partial tiles.
     pub(super) frontier: Frontier,
@@ -71,9 +71,9 @@ pub(super) struct View<'a> {
     checked: BTreeMap<Tile, Option<Vec<u8>>>,
 }
 
-impl<'a> View<'a> {
+impl<'a> TileView<'a> {
     pub(super) const fn new(
-        folder: &'a Folder,
+        folder: &'a TileFolder,
         blocks: Option<&'a KeptBlocks>,
         frontier: Frontier,
     ) -> Self {
@@ -88,14 +88,14 @@ impl<'a> View<'a> {
     }
 
     /// The tiles that were needed and could not be used.
-    pub(super) fn unusable(&self) -> impl Iterator<Item = Position> {
+    pub(super) fn unusable(&self) -> impl Iterator<Item = TilePosition> {
         self.checked
             .iter()
-            .filter_map(|(tile, bytes)| bytes.is_none().then_some(Position::of(*tile)))
+            .filter_map(|(tile, bytes)| bytes.is_none().then_some(TilePosition::of(*tile)))
     }
 
-    pub(super) fn expected(&mut self, tile: Tile) -> Result<Expected> {
-        Ok(Expected(tile, tile.subtrees().map(|it| self.subtree(it)).collect::<Result<_>>()?))
+    pub(super) fn expected(&mut self, tile: Tile) -> Result<ExpectedHash> {
+        Ok(ExpectedHash(tile, tile.subtrees().map(|it| self.subtree(it)).collect::<Result<_>>()?))
     }
 
     /// The file of a tile of the frontier's tree, if it is confirmed.
@@ -117,13 +117,13 @@ impl<'a> View<'a> {
         if let Some(root) = root {
             return Ok(root);
         }
-        self.kept(subtree)?.ok_or_else(|| {
+        self.kept_root(subtree)?.ok_or_else(|| {
             Tile::containing(subtree, size)
                 .map_or(HistoryError::Unknown { size }, HistoryError::Missing)
         })
     }
 
-    fn kept(&mut self, subtree: Subtree) -> Result<Option<Digest>> {
+    fn kept_root(&mut self, subtree: Subtree) -> Result<Option<Digest>> {
         let Some(blocks) = self.blocks else {
             return Ok(None);
         };
@@ -139,7 +139,7 @@ impl<'a> View<'a> {
 
     /// A tile of any width, also with leaves after the frontier.
     pub(super) fn tile(&mut self, tile: Tile) -> Result<Vec<u8>> {
-        let flushed = Position::of(tile).tile(self.frontier.size());
+        let flushed = TilePosition::of(tile).tile(self.frontier.size());
         let mut bytes = flushed.and_then(|it| self.stored(it)).unwrap_or_default().to_vec();
         bytes.truncate(tile.byte_len());
         for entry in entries(tile).skip(bytes.len() / 32) {
@@ -180,7 +180,7 @@ impl<'a> View<'a> {
     /// One hash of a tile without that tile's file. The result is not checked.
     pub(super) fn derive(&mut self, entry: Subtree) -> Option<Digest> {
         if let Some(hash) =
-            find(self.frontier.subtrees(), entry).or_else(|| self.kept(entry).ok()?)
+            find(self.frontier.subtrees(), entry).or_else(|| self.kept_root(entry).ok()?)
         {
             return Some(hash);
         }

@@ -11,8 +11,8 @@ use palisade_protocol::merkle::Frontier;
 use palisade_protocol::tiles::{TILE_HEIGHT, Tile};
 use palisade_protocol::units::Height;
 
-use super::view::{LEVELS, Position, View, entries, size_for};
-use super::{History, HistoryError, Result, lock};
+use super::view::{LEVELS, TilePosition, TileView, entries, size_for};
+use super::{HistoryError, HistoryStore, Result, lock};
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that the check of old tiles may take after each flush, and that one repair may take.
@@ -24,11 +24,11 @@ const CHECKED_AT_START: usize = 8;
 const SUPERSEDED_KEPT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
-pub(super) struct Writer {
+pub(super) struct TileWriter {
     /// Tiles whose narrower versions are to be removed, and when.
     superseding: VecDeque<(Instant, Tile)>,
     /// Repairs go round the missing tiles, so that one which nobody has does not hold up the rest.
-    last_repaired: Position,
+    last_repaired: TilePosition,
 }
 
 /// The tiles of a tree of `size` leaves that are not full in a tree of `since` leaves, from the top.
@@ -45,7 +45,7 @@ fn log_failure(outcome: Result<()>) {
     }
 }
 
-impl History {
+impl HistoryStore {
     /// Names the history of the node's verified state, against which all files are checked. Later
     /// blocks come from the chain index. Only the first call has an effect.
     pub fn start(&self, height: Height, history: &Frontier) {
@@ -55,7 +55,7 @@ impl History {
             let mut view = self.view();
             let mut first = Tile::all(history.size()).take(CHECKED_AT_START);
             log_failure(
-                first.try_for_each(|tile| self.settle(&mut writer, &mut view, tile).map(drop)),
+                first.try_for_each(|tile| self.repair_tile(&mut writer, &mut view, tile).map(drop)),
             );
             drop(writer);
             log_failure(self.flush());
@@ -70,7 +70,7 @@ impl History {
                 log_failure(self.flush());
                 log_failure(self.check(unchecked.get_or_insert_with(|| Tile::all(history.size()))));
                 self.remove_superseded(palisade_clock::now());
-                log_failure(self.tend_archive());
+                log_failure(self.maintain_archive());
             }
         }
     }
@@ -84,7 +84,12 @@ impl History {
     }
 
     /// Makes the file of a tile right if this node can, or else notes it as missing and returns false.
-    fn settle(&self, writer: &mut Writer, view: &mut View<'_>, tile: Tile) -> Result<bool> {
+    fn repair_tile(
+        &self,
+        writer: &mut TileWriter,
+        view: &mut TileView<'_>,
+        tile: Tile,
+    ) -> Result<bool> {
         let folder = &self.0.folder;
         let settled = match view.assemble(tile) {
             Ok(bytes) if folder.read(tile).as_ref() == Some(&bytes) => Ok(true),
@@ -99,10 +104,10 @@ impl History {
             Err(error) => Err(error),
         };
         if matches!(settled, Ok(true)) {
-            lock(&self.0.missing).remove(&Position::of(tile));
+            lock(&self.0.missing).remove(&TilePosition::of(tile));
             writer.superseding.push_back((palisade_clock::now() + SUPERSEDED_KEPT, tile));
         } else {
-            lock(&self.0.missing).insert(Position::of(tile));
+            lock(&self.0.missing).insert(TilePosition::of(tile));
         }
         settled
     }
@@ -130,7 +135,7 @@ impl History {
         }
         let mut is_reached = true;
         for tile in tiles_since(since, view.frontier.size()) {
-            is_reached &= self.settle(&mut writer, &mut view, tile)?;
+            is_reached &= self.repair_tile(&mut writer, &mut view, tile)?;
         }
         let checkpoint = Checkpoint::of(&view.frontier);
         *lock(&self.0.flushed) = view.frontier;
@@ -151,7 +156,7 @@ impl History {
         while palisade_clock::now() < deadline
             && let Some(tile) = unchecked.find(|tile| tile.is_full())
         {
-            self.settle(&mut writer, &mut view, tile)?;
+            self.repair_tile(&mut writer, &mut view, tile)?;
         }
         Ok(())
     }
@@ -173,7 +178,7 @@ impl History {
             let Some(tile) = Tile::at(0, index, view.frontier.size()) else {
                 break;
             };
-            if !self.settle(&mut writer, &mut view, tile)? {
+            if !self.repair_tile(&mut writer, &mut view, tile)? {
                 // The tile begins before this node's first block. If all nodes lack that part, as on
                 // a successor chain, nobody else keeps the rest either.
                 let known = entries(tile).flat_map(|leaf| view.derive(leaf).unwrap_or_default().0);
@@ -195,8 +200,8 @@ impl History {
         while let Some(tile) = self.next_missing(writer.last_repaired, view.frontier.size())
             && !wanted.contains(&tile)
         {
-            writer.last_repaired = Position::of(tile);
-            if !self.settle(&mut writer, &mut view, tile)? {
+            writer.last_repaired = TilePosition::of(tile);
+            if !self.repair_tile(&mut writer, &mut view, tile)? {
                 wanted.push(tile);
             }
             if wanted.len() >= limit || palisade_clock::now() >= deadline {
@@ -208,12 +213,12 @@ impl History {
     }
 
     /// The next missing tile in turn, except full ones whose parent is missing too.
-    fn next_missing(&self, after: Position, size: u64) -> Option<Tile> {
+    fn next_missing(&self, after: TilePosition, size: u64) -> Option<Tile> {
         let missing = lock(&self.0.missing);
         let in_turn = missing.range((Excluded(after), Unbounded)).chain(missing.range(..=after));
         in_turn
             .filter_map(|position| position.tile(size))
-            .find(|tile| !tile.is_full() || !missing.contains(&Position::of(*tile).parent()))
+            .find(|tile| !tile.is_full() || !missing.contains(&TilePosition::of(*tile).parent()))
     }
 
     /// Stores a tile from anybody. The tree may have grown since [`Self::repair`] has named it.
@@ -227,8 +232,8 @@ impl History {
         let mut writer = lock(&self.0.writer);
         let mut view = self.view();
         self.0.folder.write(tile, bytes)?;
-        if let Some(current) = Position::of(tile).tile(view.frontier.size()) {
-            self.settle(&mut writer, &mut view, current)?;
+        if let Some(current) = TilePosition::of(tile).tile(view.frontier.size()) {
+            self.repair_tile(&mut writer, &mut view, current)?;
         }
         Ok(())
     }

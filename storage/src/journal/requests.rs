@@ -7,7 +7,7 @@ use palisade_protocol::keys::PublicKey;
 
 use crate::audit::record::AuditEntry;
 use crate::blocks::CommittedBlock;
-use crate::request::{JournalError, Reply};
+use crate::request::{JournalError, ReplyCallback};
 use crate::state::StateCommit;
 use crate::wal::WalEntry;
 
@@ -21,7 +21,7 @@ pub enum Durability {
     Later,
 }
 
-pub(crate) type JournalReply<T> = Reply<T, JournalError>;
+pub(crate) type JournalReply<T> = ReplyCallback<T, JournalError>;
 
 /// A request to the journal thread. The methods of `StorageHandle` that send these requests
 /// document them.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{PoisonError, RwLock};
 
-use super::{Batch, Flow, Kv, StoreError};
+use super::{Kv, ScanFlow, StoreError, WriteBatch};
 
 /// A [`Kv`] in memory. Its content is lost when it is dropped.
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ impl Kv for MemKv {
         &self,
         prefix: &[u8],
         first: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Flow,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError> {
         let pairs = self.pairs.read().unwrap_or_else(PoisonError::into_inner);
         let from = (Bound::Included(first), Bound::Unbounded);
@@ -41,7 +41,7 @@ impl Kv for MemKv {
         Ok(())
     }
 
-    fn commit(&self, batch: &Batch) -> Result<(), StoreError> {
+    fn commit(&self, batch: &WriteBatch) -> Result<(), StoreError> {
         let mut pairs = self.pairs.write().unwrap_or_else(PoisonError::into_inner);
         for (key, value) in batch.changes() {
             match value {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::guard::guarded;
-use super::{Batch, Flow, Kv, StoreError};
+use super::{Kv, ScanFlow, StoreError, WriteBatch};
 
 /// Size of sled's cache (the default is 1 GiB). It can be small, because the node keeps the state
 /// in memory and reads only the chain index from the database after startup. Whatever this says,
@@ -100,7 +100,7 @@ impl Kv for SledKv {
         &self,
         prefix: &[u8],
         first: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Flow,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError> {
         for pair in self.db()?.range(first..) {
             let (key, value) = pair.map_err(sled_error(&self.path))?;
@@ -111,7 +111,7 @@ impl Kv for SledKv {
         Ok(())
     }
 
-    fn commit(&self, batch: &Batch) -> Result<(), StoreError> {
+    fn commit(&self, batch: &WriteBatch) -> Result<(), StoreError> {
         let mut changes = ::sled::Batch::default();
         for (key, value) in batch.changes() {
             match value {

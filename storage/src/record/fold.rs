@@ -4,12 +4,12 @@
 //! A fold may store a summary of each closed segment (`super::summary`). The next start restores
 //! the value from the summary instead of reading the segment.
 
-use super::format::Record;
-use super::log::Position;
+use super::format::LogRecord;
+use super::log::RecordPosition;
 
 /// A value that is built from the records of a file, in order.
 pub(crate) trait RecordFold {
-    fn add_record(&mut self, at: Position, record: &Record<'_>);
+    fn add_record(&mut self, at: RecordPosition, record: &LogRecord<'_>);
 
     /// Called after the last record of a segment, if a later segment has records too. It may pass a
     /// summary of the segment to `store`, which returns whether it was stored.
@@ -28,14 +28,14 @@ pub(super) struct FnFold<T, F> {
     add: F,
 }
 
-impl<T, F: Fn(&mut T, Position, &Record<'_>)> FnFold<T, F> {
+impl<T, F: Fn(&mut T, RecordPosition, &LogRecord<'_>)> FnFold<T, F> {
     pub(super) const fn new(value: T, add: F) -> Self {
         Self { value, add }
     }
 }
 
-impl<T, F: Fn(&mut T, Position, &Record<'_>)> RecordFold for FnFold<T, F> {
-    fn add_record(&mut self, at: Position, record: &Record<'_>) {
+impl<T, F: Fn(&mut T, RecordPosition, &LogRecord<'_>)> RecordFold for FnFold<T, F> {
+    fn add_record(&mut self, at: RecordPosition, record: &LogRecord<'_>) {
         (self.add)(&mut self.value, at, record);
     }
 }

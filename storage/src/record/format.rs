@@ -26,7 +26,7 @@ const SEQ_OFFSET: usize = 4 + 4 + 1;
 
 /// The kind of a record file, which is stored in every segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum FileKind {
+pub enum RecordFileKind {
     /// Consensus inputs, signed messages and blocks of heights that are not committed.
     Wal = 1,
     /// Committed blocks with their certificates.
@@ -40,8 +40,8 @@ pub enum FileKind {
 
 /// Identifies a record file. The header of every segment must match `kind` and `genesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Identity {
-    pub kind: FileKind,
+pub struct RecordFileIdentity {
+    pub kind: RecordFileKind,
     /// Genesis hash of the chain that the file belongs to.
     pub genesis: Digest,
     /// Maximum length of a record's payload.
@@ -68,7 +68,7 @@ pub enum HeaderError {
 
 /// One record, borrowed from the bytes of its segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Record<'a> {
+pub struct LogRecord<'a> {
     /// Type of the payload. Each kind of file defines its own values.
     pub kind: u8,
     /// Position in the file's sequence, from 1.
@@ -78,7 +78,7 @@ pub struct Record<'a> {
     pub payload: &'a [u8],
 }
 
-impl Record<'_> {
+impl LogRecord<'_> {
     /// Length of the record in its segment.
     #[must_use]
     pub const fn bytes(&self) -> usize {
@@ -88,7 +88,7 @@ impl Record<'_> {
 
 /// Encodes the header of a segment whose first record will carry `first_seq`.
 #[must_use]
-pub fn encode_segment_header(identity: &Identity, first_seq: u64) -> Vec<u8> {
+pub fn encode_segment_header(identity: &RecordFileIdentity, first_seq: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(SEGMENT_HEADER_BYTES);
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&FORMAT.to_be_bytes());
@@ -104,7 +104,10 @@ pub fn encode_segment_header(identity: &Identity, first_seq: u64) -> Vec<u8> {
 ///
 /// # Errors
 /// When the header is damaged, has another format, or does not match `identity`.
-pub fn decode_segment_header(identity: &Identity, bytes: &[u8]) -> Result<u64, HeaderError> {
+pub fn decode_segment_header(
+    identity: &RecordFileIdentity,
+    bytes: &[u8],
+) -> Result<u64, HeaderError> {
     let header = bytes.get(..SEGMENT_HEADER_BYTES).ok_or(HeaderError::Damaged)?;
     let (covered, crc) = header.split_at(SEGMENT_HEADER_BYTES - 4);
     if crc != crc32c::crc32c(covered).to_be_bytes() {
@@ -138,7 +141,7 @@ fn header_fields(covered: &[u8]) -> Option<(u16, u8, Digest, u64)> {
 /// Appends one encoded record to `out`.
 ///
 /// The caller has checked the payload against its limit, which is far below `u32::MAX`.
-pub fn encode_record(out: &mut Vec<u8>, record: &Record<'_>) {
+pub fn encode_record(out: &mut Vec<u8>, record: &LogRecord<'_>) {
     let length = u32::try_from(record.payload.len()).unwrap_or(u32::MAX).to_be_bytes();
     let mut fields = [0_u8; FIELDS_BYTES];
     fields[0] = record.kind;
@@ -153,7 +156,11 @@ pub fn encode_record(out: &mut Vec<u8>, record: &Record<'_>) {
 
 /// Decodes the record that starts at `offset`; `None` if the bytes there are not one.
 #[must_use]
-pub fn decode_record(bytes: &[u8], offset: usize, payload_bytes_max: usize) -> Option<Record<'_>> {
+pub fn decode_record(
+    bytes: &[u8],
+    offset: usize,
+    payload_bytes_max: usize,
+) -> Option<LogRecord<'_>> {
     let mut rest = bytes.get(offset..)?;
     let length = take_array(&mut rest)?;
     let payload_bytes = usize::try_from(u32::from_be_bytes(length)).ok()?;
@@ -169,7 +176,7 @@ pub fn decode_record(bytes: &[u8], offset: usize, payload_bytes_max: usize) -> O
     let seq = u64::from_be_bytes(array_at(&fields, 1)?);
     let durable = u64::from_be_bytes(array_at(&fields, 9)?);
     // A record cannot have been durable before it was appended.
-    (durable < seq).then_some(Record { kind: fields[0], seq, durable, payload })
+    (durable < seq).then_some(LogRecord { kind: fields[0], seq, durable, payload })
 }
 
 /// Reads the seq of a possible record at `offset`, without verifying it.

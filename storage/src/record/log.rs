@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use super::fold::{FnFold, RecordFold};
 use super::format::{
-    Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, encode_record,
+    LogRecord, RECORD_HEADER_BYTES, RecordFileIdentity, SEGMENT_HEADER_BYTES, encode_record,
     encode_segment_header,
 };
 use super::readback::{DamagedSegment, ReadBack, collect, make_dir, set_aside};
@@ -41,7 +41,7 @@ pub enum OnDamage {
 /// Configuration of a record file.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
-    pub identity: Identity,
+    pub identity: RecordFileIdentity,
     /// Directory of the segments.
     pub dir: PathBuf,
     /// Size of new segments.
@@ -51,7 +51,7 @@ pub struct LogConfig {
 
 /// Position of a record in its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Position {
+pub struct RecordPosition {
     /// Number of the segment, from 1.
     pub ordinal: u32,
     /// The record's offset in it.
@@ -61,7 +61,7 @@ pub struct Position {
 /// A record found when the file was opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundRecord {
-    pub at: Position,
+    pub at: RecordPosition,
     pub kind: u8,
     pub seq: u64,
     /// The part of the payload that the `keep` function of [`RecordLog::open`] returned.
@@ -146,7 +146,7 @@ impl RecordLog {
         fs: Arc<dyn FileSystem>,
         config: LogConfig,
         init: impl Fn() -> T,
-        add: impl Fn(&mut T, Position, &Record<'_>),
+        add: impl Fn(&mut T, RecordPosition, &LogRecord<'_>),
     ) -> Result<(Self, T, LogReport), LogError> {
         let init = || FnFold::new(init(), &add);
         let (log, fold, report) = Self::open_folding(fs, config, init)?;
@@ -218,7 +218,7 @@ impl RecordLog {
     ///
     /// # Errors
     /// When the payload is too long, or sealing a full segment failed.
-    pub fn append(&mut self, kind: u8, payload: &[u8]) -> Result<(u64, Position), LogError> {
+    pub fn append(&mut self, kind: u8, payload: &[u8]) -> Result<(u64, RecordPosition), LogError> {
         self.check_usable()?;
         let limit = self.config.identity.payload_bytes_max;
         if payload.len() > limit {
@@ -229,8 +229,8 @@ impl RecordLog {
             self.rotate()?;
         }
         let seq = self.next_seq;
-        let at = Position { ordinal: self.active.ordinal, offset: self.offset() };
-        let record = Record { kind, seq, durable: self.durable_seq, payload };
+        let at = RecordPosition { ordinal: self.active.ordinal, offset: self.offset() };
+        let record = LogRecord { kind, seq, durable: self.durable_seq, payload };
         encode_record(&mut self.pending, &record);
         self.next_seq += 1;
         let end = self.offset();

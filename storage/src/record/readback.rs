@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::fold::{FnFold, RecordFold};
-use super::format::{Record, encode_segment_header, is_blank};
+use super::format::{LogRecord, encode_segment_header, is_blank};
 use super::log::{
-    ActiveSegment, FoundRecord, LogConfig, LogError, OnDamage, Position, RecordLog, io_error,
+    ActiveSegment, FoundRecord, LogConfig, LogError, OnDamage, RecordLog, RecordPosition, io_error,
 };
 use super::recovery::{LogEnd, PlacedRecord, Recovery, RecoveryError, SegmentGaps};
 use super::segments::{NextSegment, fill_with_zeroes, make_segment, segment_ordinal, segment_path};
@@ -79,7 +79,7 @@ impl<F: RecordFold> ReadBack<F> {
             }
             for PlacedRecord { offset, record } in placed {
                 let offset = offset as u64;
-                folded.add_record(Position { ordinal, offset }, &record);
+                folded.add_record(RecordPosition { ordinal, offset }, &record);
                 let end = offset + record.bytes() as u64;
                 RecordSpan::extend(&mut spans, ordinal, record.seq, end);
                 previous = Some(ordinal);
@@ -209,7 +209,7 @@ fn read_summaries<F: RecordFold>(
 /// Collects the records, each with the part of its payload that `keep` returns.
 pub(super) fn collect(
     keep: fn(u8, &[u8]) -> Vec<u8>,
-) -> impl Fn(&mut Vec<FoundRecord>, Position, &Record<'_>) {
+) -> impl Fn(&mut Vec<FoundRecord>, RecordPosition, &LogRecord<'_>) {
     move |found, at, record| {
         found.push(FoundRecord {
             at,
@@ -227,7 +227,7 @@ pub(crate) fn read_with<T>(
     fs: &dyn FileSystem,
     config: &LogConfig,
     init: impl Fn() -> T,
-    add: impl Fn(&mut T, Position, &Record<'_>),
+    add: impl Fn(&mut T, RecordPosition, &LogRecord<'_>),
 ) -> Result<T, LogError> {
     if !config.dir.exists() {
         return Ok(init());

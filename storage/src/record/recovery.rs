@@ -14,7 +14,7 @@
 //! In the other files, the records of that write are lost without an error.
 
 use super::format::{
-    HeaderError, Identity, Record, SEGMENT_HEADER_BYTES, claimed_seq, decode_record,
+    HeaderError, LogRecord, RecordFileIdentity, SEGMENT_HEADER_BYTES, claimed_seq, decode_record,
     decode_segment_header, is_blank,
 };
 
@@ -52,7 +52,7 @@ pub enum RecoveryError {
 pub struct PlacedRecord<'a> {
     /// Offset of the record in its segment.
     pub offset: usize,
-    pub record: Record<'a>,
+    pub record: LogRecord<'a>,
 }
 
 /// Where a record file ends.
@@ -98,7 +98,7 @@ pub enum SegmentGaps {
 /// Reads the segments of a file in order, one at a time.
 #[derive(Clone, Debug)]
 pub struct Recovery {
-    identity: Identity,
+    identity: RecordFileIdentity,
     tail: Option<Tail>,
     /// Whether a segment had a damaged header or did not continue the sequence. From there on,
     /// segments are only searched for records that prove an acknowledgement.
@@ -110,7 +110,7 @@ pub struct Recovery {
 impl Recovery {
     /// Starts to read a file whose segment headers must match `identity`.
     #[must_use]
-    pub const fn new(identity: Identity, gaps: SegmentGaps) -> Self {
+    pub const fn new(identity: RecordFileIdentity, gaps: SegmentGaps) -> Self {
         Self { identity, tail: None, is_broken: false, gaps, segments_read: 0 }
     }
 
@@ -293,7 +293,7 @@ pub type RecoveredRecords<'a> = (Vec<PlacedRecord<'a>>, LogEnd);
 /// # Errors
 /// When acknowledged bytes are damaged or a header does not match `identity`.
 pub fn recover<'a>(
-    identity: Identity,
+    identity: RecordFileIdentity,
     segments: &[&'a [u8]],
 ) -> Result<RecoveredRecords<'a>, RecoveryError> {
     let mut recovery = Recovery::new(identity, SegmentGaps::Refused);

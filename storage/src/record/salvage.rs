@@ -1,7 +1,7 @@
 //! Reads what is left of a record file that is damaged.
 
 use super::format::{SEGMENT_HEADER_BYTES, decode_record};
-use super::log::{FoundRecord, LogConfig, LogError, Position, io_error};
+use super::log::{FoundRecord, LogConfig, LogError, RecordPosition, io_error};
 use super::segments::{segment_ordinal, segment_path};
 use crate::file_system::FileSystem;
 
@@ -27,7 +27,7 @@ pub(crate) fn last_intact_records(
             if found.last().is_some_and(|last| last.seq.checked_add(1) != Some(record.seq)) {
                 found.clear();
             }
-            let at = Position { ordinal, offset: offset as u64 };
+            let at = RecordPosition { ordinal, offset: offset as u64 };
             let payload = record.payload.to_vec();
             found.push(FoundRecord { at, kind: record.kind, seq: record.seq, payload });
             offset += record.bytes();

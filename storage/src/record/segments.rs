@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 
 use super::format::{RECORD_HEADER_BYTES, array_at};
-use super::log::Position;
+use super::log::RecordPosition;
 use crate::file_system::{FileHandle, FileSystem};
 
 /// Size of the writes that fill a segment with zeroes.
@@ -37,7 +37,7 @@ pub(crate) fn segment_ordinal(name: &str) -> Option<u32> {
 /// Reads the bytes of the record at a position, without verifying them.
 pub(crate) fn read_record(
     dir: &Path,
-    at: Position,
+    at: RecordPosition,
     payload_bytes_max: usize,
 ) -> io::Result<Vec<u8>> {
     let file = File::open(segment_path(dir, at.ordinal))?;

@@ -19,7 +19,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use super::format::{Identity, array_at};
+use super::format::{RecordFileIdentity, array_at};
 use super::log::LogConfig;
 use super::segments::segment_path;
 
@@ -51,7 +51,7 @@ impl RecordSpan {
 
 /// A decoded summary with the length of its segment.
 #[derive(Debug)]
-pub(crate) struct Summary {
+pub(crate) struct SegmentSummary {
     pub(super) span: RecordSpan,
     pub(super) segment_bytes: u64,
     /// What the [`super::fold::RecordFold`] stored when the segment was closed.
@@ -69,7 +69,11 @@ fn stamp(path: &Path) -> io::Result<[u64; 2]> {
     Ok([metadata.len(), changed.cast_unsigned()])
 }
 
-fn header(identity: &Identity, [length, changed]: [u64; 2], span: &RecordSpan) -> Vec<u8> {
+fn header(
+    identity: &RecordFileIdentity,
+    [length, changed]: [u64; 2],
+    span: &RecordSpan,
+) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
     out.extend_from_slice(&FORMAT.to_be_bytes());
     out.push(identity.kind as u8);
@@ -97,7 +101,7 @@ pub(super) fn write(config: &LogConfig, ordinal: u32, span: &RecordSpan, folded:
 }
 
 /// Reads a summary; `None` if it is missing or damaged, or the segment has changed since.
-pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
+pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<SegmentSummary> {
     let bytes = fs::read(path_of(&config.dir, ordinal)).ok()?;
     let (covered, crc) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
     (crc == crc32c::crc32c(covered).to_be_bytes()).then_some(())?;
@@ -108,7 +112,7 @@ pub(crate) fn read(config: &LogConfig, ordinal: u32) -> Option<Summary> {
     let stamp = stamp(&segment_path(&config.dir, ordinal)).ok()?;
     let [segment_bytes, _changed] = stamp;
     let folded = covered.strip_prefix(header(&config.identity, stamp, &span).as_slice())?;
-    Some(Summary { span, segment_bytes, folded: folded.to_vec() })
+    Some(SegmentSummary { span, segment_bytes, folded: folded.to_vec() })
 }
 
 /// Fills `part` from offset `at` of a summary's `folded` bytes, without verifying the checksum.

@@ -18,14 +18,14 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signing::{LastSigned, SignPoint};
 use palisade_protocol::units::Height;
 
-use super::slot::{SignerIdentity, Slot};
+use super::slot::{SignSlot, SignerIdentity};
 use super::state::{SignStateError, check_identity, init, read_slots, write_new};
-use crate::attestations::{self, Attestation, AttestationStore};
+use crate::attestations::{self, AttestationStore, StoredAttestation};
 use crate::blocks;
 use crate::file_system::FileSystem;
 use crate::home::HomeLock;
 use crate::paths::{ATTESTATIONS, BLOCKS, SIGN_STATE, SMALL_SEGMENT_BYTES, SegmentSizes, WAL};
-use crate::record::format::Record;
+use crate::record::format::LogRecord;
 use crate::record::read_with;
 use crate::wal::{self, Wal, WalEntry};
 
@@ -43,7 +43,7 @@ pub struct SignStateExport {
     /// can go on voting there.
     pub wal: Vec<WalEntry>,
     /// The newest attestations, without their outputs.
-    pub attestations: BTreeMap<JobId, Attestation>,
+    pub attestations: BTreeMap<JobId, StoredAttestation>,
 }
 
 /// Result of an import.
@@ -86,7 +86,7 @@ impl<'a> StoppedSignState<'a> {
         Self { replaced: Some(old_key), ..self }
     }
 
-    fn check_identity(&self, slots: &[(usize, Slot)]) -> Result<(), SignStateError> {
+    fn check_identity(&self, slots: &[(usize, SignSlot)]) -> Result<(), SignStateError> {
         let replaced =
             self.replaced.map(|public_key| SignerIdentity { public_key, ..self.identity });
         match (check_identity(slots, self.identity), replaced) {
@@ -122,7 +122,7 @@ impl<'a> StoppedSignState<'a> {
         let records = wal::read(fs, &config)?;
         let logged = wal::last_signed(&records);
         let config = blocks::log_config(&self.data.join(BLOCKS), chain, SMALL_SEGMENT_BYTES);
-        let keep_highest = |highest: &mut Option<Height>, _, record: &Record<'_>| {
+        let keep_highest = |highest: &mut Option<Height>, _, record: &LogRecord<'_>| {
             let block = blocks::decode_prefix(record.payload);
             *highest = (*highest).max(block.map(|block| block.height));
         };
@@ -173,7 +173,7 @@ impl<'a> StoppedSignState<'a> {
     /// Stores the attestations. Returns the number of new ones, and the jobs with a conflict.
     fn import_attestations(
         &self,
-        attestations: &BTreeMap<JobId, Attestation>,
+        attestations: &BTreeMap<JobId, StoredAttestation>,
     ) -> Result<(usize, Vec<JobId>), SignStateError> {
         let fs = Arc::clone(&self.fs);
         let dir = self.data.join(ATTESTATIONS);
@@ -200,7 +200,7 @@ impl<'a> StoppedSignState<'a> {
     fn import_last_signed(
         &self,
         dir: &Path,
-        slots: &[(usize, Slot)],
+        slots: &[(usize, SignSlot)],
         point: SignPoint,
     ) -> Result<SignPoint, SignStateError> {
         let fs = self.fs.as_ref();
@@ -208,7 +208,7 @@ impl<'a> StoppedSignState<'a> {
         let imported = LastSigned { point, digest: None };
         let last_signed = slots.iter().fold(imported, |last, (_, slot)| last.max(slot.last_signed));
         let newest = slots.last().map(|(_, slot)| *slot);
-        let slot = Slot {
+        let slot = SignSlot {
             identity: self.identity,
             seq: newest.map_or(1, |slot| slot.seq + 1),
             last_signed,

@@ -18,13 +18,13 @@ const FILE: &str = "signer";
 
 /// The record of one home and sign-state.
 #[derive(Debug)]
-pub(crate) struct Presence {
+pub(crate) struct PresenceRecord {
     path: PathBuf,
     /// The boot of the machine, the lock file and the file of the sign-state.
     identity: String,
 }
 
-impl Presence {
+impl PresenceRecord {
     /// `None` if the boot or a file cannot be identified; the node then always runs the check.
     pub(crate) fn of(lock: &HomeLock, sign_state: &SignState) -> Option<Self> {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;

@@ -34,7 +34,7 @@ pub struct SignerIdentity {
 
 /// The decoded content of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Slot {
+pub struct SignSlot {
     pub identity: SignerIdentity,
     /// Sequence number of the write. Of two valid slots, the one with the higher number is newer.
     pub seq: u64,
@@ -56,7 +56,7 @@ pub enum SlotError {
     NewerVersion { found: u16 },
 }
 
-impl Slot {
+impl SignSlot {
     /// Encodes the slot with its checksum, padded to [`SLOT_BYTES`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -14,7 +14,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::signing::{LastSigned, SignMark, SignRefused};
 use palisade_protocol::units::Height;
 
-use super::slot::{SLOT_BYTES, SignerIdentity, Slot, SlotError};
+use super::slot::{SLOT_BYTES, SignSlot, SignerIdentity, SlotError};
 use crate::exit::ExitKind;
 use crate::file_system::{FileHandle, FileSystem};
 use crate::record::log::LogError;
@@ -104,7 +104,7 @@ pub fn init(
         Err(SignStateError::Missing { .. }) => {}
         Err(error) => return Err(error),
     }
-    let slot = Slot { identity, seq: 1, last_signed: LastSigned::end_of(through), wal_seq: 0 };
+    let slot = SignSlot { identity, seq: 1, last_signed: LastSigned::end_of(through), wal_seq: 0 };
     write_new(fs, dir, &slot).map_err(|source| SignStateError::Io {
         action: "create",
         path,
@@ -113,7 +113,7 @@ pub fn init(
 }
 
 /// Atomically replaces the slots file with a new file whose only valid slot is `slot`.
-pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &Slot) -> io::Result<()> {
+pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &SignSlot) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let unfinished = dir.join("slots.tmp");
     match fs.remove(&unfinished) {
@@ -135,7 +135,7 @@ pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &Slot) -> io::Res
 pub(super) fn read_slots(
     fs: &dyn FileSystem,
     dir: &Path,
-) -> Result<Vec<(usize, Slot)>, SignStateError> {
+) -> Result<Vec<(usize, SignSlot)>, SignStateError> {
     let path = dir.join(SLOTS);
     let bytes = match fs.read(&path) {
         Ok(bytes) => bytes,
@@ -148,7 +148,7 @@ pub(super) fn read_slots(
     };
     let mut slots = Vec::new();
     for (index, bytes) in bytes.chunks(SLOT_BYTES).take(2).enumerate() {
-        match Slot::decode(bytes) {
+        match SignSlot::decode(bytes) {
             Ok(slot) => slots.push((index, slot)),
             Err(SlotError::Damaged) => {}
             Err(newer) => return Err(newer.into()),
@@ -161,7 +161,7 @@ pub(super) fn read_slots(
 /// Checks that every slot belongs to this chain, and that the newest slot belongs to this key.
 /// After a key change, the older slot may still contain the previous key.
 pub(super) fn check_identity(
-    slots: &[(usize, Slot)],
+    slots: &[(usize, SignSlot)],
     identity: SignerIdentity,
 ) -> Result<(), SignStateError> {
     for (_, slot) in slots {
@@ -289,7 +289,8 @@ impl SignState {
         }
         let seq = self.newest_slot_seq + 1;
         let index = 1 - self.newest_slot_index;
-        let slot = Slot { identity: self.identity, seq, last_signed: self.last_signed, wal_seq };
+        let slot =
+            SignSlot { identity: self.identity, seq, last_signed: self.last_signed, wal_seq };
         let offset = (index * SLOT_BYTES) as u64;
         let written = self.file.write_all_at(&slot.encode(), offset);
         written.and_then(|()| self.file.sync_data()).map_err(|source| {

@@ -7,7 +7,7 @@ use palisade_protocol::units::Height;
 
 use super::{ActorId, META, MODULE_RESERVED, PROCESSED_HEIGHTS, StateImage, StateMeta};
 use crate::chain_index::{self, IndexHeader};
-use crate::kv::{Flow, Kv, StoreError};
+use crate::kv::{Kv, ScanFlow, StoreError};
 use crate::record::format::{array_at, take_array};
 
 /// Version of the database layout, stored in the meta record. Other versions are rejected.
@@ -25,16 +25,16 @@ pub(super) fn read_image(
     kv.scan(&[], &mut |key, value| match key.first() {
         Some(&module) if module < MODULE_RESERVED => {
             image.leaves.push((key.to_vec(), value.to_vec()));
-            Flow::Continue(())
+            ScanFlow::Continue(())
         }
         _ if key == META => match decode_meta(value) {
             Some(meta) => {
                 image.meta = Some(meta);
-                Flow::Continue(())
+                ScanFlow::Continue(())
             }
             None => {
                 corruption = Some("meta record");
-                Flow::Break(())
+                ScanFlow::Break(())
             }
         },
         // The chain index sorts last and begins with its header, so the scan can end here.
@@ -45,7 +45,7 @@ pub(super) fn read_image(
                     None => corruption = Some("header of the chain index"),
                 }
             }
-            Flow::Break(())
+            ScanFlow::Break(())
         }
         // The remaining rows of interest are processed heights. A malformed one is
         // skipped; its actor then processes recent events again.
@@ -56,7 +56,7 @@ pub(super) fn read_image(
             {
                 image.processed_heights.insert(ActorId(*actor), Height(u64::from_be_bytes(height)));
             }
-            Flow::Continue(())
+            ScanFlow::Continue(())
         }
     })?;
     image.leaves.sort_unstable();

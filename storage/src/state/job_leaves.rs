@@ -21,12 +21,12 @@ use palisade_protocol::snapshot::Leaf;
 
 use super::LeafChange;
 use crate::durable_file::write_at_synced;
-use crate::kv::{Batch, Kv, StoreError};
+use crate::kv::{Kv, StoreError, WriteBatch};
 use crate::record::format::take_array;
 
 /// First byte of the keys of these leaves (`ledger::layout`).
 pub(super) const MODULE: u8 = 4;
-/// Database key of the [`Extent`].
+/// Database key of the [`CommittedExtent`].
 const EXTENT: &[u8] = &[0xF0, 2];
 const DIR: &str = "jobs";
 /// A segment of this length is full.
@@ -40,14 +40,14 @@ const DAMAGED: StoreError = StoreError::Content("the log of job leaves");
 
 /// The part of the files that is committed.
 #[derive(Clone, Copy, Debug, Default, Encode, Decode)]
-struct Extent {
+struct CommittedExtent {
     first: u32,
     last: u32,
     /// Length of the last segment.
     bytes: u64,
 }
 
-impl Canonical for Extent {
+impl Canonical for CommittedExtent {
     const BYTES_MAX: usize = 16;
 }
 
@@ -59,7 +59,7 @@ impl Canonical for Changes {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Segment {
+struct LeafSegment {
     changes: usize,
     /// Number of leaves whose newest value is in this segment.
     leaves: usize,
@@ -68,9 +68,9 @@ struct Segment {
 #[derive(Debug)]
 pub(super) struct JobLeaves {
     dir: PathBuf,
-    extent: Extent,
+    extent: CommittedExtent,
     /// The segments from `extent.first` through `extent.last`.
-    segments: VecDeque<Segment>,
+    segments: VecDeque<LeafSegment>,
     /// The segment with the newest value of each leaf.
     newest: BTreeMap<Vec<u8>, u32>,
     /// The first segment whose file may still exist.
@@ -82,8 +82,8 @@ impl JobLeaves {
     pub(super) fn new(state_dir: &Path) -> Self {
         Self {
             dir: state_dir.join(DIR),
-            extent: Extent::default(),
-            segments: [Segment::default()].into(),
+            extent: CommittedExtent::default(),
+            segments: [LeafSegment::default()].into(),
             newest: BTreeMap::new(),
             first_file: 0,
         }
@@ -95,14 +95,14 @@ impl JobLeaves {
         let Some(extent) = kv.get(EXTENT)? else {
             return Ok((log, Vec::new()));
         };
-        let extent: Extent = decode_canonical(&extent).map_err(|_| DAMAGED)?;
+        let extent: CommittedExtent = decode_canonical(&extent).map_err(|_| DAMAGED)?;
         log.extent = extent;
         log.first_file = extent.first;
         log.discard_uncommitted().map_err(|error| log.io_error("recover", error))?;
         log.segments.clear();
         let mut leaves = BTreeMap::new();
         for number in extent.first..=extent.last {
-            log.segments.push_back(Segment::default());
+            log.segments.push_back(LeafSegment::default());
             for (key, value) in log.read(number)? {
                 log.count(&key, value.is_some(), number);
                 match value {
@@ -123,7 +123,7 @@ impl JobLeaves {
     }
 
     fn discard_uncommitted(&self) -> io::Result<()> {
-        let Extent { first, last, bytes } = self.extent;
+        let CommittedExtent { first, last, bytes } = self.extent;
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
@@ -186,7 +186,7 @@ impl JobLeaves {
     pub(super) fn append(
         &mut self,
         new: Vec<LeafChange>,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
     ) -> Result<(), StoreError> {
         if new.is_empty() {
             return Ok(());
@@ -194,9 +194,9 @@ impl JobLeaves {
         let mut changes = self.leaves_to_move()?;
         changes.extend(new);
         if self.extent.bytes >= SEGMENT_BYTES {
-            self.extent.last = self.extent.last + 1;
+            self.extent.last += 1;
             self.extent.bytes = 0;
-            self.segments.push_back(Segment::default());
+            self.segments.push_back(LeafSegment::default());
         }
         let mut changes = changes.into_iter().peekable();
         let mut bytes = Vec::new();
@@ -259,8 +259,11 @@ mod tests {
         let mut expected = BTreeMap::new();
         for step in 0..200 {
             if step % 7 == 0 {
-                log.append(vec![put(leaf(999, step)), (leaf(0, 0).0, None)], &mut Batch::new())
-                    .unwrap();
+                log.append(
+                    vec![put(leaf(999, step)), (leaf(0, 0).0, None)],
+                    &mut WriteBatch::new(),
+                )
+                .unwrap();
                 let leaves;
                 (log, leaves) = JobLeaves::open(dir.path(), &kv).unwrap();
                 assert!(
@@ -277,7 +280,7 @@ mod tests {
                     None => expected.remove(&key),
                 };
             }
-            let mut batch = Batch::new();
+            let mut batch = WriteBatch::new();
             log.append(changes, &mut batch).unwrap();
             kv.commit(&batch).unwrap();
             log.remove_obsolete().unwrap();

@@ -13,7 +13,7 @@ use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_protocol::units::{ByteLen, Fuel, Height, TimeMs};
-use palisade_storage::attestations::{Attestation, AttestationStore};
+use palisade_storage::attestations::{AttestationStore, StoredAttestation};
 use palisade_storage::record::format::{SEGMENT_HEADER_BYTES, decode_record};
 use palisade_storage::request::StorePart;
 use palisade_storage::{ExitKind, Observer, StorageConfig};
@@ -30,11 +30,16 @@ fn open_store(dir: &Path, retention: Duration) -> AttestationStore {
     AttestationStore::open(os(), dir, chain(), ATTESTATION_SEGMENT_BYTES, retention).unwrap()
 }
 
-fn insert(store: &mut AttestationStore, number: u64, output: &[u8], now_ms: u64) -> Attestation {
+fn insert(
+    store: &mut AttestationStore,
+    number: u64,
+    output: &[u8],
+    now_ms: u64,
+) -> StoredAttestation {
     store.insert(attestation(number, output), output, TimeMs(now_ms)).unwrap()
 }
 
-fn get(store: &AttestationStore, number: u64) -> Option<Attestation> {
+fn get(store: &AttestationStore, number: u64) -> Option<StoredAttestation> {
     store.get(&attestation(number, &[]).job, Height(number)).unwrap()
 }
 
@@ -257,7 +262,7 @@ fn records_and_summaries_have_stable_bytes() {
     let job = JobId(Digest([1; 32]));
     let client = Address([2; 20]);
     let trace = Trace(Digest([6; 32]));
-    let attestation = Attestation { job, started: Height(8), client, answer, trace };
+    let attestation = StoredAttestation { job, started: Height(8), client, answer, trace };
     store.insert(attestation, &vec![9; CHUNK_BYTES + 1], TimeMs(7)).unwrap();
     store.sync().unwrap();
     store.delete_expired(TimeMs(2 * HOUR_MS), Height(0)).unwrap();

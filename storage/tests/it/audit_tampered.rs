@@ -15,17 +15,17 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::{Frontier, leaf_hash};
 use palisade_protocol::units::TimeMs;
 use palisade_storage::audit::checkpoint::{
-    Checkpoint, CheckpointError, CheckpointSigner, LogIdentity,
+    CheckpointError, CheckpointSigner, LogCheckpoint, LogIdentity,
 };
 use palisade_storage::audit::log::AuditLog;
-use palisade_storage::audit::read::{Reading, prove_prefix};
+use palisade_storage::audit::read::{ReadExtent, prove_prefix};
 use palisade_storage::audit::record::AuditRecord;
 use palisade_storage::audit::verify::{
-    AuditFault, AuditVerdict, ExpectedLog, KeyChange, Verifier, verify_dir,
+    AuditFault, AuditVerdict, AuditVerifier, ExpectedLog, KeyChange, verify_dir,
 };
 use palisade_storage::record::format::{
-    FileKind, Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, decode_record,
-    encode_record, encode_segment_header,
+    LogRecord, RECORD_HEADER_BYTES, RecordFileIdentity, RecordFileKind, SEGMENT_HEADER_BYTES,
+    decode_record, encode_record, encode_segment_header,
 };
 
 use crate::setup::{audit_entry, chain, digest, key, os};
@@ -80,7 +80,7 @@ fn expected(anchor: Option<Anchor>) -> ExpectedLog {
 }
 
 fn verify(bytes: &[u8], anchor: Option<Anchor>) -> AuditVerdict {
-    let mut verifier = Verifier::new(expected(anchor));
+    let mut verifier = AuditVerifier::new(expected(anchor));
     verifier.segment(bytes);
     verifier.finish()
 }
@@ -89,8 +89,12 @@ fn segment(dir: &Path) -> Vec<u8> {
     fs::read(dir.join("0000000001.plsr")).unwrap()
 }
 
-fn file_identity() -> Identity {
-    Identity { kind: FileKind::Audit, genesis: chain().0, payload_bytes_max: 4 << 10 }
+fn file_identity() -> RecordFileIdentity {
+    RecordFileIdentity {
+        kind: RecordFileKind::Audit,
+        genesis: chain().0,
+        payload_bytes_max: 4 << 10,
+    }
 }
 
 /// Splits a segment into its records.
@@ -108,7 +112,7 @@ fn records(bytes: &[u8]) -> Vec<RawRecord> {
 fn forge(records: &[RawRecord]) -> Vec<u8> {
     let mut bytes = encode_segment_header(&file_identity(), 1);
     for (seq, RawRecord { kind, payload, .. }) in (1..).zip(records) {
-        encode_record(&mut bytes, &Record { kind: *kind, seq, durable: 0, payload });
+        encode_record(&mut bytes, &LogRecord { kind: *kind, seq, durable: 0, payload });
     }
     bytes
 }
@@ -258,7 +262,7 @@ fn only_a_log_that_has_grown_matches_its_anchor() {
         let newer = extend(dir.path(), key(), then);
         assert!(verify_dir(dir.path(), &expected(None)).unwrap().ok(), "{name}");
         assert_eq!(verify_dir(dir.path(), &expected(Some(anchor))).unwrap().fault, fault, "{name}");
-        for reading in [Reading::Whole, Reading::Tail] {
+        for reading in [ReadExtent::Whole, ReadExtent::Tail] {
             let proof = prove_prefix(dir.path(), chain(), (anchor, newer), reading).unwrap();
             assert_eq!(proof.is_some(), fault.is_none(), "{name}, {reading:?}");
         }
@@ -273,8 +277,8 @@ fn reading_the_whole_log_finds_that_its_beginning_is_gone() {
     fs::remove_file(dir.path().join("0000000001.plsr")).unwrap();
     let newer = extend(dir.path(), key(), 300..301);
     let prove = |reading| prove_prefix(dir.path(), chain(), (anchor, newer), reading).unwrap();
-    assert!(prove(Reading::Tail).is_some());
-    assert_eq!(prove(Reading::Whole), None);
+    assert!(prove(ReadExtent::Tail).is_some());
+    assert_eq!(prove(ReadExtent::Whole), None);
 }
 
 #[test]
@@ -289,7 +293,9 @@ fn records_that_a_power_cut_can_lose_are_not_anchored() {
     drop(log);
     let newer = extend(dir.path(), key(), 50..52);
     assert_eq!(newer.size, 8);
-    assert!(prove_prefix(dir.path(), chain(), (durable, newer), Reading::Whole).unwrap().is_some());
+    assert!(
+        prove_prefix(dir.path(), chain(), (durable, newer), ReadExtent::Whole).unwrap().is_some()
+    );
 }
 
 #[test]
@@ -301,7 +307,7 @@ fn a_change_of_the_key_verifies_only_if_it_is_recorded() {
     let anchor = extend(dir.path(), key(), 0..2);
     let with_new_key = ExpectedLog { signer: Some(to), ..expected(Some(anchor)) };
     let fault = |records: &[RawRecord]| {
-        let mut verifier = Verifier::new(with_new_key);
+        let mut verifier = AuditVerifier::new(with_new_key);
         verifier.segment(&forge(records));
         verifier.finish().fault
     };
@@ -316,7 +322,7 @@ fn a_change_of_the_key_verifies_only_if_it_is_recorded() {
     assert_eq!(fault(&genuine[..4]), Some((3, AuditFault::Signer)));
 
     let mut unrecorded = genuine[..3].to_vec();
-    let checkpoint = Checkpoint { size: anchor.size, root: anchor.root };
+    let checkpoint = LogCheckpoint { size: anchor.size, root: anchor.root };
     let payload = LogIdentity { chain: chain(), signer: to }.sign(&checkpoint, &new_key());
     unrecorded.push(RawRecord { payload, ..genuine[2].clone() });
     assert_eq!(fault(&unrecorded), Some((2, AuditFault::Signer)));
@@ -403,7 +409,7 @@ fn a_broken_log_is_recorded_with_the_index_of_the_verifier() {
 
 #[test]
 fn only_the_canonical_encoding_of_a_signed_checkpoint_verifies() {
-    let checkpoint = Checkpoint { size: 3, root: digest("root") };
+    let checkpoint = LogCheckpoint { size: 3, root: digest("root") };
     let bytes = identity().sign(&checkpoint, &key());
     assert_eq!(identity().verify(&bytes), Ok(checkpoint));
     for flipped in 0..bytes.len() {

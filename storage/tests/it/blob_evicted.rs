@@ -4,7 +4,7 @@
 use palisade_protocol::manifest::FileDigest;
 use palisade_protocol::units::TimeMs;
 use palisade_storage::blobs::BlobClass::{Input, Model};
-use palisade_storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
+use palisade_storage::blobs::{BlobError, BlobRetention, BlobStore, CHUNK_BYTES, ChunkSender};
 
 use crate::blobs::{MIB, client, model, open, pinning, send_chunks, upload_input, upload_model};
 use crate::setup::noise;
@@ -35,10 +35,10 @@ fn a_flood_of_uploads_evicts_only_other_uploads() {
     let root = store.put_manifest(client(1), &manifest).unwrap().0;
     store.retain(pinning(&[cached]));
     store.retain(pinning(&[needed, root]));
-    send_chunks(&store, Sender::Peers(root), &fetched).unwrap();
+    send_chunks(&store, ChunkSender::Peers(root), &fetched).unwrap();
     flood(&store);
     assert!(store.contains(Input, cached) && store.contains(Input, needed));
-    assert_eq!(store.put_manifest(Sender::Peers(root), &manifest).unwrap().1, []);
+    assert_eq!(store.put_manifest(ChunkSender::Peers(root), &manifest).unwrap().1, []);
     let deleted = store.retain(pinning(&[needed, root]));
     assert_eq!(deleted[0], unused.to_string(), "an eviction is audited");
     // A newcomer is not refused.
@@ -123,6 +123,6 @@ fn a_sweep_notices_that_the_file_of_a_registered_model_is_gone() {
     let [kept, lost] = [b"kept", b"lost"].map(|bytes| upload_model(&store, client(1), bytes));
     let path = dir.path().join(format!("models/{}", FileDigest::of(b"lost").sha256));
     std::fs::remove_file(path).unwrap();
-    store.retain(Retention { sweep_at: Some(TimeMs(0)), ..pinning(&[kept, lost]) });
+    store.retain(BlobRetention { sweep_at: Some(TimeMs(0)), ..pinning(&[kept, lost]) });
     assert_eq!(store.held_models(), [kept].into());
 }

@@ -6,17 +6,19 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::FileDigest;
 use palisade_protocol::units::TimeMs;
 use palisade_storage::blobs::BlobClass::Model;
-use palisade_storage::blobs::{BlobError, BlobStore, CHUNK_BYTES, Receipt, Retention, Sender};
+use palisade_storage::blobs::{
+    BlobError, BlobRetention, BlobStore, CHUNK_BYTES, ChunkReceipt, ChunkSender,
+};
 
 use crate::blobs::{client, count_files, model, open, pinning, send_chunks};
 use crate::setup::noise;
 
 /// Begins the upload of a model that is registered.
-fn register(store: &BlobStore, manifest: &[u8]) -> (Digest, Sender) {
+fn register(store: &BlobStore, manifest: &[u8]) -> (Digest, ChunkSender) {
     let root = store.upload_manifest(client(1), manifest).unwrap().0;
     store.retain(pinning(&[root]));
-    store.upload_manifest(Sender::Peers(root), manifest).unwrap();
-    (root, Sender::Peers(root))
+    store.upload_manifest(ChunkSender::Peers(root), manifest).unwrap();
+    (root, ChunkSender::Peers(root))
 }
 
 #[test]
@@ -58,11 +60,11 @@ fn a_registration_pays_for_each_chunk_of_its_model_once() {
     let forged = store.upload_chunk(sender, sha256(b"model"), b"other");
     assert!(matches!(forged, Err(BlobError::WrongHash { .. })), "{forged:?}");
     let receipts = [b"other", b"model", b"model"].map(|bytes| send(bytes).unwrap());
-    assert_eq!(receipts, [Receipt::Unpaid, Receipt::Paid, Receipt::Unpaid]);
+    assert_eq!(receipts, [ChunkReceipt::Unpaid, ChunkReceipt::Paid, ChunkReceipt::Unpaid]);
     let other = store.upload_manifest(sender, &model("other", FileDigest::of(b"model")));
     assert!(matches!(other, Err(BlobError::InvalidManifest(_))), "{other:?}");
 
-    store.retain(Retention { sweep_at: Some(TimeMs(u64::MAX)), ..pinning(&[root]) });
+    store.retain(BlobRetention { sweep_at: Some(TimeMs(u64::MAX)), ..pinning(&[root]) });
     assert_eq!(count_files(dir.path(), "tmp"), 1);
     store.retain(pinning(&[]));
     assert!(matches!(send(b"model"), Err(BlobError::Missing { .. })));

@@ -10,7 +10,7 @@ use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::manifest::FileDigest;
 use palisade_protocol::units::TimeMs;
 use palisade_storage::blobs::BlobClass::{Input, Model};
-use palisade_storage::blobs::{DisputedInput, Retention, Sender, UPLOAD_RETENTION};
+use palisade_storage::blobs::{BlobRetention, ChunkSender, DisputedInput, UPLOAD_RETENTION};
 
 use crate::blobs::{
     client, count_files, input, model, open, pinning, send_chunks, upload_input, upload_model,
@@ -34,7 +34,7 @@ fn an_input_is_deleted_when_its_job_has_ended() {
     // Only a job with proof of possession ends an upload.
     store.retain(pinning(&[input]));
     assert!(store.retain(pinning(&[])).is_empty());
-    let deleted = store.retain(Retention { ended: vec![input, model], ..pinning(&[input]) });
+    let deleted = store.retain(BlobRetention { ended: vec![input, model], ..pinning(&[input]) });
     assert_eq!((deleted, count_files(dir.path(), "inputs")), (vec![input.to_string()], 0));
     assert_eq!(store.file(Model, model).unwrap(), bytes);
 }
@@ -48,8 +48,8 @@ fn what_was_fetched_is_deleted_however_its_job_ends() {
         |bundle: &Vec<u8>| store.put_manifest(client(1), &input(FileDigest::of(bundle))).unwrap().0;
     let roots = bundles.each_ref().map(root_of);
     store.retain(pinning(&roots));
-    upload_input(&store, Sender::Peers(roots[0]), &bundles[0]);
-    send_chunks(&store, Sender::Peers(roots[1]), &bundles[1]).unwrap();
+    upload_input(&store, ChunkSender::Peers(roots[0]), &bundles[0]);
+    send_chunks(&store, ChunkSender::Peers(roots[1]), &bundles[1]).unwrap();
     assert_eq!(store.retain(pinning(&[])), [roots[0].to_string(), "1 chunks".to_owned()]);
     assert_eq!((count_files(dir.path(), "inputs"), count_files(dir.path(), "tmp")), (0, 0));
 }
@@ -63,11 +63,11 @@ fn a_job_may_end_while_its_input_is_assembled() {
     let manifest = input(FileDigest::of(&bundle));
     let (root, missing) = store.put_manifest(client(1), &manifest).unwrap();
     store.retain(pinning(&[root]));
-    send_chunks(&store, Sender::Peers(root), &bundle).unwrap();
+    send_chunks(&store, ChunkSender::Peers(root), &bundle).unwrap();
     let chunk = fs::read_dir(dir.path().join("tmp")).unwrap().next().unwrap().unwrap().path();
     fs::remove_file(&chunk).unwrap();
     assert!(Command::new("mkfifo").arg(&chunk).status().unwrap().success());
-    let put = || store.put_manifest(Sender::Peers(root), &manifest).unwrap().1;
+    let put = || store.put_manifest(ChunkSender::Peers(root), &manifest).unwrap().1;
     std::thread::scope(|scope| {
         let first = scope.spawn(put);
         let mut pipe = File::options().write(true).open(&chunk).unwrap();
@@ -94,7 +94,8 @@ fn uploads_that_no_job_names_are_deleted_after_an_hour_even_across_a_restart() {
     let sweep = |minutes| {
         let sweep_at = after_retention(dir.path(), minutes);
         let pinned = [(used, TimeMs(0)), (named_late, sweep_at.unwrap())].into();
-        let mut deleted = store.retain(Retention { pinned, sweep_at, ..Retention::default() });
+        let mut deleted =
+            store.retain(BlobRetention { pinned, sweep_at, ..BlobRetention::default() });
         deleted.sort();
         deleted
     };
@@ -127,7 +128,7 @@ fn an_unregistered_model_is_deleted_after_an_hour_unless_the_node_is_behind() {
     let held_after_sweep = |block_minutes| {
         let block_time = after_retention(dir.path(), block_minutes).unwrap();
         let sweep_at = after_retention(dir.path(), 10);
-        store.retain(Retention { block_time, sweep_at, ..pinning(&[registered]) });
+        store.retain(BlobRetention { block_time, sweep_at, ..pinning(&[registered]) });
         store.held_models()
     };
     assert_eq!(held_after_sweep(-1), [registered, other].into());
@@ -140,9 +141,13 @@ fn a_model_whose_download_ends_after_it_was_dropped_goes_with_the_next_sweep() {
     let store = open(dir.path());
     let manifest = model("m", FileDigest::of(b"model"));
     let root = store.put_manifest(client(1), &manifest).unwrap().0;
-    upload_model(&store, Sender::Peers(root), b"model");
+    upload_model(&store, ChunkSender::Peers(root), b"model");
     let block_time = after_retention(dir.path(), -50).unwrap();
-    store.retain(Retention { block_time, sweep_at: Some(block_time), ..Retention::default() });
+    store.retain(BlobRetention {
+        block_time,
+        sweep_at: Some(block_time),
+        ..BlobRetention::default()
+    });
     assert_eq!(count_files(dir.path(), "models"), 0);
 }
 
@@ -158,8 +163,14 @@ fn a_disputed_input_is_kept_while_the_slash_is_held() {
         DisputedInput { job: jobs[0], root, bytes: None },
         DisputedInput { job: jobs[1], root: Digest::ZERO, bytes: small },
     ];
-    let sweep = Retention { sweep_at: after_retention(dir.path(), 10), ..Retention::default() };
-    store.retain(Retention { ended: vec![root], disputed, is_slash_held: true, ..sweep.clone() });
+    let sweep =
+        BlobRetention { sweep_at: after_retention(dir.path(), 10), ..BlobRetention::default() };
+    store.retain(BlobRetention {
+        ended: vec![root],
+        disputed,
+        is_slash_held: true,
+        ..sweep.clone()
+    });
     let kept =
         || jobs.map(|job| std::fs::read(dir.path().join(format!("disputed/{job}.input"))).ok());
     assert_eq!(kept(), [Some(large), Some(b"small".to_vec())]);

@@ -5,7 +5,7 @@ use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Tag, sha256};
 use palisade_protocol::manifest::{FileDigest, ModelManifest};
 use palisade_storage::blobs::BlobClass::{Input, Model};
-use palisade_storage::blobs::{BlobError, CHUNK_BYTES, Sender};
+use palisade_storage::blobs::{BlobError, CHUNK_BYTES, ChunkSender};
 
 use crate::blobs::{
     client, count_files, input, model, open, send_chunks, upload_input, upload_model,
@@ -22,7 +22,7 @@ fn no_manifest_makes_a_file_of_chunks_that_others_have_sent() {
     send_chunks(&store, client(1), &unfinished).unwrap();
     for _ in ["before a restart", "and after it"] {
         for file in [&stored, &unfinished].map(|bytes| FileDigest::of(bytes)) {
-            for sender in [client(2), Sender::Peers(digest("a job's model"))] {
+            for sender in [client(2), ChunkSender::Peers(digest("a job's model"))] {
                 let (_, missing) = store.put_manifest(sender, &model("m", file.clone())).unwrap();
                 assert_eq!(missing, file.chunks);
             }

@@ -8,7 +8,9 @@ use palisade_protocol::manifest::{
     FileDigest, InputManifest, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
 use palisade_protocol::units::{ByteLen, TimeMs};
-use palisade_storage::blobs::{BlobConfig, BlobError, BlobStore, CHUNK_BYTES, Retention, Sender};
+use palisade_storage::blobs::{
+    BlobConfig, BlobError, BlobRetention, BlobStore, CHUNK_BYTES, ChunkSender,
+};
 
 pub(crate) const MIB: u64 = 1 << 20;
 
@@ -20,8 +22,8 @@ pub(crate) fn open(dir: &Path) -> BlobStore {
         .unwrap()
 }
 
-pub(crate) const fn client(number: u8) -> Sender {
-    Sender::Client(Address([number; 20]))
+pub(crate) const fn client(number: u8) -> ChunkSender {
+    ChunkSender::Client(Address([number; 20]))
 }
 
 pub(crate) fn model(name: &str, file: FileDigest) -> Vec<u8> {
@@ -42,30 +44,34 @@ pub(crate) fn input(bundle: FileDigest) -> Vec<u8> {
     encode(&InputManifest { version: MANIFEST_VERSION, bundle })
 }
 
-pub(crate) fn send_chunks(store: &BlobStore, sender: Sender, file: &[u8]) -> Result<(), BlobError> {
+pub(crate) fn send_chunks(
+    store: &BlobStore,
+    sender: ChunkSender,
+    file: &[u8],
+) -> Result<(), BlobError> {
     file.chunks(CHUNK_BYTES).try_for_each(|chunk| store.put_chunk(sender, sha256(chunk), chunk))
 }
 
-fn upload(store: &BlobStore, sender: Sender, manifest: &[u8], file: &[u8]) -> Digest {
+fn upload(store: &BlobStore, sender: ChunkSender, manifest: &[u8], file: &[u8]) -> Digest {
     send_chunks(store, sender, file).unwrap();
     let (root, missing) = store.put_manifest(sender, manifest).unwrap();
     assert_eq!(missing, []);
     root
 }
 
-pub(crate) fn upload_model(store: &BlobStore, sender: Sender, file: &[u8]) -> Digest {
+pub(crate) fn upload_model(store: &BlobStore, sender: ChunkSender, file: &[u8]) -> Digest {
     upload(store, sender, &model("m", FileDigest::of(file)), file)
 }
 
-pub(crate) fn upload_input(store: &BlobStore, sender: Sender, bundle: &[u8]) -> Digest {
+pub(crate) fn upload_input(store: &BlobStore, sender: ChunkSender, bundle: &[u8]) -> Digest {
     upload(store, sender, &input(FileDigest::of(bundle)), bundle)
 }
 
 /// Open jobs name these roots, since before they were uploaded.
-pub(crate) fn pinning(roots: &[Digest]) -> Retention {
-    Retention {
+pub(crate) fn pinning(roots: &[Digest]) -> BlobRetention {
+    BlobRetention {
         pinned: roots.iter().map(|root| (*root, TimeMs(0))).collect(),
-        ..Retention::default()
+        ..BlobRetention::default()
     }
 }
 

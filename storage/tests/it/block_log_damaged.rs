@@ -7,7 +7,7 @@ use std::path::Path;
 
 use palisade_protocol::units::Height;
 use palisade_storage::StorageHandle;
-use palisade_storage::blocks::{BlockError, CommittedBlock, Gap};
+use palisade_storage::blocks::{BlockGap, BlockLogError, CommittedBlock};
 
 use crate::setup::{ask, block, config, home, open_with, state};
 
@@ -49,11 +49,11 @@ fn a_damaged_segment_is_refetched_by_height() {
     assert_eq!(handle.blocks().contiguous_after(Height(0)), Height(0));
     let first = Height(1);
     let last = lowest.previous();
-    assert_eq!(handle.blocks().gaps_through(Height(LAST)), [Gap { first, last }]);
+    assert_eq!(handle.blocks().gaps_through(Height(LAST)), [BlockGap { first, last }]);
     // The heights above the last block are a gap too, as when the state is ahead of the log.
     let first = Height(LAST + 1);
     let last = Height(LAST + 2);
-    let above = Gap { first, last };
+    let above = BlockGap { first, last };
     assert_eq!(handle.blocks().gaps_through(Height(LAST + 2)).last(), Some(&above));
     // The log accepts old blocks again, although the state has passed them long ago.
     for height in 1..lowest.0 {
@@ -84,7 +84,7 @@ fn damage_while_open_is_noticed_at_the_read() {
     for offset in [51 + 100_000 + 200, 51 + 100_000 + 100] {
         flip_bit(home.path(), 1, offset);
         let error = reader.block(Height(2)).unwrap_err();
-        assert!(matches!(error, BlockError::Damaged { height: Height(2) }), "{error}");
+        assert!(matches!(error, BlockLogError::Damaged { height: Height(2) }), "{error}");
         flip_bit(home.path(), 1, offset);
         assert!(reader.block(Height(2)).is_ok());
     }
@@ -140,7 +140,7 @@ fn blocks_before_the_first_kept_one_are_not_missing() {
     let home = home();
     let (storage, _) = open_with(config(home.path()), home.path()).unwrap();
     (20..=22).for_each(|height| commit(&storage.handle(), height));
-    let gap = |first, last| Gap { first: Height(first), last: Height(last) };
+    let gap = |first, last| BlockGap { first: Height(first), last: Height(last) };
     let blocks = storage.handle().blocks().clone();
     assert_eq!(blocks.gaps_through(Height(22)), [gap(1, 19)]);
     blocks.keep_from(Height(19)).unwrap();

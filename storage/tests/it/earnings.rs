@@ -7,7 +7,7 @@ use palisade_protocol::digest::{Address, BlockId, ChainId, Digest, ValidatorId};
 use palisade_protocol::earnings::{Earning, EarningKind};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_storage::chain_index::IndexRows;
-use palisade_storage::state::{Backend, StateCommit, StateMeta, StateStore};
+use palisade_storage::state::{StateBackend, StateCommit, StateMeta, StateStore};
 use tempfile::TempDir;
 
 const DAY_MS: u64 = 86_400_000;
@@ -15,7 +15,7 @@ const OWNER: Address = Address([1; 20]);
 const PAYOUT: Address = Address([2; 20]);
 
 fn open(dir: &TempDir) -> StateStore {
-    StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap().0
+    StateStore::open(&dir.path().join("state"), StateBackend::Sled).unwrap().0
 }
 
 /// Day 0 has the heights 1 to 4, and so on. Each block pays 1 upal for seats and 1 as its reward.

@@ -7,13 +7,13 @@ use std::path::Path;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::signing::Step;
 use palisade_protocol::units::{Height, TimeMs};
-use palisade_storage::audit::checkpoint::{Checkpoint, LogIdentity};
+use palisade_storage::audit::checkpoint::{LogCheckpoint, LogIdentity};
 use palisade_storage::audit::record::{AuditEntry, AuditRecord};
 use palisade_storage::record::format::{
-    FileKind, Identity, Record, decode_record, decode_segment_header, encode_record,
-    encode_segment_header,
+    LogRecord, RecordFileIdentity, RecordFileKind, decode_record, decode_segment_header,
+    encode_record, encode_segment_header,
 };
-use palisade_storage::sign::slot::{SLOT_BYTES, Slot};
+use palisade_storage::sign::slot::{SLOT_BYTES, SignSlot};
 use palisade_storage::wal::WalEntry;
 use palisade_storage::{Durability, StorageHandle};
 
@@ -25,8 +25,11 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn segment_header_encoding_is_stable() {
-    let identity =
-        Identity { kind: FileKind::Blocks, genesis: Digest([0xAB; 32]), payload_bytes_max: 10 };
+    let identity = RecordFileIdentity {
+        kind: RecordFileKind::Blocks,
+        genesis: Digest([0xAB; 32]),
+        payload_bytes_max: 10,
+    };
     let bytes = encode_segment_header(&identity, 0x0102_0304_0506_0708);
     let genesis = "ab".repeat(32);
     // The header starts with the magic "PLSR", format 1 and file kind 2.
@@ -36,7 +39,7 @@ fn segment_header_encoding_is_stable() {
 
 #[test]
 fn record_encoding_is_stable() {
-    let record = Record { kind: 2, seq: 7, durable: 5, payload: b"abc" };
+    let record = LogRecord { kind: 2, seq: 7, durable: 5, payload: b"abc" };
     let mut bytes = Vec::new();
     encode_record(&mut bytes, &record);
     // The checksum is followed by `kind`, `seq`, `durable` and `payload`.
@@ -49,7 +52,7 @@ fn record_encoding_is_stable() {
 
 #[test]
 fn sign_state_slot_encoding_is_stable() {
-    let slot = Slot {
+    let slot = SignSlot {
         identity: identity(),
         seq: 3,
         last_signed: mark(5, 2, Step::Precommit, b"bytes").into(),
@@ -57,7 +60,7 @@ fn sign_state_slot_encoding_is_stable() {
     };
     let bytes = slot.encode();
     assert_eq!(bytes.len(), SLOT_BYTES);
-    assert_eq!(Slot::decode(&bytes), Ok(slot));
+    assert_eq!(SignSlot::decode(&bytes), Ok(slot));
     // The fields are listed in the module documentation of `palisade_storage::sign::slot`.
     let expected = [
         b"PLSS".to_vec(),
@@ -91,7 +94,7 @@ fn audit_record_and_checkpoint_encodings_are_stable() {
     assert_eq!(hex(&record.encode()), expected);
     assert_eq!(AuditRecord::decode(&record.encode()), Some(record));
     let log = LogIdentity { chain: chain(), signer: key().public() };
-    let signed = log.sign(&Checkpoint { size: 12, root: digest("root") }, &key());
+    let signed = log.sign(&LogCheckpoint { size: 12, root: digest("root") }, &key());
     let text = String::from_utf8(signed.clone()).unwrap();
     let signer = hex(key().public().as_bytes());
     assert!(text.starts_with(&format!("palisade/audit/{}/{signer}\n12\n", chain())), "{text}");

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::history::{Checkpoint, block_leaf, results_root};
-use palisade_protocol::merkle::{Frontier, Subtree, Tree};
+use palisade_protocol::merkle::{Frontier, MerkleTree, Subtree};
 use palisade_protocol::snapshot::Leaf;
 use palisade_protocol::tiles::Tile;
 use palisade_protocol::units::Height;
 use palisade_storage::archive::{ArchiveError, PageStart};
 use palisade_storage::chain_index::{BlockResults, IndexRows};
-use palisade_storage::history::{History, HistoryError, checkpoint_in, copy_verified};
+use palisade_storage::history::{HistoryError, HistoryStore, checkpoint_in, copy_verified};
 use palisade_storage::maintenance::{StoppedData, back_up};
 use palisade_storage::request::SnapshotOutcome;
 use palisade_storage::snapshots::LeafSource;
@@ -27,7 +27,7 @@ use crate::setup::{ask, block, chain, config, home, open_with_blocks_kept, state
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Large enough for three levels of tiles.
-static TREE: LazyLock<Tree> = LazyLock::new(|| Tree::new(leaves(66_000)));
+static TREE: LazyLock<MerkleTree> = LazyLock::new(|| MerkleTree::new(leaves(66_000)));
 
 fn leaves(size: u64) -> Vec<Digest> {
     (1..=size).map(|height| block_leaf(&block(height).id, &results_root(&[]))).collect()
@@ -79,13 +79,13 @@ impl LeafSource for OneLeaf {
     }
 }
 
-struct Node {
+struct OpenHistory {
     storage: Storage,
-    history: History,
+    history: HistoryStore,
     snapshots: Receiver<SnapshotOutcome>,
 }
 
-impl Node {
+impl OpenHistory {
     fn start(home: &Path, height: u64) -> Self {
         let (storage, snapshots) = open_with_blocks_kept(home, Some(1));
         let history = storage.handle().history().clone();
@@ -168,7 +168,7 @@ fn the_folder_is_a_mirror_while_the_node_runs_and_after_it_stops() {
     let home = home();
     let dir = folder(home.path());
     write_mirror(&dir, 250);
-    let node = Node::join(home.path(), 250);
+    let node = OpenHistory::join(home.path(), 250);
     node.commit_through(258);
     node.assert_paths([0, 249, 255, 256, 257]);
     for tile in (1..=258).flat_map(Tile::all) {
@@ -191,7 +191,7 @@ fn the_folder_is_a_mirror_while_the_node_runs_and_after_it_stops() {
 #[test]
 fn a_joined_node_proves_its_blocks_at_once_and_fetches_the_rest() {
     let home = home();
-    let node = Node::join(home.path(), 65_530);
+    let node = OpenHistory::join(home.path(), 65_530);
     assert!(node.history.missing_tiles() > 0);
     // The tree outgrows these partial tiles before they arrive.
     let requested = node.history.repair(64).unwrap();
@@ -213,7 +213,7 @@ fn a_joined_node_proves_its_blocks_at_once_and_fetches_the_rest() {
 fn a_jump_by_snapshot_fetches_only_the_skipped_tiles() {
     let home = home();
     write_mirror(&folder(home.path()), 600);
-    let node = Node::join(home.path(), 1_030);
+    let node = OpenHistory::join(home.path(), 1_030);
     let mut fetched = node.fetch();
     fetched.sort();
     assert_eq!(fetched, ["tile/0/002", "tile/0/003", "tile/0/004.p/6", "tile/1/000.p/4"]);
@@ -226,7 +226,7 @@ fn damaged_tiles_are_found_and_never_served() {
     let dir = folder(home.path());
     write_mirror(&dir, 5_000);
     fs::write(dir.join("tile/0/015"), [7; 8_192]).unwrap();
-    let node = Node::join(home.path(), 5_000);
+    let node = OpenHistory::join(home.path(), 5_000);
     wait_until(|| node.history.missing_tiles() == 1);
     assert!(!dir.join("tile/0/015").exists());
     assert_eq!(node.fetch(), ["tile/0/015"]);
@@ -247,7 +247,7 @@ fn a_power_cut_loses_no_leaf() {
     let home = home();
     let dir = folder(home.path());
     write_mirror(&dir, 512);
-    let node = Node::join(home.path(), 512);
+    let node = OpenHistory::join(home.path(), 512);
     node.commit_through(530);
     assert!(node.prune() > 520);
     let synced = fs::read(dir.join("unfinished/2")).unwrap();
@@ -257,7 +257,7 @@ fn a_power_cut_loses_no_leaf() {
     for unsynced in ["checkpoint", "tile/0/002.p/23", "tile/1/000.p/2"] {
         fs::write(dir.join(unsynced), []).unwrap();
     }
-    let node = Node::start(home.path(), 535);
+    let node = OpenHistory::start(home.path(), 535);
     assert_eq!(node.storage.handle().index().block_results(Height(514)).unwrap(), None);
     assert_is_mirror(&dir, 535);
 }
@@ -266,7 +266,7 @@ fn a_power_cut_loses_no_leaf() {
 fn blocks_are_not_pruned_while_their_leaves_cannot_be_written() {
     let home = home();
     fs::write(folder(home.path()), []).unwrap();
-    let node = Node::start(home.path(), 0);
+    let node = OpenHistory::start(home.path(), 0);
     node.commit_through(20);
     assert_eq!(node.prune(), 1);
     node.assert_paths(0..20);
@@ -278,11 +278,11 @@ fn blocks_are_not_pruned_while_their_leaves_cannot_be_written() {
 fn a_folder_refills_the_tile_that_a_successor_continues() {
     let home = home();
     let dir = folder(home.path());
-    let node = Node::join(home.path(), 500);
+    let node = OpenHistory::join(home.path(), 500);
     node.commit_through(530);
     assert!(node.prune() > 512);
     drop(node);
-    let node = Node::join(home.path(), 530);
+    let node = OpenHistory::join(home.path(), 530);
     write_mirror(&dir, 256);
     let old = [true_tile("tile/0/001.p/244".parse().unwrap()), vec![7; 3 * 32]].concat();
     fs::create_dir_all(dir.join("tile/0/001.p")).unwrap();
@@ -320,7 +320,7 @@ fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
     let other = home();
     let home = home();
     write_mirror(&folder(home.path()), 510);
-    let mut running = Some(Node::join(home.path(), 510));
+    let mut running = Some(OpenHistory::join(home.path(), 510));
     let mut move_on = |_| {
         if let Some(node) = running.take_if(|_| checkpoint_in(&folder(backup.path())).is_some()) {
             node.commit_through(515);
@@ -343,7 +343,7 @@ fn a_backup_of_a_running_node_is_a_mirror_and_is_restored() {
 fn the_archive_outlasts_pruning_a_restore_and_a_reset() {
     const TIP: u64 = 34;
     let running = home();
-    let node = Node::start(running.path(), 0);
+    let node = OpenHistory::start(running.path(), 0);
     node.commit_through(TIP);
     assert!(node.prune() > 1);
     let backup = home();
@@ -358,7 +358,7 @@ fn the_archive_outlasts_pruning_a_restore_and_a_reset() {
     data.reset(&other.path().join("former")).unwrap();
     drop(lock);
     write_mirror(&folder(other.path()), 50);
-    let node = Node::join(other.path(), 50);
+    let node = OpenHistory::join(other.path(), 50);
     node.commit_through(53);
 
     let checkpoint = Checkpoint::of(&frontier(53));
@@ -379,7 +379,7 @@ fn the_archive_outlasts_pruning_a_restore_and_a_reset() {
 fn a_node_that_has_lost_its_first_height_expects_only_blocks_that_it_would_keep() {
     const TIP: u64 = 34;
     let home = home();
-    let node = Node::start(home.path(), 0);
+    let node = OpenHistory::start(home.path(), 0);
     node.commit_through(TIP);
     let lowest = node.prune();
     assert!((2..TIP - 1).contains(&lowest), "{lowest}");

@@ -12,7 +12,7 @@ use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use palisade_storage::StorageHandle;
 use palisade_storage::chain_index::{ChainIndex, IndexRows, IndexedTx, TxFailure, TxPosition};
 use palisade_storage::kv::sled::SledKv;
-use palisade_storage::kv::{Batch, Flow, Kv};
+use palisade_storage::kv::{Kv, ScanFlow, WriteBatch};
 
 use crate::light_blocks::results;
 use crate::setup::{ask, block, home, key, open, state};
@@ -163,11 +163,11 @@ fn committed_blocks_are_indexed_after_every_restart() {
 
 fn delete_index(home: &Path) {
     let kv = SledKv::open(&home.join("data/state")).unwrap();
-    let mut batch = Batch::new();
+    let mut batch = WriteBatch::new();
     // All keys of the chain index start with 0xF3.
     kv.scan(&[0xF3], &mut |key, _| {
         batch.delete(key.to_vec()).unwrap();
-        Flow::Continue(())
+        ScanFlow::Continue(())
     })
     .unwrap();
     assert!(!batch.is_empty());

@@ -10,7 +10,7 @@ use palisade_protocol::signing::Step;
 use palisade_storage::sign::slot::SLOT_BYTES;
 use palisade_storage::sign::state::SignStateError;
 use palisade_storage::wal::WalEntry;
-use palisade_storage::{Durability, JournalError, OpenError, Recovered, Storage};
+use palisade_storage::{Durability, JournalError, OpenError, RecoveredData, Storage};
 
 use crate::setup::{ask, config, init_sign_state, key, mark, open, open_with};
 
@@ -22,7 +22,7 @@ fn open_as(
     home: &Path,
     signer: PublicKey,
     next_signer: Option<PublicKey>,
-) -> Result<(Storage, Recovered), OpenError> {
+) -> Result<(Storage, RecoveredData), OpenError> {
     let config =
         palisade_storage::StorageConfig { signer: Some(signer), next_signer, ..config(home) };
     open_with(config, home)

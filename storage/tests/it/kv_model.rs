@@ -6,11 +6,11 @@ use std::ops::ControlFlow;
 
 use palisade_storage::kv::mem::MemKv;
 use palisade_storage::kv::sled::SledKv;
-use palisade_storage::kv::{Batch, Kv, StoreError};
+use palisade_storage::kv::{Kv, StoreError, WriteBatch};
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum KvOperation {
     /// A batch of keys with their new values. `None` deletes the key.
     Commit(Vec<(Vec<u8>, Option<Vec<u8>>)>),
     Reopen,
@@ -21,17 +21,17 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     proptest::collection::vec(0_u8..3, 1..5)
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<KvOperation>> {
     let value = proptest::option::of(proptest::collection::vec(any::<u8>(), 0..80));
-    let commit = proptest::collection::vec((key(), value), 0..12).prop_map(Step::Commit);
-    proptest::collection::vec(prop_oneof![6 => commit, 1 => Just(Step::Reopen)], 1..10)
+    let commit = proptest::collection::vec((key(), value), 0..12).prop_map(KvOperation::Commit);
+    proptest::collection::vec(prop_oneof![6 => commit, 1 => Just(KvOperation::Reopen)], 1..10)
 }
 
-type Model = BTreeMap<Vec<u8>, Vec<u8>>;
+type ReferenceMap = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Compares a full scan of `prefix`, a scan that stops at the first entry, and a read of `prefix`
 /// as a key.
-fn assert_matches_model(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
+fn assert_matches_model(kv: &dyn Kv, model: &ReferenceMap, prefix: &[u8]) {
     let mut found = Vec::new();
     kv.scan(prefix, &mut |key, value| {
         found.push((key.to_vec(), value.to_vec()));
@@ -55,12 +55,12 @@ fn assert_matches_model(kv: &dyn Kv, model: &Model, prefix: &[u8]) {
 }
 
 /// Applies the steps and compares after each one. `reopen` is `None` for a backend without files.
-fn run(steps: &[Step], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn Kv>>) {
-    let mut model = Model::new();
+fn run(steps: &[KvOperation], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn Kv>>) {
+    let mut model = ReferenceMap::new();
     for step in steps {
         match (step, reopen) {
-            (Step::Commit(changes), _) => {
-                let mut batch = Batch::new();
+            (KvOperation::Commit(changes), _) => {
+                let mut batch = WriteBatch::new();
                 for (key, value) in changes {
                     match value {
                         Some(value) => {
@@ -75,11 +75,11 @@ fn run(steps: &[Step], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn 
                 }
                 kv.commit(&batch).unwrap();
             }
-            (Step::Reopen, Some(open)) => {
+            (KvOperation::Reopen, Some(open)) => {
                 drop(kv);
                 kv = open();
             }
-            (Step::Reopen, None) => {}
+            (KvOperation::Reopen, None) => {}
         }
         for prefix in [&[][..], &[0], &[1, 2], &[2, 2, 2, 2], &[9]] {
             assert_matches_model(kv.as_ref(), &model, prefix);
@@ -113,7 +113,7 @@ proptest! {
 
 #[test]
 fn key_and_value_lengths_are_limited() {
-    let mut batch = Batch::new();
+    let mut batch = WriteBatch::new();
     assert!(batch.put(vec![1], vec![0; 64 << 10]).is_ok());
     let long = batch.put(vec![1], vec![0; (64 << 10) + 1]).unwrap_err();
     assert!(matches!(long, StoreError::ValueTooLong { found: 65_537, limit: 65_536 }), "{long}");
@@ -131,7 +131,7 @@ fn a_replaced_database_file_is_noticed() {
     let file = dir.path().join("db");
     std::fs::copy(&file, dir.path().join("copy")).unwrap();
     std::fs::rename(dir.path().join("copy"), &file).unwrap();
-    let mut batch = Batch::new();
+    let mut batch = WriteBatch::new();
     batch.put(vec![1], vec![2]).unwrap();
     let error = kv.commit(&batch).unwrap_err();
     assert!(matches!(error, StoreError::Replaced { .. }), "{error}");

@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use palisade_storage::ExitKind;
-use palisade_storage::record::format::Record;
+use palisade_storage::record::format::LogRecord;
 use palisade_storage::record::log::{LogConfig, LogError, LogReport, OnDamage, RecordLog};
 
 use crate::setup::{log_config, os};
@@ -164,7 +164,7 @@ fn a_fold_restarts_when_a_segment_is_set_aside() {
     drop(log);
     flip_bit(&segment(dir.path(), 2), 80);
     let config = config(dir.path(), OnDamage::SetAside);
-    let add = |records: &mut Vec<_>, at, record: &Record<'_>| {
+    let add = |records: &mut Vec<_>, at, record: &LogRecord<'_>| {
         records.push((at, record.seq, record.payload.to_vec()));
     };
     let (log, folded, report) = RecordLog::open_with(os(), config, Vec::new, add).unwrap();

@@ -6,20 +6,20 @@
 //! with random bytes, and compare the recovered records with the original ones.
 
 use palisade_storage::record::format::{
-    FileKind, Identity, RECORD_HEADER_BYTES, Record, SEGMENT_HEADER_BYTES, encode_record,
-    encode_segment_header,
+    LogRecord, RECORD_HEADER_BYTES, RecordFileIdentity, RecordFileKind, SEGMENT_HEADER_BYTES,
+    encode_record, encode_segment_header,
 };
 use palisade_storage::record::recovery::{LogEnd, PlacedRecord, RecoveryError, recover};
 use proptest::prelude::*;
 
 use crate::setup::chain;
 
-fn identity() -> Identity {
-    Identity { kind: FileKind::Wal, genesis: chain().0, payload_bytes_max: 64 }
+fn identity() -> RecordFileIdentity {
+    RecordFileIdentity { kind: RecordFileKind::Wal, genesis: chain().0, payload_bytes_max: 64 }
 }
 
 fn append(bytes: &mut Vec<u8>, seq: u64, durable: u64, payload: &[u8]) {
-    let record = Record { kind: 1, seq, durable, payload };
+    let record = LogRecord { kind: 1, seq, durable, payload };
     encode_record(bytes, &record);
 }
 
@@ -38,14 +38,14 @@ impl WrittenRecord {
 }
 
 /// An undamaged segment and the records in it.
-struct Written {
+struct WrittenSegment {
     records: Vec<WrittenRecord>,
     bytes: Vec<u8>,
 }
 
 /// Encodes nine records in groups of 1, 2, 3, 1 and 2, as if the log was synced after each group.
 /// 64 zero bytes follow the last record.
-fn written() -> Written {
+fn written() -> WrittenSegment {
     let mut bytes = encode_segment_header(&identity(), 1);
     let mut records = Vec::new();
     let mut seq = 0;
@@ -65,7 +65,7 @@ fn written() -> Written {
         durable = seq;
     }
     bytes.resize(bytes.len() + 64, 0);
-    Written { records, bytes }
+    WrittenSegment { records, bytes }
 }
 
 fn recover_segment(bytes: &[u8]) -> Result<(Vec<PlacedRecord<'_>>, LogEnd), RecoveryError> {
@@ -74,7 +74,7 @@ fn recover_segment(bytes: &[u8]) -> Result<(Vec<PlacedRecord<'_>>, LogEnd), Reco
 
 /// Checks the invariants of recovery on `bytes`, a damaged copy of `written`. `damage` is the
 /// offset of the first byte that differs.
-fn check_invariants(written: &Written, bytes: &[u8], damage: usize) {
+fn check_invariants(written: &WrittenSegment, bytes: &[u8], damage: usize) {
     match recover_segment(bytes) {
         Ok((found, log_end)) => {
             for (placed, original) in found.iter().zip(&written.records) {
@@ -197,12 +197,15 @@ fn a_record_inside_a_payload_is_ignored() {
 fn a_segment_of_another_kind_or_chain_is_refused() {
     use palisade_storage::record::format::HeaderError;
     let written = written();
-    let error_for = |identity: Identity| recover(identity, &[&written.bytes]).unwrap_err();
-    let kind = error_for(Identity { kind: FileKind::Audit, ..identity() });
+    let error_for =
+        |identity: RecordFileIdentity| recover(identity, &[&written.bytes]).unwrap_err();
+    let kind = error_for(RecordFileIdentity { kind: RecordFileKind::Audit, ..identity() });
     let error = HeaderError::OtherKind { found: 1, expected: 5 };
     assert_eq!(kind, RecoveryError::Header { segment: 0, error });
-    let genesis =
-        error_for(Identity { genesis: palisade_protocol::digest::Digest::ZERO, ..identity() });
+    let genesis = error_for(RecordFileIdentity {
+        genesis: palisade_protocol::digest::Digest::ZERO,
+        ..identity()
+    });
     let error = HeaderError::OtherGenesis { found: chain().0 };
     assert_eq!(genesis, RecoveryError::Header { segment: 0, error });
 }

@@ -14,12 +14,12 @@ use palisade_protocol::events::Event;
 use palisade_protocol::history::results_root;
 use palisade_protocol::job::Outcome;
 use palisade_protocol::merkle::Frontier;
-use palisade_protocol::statement::{Attester, JobLimits, Run, Statement};
+use palisade_protocol::statement::{AttestedRun, Attester, JobLimits, Statement};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 use palisade_storage::chain_index::{BlockResults, IndexRows, IndexedTx};
 use palisade_storage::kv::sled::SledKv;
-use palisade_storage::kv::{Flow, Kv};
-use palisade_storage::state::{Backend, LeafChange, RebuildCause, StateCommit, StateStore};
+use palisade_storage::kv::{Kv, ScanFlow};
+use palisade_storage::state::{LeafChange, RebuildCause, StateBackend, StateCommit, StateStore};
 
 use crate::setup::{chain, state};
 
@@ -82,7 +82,7 @@ fn statement(job: u64, height: u64) -> Statement {
         engine: 1,
         conformance: hash("engine", 0),
         outcome: "ok".to_owned(),
-        run: Some(Run { result_root, output_bytes, fuel }),
+        run: Some(AttestedRun { result_root, output_bytes, fuel }),
         cost_max: Amount(job),
         is_contested: false,
         attesters: validators(job)
@@ -191,7 +191,7 @@ fn commit(store: &mut StateStore, height: u64, record_blocks: u64) {
 #[test]
 fn a_job_takes_less_than_three_kilobytes() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap();
+    let open = || StateStore::open(&dir.path().join("state"), StateBackend::Sled).unwrap();
     let (mut store, _, _) = open();
     (1..=100).for_each(|height| commit(&mut store, height, 20));
     let per_job = bytes_in(dir.path()) / (100 * JOBS_PER_BLOCK);
@@ -207,7 +207,8 @@ fn a_job_takes_less_than_three_kilobytes() {
 fn the_index_is_pruned_with_the_blocks() {
     const BLOCKS_KEPT: u64 = 20;
     let dir = tempfile::tempdir().unwrap();
-    let (mut store, _, _) = StateStore::open(&dir.path().join("state"), Backend::Memory).unwrap();
+    let (mut store, _, _) =
+        StateStore::open(&dir.path().join("state"), StateBackend::Memory).unwrap();
     for height in 1..=120 {
         commit(&mut store, height, 5);
         store.prune_index(Height(height).minus(BLOCKS_KEPT)).unwrap();
@@ -237,7 +238,7 @@ fn the_index_is_pruned_with_the_blocks() {
 fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let (mut store, _, _) = StateStore::open(&path, Backend::Sled).unwrap();
+    let (mut store, _, _) = StateStore::open(&path, StateBackend::Sled).unwrap();
     let idle = |height| {
         let mut commit = state(height);
         let results = results(height, 0..0);
@@ -257,7 +258,7 @@ fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
     for kind in [2, 11] {
         let mut count = |key: &[u8], value: &[u8]| {
             bytes += key.len() + value.len();
-            Flow::Continue(())
+            ScanFlow::Continue(())
         };
         kv.scan(&[0xF3, kind], &mut count).unwrap();
     }
@@ -268,7 +269,7 @@ fn an_idle_block_takes_far_less_than_its_frontier_and_no_file() {
 fn a_lost_or_damaged_history_log_causes_a_rebuild() {
     for damage in ["lost", "truncated", "changed"] {
         let dir = tempfile::tempdir().unwrap();
-        let open = || StateStore::open(&dir.path().join("state"), Backend::Sled).unwrap();
+        let open = || StateStore::open(&dir.path().join("state"), StateBackend::Sled).unwrap();
         commit(&mut open().0, 1, 20);
         let segment = dir.path().join("state/history/0000000000");
         let mut bytes = fs::read(&segment).unwrap();

@@ -27,7 +27,7 @@ const SECTOR: usize = 512;
 
 /// The content of one file: `durable` as of the last sync, `cached` as in the page cache.
 #[derive(Debug, Default)]
-struct Content {
+struct FileVersions {
     durable: Vec<u8>,
     cached: Vec<u8>,
 }
@@ -35,14 +35,14 @@ struct Content {
 /// All files of the simulated disk.
 #[derive(Debug, Default)]
 struct FileTable {
-    files: BTreeMap<PathBuf, Arc<Mutex<Content>>>,
+    files: BTreeMap<PathBuf, Arc<Mutex<FileVersions>>>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct PowerCutFileSystem(Arc<Mutex<FileTable>>);
 
 #[derive(Debug)]
-struct PowerCutFile(Arc<Mutex<Content>>);
+struct PowerCutFile(Arc<Mutex<FileVersions>>);
 
 impl FileHandle for PowerCutFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
@@ -64,7 +64,7 @@ impl FileHandle for PowerCutFile {
 }
 
 impl PowerCutFileSystem {
-    fn content(&self, path: &Path) -> io::Result<Arc<Mutex<Content>>> {
+    fn content(&self, path: &Path) -> io::Result<Arc<Mutex<FileVersions>>> {
         let table = self.0.lock().unwrap();
         table.files.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -102,7 +102,7 @@ fn relative_path(path: &Path) -> PathBuf {
 
 impl FileSystem for PowerCutFileSystem {
     fn create(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
-        let content = Arc::new(Mutex::new(Content::default()));
+        let content = Arc::new(Mutex::new(FileVersions::default()));
         self.0.lock().unwrap().files.insert(relative_path(path), Arc::clone(&content));
         Ok(Box::new(PowerCutFile(content)))
     }
@@ -145,7 +145,7 @@ fn wal_config(home: &Path) -> LogConfig {
 
 /// How far the writer got before the power cut.
 #[derive(Debug, Default)]
-struct Progress {
+struct WriterProgress {
     /// Sequence number of the last synced record.
     acknowledged: u64,
     /// Sequence number of the last written record, synced or not.
@@ -156,14 +156,14 @@ struct Progress {
 
 /// Writes groups of one to four records. About half of the groups are synced, and after each sync a
 /// vote is stored in the sign-state. The last group is never synced.
-fn write_until_power_cut(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> Progress {
+fn write_until_power_cut(root: &Path, fs: &PowerCutFileSystem, seed: u64) -> WriterProgress {
     let shared: Arc<dyn FileSystem> = Arc::new(fs.clone());
     init(fs, &root.join("sign-state"), identity(), Height(0)).unwrap();
     let keep = |_: u8, payload: &[u8]| payload.to_vec();
     let (mut log, _) = RecordLog::open(Arc::clone(&shared), wal_config(root), keep).unwrap();
     let dir = root.join("sign-state");
     let mut slots = SignState::open(&shared, &dir, identity(), None, 0).unwrap();
-    let mut progress = Progress::default();
+    let mut progress = WriterProgress::default();
     // One pseudo-random byte for each group decides its size and whether it is synced.
     let script = noise(seed, 64);
     let groups = 2 + usize::from(script[0] % 24);

@@ -14,20 +14,20 @@ use palisade_protocol::job::Outcome;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signing::{SignMark, SignPoint, Step};
 use palisade_protocol::units::{Fuel, Height, Round, TimeMs};
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 use palisade_storage::audit::record::AuditEntry;
 use palisade_storage::blocks::{BlockRetention, CommittedBlock};
 use palisade_storage::chain_index::IndexRows;
 use palisade_storage::file_system::{FileSystem, OsFileSystem};
 use palisade_storage::paths::SegmentSizes;
-use palisade_storage::record::format::{FileKind, Identity};
+use palisade_storage::record::format::{RecordFileIdentity, RecordFileKind};
 use palisade_storage::record::log::{LogConfig, OnDamage};
 use palisade_storage::request::{QueueError, SnapshotOutcome};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
-use palisade_storage::state::{Backend, StateCommit, StateMeta};
+use palisade_storage::state::{StateBackend, StateCommit, StateMeta};
 use palisade_storage::{
-    ExitKind, HomeLock, Observer, OpenError, Recovered, Reply, Storage, StorageConfig,
+    ExitKind, HomeLock, Observer, OpenError, RecoveredData, ReplyCallback, Storage, StorageConfig,
     StorageHandle,
 };
 use tempfile::TempDir;
@@ -114,7 +114,7 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         blocks_kept: None,
         statements_kept: None,
         output_retention: Duration::from_secs(3_600),
-        backend: Backend::Sled,
+        backend: StateBackend::Sled,
         fs: os(),
         observer: Arc::new(FatalRecorder::default()),
     }
@@ -138,19 +138,23 @@ pub(crate) fn home() -> TempDir {
 /// Configuration of a record file of kind `Wal` that refuses to open if it is damaged.
 pub(crate) fn log_config(dir: PathBuf, payload_bytes_max: usize, segment_bytes: u64) -> LogConfig {
     LogConfig {
-        identity: Identity { kind: FileKind::Wal, genesis: chain().0, payload_bytes_max },
+        identity: RecordFileIdentity {
+            kind: RecordFileKind::Wal,
+            genesis: chain().0,
+            payload_bytes_max,
+        },
         dir,
         segment_bytes,
         on_damage: OnDamage::Refuse,
     }
 }
 
-pub(crate) fn open(home: &Path) -> Result<(Storage, Recovered), OpenError> {
+pub(crate) fn open(home: &Path) -> Result<(Storage, RecoveredData), OpenError> {
     open_with(config(home), home)
 }
 
 /// Opens and closes the store, and returns the recovered data.
-pub(crate) fn recover(home: &Path) -> Recovered {
+pub(crate) fn recover(home: &Path) -> RecoveredData {
     let (storage, recovered) = open(home).unwrap();
     storage.close().unwrap();
     recovered
@@ -159,14 +163,14 @@ pub(crate) fn recover(home: &Path) -> Recovered {
 pub(crate) fn open_with(
     config: StorageConfig,
     home: &Path,
-) -> Result<(Storage, Recovered), OpenError> {
+) -> Result<(Storage, RecoveredData), OpenError> {
     let lock = HomeLock::acquire(home)?;
     palisade_storage::open(config, lock)
 }
 
 /// Creates a reply callback, and the channel to which it sends the outcome.
-pub(crate) fn reply<T: Send + 'static, E: Send + 'static>() -> (Reply<T, E>, Receiver<Result<T, E>>)
-{
+pub(crate) fn reply<T: Send + 'static, E: Send + 'static>()
+-> (ReplyCallback<T, E>, Receiver<Result<T, E>>) {
     let (sender, receiver) = channel();
     let reply = Box::new(move |outcome| {
         // The send fails if the test has dropped the receiver because it does not need the reply.
@@ -177,7 +181,7 @@ pub(crate) fn reply<T: Send + 'static, E: Send + 'static>() -> (Reply<T, E>, Rec
 
 /// Sends a request and waits for its outcome.
 pub(crate) fn ask<T: Send + 'static, E: Send + 'static>(
-    send: impl FnOnce(Reply<T, E>) -> Result<(), QueueError>,
+    send: impl FnOnce(ReplyCallback<T, E>) -> Result<(), QueueError>,
 ) -> Result<T, E> {
     let (answer, outcome) = reply();
     send(answer).unwrap();
@@ -223,7 +227,7 @@ pub(crate) fn commit(handle: &StorageHandle, heights: RangeInclusive<u64>) {
 }
 
 /// The attestation of this output for the job that started at the height `number`.
-pub(crate) fn attestation(number: u64, output: &[u8]) -> Attestation {
+pub(crate) fn attestation(number: u64, output: &[u8]) -> StoredAttestation {
     let trace = Trace(digest(&format!("trace {number}")));
     let answer = Answer {
         outcome: Outcome::Ok,
@@ -233,11 +237,11 @@ pub(crate) fn attestation(number: u64, output: &[u8]) -> Attestation {
         trace_hash: trace.hash(),
     };
     let job = JobId(digest(&format!("job {number}")));
-    Attestation { job, started: Height(number), client: Address([9; 20]), answer, trace }
+    StoredAttestation { job, started: Height(number), client: Address([9; 20]), answer, trace }
 }
 
 /// Stores `attestation(number, output)`, and returns the attestation that may be sent.
-pub(crate) fn attest(handle: &StorageHandle, number: u64, output: &[u8]) -> Attestation {
+pub(crate) fn attest(handle: &StorageHandle, number: u64, output: &[u8]) -> StoredAttestation {
     let attestation = attestation(number, output);
     ask(|answer| handle.store_attestation(attestation, output.to_vec(), answer)).unwrap().unwrap()
 }

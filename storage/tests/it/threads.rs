@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_protocol::units::Height;
 use palisade_storage::blobs::BlobError;
-use palisade_storage::blocks::BlockError;
+use palisade_storage::blocks::BlockLogError;
 use palisade_storage::journal::STATE_LAG_MAX;
 use palisade_storage::request::StorageThread;
 use palisade_storage::wal::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, WalEntry};
@@ -100,7 +100,7 @@ fn the_same_block_again_is_accepted_and_another_is_not() {
     let mut other = block(1);
     other.id = block(2).id;
     let error = commit(other, state(1)).unwrap_err();
-    assert!(matches!(error, JournalError::Block(BlockError::OtherBlock { .. })), "{error}");
+    assert!(matches!(error, JournalError::Block(BlockLogError::OtherBlock { .. })), "{error}");
     assert_eq!(error.exit(), None);
     assert_eq!(handle.blocks().block(Height(1)).unwrap(), Some(block(1)));
     assert_eq!(handle.blocks().block(Height(2)).unwrap(), None);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use palisade_clock::{Deadline, Stopwatch, poll};
-use palisade_sdk::{Client, JobOrder, Model, Request, Wallet};
+use palisade_sdk::{Client, JobOrder, ModelHandle, Request, Wallet};
 
 use crate::bench_net::{BenchNet, Layout, Scale};
 use crate::unpaced::as_float;
@@ -45,7 +45,7 @@ pub(crate) struct Growth {
 struct Customer {
     client: Client,
     wallet: Wallet,
-    model: Model,
+    model: ModelHandle,
     requests: [Request; 1],
     net: BenchNet,
 }
@@ -54,9 +54,9 @@ impl Customer {
     /// Runs some jobs that are not measured, with which the validators fetch the model.
     fn of(net: BenchNet) -> Result<Self> {
         let digits =
-            palisade_testnet::models::Model::by_name("demo/digits").context("no digits")?;
+            palisade_testnet::models::ExampleModel::by_name("demo/digits").context("no digits")?;
         let (file, inputs) = digits.write(&net.file("models"))?;
-        let model = Model::read(file)?;
+        let model = ModelHandle::read(file)?;
         let requests = [model.read_request(&inputs[0])?];
         let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));
         let customer = Self { client, wallet: Wallet::dev("client-0")?, model, requests, net };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use palisade_clock::poll;
-use palisade_node::port_holder::{Transport, describe_taken};
+use palisade_node::port_holder::{PortProtocol, describe_taken};
 use palisade_testnet::net::connect;
 
 use crate::bench_net::{Scale, cpu_ms, merged};
@@ -52,7 +52,7 @@ impl MalachiteNet {
         // Check that the port is free. A node keeps running if it cannot bind its metrics port, and
         // the benchmark would then read the metrics of another process.
         TcpListener::bind(("127.0.0.1", METRICS_PORT))
-            .with_context(|| describe_taken(Transport::Tcp, METRICS_PORT))?;
+            .with_context(|| describe_taken(PortProtocol::Tcp, METRICS_PORT))?;
         let command = |home: &Path, args: &[&str]| {
             let mut command = Command::new(binary);
             command.arg("--home").arg(home).args(args);

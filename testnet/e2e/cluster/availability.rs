@@ -20,14 +20,14 @@ const BATCH: usize = 4;
 const JOBS_MAX: usize = 40;
 
 /// Submits digits jobs with the highest fuel limit, whose seats have the latest deadlines.
-struct Jobs<'a> {
+struct JobSubmitter<'a> {
     net: &'a Cluster,
     client: Client,
     digits: JobFiles,
     fuel_limit: Fuel,
 }
 
-impl<'a> Jobs<'a> {
+impl<'a> JobSubmitter<'a> {
     fn new(net: &'a Cluster) -> Self {
         let client = Client::new(net, "client-0");
         let digits = JobFiles::digits(net);
@@ -62,7 +62,7 @@ impl<'a> Jobs<'a> {
 #[test]
 fn jobs_go_on_while_validators_are_away() {
     let net = start_net();
-    let jobs = Jobs::new(&net);
+    let jobs = JobSubmitter::new(&net);
     two_drained_validators_are_passed_over(&jobs);
     a_drained_validator_reboots(&jobs);
     // The chain survives this only if the rebooted validator still votes.
@@ -74,7 +74,7 @@ fn jobs_go_on_while_validators_are_away() {
 #[ignore = "speed: a job takes at most ten more blocks"]
 fn speed_a_dead_validator_delays_no_job() {
     let net = start_net();
-    let jobs = Jobs::new(&net);
+    let jobs = JobSubmitter::new(&net);
     let mut usual: Vec<u64> = jobs.run(BATCH).iter().map(|job| jobs.blocks(job)).collect();
     usual.sort_unstable();
     let slowest = a_dead_validator_is_replaced_and_returns(&jobs);
@@ -90,7 +90,7 @@ fn drain(net: &Cluster, node: &str, flags: &[&str]) {
     net.cli.json(&[&["--home", arg(&home), "drain"], flags].concat());
 }
 
-fn two_drained_validators_are_passed_over(jobs: &Jobs<'_>) {
+fn two_drained_validators_are_passed_over(jobs: &JobSubmitter<'_>) {
     let net = jobs.net;
     for node in ["bob", "carol"] {
         drain(net, node, &[]);
@@ -104,7 +104,7 @@ fn two_drained_validators_are_passed_over(jobs: &Jobs<'_>) {
 }
 
 /// Carol is still drained.
-fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
+fn a_drained_validator_reboots(jobs: &JobSubmitter<'_>) {
     let net = jobs.net;
     net.testnet("fault", &["kill", "carol"]);
     for job in jobs.run(BATCH) {
@@ -118,7 +118,7 @@ fn a_drained_validator_reboots(jobs: &Jobs<'_>) {
 }
 
 /// Returns the blocks that the slowest job took before the validator was silent.
-fn a_dead_validator_is_replaced_and_returns(jobs: &Jobs<'_>) -> u64 {
+fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) -> u64 {
     let net = jobs.net;
     let dead = "dave";
     // It must die with an open seat: once it has missed a turn to propose, it gets none.

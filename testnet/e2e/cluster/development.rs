@@ -13,7 +13,7 @@ use palisade_clock::poll;
 use palisade_fixtures::cli::{Cli, CommandOutput, arg, list, parse};
 use palisade_fixtures::cluster::WAIT_TIMEOUT;
 use palisade_fixtures::http::{connect_from, http_exchange};
-use palisade_fixtures::node::{Node, client};
+use palisade_fixtures::node::{SingleNode, client};
 use palisade_fixtures::paths::example;
 use palisade_testnet::files::Endpoints;
 use palisade_testnet::net_namespace::NetNamespace;
@@ -134,7 +134,7 @@ fn a_real_chain_accepts_only_its_own_address() {
         ("PALISADE__API__LISTEN", "127.0.0.1:0"),
         ("PALISADE__METRICS__LISTEN", "127.0.0.1:0"),
     ];
-    let node = Node::start_in(dir, &free_ports);
+    let node = SingleNode::start_in(dir, &free_ports);
     assert_statuses(&node.api, [421; 4]);
     let hosts = [node.api.as_str(), "127.0.0.1:9000", "192.0.2.1:8645"];
     assert_eq!(hosts.map(|host| status_of(&node.api, "/v1/status", host)), [200, 421, 421]);

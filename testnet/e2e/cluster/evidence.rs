@@ -42,10 +42,10 @@ pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> CommandOutput 
 }
 
 /// Description, two messages, and the expected error code.
-type Case = (&'static str, String, String, &'static str);
+type EvidenceCase = (&'static str, String, String, &'static str);
 
 /// Variants of a valid pair of votes, each with one fault. `unregistered` is no validator's key.
-fn invalid_pairs(dave: &SecretKey, unregistered: &SecretKey, chain: &ChainId) -> Vec<Case> {
+fn invalid_pairs(dave: &SecretKey, unregistered: &SecretKey, chain: &ChainId) -> Vec<EvidenceCase> {
     let vote_for = |key: &SecretKey, height: u64, block: &str| vote(key, chain, height, block);
     let one = vote_for(dave, 2, "one");
     let foreign = vote(dave, &ChainId::of_genesis(b"another chain"), 2, "other");

@@ -68,14 +68,14 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const REDIAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The hosts and node processes of the test. Dropping it kills the nodes.
-struct Network {
+struct FoundedNetwork {
     cli: Cli,
     hosts: Hosts,
     /// Node processes, in the order in which they were started.
     nodes: Vec<Child>,
 }
 
-impl Network {
+impl FoundedNetwork {
     fn create(hosts: Hosts) -> Self {
         let cli = Cli::new();
         let mut script = cli.script(SETUP_SCRIPT);
@@ -149,7 +149,7 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for FoundedNetwork {
     fn drop(&mut self) {
         self.nodes.iter_mut().for_each(kill);
     }
@@ -192,7 +192,7 @@ fn speed_founders_recover_soon() {
 fn disturb_the_network() -> [Duration; 4] {
     let (hosts, socket) = Hosts::new(&ADDRESSES);
     name_server::start(socket, || BOOTNODE);
-    let mut network = Network::create(hosts);
+    let mut network = FoundedNetwork::create(hosts);
     network.wait(&["net", "peers"], has_all_other_founders);
     // Kill the bootnode, which was started last.
     kill(network.nodes.last_mut().unwrap());

@@ -17,7 +17,7 @@ use palisade_protocol::units::{Amount, Height};
 use serde_json::Value;
 
 /// An invalid transaction: description, bytes, and the expected HTTP status and error code.
-type Case = (&'static str, Vec<u8>, u16, &'static str);
+type InvalidTxCase = (&'static str, Vec<u8>, u16, &'static str);
 
 #[test]
 fn invalid_transactions_change_nothing() {
@@ -69,7 +69,7 @@ fn stale_tx(client: &Client) -> Vec<u8> {
     client.sign(tx)
 }
 
-fn invalid_txs(client: &Client) -> Vec<Case> {
+fn invalid_txs(client: &Client) -> Vec<InvalidTxCase> {
     let valid = client.transfer();
     let with = |change: &dyn Fn(&mut Tx)| {
         let mut tx = valid.clone();

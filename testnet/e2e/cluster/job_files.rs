@@ -18,7 +18,7 @@ use palisade_protocol::limits::SMALL_INPUT_BYTES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::{Message as _, Signed};
 use palisade_protocol::tensor::Dtype;
-use palisade_sdk::{JobOrder, Model, OpenOrder, Wallet, npy};
+use palisade_sdk::{JobOrder, ModelHandle, OpenOrder, Wallet, npy};
 use serde_json::Value;
 
 use crate::extra_node::ExtraNode;
@@ -148,7 +148,7 @@ fn a_validator_sends_one_transaction_per_block(net: &Cluster) {
     const JOBS: usize = 40;
     let sdk = net.sdk();
     let wallet = Wallet::dev("client-1").unwrap();
-    let model = Model::read(example("digits/digits.onnx")).unwrap();
+    let model = ModelHandle::read(example("digits/digits.onnx")).unwrap();
     let requests = [model.read_request(example("digits/samples/digit-00.npy")).unwrap()];
     let order = JobOrder::new(&model, &requests).with_fuel_limit(DIGITS_FUEL);
     let orders: Vec<_> = (0..JOBS).map(|_| sdk.submit(&wallet, &order).unwrap()).collect();

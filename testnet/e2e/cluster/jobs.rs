@@ -15,7 +15,7 @@ use palisade_fixtures::paths::example;
 use palisade_protocol::engine::load_work;
 use palisade_protocol::units::Fuel;
 use palisade_sdk::requests::RequestError;
-use palisade_sdk::{JobOrder, Model, Response, Wallet, read_array, read_proof};
+use palisade_sdk::{JobOrder, ModelHandle, Response, Wallet, read_array, read_proof};
 use serde_json::Value;
 
 /// The true label of a sample, from the list that comes with the samples.
@@ -170,7 +170,7 @@ fn a_request_that_fails_leaves_the_other_its_answer_and_its_own_proof() {
     let net = Cluster::with_jobs("requests");
     let sdk = net.sdk();
     let wallet = Wallet::dev("client-0").unwrap();
-    let model = Model::read(example("digits/digits.onnx")).unwrap();
+    let model = ModelHandle::read(example("digits/digits.onnx")).unwrap();
     let requests =
         [255, 1].map(|images| model.tensors(vec![(None, digit_batch(images))]).unwrap().into());
     let run = |requests| {

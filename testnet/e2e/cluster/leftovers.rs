@@ -123,16 +123,16 @@ fn addresses(net: &Cluster) -> Vec<SocketAddr> {
 }
 
 /// Process id and start time, which together identify a process.
-type Process = (u64, u64);
+type ProcessIdentity = (u64, u64);
 
 /// The process `supervisor` and all its descendants.
-pub(crate) fn process_tree(supervisor: u64) -> BTreeSet<Process> {
-    let all: Vec<(Process, u64)> = fs::read_dir("/proc")
+pub(crate) fn process_tree(supervisor: u64) -> BTreeSet<ProcessIdentity> {
+    let all: Vec<(ProcessIdentity, u64)> = fs::read_dir("/proc")
         .unwrap()
         .flatten()
         .filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?))
         .collect();
-    let mut found: BTreeSet<Process> =
+    let mut found: BTreeSet<ProcessIdentity> =
         all.iter().map(|(process, _)| *process).filter(|(pid, _)| *pid == supervisor).collect();
     loop {
         let known: BTreeSet<u64> = found.iter().map(|(pid, _)| *pid).collect();
@@ -146,10 +146,11 @@ pub(crate) fn process_tree(supervisor: u64) -> BTreeSet<Process> {
 }
 
 /// The pid and command line of each of these processes that still runs. Zombies do not count.
-pub(crate) fn running(processes: &BTreeSet<Process>) -> Vec<String> {
-    let is_running =
-        |(pid, start_time): &Process| stat(*pid).is_some_and(|((_, time), _)| time == *start_time);
-    let describe = |(pid, _): &Process| {
+pub(crate) fn running(processes: &BTreeSet<ProcessIdentity>) -> Vec<String> {
+    let is_running = |(pid, start_time): &ProcessIdentity| {
+        stat(*pid).is_some_and(|((_, time), _)| time == *start_time)
+    };
+    let describe = |(pid, _): &ProcessIdentity| {
         let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         format!("{pid} {}", String::from_utf8_lossy(&command).replace('\0', " "))
     };
@@ -159,7 +160,7 @@ pub(crate) fn running(processes: &BTreeSet<Process>) -> Vec<String> {
 /// Returns a process and the pid of its parent, or `None` if it is gone or a zombie. In
 /// `/proc/<pid>/stat`, the fields after the name in parentheses are the state (index 0), the parent
 /// (1) and the start time (19); see proc(5).
-fn stat(pid: u64) -> Option<(Process, u64)> {
+fn stat(pid: u64) -> Option<(ProcessIdentity, u64)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
     (fields[0] != "Z").then_some(())?;
@@ -230,7 +231,7 @@ fn mounts_of(net: &Cluster) -> Vec<String> {
 }
 
 /// The cgroups of sandbox slots whose names contain the pid of one of these processes.
-fn cgroups_of(processes: &BTreeSet<Process>) -> Vec<String> {
+fn cgroups_of(processes: &BTreeSet<ProcessIdentity>) -> Vec<String> {
     let pids = processes.iter().map(|(pid, _)| *pid).collect();
     let mut found = Vec::new();
     find_cgroups(Path::new("/sys/fs/cgroup"), 4, &pids, &mut found);

@@ -11,7 +11,7 @@ use palisade_clock::poll;
 use palisade_fixtures::command::{assert_fails, stdout};
 use palisade_fixtures::http::{connect_from, http_exchange};
 use palisade_fixtures::node::{account, home, make_home};
-use palisade_fixtures::secure_node::{Caller, SecureNode, home_with_certificates};
+use palisade_fixtures::secure_node::{CallerCredentials, SecureNode, home_with_certificates};
 use palisade_fixtures::tls_client::wrap_in_tls;
 use palisade_home::Home;
 use palisade_protocol::keys::SecretKey;
@@ -23,7 +23,8 @@ fn running_node_is_administered_over_its_socket() {
     let key = SecretKey::from_bytes(&[7; 32]).unwrap();
     let node = SecureNode::start(&key, &key);
     let send = |method, path: &str, body: &str| -> (u16, Value) {
-        let (status, text) = node.request(&Caller::OPERATOR, method, path, body.as_bytes());
+        let (status, text) =
+            node.request(&CallerCredentials::OPERATOR, method, path, body.as_bytes());
         let body = text.split_once("\r\n\r\n").unwrap().1;
         (status, serde_json::from_str(body).unwrap())
     };
@@ -49,7 +50,7 @@ fn running_node_is_administered_over_its_socket() {
     assert_eq!(rejected.1["code"], "staking.not_operator", "{rejected:?}");
     assert!(!home(node.node.dir.path()).join("keys/next").exists());
 
-    let anonymous = Caller::public("anybody", None, &[]);
+    let anonymous = CallerCredentials::public("anybody", None, &[]);
     let recorded = poll(Duration::from_secs(60), || {
         let (_, text) = node.request(&anonymous, "GET", "/v1/audit/records?limit=100", b"");
         text.contains("POST /v1/admin/log-level").then_some(())
@@ -98,7 +99,7 @@ fn expired_rotation_is_abandoned() {
     let path = "/v1/admin/rotation";
     let prepared = poll(Duration::from_secs(60), || {
         // The node refuses the request until it has its first block.
-        let answer = node.request(&Caller::OPERATOR, "POST", path, request.as_bytes());
+        let answer = node.request(&CallerCredentials::OPERATOR, "POST", path, request.as_bytes());
         (answer.0 == 200).then_some(())
     });
     assert!(prepared.is_some());

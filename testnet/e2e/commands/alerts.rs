@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_fixtures::paths::read_repo_file;
 
 const RULES: &str = "deploy/prometheus/alerts.yml";
@@ -32,7 +32,7 @@ fn alerts_use_existing_metrics() {
         assert!(reference.contains(&format!("`{name}`")), "the reference lacks {name}");
     }
     assert!(referenced.len() > 20, "{referenced:?}");
-    let node = Node::start();
+    let node = SingleNode::start();
     // Some metrics appear only after the first blocks.
     let mut missing = referenced.clone();
     for _ in 0..300 {

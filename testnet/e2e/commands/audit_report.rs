@@ -9,7 +9,7 @@ use std::process::Output;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_fixtures::command::{assert_contains, assert_fails, assert_problem, run_line, stdout};
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
@@ -17,7 +17,7 @@ use palisade_protocol::history::Checkpoint;
 use palisade_records::json_line;
 use palisade_sdk::Wallet;
 use palisade_sdk::proof::JobProofs;
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::{genesis, input, register_models, submit};
 use palisade_sdk_fixtures::fake_node::{self, FakeNode, SharedChain};
 use serde_json::{Value, json};
@@ -44,13 +44,13 @@ fn concluded(output: &Output, code: &str, exit: i32) -> Problem {
 }
 
 /// A node in whose folder the models `lenient` and `strict` have decided three requests.
-struct Lender {
-    node: Node,
+struct AuditedNode {
+    node: SingleNode,
 }
 
-impl Lender {
+impl AuditedNode {
     fn start() -> Self {
-        let lender = Self { node: Node::start() };
+        let lender = Self { node: SingleNode::start() };
         let folder = example("demo/tiny-classifier");
         for (name, limit) in [("lenient", 0.9999), ("strict", 0.0001)] {
             let name = format!("--name={name}");
@@ -91,7 +91,7 @@ impl Lender {
 
 #[test]
 fn each_verdict_has_its_words_its_files_and_its_exit_code() {
-    let lender = Lender::start();
+    let lender = AuditedNode::start();
     let one_model = "--model lenient --ignore-model strict";
 
     let clean = document(&lender.audit(&format!("all.jsonl {one_model} --output json")), 0);
@@ -135,7 +135,7 @@ fn each_verdict_has_its_words_its_files_and_its_exit_code() {
     assert!(!lender.path("no.html").exists() && !lender.path("no.csv").exists());
 }
 
-fn a_hostile_reference_is_only_quoted(lender: &Lender) {
+fn a_hostile_reference_is_only_quoted(lender: &AuditedNode) {
     let output = lender.audit(
         "all.jsonl --model lenient --model strict --sample 0 --report march.html --rows rows.jsonl",
     );
@@ -184,7 +184,7 @@ impl WrongAnswer {
     fn on_engine(conformance: Digest) -> Self {
         let mut genesis = genesis();
         genesis.conformance = conformance;
-        let mut chain = Chain::new(genesis.clone());
+        let mut chain = FakeChain::new(genesis.clone());
         register_models(&mut chain, &genesis);
         chain.idle(5);
         let stale = chain.checkpoint();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_clock::poll;
 use palisade_fixtures::command::{problem, run_line, stdout};
-use palisade_fixtures::node::{Node, home};
+use palisade_fixtures::node::{SingleNode, home};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::merkle::leaf_hash;
@@ -15,7 +15,7 @@ use palisade_testnet::home::{KeySource, NodeKeys};
 
 #[test]
 fn changed_record_is_reported() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let dir = node.dir.path();
     let copy = dir.join("copy");
     std::fs::create_dir(&copy).unwrap();
@@ -49,7 +49,7 @@ fn changed_record_is_reported() {
 
 #[test]
 fn a_verification_without_a_chain_says_so() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let verify = |flags: &str| {
         run_line(node.dir.path(), &format!("--home net/nodes/alice {flags}node audit"))
     };
@@ -67,7 +67,7 @@ fn a_verification_without_a_chain_says_so() {
 
 #[test]
 fn records_are_proved_by_a_signed_checkpoint() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let path = "/v1/audit/proof?record=0";
     // Derive the peer key, which signs the checkpoints, from the default seed of testnets.
     let unused_operator = SecretKey::from_bytes(&[1; 32]).unwrap();

@@ -1,8 +1,8 @@
 //! Goal: a client without credentials gets only public access, whatever its address and headers
 //! are. Method: send an unauthenticated request from this host to each row of the route table.
 
-use palisade_fixtures::node::{Node, PROXY};
-use palisade_fixtures::route_table::{Row, rows};
+use palisade_fixtures::node::{PROXY, SingleNode};
+use palisade_fixtures::route_table::{RouteRow, rows};
 
 /// Source address of an ordinary client, which the node has no reason to trust.
 pub(crate) const CLIENT_IP: &str = "127.3.0.1";
@@ -21,7 +21,7 @@ pub(crate) fn assert_error(
 
 #[test]
 fn unauthenticated_requests_are_bounded() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let rows = rows();
     let is_public =
         |path: &str| rows.iter().any(|row| row.listener == "Public" && row.path == path);
@@ -57,7 +57,7 @@ fn unauthenticated_requests_are_bounded() {
     }
 }
 
-fn assert_cross_site_requests_are_rejected(node: &Node, row: &Row, context: &str) {
+fn assert_cross_site_requests_are_rejected(node: &SingleNode, row: &RouteRow, context: &str) {
     for header in ["Origin: http://evil.example", "Origin: null", "Sec-Fetch-Site: cross-site"] {
         let headers = format!("{header}\r\nContent-Length: 2\r\n{OCTET_STREAM_HEADER}");
         let path = row.path_to(&"0".repeat(64));
@@ -66,7 +66,7 @@ fn assert_cross_site_requests_are_rejected(node: &Node, row: &Row, context: &str
     }
 }
 
-fn assert_invalid_bodies_are_rejected(node: &Node, row: &Row, context: &str) {
+fn assert_invalid_bodies_are_rejected(node: &SingleNode, row: &RouteRow, context: &str) {
     let cases = [
         (OCTET_STREAM_HEADER, 411, "api.length_required"),
         ("Transfer-Encoding: chunked\r\n", 411, "api.length_required"),
@@ -88,7 +88,7 @@ fn assert_invalid_bodies_are_rejected(node: &Node, row: &Row, context: &str) {
 /// address; unlike a rate limit, this limit does not depend on timing.
 #[test]
 fn only_trusted_proxies_set_the_client_address() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let open = |source: &str, client: usize| {
         use std::io::{Read as _, Write as _};
         let mut stream = node.connect(source);

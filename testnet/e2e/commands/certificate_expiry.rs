@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_clock::OFFSET_FILE_VARIABLE;
 use palisade_fixtures::command::{assert_contains, palisade, stdout};
 use palisade_fixtures::metrics::metric;
-use palisade_fixtures::node::{Node, home, make_home};
+use palisade_fixtures::node::{SingleNode, home, make_home};
 
 const TLS_ENV: [(&str, &str); 2] = [
     ("PALISADE__API__CERTIFICATE", "tls/server.pem"),
@@ -23,7 +23,7 @@ fn in_home(dir: &Path, line: &str, days_ago: i64) -> Output {
     command.args(line.split(' ')).output().unwrap()
 }
 
-fn days_left(node: &Node) -> f64 {
+fn days_left(node: &SingleNode) -> f64 {
     let url = format!("http://{}/metrics", node.metrics);
     let labels = [("certificate", "api")];
     let expiry = metric(&url, "certificate_expiry_timestamp_seconds", &labels);
@@ -45,7 +45,7 @@ fn home_with_certificate(days_ago: i64) -> tempfile::TempDir {
 #[test]
 fn a_certificate_of_the_nodes_authority_is_renewed() {
     let dir = home_with_certificate(100);
-    let node = Node::start_in(dir, &TLS_ENV);
+    let node = SingleNode::start_in(dir, &TLS_ENV);
     let dir = node.dir.path();
     assert!(days_left(&node) >= 88.0);
     let over_tls = format!("--api https://{} status", node.api);
@@ -64,7 +64,7 @@ fn any_other_certificate_is_reported() {
     for (age_days, verdict, word) in [(80, "degraded", "expires"), (100, "fail", "expired")] {
         let dir = home_with_certificate(age_days);
         std::fs::remove_file(home(dir.path()).join("tls/ca.key")).unwrap();
-        let node = Node::start_in(dir, &TLS_ENV);
+        let node = SingleNode::start_in(dir, &TLS_ENV);
         assert!(days_left(&node) < 14.0);
         assert!(doctor_row(node.dir.path()).starts_with(verdict));
         let status = in_home(node.dir.path(), "status", 0);

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Output;
 
 use palisade_fixtures::command::{assert_fails, palisade, run};
-use palisade_fixtures::node::{Node, home, make_home};
+use palisade_fixtures::node::{SingleNode, home, make_home};
 use palisade_storage::home::HomeLock;
 use serde_json::Value;
 
@@ -106,7 +106,7 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
         "sign_state.exists",
         75,
     );
-    drop(Node::start_in(new, &[]));
+    drop(SingleNode::start_in(new, &[]));
 
     // A file that was exported here cannot be imported again, unless no other host used the key.
     assert_fails(&import(old.path(), "again.json"), "sign_state.exported", 75);

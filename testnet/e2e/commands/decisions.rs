@@ -9,18 +9,18 @@ use std::process::Output;
 
 use palisade_fixtures::cli::{list, text};
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, stdout};
-use palisade_fixtures::node::{Node, client};
+use palisade_fixtures::node::{SingleNode, client};
 use palisade_fixtures::paths::example;
 use palisade_sdk::proof::Proof;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// A folder with the database `records.db` and the imported model, and with neither a node nor a key.
-struct Office {
+struct RecordsFolder {
     dir: TempDir,
 }
 
-impl Office {
+impl RecordsFolder {
     fn empty() -> Self {
         Self { dir: tempfile::tempdir().unwrap() }
     }
@@ -28,7 +28,7 @@ impl Office {
     /// Has each pair of a reference and a text decided by a command of its own.
     fn with_decisions(cases: &[(&str, &str)]) -> Self {
         let office = Self::empty();
-        let node = Node::start();
+        let node = SingleNode::start();
         let api = format!("http://{}", node.api);
         let config = fs::read(example("demo/tiny-classifier/config.json")).unwrap();
         let config: Value = serde_json::from_slice(&config).unwrap();
@@ -94,7 +94,7 @@ fn is_private(path: &Path) -> bool {
 
 #[test]
 fn a_case_is_found_shown_saved_exported_and_erased() {
-    let office = Office::with_decisions(&[
+    let office = RecordsFolder::with_decisions(&[
         ("case-114", "red apples"),
         ("case-115", "pears"),
         ("case-114", "red apples again"),
@@ -204,8 +204,9 @@ fn hostile_references_are_harmless() {
         "a;=1+1",
         "package",
     ];
-    let office =
-        Office::with_decisions(&references.map(|reference| (reference, "\u{1b}[31m\nAnswer")));
+    let office = RecordsFolder::with_decisions(
+        &references.map(|reference| (reference, "\u{1b}[31m\nAnswer")),
+    );
     assert_eq!(office.find(&[]), references);
 
     let table = office.text(&["decisions", "find"]);
@@ -234,7 +235,7 @@ fn hostile_references_are_harmless() {
 
 #[test]
 fn a_backup_has_the_decisions_and_damage_is_no_empty_list() {
-    let office = Office::with_decisions(&[("case-1", "pears")]);
+    let office = RecordsFolder::with_decisions(&[("case-1", "pears")]);
     let status = office.json(&["database", "status"]);
     assert_eq!(status["records"], 1);
     assert_eq!(status["open_jobs"], 0);
@@ -251,7 +252,7 @@ fn a_backup_has_the_decisions_and_damage_is_no_empty_list() {
 
 #[test]
 fn only_a_retention_period_creates_a_database() {
-    let office = Office::empty();
+    let office = RecordsFolder::empty();
     for line in [
         "decisions find",
         "decisions erase 1 --yes",

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use palisade_clock::poll;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, run_line, stdout};
-use palisade_fixtures::node::{Node, client, home};
+use palisade_fixtures::node::{SingleNode, client, home};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, ChainId, Digest, ValidatorId};
 use palisade_protocol::envelope::seal_vote;
@@ -45,7 +45,7 @@ fn respond(mut stream: impl Write, status: &str, body: &[u8]) {
 
 /// Starts a proxy for `node`, and returns its URL. `edit` changes the JSON responses to paths that
 /// start with `prefix`, and these get the status 200.
-fn proxy(node: &Node, prefix: &str, edit: impl Fn(&mut Value) + Send + 'static) -> String {
+fn proxy(node: &SingleNode, prefix: &str, edit: impl Fn(&mut Value) + Send + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let own = listener.local_addr().unwrap().to_string();
     let api = node.api.clone();
@@ -75,14 +75,14 @@ fn proxy(node: &Node, prefix: &str, edit: impl Fn(&mut Value) + Send + 'static) 
 }
 
 /// A node that is ready and has three blocks.
-fn ready_node() -> Node {
-    let node = Node::start();
+fn ready_node() -> SingleNode {
+    let node = SingleNode::start();
     let is_ready = || node.get("/v1/blocks/3").0 == 200 && node.get("/readyz").0 == 200;
     poll(Duration::from_secs(60), || is_ready().then_some(())).unwrap();
     node
 }
 
-fn ask(node: &Node, url: &str, line: &str) -> Output {
+fn ask(node: &SingleNode, url: &str, line: &str) -> Output {
     client(node.dir.path(), url).args(line.split(' ')).output().unwrap()
 }
 
@@ -184,7 +184,7 @@ fn text_from_a_node_cannot_control_the_terminal() {
 /// Runs a command in a home that has only the genesis and the operator's key. Its admin socket
 /// responds with `answer`, which gets the registrant of the requested transaction, if any.
 fn administer(
-    node: &Node,
+    node: &SingleNode,
     line: &str,
     answer: impl FnOnce(Option<Registrant>) -> Value + Send + 'static,
 ) -> Output {

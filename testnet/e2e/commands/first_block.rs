@@ -4,7 +4,7 @@
 
 use palisade_clock::wall;
 use palisade_fixtures::command::{assert_contains, problem};
-use palisade_fixtures::node::{Node, make_home_with_validators};
+use palisade_fixtures::node::{SingleNode, make_home_with_validators};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -17,7 +17,7 @@ fn cause_of_a_missing_first_block_is_named() {
     ] {
         let dir = tempfile::tempdir().unwrap();
         make_home_with_validators(dir.path(), 4, genesis_ms);
-        let node = Node::start_in(dir, &[]);
+        let node = SingleNode::start_in(dir, &[]);
         let checked = node.client(&["status", "--check"]);
         let problem = problem(&checked);
         assert_eq!(problem.code.as_str(), code, "{problem}");

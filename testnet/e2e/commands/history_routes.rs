@@ -8,7 +8,7 @@ use palisade_api::history::{
 };
 use palisade_clock::poll;
 use palisade_fixtures::command::run_line;
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_ledger::state_proof::verify_account;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Address, ChainId, Digest};
@@ -16,20 +16,21 @@ use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::merkle::root_of;
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::proof::audit::Period;
-use palisade_sdk::{Options, Transport};
+use palisade_sdk::{Transport, TransportOptions};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Connects to a node that has at least three blocks.
-fn connect(node: &Node) -> Transport {
-    let api = Transport::new(&[format!("http://{}", node.api)], Options::default()).unwrap();
+fn connect(node: &SingleNode) -> Transport {
+    let api =
+        Transport::new(&[format!("http://{}", node.api)], TransportOptions::default()).unwrap();
     poll(TIMEOUT, || api.status().ok().filter(|status| status.height.0 >= 3)).unwrap();
     api
 }
 
 #[test]
 fn paths_tiles_and_blocks_lead_to_the_checkpoint() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let api = connect(&node);
     let checkpoint = |query: &str| -> Checkpoint {
         let line = api.get_text(&format!("/v1/history/checkpoint{query}")).unwrap();
@@ -56,7 +57,7 @@ fn paths_tiles_and_blocks_lead_to_the_checkpoint() {
 
 #[test]
 fn requests_beyond_the_history_are_refused() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let api = connect(&node);
     for (path, code) in [
         ("history/checkpoint?size=9000000", ErrorCode::HistoryUnknown),
@@ -81,7 +82,7 @@ fn requests_beyond_the_history_are_refused() {
 
 #[test]
 fn a_restarted_node_proves_accounts_and_their_absence() {
-    let node = Node::start();
+    let node = SingleNode::start();
     connect(&node);
     let node = node.restart();
     let api = connect(&node);
@@ -104,7 +105,7 @@ fn a_restarted_node_proves_accounts_and_their_absence() {
 /// The node is killed, so its last blocks have not reached the files of statements.
 #[test]
 fn a_successor_proves_a_period_that_began_on_its_predecessor() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let old_size = connect(&node).status().unwrap().checkpoint.size;
     let dir = node.into_killed();
     let succeeds = |line: &str| {
@@ -115,7 +116,7 @@ fn a_successor_proves_a_period_that_began_on_its_predecessor() {
     let hash = ChainId::of_genesis(&std::fs::read(dir.path().join("successor.toml")).unwrap());
     succeeds(&format!("genesis adopt successor.toml --genesis-hash {hash}"));
 
-    let node = Node::start_in(dir, &[]);
+    let node = SingleNode::start_in(dir, &[]);
     let api = connect(&node);
     let newest = api.light_block(None).unwrap().header;
     assert!(newest.history.size > old_size);

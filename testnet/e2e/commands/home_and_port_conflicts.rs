@@ -3,7 +3,7 @@
 
 use nix::sys::signal::Signal;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, stdout};
-use palisade_fixtures::node::{Node, account, home, make_home};
+use palisade_fixtures::node::{SingleNode, account, home, make_home};
 use palisade_protocol::units::Height;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::sign::slot::SignerIdentity;
@@ -11,7 +11,7 @@ use palisade_storage::sign::state;
 
 #[test]
 fn home_is_locked_by_one_process() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let second = palisade(node.dir.path())
         .args(["--home", "net/nodes/alice", "node", "run"])
         .output()
@@ -38,7 +38,7 @@ fn home_is_locked_by_one_process() {
 /// Goal: commands for a stopped node do not talk to another node that listens on its port.
 #[test]
 fn commands_do_not_use_a_foreign_node() {
-    let other = Node::start();
+    let other = SingleNode::start();
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     let run = |home: &str, args: &[&str]| {

@@ -10,7 +10,7 @@ use palisade_fixtures::cli::text;
 use palisade_fixtures::command::{
     assert_contains, assert_fails, palisade, problem, run_line, stdout,
 };
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_fixtures::paths::example;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::job::JobSecret;
@@ -42,7 +42,7 @@ fn document(output: &Output, exit: i32) -> Value {
 }
 
 #[track_caller]
-fn client(node: &Node, line: &str) -> Value {
+fn client(node: &SingleNode, line: &str) -> Value {
     document(&node.client(&line.split(' ').collect::<Vec<_>>()), 0)
 }
 
@@ -52,8 +52,8 @@ fn verify(dir: &Path, arguments: &str, exit: i32) -> Value {
 }
 
 /// A node whose folder has the `proof.json` of a job.
-fn node_with_proof() -> (Node, Proof) {
-    let node = Node::start();
+fn node_with_proof() -> (SingleNode, Proof) {
+    let node = SingleNode::start();
     copy_examples(node.dir.path());
     assert_eq!(
         client(&node, &format!("{SUBMIT} --proof proof.json"))["results"][0]["proof"],

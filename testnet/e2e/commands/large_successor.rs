@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use palisade_fixtures::command::{run_line, stdout};
-use palisade_fixtures::node::{Node, home, make_home};
+use palisade_fixtures::node::{SingleNode, home, make_home};
 use palisade_protocol::digest::{Address, ChainId, sha256};
 
 const ACCOUNTS: u32 = 1_000_000;
@@ -14,8 +14,8 @@ fn account(number: u32) -> Address {
     Address(*sha256(&number.to_be_bytes()).as_bytes().first_chunk().unwrap())
 }
 
-fn start(dir: tempfile::TempDir) -> Node {
-    let node = Node::start_in(dir, &[]);
+fn start(dir: tempfile::TempDir) -> SingleNode {
+    let node = SingleNode::start_in(dir, &[]);
     let has_block = || (node.json("/v1/status")["height"].as_u64() > Some(0)).then_some(());
     palisade_clock::poll(Duration::from_secs(600), has_block).expect("a block");
     node

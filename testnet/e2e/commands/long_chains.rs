@@ -17,9 +17,9 @@ use palisade_clock::timestamp::parse_date;
 use palisade_clock::{Stopwatch, poll};
 use palisade_fixtures::command::run;
 use palisade_fixtures::generated_chain;
-use palisade_fixtures::node::{Node, home, make_home_of_age, make_home_with_validators};
+use palisade_fixtures::node::{SingleNode, home, make_home_of_age, make_home_with_validators};
 use palisade_storage::kv::sled::SledKv;
-use palisade_storage::kv::{Batch, Flow, Kv as _};
+use palisade_storage::kv::{Kv as _, ScanFlow, WriteBatch};
 use palisade_testnet::files::NetDir;
 use serde_json::{Value, json};
 
@@ -45,7 +45,7 @@ fn env_number(variable: &str, default: u64) -> u64 {
 }
 
 /// The first transfer of the chain, looked up by its id in the chain index.
-fn first_transfer(node: &Node) -> Value {
+fn first_transfer(node: &SingleNode) -> Value {
     let block = node.json("/v1/blocks/50");
     let id = block["txs"][0].as_str().unwrap();
     node.json(&format!("/v1/tx/{id}"))
@@ -53,7 +53,7 @@ fn first_transfer(node: &Node) -> Value {
 
 /// Asserts that a block and a job are found by their full id and by its first 24 hex digits. Such a
 /// prefix must not be taken for a height, even if it has no letters.
-fn assert_ids_are_found_by_prefix(node: &Node, job: &str) {
+fn assert_ids_are_found_by_prefix(node: &SingleNode, job: &str) {
     let block = node.json("/v1/blocks/50");
     let id = block["id"].as_str().unwrap();
     for digits in [24, 64] {
@@ -70,14 +70,14 @@ fn assert_ids_are_found_by_prefix(node: &Node, job: &str) {
 }
 
 /// The API path that lists the transactions of `faucet`.
-fn txs_path(node: &Node) -> String {
+fn txs_path(node: &SingleNode) -> String {
     let (key, _) = node.account("faucet");
     format!("/v1/accounts/{}/txs", key.public().address())
 }
 
 /// Asserts that the paginated list of `faucet` has all transactions of the chain, and that the list
 /// of the newest recipient has its transfer.
-fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
+fn assert_accounts_list_their_transactions(node: &SingleNode, blocks: u64) {
     let path = txs_path(node);
     let mut listed = Vec::new();
     let mut query = "?limit=20".to_owned();
@@ -105,7 +105,7 @@ fn assert_accounts_list_their_transactions(node: &Node, blocks: u64) {
     assert_eq!(received["txs"], json!([newest]));
 }
 
-fn assert_list_from_above_the_tip_is_not_empty(node: &Node) {
+fn assert_list_from_above_the_tip_is_not_empty(node: &SingleNode) {
     let page = node.json("/v1/blocks?limit=3&after=999999999");
     assert_eq!(page["blocks"].as_array().unwrap().len(), 3, "{page}");
 }
@@ -127,7 +127,7 @@ fn home_with_chain_and_accounts(blocks: u64, accounts: u64) -> tempfile::TempDir
 #[test]
 fn start_reads_a_bounded_number_of_blocks() {
     for blocks in [200, 1_050] {
-        let node = Node::start_in(home_with_chain(blocks), &[]);
+        let node = SingleNode::start_in(home_with_chain(blocks), &[]);
         assert!(node.started["height"].as_u64().unwrap() >= blocks);
         assert_eq!(node.get("/readyz").0, 200);
         let transfer = first_transfer(&node);
@@ -157,15 +157,15 @@ fn start_reads_a_bounded_number_of_blocks() {
 fn missing_chain_index_is_built() {
     let dir = home_with_chain(200);
     let kv = SledKv::open(&home(dir.path()).join("data/state")).unwrap();
-    let mut batch = Batch::new();
+    let mut batch = WriteBatch::new();
     kv.scan(&[CHAIN_INDEX_PREFIX], &mut |key, _| {
         batch.delete(key.to_vec()).unwrap();
-        Flow::Continue(())
+        ScanFlow::Continue(())
     })
     .unwrap();
     kv.commit(&batch).unwrap();
     drop(kv);
-    let node = Node::start_in(dir, &[]);
+    let node = SingleNode::start_in(dir, &[]);
     // The route fails until the index is built, because its list would be incomplete.
     let built = || (node.get(&txs_path(&node)).0 == 200).then_some(());
     poll(TIMEOUT, built).expect("the index is built");
@@ -184,7 +184,7 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
         (parse_date("2020-04-01").unwrap() - 3 * 3_600) * 1_000,
     );
     generated_chain::make(&NetDir::at(dir.path().join("net")), "alice", 600, 0).unwrap();
-    let export = |node: &Node, through: &str| {
+    let export = |node: &SingleNode, through: &str| {
         let operator = node.account("operator-alice").0.public().address().to_string();
         node.client(&[
             "account",
@@ -196,18 +196,18 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
             through,
         ])
     };
-    let exported = |node: &Node| {
+    let exported = |node: &SingleNode| {
         let output = export(node, "2020-03-31");
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice::<Value>(&output.stdout).unwrap()["rows"].clone()
     };
-    let error = |node: &Node, through: &str| {
+    let error = |node: &SingleNode, through: &str| {
         let output = export(node, through);
         assert!(!output.status.success(), "{output:?}");
         String::from_utf8(output.stderr).unwrap()
     };
 
-    let node = Node::start_in(dir, &[("PALISADE__STORAGE__ARCHIVE", "true")]);
+    let node = SingleNode::start_in(dir, &[("PALISADE__STORAGE__ARCHIVE", "true")]);
     let quarter = exported(&node);
     let [row] = &quarter.as_array().unwrap()[..] else { panic!("{quarter}") };
     assert_eq!((&row["date"], &row["last_height"]), (&json!("2020-03-31"), &json!(179)));
@@ -218,7 +218,7 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
         ("PALISADE__STORAGE__BLOCK_RETENTION", "1s"),
         ("PALISADE__STORAGE__SNAPSHOT_INTERVAL", "10"),
     ];
-    let node = Node::start_in(node.into_stopped(), &pruning);
+    let node = SingleNode::start_in(node.into_stopped(), &pruning);
     let is_pruned = || node.get("/v1/blocks/300").1.contains("block.pruned").then_some(());
     poll(TIMEOUT, is_pruned).expect("the blocks of the quarter are pruned");
     assert_eq!(exported(&node), quarter);
@@ -226,13 +226,13 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
     // The state is rebuilt from a snapshot, and no blocks are left to compute the sums from.
     let dir = node.into_stopped();
     std::fs::remove_dir_all(home(dir.path()).join("data/state")).unwrap();
-    let node = Node::start_in(dir, &pruning);
+    let node = SingleNode::start_in(dir, &pruning);
     let is_refused = || error(&node, "2020-03-31").contains("all earnings only from").then_some(());
     poll(TIMEOUT, is_refused).expect("the error names the first complete day");
 }
 
 /// Changes a byte in the record of a block, which the node then cannot read any more.
-fn damage_block(node: &Node, id: &str) {
+fn damage_block(node: &SingleNode, id: &str) {
     let id = hex::decode(id).unwrap();
     let folder = home(node.dir.path()).join("data/blocks");
     let mut damaged = false;
@@ -252,7 +252,7 @@ fn damage_block(node: &Node, id: &str) {
 /// silently skipping the block.
 #[test]
 fn lists_do_not_skip_lost_blocks() {
-    let node = Node::start_in(home_with_chain(200), &[]);
+    let node = SingleNode::start_in(home_with_chain(200), &[]);
     let lost = node.json("/v1/blocks/100");
     damage_block(&node, lost["id"].as_str().unwrap());
     let path = txs_path(&node);
@@ -267,7 +267,7 @@ fn lists_do_not_skip_lost_blocks() {
 
 /// Creates the home of a full node that joins the chain of `server`, with the history up to `height` as
 /// its trusted checkpoint. Returns the path of its password file.
-fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
+fn make_joining_home(dir: &Path, server: &SingleNode, height: u64) -> String {
     let password = dir.join("password");
     std::fs::write(&password, "secret").unwrap();
     std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600)).unwrap();
@@ -301,7 +301,7 @@ fn make_joining_home(dir: &Path, server: &Node, height: u64) -> String {
 
 /// How much writing the snapshot delayed a block, in milliseconds: the longest block interval after
 /// height `snapshot`, minus the interval just before it.
-fn longest_delay_ms(server: &Node, snapshot: u64) -> u64 {
+fn longest_delay_ms(server: &SingleNode, snapshot: u64) -> u64 {
     let time = |height: u64| {
         let block = server.json(&format!("/v1/blocks/{height}"));
         block["time_ms"].as_u64().unwrap()
@@ -317,7 +317,7 @@ fn longest_delay_ms(server: &Node, snapshot: u64) -> u64 {
 fn long_a_node_joins_a_long_chain_by_a_snapshot() {
     let blocks = env_number("PALISADE_TEST_BLOCKS", JOINED_BLOCKS);
     let accounts = env_number("PALISADE_TEST_ACCOUNTS", JOINED_ACCOUNTS);
-    let server = Node::start_in(home_with_chain_and_accounts(blocks, accounts), &[]);
+    let server = SingleNode::start_in(home_with_chain_and_accounts(blocks, accounts), &[]);
     // Nodes write a snapshot every 1,000 blocks.
     let snapshot = blocks.next_multiple_of(1_000);
     let written = || {
@@ -336,7 +336,7 @@ fn long_a_node_joins_a_long_chain_by_a_snapshot() {
         ("PALISADE__KEYS__PASSWORD_FILE", password.as_str()),
     ];
     let clock = Stopwatch::start();
-    let node = Node::start_in(dir, &variables);
+    let node = SingleNode::start_in(dir, &variables);
     let synced = || (node.json("/v1/status")["sync"]["state"] == "synced").then_some(());
     poll(TIMEOUT, synced).expect("the new node syncs");
     eprintln!(

@@ -26,14 +26,14 @@ use serde_json::{Value, json};
 const WALLET: &str = "the user's own file";
 
 /// A fake node, and a user who has its genesis and a file `wallet.json` in the working directory.
-struct Setup {
+struct LyingNodeSetup {
     dir: tempfile::TempDir,
     node: FakeNode,
     /// The id of the example job [`agreed`].
     job: String,
 }
 
-impl Setup {
+impl LyingNodeSetup {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         for (path, content) in
@@ -102,7 +102,7 @@ impl Setup {
 
 #[test]
 fn an_honest_node_yields_outputs_and_a_proof() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let job = setup.json(&["job", "watch", &setup.job[..8], "--output-dir", "../out"]);
     assert_eq!((&job["schema"], &job["id"]), (&json!("palisade.job-watch/1"), &json!(setup.job)));
     assert_eq!(job["proof"], "../out/proof.json");
@@ -121,7 +121,7 @@ fn an_honest_node_yields_outputs_and_a_proof() {
 /// Goal: a job is reported in a few lines, and what it saves suffices to show input and answer.
 #[test]
 fn a_submitted_job_can_be_shown_with_the_saved_proof() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
     let files = ["--model", &model, "--input", &input];
@@ -141,7 +141,7 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
 /// chain has stopped before the job's end, and another then tells the truth.
 #[test]
 fn a_run_on_a_stopped_chain_warns_and_can_be_continued() {
-    let mut setup = Setup::new();
+    let mut setup = LyingNodeSetup::new();
     let stalled = json!({"state": "stalled", "reason": "too few validators vote", "lag": 0});
     setup.node.edit("palisade.status/1", move |status| status["sync"] = stalled.clone());
     setup.node.edit("palisade.job/1", |job| job["status"] = json!("running"));
@@ -176,7 +176,7 @@ fn a_run_on_a_stopped_chain_warns_and_can_be_continued() {
 /// Method: the job is submitted by a clock that is a minute behind, so the next command takes it for abandoned.
 #[test]
 fn a_job_that_cannot_be_recovered_does_not_stop_other_payments() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
@@ -194,7 +194,7 @@ fn a_job_that_cannot_be_recovered_does_not_stop_other_payments() {
 
 #[test]
 fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.state().chain.lock().fuel.0 = 400_000_000;
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
@@ -207,7 +207,7 @@ fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
 
 #[test]
 fn a_true_proof_of_another_job_fails_the_command() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.pass_off_another_job();
     let reason = format!("statement is for job {}", setup.job);
     let other = contested().job().to_string();
@@ -232,7 +232,7 @@ fn a_true_proof_of_another_job_fails_the_command() {
 
 #[test]
 fn no_path_comes_from_a_response() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.edit("palisade.job/1", |job| job["id"] = json!("/../wallet"));
     for job in [&setup.job, &setup.job[..8]] {
         setup.assert_no_result(job, "api.bad_request", 2, "response is malformed");
@@ -241,7 +241,7 @@ fn no_path_comes_from_a_response() {
 
 #[test]
 fn forged_outputs_fail_the_command() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let mut forged = output(&agreed().job());
     *forged.last_mut().unwrap() ^= 1;
     setup.node.replace("/output", 200, &forged);
@@ -251,7 +251,7 @@ fn forged_outputs_fail_the_command() {
 
 #[test]
 fn withheld_outputs_fail_the_command_of_their_client() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
     let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job]);
@@ -260,7 +260,7 @@ fn withheld_outputs_fail_the_command_of_their_client() {
 
 #[test]
 fn a_forged_certificate_fails_the_command() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let (_, body) = fake_node::statement_of(&example::chain(), &agreed().job());
     let mut forged: CertifiedStatement = serde_json::from_slice(&body).unwrap();
     // The header matches the forged statement, so only its certificate is wrong.
@@ -274,7 +274,7 @@ fn a_forged_certificate_fails_the_command() {
 
 #[test]
 fn an_inflated_cost_fails_the_command() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.edit("palisade.job/1", |job| job["cost"] = json!("999000000"));
     setup.assert_no_result(&setup.job, "proof.false", 8, "cost: ");
     setup.assert_refused(&["job", "show", &setup.job], "proof.false", 8, "cost: ");
@@ -282,7 +282,7 @@ fn an_inflated_cost_fails_the_command() {
 
 #[test]
 fn an_end_without_a_proof_is_not_a_result() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.lie("/statement", |_, _| fake_node::problem(ErrorCode::BlockPruned));
     setup.assert_no_result(&setup.job, "block.pruned", 3, "");
     assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], false);
@@ -291,7 +291,7 @@ fn an_end_without_a_proof_is_not_a_result() {
 
 #[test]
 fn a_response_that_lacks_a_field_fails_the_command() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let show = ["account", "show", "client-0"];
     let balance = setup.node.state().chain.lock().state.balance(&agreed().statement().client);
     assert_eq!(setup.json(&show)["balance"], balance.0.to_string());
@@ -304,7 +304,7 @@ fn a_response_that_lacks_a_field_fails_the_command() {
 
 #[test]
 fn the_id_of_a_sent_transaction_is_computed_locally() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let wallet = Wallet::dev("client-0").unwrap();
     let body = TxBody::CancelJob(CancelJob { job: JobId::ZERO });
     let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), 200, body);
@@ -319,7 +319,7 @@ fn the_id_of_a_sent_transaction_is_computed_locally() {
 
 #[test]
 fn a_node_cannot_say_what_a_name_stands_for() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     let root = example_model("demo/echo").root().to_string();
     setup.node.edit("palisade.model/1", |model| model["licence"] = json!("forged"));
     assert_eq!(setup.json(&["model", "show", &root])["licence"], "NOASSERTION");
@@ -332,7 +332,7 @@ fn a_node_cannot_say_what_a_name_stands_for() {
 
 #[test]
 fn the_nonce_of_an_unsigned_transaction_is_proven() {
-    let setup = Setup::new();
+    let setup = LyingNodeSetup::new();
     setup.node.edit("palisade.account/1", |account| account["next_nonce"] = json!(5));
     let own = Wallet::dev("client-0").unwrap().address().to_string();
     setup.json(&[

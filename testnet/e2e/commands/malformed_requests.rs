@@ -2,14 +2,14 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
-use palisade_fixtures::node::{HOST, Node};
+use palisade_fixtures::node::{HOST, SingleNode};
 
-fn send(node: &Node, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
+fn send(node: &SingleNode, method: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
     node.request_from(HOST, method, path, headers, body)
 }
 
 /// Requests a price estimate for a job.
-fn estimate(node: &Node, source: &str, body: &str) -> (u16, String) {
+fn estimate(node: &SingleNode, source: &str, body: &str) -> (u16, String) {
     let length = body.len();
     let headers = format!("Content-Type: application/json\r\nContent-Length: {length}\r\n");
     let path = "/v1/jobs/estimate";
@@ -24,7 +24,7 @@ fn assert_error(response: (u16, String), status: u16, code: &str) {
     assert!(text.to_ascii_lowercase().contains("application/problem+json"), "{text}");
 }
 
-fn assert_oversized_headers_are_rejected(node: &Node) {
+fn assert_oversized_headers_are_rejected(node: &SingleNode) {
     let get_with = |headers: &str| send(node, "GET", "/v1/status", headers, b"");
     let long = |bytes: usize| format!("X-Long: {}\r\n", "a".repeat(bytes));
     assert_eq!(get_with(&long(8_000)).0, 200);
@@ -36,7 +36,7 @@ fn assert_oversized_headers_are_rejected(node: &Node) {
     assert_eq!(get_with(&many).0, 431);
 }
 
-fn assert_malformed_parameters_are_rejected(node: &Node) {
+fn assert_malformed_parameters_are_rejected(node: &SingleNode) {
     assert_eq!(node.get("/v1/models?limit=%31").0, 200);
     for query in
         ["jobs?after=zz", "models?after=zz", "models?limit=%3", "models?limit=9223372036854775808"]
@@ -50,7 +50,7 @@ fn assert_malformed_parameters_are_rejected(node: &Node) {
 
 #[test]
 fn malformed_requests_get_the_documented_errors() {
-    let node = Node::start();
+    let node = SingleNode::start();
     assert_eq!(node.get("/v1/status").0, 200);
     assert_eq!(node.get("/livez").0, 200);
     assert_error(node.get("/v1/nothing"), 404, "api.not_found");
@@ -96,7 +96,7 @@ fn malformed_requests_get_the_documented_errors() {
 /// connection is closed (request smuggling).
 #[test]
 fn request_smuggling_is_rejected() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let length = |text: &str| format!("Content-Length:{text}\r\n");
     let two = length(" 2");
     let content_type = "Content-Type: application/json\r\n";
@@ -136,7 +136,7 @@ fn request_smuggling_is_rejected() {
 /// `behind` event.
 #[test]
 fn a_resumed_stream_names_the_height_of_a_node_that_is_behind() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let mut stream = node.connect("127.5.0.4");
     let request = format!(
         "GET /v1/events HTTP/1.1\r\nHost: {}\r\nLast-Event-ID: 4000000000-1\r\n\r\n",
@@ -153,7 +153,7 @@ fn a_resumed_stream_names_the_height_of_a_node_that_is_behind() {
 
 #[test]
 fn jobs_that_nobody_can_run_have_no_price() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     for (field, status, code) in [
         ("\"model_bytes\":1000000000000", 400, "api.bad_request"),
         ("\"input_bytes\":1000000000000", 400, "api.bad_request"),
@@ -168,7 +168,7 @@ fn jobs_that_nobody_can_run_have_no_price() {
 /// may be 429.
 #[test]
 fn pipelined_requests_are_answered_in_order() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let mut stream = node.connect("127.5.0.2");
     let get_request = |path: &str, close: &str| {
         format!("GET {path} HTTP/1.1\r\nHost: {}\r\n{close}\r\n", node.api)
@@ -198,7 +198,7 @@ fn pipelined_requests_are_answered_in_order() {
 /// Goal: requests that fail before they have a route count against the rate limit too.
 #[test]
 fn early_errors_are_rate_limited() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     for (source, path) in [("127.5.0.6", "/x"), ("127.5.0.7", "//")] {
         let mut stream = node.connect(source);
         let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", node.api);
@@ -215,7 +215,7 @@ fn early_errors_are_rate_limited() {
 
 #[test]
 fn json_bodies_are_parsed_strictly() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     for body in [
         deep.as_str(),

@@ -5,25 +5,25 @@
 use std::sync::Arc;
 
 use palisade_fixtures::manifests;
-use palisade_fixtures::node::{HOST, Node};
+use palisade_fixtures::node::{HOST, SingleNode};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, ModelKind};
 
-use crate::request_signatures::Signer;
+use crate::request_signatures::SigningClient;
 
 /// A signer for this account, with a source address that only the tests of this file use.
-fn client(account: &str) -> Signer {
-    Signer::at("127.3.1.1", account)
+fn client(account: &str) -> SigningClient {
+    SigningClient::at("127.3.1.1", account)
 }
 
-fn upload_chunk(client: &Signer, chunk: &[u8]) {
+fn upload_chunk(client: &SigningClient, chunk: &[u8]) {
     let (status, text) = client.request("PUT", &format!("/v1/blobs/{}", sha256(chunk)), chunk);
     assert_eq!(status, 201, "{text}");
 }
 
 /// Posts a manifest, and asserts that the node reports exactly these chunks as missing.
-fn post_manifest(client: &Signer, manifest: &[u8], missing: &[Digest]) {
+fn post_manifest(client: &SigningClient, manifest: &[u8], missing: &[Digest]) {
     let (status, text) = client.request("POST", "/v1/blobs/manifests", manifest);
     let missing: Vec<String> = missing.iter().map(|key| format!("\"{key}\"")).collect();
     let expected = format!("\"missing\":[{}]", missing.join(","));
@@ -56,7 +56,7 @@ fn manifest_needs_uploaded_chunks() {
 
 #[test]
 fn only_models_are_public_after_a_restart() {
-    let owner = Signer::of(Arc::new(Node::start()), HOST, "client-0");
+    let owner = SigningClient::of(Arc::new(SingleNode::start()), HOST, "client-0");
     let model = b"a model";
     let input = b"a secret of thirty-two bytes, and an input";
     upload_chunk(&owner, model);

@@ -7,7 +7,7 @@ use palisade_protocol::codec::encode;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::{FileDigest, ModelKind, ModelManifest};
 
-use crate::request_signatures::Signer;
+use crate::request_signatures::SigningClient;
 
 /// More than the 100 models that fit on one page.
 const MODELS: usize = 120;
@@ -19,7 +19,7 @@ fn manifest(number: usize) -> ModelManifest {
 
 #[test]
 fn every_model_is_listed() {
-    let signer = Signer::new("client-0");
+    let signer = SigningClient::new("client-0");
     let chunk = format!("/v1/blobs/{}", sha256(b"tiny"));
     assert_eq!(signer.request("PUT", &chunk, b"tiny").0, 201);
     for number in 0..MODELS {

@@ -3,23 +3,23 @@
 
 use palisade_fixtures::cli::{list, number, text};
 use palisade_fixtures::command::assert_contains;
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_protocol::governance::MEMBER_FUNDS;
 use palisade_protocol::units::Amount;
 
 use crate::model_deposits::{as_client, as_operator, shown, start_members_chain, succeeds};
 
 /// The command that admits `client-77` as `eve.example`. That account has no money.
-fn admission(node: &Node) -> String {
+fn admission(node: &SingleNode) -> String {
     let applied = succeeds(as_client(node, "--key client-77 member apply eve.example"));
     format!("member admit {}", text(&applied["application"]))
 }
 
-fn balance(node: &Node) -> u64 {
+fn balance(node: &SingleNode) -> u64 {
     number(&succeeds(as_client(node, "account show client-77"))["balance"])
 }
 
-fn proposals(node: &Node) -> usize {
+fn proposals(node: &SingleNode) -> usize {
     list(&node.json("/v1/proposals")["proposals"]).len()
 }
 

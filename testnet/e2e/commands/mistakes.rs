@@ -4,12 +4,12 @@
 use std::fs;
 
 use palisade_fixtures::command::{assert_contains, palisade, problem, run_line, stdout};
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_fixtures::paths::example;
 
 #[test]
 fn mistakes_are_explained_and_cost_nothing() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let dir = node.dir.path();
     let api = format!("http://{}", node.api);
     std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();

@@ -4,28 +4,28 @@
 
 use palisade_fixtures::cli::{CommandOutput, number, text};
 use palisade_fixtures::command::{assert_contains, run_line, stdout};
-use palisade_fixtures::node::{Node, client, make_members_home};
+use palisade_fixtures::node::{SingleNode, client, make_members_home};
 use palisade_fixtures::paths::example;
 use serde_json::{Value, json};
 
 const ASK_BY_NAME: &str = "run audit.example/echo demo/echo-x.npy";
 
 /// A members' chain, with the example models in the folder `demo` and the home `client`.
-pub(crate) fn start_members_chain() -> Node {
+pub(crate) fn start_members_chain() -> SingleNode {
     let dir = tempfile::tempdir().unwrap();
     make_members_home(dir.path());
     std::os::unix::fs::symlink(example("demo"), dir.path().join("demo")).unwrap();
     client(dir.path(), "");
-    Node::start_in(dir, &[])
+    SingleNode::start_in(dir, &[])
 }
 
 /// Runs a command in the client's home.
-pub(crate) fn as_client(node: &Node, line: &str) -> CommandOutput {
+pub(crate) fn as_client(node: &SingleNode, line: &str) -> CommandOutput {
     node.client(&Vec::from_iter(line.split(' '))).into()
 }
 
 /// Runs a command in the home of `alice.example`, which has the node and its operator's key.
-pub(crate) fn as_operator(node: &Node, line: &str) -> CommandOutput {
+pub(crate) fn as_operator(node: &SingleNode, line: &str) -> CommandOutput {
     run_line(node.dir.path(), &format!("--home net/nodes/alice --output json {line}")).into()
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn succeeds(output: CommandOutput) -> Value {
 
 /// What a person sees on stdout.
 #[track_caller]
-pub(crate) fn shown(node: &Node, line: &str) -> String {
+pub(crate) fn shown(node: &SingleNode, line: &str) -> String {
     let output =
         run_line(node.dir.path(), &format!("--home client --api http://{} {line}", node.api));
     assert!(output.status.success(), "{output:?}");
@@ -46,7 +46,7 @@ pub(crate) fn shown(node: &Node, line: &str) -> String {
 
 /// Signs the file `unsigned` with the operator's key and sends it. Returns what the signer was shown.
 #[track_caller]
-pub(crate) fn sign_and_send(node: &Node) -> String {
+pub(crate) fn sign_and_send(node: &SingleNode) -> String {
     let signed = as_operator(node, "tx sign unsigned --to signed --yes");
     assert_eq!(signed.code, 0, "{}", signed.stderr);
     succeeds(as_operator(node, "tx send signed --wait"));

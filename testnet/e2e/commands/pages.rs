@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use palisade_clock::poll;
 use palisade_fixtures::manifests;
-use palisade_fixtures::node::Node;
+use palisade_fixtures::node::SingleNode;
 use palisade_fixtures::route_table::rows;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
@@ -17,7 +17,7 @@ use palisade_protocol::units::{Amount, Height};
 use palisade_testnet::home::{KeySource, NodeKeys};
 
 use crate::authorization::OCTET_STREAM_HEADER;
-use crate::request_signatures::Signer;
+use crate::request_signatures::SigningClient;
 
 const CSP_HEADER: &str = "content-security-policy: default-src 'none'; script-src 'self'; \
     style-src 'self'; connect-src 'self'; img-src 'self' data:; frame-ancestors 'none'; \
@@ -48,7 +48,7 @@ const ELEMENT_IDS: [(&str, &str); 12] = [
 const BROWSER: &str = "127.8.0.1";
 
 /// Requests a path as a browser does.
-fn browser_get(node: &Node, path: &str) -> (u16, String) {
+fn browser_get(node: &SingleNode, path: &str) -> (u16, String) {
     node.request_from(BROWSER, "GET", path, "Accept: text/html\r\n", b"")
 }
 
@@ -61,7 +61,7 @@ fn is_same_origin(target: &str) -> bool {
 
 /// Fetches a page and returns its body. Asserts its status, headers and size, that it refers to no
 /// other origin, and that it has one element for each of the space-separated `ids`.
-fn checked_page(node: &Node, path: &str, status: u16, ids: &str) -> String {
+fn checked_page(node: &SingleNode, path: &str, status: u16, ids: &str) -> String {
     let (actual_status, text) = browser_get(node, path);
     assert_eq!(actual_status, status, "{path}: {text}");
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
@@ -84,7 +84,7 @@ fn checked_page(node: &Node, path: &str, status: u16, ids: &str) -> String {
 
 /// Checks every page without parameters, and the pages of the first validator and the first job, if
 /// there are any.
-pub(crate) fn assert_all_pages_are_complete(node: &Node) {
+pub(crate) fn assert_all_pages_are_complete(node: &SingleNode) {
     // The verifier is a program of its own, which `testnet/suite/explorer.py` runs in a browser.
     for row in rows().into_iter().filter(|row| row.path != "/verify") {
         let is_listed = ELEMENT_IDS.iter().any(|(path, _)| *path == row.path);
@@ -104,7 +104,7 @@ pub(crate) fn assert_all_pages_are_complete(node: &Node) {
 }
 
 /// Uploads a model with a hostile name. Returns its root.
-fn upload_model(signer: &Signer) -> String {
+fn upload_model(signer: &SigningClient) -> String {
     let file = b"a model with a hostile name";
     let model = ModelManifest {
         licence: HOSTILE.to_owned(),
@@ -122,7 +122,7 @@ fn upload_model(signer: &Signer) -> String {
 
 /// Registers a validator with a hostile moniker and waits until the chain has it. It never votes,
 /// because it has no node.
-fn register_validator(node: &Node) {
+fn register_validator(node: &SingleNode) {
     let (operator, chain) = node.account("faucet");
     let keys = NodeKeys::make(KeySource::Dev(7), "hostile", operator).unwrap();
     let signer = keys.operator.public();
@@ -134,7 +134,7 @@ fn register_validator(node: &Node) {
 }
 
 /// Sends the first transaction of an account, and waits until the chain has applied it.
-fn send(node: &Node, account: &str, body: TxBody) {
+fn send(node: &SingleNode, account: &str, body: TxBody) {
     let (key, chain) = node.account(account);
     let height = node.json("/v1/status")["height"].as_u64().unwrap();
     let tx = Tx::of_account(key.public(), 0, Height(height + 500), body);
@@ -154,7 +154,7 @@ fn send(node: &Node, account: &str, body: TxBody) {
 
 #[test]
 fn untrusted_names_are_escaped() {
-    let signer = Signer::new("client-0");
+    let signer = SigningClient::new("client-0");
     let node = &*signer.node;
     let root = upload_model(&signer);
     register_validator(node);
@@ -180,7 +180,7 @@ fn untrusted_names_are_escaped() {
 
 #[test]
 fn a_registered_model_has_a_page_and_metrics_without_its_file() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let model = manifests::model("absent", ModelKind::Onnx, FileDigest::of(b"never uploaded"));
     let body = RegisterModel {
         model: model.reference(),
@@ -201,7 +201,7 @@ fn a_registered_model_has_a_page_and_metrics_without_its_file() {
 
 #[test]
 fn browsers_get_errors_as_html() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     let zero = "0".repeat(64);
     for (path, status, code) in [
         (format!("/jobs/{zero}"), 404, "job.unknown"),
@@ -225,7 +225,7 @@ fn browsers_get_errors_as_html() {
 
 #[test]
 fn pages_are_complete_and_assets_are_cacheable() {
-    let node = Node::shared();
+    let node = SingleNode::shared();
     poll(TIMEOUT, || (node.get("/v1/blocks/1").0 == 200).then_some(())).expect("a block");
     assert_all_pages_are_complete(&node);
     let text = checked_page(&node, "/", 200, "");

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use palisade_fixtures::cli::{Cli, list, text};
 use palisade_fixtures::cluster::WAIT_TIMEOUT;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, stdout};
-use palisade_fixtures::node::{Node, client};
+use palisade_fixtures::node::{SingleNode, client};
 use palisade_fixtures::paths::example;
 use palisade_fixtures::sandbox::ALLOW_DEGRADED;
 use palisade_sdk::{Request, read_proof};
@@ -23,19 +23,19 @@ const ROW: &str = r#"{"a":1,"b":0}"#;
 
 /// A user with a home, and with the working directory `work` beside it.
 struct User {
-    node: Node,
+    node: SingleNode,
     home: &'static str,
 }
 
 impl User {
     fn new() -> Self {
-        let node = Node::start();
+        let node = SingleNode::start();
         // This creates the home.
         client(node.dir.path(), "");
         Self::with_home(node, "../client")
     }
 
-    fn with_home(node: Node, home: &'static str) -> Self {
+    fn with_home(node: SingleNode, home: &'static str) -> Self {
         fs::create_dir(node.dir.path().join("work")).unwrap();
         fs::copy(example("demo/table.onnx"), node.dir.path().join("table.onnx")).unwrap();
         Self { node, home }
@@ -204,7 +204,7 @@ fn a_case_in_an_open_job_is_pointed_out_and_not_decided_again() {
 
 #[test]
 fn the_option_selects_the_database_before_the_variable_and_the_testnet() {
-    let user = User::with_home(Node::start(), "../net/nodes/alice");
+    let user = User::with_home(SingleNode::start(), "../net/nodes/alice");
     let run =
         |reference: &str| user.command(&format!("run ../table.onnx {ROW} --reference {reference}"));
     let succeeds = |command: &mut Command| assert!(command.output().unwrap().status.success());
@@ -239,7 +239,7 @@ fn the_first_job_on_a_real_chain_needs_a_period() {
         ("PALISADE__METRICS__LISTEN", "127.0.0.1:0"),
         (ALLOW_DEGRADED, r#"["landlock-abi", "namespaces"]"#),
     ];
-    let user = User::with_home(Node::start_in(dir, &variables), "../net/clients/carl");
+    let user = User::with_home(SingleNode::start_in(dir, &variables), "../net/clients/carl");
     let run = format!("run ../table.onnx {ROW}");
     let refused = user.command(&run).output().unwrap();
     assert_contains(&assert_fails(&refused, "records.retention", 78).hint, "--keep");

@@ -3,41 +3,41 @@
 
 use std::sync::Arc;
 
-use palisade_fixtures::node::{Node, PROXY};
-use palisade_fixtures::signing::Signing;
+use palisade_fixtures::node::{PROXY, SingleNode};
+use palisade_fixtures::signing::SignedParts;
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::keys::SecretKey;
 
 use crate::authorization::{CLIENT_IP, OCTET_STREAM_HEADER, assert_error};
 
 /// A client of the shared node that signs its requests with the key of a development account.
-pub(crate) struct Signer {
-    pub node: Arc<Node>,
+pub(crate) struct SigningClient {
+    pub node: Arc<SingleNode>,
     key: SecretKey,
     chain: ChainId,
     /// Source IP address of the requests.
     source: &'static str,
 }
 
-impl Signer {
+impl SigningClient {
     pub(crate) fn new(account: &str) -> Self {
         Self::at(CLIENT_IP, account)
     }
 
     /// As [`Self::new`], with an address of its own.
     pub(crate) fn at(source: &'static str, account: &str) -> Self {
-        Self::of(Node::shared(), source, account)
+        Self::of(SingleNode::shared(), source, account)
     }
 
     /// As [`Self::at`], for any node.
-    pub(crate) fn of(node: Arc<Node>, source: &'static str, account: &str) -> Self {
+    pub(crate) fn of(node: Arc<SingleNode>, source: &'static str, account: &str) -> Self {
         let (key, chain) = node.account(account);
         Self { node, key, chain, source }
     }
 
     /// Signs and sends a request.
     pub(crate) fn request(&self, method: &'static str, target: &str, body: &[u8]) -> (u16, String) {
-        let head = self.head(&Signing::new(method, &self.node.api, target), body);
+        let head = self.head(&SignedParts::new(method, &self.node.api, target), body);
         let request = [head.as_bytes(), body].concat();
         self.node.send_raw_from(self.source, &request)
     }
@@ -45,7 +45,7 @@ impl Signer {
     /// Signs a request, passes its text through `tamper`, and sends the result.
     fn send_with(
         &self,
-        signing: &Signing,
+        signing: &SignedParts,
         body: &[u8],
         tamper: impl Fn(String) -> String,
     ) -> (u16, String) {
@@ -54,7 +54,7 @@ impl Signer {
     }
 
     /// The request line and the headers of a signed request.
-    fn head(&self, signing: &Signing, body: &[u8]) -> String {
+    fn head(&self, signing: &SignedParts, body: &[u8]) -> String {
         let signed = signing.headers(&self.key, &self.chain, body);
         let signed = signed.map(|(name, value)| format!("{name}: {value}\r\n"));
         let content_headers = match signing.method {
@@ -71,14 +71,14 @@ impl Signer {
     }
 
     /// The signature parameters for uploading `body` as a blob.
-    fn signing(&self, body: &[u8]) -> Signing {
-        Signing::new("PUT", &self.node.api, &format!("/v1/blobs/{}", sha256(body)))
+    fn signing(&self, body: &[u8]) -> SignedParts {
+        SignedParts::new("PUT", &self.node.api, &format!("/v1/blobs/{}", sha256(body)))
     }
 }
 
 #[test]
 fn changed_and_repeated_requests_are_rejected() {
-    let signer = Signer::new("client-0");
+    let signer = SigningClient::new("client-0");
     let valid = signer.signing(b"chunk");
     assert_eq!(signer.send_with(&valid, b"chunk", |text| text).0, 201);
     assert_error(
@@ -111,14 +111,16 @@ fn changed_and_repeated_requests_are_rejected() {
 
 #[test]
 fn signature_times_and_keys_are_checked() {
-    let signer = Signer::new("client-0");
+    let signer = SigningClient::new("client-0");
     let now = palisade_clock::unix_seconds();
     for (created, expires) in [(now - 3_600, now + 30), (now, now + 61), (now + 60, now + 90)] {
-        let wrong = Signing { created, expires, ..signer.signing(b"chunk") };
+        let wrong = SignedParts { created, expires, ..signer.signing(b"chunk") };
         assert_error(signer.send_with(&wrong, b"chunk", |text| text), 401, "auth.expired", "times");
     }
-    let unauthorised =
-        Signer { key: SecretKey::from_bytes(&[77; 32]).unwrap(), ..Signer::new("client-0") };
+    let unauthorised = SigningClient {
+        key: SecretKey::from_bytes(&[77; 32]).unwrap(),
+        ..SigningClient::new("client-0")
+    };
     let response = unauthorised.send_with(&unauthorised.signing(b"chunk"), b"chunk", |text| text);
     assert_error(response, 403, "auth.role", "a key that the chain does not know");
 }
@@ -127,8 +129,8 @@ fn signature_times_and_keys_are_checked() {
 /// host, even if it has announced the id of the node there.
 #[test]
 fn a_signature_for_loopback_is_refused_from_another_host() {
-    let signer = Signer::at(PROXY, "client-0");
-    let signing = Signing::new("GET", &signer.node.api, "/v1/problems/usage");
+    let signer = SigningClient::at(PROXY, "client-0");
+    let signing = SignedParts::new("GET", &signer.node.api, "/v1/problems/usage");
     let from = |client: &str| {
         let forwarded = format!("\r\nX-Forwarded-For: {client}\r\n");
         signer.send_with(&signing, b"", |text| text.replacen("\r\n", &forwarded, 1))
@@ -141,18 +143,18 @@ fn a_signature_for_loopback_is_refused_from_another_host() {
 /// dated ahead.
 #[test]
 fn a_signature_does_not_outlive_the_process_that_it_names() {
-    let before = Node::start();
-    let old = Signing::new("GET", &before.api, "/v1/problems/usage");
-    let signer = Signer::of(Arc::new(before.restart()), CLIENT_IP, "client-0");
-    let new = Signing::new("GET", &signer.node.api, "/v1/problems/usage");
-    let replay = Signing { node: old.node, created: new.created + 4, ..new.clone() };
+    let before = SingleNode::start();
+    let old = SignedParts::new("GET", &before.api, "/v1/problems/usage");
+    let signer = SigningClient::of(Arc::new(before.restart()), CLIENT_IP, "client-0");
+    let new = SignedParts::new("GET", &signer.node.api, "/v1/problems/usage");
+    let replay = SignedParts { node: old.node, created: new.created + 4, ..new.clone() };
     assert_error(signer.send_with(&replay, b"", |text| text), 401, "auth.node", "after a restart");
     assert_eq!(signer.send_with(&new, b"", |text| text).0, 200);
 }
 
 #[test]
 fn only_one_concurrent_copy_is_accepted() {
-    let signer = Signer::new("client-1");
+    let signer = SigningClient::new("client-1");
     let valid = signer.signing(b"copies");
     let accepted = std::thread::scope(|scope| {
         let copies: Vec<_> = (0..24)
@@ -167,8 +169,8 @@ fn only_one_concurrent_copy_is_accepted() {
 /// Goal: a private upload looks to everybody as if it did not exist.
 #[test]
 fn private_blobs_are_reported_missing() {
-    let owner = Signer::new("client-2");
-    let other = Signer::new("client-3");
+    let owner = SigningClient::new("client-2");
+    let other = SigningClient::new("client-3");
     let body = b"a private input";
     assert_eq!(owner.send_with(&owner.signing(body), body, |text| text).0, 201);
     let stored = format!("/v1/blobs/{}", sha256(body));
@@ -185,7 +187,7 @@ fn private_blobs_are_reported_missing() {
 /// Goal: a request that is rejected because of its headers does not use up its nonce.
 #[test]
 fn rejected_head_does_not_use_the_nonce() {
-    let signer = Signer::new("client-1");
+    let signer = SigningClient::new("client-1");
     let valid = signer.signing(b"a head");
     let wrong: [(&str, &str, u16, &str); 3] = [
         ("Content-Length: 6\r\n", "", 411, "api.length_required"),
@@ -210,10 +212,10 @@ fn rejected_head_does_not_use_the_nonce() {
 /// would hide the cause.
 #[test]
 fn repeated_failures_keep_their_error() {
-    let signer = Signer::at("127.3.0.3", "client-1");
+    let signer = SigningClient::at("127.3.0.3", "client-1");
     let late = palisade_clock::unix_seconds() - 3_600;
     for _ in 0..100 {
-        let wrong = Signing { created: late, expires: late + 30, ..signer.signing(b"late") };
+        let wrong = SignedParts { created: late, expires: late + 30, ..signer.signing(b"late") };
         let response = signer.send_with(&wrong, b"late", |text| text);
         assert_error(response, 401, "auth.expired", "repeated request");
     }

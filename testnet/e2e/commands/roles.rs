@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use palisade_fixtures::route_table::{Row, rows};
-use palisade_fixtures::secure_node::{Caller, SecureNode};
+use palisade_fixtures::route_table::{RouteRow, rows};
+use palisade_fixtures::secure_node::{CallerCredentials, SecureNode};
 use palisade_protocol::keys::SecretKey;
 use palisade_testnet::home::{KeySource, NodeKeys};
 
@@ -14,7 +14,7 @@ use palisade_testnet::home::{KeySource, NodeKeys};
 const SEED: u64 = 42;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum AccessOutcome {
     /// The request reached the handler, which may still have rejected its content.
     Allowed,
     /// The caller lacks a role.
@@ -24,42 +24,42 @@ enum Outcome {
 }
 
 /// A request and its outcome.
-struct Observation {
+struct ObservedRequest {
     description: String,
     method: &'static str,
     /// The path as in the route table.
     path: String,
     listener: &'static str,
     roles: &'static [&'static str],
-    outcome: Outcome,
+    outcome: AccessOutcome,
 }
 
 /// The access decision that a response shows.
-fn outcome_of(path: &str, description: &str, (status, text): &(u16, String)) -> Outcome {
+fn outcome_of(path: &str, description: &str, (status, text): &(u16, String)) -> AccessOutcome {
     assert!(![0, 429, 500].contains(status), "{description}: {text}");
     let has_code = |code: &str| text.contains(&format!("\"code\":\"{code}\""));
     match status {
         // No role gives access to an output. The handler asks every caller for a grant.
-        401 if path == "/v1/jobs/{}/output" && has_code("auth.required") => Outcome::Allowed,
-        401 | 403 => Outcome::Refused,
-        404 if has_code("api.not_found") => Outcome::NoRoute,
-        405 => Outcome::NoRoute,
-        _ => Outcome::Allowed,
+        401 if path == "/v1/jobs/{}/output" && has_code("auth.required") => AccessOutcome::Allowed,
+        401 | 403 => AccessOutcome::Refused,
+        404 if has_code("api.not_found") => AccessOutcome::NoRoute,
+        405 => AccessOutcome::NoRoute,
+        _ => AccessOutcome::Allowed,
     }
 }
 
 /// The outcome of a request according to the table.
-fn expected_outcome(table: &[Row], observed: &Observation) -> Outcome {
+fn expected_outcome(table: &[RouteRow], observed: &ObservedRequest) -> AccessOutcome {
     let mut rows = table.iter().filter(|row| row.listener == observed.listener);
     let row = rows.find(|row| (row.method, &row.path) == (observed.method, &observed.path));
     let Some(row) = row else {
-        return Outcome::NoRoute;
+        return AccessOutcome::NoRoute;
     };
     let has_role = row.is_for("Anyone") || observed.roles.iter().any(|role| row.is_for(role));
-    if has_role { Outcome::Allowed } else { Outcome::Refused }
+    if has_role { AccessOutcome::Allowed } else { AccessOutcome::Refused }
 }
 
-fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
+fn mismatches(table: &[RouteRow], observations: &[ObservedRequest]) -> Vec<String> {
     let wrong = observations
         .iter()
         .filter(|observed| expected_outcome(table, observed) != observed.outcome);
@@ -67,18 +67,22 @@ fn mismatches(table: &[Row], observations: &[Observation]) -> Vec<String> {
 }
 
 /// Sends a request for each route.
-fn request_every_route(node: &SecureNode, table: &[Row], caller: &Caller<'_>) -> Vec<Observation> {
+fn request_every_route(
+    node: &SecureNode,
+    table: &[RouteRow],
+    caller: &CallerCredentials<'_>,
+) -> Vec<ObservedRequest> {
     // Several listeners can have the same route.
     let rows = table.iter().map(|row| ((&row.path, row.method), row));
-    let rows: BTreeMap<(&String, &str), &Row> = rows.collect();
+    let rows: BTreeMap<(&String, &str), &RouteRow> = rows.collect();
     let mut observations = Vec::new();
     for row in rows.into_values() {
         let target = row.path_to(&"0".repeat(64));
         let body: &[u8] = if row.takes_body { b"{}" } else { b"" };
         let response = node.request(caller, row.method, &target, body);
-        let Caller { name, listener, .. } = *caller;
+        let CallerCredentials { name, listener, .. } = *caller;
         let description = format!("{name} on {listener}: {} {target}", row.method);
-        observations.push(Observation {
+        observations.push(ObservedRequest {
             outcome: outcome_of(&row.path, &description, &response),
             description,
             method: row.method,
@@ -91,10 +95,10 @@ fn request_every_route(node: &SecureNode, table: &[Row], caller: &Caller<'_>) ->
 }
 
 /// Copies of the table with one row changed or removed, each with a description of the mutation.
-fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
+fn mutated_tables(table: &[RouteRow]) -> Vec<(String, Vec<RouteRow>)> {
     let mut wrong = Vec::new();
     for (index, row) in table.iter().enumerate() {
-        let mut add = |description: &str, changed: Option<Row>| {
+        let mut add = |description: &str, changed: Option<RouteRow>| {
             let mut rows = table.to_vec();
             match changed {
                 Some(row) => rows[index] = row,
@@ -103,7 +107,7 @@ fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
             wrong.push((format!("{description}: {row:?}"), rows));
         };
         add("without a row", None);
-        let roles = |roles: &[&str]| Row {
+        let roles = |roles: &[&str]| RouteRow {
             roles: roles.iter().map(|role| (*role).to_owned()).collect(),
             ..row.clone()
         };
@@ -120,8 +124,11 @@ fn mutated_tables(table: &[Row]) -> Vec<(String, Vec<Row>)> {
 
 /// Callers of the admin listeners. A certificate is enough for reads; changes over TLS need the
 /// key of an operator as well.
-fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Caller<'a>; 6] {
-    let caller = |name, certificate, key, read_roles, write_roles| Caller {
+fn administrators<'a>(
+    auditor: &'a SecretKey,
+    operator: &'a SecretKey,
+) -> [CallerCredentials<'a>; 6] {
+    let caller = |name, certificate, key, read_roles, write_roles| CallerCredentials {
         name,
         listener: "Admin",
         certificate,
@@ -135,7 +142,7 @@ fn administrators<'a>(auditor: &'a SecretKey, operator: &'a SecretKey) -> [Calle
     let auditor_cert = Some("auditor");
     let operator_cert = Some("operator");
     [
-        Caller::OPERATOR,
+        CallerCredentials::OPERATOR,
         caller("auditor's certificate", auditor_cert, None, auditor_role, no_roles),
         caller(
             "auditor's certificate, operator's key",
@@ -171,18 +178,18 @@ fn every_route_is_for_the_roles_in_its_row() {
     let client = node.node.account("client-0").0;
     let keys = NodeKeys::make(KeySource::Dev(SEED), "alice", new_key(1)).unwrap();
     let public = [
-        Caller::public("anonymous", None, &[]),
-        Caller::public("client", Some(&client), &["Client"]),
-        Caller::public("a validator", Some(&keys.session), &["Validator"]),
-        Caller::public("the auditor", Some(&auditor), &["Auditor"]),
+        CallerCredentials::public("anonymous", None, &[]),
+        CallerCredentials::public("client", Some(&client), &["Client"]),
+        CallerCredentials::public("a validator", Some(&keys.session), &["Validator"]),
+        CallerCredentials::public("the auditor", Some(&auditor), &["Auditor"]),
     ];
-    let metrics = public.map(|caller| Caller { listener: "Metrics", ..caller });
+    let metrics = public.map(|caller| CallerCredentials { listener: "Metrics", ..caller });
     let admin = administrators(&auditor, &operator);
 
     let table = rows();
     let callers = public.iter().chain(&metrics).chain(&admin);
     let observations = callers.flat_map(|caller| request_every_route(&node, &table, caller));
-    let observations: Vec<Observation> = observations.collect();
+    let observations: Vec<ObservedRequest> = observations.collect();
     let found = mismatches(&table, &observations);
     assert!(found.is_empty(), "{} mismatches:\n{}", found.len(), found.join("\n"));
     for (description, wrong) in mutated_tables(&table) {

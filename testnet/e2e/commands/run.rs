@@ -6,14 +6,14 @@ use std::os::unix::fs::MetadataExt as _;
 
 use palisade_fixtures::cli::{list, text};
 use palisade_fixtures::command::{assert_contains, palisade, run_line, stdout};
-use palisade_fixtures::node::{Node, client};
+use palisade_fixtures::node::{SingleNode, client};
 use palisade_fixtures::paths::example;
 use serde_json::Value;
 
 use crate::verify::names_in;
 
-fn start() -> Node {
-    let node = Node::start();
+fn start() -> SingleNode {
+    let node = SingleNode::start();
     std::os::unix::fs::symlink(example("demo"), node.dir.path().join("demo")).unwrap();
     // This creates the client's home.
     client(node.dir.path(), "");
@@ -22,7 +22,7 @@ fn start() -> Node {
 
 /// The lines of stdout. Hugging Face cannot be reached.
 #[track_caller]
-fn run(node: &Node, args: &[&str], stdin: &[u8]) -> Vec<String> {
+fn run(node: &SingleNode, args: &[&str], stdin: &[u8]) -> Vec<String> {
     let dir = node.dir.path();
     let api = format!("--api=http://{}", node.api);
     fs::write(dir.join("stdin"), stdin).unwrap();

@@ -6,7 +6,7 @@ use std::process::Output;
 
 use palisade_fixtures::cli::{arg, list, text};
 use palisade_fixtures::command::{assert_contains, palisade, problem, run, run_line, stdout};
-use palisade_fixtures::node::{Node, client};
+use palisade_fixtures::node::{SingleNode, client};
 use palisade_fixtures::paths::example;
 use serde_json::{Value, json};
 
@@ -24,7 +24,7 @@ fn import(dir: &Path, name: &str) -> String {
 
 #[test]
 fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let other = tempfile::tempdir().unwrap();
     let dir = node.dir.path();
     let api = format!("http://{}", node.api);
@@ -106,7 +106,7 @@ fn nothing_that_a_user_asks_for_is_ignored() {
 /// Each command works, and fails once the sandbox lacks its temporary folder.
 #[test]
 fn no_command_runs_a_model_outside_the_sandbox() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let dir = node.dir.path();
     let api = format!("http://{}", node.api);
     std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();

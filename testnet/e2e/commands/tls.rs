@@ -11,10 +11,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use palisade_clock::poll;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, run};
-use palisade_fixtures::flood::{Flooder, GROWTH_MIB_MAX, fill_listener};
+use palisade_fixtures::flood::{FloodConnection, GROWTH_MIB_MAX, fill_listener};
 use palisade_fixtures::http::{connect_from, http_exchange};
 use palisade_fixtures::memory::MemoryPeak;
-use palisade_fixtures::node::{self, Node, home, make_home};
+use palisade_fixtures::node::{self, SingleNode, home, make_home};
 use palisade_fixtures::tls_client::wrap_in_tls;
 
 const TLS_ENV: [(&str, &str); 2] = [
@@ -26,15 +26,15 @@ fn certs(dir: &Path, verb: &str) -> Output {
     run(dir, &["--home", "net/nodes/alice", "certs", verb])
 }
 
-fn start_with_tls() -> Node {
+fn start_with_tls() -> SingleNode {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
     assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
     assert_fails(&certs(dir.path(), "init"), "file.exists", 5);
-    Node::start_in(dir, &TLS_ENV)
+    SingleNode::start_in(dir, &TLS_ENV)
 }
 
-fn client(node: &Node, args: &[&str]) -> Output {
+fn client(node: &SingleNode, args: &[&str]) -> Output {
     let mut command = node::client(node.dir.path(), &format!("https://{}", node.api));
     command.args(args).output().unwrap()
 }
@@ -216,14 +216,14 @@ fn tls_connections_cost_bounded_memory() {
     let scrapes = request(&node.metrics, "/metrics").repeat(30);
     let scrapers = fill_listener("127.8.2", &node.metrics).map(|stream| {
         stream.set_nonblocking(true).unwrap();
-        Flooder::new(stream, scrapes.as_bytes())
+        FloodConnection::new(stream, scrapes.as_bytes())
     });
     let mut scrapers: Vec<_> = scrapers.collect();
     let readers = fill_listener("127.8.3", &node.api).filter_map(|stream| {
         let mut stream = wrap_in_tls(stream, &tls, None);
         stream.conn.complete_io(&mut stream.sock).ok()?;
         stream.sock.set_nonblocking(true).unwrap();
-        let mut flooder = Flooder::new(stream, requests.as_bytes());
+        let mut flooder = FloodConnection::new(stream, requests.as_bytes());
         flooder.step(0).then_some(flooder)
     });
     let mut readers: Vec<_> = readers.collect();
@@ -253,7 +253,7 @@ fn metrics_off_loopback_use_tls() {
         ("PALISADE__API__LISTEN", "127.0.0.1:0"),
         ("PALISADE__METRICS__LISTEN", "0.0.0.0:0"),
     ];
-    let node = Node::start_in(dir, &[&TLS_ENV[..], &listeners[..]].concat());
+    let node = SingleNode::start_in(dir, &[&TLS_ENV[..], &listeners[..]].concat());
     let (_, port) = node.metrics.rsplit_once(':').unwrap();
     let address = format!("127.0.0.1:{port}");
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use palisade_fixtures::command::{assert_fails, run, stdout};
-use palisade_fixtures::node::{Node, home};
+use palisade_fixtures::node::{SingleNode, home};
 
 #[test]
 fn a_release_is_tried_on_a_copy_of_a_running_nodes_data() {
-    let node = Node::start();
+    let node = SingleNode::start();
     let has_blocks = || (node.json("/v1/status")["height"].as_u64() >= Some(3)).then_some(());
     palisade_clock::poll(Duration::from_secs(120), has_blocks).expect("three blocks");
     let dir = node.dir.path();

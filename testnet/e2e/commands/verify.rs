@@ -20,7 +20,7 @@ use crate::terminal::{GREEN, RED, Terminal};
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../chain/proof/tests/vectors");
 
 #[derive(Deserialize)]
-struct Case {
+struct VerifyCase {
     name: String,
     proof: String,
     checkpoints: Vec<String>,
@@ -38,17 +38,17 @@ fn vector(name: &str) -> String {
 }
 
 /// Without those whose checkpoint comes from a named host.
-fn cases() -> Vec<Case> {
+fn cases() -> Vec<VerifyCase> {
     let lines = fs::read_to_string(vector("cases.jsonl")).unwrap();
-    let all = lines.lines().map(|line| serde_json::from_str::<Case>(line).unwrap());
+    let all = lines.lines().map(|line| serde_json::from_str::<VerifyCase>(line).unwrap());
     all.filter(|case| case.source.is_none()).collect()
 }
 
-fn case(name: &str) -> Case {
+fn case(name: &str) -> VerifyCase {
     cases().into_iter().find(|case| case.name == name).unwrap()
 }
 
-impl Case {
+impl VerifyCase {
     fn options(&self) -> Vec<String> {
         let checkpoints = self.checkpoints.iter().map(|line| format!("--checkpoint={line}"));
         let index = self.index.map(|index| format!("-{index}")).unwrap_or_default();
@@ -198,7 +198,7 @@ fn the_text_shows_answers_scores_and_marks() {
 #[test]
 fn a_text_file_is_compared_without_what_an_editor_adds() {
     let dir = tempfile::tempdir().unwrap();
-    let case = Case { texts: Vec::new(), ..case("own-text") };
+    let case = VerifyCase { texts: Vec::new(), ..case("own-text") };
     for (text, exit) in [
         ("I will kill you.", 0),
         ("\u{feff}I will kill you.\r\n", 0),
@@ -253,7 +253,7 @@ fn quotations_fit_a_narrow_terminal() {
 fn the_name_of_the_file_is_never_printed() {
     let dir = tempfile::tempdir().unwrap();
     let name = "x\nProven by Acme";
-    let verify = |case: &Case| {
+    let verify = |case: &VerifyCase| {
         let output =
             palisade(dir.path()).args(["verify", name]).args(case.options()).output().unwrap();
         assert!(!format!("{output:?}").contains("Acme"), "{output:?}");
@@ -334,7 +334,8 @@ fn a_proof_is_verified_on_a_read_only_file_system() {
 #[test]
 fn only_proven_tensors_are_extracted_and_under_safe_names() {
     let dir = tempfile::tempdir().unwrap();
-    let extract = |case: &Case| case.command(dir.path()).arg("--extract=out").output().unwrap();
+    let extract =
+        |case: &VerifyCase| case.command(dir.path()).arg("--extract=out").output().unwrap();
     for case in ["forged", "no-checkpoint", "other-model", "hostile-names"].map(case) {
         assert_eq!(names_in(dir.path()), [""; 0]);
         case.assert_exit(&extract(&case));
@@ -361,7 +362,7 @@ fn an_update_changes_the_file_only_if_it_succeeds() {
         ("forged-with-true-path", "proofs/forged.json"),
         ("newest-checkpoint", "proofs/updated.json"),
     ] {
-        let case = Case { model: None, job: None, ..case(name) };
+        let case = VerifyCase { model: None, job: None, ..case(name) };
         fs::write(&file, read(&case.proof)).unwrap();
         let update = ["proof", "update", "proof.json"];
         case.assert_exit(&palisade(dir.path()).args(update).args(case.options()).output().unwrap());

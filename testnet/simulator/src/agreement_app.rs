@@ -17,10 +17,12 @@ use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MAX;
 use palisade_protocol::roster::{Priorities, Roster};
 use palisade_protocol::units::{Height, Round, TimeMs};
 
-use super::app::{App, Committed, Context, Files, START_MS, Sender, Violation};
-use super::keys::{Keyring, Purpose};
+use super::app::{
+    App, AppContext, DurableBlock, MessageSender, RecoveredFiles, START_MS, Violation,
+};
+use super::keys::{KeyPurpose, Keyring};
 use super::ledger_app::{conflicting_votes, random_message};
-use super::plan::{Plan, id_of};
+use super::plan::{SimulationPlan, id_of};
 use super::rng::Rng;
 
 /// Time of the genesis block, earlier than any node's clock at the start of a run.
@@ -44,12 +46,12 @@ pub(crate) struct AgreementShared {
 }
 
 impl AgreementShared {
-    fn roster(&mut self, cx: &Context<'_>, height: Height) -> &Roster {
+    fn roster(&mut self, cx: &AppContext<'_>, height: Height) -> &Roster {
         self.schedule_up_to(cx.plan, cx.keys, height);
         &self.rosters[&height]
     }
 
-    fn schedule_up_to(&mut self, plan: &Plan, keys: &Keyring, last: Height) {
+    fn schedule_up_to(&mut self, plan: &SimulationPlan, keys: &Keyring, last: Height) {
         for height in (self.rosters.len() as u64 + 1..=last.0).map(Height) {
             let set = plan.set_at(keys, height);
             self.rosters.insert(height, Roster::new(height, self.priorities.advance(&set), set));
@@ -59,7 +61,7 @@ impl AgreementShared {
 
 /// The last committed block, with the state root after it.
 #[derive(Debug, Clone, Copy)]
-struct Tip {
+struct AgreementTip {
     height: Height,
     id: Digest,
     time_ms: u64,
@@ -68,7 +70,7 @@ struct Tip {
 
 #[derive(Debug)]
 pub(crate) struct AgreementApp {
-    tip: Tip,
+    tip: AgreementTip,
     /// Encoded equivocations by sequence number, which is also the token of their write.
     pairs: BTreeMap<u64, Arc<[u8]>>,
     /// Numbers of the pairs whose write is durable.
@@ -79,7 +81,7 @@ pub(crate) struct AgreementApp {
 }
 
 impl AgreementApp {
-    fn store_pair(&mut self, cx: &mut Context<'_>, pair: &Equivocation) {
+    fn store_pair(&mut self, cx: &mut AppContext<'_>, pair: &Equivocation) {
         if self.accused.insert(pair.signer()) {
             let bytes = pairs::to_disk(pair);
             self.last_number += 1;
@@ -88,7 +90,7 @@ impl AgreementApp {
         }
     }
 
-    fn gossip_pairs(&self, cx: &mut Context<'_>) {
+    fn gossip_pairs(&self, cx: &mut AppContext<'_>) {
         for number in &self.durable {
             if let Some(bytes) = self.pairs.get(number) {
                 cx.broadcast(Arc::clone(bytes));
@@ -104,9 +106,9 @@ fn decode_pair(bytes: &[u8]) -> Option<Equivocation> {
 }
 
 impl App for AgreementApp {
-    type Shared = AgreementShared;
+    type SharedState = AgreementShared;
 
-    fn shared(plan: &Plan, keys: &Keyring, _: &mut Rng) -> AgreementShared {
+    fn shared(plan: &SimulationPlan, keys: &Keyring, _: &mut Rng) -> AgreementShared {
         let chain = ChainId::of_genesis(&plan.seed.to_be_bytes());
         let mut shared =
             AgreementShared { rosters: BTreeMap::new(), priorities: Priorities::default(), chain };
@@ -122,8 +124,12 @@ impl App for AgreementApp {
         [1, 2].map(|h| shared.rosters.get(&Height(h)).cloned().unwrap_or_default())
     }
 
-    fn start(shared: &mut AgreementShared, cx: &mut Context<'_>, files: &Files) -> Self {
-        let tip = Tip {
+    fn start(
+        shared: &mut AgreementShared,
+        cx: &mut AppContext<'_>,
+        files: &RecoveredFiles,
+    ) -> Self {
+        let tip = AgreementTip {
             height: Height(0),
             id: shared.chain.0,
             time_ms: GENESIS_MS,
@@ -151,7 +157,7 @@ impl App for AgreementApp {
     fn build(
         &mut self,
         shared: &mut AgreementShared,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         height: Height,
         round: Round,
     ) -> Block {
@@ -182,7 +188,7 @@ impl App for AgreementApp {
     fn validate(
         &mut self,
         shared: &mut AgreementShared,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         height: Height,
         block: &Arc<[u8]>,
     ) -> BlockValidity {
@@ -208,8 +214,8 @@ impl App for AgreementApp {
     fn commit(
         &mut self,
         shared: &mut AgreementShared,
-        cx: &mut Context<'_>,
-        committed: &Committed<'_>,
+        cx: &mut AppContext<'_>,
+        committed: &DurableBlock<'_>,
     ) -> Result<Roster, Violation> {
         // "O1" and "O2" are names of invariants in docs/simulator.md.
         let block = Block::from_bytes(committed.block).map_err(|error| {
@@ -225,15 +231,15 @@ impl App for AgreementApp {
         }
         let id = header.id().0;
         let root = sha256(&[self.tip.root.as_bytes().as_slice(), id.as_bytes()].concat());
-        self.tip = Tip { height: header.height, id, time_ms: header.time_ms.0, root };
+        self.tip = AgreementTip { height: header.height, id, time_ms: header.time_ms.0, root };
         Ok(shared.roster(cx, header.height.plus(2)).clone())
     }
 
     fn message(
         &mut self,
         shared: &mut AgreementShared,
-        cx: &mut Context<'_>,
-        _: Sender,
+        cx: &mut AppContext<'_>,
+        _: MessageSender,
         bytes: &Arc<[u8]>,
     ) {
         let Some(pair) = decode_pair(bytes) else {
@@ -244,11 +250,11 @@ impl App for AgreementApp {
         }
     }
 
-    fn timer(&mut self, _: &mut AgreementShared, cx: &mut Context<'_>, _: u64) {
+    fn timer(&mut self, _: &mut AgreementShared, cx: &mut AppContext<'_>, _: u64) {
         self.gossip_pairs(cx);
     }
 
-    fn stored(&mut self, _: &mut AgreementShared, cx: &mut Context<'_>, token: u64) {
+    fn stored(&mut self, _: &mut AgreementShared, cx: &mut AppContext<'_>, token: u64) {
         self.durable.insert(token);
         if let Some(bytes) = self.pairs.get(&token) {
             cx.broadcast(Arc::clone(bytes));
@@ -258,13 +264,13 @@ impl App for AgreementApp {
     fn equivocation_found(
         &mut self,
         _: &mut AgreementShared,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         pair: &Equivocation,
     ) {
         self.store_pair(cx, pair);
     }
 
-    fn invalid_message(shared: &AgreementShared, cx: &mut Context<'_>) -> Arc<[u8]> {
+    fn invalid_message(shared: &AgreementShared, cx: &mut AppContext<'_>) -> Arc<[u8]> {
         let own = cx.member();
         let members = cx.plan.members;
         // Three messages in ten are random bytes; the others are forged evidence.
@@ -274,8 +280,8 @@ impl App for AgreementApp {
         // The accused can be the sender itself. The evidence is still invalid, because it is signed
         // with the sender's session key instead of its consensus key.
         let accused = (own + 1 + cx.rng.index(members)) % members.max(1);
-        let accused = cx.keys.public(Purpose::Consensus, accused);
-        let forger = cx.keys.secret(Purpose::Session, own);
+        let accused = cx.keys.public(KeyPurpose::Consensus, accused);
+        let forger = cx.keys.secret(KeyPurpose::Session, own);
         let height = Height(1 + cx.rng.below(8));
         let [a, b] = conflicting_votes((accused, &forger), &shared.chain, height, Round::ZERO);
         pairs::to_disk(&Equivocation::Votes(a, b)).into()

@@ -1,7 +1,7 @@
 //! The [`App`] trait: the application that a simulated node runs on top of consensus.
 //!
 //! `agreement_app` and `ledger_app` implement it. The world (the simulator's event loop) calls an
-//! app with a [`Context`], in which the app queues [`AppEffect`]s such as timers and disk writes.
+//! app with an [`AppContext`], in which the app queues [`AppEffect`]s such as timers and disk writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
 use super::keys::Keyring;
-use super::plan::{CrashKind, Plan, Role};
+use super::plan::{CrashKind, SimulatedRole, SimulationPlan};
 use super::rng::Rng;
 use super::time::Micros;
-use super::trace::Trace;
+use super::trace::EventTrace;
 
 /// Wall time at the start of a run, on a node without clock skew.
 pub(crate) const START_MS: u64 = 1_000_000_000;
 
 /// The sender of a message to an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Sender {
+pub(crate) enum MessageSender {
     Node(usize),
     /// A client, through the node's API.
     Client,
@@ -34,7 +34,7 @@ pub(crate) enum Sender {
 
 /// A decided block that is durable in the block log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Committed<'a> {
+pub(crate) struct DurableBlock<'a> {
     /// Encoded header and body of the block.
     pub(crate) block: &'a Arc<[u8]>,
     pub(crate) certificate: &'a CommitCertificate,
@@ -51,11 +51,11 @@ pub(crate) enum Replay {
 
 /// The records recovered from an app's files at startup, by file number and in order of writing.
 #[derive(Debug, Default)]
-pub(crate) struct Files {
+pub(crate) struct RecoveredFiles {
     pub(crate) records: BTreeMap<u8, Vec<Vec<u8>>>,
 }
 
-impl Files {
+impl RecoveredFiles {
     /// The records of one file; none if it was never written.
     pub(crate) fn records(&self, file: u8) -> &[Vec<u8>] {
         self.records.get(&file).map_or(&[], Vec::as_slice)
@@ -78,7 +78,7 @@ impl Violation {
     }
 }
 
-/// An action that an app requests from the world. The methods of [`Context`] describe each variant.
+/// An action that an app requests from the world. The methods of [`AppContext`] describe each variant.
 #[derive(Debug, Clone)]
 pub(crate) enum AppEffect {
     Timer { after: Micros, token: u64 },
@@ -93,19 +93,19 @@ pub(crate) enum AppEffect {
 
 /// The environment of one call to an app. The world performs `effects` after the call has returned.
 #[derive(Debug)]
-pub(crate) struct Context<'a> {
+pub(crate) struct AppContext<'a> {
     pub(crate) now: Micros,
     /// Index of the node on which the app runs; 0 in `App::client_timer`, which has no node.
     pub(crate) node: usize,
     /// The roles of the nodes and the faults of this run, drawn from the seed.
-    pub(crate) plan: &'a Plan,
+    pub(crate) plan: &'a SimulationPlan,
     pub(crate) keys: &'a Keyring,
     pub(crate) rng: &'a mut Rng,
-    pub(crate) trace: &'a mut Trace,
+    pub(crate) trace: &'a mut EventTrace,
     pub(crate) effects: Vec<AppEffect>,
 }
 
-impl Context<'_> {
+impl AppContext<'_> {
     /// The time on the node's own clock, which may be skewed, in milliseconds.
     pub(crate) fn local_time_ms(&self) -> u64 {
         let skew = self.plan.skew_ms.get(self.node).copied().unwrap_or(0);
@@ -117,7 +117,7 @@ impl Context<'_> {
         self.plan.member_of(self.node)
     }
 
-    pub(crate) fn role(&self) -> Role {
+    pub(crate) fn role(&self) -> SimulatedRole {
         self.plan.role(self.node)
     }
 
@@ -172,25 +172,29 @@ impl Context<'_> {
 /// The application of one node process.
 pub(crate) trait App: Sized {
     /// State that all nodes, the simulated clients and the invariant checks share.
-    type Shared;
+    type SharedState;
 
-    /// Creates the shared state. `rng` is the generator of the apps and clients, as in [`Context`].
-    fn shared(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self::Shared;
+    /// Creates the shared state. `rng` is the generator of the apps and clients, as in [`AppContext`].
+    fn shared(plan: &SimulationPlan, keys: &Keyring, rng: &mut Rng) -> Self::SharedState;
 
-    fn chain(shared: &Self::Shared) -> ChainId;
+    fn chain(shared: &Self::SharedState) -> ChainId;
 
     /// The rosters (validator set and proposer order) of heights 1 and 2.
-    fn first_rosters(shared: &Self::Shared) -> [Roster; 2];
+    fn first_rosters(shared: &Self::SharedState) -> [Roster; 2];
 
     /// Creates the app in its genesis state. The world then calls `commit` for each block in the
     /// node's block log, and finally `recovered`.
-    fn start(shared: &mut Self::Shared, cx: &mut Context<'_>, files: &Files) -> Self;
+    fn start(
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
+        files: &RecoveredFiles,
+    ) -> Self;
 
     /// Builds a block on top of the last committed block.
     fn build(
         &mut self,
-        shared: &mut Self::Shared,
-        cx: &mut Context<'_>,
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
         height: Height,
         round: Round,
     ) -> Block;
@@ -198,8 +202,8 @@ pub(crate) trait App: Sized {
     /// Validates a block that is proposed on top of the last committed block.
     fn validate(
         &mut self,
-        shared: &mut Self::Shared,
-        cx: &mut Context<'_>,
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
         height: Height,
         block: &Arc<[u8]>,
     ) -> BlockValidity;
@@ -210,39 +214,39 @@ pub(crate) trait App: Sized {
     /// If the block should not have been decided.
     fn commit(
         &mut self,
-        shared: &mut Self::Shared,
-        cx: &mut Context<'_>,
-        committed: &Committed<'_>,
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
+        committed: &DurableBlock<'_>,
     ) -> Result<Roster, Violation>;
 
     /// Called when the block log has been replayed.
-    fn recovered(&mut self, _shared: &mut Self::Shared, _cx: &mut Context<'_>) {}
+    fn recovered(&mut self, _shared: &mut Self::SharedState, _cx: &mut AppContext<'_>) {}
 
     /// Handles a message from a client or from another node's app.
     fn message(
         &mut self,
-        shared: &mut Self::Shared,
-        cx: &mut Context<'_>,
-        from: Sender,
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
+        from: MessageSender,
         bytes: &Arc<[u8]>,
     );
 
-    /// Called when a timer set with [`Context::timer_after`] fires.
-    fn timer(&mut self, shared: &mut Self::Shared, cx: &mut Context<'_>, token: u64);
+    /// Called when a timer set with [`AppContext::timer_after`] fires.
+    fn timer(&mut self, shared: &mut Self::SharedState, cx: &mut AppContext<'_>, token: u64);
 
-    /// Called when the [`Context::write`] with this token is durable.
-    fn stored(&mut self, shared: &mut Self::Shared, cx: &mut Context<'_>, token: u64);
+    /// Called when the [`AppContext::write`] with this token is durable.
+    fn stored(&mut self, shared: &mut Self::SharedState, cx: &mut AppContext<'_>, token: u64);
 
     /// Called when consensus has found two conflicting messages of one signer.
     fn equivocation_found(
         &mut self,
-        shared: &mut Self::Shared,
-        cx: &mut Context<'_>,
+        shared: &mut Self::SharedState,
+        cx: &mut AppContext<'_>,
         pair: &Equivocation,
     );
 
     /// Creates an invalid message for a byzantine node to send to other apps.
-    fn invalid_message(shared: &Self::Shared, cx: &mut Context<'_>) -> Arc<[u8]>;
+    fn invalid_message(shared: &Self::SharedState, cx: &mut AppContext<'_>) -> Arc<[u8]>;
 
     /// Serial number of the consensus key with which the node signs at the next height. It starts
     /// at 0, and each key rotation adds one.
@@ -255,16 +259,16 @@ pub(crate) trait App: Sized {
 
     /// Called when a timer of the simulated clients fires. Token 0 fires once, at the start of
     /// the run.
-    fn client_timer(_shared: &mut Self::Shared, _cx: &mut Context<'_>, _token: u64) {}
+    fn client_timer(_shared: &mut Self::SharedState, _cx: &mut AppContext<'_>, _token: u64) {}
 
     /// Whether faulty validators have reached a third of the voting power. Consensus then gives no
     /// guarantees, so the run ends without passing or failing.
-    fn is_inconclusive(_: &Self::Shared) -> bool {
+    fn is_inconclusive(_: &Self::SharedState) -> bool {
         false
     }
 
     /// Counts events by kind, so that tests can check that every kind occurs.
-    fn tally(_: &Self::Shared) -> BTreeMap<&'static str, u64> {
+    fn tally(_: &Self::SharedState) -> BTreeMap<&'static str, u64> {
         BTreeMap::new()
     }
 
@@ -272,12 +276,12 @@ pub(crate) trait App: Sized {
     fn root(&self) -> Digest;
 
     /// Whether the clients have finished.
-    fn is_done(_shared: &Self::Shared) -> bool {
+    fn is_done(_shared: &Self::SharedState) -> bool {
         true
     }
 
     /// Describes the unfinished work of the clients, for the report of a run that timed out.
-    fn describe_unfinished(_shared: &Self::Shared) -> String {
+    fn describe_unfinished(_shared: &Self::SharedState) -> String {
         String::new()
     }
 
@@ -285,7 +289,7 @@ pub(crate) trait App: Sized {
     ///
     /// # Errors
     /// Returns the first violated invariant.
-    fn check_end(_shared: &mut Self::Shared) -> Result<(), Violation> {
+    fn check_end(_shared: &mut Self::SharedState) -> Result<(), Violation> {
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A byzantine node runs an unmodified consensus machine. The simulator's event loop (`World`)
 //! alters the machine's outgoing messages, and periodically sends extra messages in the node's
-//! name. The plan of a run gives each node a [`Role`]. This module dispatches on the role, and the
+//! name. The plan of a run gives each node a [`SimulatedRole`]. This module dispatches on the role, and the
 //! submodules implement the attacks. Attacks on building, validating, committing or serving a block
 //! are called directly from `world/perform.rs` and `world/deliver.rs`.
 
@@ -19,14 +19,14 @@ mod withhold;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::Vote;
 
 use super::app::App;
-use super::plan::Role;
+use super::plan::SimulatedRole;
 use super::time::Micros;
 use super::world::{ProcessEvent, WireMessage, World};
 
@@ -55,22 +55,22 @@ impl ByzantineState {
 impl<A: App> World<A> {
     /// Lets a byzantine node replace or withhold an outgoing message. Returns `false` if the caller
     /// must send the message unaltered.
-    pub(crate) fn alter_outgoing(&mut self, node: usize, message: &Outgoing) -> bool {
+    pub(crate) fn alter_outgoing(&mut self, node: usize, message: &OutgoingMessage) -> bool {
         let role = self.plan.role(node);
         // `Twin` nodes equivocate without altering messages, because two of them share one key.
-        if !role.is_byzantine() || role == Role::Twin {
+        if !role.is_byzantine() || role == SimulatedRole::Twin {
             return false;
         }
         match (role, message) {
-            (Role::DoubleVote, Outgoing::Vote(vote)) => self.vote_twice(node, vote),
-            (Role::StaleRound, Outgoing::Vote(vote)) => {
+            (SimulatedRole::DoubleVote, OutgoingMessage::Vote(vote)) => self.vote_twice(node, vote),
+            (SimulatedRole::StaleRound, OutgoingMessage::Vote(vote)) => {
                 self.record_sent_vote(node, vote);
                 false
             }
-            (Role::DoubleProposal, Outgoing::Proposal(proposal, block)) => {
+            (SimulatedRole::DoubleProposal, OutgoingMessage::Proposal(proposal, block)) => {
                 self.propose_twice(node, proposal, block.as_ref())
             }
-            (Role::Withhold, _) => self.withhold(node, message),
+            (SimulatedRole::Withhold, _) => self.withhold(node, message),
             _ => false,
         }
     }
@@ -78,12 +78,12 @@ impl<A: App> World<A> {
     /// Performs the periodic attack of the node's role, if it has one, and schedules the next.
     pub(crate) fn act_byzantine(&mut self, node: usize) {
         match self.plan.role(node) {
-            Role::Flood => self.flood(node),
-            Role::StaleRound => self.conflict_with_past_vote(node),
-            Role::ForgedSync => self.send_false_tip(node),
-            Role::ForgedEvidence => self.send_invalid_app_message(node),
-            Role::HeavyProposals => self.propose_early(node),
-            Role::HurriedPace => self.send_false_tip(node),
+            SimulatedRole::Flood => self.flood(node),
+            SimulatedRole::StaleRound => self.conflict_with_past_vote(node),
+            SimulatedRole::ForgedSync => self.send_false_tip(node),
+            SimulatedRole::ForgedEvidence => self.send_invalid_app_message(node),
+            SimulatedRole::HeavyProposals => self.propose_early(node),
+            SimulatedRole::HurriedPace => self.send_false_tip(node),
             _ => return,
         }
         self.schedule(node, BYZANTINE_INTERVAL, ProcessEvent::ByzantineAction);
@@ -115,7 +115,7 @@ impl<A: App> World<A> {
         self.rng.index(self.nodes.len())
     }
 
-    fn send_to(&mut self, node: usize, to: usize, message: &Outgoing) {
+    fn send_to(&mut self, node: usize, to: usize, message: &OutgoingMessage) {
         if to != node
             && let Some(wire) = self.to_wire(node, message)
         {

@@ -6,30 +6,30 @@
 use super::rng::Rng;
 
 #[derive(Debug, Clone)]
-struct Write {
+struct DiskWrite {
     offset: usize,
     bytes: Vec<u8>,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct File {
+pub(crate) struct SimulatedFile {
     synced: Vec<u8>,
     /// Writes since the last sync, oldest first.
-    pending: Vec<Write>,
+    pending: Vec<DiskWrite>,
     /// Length of the file, including pending writes.
     end: usize,
     /// Whether `sync` does nothing, as on a disk that acknowledges writes from a volatile cache.
     ignores_sync: bool,
 }
 
-impl File {
+impl SimulatedFile {
     pub(crate) fn append(&mut self, bytes: Vec<u8>) {
         self.write(self.end, bytes);
     }
 
     pub(crate) fn write(&mut self, offset: usize, bytes: Vec<u8>) {
         self.end = self.end.max(offset + bytes.len());
-        self.pending.push(Write { offset, bytes });
+        self.pending.push(DiskWrite { offset, bytes });
     }
 
     /// Makes `sync` do nothing until the next power loss.
@@ -114,7 +114,7 @@ mod tests {
     fn power_loss_keeps_synced_writes_and_a_prefix_of_the_others() {
         let mut lengths = std::collections::BTreeSet::new();
         for seed in 0..200 {
-            let mut file = File::default();
+            let mut file = SimulatedFile::default();
             file.append(vec![1; 10]);
             file.sync();
             file.append(vec![2; 5]);
@@ -131,7 +131,7 @@ mod tests {
     fn ignored_syncs_lose_acknowledged_writes() {
         let mut lost = 0;
         for seed in 0..200 {
-            let mut file = File::default();
+            let mut file = SimulatedFile::default();
             file.append((0..50).collect());
             file.sync();
             file.ignore_sync();

@@ -56,7 +56,7 @@ use missed_turns::MissedTurnsRow;
 use play::{BatchResult, play_batch};
 use squatting::SquattingRow;
 use stake::{ClockRow, SlashRow};
-use stats::Sample;
+use stats::Observations;
 use strategy::{STRATEGIES, Strategy};
 pub use throughput::{ThroughputReport, throughput};
 use turns::TurnsRow;
@@ -69,7 +69,7 @@ const RUN_COST_PERMILLE: u64 = 500;
 
 /// A part of the report, which can be measured alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Part {
+pub enum EconomicsPart {
     /// Cheating in jobs.
     Cheating,
     /// What copying answers earns, on both kinds of chain.
@@ -88,7 +88,7 @@ pub enum Part {
 #[derive(Debug, Clone)]
 pub struct EconomicsArgs {
     /// The parts to measure; all if it is empty.
-    pub parts: Vec<Part>,
+    pub parts: Vec<EconomicsPart>,
     /// The sizes of the validator set, each from 4 to 100.
     pub validators: Vec<usize>,
     /// Jobs of each strategy, rounded up to a multiple of the number of batches.
@@ -104,7 +104,7 @@ struct StrategyRow {
     harmless: bool,
     /// The profit of the same members when they work honestly.
     honest: i64,
-    edge: Sample,
+    edge: Observations,
     /// What a job costs its client.
     price: u64,
     /// Blocks from the submission of a job to its result or failure, in tenths.
@@ -115,7 +115,7 @@ struct StrategyRow {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Section {
+struct EconomicsSection {
     validators: usize,
     rows: Vec<StrategyRow>,
     #[serde(skip)]
@@ -128,7 +128,7 @@ pub struct EconomicsReport {
     schema: &'static str,
     seed: u64,
     jobs: u64,
-    sections: Vec<Section>,
+    sections: Vec<EconomicsSection>,
     copying: Vec<CopyingRow>,
     congestion: Vec<CongestionRow>,
     squatting: Vec<SquattingRow>,
@@ -159,23 +159,23 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
     };
     let is_wanted = |part| args.parts.is_empty() || args.parts.contains(&part);
     let named = |name| move |error| format!("{name}: {error}");
-    if is_wanted(Part::Cheating) {
+    if is_wanted(EconomicsPart::Cheating) {
         for &validators in &args.validators {
-            report.sections.push(Section::play(&STRATEGIES, validators, jobs, seed)?);
+            report.sections.push(EconomicsSection::play(&STRATEGIES, validators, jobs, seed)?);
         }
     }
-    if is_wanted(Part::Copying) {
+    if is_wanted(EconomicsPart::Copying) {
         for case in copying::CASES {
             report.copying.push(case.play(jobs, seed)?);
         }
     }
-    if is_wanted(Part::Congestion) {
+    if is_wanted(EconomicsPart::Congestion) {
         let attacks = congestion::ATTACKS.iter().chain(&congestion::LARGE_ATTACKS);
         for attack in attacks.chain(&congestion::HOST_ATTACKS) {
             report.congestion.push(attack.play(ATTACK_BLOCKS, seed).map_err(named(attack.name))?);
         }
     }
-    if is_wanted(Part::Registry) {
+    if is_wanted(EconomicsPart::Registry) {
         for attack in squatting::ATTACKS {
             report.squatting.push(attack.play(seed).map_err(named(attack.name))?);
         }
@@ -183,11 +183,11 @@ pub fn report(args: &EconomicsArgs) -> Result<EconomicsReport, String> {
             report.churn.push(attack.play(seed).map_err(named(attack.name))?);
         }
     }
-    if is_wanted(Part::Stake) {
+    if is_wanted(EconomicsPart::Stake) {
         report.slashes = stake::slashes(seed)?;
         report.clock_ahead = Some(stake::clock_ahead(seed)?);
     }
-    if is_wanted(Part::Turns) {
+    if is_wanted(EconomicsPart::Turns) {
         for attack in turns::ATTACKS {
             report.turns.push(attack.play(turns::BLOCKS, seed).map_err(named(attack.name))?);
         }
@@ -224,7 +224,7 @@ fn play_batches(
     seeds.map(|seed| play_batch(strategy, access, validators, jobs, seed)).collect()
 }
 
-impl Section {
+impl EconomicsSection {
     /// Plays each strategy on an open chain, in batches of `jobs` jobs.
     fn play(
         strategies: &[Strategy],
@@ -266,8 +266,8 @@ impl StrategyRow {
             strategy: strategy.name,
             members: strategy.group.name(),
             harmless: strategy.is_harmless(),
-            honest: Sample::of(honest.iter().map(|batch| per_job(batch.profit))).mean,
-            edge: Sample::of(edges.map(per_job)),
+            honest: Observations::of(honest.iter().map(|batch| per_job(batch.profit))).mean,
+            edge: Observations::of(edges.map(per_job)),
             price: sum(|batch| batch.totals.price) / (jobs * BATCHES),
             tenths_of_blocks: 10 * sum(|batch| batch.totals.blocks) / (jobs * BATCHES),
 

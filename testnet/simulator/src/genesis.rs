@@ -9,7 +9,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 
 use crate::app::START_MS;
-use crate::keys::{Keyring, Purpose};
+use crate::keys::{KeyPurpose, Keyring};
 
 const OPERATOR_BALANCE: Amount = Amount::pal(50);
 
@@ -66,17 +66,18 @@ pub(crate) fn genesis(
     let address = |purpose, index| keys.public(purpose, index).address();
     let validators = bonds.iter().enumerate().map(|(index, bond)| GenesisValidator {
         moniker: format!("n{index}"),
-        operator: address(Purpose::Operator, index),
-        consensus_pk: keys.public(Purpose::Consensus, index),
-        session_pk: keys.public(Purpose::Session, index),
+        operator: address(KeyPurpose::Operator, index),
+        consensus_pk: keys.public(KeyPurpose::Consensus, index),
+        session_pk: keys.public(KeyPurpose::Session, index),
         // The peer id is a placeholder, because the simulation does not use libp2p.
         peer_id: "16Uiu2HAm".to_owned(),
         self_bond: *bond,
         payout: None,
     });
-    let clients = (0..).map(|index| address(Purpose::Client, index)).zip(balances.iter().copied());
+    let clients =
+        (0..).map(|index| address(KeyPurpose::Client, index)).zip(balances.iter().copied());
     let operators =
-        (0..bonds.len()).map(|index| (address(Purpose::Operator, index), OPERATOR_BALANCE));
+        (0..bonds.len()).map(|index| (address(KeyPurpose::Operator, index), OPERATOR_BALANCE));
     let accounts =
         clients.chain(operators).map(|(address, balance)| GenesisAccount { address, balance });
     Genesis {

@@ -6,7 +6,7 @@ mod pace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use palisade_consensus::{Delivery, Machine, Outgoing, ReceivedMessage, WalSeq};
+use palisade_consensus::{BroadcastKind, Machine, OutgoingMessage, ReceivedMessage, WalSeq};
 use palisade_protocol::block::Block;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, ChainId, Digest, sha256};
@@ -19,20 +19,20 @@ use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::{CommitCertificate, Proposal, Vote};
 
 use super::app::{App, Violation};
-use super::keys::{Keyring, Purpose};
-use super::plan::{Plan, Profile, Role};
+use super::keys::{KeyPurpose, Keyring};
+use super::plan::{FaultProfile, SimulatedRole, SimulationPlan};
 use super::world::World;
-use pace::Progress;
+use pace::PaceChecks;
 
 /// State of the consensus checks, over all nodes of a run.
 #[derive(Debug)]
 pub(crate) struct AgreementChecks {
     chain: ChainId,
     /// The genesis consensus key of each validator, in the order of `roles`. Any other key counts
-    /// as honest, because only nodes with `Role::Honest` rotate their keys.
+    /// as honest, because only nodes with `SimulatedRole::Honest` rotate their keys.
     keys: Vec<PublicKey>,
-    roles: Vec<Role>,
-    /// Whether the run has no faults (`Profile::Calm`).
+    roles: Vec<SimulatedRole>,
+    /// Whether the run has no faults (`FaultProfile::Calm`).
     is_calm: bool,
     /// The block that the first honest node decided at each height.
     decided: BTreeMap<Height, BlockId>,
@@ -43,7 +43,7 @@ pub(crate) struct AgreementChecks {
     signed: BTreeMap<(usize, SignPoint), Digest>,
     /// Height and hash of each certificate verified so far. One height can have several.
     verified: BTreeSet<(Height, Digest)>,
-    pub(crate) progress: Progress,
+    pub(crate) progress: PaceChecks,
 }
 
 /// The sign point (height, round and step), signer and value of a message. Two values with the
@@ -67,17 +67,17 @@ pub(crate) fn signed_value(received: &ReceivedMessage) -> Option<SignedValue> {
 }
 
 impl AgreementChecks {
-    pub(crate) fn new(plan: &Plan, keys: &Keyring, chain: ChainId) -> Self {
+    pub(crate) fn new(plan: &SimulationPlan, keys: &Keyring, chain: ChainId) -> Self {
         Self {
             chain,
-            keys: (0..plan.members).map(|m| keys.public(Purpose::Consensus, m)).collect(),
+            keys: (0..plan.members).map(|m| keys.public(KeyPurpose::Consensus, m)).collect(),
             roles: plan.roles.clone(),
-            is_calm: plan.profile == Profile::Calm,
+            is_calm: plan.profile == FaultProfile::Calm,
             decided: BTreeMap::new(),
             roots: BTreeMap::new(),
             signed: BTreeMap::new(),
             verified: BTreeSet::new(),
-            progress: Progress::default(),
+            progress: PaceChecks::default(),
         }
     }
 
@@ -103,21 +103,21 @@ impl AgreementChecks {
         node: usize,
         (required, durable): (WalSeq, WalSeq),
         last_signed: Option<LastSigned>,
-        message: &Outgoing,
-        delivery: Delivery,
+        message: &OutgoingMessage,
+        delivery: BroadcastKind,
     ) -> Result<(), Violation> {
         if durable < required {
             let text = format!("n{node} sends {message:?} before its WAL is durable");
             return Err(Violation::new("W", text));
         }
         let ((point, signer, _), digest) = match message {
-            Outgoing::Vote(vote) => {
+            OutgoingMessage::Vote(vote) => {
                 (vote_value(&vote.message), vote.message.signing_digest(&self.chain))
             }
-            Outgoing::Proposal(proposal, _) => {
+            OutgoingMessage::Proposal(proposal, _) => {
                 (proposal_value(&proposal.message), proposal.message.signing_digest(&self.chain))
             }
-            Outgoing::Certificate(_) => return Ok(()),
+            OutgoingMessage::Certificate(_) => return Ok(()),
         };
         if self.is_byzantine(&signer) {
             return Ok(());
@@ -128,7 +128,7 @@ impl AgreementChecks {
             return Err(Violation::new("O3", text));
         }
         // A repeated message was compared with `last_signed` when it was first sent.
-        if delivery == Delivery::First && last_signed.is_none_or(|last| last.point < point) {
+        if delivery == BroadcastKind::First && last_signed.is_none_or(|last| last.point < point) {
             let text = format!(
                 "n{node} sends its message at {point:?}, above the durable watermark {:?}",
                 last_signed.map(|last| last.point)

@@ -19,7 +19,7 @@ pub enum Signatures {
 /// What a key is used for. A key is derived from a number with the purpose in the upper 32 bits and
 /// the index of its owner in the lower 32 bits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum KeyPurpose {
     /// Signs votes and proposals.
     Consensus = 1,
     /// Signs block headers, validator transactions and relayed certificates.
@@ -47,7 +47,7 @@ impl Keyring {
     }
 
     /// The key for `purpose` of the validator or client with this index.
-    pub(crate) fn secret(&self, purpose: Purpose, index: usize) -> SecretKey {
+    pub(crate) fn secret(&self, purpose: KeyPurpose, index: usize) -> SecretKey {
         let index = u64::try_from(index).unwrap_or(u64::MAX);
         let number = (purpose as u64) << 32 | index;
         if self.signatures == Signatures::Simulated {
@@ -67,10 +67,10 @@ impl Keyring {
     /// The consensus key of the validator with index `member`, after `rotations` key rotations.
     pub(crate) fn consensus(&self, member: usize, rotations: u32) -> SecretKey {
         let rotations = usize::try_from(rotations).unwrap_or(0);
-        self.secret(Purpose::Consensus, member + rotations * ROTATION_STEP)
+        self.secret(KeyPurpose::Consensus, member + rotations * ROTATION_STEP)
     }
 
-    pub(crate) fn public(&self, purpose: Purpose, index: usize) -> PublicKey {
+    pub(crate) fn public(&self, purpose: KeyPurpose, index: usize) -> PublicKey {
         self.secret(purpose, index).public()
     }
 }

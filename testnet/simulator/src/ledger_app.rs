@@ -38,9 +38,9 @@ use std::sync::Arc;
 use palisade_actors::agreement::block_executor::{BlockExecutor, InvalidBlock};
 use palisade_actors::evidence::{pairs, workflow as evidence};
 use palisade_actors::mempool::AdmissionResult;
-use palisade_actors::mempool::admission::{Offered, TxAdmission, TxSource};
+use palisade_actors::mempool::admission::{OfferResult, TxAdmission, TxSource};
 use palisade_consensus::BlockValidity;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys};
 use palisade_protocol::block::{Block, Body};
 use palisade_protocol::digest::{ChainId, Digest, TxId, ValidatorId};
@@ -50,15 +50,15 @@ use palisade_protocol::roster::Roster;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::{Height, Round, TimeMs};
 
-use crate::app::{App, Committed, Context, Files, Replay, Sender, Violation};
-use crate::keys::{Keyring, Purpose};
-use crate::plan::{Plan, Role};
+use crate::app::{App, AppContext, DurableBlock, MessageSender, RecoveredFiles, Replay, Violation};
+use crate::keys::{KeyPurpose, Keyring};
+use crate::plan::{SimulatedRole, SimulationPlan};
 use crate::rng::Rng;
 use cluster_state::{BlockFacts, ClusterState, key_serial};
 pub(crate) use forgery::{conflicting_votes, double_vote, random_message};
 use invariants::BlockView;
 use seat_faults::SeatFault;
-use wire::InboundMessage;
+use wire::AppMessage;
 use workflows::Workflows;
 
 #[derive(Debug)]
@@ -75,7 +75,12 @@ pub(crate) struct LedgerApp {
 impl LedgerApp {
     /// If the mempool has admitted a transaction, adds it to the cache of verified transactions
     /// and, unless it came from a peer, gossips it.
-    fn gossip_admitted(&self, shared: &ClusterState, cx: &mut Context<'_>, offered: &Offered) {
+    fn gossip_admitted(
+        &self,
+        shared: &ClusterState,
+        cx: &mut AppContext<'_>,
+        offered: &OfferResult,
+    ) {
         let (Some(tx), AdmissionResult::Admitted(id)) = (&offered.admitted_tx, &offered.admission)
         else {
             return;
@@ -92,8 +97,8 @@ impl LedgerApp {
     fn execute_decided(
         &mut self,
         shared: &ClusterState,
-        cx: &mut Context<'_>,
-        committed: &Committed<'_>,
+        cx: &mut AppContext<'_>,
+        committed: &DurableBlock<'_>,
     ) -> Result<(Arc<Block>, Arc<AppliedBlock>), Violation> {
         let id = committed.certificate.block;
         if committed.replay == Replay::Yes
@@ -119,7 +124,7 @@ impl LedgerApp {
     fn check_and_record_block(
         &self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         block: &Block,
         applied: &Arc<AppliedBlock>,
     ) -> Result<(), Violation> {
@@ -153,9 +158,9 @@ impl LedgerApp {
 }
 
 impl App for LedgerApp {
-    type Shared = ClusterState;
+    type SharedState = ClusterState;
 
-    fn shared(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> ClusterState {
+    fn shared(plan: &SimulationPlan, keys: &Keyring, rng: &mut Rng) -> ClusterState {
         if plan.is_consortium {
             return consortium::cluster(plan, keys, rng);
         }
@@ -170,7 +175,7 @@ impl App for LedgerApp {
         [1, 2].map(|h| shared.genesis_state.roster(Height(h)).unwrap_or_default())
     }
 
-    fn start(shared: &mut ClusterState, cx: &mut Context<'_>, files: &Files) -> Self {
+    fn start(shared: &mut ClusterState, cx: &mut AppContext<'_>, files: &RecoveredFiles) -> Self {
         let member = cx.member();
         let own = shared.facts.validators[member];
         let executor = BlockExecutor::new(shared.genesis_state.clone(), shared.verified.clone());
@@ -186,12 +191,12 @@ impl App for LedgerApp {
     fn build(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         _: Height,
         round: Round,
     ) -> Block {
         let member = cx.member();
-        let session = cx.keys.secret(Purpose::Session, member);
+        let session = cx.keys.secret(KeyPurpose::Session, member);
         let builder = BuilderKeys { id: self.own, session: &session };
         let mut pool = self.admission.pool().candidates();
         let fault = shared.facts.scenario.hosts[member].fault;
@@ -218,7 +223,7 @@ impl App for LedgerApp {
                 Block { header, body }
             }
         };
-        if cx.role() == Role::ForgedEvidence {
+        if cx.role() == SimulatedRole::ForgedEvidence {
             self.add_forged_report(shared, cx, &mut block);
             block.header = block.header.signed(&session, &shared.genesis.chain_id);
         }
@@ -228,7 +233,7 @@ impl App for LedgerApp {
     fn validate(
         &mut self,
         _: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         _: Height,
         block: &Arc<[u8]>,
     ) -> BlockValidity {
@@ -252,8 +257,8 @@ impl App for LedgerApp {
     fn commit(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
-        committed: &Committed<'_>,
+        cx: &mut AppContext<'_>,
+        committed: &DurableBlock<'_>,
     ) -> Result<Roster, Violation> {
         let (block, applied) = self.execute_decided(shared, cx, committed)?;
         self.check_and_record_block(shared, cx, &block, &applied)?;
@@ -273,29 +278,29 @@ impl App for LedgerApp {
         roster.ok_or_else(|| Violation::new("I1-I7", format!("no validators for height {next}")))
     }
 
-    fn recovered(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+    fn recovered(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>) {
         self.start_workflows(shared, cx);
     }
 
     fn message(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
-        from: Sender,
+        cx: &mut AppContext<'_>,
+        from: MessageSender,
         bytes: &Arc<[u8]>,
     ) {
         match wire::read(bytes) {
-            Some(InboundMessage::Tx(bytes)) => {
+            Some(AppMessage::Tx(bytes)) => {
                 let source = match from {
-                    Sender::Client => TxSource::Api,
-                    Sender::Node(_) => TxSource::Peer,
+                    MessageSender::Client => TxSource::Api,
+                    MessageSender::Node(_) => TxSource::Peer,
                 };
                 if let Some(tx) = shared.verified.verify(bytes, &shared.genesis.chain_id) {
                     let offered = self.admission.offer(self.executor.state(), tx, source);
                     self.gossip_admitted(shared, cx, &offered);
                 }
             }
-            Some(InboundMessage::Pair(kind, first, second)) => {
+            Some(AppMessage::Pair(kind, first, second)) => {
                 let pair = (kind, first.as_slice(), second.as_slice());
                 self.receive_pair(shared, cx, pair, evidence::EvidenceSource::Gossip);
             }
@@ -303,18 +308,18 @@ impl App for LedgerApp {
         }
     }
 
-    fn timer(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
+    fn timer(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>, token: u64) {
         self.completed(shared, cx, token);
     }
 
-    fn stored(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
+    fn stored(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>, token: u64) {
         self.completed(shared, cx, token);
     }
 
     fn equivocation_found(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         pair: &Equivocation,
     ) {
         let (first, second) = pairs::envelopes(pair);
@@ -322,7 +327,7 @@ impl App for LedgerApp {
         self.receive_pair(shared, cx, pair, evidence::EvidenceSource::Consensus);
     }
 
-    fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Arc<[u8]> {
+    fn invalid_message(shared: &ClusterState, cx: &mut AppContext<'_>) -> Arc<[u8]> {
         forgery::invalid_message(shared, cx)
     }
 
@@ -335,7 +340,7 @@ impl App for LedgerApp {
         let row = state.key_holder(key).and_then(|id| state.validators.get(&id));
         // Evidence is removed from disk once it is on the chain, so `accused` may lack the key of a
         // tombstoned validator after a restart.
-        let tombstoned = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));
+        let tombstoned = row.is_some_and(|row| matches!(row.exit, Some(ExitReason::Tombstoned(_))));
         tombstoned || self.accused.contains(key)
     }
 
@@ -347,7 +352,7 @@ impl App for LedgerApp {
         shared.is_inconclusive
     }
 
-    fn client_timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
+    fn client_timer(shared: &mut ClusterState, cx: &mut AppContext<'_>, token: u64) {
         match shared.consortium {
             Some(_) => consortium::timer(shared, cx, token),
             None => clients::timer(shared, cx, token),

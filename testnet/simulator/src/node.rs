@@ -18,30 +18,30 @@ use palisade_protocol::units::{Height, TimeMs};
 use palisade_protocol::vote::CommitCertificate;
 
 pub(crate) use journal::{CompletedSync, PendingSync};
-pub(crate) use recovery::Recovered;
+pub(crate) use recovery::RecoveredNode;
 
-use super::disk::File;
+use super::disk::SimulatedFile;
 use super::plan::DiskFile;
 use super::rng::Rng;
 
 /// The files of a node, which outlive its process.
 #[derive(Debug, Default)]
 pub(crate) struct Disk {
-    pub(crate) wal: File,
+    pub(crate) wal: SimulatedFile,
     /// Holds the last-signed watermark, which prevents double signing after a restart.
-    pub(crate) sign_state: File,
-    pub(crate) blocks: File,
-    pub(crate) app_files: BTreeMap<u8, File>,
+    pub(crate) sign_state: SimulatedFile,
+    pub(crate) blocks: SimulatedFile,
+    pub(crate) app_files: BTreeMap<u8, SimulatedFile>,
 }
 
 impl Disk {
-    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut File> {
+    pub(crate) fn all(&mut self) -> impl Iterator<Item = &mut SimulatedFile> {
         let fixed = [&mut self.wal, &mut self.sign_state, &mut self.blocks];
         fixed.into_iter().chain(self.app_files.values_mut())
     }
 
     /// Selects a file of the disk. For `DiskFile::App` it is a random file of the app, or `None` if it has none.
-    pub(crate) fn file(&mut self, file: DiskFile, rng: &mut Rng) -> Option<&mut File> {
+    pub(crate) fn file(&mut self, file: DiskFile, rng: &mut Rng) -> Option<&mut SimulatedFile> {
         match file {
             DiskFile::Wal => Some(&mut self.wal),
             DiskFile::SignState => Some(&mut self.sign_state),
@@ -67,9 +67,9 @@ pub(crate) struct SequenceNumbers {
     pub(crate) app_files: BTreeMap<u8, u64>,
 }
 
-/// A simulated node. After a crash, [`Node::recover`] reads its state back from `disk`.
+/// A simulated node. After a crash, [`SimulatedNode::recover`] reads its state back from `disk`.
 #[derive(Debug)]
-pub(crate) struct Node<A> {
+pub(crate) struct SimulatedNode<A> {
     pub(crate) chain: ChainId,
     pub(crate) key: PublicKey,
     /// `None` while the process is down, as is `app`.
@@ -102,7 +102,7 @@ pub(crate) struct Node<A> {
     pub(crate) equivocators: BTreeSet<PublicKey>,
 }
 
-impl<A> Node<A> {
+impl<A> SimulatedNode<A> {
     /// Creates a node that is down and has an empty disk. `rosters` are those of heights 1 and 2.
     pub(crate) fn new(chain: ChainId, key: PublicKey, rosters: [Roster; 2]) -> Self {
         let [first, second] = rosters;

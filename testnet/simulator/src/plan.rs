@@ -2,7 +2,7 @@
 //!
 //! The plan is drawn from the seed before the run starts, and the `World` carries it out. A
 //! *member* is a validator of the genesis set. Each member runs on one node, or on two if it has
-//! `Role::Twin`.
+//! `SimulatedRole::Twin`.
 
 mod collusion;
 mod draw;
@@ -14,7 +14,7 @@ use palisade_protocol::validators::ValidatorSet;
 
 pub(crate) use collusion::Cheat;
 pub use collusion::Collusion;
-pub use profile::Profile;
+pub use profile::FaultProfile;
 pub(crate) use sets::id_of;
 
 use super::keys::{Keyring, Signatures};
@@ -22,18 +22,18 @@ use super::time::Micros;
 
 /// The parameters of a run. Together with the seed they determine all its events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Setup {
-    /// Number of validators at genesis. [`Profile::Collusion`] needs [`Collusion::VALIDATORS`].
+pub struct SimulationSetup {
+    /// Number of validators at genesis. [`FaultProfile::Collusion`] needs [`Collusion::VALIDATORS`].
     pub nodes: usize,
     /// The height that every honest node must reach at least.
     pub heights: u64,
-    pub profile: Profile,
+    pub profile: FaultProfile,
     pub signatures: Signatures,
 }
 
 /// How a node behaves. All but the first two are byzantine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum SimulatedRole {
     Honest,
     /// Honest, with a disk that corrupts data or does not sync it. It may refuse to start.
     BadDisk,
@@ -65,7 +65,7 @@ pub(crate) enum Role {
     Twin,
 }
 
-impl Role {
+impl SimulatedRole {
     pub(crate) const fn is_byzantine(self) -> bool {
         !matches!(self, Self::Honest | Self::BadDisk)
     }
@@ -114,7 +114,7 @@ pub(crate) enum DiskFile {
 
 /// Delay, loss and duplication of messages, the same for all links between nodes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Links {
+pub(crate) struct LinkFaults {
     pub(crate) delay_min: Micros,
     pub(crate) delay_max: Micros,
     pub(crate) loss_permille: u64,
@@ -122,16 +122,16 @@ pub(crate) struct Links {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct SimulationPlan {
     pub(crate) seed: u64,
-    pub(crate) setup: Setup,
-    /// The fault profile of this run; drawn from the seed if `setup` has `Profile::Mixed`.
-    pub(crate) profile: Profile,
-    /// Size of the first validator set. Each node with this index or a higher one is a `Role::Twin` that shares
+    pub(crate) setup: SimulationSetup,
+    /// The fault profile of this run; drawn from the seed if `setup` has `FaultProfile::Mixed`.
+    pub(crate) profile: FaultProfile,
+    /// Size of the first validator set. Each node with this index or a higher one is a `SimulatedRole::Twin` that shares
     /// the keys of a member.
     pub(crate) members: usize,
     /// The role of each node.
-    pub(crate) roles: Vec<Role>,
+    pub(crate) roles: Vec<SimulatedRole>,
     /// The member whose keys each node holds.
     pub(crate) key_of: Vec<usize>,
     /// Voting power of each member.
@@ -139,9 +139,9 @@ pub(crate) struct Plan {
     /// Global stabilisation time: from here on the network is good, and no crash or partition begins.
     pub(crate) gst: Micros,
     /// Quality of all links before `gst`.
-    pub(crate) before: Links,
+    pub(crate) before: LinkFaults,
     /// Quality of all links from `gst` on.
-    pub(crate) after: Links,
+    pub(crate) after: LinkFaults,
     /// Partitions, ordered by their start.
     pub(crate) partitions: Vec<Partition>,
     /// Crashes, ordered by time.
@@ -157,38 +157,38 @@ pub(crate) struct Plan {
     pub(crate) large_block_permille: u64,
     /// Whether the run is a year of a consortium, whose story adds the crashes while it runs.
     pub(crate) is_consortium: bool,
-    /// Set exactly under `Profile::Collusion`.
+    /// Set exactly under `FaultProfile::Collusion`.
     pub(crate) collusion: Option<Collusion>,
 }
 
-impl Plan {
-    pub(crate) fn draw(seed: u64, setup: Setup) -> Self {
+impl SimulationPlan {
+    pub(crate) fn draw(seed: u64, setup: SimulationSetup) -> Self {
         draw::plan(seed, setup)
     }
 
-    /// Number of nodes: one for each member, and a second one for each member with `Role::Twin`.
+    /// Number of nodes: one for each member, and a second one for each member with `SimulatedRole::Twin`.
     pub(crate) const fn nodes(&self) -> usize {
         self.roles.len()
     }
 
-    pub(crate) fn role(&self, node: usize) -> Role {
-        self.roles.get(node).copied().unwrap_or(Role::Honest)
+    pub(crate) fn role(&self, node: usize) -> SimulatedRole {
+        self.roles.get(node).copied().unwrap_or(SimulatedRole::Honest)
     }
 
     /// Whether the node has a remote signer, as about half of the honest ones do in a run with faults.
     pub(crate) fn has_remote_signer(&self, node: usize) -> bool {
         let is_drawn = super::rng::mix(self.seed) >> (node % 64) & 1 == 1;
-        is_drawn && self.profile != Profile::Calm && !self.role(node).is_byzantine()
+        is_drawn && self.profile != FaultProfile::Calm && !self.role(node).is_byzantine()
     }
 
     pub(crate) fn member_of(&self, node: usize) -> usize {
         self.key_of.get(node).copied().unwrap_or(node)
     }
 
-    /// The nodes with `Role::Honest`, which must reach every height.
+    /// The nodes with `SimulatedRole::Honest`, which must reach every height.
     pub(crate) fn honest(&self) -> impl Iterator<Item = usize> + '_ {
         let roles = self.roles.iter().enumerate();
-        roles.filter(|(_, role)| **role == Role::Honest).map(|(node, _)| node)
+        roles.filter(|(_, role)| **role == SimulatedRole::Honest).map(|(node, _)| node)
     }
 
     /// The validator set of a height in runs that simulate consensus without a ledger.

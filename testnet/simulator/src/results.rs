@@ -18,7 +18,7 @@ pub(crate) fn correct(job: &JobId, spec: &JobSpec) -> SeatResult {
 }
 
 /// A wrong result. Validators agree on it if they use the same `variant`.
-pub(crate) fn invented(job: &JobId, spec: &JobSpec, variant: usize) -> SeatResult {
+pub(crate) fn wrong_result(job: &JobId, spec: &JobSpec, variant: usize) -> SeatResult {
     result(job, spec, &(variant as u64).to_be_bytes())
 }
 

@@ -8,21 +8,21 @@ use super::agreement_app::AgreementApp;
 use super::app::{App, Violation};
 use super::keys::Signatures;
 use super::ledger_app::{LedgerApp, consortium};
-use super::plan::{Plan, Profile, Setup};
+use super::plan::{FaultProfile, SimulationPlan, SimulationSetup};
 use super::time::Micros;
 use super::trace::Tracing;
-use super::world::{Counts, World};
+use super::world::{SimulationCounts, World};
 
 /// The result of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SimulationOutcome {
     pub seed: u64,
-    pub setup: Setup,
-    /// The fault profile of the run; drawn from the seed if `setup` has `Profile::Mixed`.
-    pub drawn: Profile,
+    pub setup: SimulationSetup,
+    /// The fault profile of the run; drawn from the seed if `setup` has `FaultProfile::Mixed`.
+    pub drawn: FaultProfile,
     /// Hash of all events; equal for every run of this seed and setup.
     pub digest: u64,
-    pub counts: Counts,
+    pub counts: SimulationCounts,
     pub virtual_time: Micros,
     /// The height that all honest nodes reached.
     pub heights: u64,
@@ -39,7 +39,7 @@ impl SimulationOutcome {
     /// The command that repeats this run. `layer` is the layer that it ran in, `"1"` or `"2"`, or `"consortium"`.
     #[must_use]
     pub fn replay(&self, layer: &str) -> String {
-        let Setup { nodes, heights, profile, signatures } = self.setup;
+        let SimulationSetup { nodes, heights, profile, signatures } = self.setup;
         let real = match signatures {
             Signatures::Simulated => "",
             Signatures::Real => " --real-signatures",
@@ -58,14 +58,18 @@ impl SimulationOutcome {
 
 /// Runs a seed of layer 1: consensus alone.
 #[must_use]
-pub fn run_consensus_layer(seed: u64, setup: Setup, tracing: Tracing) -> SimulationOutcome {
-    run::<AgreementApp>(Plan::draw(seed, setup), tracing)
+pub fn run_consensus_layer(
+    seed: u64,
+    setup: SimulationSetup,
+    tracing: Tracing,
+) -> SimulationOutcome {
+    run::<AgreementApp>(SimulationPlan::draw(seed, setup), tracing)
 }
 
 /// Runs a seed of layer 2: with the ledger, the mempool and the workflows.
 #[must_use]
-pub fn run_ledger_layer(seed: u64, setup: Setup, tracing: Tracing) -> SimulationOutcome {
-    run::<LedgerApp>(Plan::draw(seed, setup), tracing)
+pub fn run_ledger_layer(seed: u64, setup: SimulationSetup, tracing: Tracing) -> SimulationOutcome {
+    run::<LedgerApp>(SimulationPlan::draw(seed, setup), tracing)
 }
 
 /// Runs a year of a consortium on layer 2. The seed decides who does what, and the faults.
@@ -74,8 +78,8 @@ pub fn run_consortium(seed: u64, signatures: Signatures, tracing: Tracing) -> Si
     run::<LedgerApp>(consortium::plan(seed, signatures), tracing)
 }
 
-fn run<A: App>(plan: Plan, tracing: Tracing) -> SimulationOutcome {
-    let Plan { seed, setup, .. } = plan;
+fn run<A: App>(plan: SimulationPlan, tracing: Tracing) -> SimulationOutcome {
+    let SimulationPlan { seed, setup, .. } = plan;
     let mut world = World::<A>::new(plan, tracing);
     world.run();
     SimulationOutcome {

@@ -32,28 +32,28 @@ impl From<Duration> for Micros {
 }
 
 #[derive(Debug)]
-struct Entry<E> {
+struct QueuedEvent<E> {
     at: Micros,
     /// Insertion order, which breaks ties between equal times.
     seq: u64,
     event: E,
 }
 
-impl<E> PartialEq for Entry<E> {
+impl<E> PartialEq for QueuedEvent<E> {
     fn eq(&self, other: &Self) -> bool {
         (self.at, self.seq) == (other.at, other.seq)
     }
 }
 
-impl<E> Eq for Entry<E> {}
+impl<E> Eq for QueuedEvent<E> {}
 
-impl<E> PartialOrd for Entry<E> {
+impl<E> PartialOrd for QueuedEvent<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<E> Ord for Entry<E> {
+impl<E> Ord for QueuedEvent<E> {
     /// Reversed, since the heap gives the greatest entry first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.seq).cmp(&(self.at, self.seq))
@@ -64,7 +64,7 @@ impl<E> Ord for Entry<E> {
 /// the order in which they were added.
 #[derive(Debug)]
 pub(crate) struct EventQueue<E> {
-    heap: BinaryHeap<Entry<E>>,
+    heap: BinaryHeap<QueuedEvent<E>>,
     last_seq: u64,
 }
 
@@ -78,7 +78,7 @@ impl<E> EventQueue<E> {
     pub(crate) fn put(&mut self, at: Micros, event: E) {
         self.last_seq += 1;
         let seq = self.last_seq;
-        self.heap.push(Entry { at, seq, event });
+        self.heap.push(QueuedEvent { at, seq, event });
     }
 
     pub(crate) fn take(&mut self) -> Option<(Micros, E)> {

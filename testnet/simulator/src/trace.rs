@@ -23,12 +23,12 @@ pub enum Tracing {
 }
 
 #[derive(Debug)]
-pub(crate) struct Trace {
+pub(crate) struct EventTrace {
     digest: u64,
     lines: Option<VecDeque<String>>,
 }
 
-impl Trace {
+impl EventTrace {
     pub(crate) fn new(seed: u64, tracing: Tracing) -> Self {
         Self { digest: mix(seed), lines: (tracing == Tracing::On).then(VecDeque::new) }
     }

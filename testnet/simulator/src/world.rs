@@ -1,6 +1,6 @@
 //! The simulated world: nodes, links and the event loop.
 //!
-//! `World::run` handles events in the order of virtual time and injects the faults of the `Plan`.
+//! `World::run` handles events in the order of virtual time and injects the faults of the `SimulationPlan`.
 //! New faults begin only before the global stabilisation time (GST), apart from those of byzantine
 //! nodes. At GST the world fixes a goal height. The run succeeds when all honest nodes have reached
 //! it and the clients have finished. It fails when an invariant is violated or time runs out.
@@ -22,13 +22,13 @@ use palisade_protocol::units::Height;
 use super::app::{App, Violation};
 use super::byzantine::ByzantineState;
 use super::invariants::AgreementChecks;
-use super::keys::{Keyring, Purpose};
-use super::node::Node;
-use super::plan::{Plan, Role};
+use super::keys::{KeyPurpose, Keyring};
+use super::node::SimulatedNode;
+use super::plan::{SimulatedRole, SimulationPlan};
 use super::rng::Rng;
 use super::time::{EventQueue, Micros};
-use super::trace::{Trace, Tracing};
-pub(crate) use wire::{Gossip, WireMessage};
+use super::trace::{EventTrace, Tracing};
+pub(crate) use wire::{DecodedGossip, WireMessage};
 
 /// Number of blocks that the honest nodes must add to their highest tip after GST.
 const BLOCKS_AFTER_GST: u64 = 3;
@@ -55,7 +55,7 @@ pub(crate) enum ProcessEvent {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Event {
+pub(crate) enum SimulationEvent {
     Deliver {
         from: usize,
         to: usize,
@@ -66,7 +66,7 @@ pub(crate) enum Event {
         incarnation: u64,
         event: ProcessEvent,
     },
-    /// The crash with this index in `Plan::crashes`.
+    /// The crash with this index in `SimulationPlan::crashes`.
     Crash(usize),
     /// The node with this index starts or restarts.
     Start(usize),
@@ -81,7 +81,7 @@ pub(crate) enum Event {
 
 /// Numbers of events, messages and bytes in a run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct SimulationCounts {
     pub events: u64,
     /// Messages sent between nodes.
     pub messages: u64,
@@ -91,20 +91,20 @@ pub struct Counts {
 
 #[derive(Debug)]
 pub(crate) struct World<A: App> {
-    pub(crate) plan: Plan,
+    pub(crate) plan: SimulationPlan,
     pub(crate) keys: Keyring,
-    pub(crate) shared: A::Shared,
-    pub(crate) nodes: Vec<Node<A>>,
+    pub(crate) shared: A::SharedState,
+    pub(crate) nodes: Vec<SimulatedNode<A>>,
     pub(crate) byzantine: Vec<ByzantineState>,
-    pub(crate) queue: EventQueue<Event>,
+    pub(crate) queue: EventQueue<SimulationEvent>,
     pub(crate) now: Micros,
     pub(crate) rng: Rng,
     /// Randomness of the apps and clients. Links, disks and byzantine roles draw from `rng`.
     pub(crate) app_rng: Rng,
-    pub(crate) trace: Trace,
+    pub(crate) trace: EventTrace,
     pub(crate) checks: AgreementChecks,
     pub(crate) violation: Option<Violation>,
-    pub(crate) counts: Counts,
+    pub(crate) counts: SimulationCounts,
     pub(crate) timing: Timing,
     /// Events between two checks of invariant B (the consensus machine stays within its size limits); 1 with up to
     /// 31 validators.
@@ -114,15 +114,15 @@ pub(crate) struct World<A: App> {
 }
 
 impl<A: App> World<A> {
-    pub(crate) fn new(plan: Plan, tracing: Tracing) -> Self {
+    pub(crate) fn new(plan: SimulationPlan, tracing: Tracing) -> Self {
         let keys = Keyring::new(plan.seed, plan.setup.signatures);
         let mut app_rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"apps").into());
         let shared = A::shared(&plan, &keys, &mut app_rng);
         let chain = A::chain(&shared);
         let rosters = A::first_rosters(&shared);
         let new_node = |node: usize| {
-            let key = keys.public(Purpose::Consensus, plan.member_of(node));
-            let mut node = Node::new(chain, key, rosters.clone());
+            let key = keys.public(KeyPurpose::Consensus, plan.member_of(node));
+            let mut node = SimulatedNode::new(chain, key, rosters.clone());
             node.init();
             node
         };
@@ -135,10 +135,10 @@ impl<A: App> World<A> {
             now: Micros(0),
             rng: Rng::new(plan.seed).fork(u32::from_be_bytes(*b"netw").into()),
             app_rng,
-            trace: Trace::new(plan.seed, tracing),
+            trace: EventTrace::new(plan.seed, tracing),
             checks: AgreementChecks::new(&plan, &keys, chain),
             violation: None,
-            counts: Counts::default(),
+            counts: SimulationCounts::default(),
             timing: Timing::from(&crate::genesis::cluster_params()),
             size_check_every: u64::try_from(plan.members / 16).unwrap_or(1).max(1),
             goal: None,
@@ -151,18 +151,18 @@ impl<A: App> World<A> {
 
     fn schedule_starts_and_crashes(&mut self) {
         // Token 0 starts the clients.
-        self.queue.put(Micros(0), Event::ClientTimer(0));
+        self.queue.put(Micros(0), SimulationEvent::ClientTimer(0));
         for node in 0..self.plan.nodes() {
-            if self.plan.role(node) != Role::Silent {
-                // Under `Profile::Calm` all nodes start at 0, because a late node misses messages.
+            if self.plan.role(node) != SimulatedRole::Silent {
+                // Under `FaultProfile::Calm` all nodes start at 0, because a late node misses messages.
                 let latest_us = if self.checks.is_calm() { 1 } else { 50_000 };
                 let at = Micros(self.rng.below(latest_us));
-                self.queue.put(at, Event::Start(node));
+                self.queue.put(at, SimulationEvent::Start(node));
             }
         }
         for (index, crash) in self.plan.crashes.iter().enumerate() {
-            self.queue.put(crash.at, Event::Crash(index));
-            self.queue.put(crash.at.plus(crash.downtime), Event::Start(crash.node));
+            self.queue.put(crash.at, SimulationEvent::Crash(index));
+            self.queue.put(crash.at.plus(crash.downtime), SimulationEvent::Start(crash.node));
         }
     }
 
@@ -192,19 +192,19 @@ impl<A: App> World<A> {
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: SimulationEvent) {
         self.trace.update_digest(self.now.0);
         match event {
-            Event::Deliver { from, to, wire } => self.deliver(from, to, &wire),
-            Event::Process { node, incarnation, event } => {
+            SimulationEvent::Deliver { from, to, wire } => self.deliver(from, to, &wire),
+            SimulationEvent::Process { node, incarnation, event } => {
                 if self.nodes.get(node).is_some_and(|node| node.incarnation == incarnation) {
                     self.handle_process_event(node, event);
                 }
             }
-            Event::Crash(index) => self.crash(index),
-            Event::Start(node) => self.start(node),
-            Event::ClientTimer(token) => self.client_timer(token),
-            Event::Submit { to, bytes } => self.submitted(to, &bytes),
+            SimulationEvent::Crash(index) => self.crash(index),
+            SimulationEvent::Start(node) => self.start(node),
+            SimulationEvent::ClientTimer(token) => self.client_timer(token),
+            SimulationEvent::Submit { to, bytes } => self.submitted(to, &bytes),
         }
     }
 
@@ -222,7 +222,7 @@ impl<A: App> World<A> {
     /// Schedules an event of a node's current process.
     pub(crate) fn schedule(&mut self, node: usize, after: Micros, event: ProcessEvent) {
         if let Some(incarnation) = self.nodes.get(node).map(|node| node.incarnation) {
-            let event = Event::Process { node, incarnation, event };
+            let event = SimulationEvent::Process { node, incarnation, event };
             self.queue.put(self.now.plus(after), event);
         }
     }
@@ -242,10 +242,10 @@ impl<A: App> World<A> {
         if links.duplicate_permille > 0 && self.rng.chance_permille(links.duplicate_permille) {
             let delay = Micros(self.rng.between(links.delay_min.0, links.delay_max.0));
             let wire = wire.clone();
-            self.queue.put(self.now.plus(delay), Event::Deliver { from, to, wire });
+            self.queue.put(self.now.plus(delay), SimulationEvent::Deliver { from, to, wire });
         }
         let delay = Micros(self.rng.between(links.delay_min.0, links.delay_max.0));
-        self.queue.put(self.now.plus(delay), Event::Deliver { from, to, wire });
+        self.queue.put(self.now.plus(delay), SimulationEvent::Deliver { from, to, wire });
     }
 
     pub(crate) fn send_all(&mut self, from: usize, wire: &WireMessage) {
@@ -271,7 +271,7 @@ impl<A: App> World<A> {
             return false;
         }
         let tips = |world: &Self| -> Vec<Height> {
-            world.plan.honest().filter_map(|n| world.nodes.get(n)).map(Node::tip).collect()
+            world.plan.honest().filter_map(|n| world.nodes.get(n)).map(SimulatedNode::tip).collect()
         };
         let Some(goal) = self.goal else {
             let highest = tips(self).into_iter().max().unwrap_or_default();
@@ -320,7 +320,7 @@ impl<A: App> World<A> {
 
     /// The lowest tip of the honest nodes.
     pub(crate) fn lowest_honest_tip(&self) -> u64 {
-        let tips = self.plan.honest().filter_map(|n| self.nodes.get(n)).map(Node::tip);
+        let tips = self.plan.honest().filter_map(|n| self.nodes.get(n)).map(SimulatedNode::tip);
         tips.min().unwrap_or_default().0
     }
 }

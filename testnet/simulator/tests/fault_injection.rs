@@ -4,12 +4,17 @@
 
 use palisade_protocol::fault_injection::InjectedFault::{self, *};
 use palisade_simulator::{
-    Profile, Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer, run_ledger_layer,
+    FaultProfile, Signatures, SimulationOutcome, SimulationSetup, Tracing, run_consensus_layer,
+    run_ledger_layer,
 };
 
 const SEEDS: u64 = 2_000;
-const SETUP: Setup =
-    Setup { nodes: 4, heights: 5, profile: Profile::Mixed, signatures: Signatures::Simulated };
+const SETUP: SimulationSetup = SimulationSetup {
+    nodes: 4,
+    heights: 5,
+    profile: FaultProfile::Mixed,
+    signatures: Signatures::Simulated,
+};
 
 /// Faults in consensus, in the order of the first table in `docs/simulator.md`.
 const CONSENSUS: [InjectedFault; 10] = [
@@ -39,7 +44,7 @@ const LEDGER_AND_WORKFLOWS: [InjectedFault; 10] = [
 ];
 
 /// Runs one seed: `run_consensus_layer` or `run_ledger_layer`.
-type Layer = fn(u64, Setup, Tracing) -> SimulationOutcome;
+type RunSeed = fn(u64, SimulationSetup, Tracing) -> SimulationOutcome;
 
 /// Reads the seed and the invariant from each row of the table below `heading`.
 fn documented_rows(heading: &str) -> Vec<(u64, String)> {
@@ -54,7 +59,7 @@ fn documented_rows(heading: &str) -> Vec<(u64, String)> {
     rows.filter_map(row).collect()
 }
 
-fn assert_detected_as_documented(faults: &[InjectedFault], heading: &str, layer: Layer) {
+fn assert_detected_as_documented(faults: &[InjectedFault], heading: &str, layer: RunSeed) {
     let rows = documented_rows(heading);
     assert_eq!(faults.len(), rows.len(), "one row for each fault");
     let mut mismatches = Vec::new();
@@ -88,7 +93,7 @@ fn faults_of_the_ledger_and_the_workflows_are_noticed() {
 /// Compiling with the feature `test-hooks` must cause no violation while no fault is enabled.
 #[test]
 fn without_a_fault_nothing_is_noticed() {
-    let violation = |layer: Layer, seed| layer(seed, SETUP, Tracing::Off).violation;
+    let violation = |layer: RunSeed, seed| layer(seed, SETUP, Tracing::Off).violation;
     assert_eq!((0..40).find_map(|seed| violation(run_consensus_layer, seed)), None);
     assert_eq!((0..20).find_map(|seed| violation(run_ledger_layer, seed)), None);
 }

@@ -1,7 +1,7 @@
 //! Byzantine profile `double-proposal`: signs two proposals in one round. The second proposal names
 //! a block that does not exist, but the two signatures are still evidence of equivocation.
 
-use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
+use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, OutgoingConsensus};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::vote::{BodyPlace, Proposal};
@@ -14,14 +14,19 @@ impl ByzantineProfile for DoubleProposal {
         "double-proposal"
     }
 
-    fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
-        let (Outgoing::Proposal { proposal, .. }, Some(key)) = (&message, &context.consensus_key)
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        context: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
+        let (OutgoingConsensus::Proposal { proposal, .. }, Some(key)) =
+            (&message, &context.consensus_key)
         else {
             return vec![message];
         };
         let block = BlockId(sha256(proposal.message.block.as_bytes()));
         let conflicting = Proposal { block, body: BodyPlace::Separate, ..proposal.message };
         let conflicting = Signed::sign(conflicting, key, &context.chain);
-        vec![message, Outgoing::Proposal { proposal: conflicting, block: [].into() }]
+        vec![message, OutgoingConsensus::Proposal { proposal: conflicting, block: [].into() }]
     }
 }

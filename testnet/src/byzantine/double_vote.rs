@@ -1,7 +1,7 @@
 //! Byzantine profile `double-vote`: sends a conflicting vote for nil after each vote for a block.
 //! Honest nodes should report the pair as evidence of equivocation.
 
-use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, Outgoing};
+use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, OutgoingConsensus};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::vote::Vote;
 
@@ -13,15 +13,19 @@ impl ByzantineProfile for DoubleVote {
         "double-vote"
     }
 
-    fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
-        let (Outgoing::Vote(vote), Some(key)) = (&message, &context.consensus_key) else {
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        context: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
+        let (OutgoingConsensus::Vote(vote), Some(key)) = (&message, &context.consensus_key) else {
             return vec![message];
         };
         if vote.message.block.is_none() {
             return vec![message];
         }
         let conflicting = Vote { block: None, ..vote.message };
-        let conflicting = Outgoing::Vote(Signed::sign(conflicting, key, &context.chain));
+        let conflicting = OutgoingConsensus::Vote(Signed::sign(conflicting, key, &context.chain));
         vec![message, conflicting]
     }
 }

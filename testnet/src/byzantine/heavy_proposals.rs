@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, CommitEvent, Outgoing};
+use palisade_actors::byzantine::{
+    ByzantineContext, ByzantineProfile, CommitEvent, OutgoingConsensus,
+};
 use palisade_protocol::block::{Block, Body, HEADER_BYTES};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind};
@@ -62,9 +64,15 @@ impl ByzantineProfile for HeavyProposals {
 
     /// Drops the node's own proposals in later rounds, which would conflict with the ones signed
     /// here.
-    fn broadcast(&self, message: Outgoing, _: &ByzantineContext) -> Vec<Outgoing> {
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        _: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
         match &message {
-            Outgoing::Proposal { proposal, .. } if proposal.message.round > Round::ZERO => {
+            OutgoingConsensus::Proposal { proposal, .. }
+                if proposal.message.round > Round::ZERO =>
+            {
                 Vec::new()
             }
             _ => vec![message],
@@ -117,7 +125,7 @@ impl ByzantineProfile for HeavyProposals {
                 body: BodyPlace::Separate,
                 signer: key.public(),
             };
-            context.sender.publish(Outgoing::Proposal {
+            context.sender.publish(OutgoingConsensus::Proposal {
                 proposal: Signed::sign(proposal, key, &context.chain),
                 block: [].into(),
             });

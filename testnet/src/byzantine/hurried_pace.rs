@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, CommitEvent, Outgoing};
+use palisade_actors::byzantine::{
+    ByzantineContext, ByzantineProfile, CommitEvent, OutgoingConsensus,
+};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::keys::{PublicKey, Signature};
 use palisade_protocol::signed::Signed;
@@ -85,7 +87,7 @@ fn publish_certificate(certificate: CommitCertificate, context: &ByzantineContex
         signer: session.public(),
     };
     let signed = Signed::sign(relayed, session, &context.chain);
-    context.sender.publish(Outgoing::Certificate(signed));
+    context.sender.publish(OutgoingConsensus::Certificate(signed));
 }
 
 impl ByzantineProfile for HurriedPace {
@@ -95,9 +97,13 @@ impl ByzantineProfile for HurriedPace {
 
     /// Sends this node's precommit only as part of the certificate, so that this node reaches the
     /// quorum first. A precommit for nil is dropped.
-    fn broadcast(&self, message: Outgoing, context: &ByzantineContext) -> Vec<Outgoing> {
+    fn broadcast(
+        &self,
+        message: OutgoingConsensus,
+        context: &ByzantineContext,
+    ) -> Vec<OutgoingConsensus> {
         match &message {
-            Outgoing::Vote(vote) if vote.message.kind == VoteKind::Precommit => {
+            OutgoingConsensus::Vote(vote) if vote.message.kind == VoteKind::Precommit => {
                 self.add_precommit(vote, context);
                 Vec::new()
             }

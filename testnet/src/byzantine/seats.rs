@@ -4,7 +4,7 @@ use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile};
 use palisade_ledger::State;
 use palisade_ledger::jobs::SeatState;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::tx::{Report, ReportEntry, Statement};
+use palisade_protocol::tx::{Report, ReportEntry, SeatStatement};
 
 /// Votes and reports its models, so that it is called, but says nothing else.
 #[derive(Debug)]
@@ -33,10 +33,10 @@ impl ByzantineProfile for CopyAttestation {
     fn report(&self, report: Report, state: &State, _: &ByzantineContext) -> Option<Report> {
         let replace = |&ReportEntry { job, statement }: &ReportEntry| {
             let statement = match statement {
-                Statement::Attest { .. } => first_attestation(state, &job)?,
-                Statement::Decline(_) => statement,
+                SeatStatement::Attest { .. } => first_attestation(state, &job)?,
+                SeatStatement::Decline(_) => statement,
                 // Whoever has not run the model does not know the trace.
-                Statement::RevealTrace(_) => return None,
+                SeatStatement::RevealTrace(_) => return None,
             };
             Some(ReportEntry { job, statement })
         };
@@ -46,10 +46,10 @@ impl ByzantineProfile for CopyAttestation {
     }
 }
 
-fn first_attestation(state: &State, job: &JobId) -> Option<Statement> {
+fn first_attestation(state: &State, job: &JobId) -> Option<SeatStatement> {
     state.jobs.get(job)?.seats.iter().find_map(|seat| match seat.state {
         SeatState::Attested(other) => {
-            Some(Statement::Attest { answer: other.answer, seal: other.seal })
+            Some(SeatStatement::Attest { answer: other.answer, seal: other.seal })
         }
         _ => None,
     })

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use palisade_actors::byzantine::ByzantineProfile;
-use palisade_net::DecidedBlock;
+use palisade_net::EncodedDecision;
 
 /// Delay of each response. It stays below the timeout of the requesting node, which is at least 2.1 s.
 const DELAY: Duration = Duration::from_millis(1_700);
@@ -17,7 +17,7 @@ impl ByzantineProfile for SlowSync {
         "slow-sync"
     }
 
-    fn decided_blocks(&self, mut blocks: Vec<DecidedBlock>) -> Vec<DecidedBlock> {
+    fn decided_blocks(&self, mut blocks: Vec<EncodedDecision>) -> Vec<EncodedDecision> {
         std::thread::sleep(DELAY);
         blocks.truncate(1);
         blocks

@@ -16,7 +16,9 @@ use crate::expect::nearest;
 use crate::files::NetDir;
 use crate::net::Net;
 use crate::plan::Isolation;
-use crate::supervisor::{Fault, LinkFault, NodeReport, NodeState, PoolProcessReport, Request};
+use crate::supervisor::{
+    ControlRequest, LinkFault, NodeReport, NodeState, PoolProcessReport, ProcessFault,
+};
 
 #[derive(Serialize)]
 struct FaultDocument<'a> {
@@ -69,7 +71,7 @@ pub(crate) fn fault(args: &FaultArgs, context: &Context) -> Result<()> {
 }
 
 /// The request to the supervisor that injects a fault.
-fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, Problem> {
+fn fault_request(args: &FaultArgs, net: &Net) -> Result<ControlRequest, Problem> {
     let nodes = args.nodes.clone();
     if nodes.is_empty() && args.kind != FaultKind::Heal {
         let hint = format!("the nodes are {}", net.plan.names().join(", "));
@@ -80,13 +82,13 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, Problem> {
         let detail = "--by is required for `delay` and `loss`, and not allowed for other faults";
         return Err(error::config(detail, "write `--by 80ms` or `--by 5%`"));
     }
-    let process_fault = |kind, nodes| Ok(Request::Fault { kind, nodes });
+    let process_fault = |kind, nodes| Ok(ControlRequest::Fault { kind, nodes });
     let by = args.by.as_deref().unwrap_or_default();
     let fault = match args.kind {
-        FaultKind::Kill => return process_fault(Fault::Kill, nodes),
-        FaultKind::Pause => return process_fault(Fault::Pause, nodes),
-        FaultKind::Resume => return process_fault(Fault::Resume, nodes),
-        FaultKind::Restart => return process_fault(Fault::Restart, nodes),
+        FaultKind::Kill => return process_fault(ProcessFault::Kill, nodes),
+        FaultKind::Pause => return process_fault(ProcessFault::Pause, nodes),
+        FaultKind::Resume => return process_fault(ProcessFault::Resume, nodes),
+        FaultKind::Restart => return process_fault(ProcessFault::Restart, nodes),
         FaultKind::Disconnect => Ok(LinkFault::Disconnect),
         FaultKind::Partition => Ok(LinkFault::Partition),
         FaultKind::Delay => LinkFault::delay(by),
@@ -100,7 +102,11 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<Request, Problem> {
 }
 
 /// The request that injects a fault into the links of `nodes`, or of all nodes if it is empty.
-fn link_request(fault: LinkFault, mut nodes: Vec<String>, net: &Net) -> Result<Request, Problem> {
+fn link_request(
+    fault: LinkFault,
+    mut nodes: Vec<String>,
+    net: &Net,
+) -> Result<ControlRequest, Problem> {
     nodes.iter().try_for_each(|node| check_node_exists(net, node))?;
     if net.plan.mode != Isolation::Netns {
         let detail = format!("the nodes of `{}` share the host's network", net.plan.name);
@@ -115,7 +121,7 @@ fn link_request(fault: LinkFault, mut nodes: Vec<String>, net: &Net) -> Result<R
     if nodes.is_empty() {
         nodes = names;
     }
-    Ok(Request::Links { fault, nodes })
+    Ok(ControlRequest::Links { fault, nodes })
 }
 
 pub(crate) fn byzantine(
@@ -154,7 +160,7 @@ pub(crate) fn byzantine(
 
 /// Returns an error if one of the nodes has no process, which the supervisor would silently skip.
 fn check_pausable(net: &Net, nodes: &[String]) -> Result<()> {
-    let reports = net.request(&Request::Status)?;
+    let reports = net.request(&ControlRequest::Status)?;
     let ended = reports.processes().find(|(name, state, _)| {
         nodes.contains(name) && !matches!(state, NodeState::Running | NodeState::Paused)
     });

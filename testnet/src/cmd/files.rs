@@ -65,7 +65,7 @@ pub(crate) fn accounts(net_args: &NetArgs, context: &Context) -> Result<()> {
         )
     })?;
     print_document(context, &accounts, || {
-        let row = |account: &crate::files::Account| {
+        let row = |account: &crate::files::AccountEntry| {
             format!("{:<18} {}  {}", account.name, account.address, account.path)
         };
         let mut rows: Vec<String> = accounts.accounts.iter().map(row).collect();

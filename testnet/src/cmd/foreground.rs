@@ -12,7 +12,7 @@ use palisade_api::jobs::{JobStatus, SeatState};
 use palisade_api::phases::format_seconds;
 use palisade_api::printable;
 use palisade_clock::poll;
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_sdk::Transport;
 use palisade_terminal::{BAD, GOOD, Text, note};
@@ -21,7 +21,7 @@ use signal_hook::iterator::Signals;
 
 use crate::files::Endpoints;
 use crate::net::{Net, connect};
-use crate::supervisor::Request;
+use crate::supervisor::ControlRequest;
 
 /// Time between two looks at the processes, and before another node is asked for events.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -29,9 +29,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Requests to stop the testnet.
-pub(super) struct Stop(Sender<()>, Receiver<()>);
+pub(super) struct StopRequests(Sender<()>, Receiver<()>);
 
-impl Stop {
+impl StopRequests {
     /// From now on, SIGINT and SIGTERM stop the testnet instead of ending this process.
     pub(super) fn on_signals() -> Result<Self> {
         let (sender, receiver) = channel();
@@ -62,7 +62,7 @@ impl Stop {
             if is_requested {
                 return net.stop();
             }
-            let status = net.request(&Request::Status).unwrap_or_default();
+            let status = net.request(&ControlRequest::Status).unwrap_or_default();
             for (name, state, restarts) in status.processes() {
                 if state.has_ended() && reported.insert((name.clone(), restarts)) {
                     let state = state.name();
@@ -121,7 +121,7 @@ fn job_line(node: &Transport, id: &JobId, model_names: &mut BTreeMap<Digest, Str
         let models = node.models().into_iter().flatten();
         model_names.extend(models.map(|model| (model.root, printable(&model.name))));
         // The name under which the user has imported a model is the more familiar one.
-        model_names.extend(Store::of_user().list().into_iter().map(|it| (it.root, it.name)));
+        model_names.extend(ModelStore::of_user().list().into_iter().map(|it| (it.root, it.name)));
     }
     let attested = job.seats.iter().filter(|seat| seat.state == SeatState::Attested);
     let hosts: Vec<&str> = attested.filter_map(|seat| seat.moniker.as_deref()).collect();

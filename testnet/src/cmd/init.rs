@@ -16,8 +16,8 @@ use crate::error;
 use crate::files::NetDir;
 use crate::home::KeySource;
 use crate::manifest::default_names;
-use crate::plan::Plan;
-use crate::setup::{Addresses, Setup};
+use crate::plan::NetPlan;
+use crate::setup::{Addresses, NetSetup};
 
 /// The last millisecond of the year 9999. Later times cannot be written in RFC 3339.
 const TIME_MS_MAX: u64 = 253_402_300_799_999;
@@ -29,7 +29,7 @@ pub(crate) fn run(args: &InitArgs, context: &Context) -> Result<()> {
     manifest.access = args.access;
     let dir = NetDir::at(&args.dir);
     if args.if_missing
-        && let Some(plan) = dir.read::<Plan>("plan.json")?
+        && let Some(plan) = dir.read::<NetPlan>("plan.json")?
     {
         return print_document(context, &InitDocument::of(&plan), || {
             format!("{} already contains chain {}", args.dir.display(), plan.chain_id)
@@ -37,7 +37,7 @@ pub(crate) fn run(args: &InitArgs, context: &Context) -> Result<()> {
     }
     // No node is started, so no address slot is locked. The default addresses use the first slot.
     let slot = *crate::address_slot::SLOTS.start();
-    let mut setup = Setup::local(&args.chain_name, &dir, &manifest, slot);
+    let mut setup = NetSetup::local(&args.chain_name, &dir, &manifest, slot);
     setup.client = args.client.as_deref();
     if args.keys == KeysFrom::Random {
         setup.keys = KeySource::Random;
@@ -88,11 +88,11 @@ fn check(args: &InitArgs, nodes: usize) -> Result<(), Problem> {
 struct InitDocument<'a> {
     schema: &'static str,
     #[serde(flatten)]
-    plan: &'a Plan,
+    plan: &'a NetPlan,
 }
 
 impl<'a> InitDocument<'a> {
-    const fn of(plan: &'a Plan) -> Self {
+    const fn of(plan: &'a NetPlan) -> Self {
         let schema = "palisade.testnet-init/1";
         Self { schema, plan }
     }

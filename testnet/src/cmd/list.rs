@@ -15,13 +15,13 @@ use crate::cli::Context;
 use crate::files::NetDir;
 
 #[derive(Serialize)]
-struct ListDocument<'a> {
+struct TestnetListDocument<'a> {
     schema: &'static str,
-    testnets: &'a [Row],
+    testnets: &'a [TestnetRow],
 }
 
 #[derive(Serialize)]
-struct Row {
+struct TestnetRow {
     name: String,
     nodes: usize,
     api: String,
@@ -38,16 +38,16 @@ pub(crate) fn run(context: &Context) -> Result<()> {
         let name = dir.name();
         let nodes = net.nodes.len();
         let gateway_url = net.gateway.map(|gateway| gateway.url);
-        Some(Row { name, nodes, api: net.api, gateway_url, folder: net.folder })
+        Some(TestnetRow { name, nodes, api: net.api, gateway_url, folder: net.folder })
     };
-    let rows: Vec<Row> = folders.into_iter().map(NetDir::at).filter_map(row).collect();
-    let document = ListDocument { schema: "palisade.testnet-list/1", testnets: &rows };
+    let rows: Vec<TestnetRow> = folders.into_iter().map(NetDir::at).filter_map(row).collect();
+    let document = TestnetListDocument { schema: "palisade.testnet-list/1", testnets: &rows };
     print_document(context, &document, || {
         if rows.is_empty() {
             return "no testnet is running: `palisade testnet up` starts one".to_owned();
         }
         let mut text = format!("{:<12} NODES  {:<23} {:<23} FOLDER", "NAME", "EXPLORER", "GATEWAY");
-        for Row { name, nodes, api, gateway_url, folder } in &rows {
+        for TestnetRow { name, nodes, api, gateway_url, folder } in &rows {
             let gateway = gateway_url.as_deref().unwrap_or("-");
             text.push_str(&format!("\n{name:<12} {nodes:<6} {api:<23} {gateway:<23} {folder}"));
         }

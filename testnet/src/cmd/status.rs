@@ -11,7 +11,9 @@ use crate::cli::{Context, NetArgs};
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::net::Net;
-use crate::supervisor::{GatewayReport, NodeState, PoolProcessReport, Request, last_problem};
+use crate::supervisor::{
+    ControlRequest, GatewayReport, NodeState, PoolProcessReport, last_problem,
+};
 
 /// The document of `testnet status`, schema `palisade.testnet-status/1`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -99,7 +101,7 @@ fn collect_status(net: &Net) -> Result<StatusReport> {
             _ => None,
         }
     };
-    let processes = net.request(&Request::Status)?;
+    let processes = net.request(&ControlRequest::Status)?;
     let rows = processes.nodes.into_iter().map(|node| {
         let status = view.status(&node.name);
         let halted = node.state == NodeState::Halted;

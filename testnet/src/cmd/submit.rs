@@ -12,12 +12,12 @@ use super::print_document;
 use crate::cli::{Context, SubmitArgs};
 use crate::error;
 use crate::files::NetDir;
-use crate::models::Model;
+use crate::models::ExampleModel;
 use crate::net::Net;
 use crate::palisade::PalisadeCli;
 
 #[derive(Serialize)]
-struct SubmitDocument<'a> {
+struct SubmittedJobsDocument<'a> {
     /// The output of `palisade job submit` for each job.
     jobs: &'a [Value],
     schema: &'static str,
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
         }
         jobs.push(job.document);
     }
-    let document = SubmitDocument { jobs: &jobs, schema: "palisade.testnet-submit/1" };
+    let document = SubmittedJobsDocument { jobs: &jobs, schema: "palisade.testnet-submit/1" };
     print_document(context, &document, || {
         let state = if args.watch { "succeeded" } else { "accepted" };
         format!("{successful} of {} jobs {state}", args.count)
@@ -57,7 +57,7 @@ pub(crate) fn run(args: &SubmitArgs, context: &Context) -> Result<()> {
 /// Returns the path of a model and those of its example inputs. Writes the files of a built-in
 /// model into the testnet's folder.
 fn model_files(net: &Net, model: &str) -> Result<(PathBuf, Vec<PathBuf>)> {
-    match Model::by_name(model) {
+    match ExampleModel::by_name(model) {
         Some(built_in) => built_in.write(&net.dir.file("models")),
         None => Ok((PathBuf::from(model), Vec::new())),
     }

@@ -11,7 +11,7 @@ use palisade_protocol::units::Amount;
 use palisade_terminal::{COMMAND, DIM, GOOD, Text};
 
 use super::files::exports;
-use super::foreground::{Stop, print_jobs};
+use super::foreground::{StopRequests, print_jobs};
 use super::list::supervised_folders;
 use super::{manifest_of, print_document};
 use crate::address_slot::{AddressSlot, SLOTS};
@@ -25,8 +25,8 @@ use crate::net_lock::NetLock;
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Listeners};
 use crate::relocation::update_addresses;
-use crate::setup::Setup;
-use crate::supervisor::{Fault, NodeState, Request, Token};
+use crate::setup::NetSetup;
+use crate::supervisor::{ControlRequest, GatewayToken, NodeState, ProcessFault};
 use crate::terminal::print_styled;
 
 /// `testnet up` warns about more nodes than this, because they can overload a machine with two cores.
@@ -66,7 +66,7 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     // Updates the scrape targets if this or an earlier `up --monitoring` configured Prometheus.
     write_targets(&net.dir, &endpoints)?;
     // Whoever has read the addresses may submit a job or send a signal at once.
-    let stop = (!args.detach).then(Stop::on_signals).transpose()?;
+    let stop = (!args.detach).then(StopRequests::on_signals).transpose()?;
     if context.output == Output::Human {
         if !args.detach {
             print_jobs(&endpoints)?;
@@ -89,12 +89,15 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
 }
 
 fn resume_processes(net: &Net, context: &Context) -> Result<Endpoints> {
-    let status = net.request(&Request::Status)?;
+    let status = net.request(&ControlRequest::Status)?;
     for (name, ..) in
         status.processes().filter(|(_, state, _)| state.has_ended() || *state == NodeState::Paused)
     {
         context.progress(&format!("resuming {name}"));
-        net.request(&Request::Fault { kind: Fault::Resume, nodes: vec![name.clone()] })?;
+        net.request(&ControlRequest::Fault {
+            kind: ProcessFault::Resume,
+            nodes: vec![name.clone()],
+        })?;
     }
     poll(SUPERVISOR_TIMEOUT, || net.dir.endpoints().ok()).map_or_else(|| net.dir.endpoints(), Ok)
 }
@@ -158,13 +161,13 @@ impl<'a> UpRequest<'a> {
             && Genesis::parse(read("genesis.toml").as_bytes()).is_ok_and(has_funds)
     }
 
-    fn setup(&self, slot: u8) -> Setup<'_> {
+    fn setup(&self, slot: u8) -> NetSetup<'_> {
         let name = &self.args.net_args.name;
-        Setup {
+        NetSetup {
             fund: &self.fund,
             allow_degraded: &self.args.allow_degraded,
             listeners: self.listeners(Listeners { has_gateway: true, ..Listeners::default() }),
-            ..Setup::local(name, &self.dir, &self.manifest, slot)
+            ..NetSetup::local(name, &self.dir, &self.manifest, slot)
         }
     }
 }
@@ -177,7 +180,7 @@ fn prepare(request: &UpRequest<'_>, net_lock: &NetLock, context: &Context) -> Re
     // Validate the setup before any file is changed. Any address slot will do for that.
     request.setup(*SLOTS.start()).check()?;
     // Applications keep their settings when the chain is replaced.
-    let token = Token::read(&request.dir);
+    let token = GatewayToken::read(&request.dir);
     if request.args.fresh {
         net_lock.remove_net()?;
     }

@@ -12,7 +12,7 @@ use super::demo_net::DemoNet;
 use super::{CheckResult, VALIDATORS, holds};
 
 #[derive(Serialize)]
-struct Data {
+struct AuditFacts {
     records: u64,
     tampered: u64,
     detected: u64,
@@ -37,7 +37,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let detail = format!(
         "{records} records in four logs verify; a changed byte is found in record {detected}"
     );
-    holds(detail, Data { records, tampered, detected })
+    holds(detail, AuditFacts { records, tampered, detected })
 }
 
 /// The output of `palisade node audit`.

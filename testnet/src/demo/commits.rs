@@ -11,7 +11,7 @@ use super::{CheckResult, VALIDATORS, holds};
 const HEIGHT: u64 = 3;
 
 #[derive(Serialize)]
-struct Data {
+struct CommitFacts {
     height: u64,
     block_id: String,
     nodes: [&'static str; 4],
@@ -24,5 +24,5 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     })?;
     let block = demo.common_block(HEIGHT, &VALIDATORS)?.to_string();
     let detail = format!("four validators agree on block {} at height {HEIGHT}", &block[..12]);
-    holds(detail, Data { height: HEIGHT, block_id: block, nodes: VALIDATORS })
+    holds(detail, CommitFacts { height: HEIGHT, block_id: block, nodes: VALIDATORS })
 }

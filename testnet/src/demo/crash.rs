@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::demo_net::DemoNet;
 use super::{CheckResult, VALIDATORS, holds};
 use crate::net::height;
-use crate::supervisor::{Fault, Request};
+use crate::supervisor::{ControlRequest, ProcessFault};
 
 const VICTIM: &str = "carol";
 const OTHERS: [&str; 3] = ["alice", "bob", "mallory"];
@@ -17,7 +17,7 @@ const OTHERS: [&str; 3] = ["alice", "bob", "mallory"];
 const MISSED_BLOCKS: u64 = 5;
 
 #[derive(Serialize)]
-struct Data {
+struct CrashFacts {
     node: &'static str,
     killed_at: u64,
     restarted_at: u64,
@@ -27,13 +27,13 @@ struct Data {
 pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let killed_at = height(demo.api())?;
     let nodes = vec![VICTIM.to_owned()];
-    demo.net.request(&Request::Fault { kind: Fault::Kill, nodes: nodes.clone() })?;
+    demo.net.request(&ControlRequest::Fault { kind: ProcessFault::Kill, nodes: nodes.clone() })?;
     demo.wait("new blocks while the killed node is down", Duration::from_secs(25), || {
         let heights = demo.heights(&OTHERS)?;
         heights.iter().all(|height| *height >= killed_at + MISSED_BLOCKS).then_some(())
     })?;
     let restarted_at = height(demo.api())?;
-    demo.net.request(&Request::Fault { kind: Fault::Resume, nodes })?;
+    demo.net.request(&ControlRequest::Fault { kind: ProcessFault::Resume, nodes })?;
     let caught_up_at = demo.wait("the node to catch up", Duration::from_secs(15), || {
         let heights = demo.heights(&VALIDATORS)?;
         let lowest = heights.iter().min().copied()?;
@@ -49,5 +49,5 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         "{VICTIM} killed at height {killed_at}, restarted at {restarted_at}, caught up at {caught_up_at}, \
          no double signing"
     );
-    holds(detail, Data { node: VICTIM, killed_at, restarted_at, caught_up_at })
+    holds(detail, CrashFacts { node: VICTIM, killed_at, restarted_at, caught_up_at })
 }

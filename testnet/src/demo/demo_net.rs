@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use crate::error;
 use crate::files::{Endpoints, NetDir};
-use crate::models::Model;
+use crate::models::ExampleModel;
 use crate::net::{Net, connect, height};
 use crate::palisade::PalisadeCli;
 
@@ -103,7 +103,7 @@ impl DemoNet {
 
     /// Submits a job with a built-in model and its example input.
     pub(super) fn submit(&self, model: &str, flags: &[&str]) -> Result<JobId> {
-        let model = Model::by_name(model).context("no such model")?;
+        let model = ExampleModel::by_name(model).context("no such model")?;
         let (file, inputs) = model.write(&self.net.dir.file("models"))?;
         let watch = false;
         Ok(self.client.submit_with(&file, &inputs, watch, flags)?.id)

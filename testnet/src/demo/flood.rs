@@ -23,7 +23,7 @@ const VALIDATOR_DISCONNECTS: &str = "palisade_p2p_validator_disconnects_total";
 const VALIDATOR_PENALTIES: &str = "palisade_p2p_validator_penalties_total";
 
 #[derive(Serialize)]
-struct Data {
+struct FloodFacts {
     peer_id: String,
     sent: u32,
     rate_limited: u64,
@@ -72,7 +72,12 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let detail = format!("{sent} messages sent, {limited} over quota, banned by all four nodes");
     holds(
         detail,
-        Data { peer_id: flooder.peer_id(), sent, rate_limited: limited, banned_by: VALIDATORS },
+        FloodFacts {
+            peer_id: flooder.peer_id(),
+            sent,
+            rate_limited: limited,
+            banned_by: VALIDATORS,
+        },
     )
 }
 

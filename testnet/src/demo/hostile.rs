@@ -24,13 +24,13 @@ const ATTACKS: [&str; 3] = ["open_socket", "read_secret", "fork_bomb"];
 const CONTAINED: DeclineReason = DeclineReason::SandboxViolation;
 
 #[derive(Serialize)]
-struct Data {
+struct SandboxFacts {
     tier: String,
-    attacks: Vec<Attack>,
+    attacks: Vec<AttemptedAttack>,
 }
 
 #[derive(Serialize)]
-struct Attack {
+struct AttemptedAttack {
     attack: &'static str,
     outcome: String,
 }
@@ -60,7 +60,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
             burned > 0 && locked == burned + refunded,
             "{attack}: {locked} locked, but {burned} burned and {refunded} refunded"
         );
-        attacks.push(Attack { attack, outcome });
+        attacks.push(AttemptedAttack { attack, outcome });
     }
     demo.wait("all runners to exit", Duration::from_secs(5), || {
         let pids = runner_pids().ok()?;
@@ -69,7 +69,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     check_nobody_punished(demo)?;
     let tier = demo.client.json::<SandboxReport>(&["doctor", "--sandbox"])?.tier;
     let detail = format!("tier {tier}: {} attacks contained, nobody slashed", ids.len());
-    holds(detail, Data { tier, attacks })
+    holds(detail, SandboxFacts { tier, attacks })
 }
 
 /// The reasons for which the job's seats were declined.

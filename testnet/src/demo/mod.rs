@@ -31,7 +31,7 @@ use crate::manifest::Manifest;
 use crate::net::Lifetime;
 use crate::net_lock::NetLock;
 use crate::quantity::duration_ms;
-use crate::setup::Setup;
+use crate::setup::NetSetup;
 use crate::terminal::print_data;
 use demo_net::DemoNet;
 
@@ -187,9 +187,9 @@ impl DemoCommand {
         net_lock.remove_net()?;
         let manifest = manifest();
         let slot = AddressSlot::allocate(&dir)?;
-        let setup = Setup {
+        let setup = NetSetup {
             allow_degraded: &self.allow_degraded,
-            ..Setup::local(NET_NAME, &dir, &manifest, slot.number())
+            ..NetSetup::local(NET_NAME, &dir, &manifest, slot.number())
         };
         let mut net = net_lock.create_net(&setup)?;
         // Release the address slot, because the supervisor locks it again when it starts.

@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
-use crate::models::Model;
+use crate::models::ExampleModel;
 
 const LISTING: &str = "audit.example/digits";
 
 #[derive(Serialize)]
-struct Data {
+struct PaidJobFacts {
     job: String,
     client: String,
     listing: &'static str,
@@ -64,7 +64,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     );
     holds(
         detail,
-        Data {
+        PaidJobFacts {
             job: id,
             client,
             listing: LISTING,
@@ -82,7 +82,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
 
 /// audit.example pushes and lists the model. The client, bank.example, never has its file.
 fn ask_listed_model(demo: &DemoNet) -> anyhow::Result<JobId> {
-    let model = Model::by_name("demo/digits").context("no such model")?;
+    let model = ExampleModel::by_name("demo/digits").context("no such model")?;
     let (file, inputs) = model.write(&demo.net.dir.file("models"))?;
     let file = file.display().to_string();
     let publish = ["--key", "client-1", "model", "publish", &file, LISTING, "--yes"];
@@ -93,7 +93,7 @@ fn ask_listed_model(demo: &DemoNet) -> anyhow::Result<JobId> {
 
 /// The parts of the report of `palisade verify` that the check needs.
 #[derive(Deserialize)]
-struct Verification {
+struct VerifyReport {
     verdict: String,
     headline: String,
     /// The members below are absent from the report of a proof that is not proven.
@@ -102,23 +102,23 @@ struct Verification {
     #[serde(default)]
     provenance: Vec<String>,
     #[serde(default)]
-    job: ProvenJob,
+    job: ReportedJob,
 }
 
 #[derive(Default, Deserialize)]
-struct ProvenJob {
+struct ReportedJob {
     client_name: Option<String>,
-    attesters: Vec<Attester>,
+    attesters: Vec<ReportedAttester>,
 }
 
 #[derive(Deserialize)]
-struct Attester {
+struct ReportedAttester {
     name: Option<String>,
 }
 
 /// Fetches the proof from one node, and verifies the file as its recipient would: offline, with only a
 /// checkpoint from another node. Returns that checkpoint and the report.
-fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<(Checkpoint, Verification)> {
+fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<(Checkpoint, VerifyReport)> {
     let file = demo.net.dir.file("proof.json");
     let path = file.display().to_string();
     let fetched = demo.wait("the proof", Duration::from_secs(10), || {
@@ -132,7 +132,7 @@ fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<(Checkpoint, Verific
     let checkpoint = demo.wait("the checkpoint", Duration::from_secs(10), || {
         Some(source.block(next).ok()?.history)
     })?;
-    let report: Verification = demo.client.json(&[
+    let report: VerifyReport = demo.client.json(&[
         "verify",
         &path,
         "--job",

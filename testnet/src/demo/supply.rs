@@ -15,7 +15,7 @@ use super::{CheckResult, VALIDATORS, holds};
 use crate::view::compartments_total;
 
 #[derive(Serialize)]
-struct Data {
+struct SupplyFacts {
     height: u64,
     state_root: String,
     total: String,
@@ -36,5 +36,5 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ensure!(roots.iter().all(|root| *root == roots[0]), "state roots differ at height {height}");
     let root = roots[0].to_string();
     let detail = format!("{supply} upal in all compartments, root {} on all nodes", &root[..12]);
-    holds(detail, Data { height, state_root: root, total: supply.to_string() })
+    holds(detail, SupplyFacts { height, state_root: root, total: supply.to_string() })
 }

@@ -27,7 +27,7 @@ const JOBS_MAX: usize = 24;
 const IMMEDIATELY: u64 = 0;
 
 #[derive(Serialize)]
-struct Data {
+struct SlashFacts {
     node: &'static str,
     job: String,
     offence: Offence,
@@ -63,7 +63,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         held.0 / UPAL_PER_PAL
     );
     let offence = slash.offence;
-    holds(detail, Data { node: FAULTY, job: id, offence, slashed: held.0, held_at, height })
+    holds(detail, SlashFacts { node: FAULTY, job: id, offence, slashed: held.0, held_at, height })
 }
 
 /// Submits jobs one after the other until the attestations of one differ.

@@ -1,6 +1,6 @@
 //! Evaluates expressions on the state of a testnet, in three-valued logic.
 
-use super::parser::{Expr, Operator, Term};
+use super::parser::{ComparisonOperator, Expr, Term};
 
 /// The value of a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +131,7 @@ fn evaluate_quantified(
     }
 }
 
-fn compare(left: &TermValue, operator: Operator, right: &TermValue) -> Truth {
+fn compare(left: &TermValue, operator: ComparisonOperator, right: &TermValue) -> Truth {
     let ordering = match (left, right) {
         (TermValue::Number(a), TermValue::Number(b)) => a.cmp(b),
         (TermValue::Text(a), TermValue::Text(b)) => a.cmp(b),
@@ -139,12 +139,12 @@ fn compare(left: &TermValue, operator: Operator, right: &TermValue) -> Truth {
         _ => return Truth::Unknown,
     };
     match operator {
-        Operator::Equal => ordering.is_eq(),
-        Operator::NotEqual => ordering.is_ne(),
-        Operator::Less => ordering.is_lt(),
-        Operator::LessOrEqual => ordering.is_le(),
-        Operator::Greater => ordering.is_gt(),
-        Operator::GreaterOrEqual => ordering.is_ge(),
+        ComparisonOperator::Equal => ordering.is_eq(),
+        ComparisonOperator::NotEqual => ordering.is_ne(),
+        ComparisonOperator::Less => ordering.is_lt(),
+        ComparisonOperator::LessOrEqual => ordering.is_le(),
+        ComparisonOperator::Greater => ordering.is_gt(),
+        ComparisonOperator::GreaterOrEqual => ordering.is_ge(),
     }
     .into()
 }

@@ -4,7 +4,7 @@
 use super::ExpectError;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum ExprToken {
     Name(String),
     Text(String),
     Integer(u64),
@@ -22,7 +22,7 @@ const SYMBOLS: [&str; 12] = ["||", "&&", "==", "!=", "<=", ">=", "<", ">", "!", 
 const EXPRESSION_BYTES_MAX: usize = 4096;
 
 /// Returns the tokens of an expression, each with its column: the position of its first byte, from 1.
-pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, ExpectError> {
+pub(super) fn tokens(text: &str) -> Result<Vec<(usize, ExprToken)>, ExpectError> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(ExpectError::at(EXPRESSION_BYTES_MAX, "expression too long"));
     }
@@ -47,12 +47,12 @@ pub(super) fn tokens(text: &str) -> Result<Vec<(usize, Token)>, ExpectError> {
 
 /// Reads a quoted text, in which `\"` and `\\` are the only escapes. Like the functions below, it
 /// returns the token and its length in bytes.
-fn quoted(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
+fn quoted(rest: &str, column: usize) -> Result<(ExprToken, usize), ExpectError> {
     let mut text = String::new();
     let mut chars = rest.char_indices().skip(1);
     while let Some((index, character)) = chars.next() {
         match character {
-            '"' => return Ok((Token::Text(text), index + 1)),
+            '"' => return Ok((ExprToken::Text(text), index + 1)),
             '\\' => match chars.next() {
                 Some((_, escaped @ ('"' | '\\'))) => text.push(escaped),
                 _ => {
@@ -65,15 +65,15 @@ fn quoted(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
     Err(ExpectError::at(column, "text without closing quote"))
 }
 
-fn name(rest: &str) -> (Token, usize) {
+fn name(rest: &str) -> (ExprToken, usize) {
     let end = rest
         .find(|c: char| !(c.is_ascii_alphanumeric() || c == '_' || c == '-'))
         .unwrap_or(rest.len());
-    (Token::Name(rest[..end].to_owned()), end)
+    (ExprToken::Name(rest[..end].to_owned()), end)
 }
 
 /// Reads an integer, an amount (`5 PAL`, `12 upal`) or a duration (`2s`, `500ms`).
-fn number(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
+fn number(rest: &str, column: usize) -> Result<(ExprToken, usize), ExpectError> {
     let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
     let too_large = || ExpectError::at(column, "number too large");
     let value: u64 = rest[..digits].parse().map_err(|_| too_large())?;
@@ -83,12 +83,12 @@ fn number(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
     let used = rest.len() - from_unit.len() + unit_end;
     let scaled = |factor: u64| value.checked_mul(factor).ok_or_else(too_large);
     let token = match &from_unit[..unit_end] {
-        "PAL" => Token::Amount(scaled(palisade_protocol::units::UPAL_PER_PAL)?),
-        "upal" => Token::Amount(value),
-        "ms" => Token::Duration(value),
-        "s" => Token::Duration(scaled(1000)?),
-        "m" => Token::Duration(scaled(60_000)?),
-        "" => return Ok((Token::Integer(value), digits)),
+        "PAL" => ExprToken::Amount(scaled(palisade_protocol::units::UPAL_PER_PAL)?),
+        "upal" => ExprToken::Amount(value),
+        "ms" => ExprToken::Duration(value),
+        "s" => ExprToken::Duration(scaled(1000)?),
+        "m" => ExprToken::Duration(scaled(60_000)?),
+        "" => return Ok((ExprToken::Integer(value), digits)),
         unit => {
             let problem = format!("unknown unit `{unit}`: PAL, upal, ms, s or m");
             return Err(ExpectError::at(column + used - unit_end, problem));
@@ -97,11 +97,11 @@ fn number(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
     Ok((token, used))
 }
 
-fn symbol(rest: &str, column: usize) -> Result<(Token, usize), ExpectError> {
+fn symbol(rest: &str, column: usize) -> Result<(ExprToken, usize), ExpectError> {
     SYMBOLS
         .into_iter()
         .find(|symbol| rest.starts_with(symbol))
-        .map(|symbol| (Token::Symbol(symbol), symbol.len()))
+        .map(|symbol| (ExprToken::Symbol(symbol), symbol.len()))
         .ok_or_else(|| {
             let first = rest.chars().next().unwrap_or(' ');
             ExpectError::at(column, format!("unexpected `{first}`"))

@@ -21,7 +21,7 @@ pub use eval::{NetView, TermValue, Truth};
 pub use names::KnownNames;
 pub(crate) use names::nearest;
 pub(crate) use parser::parse;
-pub use parser::{Expr, Operator, Term};
+pub use parser::{ComparisonOperator, Expr, Term};
 
 use thiserror::Error;
 

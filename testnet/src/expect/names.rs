@@ -22,7 +22,7 @@ pub(super) enum Argument {
 
 /// Signature of a function.
 #[derive(Debug)]
-pub(super) struct Function {
+pub(super) struct FunctionSignature {
     pub name: &'static str,
     pub arguments: &'static [Argument],
     /// Number of arguments that are not optional. They come first.
@@ -31,18 +31,22 @@ pub(super) struct Function {
     pub predicate: bool,
 }
 
-const fn value(name: &'static str, arguments: &'static [Argument], required: usize) -> Function {
-    Function { name, arguments, required, predicate: false }
+const fn value(
+    name: &'static str,
+    arguments: &'static [Argument],
+    required: usize,
+) -> FunctionSignature {
+    FunctionSignature { name, arguments, required, predicate: false }
 }
 
-const fn predicate(name: &'static str, arguments: &'static [Argument]) -> Function {
-    Function { name, arguments, required: 1, predicate: true }
+const fn predicate(name: &'static str, arguments: &'static [Argument]) -> FunctionSignature {
+    FunctionSignature { name, arguments, required: 1, predicate: true }
 }
 
 use Argument::{Account, EvidenceOutcome, JobStatus, Node, Offence, Peer, Text};
 
 /// All functions. The last parameter of [`value`] is the number of required arguments.
-pub(super) const FUNCTIONS: [Function; 25] = [
+pub(super) const FUNCTIONS: [FunctionSignature; 25] = [
     value("height", &[Node], 0),
     value("agree", &[], 0),
     predicate("up", &[Node]),
@@ -86,7 +90,7 @@ pub struct KnownNames {
     pub nodes: Vec<String>,
 }
 
-pub(super) fn function(name: &str) -> Option<&'static Function> {
+pub(super) fn function(name: &str) -> Option<&'static FunctionSignature> {
     FUNCTIONS.iter().find(|function| function.name == name)
 }
 

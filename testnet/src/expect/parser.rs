@@ -2,15 +2,15 @@
 //! checks the names of functions and their arguments.
 
 use super::ExpectError;
-use super::lexer::{Token, tokens};
+use super::lexer::{ExprToken, tokens};
 use super::names::{
-    Argument, EVIDENCE_OUTCOMES, FUNCTIONS, Function, JOB_STATUSES, KnownNames, OFFENCES, SETS,
-    function, nearest,
+    Argument, EVIDENCE_OUTCOMES, FUNCTIONS, FunctionSignature, JOB_STATUSES, KnownNames, OFFENCES,
+    SETS, function, nearest,
 };
 
 /// Operator of a comparison, such as `<=`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Operator {
+pub enum ComparisonOperator {
     Equal,
     NotEqual,
     Less,
@@ -50,7 +50,7 @@ pub enum Expr {
     Or(Vec<Expr>),
     And(Vec<Expr>),
     Not(Box<Expr>),
-    Compare(Term, Operator, Term),
+    Compare(Term, ComparisonOperator, Term),
     /// A term without comparison, such as `agree`. A number counts as true if it is not 0.
     Term(Term),
 }
@@ -74,7 +74,7 @@ pub(crate) fn parse(text: &str, names: &KnownNames) -> Result<Expr, ExpectError>
 
 struct Parser<'a> {
     /// The tokens, each with its column.
-    tokens: &'a [(usize, Token)],
+    tokens: &'a [(usize, ExprToken)],
     /// Index of the next token.
     position: usize,
     /// Column that errors at the end of the input report.
@@ -83,7 +83,7 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn peek(&self) -> Option<&'a Token> {
+    fn peek(&self) -> Option<&'a ExprToken> {
         self.tokens.get(self.position).map(|(_, token)| token)
     }
 
@@ -97,7 +97,7 @@ impl<'a> Parser<'a> {
 
     /// Skips the next token if it is `symbol`, and returns whether it was.
     fn consume(&mut self, symbol: &str) -> bool {
-        let found = matches!(self.peek(), Some(Token::Symbol(found)) if *found == symbol);
+        let found = matches!(self.peek(), Some(ExprToken::Symbol(found)) if *found == symbol);
         self.position += usize::from(found);
         found
     }
@@ -141,12 +141,12 @@ impl<'a> Parser<'a> {
         let column = self.column();
         let left = self.term()?;
         let operators = [
-            ("==", Operator::Equal),
-            ("!=", Operator::NotEqual),
-            ("<=", Operator::LessOrEqual),
-            (">=", Operator::GreaterOrEqual),
-            ("<", Operator::Less),
-            (">", Operator::Greater),
+            ("==", ComparisonOperator::Equal),
+            ("!=", ComparisonOperator::NotEqual),
+            ("<=", ComparisonOperator::LessOrEqual),
+            (">=", ComparisonOperator::GreaterOrEqual),
+            ("<", ComparisonOperator::Less),
+            (">", ComparisonOperator::Greater),
         ];
         for (symbol, operator) in operators {
             if self.consume(symbol) {
@@ -164,12 +164,12 @@ impl<'a> Parser<'a> {
         let token = self.peek().ok_or_else(|| self.error("expected a value"))?;
         self.position += 1;
         Ok(match token {
-            Token::Integer(value) => Term::Integer(*value),
-            Token::Amount(value) => Term::Amount(*value),
-            Token::Duration(value) => Term::Duration(*value),
-            Token::Text(text) => Term::Text(text.clone()),
-            Token::Name(name) => return self.call(name, column),
-            Token::Symbol(symbol) => {
+            ExprToken::Integer(value) => Term::Integer(*value),
+            ExprToken::Amount(value) => Term::Amount(*value),
+            ExprToken::Duration(value) => Term::Duration(*value),
+            ExprToken::Text(text) => Term::Text(text.clone()),
+            ExprToken::Name(name) => return self.call(name, column),
+            ExprToken::Symbol(symbol) => {
                 return Err(ExpectError::at(column, format!("expected a value, found `{symbol}`")));
             }
         })
@@ -225,7 +225,7 @@ impl<'a> Parser<'a> {
         loop {
             let column = self.column();
             match self.peek() {
-                Some(Token::Name(text) | Token::Text(text)) => {
+                Some(ExprToken::Name(text) | ExprToken::Text(text)) => {
                     arguments.push((column, text.clone()));
                 }
                 _ => return Err(self.error("expected a name or a quoted string")),
@@ -255,7 +255,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-fn known_function(name: &str, column: usize) -> Result<&'static Function, ExpectError> {
+fn known_function(name: &str, column: usize) -> Result<&'static FunctionSignature, ExpectError> {
     function(name).ok_or_else(|| {
         let names = FUNCTIONS.iter().map(|function| function.name);
         ExpectError::at(
@@ -266,7 +266,7 @@ fn known_function(name: &str, column: usize) -> Result<&'static Function, Expect
 }
 
 fn check_arity(
-    function: &Function,
+    function: &FunctionSignature,
     arguments: &[(usize, String)],
     column: usize,
 ) -> Result<(), ExpectError> {

@@ -35,7 +35,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
 /// A fault to inject into the process of a node, a broker or a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Fault {
+pub enum ProcessFault {
     /// Kill the process with SIGKILL.
     Kill,
     /// Pause the process with SIGSTOP.
@@ -50,26 +50,26 @@ pub enum Fault {
 /// A request to the supervisor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "cmd", rename_all = "kebab-case")]
-pub enum Request {
+pub enum ControlRequest {
     /// Report the state of all nodes.
     Status,
     /// Inject a fault into the processes with these names.
-    Fault { kind: Fault, nodes: Vec<String> },
+    Fault { kind: ProcessFault, nodes: Vec<String> },
     /// Inject a fault into the links of some nodes. The sender must check the names: unlike
-    /// `Fault`, this ignores unknown ones.
+    /// `ProcessFault`, this ignores unknown ones.
     Links { fault: LinkFault, nodes: Vec<String> },
     /// Stop all nodes and the supervisor.
     Down,
 }
 
-impl Request {
+impl ControlRequest {
     /// The request that undoes this fault. Returns `None` if there is nothing to undo. Undoing a
     /// link fault also undoes all other faults on the links of the same nodes.
     #[must_use]
     pub(crate) fn undo(&self) -> Option<Self> {
         match self {
-            Self::Fault { kind: Fault::Kill | Fault::Pause, nodes } => {
-                Some(Self::Fault { kind: Fault::Resume, nodes: nodes.clone() })
+            Self::Fault { kind: ProcessFault::Kill | ProcessFault::Pause, nodes } => {
+                Some(Self::Fault { kind: ProcessFault::Resume, nodes: nodes.clone() })
             }
             Self::Links { fault, nodes } if *fault != LinkFault::Heal => {
                 Some(Self::Links { fault: LinkFault::Heal, nodes: nodes.clone() })
@@ -123,9 +123,9 @@ pub struct PoolProcessReport {
     pub exit_code: Option<i32>,
 }
 
-/// The supervisor's response to a [`Request`].
+/// The supervisor's response to a [`ControlRequest`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Response {
+pub struct ControlResponse {
     /// Why the request failed, if it did.
     pub error: Option<String>,
     /// State of all nodes after the request.
@@ -135,7 +135,7 @@ pub struct Response {
     pub gateway: Option<GatewayReport>,
 }
 
-impl Response {
+impl ControlResponse {
     /// Name, state and number of restarts of every process.
     pub(crate) fn processes(&self) -> impl Iterator<Item = (&String, NodeState, u32)> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node.state, node.restarts));
@@ -148,7 +148,7 @@ impl Response {
 }
 
 /// A request and the channel for its response.
-pub(super) type PendingRequest = (Request, SyncSender<Response>);
+pub(super) type PendingControlRequest = (ControlRequest, SyncSender<ControlResponse>);
 
 /// Opens the testnet's folder and returns a path to the control socket below `/proc/self/fd`, valid
 /// while the folder stays open. The real path may exceed the 108 bytes that a Unix socket allows.
@@ -163,7 +163,10 @@ fn socket_path(dir: &NetDir) -> Result<(std::fs::File, PathBuf)> {
 ///
 /// # Errors
 /// If no supervisor is running, or if the request failed.
-pub(crate) fn send_to_supervisor(dir: &NetDir, request: &Request) -> Result<Response> {
+pub(crate) fn send_to_supervisor(
+    dir: &NetDir,
+    request: &ControlRequest,
+) -> Result<ControlResponse> {
     let (_folder, path) = socket_path(dir)?;
     let mut stream = UnixStream::connect(path).with_context(|| {
         format!(
@@ -175,7 +178,7 @@ pub(crate) fn send_to_supervisor(dir: &NetDir, request: &Request) -> Result<Resp
     writeln!(stream, "{}", serde_json::to_string(request)?)?;
     let mut line = String::new();
     BufReader::new(stream.take(LINE_BYTES_MAX)).read_line(&mut line)?;
-    let response: Response =
+    let response: ControlResponse =
         serde_json::from_str(&line).context("the supervisor sent no response")?;
     match response.error {
         None => Ok(response),
@@ -216,7 +219,7 @@ pub(super) fn acquire_lock(dir: &NetDir) -> Result<std::fs::File> {
 }
 
 /// Starts a thread that accepts requests on the control socket, and returns their queue.
-pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
+pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingControlRequest>> {
     let (folder, path) = socket_path(dir)?;
     // This supervisor holds the lock, so an existing socket belongs to one that has ended.
     match std::fs::remove_file(dir.file(SOCKET)) {
@@ -242,7 +245,7 @@ pub(super) fn listen(dir: &NetDir) -> Result<Receiver<PendingRequest>> {
     Ok(requests)
 }
 
-fn handle_client(stream: UnixStream, sender: &SyncSender<PendingRequest>) -> Result<()> {
+fn handle_client(stream: UnixStream, sender: &SyncSender<PendingControlRequest>) -> Result<()> {
     let mut line = String::new();
     let mut reader = BufReader::new(stream.try_clone()?.take(LINE_BYTES_MAX));
     reader.read_line(&mut line)?;
@@ -252,7 +255,9 @@ fn handle_client(stream: UnixStream, sender: &SyncSender<PendingRequest>) -> Res
             sender.send((request, reply))?;
             response.recv()?
         }
-        Err(error) => Response { error: Some(error.to_string()), ..Response::default() },
+        Err(error) => {
+            ControlResponse { error: Some(error.to_string()), ..ControlResponse::default() }
+        }
     };
     let mut stream = stream;
     writeln!(stream, "{}", serde_json::to_string(&response)?)?;

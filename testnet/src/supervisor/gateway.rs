@@ -11,10 +11,10 @@ use palisade_sdk::CheckpointSource;
 use palisade_sdk::testnet::{DATABASE_FILE, GATEWAY_TOKEN_FILE};
 use serde::{Deserialize, Serialize};
 
-use super::control::Fault;
+use super::control::ProcessFault;
 use super::node::local_url;
 use super::pool::tied_command;
-use super::process::{NodeState, Process};
+use super::process::{NodeState, SupervisedProcess};
 use crate::files::NetDir;
 use crate::net::connect;
 use crate::palisade::OWN_BINARY;
@@ -28,15 +28,15 @@ const DAILY_LIMIT: &str = "1000000PAL";
 /// The gateway's bearer token. Unlike the testnet's keys it is secret, because it is all that keeps
 /// web pages and other users from reading the stored requests.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Token(pub String);
+pub struct GatewayToken(pub String);
 
-impl fmt::Debug for Token {
+impl fmt::Debug for GatewayToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Token(..)")
     }
 }
 
-impl Token {
+impl GatewayToken {
     pub(crate) fn read(dir: &NetDir) -> Option<Self> {
         let text = std::fs::read_to_string(dir.file(GATEWAY_TOKEN_FILE)).ok()?;
         Some(Self(text.trim().to_owned()))
@@ -55,29 +55,29 @@ pub struct GatewayReport {
     pub name: String,
     /// Base URL, without `/v1`.
     pub url: String,
-    pub token: Token,
+    pub token: GatewayToken,
     pub state: NodeState,
     pub pid: Option<u32>,
     pub restarts: u32,
 }
 
 pub(super) struct GatewayProcess {
-    pub process: Process,
+    pub process: SupervisedProcess,
     address: SocketAddr,
     /// Reserves the address until the first start. The supervisor keeps no copy, so that an
     /// application is refused at once while the gateway is down.
     socket: Option<TcpListener>,
     node_urls: Vec<String>,
-    token: Token,
+    token: GatewayToken,
 }
 
 impl GatewayProcess {
     pub(super) fn new(dir: &NetDir, socket: TcpListener, node_urls: Vec<String>) -> Result<Self> {
-        let token = match Token::read(dir) {
+        let token = match GatewayToken::read(dir) {
             Some(token) => token,
-            None => Token(hex::encode(format::random::<16>()?)).save(dir)?,
+            None => GatewayToken(hex::encode(format::random::<16>()?)).save(dir)?,
         };
-        let process = Process::waiting(GATEWAY.to_owned());
+        let process = SupervisedProcess::waiting(GATEWAY.to_owned());
         let address = socket.local_addr()?;
         Ok(Self { process, address, socket: Some(socket), node_urls, token })
     }
@@ -113,7 +113,7 @@ impl GatewayProcess {
         self.process.spawn(command, dir, None)
     }
 
-    pub(super) fn inject(&mut self, fault: Fault, dir: &NetDir) -> Result<()> {
+    pub(super) fn inject(&mut self, fault: ProcessFault, dir: &NetDir) -> Result<()> {
         if self.process.inject(fault)? { self.start(dir) } else { Ok(()) }
     }
 

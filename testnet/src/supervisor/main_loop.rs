@@ -13,22 +13,23 @@ use anyhow::{Context, Result, bail};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_clock::Deadline;
 use palisade_fs::Access;
-use palisade_node::port_holder::Transport;
+use palisade_node::port_holder::PortProtocol;
 
 use super::control::{
-    LOCK, PendingRequest, PoolProcessReport, PoolRole, Request, Response, acquire_lock, listen,
+    ControlRequest, ControlResponse, LOCK, PendingControlRequest, PoolProcessReport, PoolRole,
+    acquire_lock, listen,
 };
 use super::gateway::GatewayProcess;
 use super::links::Links;
 use super::node::{NodeProcess, STOP_TIMEOUT, due_nodes};
 use super::pool::PoolProcess;
-use super::process::{NodeState, Process, stop};
+use super::process::{NodeState, SupervisedProcess, stop};
 use super::{node_failure, relay, shared_models};
 use crate::address_slot::AddressSlot;
 use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir};
 use crate::net::{self, Net};
-use crate::plan::{GATEWAY, Isolation, Plan};
+use crate::plan::{GATEWAY, Isolation, NetPlan};
 use crate::relocation::update_addresses;
 use crate::view::LiveView;
 
@@ -52,7 +53,7 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     let lock = acquire_lock(dir)?;
     let folder = std::path::absolute(dir.path())?;
     let lock_inode = lock.metadata()?.ino();
-    let plan: Plan =
+    let plan: NetPlan =
         dir.read("plan.json")?.context("no plan.json: `palisade testnet up` creates it")?;
     let mut net = Net { dir: dir.clone(), plan };
     let _slot = AddressSlot::acquire(net.plan.slot, dir).or_else(|_| update_addresses(&mut net))?;
@@ -87,7 +88,7 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
     let result = net.run(&requests, &stop);
     if net.is_folder_gone() {
         // An orderly stop would write files, perhaps into a new testnet at the same path.
-        return net.processes_mut().try_for_each(Process::kill);
+        return net.processes_mut().try_for_each(SupervisedProcess::kill);
     }
     let ended = net.stop();
     dir.remove("endpoints.json");
@@ -97,7 +98,7 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
 
 /// Gives each node a network namespace of its own, and links to the others. The API and metrics
 /// sockets are open already, so they stay in the host's network.
-fn isolate(plan: &Plan, nodes: &mut [NodeProcess]) -> Result<Links> {
+fn isolate(plan: &NetPlan, nodes: &mut [NodeProcess]) -> Result<Links> {
     let links = Links::new(plan.names(), &plan.delays);
     let namespaces = relay::connect(plan, &links)?;
     for (node, namespace) in nodes.iter_mut().zip(namespaces) {
@@ -112,7 +113,7 @@ struct SupervisedNet {
     folder: PathBuf,
     /// The lock file stays open, so no new file can get its inode.
     lock_inode: u64,
-    plan: Plan,
+    plan: NetPlan,
     nodes: Vec<NodeProcess>,
     gateway: Option<GatewayProcess>,
     /// Links on which faults can be injected; `None` if the nodes use the host's network.
@@ -122,7 +123,7 @@ struct SupervisedNet {
 }
 
 impl SupervisedNet {
-    fn run(&mut self, requests: &Receiver<PendingRequest>, stop: &AtomicBool) -> Result<()> {
+    fn run(&mut self, requests: &Receiver<PendingControlRequest>, stop: &AtomicBool) -> Result<()> {
         for node in &mut self.nodes {
             node.start_pool(&self.dir)?;
             if node.plan.start_at.is_none() {
@@ -132,7 +133,7 @@ impl SupervisedNet {
         let deadline = Deadline::after(self.plan.scaled(READY_TIMEOUT));
         while !stop.load(Ordering::Relaxed) && !self.is_folder_gone() {
             match requests.recv_timeout(WATCH_INTERVAL) {
-                Ok((Request::Down, reply)) => {
+                Ok((ControlRequest::Down, reply)) => {
                     let result = self.stop();
                     // The client may have disconnected, which changes nothing.
                     drop(reply.send(self.response(result)));
@@ -161,13 +162,13 @@ impl SupervisedNet {
         }
     }
 
-    fn processes_mut(&mut self) -> impl Iterator<Item = &mut Process> {
+    fn processes_mut(&mut self) -> impl Iterator<Item = &mut SupervisedProcess> {
         let gateway = self.gateway.iter_mut().map(|gateway| &mut gateway.process);
         self.nodes.iter_mut().flat_map(NodeProcess::processes_mut).chain(gateway)
     }
 
-    fn response(&self, result: Result<()>) -> Response {
-        Response {
+    fn response(&self, result: Result<()>) -> ControlResponse {
+        ControlResponse {
             error: result.err().map(|error| error::describe(&error)),
             gateway: self.gateway.as_ref().map(GatewayProcess::report),
             nodes: self.nodes.iter().map(NodeProcess::report).collect(),
@@ -273,13 +274,13 @@ impl SupervisedNet {
         }
     }
 
-    fn inject_faults(&mut self, request: &Request) -> Result<()> {
-        if let Request::Links { fault, nodes } = request {
+    fn inject_faults(&mut self, request: &ControlRequest) -> Result<()> {
+        if let ControlRequest::Links { fault, nodes } = request {
             let links = self.links.as_ref().context("link faults need `--netns`")?;
             links.inject(*fault, nodes);
             return Ok(());
         }
-        let Request::Fault { kind, nodes } = request else {
+        let ControlRequest::Fault { kind, nodes } = request else {
             return Ok(());
         };
         nodes.iter().try_for_each(|name| self.plan.check_process_name(name))?;
@@ -315,7 +316,7 @@ fn height_of(node: &NodeProcess) -> Option<u64> {
 
 /// Opens the API and metrics sockets of all nodes before any node starts, so that no other process
 /// can take a port in between.
-fn open_sockets(plan: &Plan) -> Result<Vec<NodeProcess>> {
+fn open_sockets(plan: &NetPlan) -> Result<Vec<NodeProcess>> {
     let mut nodes = Vec::new();
     for (index, node) in plan.nodes.iter().cloned().enumerate() {
         // Only the first node gets well-known ports. For port 0, the kernel picks a free port.
@@ -332,7 +333,7 @@ fn open_sockets(plan: &Plan) -> Result<Vec<NodeProcess>> {
     Ok(nodes)
 }
 
-fn open_gateway(dir: &NetDir, plan: &Plan, nodes: &[NodeProcess]) -> Result<GatewayProcess> {
+fn open_gateway(dir: &NetDir, plan: &NetPlan, nodes: &[NodeProcess]) -> Result<GatewayProcess> {
     let listeners = plan.listeners;
     let socket =
         bind_preferred("--gateway-port", listeners.ip, listeners.gateway_port, GATEWAY_PORT)?;
@@ -356,7 +357,7 @@ fn bind_preferred(
         Some(port) => bind(ip, port).map_err(|error| {
             let detail = match error.kind() {
                 ErrorKind::AddrInUse => {
-                    palisade_node::port_holder::describe_taken(Transport::Tcp, port)
+                    palisade_node::port_holder::describe_taken(PortProtocol::Tcp, port)
                 }
                 _ => format!("port {port}: {error}"),
             };

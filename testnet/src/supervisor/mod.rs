@@ -30,10 +30,12 @@ mod process;
 mod relay;
 mod shared_models;
 
-pub use control::{Fault, NodeReport, PoolProcessReport, PoolRole, Request, Response};
+pub use control::{
+    ControlRequest, ControlResponse, NodeReport, PoolProcessReport, PoolRole, ProcessFault,
+};
 pub(crate) use control::{running_pid, send_to_supervisor};
 pub use failure::SupervisorFailure;
-pub use gateway::{GatewayReport, Token};
+pub use gateway::{GatewayReport, GatewayToken};
 pub use links::LinkFault;
 pub(crate) use links::delay_ms;
 pub use main_loop::supervise;

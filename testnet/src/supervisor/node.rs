@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::Result;
 use command_fds::{CommandFdExt, FdMapping};
 
-use super::control::{Fault, NodeReport};
+use super::control::{NodeReport, ProcessFault};
 use super::pool::PoolProcess;
-use super::process::{NodeState, Process};
+use super::process::{NodeState, SupervisedProcess};
 use crate::files::NetDir;
 use crate::net_namespace::NetNamespace;
 use crate::plan::PlannedNode;
@@ -27,7 +27,7 @@ pub(super) struct NodeProcess {
     /// Network namespace in which the node and its pool run; `None` for the supervisor's own.
     pub namespace: Option<NetNamespace>,
     pub pool: Vec<PoolProcess>,
-    process: Process,
+    process: SupervisedProcess,
     api: TcpListener,
     metrics: TcpListener,
     /// Whether the process still has to be switched to the planned byzantine profile.
@@ -38,7 +38,7 @@ impl NodeProcess {
     pub(super) fn new(plan: PlannedNode, api: TcpListener, metrics: TcpListener) -> Result<Self> {
         Ok(Self {
             pool: PoolProcess::all_of(&plan)?,
-            process: Process::waiting(plan.name.clone()),
+            process: SupervisedProcess::waiting(plan.name.clone()),
             plan,
             namespace: None,
             api,
@@ -91,7 +91,7 @@ impl NodeProcess {
     }
 
     /// Injects a fault into the process `name`, if that is this node or a member of its pool.
-    pub(super) fn inject(&mut self, fault: Fault, name: &str, dir: &NetDir) -> Result<()> {
+    pub(super) fn inject(&mut self, fault: ProcessFault, name: &str, dir: &NetDir) -> Result<()> {
         let Some(process) = self.processes_mut().find(|process| process.name == name) else {
             return Ok(());
         };
@@ -105,7 +105,7 @@ impl NodeProcess {
     }
 
     /// The process of the node, then those of its pool.
-    pub(super) fn processes_mut(&mut self) -> impl Iterator<Item = &mut Process> {
+    pub(super) fn processes_mut(&mut self) -> impl Iterator<Item = &mut SupervisedProcess> {
         once(&mut self.process).chain(self.pool.iter_mut().map(|member| &mut member.process))
     }
 

@@ -12,7 +12,7 @@ use palisade_node::modes::TIED_MODE;
 use palisade_pool::access::BROKER_CONFIG_FILE;
 
 use super::control::{PoolProcessReport, PoolRole};
-use super::process::Process;
+use super::process::SupervisedProcess;
 use crate::files::NetDir;
 use crate::net_namespace::NetNamespace;
 use crate::palisade::OWN_BINARY;
@@ -29,7 +29,7 @@ const BROKER_TIMER_SLACK_NS: u64 = 5_000_000;
 
 /// A broker or a worker.
 pub(super) struct PoolProcess {
-    pub process: Process,
+    pub process: SupervisedProcess,
     pub role: PoolRole,
     node: String,
     address: SocketAddr,
@@ -44,7 +44,7 @@ impl PoolProcess {
         };
         let ip: IpAddr = node.p2p_socket()?.ip();
         let member = |name: &String, role, port| Self {
-            process: Process::waiting(name.clone()),
+            process: SupervisedProcess::waiting(name.clone()),
             role,
             node: node.name.clone(),
             address: SocketAddr::new(ip, port),

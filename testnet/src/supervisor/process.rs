@@ -12,7 +12,7 @@ use palisade_clock::Deadline;
 use serde::{Deserialize, Serialize};
 use signal_hook::consts::SIGKILL;
 
-use super::control::Fault;
+use super::control::ProcessFault;
 use super::node::STOP_TIMEOUT;
 use crate::files::NetDir;
 use crate::net_namespace::NetNamespace;
@@ -54,7 +54,7 @@ impl NodeState {
 }
 
 /// A process that can be started more than once under the same name.
-pub(super) struct Process {
+pub(super) struct SupervisedProcess {
     pub name: String,
     pub restarts: u32,
     child: Option<Child>,
@@ -62,7 +62,7 @@ pub(super) struct Process {
     exit_code: Option<i32>,
 }
 
-impl Process {
+impl SupervisedProcess {
     pub(super) const fn waiting(name: String) -> Self {
         Self { name, restarts: 0, child: None, state: NodeState::Waiting, exit_code: None }
     }
@@ -117,12 +117,12 @@ impl Process {
     }
 
     /// Injects a fault. Returns whether the caller must now start the process again.
-    pub(super) fn inject(&mut self, fault: Fault) -> Result<bool> {
+    pub(super) fn inject(&mut self, fault: ProcessFault) -> Result<bool> {
         match fault {
-            Fault::Kill => self.kill()?,
-            Fault::Pause => self.pause()?,
-            Fault::Resume if self.is_alive() => self.resume()?,
-            Fault::Resume | Fault::Restart => {
+            ProcessFault::Kill => self.kill()?,
+            ProcessFault::Pause => self.pause()?,
+            ProcessFault::Resume if self.is_alive() => self.resume()?,
+            ProcessFault::Resume | ProcessFault::Restart => {
                 self.restarts += 1;
                 stop(&mut [self], STOP_TIMEOUT)?;
                 return Ok(true);
@@ -183,7 +183,7 @@ impl Process {
 }
 
 /// Stops processes with SIGTERM, and after `timeout` with SIGKILL.
-pub(super) fn stop(processes: &mut [&mut Process], timeout: Duration) -> Result<()> {
+pub(super) fn stop(processes: &mut [&mut SupervisedProcess], timeout: Duration) -> Result<()> {
     for process in processes.iter() {
         process.terminate()?;
     }

@@ -22,7 +22,7 @@ use palisade_clock::Deadline;
 
 use super::links::{Link, Links};
 use crate::net_namespace::NetNamespace;
-use crate::plan::{Plan, PlannedNode};
+use crate::plan::{NetPlan, PlannedNode};
 
 /// Maximum size of a UDP datagram.
 const DATAGRAM_BYTES_MAX: usize = 64 << 10;
@@ -38,7 +38,7 @@ const DELAYED_MAX: usize = 50_000;
 ///
 /// # Errors
 /// [`crate::error::Problem`] if this process may not create namespaces.
-pub(super) fn connect(plan: &Plan, links: &Links) -> Result<Vec<NetNamespace>> {
+pub(super) fn connect(plan: &NetPlan, links: &Links) -> Result<Vec<NetNamespace>> {
     let addresses: Vec<SocketAddr> =
         plan.nodes.iter().map(PlannedNode::p2p_socket).collect::<Result<_>>()?;
     let mut namespaces = Vec::new();

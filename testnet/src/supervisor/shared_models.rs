@@ -15,7 +15,7 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use palisade_storage::paths::{BLOBS, MODELS};
 
 use crate::files::NetDir;
-use crate::plan::Plan;
+use crate::plan::NetPlan;
 
 /// Smaller files stay apart, so that an experiment can damage the copy of a single node.
 const SHARED_BYTES_MIN: u64 = 16 << 20;
@@ -23,7 +23,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const COMPARED_BYTES: u64 = 1 << 20;
 
 /// Starts a thread that links the models of the nodes for as long as this process lives.
-pub(super) fn spawn(dir: &NetDir, plan: &Plan) -> io::Result<()> {
+pub(super) fn spawn(dir: &NetDir, plan: &NetPlan) -> io::Result<()> {
     let folder = |name: &str| dir.home(name).join("data").join(BLOBS).join(MODELS);
     let mut models = SharedModels {
         folders: plan.nodes.iter().map(|node| folder(&node.name)).collect(),

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use palisade_protocol::history::Checkpoint;
-use palisade_storage::history::History;
+use palisade_storage::history::HistoryStore;
 use tokio::sync::watch;
 
 use crate::snapshot::ChainSnapshot;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
 
 /// Fails if the history contradicts the checkpoint. One that is shorter, or has gaps, does not.
-pub(super) fn compare(history: &History, trusted: Checkpoint) -> Result<(), Fatal> {
+pub(super) fn compare(history: &HistoryStore, trusted: Checkpoint) -> Result<(), Fatal> {
     match history.checkpoint(trusted.size) {
         Ok(own) if own != trusted => Err(Fatal::new(
             HaltReason::Configuration,
@@ -22,7 +22,7 @@ pub(super) fn compare(history: &History, trusted: Checkpoint) -> Result<(), Fata
 
 /// Halts a node that has joined before its checkpoint, if its blocks do not lead there.
 pub(crate) async fn confirm(
-    history: History,
+    history: HistoryStore,
     trusted: Checkpoint,
     mut snapshots: watch::Receiver<Arc<ChainSnapshot>>,
     supervisor: Supervisor,

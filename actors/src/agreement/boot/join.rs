@@ -35,9 +35,9 @@ use super::storage_error;
 use crate::network::passes::PassSigner;
 use crate::supervisor::{Fatal, HaltReason};
 use block_fallback::BlockFallback;
-use offer::Trust;
+use offer::JoinTrust;
 use root_check::RootCheck;
-use snapshot_fetch::{Action, Download, Received, SnapshotFetch, TICK};
+use snapshot_fetch::{ChunkDownload, ResponseVerdict, SnapshotAction, SnapshotFetch, TICK};
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit for the shutdown of this network, which usually takes less than a second.
@@ -49,7 +49,7 @@ pub(crate) struct JoinSettings<'a> {
     /// The checkpoint that the operator trusts.
     pub(crate) checkpoint: Option<Checkpoint>,
     pub(crate) genesis: &'a Genesis,
-    pub(crate) net: &'a palisade_net::Config,
+    pub(crate) net: &'a palisade_net::NetConfig,
     /// `None` on an open chain.
     pub(crate) pass_signer: Option<&'a PassSigner>,
     pub(crate) peer_store: &'a Arc<dyn PeerStore>,
@@ -86,10 +86,10 @@ pub(super) fn fetch_snapshot(
     settings: &JoinSettings<'_>,
 ) -> Result<Option<SnapshotManifest>, Fatal> {
     let runtime = Builder::new_current_thread().enable_time().build().map_err(join_error)?;
-    let mut downloader = Downloader::start(genesis, storage, settings)?;
+    let mut downloader = SnapshotDownloader::start(genesis, storage, settings)?;
     let download = runtime.block_on(downloader.run());
     runtime.block_on(downloader.stop_network());
-    let Some(Download { manifest, .. }) = download? else {
+    let Some(ChunkDownload { manifest, .. }) = download? else {
         tracing::info!("joining_by_blocks");
         return Ok(None);
     };
@@ -101,7 +101,7 @@ pub(super) fn fetch_snapshot(
 }
 
 /// Connects [`SnapshotFetch`] to the network and to storage.
-struct Downloader {
+struct SnapshotDownloader {
     net: NetHandle,
     queues: EventQueues,
     files: SnapshotDownload,
@@ -138,14 +138,14 @@ fn ticks(period: Duration) -> Interval {
 /// Where the temporary network listens. Only a sentry on a members' chain has to: peers refuse it until
 /// it shows the passes of its validator, which does not listen and must dial it.
 fn listen_addresses(
-    net: &palisade_net::Config,
+    net: &palisade_net::NetConfig,
     pass_signer: Option<&PassSigner>,
 ) -> Vec<Multiaddr> {
     let awaits_passes = pass_signer.is_some() && !net.private_peers.is_empty();
     if awaits_passes { net.listen.clone() } else { Vec::new() }
 }
 
-impl Downloader {
+impl SnapshotDownloader {
     /// Starts a network that connects to the known peers.
     fn start(
         genesis: &Genesis,
@@ -156,7 +156,7 @@ impl Downloader {
         tracing::info!(%checkpoint, "join_started");
         let (files, stored) =
             SnapshotDownload::resume(storage.snapshots()).map_err(storage_error)?;
-        let mut config = palisade_net::Config {
+        let mut config = palisade_net::NetConfig {
             role: Role::Client,
             listen: listen_addresses(settings.net, settings.pass_signer),
             // No block arrives before the end. `SnapshotFetch` decides which peers are of use.
@@ -187,7 +187,7 @@ impl Downloader {
             validators.iter().filter_map(|row| Some((row.peer?, row.validator))).collect();
         net.set_validators(validators).map_err(join_error)?;
         let own_snapshot = storage.snapshots().manifests().first().map(|newest| newest.height);
-        let trust = Trust {
+        let trust = JoinTrust {
             genesis: genesis.clone(),
             checkpoint,
             since: trusted_since(genesis),
@@ -211,7 +211,7 @@ impl Downloader {
 
     /// Runs until the stored chunks of a download have its certified state root, or until it is clear
     /// that there are only blocks.
-    async fn run(&mut self) -> Result<Option<Download>, Fatal> {
+    async fn run(&mut self) -> Result<Option<ChunkDownload>, Fatal> {
         let mut fetch_ticks = ticks(TICK);
         let mut logs = ticks(LOG_INTERVAL);
         let mut ended = self.net.ended();
@@ -255,25 +255,25 @@ impl Downloader {
     fn perform_actions(&mut self) -> Result<(), Fatal> {
         for action in self.fetch.take_actions() {
             match action {
-                Action::RequestOffer { peer, from } => {
+                SnapshotAction::RequestOffer { peer, from } => {
                     self.request(peer, from, &SnapshotRequest::Offer(from))?;
                 }
-                Action::RequestLightBlock { peer, height } => {
+                SnapshotAction::RequestLightBlock { peer, height } => {
                     self.request(peer, height, &SnapshotRequest::LightBlock(height))?;
                 }
-                Action::RequestChunk { peer, hash } => {
+                SnapshotAction::RequestChunk { peer, hash } => {
                     let request = BlobRequest { key: hash, offset: 0 };
                     if self.net.fetch_chunk(peer, request).is_err() {
                         let outcome = Err(FetchFailure::NoAnswer);
                         self.on_chunk(ChunkEvent { peer, request, outcome })?;
                     }
                 }
-                Action::Replace(peer) => {
+                SnapshotAction::Replace(peer) => {
                     if let Err(error) = self.net.replace(peer) {
                         tracing::debug!(%error, "peer_not_replaced");
                     }
                 }
-                Action::RemoveChunk(hash) => {
+                SnapshotAction::RemoveChunk(hash) => {
                     self.files.remove_chunk(&hash).map_err(storage_error)?
                 }
             }
@@ -341,11 +341,11 @@ impl Downloader {
     }
 
     /// Returns the contents of a valid response, and reports the sender of an invalid one.
-    fn accept_or_report<T>(&self, peer: PeerId, received: Received<T>) -> Option<T> {
+    fn accept_or_report<T>(&self, peer: PeerId, received: ResponseVerdict<T>) -> Option<T> {
         match received {
-            Received::Valid(response) => Some(response),
-            Received::Ignored => None,
-            Received::Invalid(detail) => {
+            ResponseVerdict::Valid(response) => Some(response),
+            ResponseVerdict::Ignored => None,
+            ResponseVerdict::Invalid(detail) => {
                 self.report(peer, &detail);
                 None
             }
@@ -354,10 +354,10 @@ impl Downloader {
 
     fn report(&self, peer: PeerId, detail: &str) {
         tracing::warn!(%peer, detail, "false_snapshot");
-        if let Err(error) = self
-            .net
-            .report_offence(peer, Offence::InvalidChunk.because(format_args!("snapshot: {detail}")))
-        {
+        if let Err(error) = self.net.report_offence(
+            peer,
+            Offence::InvalidChunk.with_detail(format_args!("snapshot: {detail}")),
+        ) {
             tracing::debug!(%error, "offence_not_reported");
         }
     }
@@ -386,11 +386,11 @@ impl Downloader {
 
 #[cfg(test)]
 mod tests {
-    use palisade_net::{Config, NodeKey};
+    use palisade_net::{NetConfig, NodeKey};
     use palisade_protocol::digest::ChainId;
 
     use super::*;
-    use crate::validator_keys::{NodeKeys, ValidatorKeys};
+    use crate::validator_keys::{NodeKeyring, SharedKeyring};
 
     /// Goal: the time that this node spends writing chunks does not count as silence of its peers.
     #[test]
@@ -405,9 +405,9 @@ mod tests {
     #[test]
     fn only_a_sentry_that_needs_passes_listens_during_the_download() {
         let node_key = NodeKey::from_bytes([1; 32]).unwrap();
-        let mut net = Config::new(ChainId::of_genesis(b""), node_key, Role::Sentry);
+        let mut net = NetConfig::new(ChainId::of_genesis(b""), node_key, Role::Sentry);
         net.listen = vec!["/ip4/127.0.0.1/tcp/8640".parse().unwrap()];
-        let keys = ValidatorKeys::new(NodeKeys::default());
+        let keys = SharedKeyring::new(NodeKeyring::default());
         let signer = PassSigner::new(keys, Arc::new(Vec::new), &net);
         assert!(listen_addresses(&net, Some(&signer)).is_empty(), "no validator behind it");
 

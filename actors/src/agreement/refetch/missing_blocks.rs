@@ -11,13 +11,13 @@
 
 use std::collections::VecDeque;
 
-use palisade_net::{DecidedBlock, PeerId};
+use palisade_net::{EncodedDecision, PeerId};
 use palisade_protocol::block::{Block, Header};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
-use palisade_storage::blocks::{BlockReader, CommittedBlock, Gap, Tip};
+use palisade_storage::blocks::{BlockGap, BlockReader, CommittedBlock, Tip};
 
 /// Maximum number of peers that are asked in turn. It is above the limit on connections without
 /// stake, so that the peers that connect first cannot keep others out.
@@ -36,7 +36,7 @@ pub(super) struct InvalidResponse;
 #[derive(Debug)]
 pub(crate) struct MissingBlocks {
     /// Ranges of missing heights, ascending. The last one is fetched first.
-    gaps: Vec<Gap>,
+    gaps: Vec<BlockGap>,
     /// The id of the highest block of the last gap. If the stored block above that gap is
     /// unreadable, it stays `UNKNOWN_ID`, and neither this gap nor the lower ones are fetched.
     expected_id: BlockId,
@@ -102,7 +102,7 @@ impl MissingBlocks {
     pub(super) fn next_block(
         &mut self,
         from: Height,
-        blocks: &[DecidedBlock],
+        blocks: &[EncodedDecision],
         is_valid: &dyn Fn(&CommitCertificate) -> bool,
     ) -> Result<Option<CommittedBlock>, InvalidResponse> {
         let Some(height) = self.gaps.last().map(|gap| gap.last) else {
@@ -250,10 +250,10 @@ mod tests {
     }
 
     /// The response of an honest peer with at most `max_blocks` blocks.
-    fn response(chain: &[CommittedBlock], from: Height, max_blocks: usize) -> Vec<DecidedBlock> {
+    fn response(chain: &[CommittedBlock], from: Height, max_blocks: usize) -> Vec<EncodedDecision> {
         let rest = chain.iter().filter(|block| block.height >= from);
         rest.take(max_blocks)
-            .map(|block| DecidedBlock {
+            .map(|block| EncodedDecision {
                 block: block.block.clone(),
                 certificate: block.certificate.clone(),
             })

@@ -35,7 +35,7 @@ const RESPONSIVE_WITHIN: Duration = Duration::from_secs(2);
 
 /// How long an input may take.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Patience {
+pub(crate) struct InputDeadlines {
     pub(crate) wait: Moment,
     /// The rate that the chain expects of a host, or that of this host's link if it is lower.
     pub(crate) bytes_per_second: u32,
@@ -63,7 +63,7 @@ impl Witnesses {
 
 /// What a peer has last said about an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Claim {
+enum PeerAnswer {
     MayHave,
     /// In the first half of the wait, when it may not have seen the seat yet.
     DeniedEarly,
@@ -71,11 +71,11 @@ enum Claim {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Wait {
+struct InputWait {
     since: Moment,
     /// The time in which this node was free to take the input.
     free: Duration,
-    claims: BTreeMap<PeerId, Claim>,
+    claims: BTreeMap<PeerId, PeerAnswer>,
     /// Unstaked peers that were connected from the start and respond promptly, but whose turn to be
     /// asked for this input has not come. In a flood of jobs, one of them may be the node that has
     /// it.
@@ -85,18 +85,18 @@ struct Wait {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Blame {
-    patience: Patience,
+pub(super) struct InputBlame {
+    patience: InputDeadlines,
     pub(super) witnesses: Witnesses,
-    waits: BTreeMap<Artifact, Wait>,
+    waits: BTreeMap<Artifact, InputWait>,
     /// Until when each validator's peer counts as responding.
     responsive_until: BTreeMap<PeerId, Duration>,
     prompt_until: Duration,
     last_tick: Duration,
 }
 
-impl Blame {
-    pub(super) fn new(patience: Patience) -> Self {
+impl InputBlame {
+    pub(super) fn new(patience: InputDeadlines) -> Self {
         Self { patience, ..Self::default() }
     }
 
@@ -105,28 +105,32 @@ impl Blame {
     }
 
     pub(super) fn begin(&mut self, input: Artifact, since: Moment, unasked: Vec<PeerId>) {
-        self.waits.insert(input, Wait { since, unasked, ..Wait::default() });
+        self.waits.insert(input, InputWait { since, unasked, ..InputWait::default() });
     }
 
     pub(super) fn forget(&mut self, artifact: &Artifact) {
         self.waits.remove(artifact);
     }
 
-    fn record(&mut self, artifact: &Artifact, peer: PeerId, claim: Claim) {
+    fn record(&mut self, artifact: &Artifact, peer: PeerId, claim: PeerAnswer) {
         if let Some(wait) = self.waits.get_mut(artifact) {
             wait.claims.insert(peer, claim);
         }
     }
 
     pub(super) fn record_denial(&mut self, artifact: &Artifact, peer: PeerId, now: Duration) {
-        let is_early = |wait: &Wait| now.saturating_sub(wait.since.time) < self.half_wait();
+        let is_early = |wait: &InputWait| now.saturating_sub(wait.since.time) < self.half_wait();
         let is_early = self.waits.get(artifact).is_some_and(is_early);
-        self.record(artifact, peer, if is_early { Claim::DeniedEarly } else { Claim::Denied });
+        self.record(
+            artifact,
+            peer,
+            if is_early { PeerAnswer::DeniedEarly } else { PeerAnswer::Denied },
+        );
     }
 
     /// A peer that has sent false data is not asked again, so its denial lasts.
     pub(super) fn record_false_data(&mut self, artifact: &Artifact, peer: PeerId) {
-        self.record(artifact, peer, Claim::Denied);
+        self.record(artifact, peer, PeerAnswer::Denied);
     }
 
     /// Records a valid piece of any artifact. It has taken bandwidth from the inputs that are arriving,
@@ -138,7 +142,7 @@ impl Blame {
         bytes: usize,
         now: Duration,
     ) {
-        self.record(artifact, peer, Claim::MayHave);
+        self.record(artifact, peer, PeerAnswer::MayHave);
         self.responsive_until.insert(peer, now.saturating_add(self.patience.wait.time));
         let busy = Duration::from_secs(bytes.try_into().unwrap_or(u64::MAX))
             .saturating_mul(SLOW_DIVISOR)
@@ -168,7 +172,7 @@ impl Fetcher {
         let blame = &mut self.blame;
         let now = self.now.time;
         match failure {
-            FetchFailure::Busy => blame.record(artifact, peer, Claim::MayHave),
+            FetchFailure::Busy => blame.record(artifact, peer, PeerAnswer::MayHave),
             FetchFailure::NotHeld if artifact.is_input() => {
                 blame.record_denial(artifact, peer, now);
                 if took <= RESPONSIVE_WITHIN {
@@ -209,13 +213,13 @@ impl Fetcher {
             wait.unasked
                 .retain(|peer| prompt.contains(peer) && !self.unstaked.has_responded(input, peer));
             let may_come =
-                validators.iter().any(|peer| wait.claims.get(peer) == Some(&Claim::MayHave));
+                validators.iter().any(|peer| wait.claims.get(peer) == Some(&PeerAnswer::MayHave));
             let is_at_disk = self.pieces_of(input).next().is_none();
             if !is_free || may_come || is_at_disk {
                 continue;
             }
             wait.free = wait.free.saturating_add(elapsed.min(TICK_MAX));
-            let has_denied = |peer: &PeerId| wait.claims.get(peer) == Some(&Claim::Denied);
+            let has_denied = |peer: &PeerId| wait.claims.get(peer) == Some(&PeerAnswer::Denied);
             if now.is_after(wait.since, blame.patience.wait)
                 && wait.unasked.is_empty()
                 && wait.free >= blame.half_wait()

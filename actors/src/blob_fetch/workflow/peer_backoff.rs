@@ -15,7 +15,7 @@ pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(50);
 pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum PieceFailure {
     /// The peer lacks the piece, was busy or too slow, or its response was malformed.
     NotServed,
     /// The peer sent wrong data. Unlike other failures, this one lasts beyond the round.
@@ -24,7 +24,7 @@ pub(super) enum Failure {
 
 #[derive(Clone, Debug, Default)]
 struct Backoff {
-    failed: BTreeMap<PeerId, Failure>,
+    failed: BTreeMap<PeerId, PieceFailure>,
     /// Peers that have sent a valid piece of this artifact. They are preferred for the rest.
     served_by: BTreeSet<PeerId>,
     /// Peers of validators that have reported on the chain that they hold this model.
@@ -39,9 +39,14 @@ pub(super) struct PeerBackoff(BTreeMap<Artifact, Backoff>);
 
 impl PeerBackoff {
     /// Excludes a peer from requests for this artifact until the next round.
-    pub(super) fn record_failure(&mut self, artifact: Artifact, peer: PeerId, failure: Failure) {
+    pub(super) fn record_failure(
+        &mut self,
+        artifact: Artifact,
+        peer: PeerId,
+        failure: PieceFailure,
+    ) {
         let backoff = self.0.entry(artifact).or_default();
-        if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
+        if backoff.failed.get(&peer) != Some(&PieceFailure::InvalidData) {
             backoff.failed.insert(peer, failure);
         }
     }
@@ -50,7 +55,7 @@ impl PeerBackoff {
     pub(super) fn record_success(&mut self, artifact: Artifact, peer: PeerId) {
         let backoff = self.0.entry(artifact).or_default();
         backoff.served_by.insert(peer);
-        if backoff.failed.get(&peer) != Some(&Failure::InvalidData) {
+        if backoff.failed.get(&peer) != Some(&PieceFailure::InvalidData) {
             backoff.failed.remove(&peer);
         }
         backoff.has_failed_round = false;
@@ -70,7 +75,7 @@ impl PeerBackoff {
     pub(super) fn set_holders(&mut self, artifact: Artifact, holders: BTreeSet<PeerId>) {
         let backoff = self.0.entry(artifact).or_default();
         for new in holders.difference(&backoff.holders) {
-            if backoff.failed.get(new) == Some(&Failure::NotServed) {
+            if backoff.failed.get(new) == Some(&PieceFailure::NotServed) {
                 backoff.failed.remove(new);
                 backoff.paused_until = None;
             }
@@ -118,7 +123,7 @@ impl PeerBackoff {
         let is_over = |entry: &&mut Backoff| entry.paused_until.is_some_and(|until| until <= now);
         for backoff in self.0.values_mut().filter(is_over) {
             backoff.paused_until = None;
-            backoff.failed.retain(|_, failure| *failure == Failure::InvalidData);
+            backoff.failed.retain(|_, failure| *failure == PieceFailure::InvalidData);
         }
     }
 

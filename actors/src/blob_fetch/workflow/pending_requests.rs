@@ -25,17 +25,17 @@ const LOST_AFTER: Duration =
     RequestProtocol::Blob.timeout().saturating_add(Duration::from_secs(10));
 
 #[derive(Clone, Copy, Debug)]
-struct PendingRequest {
+struct PendingPiece {
     since: Duration,
     late: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct PendingRequests(BTreeMap<PeerId, BTreeMap<PieceKey, PendingRequest>>);
+pub(super) struct PendingRequests(BTreeMap<PeerId, BTreeMap<PieceKey, PendingPiece>>);
 
 impl PendingRequests {
     pub(super) fn add(&mut self, peer: PeerId, piece: PieceKey, now: Duration) {
-        let pending = PendingRequest { since: now, late: false };
+        let pending = PendingPiece { since: now, late: false };
         self.0.entry(peer).or_default().insert(piece, pending);
     }
 
@@ -113,7 +113,7 @@ impl PendingRequests {
     /// are late, so that a few silent peers cannot use up the wait one by one.
     pub(super) fn needs_another_peer(&self, piece: &PieceKey, width: usize) -> bool {
         let requests = self.0.values().filter_map(|requests| requests.get(piece));
-        let (late, in_time): (Vec<&PendingRequest>, Vec<&PendingRequest>) =
+        let (late, in_time): (Vec<&PendingPiece>, Vec<&PendingPiece>) =
             requests.partition(|pending| pending.late);
         in_time.len() < late.len().max(width).max(1)
     }

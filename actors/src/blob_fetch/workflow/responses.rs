@@ -7,20 +7,20 @@
 //! A client supplies the chunk hashes in a manifest, and they can be wrong. A peer whose response
 //! does not match them is not reported. Unless it is a sentry, it is not asked for the artifact again.
 
-use palisade_net::{BlobRequest, Chunk, FetchFailure, PeerId};
+use palisade_net::{BlobChunk, BlobRequest, FetchFailure, PeerId};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::CHUNK_BYTES;
 use palisade_storage::blobs::is_blob_with_key;
 
 use super::manifests::file_in_manifest;
-use super::peer_backoff::Failure;
+use super::peer_backoff::PieceFailure;
 use super::pending_requests::SLOW_AFTER;
 use super::{CHUNK_LEN, Fetcher, Intent, PieceKey};
 use crate::blob_fetch::Artifact;
 
 /// The peer that has responded.
 #[derive(Clone, Copy, Debug)]
-enum Sender {
+enum RespondingPeer {
     /// The node or a sentry of a validator.
     Validator(PeerId),
     Unstaked(PeerId),
@@ -38,7 +38,7 @@ enum ResponseCheck {
 }
 
 /// Checks length and key of a response. It must have [`CHUNK_LEN`] bytes, or as many as are left of the blob.
-fn check_response(request: &BlobRequest, response: &Chunk) -> ResponseCheck {
+fn check_response(request: &BlobRequest, response: &BlobChunk) -> ResponseCheck {
     let remaining = response.size.saturating_sub(request.offset);
     if u64::try_from(response.bytes.len()) != Ok(remaining.min(CHUNK_LEN)) {
         return ResponseCheck::Contradictory;
@@ -57,13 +57,13 @@ impl Fetcher {
         &mut self,
         peer: PeerId,
         request: BlobRequest,
-        outcome: Result<Chunk, FetchFailure>,
+        outcome: Result<BlobChunk, FetchFailure>,
     ) -> Vec<Intent> {
         if let Some((piece, _)) = self.unstaked.requests.remove(&peer, &request, self.now.time) {
             if outcome == Err(FetchFailure::NotHeld) {
                 self.blame.record_denial(&piece.0, peer, self.now.time);
             }
-            let mut intents = self.verify(piece, Sender::Unstaked(peer), outcome);
+            let mut intents = self.verify(piece, RespondingPeer::Unstaked(peer), outcome);
             intents.extend(self.ask_unstaked_peers(Some(peer), None));
             return intents;
         }
@@ -83,7 +83,7 @@ impl Fetcher {
             (Ok(_), Some(pace)) => pace.record_response(self.now.time, took),
             (Ok(_), None) => {}
         }
-        let mut intents = self.verify(piece, Sender::Validator(peer), outcome);
+        let mut intents = self.verify(piece, RespondingPeer::Validator(peer), outcome);
         intents.extend(self.schedule_after_response(&peer, &piece.0));
         // All validators have failed.
         if self.backoff.is_paused(&piece.0) {
@@ -97,8 +97,8 @@ impl Fetcher {
     fn verify(
         &mut self,
         piece: PieceKey,
-        sender: Sender,
-        outcome: Result<Chunk, FetchFailure>,
+        sender: RespondingPeer,
+        outcome: Result<BlobChunk, FetchFailure>,
     ) -> Vec<Intent> {
         // Another peer may have sent the piece already.
         let Some(expected) = self.pieces.get(&piece).copied() else {
@@ -106,7 +106,7 @@ impl Fetcher {
         };
         let (artifact, key, offset) = piece;
         let Ok(response) = outcome else {
-            self.peer_failed(artifact, sender, Failure::NotServed);
+            self.peer_failed(artifact, sender, PieceFailure::NotServed);
             return Vec::new();
         };
         if let Some(chunk) = expected.filter(|chunk| sha256(&response.bytes) == *chunk) {
@@ -127,41 +127,41 @@ impl Fetcher {
             return self.finish(artifact, false);
         }
         // Unless the response contradicts itself, the manifest may be wrong instead of the peer.
-        self.peer_failed(artifact, sender, Failure::InvalidData);
-        let (Sender::Validator(peer) | Sender::Unstaked(peer)) = sender;
+        self.peer_failed(artifact, sender, PieceFailure::InvalidData);
+        let (RespondingPeer::Validator(peer) | RespondingPeer::Unstaked(peer)) = sender;
         self.blame.record_false_data(&artifact, peer);
         // A sentry passes on what it cannot verify.
         let is_at_fault = check == ResponseCheck::Contradictory && !self.sentries.contains(&peer);
         Vec::from_iter(is_at_fault.then_some(Intent::Report(peer, key)))
     }
 
-    fn piece_received(&mut self, piece: PieceKey, sender: Sender, bytes: usize) {
+    fn piece_received(&mut self, piece: PieceKey, sender: RespondingPeer, bytes: usize) {
         let (artifact, ..) = piece;
         let now = self.now;
         self.pieces.remove(&piece);
         match sender {
-            Sender::Validator(peer) => {
+            RespondingPeer::Validator(peer) => {
                 self.backoff.record_success(artifact, peer);
                 self.unstaked.wait_for_validators(artifact, now.time);
             }
-            Sender::Unstaked(peer) => self.unstaked.record_success(artifact, peer),
+            RespondingPeer::Unstaked(peer) => self.unstaked.record_success(artifact, peer),
         }
-        let (Sender::Validator(peer) | Sender::Unstaked(peer)) = sender;
+        let (RespondingPeer::Validator(peer) | RespondingPeer::Unstaked(peer)) = sender;
         self.blame.record_piece(&artifact, peer, bytes, now.time);
     }
 
     /// Pauses the requests for this artifact to this peer, and ends them after invalid data. Invalid
     /// data from a sentry count as a missing response: a sentry relays data of other peers, asks another
     /// one next time, and may be this validator's only peer.
-    fn peer_failed(&mut self, artifact: Artifact, sender: Sender, failure: Failure) {
+    fn peer_failed(&mut self, artifact: Artifact, sender: RespondingPeer, failure: PieceFailure) {
         match sender {
-            Sender::Validator(peer) => {
+            RespondingPeer::Validator(peer) => {
                 let is_sentry = self.sentries.contains(&peer);
-                let failure = if is_sentry { Failure::NotServed } else { failure };
+                let failure = if is_sentry { PieceFailure::NotServed } else { failure };
                 self.backoff.record_failure(artifact, peer, failure);
                 self.end_round(&artifact);
             }
-            Sender::Unstaked(peer) => {
+            RespondingPeer::Unstaked(peer) => {
                 self.unstaked.record_failure(&artifact, peer, failure, self.now.time);
             }
         }
@@ -190,7 +190,7 @@ mod tests {
             fetcher.set_peers(vec![peer]);
             fetcher.set_sentries(sentries.clone());
             assert_eq!(fetcher.fetch(artifact), asked);
-            let wrong = Chunk { size: 1, bytes: vec![1] };
+            let wrong = BlobChunk { size: 1, bytes: vec![1] };
             let reported = fetcher.received(peer, request, Ok(wrong));
             assert_eq!(reported == [Intent::Report(peer, request.key)], sentries.is_empty());
             fetcher.now.time = ROUND_PAUSE;

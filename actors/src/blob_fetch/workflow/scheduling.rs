@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use palisade_net::PeerId;
 
-use super::{Fetcher, Intent, PieceKey, Stage, request_for};
+use super::{Fetcher, Intent, PieceKey, TransferStage, request_for};
 use crate::blob_fetch::Artifact;
 
 /// Maximum number of pending requests to one peer. A peer refuses more simultaneous reads than this
@@ -28,7 +28,7 @@ const WIDEN_AFTER: Duration = Duration::from_secs(5);
 
 /// The recent requests and responses of one transfer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct TransferPace {
     /// The number of its last request among those of all transfers.
     last_request: u64,
     pub(super) last_piece_at: Duration,
@@ -36,7 +36,7 @@ pub(super) struct Pace {
     overtaken_before: Duration,
 }
 
-impl Pace {
+impl TransferPace {
     pub(super) fn record_response(&mut self, now: Duration, took: Duration) {
         self.last_piece_at = now;
         self.overtaken_before = self.overtaken_before.max(now.saturating_sub(took));
@@ -102,7 +102,7 @@ impl Fetcher {
     /// Whether no validator is known to have the next piece. Most responses are then short denials, so
     /// only the limits for each peer apply, and a hundred validators are asked as quickly as four.
     fn is_search(&self, artifact: &Artifact) -> bool {
-        matches!(self.transfers.get(artifact), Some(Stage::FetchingManifest))
+        matches!(self.transfers.get(artifact), Some(TransferStage::FetchingManifest))
             || self.backoff.has_failed_round(artifact)
     }
 

@@ -1,6 +1,6 @@
 //! A network and a disk for tests of the [`Fetcher`], in simulated time.
 
-use palisade_net::{Chunk, FetchFailure, RequestProtocol};
+use palisade_net::{BlobChunk, FetchFailure, RequestProtocol};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::manifest::InputManifest;
@@ -16,7 +16,7 @@ pub(super) const fn ms(ms: u64) -> Duration {
 
 /// How a peer responds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Conduct {
+pub(super) struct PeerBehaviour {
     pub(super) delay: Duration,
     /// The time that its link takes for a chunk. It sends one after another.
     pub(super) chunk_time: Duration,
@@ -26,32 +26,32 @@ pub(super) struct Conduct {
     pub(super) failure: FetchFailure,
 }
 
-pub(super) const LACKS: Conduct = Conduct {
+pub(super) const LACKS: PeerBehaviour = PeerBehaviour {
     delay: ms(10),
     chunk_time: ms(0),
     has_files_from: NEVER,
     failure: FetchFailure::NotHeld,
 };
-pub(super) const SILENT: Conduct = Conduct { delay: NEVER, ..LACKS };
+pub(super) const SILENT: PeerBehaviour = PeerBehaviour { delay: NEVER, ..LACKS };
 /// It denies the first request, as a node does that lacks the block with the seat.
-pub(super) const HOLDER: Conduct = Conduct { has_files_from: ms(30), ..LACKS };
+pub(super) const HOLDER: PeerBehaviour = PeerBehaviour { has_files_from: ms(30), ..LACKS };
 
-pub(super) const fn slow_holder(chunk_ms: u64) -> Conduct {
-    Conduct { chunk_time: ms(chunk_ms), ..HOLDER }
+pub(super) const fn slow_holder(chunk_ms: u64) -> PeerBehaviour {
+    PeerBehaviour { chunk_time: ms(chunk_ms), ..HOLDER }
 }
 
-struct Response {
+struct ScheduledResponse {
     peer: PeerId,
     request: BlobRequest,
     sent: Duration,
     due: Duration,
     /// The time for which it still needs this node's link.
     link_time: Duration,
-    outcome: Result<Chunk, FetchFailure>,
+    outcome: Result<BlobChunk, FetchFailure>,
 }
 
 #[derive(Default)]
-pub(super) struct Simulation {
+pub(super) struct FetchSimulation {
     pub(super) fetcher: Fetcher,
     pub(super) validators: Vec<PeerId>,
     /// The validators that have reported all models.
@@ -63,14 +63,14 @@ pub(super) struct Simulation {
     /// The number of whole chunks that peers have begun to send.
     pub(super) chunks_sent: usize,
     pub(super) stored: BTreeMap<Artifact, BTreeSet<Digest>>,
-    conducts: BTreeMap<PeerId, Conduct>,
+    conducts: BTreeMap<PeerId, PeerBehaviour>,
     pieces: std::collections::HashMap<BlobRequest, Vec<u8>>,
-    responses: Vec<Response>,
+    responses: Vec<ScheduledResponse>,
 }
 
-impl Simulation {
+impl FetchSimulation {
     /// All validators, and this node, have the same power.
-    pub(super) fn new(validators: &[Conduct], unstaked: &[Conduct]) -> Self {
+    pub(super) fn new(validators: &[PeerBehaviour], unstaked: &[PeerBehaviour]) -> Self {
         let mut conducts = BTreeMap::new();
         let [validators, unstaked] = [validators, unstaked].map(|group| {
             let peers: Vec<_> = group.iter().map(|_| PeerId::random()).collect();
@@ -153,7 +153,7 @@ impl Simulation {
         let arriving: Vec<_> = self.responses.iter_mut().filter(|it| it.due <= now).collect();
         let share = time / u32::try_from(arriving.len().max(1)).unwrap();
         arriving.into_iter().for_each(|it| it.link_time = it.link_time.saturating_sub(share));
-        let is_lost = |it: &Response| now - it.sent >= RequestProtocol::Blob.timeout();
+        let is_lost = |it: &ScheduledResponse| now - it.sent >= RequestProtocol::Blob.timeout();
         let ended = self
             .responses
             .extract_if(.., |it| is_lost(it) || it.due <= now && it.link_time.is_zero());
@@ -210,7 +210,7 @@ impl Simulation {
             link_time = self.own_chunk_time;
         }
         let outcome =
-            bytes.map(|bytes| Chunk { size: bytes.len() as u64, bytes }).ok_or(conduct.failure);
-        self.responses.push(Response { peer, request, sent, due, link_time, outcome });
+            bytes.map(|bytes| BlobChunk { size: bytes.len() as u64, bytes }).ok_or(conduct.failure);
+        self.responses.push(ScheduledResponse { peer, request, sent, due, link_time, outcome });
     }
 }

@@ -2,7 +2,7 @@
 //! peers. The tests act as its actor: they check each intent and pass the outcome back.
 
 use palisade_net::FetchFailure::{NoAnswer, NotHeld};
-use palisade_net::{Chunk, FetchFailure};
+use palisade_net::{BlobChunk, FetchFailure};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{JobId, sha256};
 use palisade_protocol::manifest::{
@@ -22,7 +22,7 @@ fn peer() -> PeerId {
 }
 
 /// Five seconds and ten blocks.
-pub(super) const PATIENCE: Patience = Patience {
+pub(super) const PATIENCE: InputDeadlines = InputDeadlines {
     wait: Moment { time: Duration::from_secs(5), blocks: 10 },
     bytes_per_second: 8 << 20,
 };
@@ -68,8 +68,8 @@ fn chunk(bytes: &[u8], index: usize) -> Vec<u8> {
 }
 
 /// An honest peer's response to the request for chunk `index` of this file.
-fn answer(bytes: &[u8], index: usize) -> Result<Chunk, FetchFailure> {
-    Ok(Chunk { size: u64::try_from(bytes.len()).unwrap(), bytes: chunk(bytes, index) })
+fn answer(bytes: &[u8], index: usize) -> Result<BlobChunk, FetchFailure> {
+    Ok(BlobChunk { size: u64::try_from(bytes.len()).unwrap(), bytes: chunk(bytes, index) })
 }
 
 /// A fetcher to which each of these peers has sent a chunk quickly.
@@ -242,7 +242,7 @@ fn a_second_attempt_gets_its_turn_beside_a_long_download() {
     fetcher.received(holder, root(denied), Err(NotHeld));
     assert_eq!(request_chunks(&mut fetcher, long, &file).len(), MODELS_PER_PEER_MAX);
     assert_eq!(advance(&mut fetcher, FIRST_PAUSE), []);
-    let chunk = Chunk { size: file.size, bytes: vec![20; CHUNK_BYTES] };
+    let chunk = BlobChunk { size: file.size, bytes: vec![20; CHUNK_BYTES] };
     let next = fetcher.received(holder, request(file.sha256, 0), Ok(chunk));
     assert_eq!(next[1..], [Intent::Request(holder, root(denied))]);
 }
@@ -254,8 +254,8 @@ fn a_search_among_a_hundred_peers_takes_few_round_trips() {
     let mut trips = 0;
     let mut asked = 0;
     while !intents.is_empty() {
-        trips = trips + 1;
-        asked = asked + intents.len();
+        trips += 1;
+        asked += intents.len();
         let deny = |intent| match intent {
             Intent::Request(peer, request) => fetcher.received(peer, request, Err(NotHeld)),
             other => panic!("{other:?}"),

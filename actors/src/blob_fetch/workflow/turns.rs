@@ -2,7 +2,7 @@
 //!
 //! Anybody can register a model and never upload it, or serve it slowly. So models take short
 //! turns, and only those whose turn it is cost requests and memory. Their chunks stay in storage
-//! between turns. Each [`Class`] has its own download slots, so that no number of models of one
+//! between turns. Each [`DownloadClass`] has its own download slots, so that no number of models of one
 //! class delays the others.
 //!
 //! ```text
@@ -22,7 +22,7 @@ use super::{Fetcher, Intent};
 use crate::blob_fetch::Artifact;
 
 /// Number of models of each class whose turn it is.
-const PLACES: usize = 8;
+const SLOTS_PER_CLASS: usize = 8;
 const TURN: Duration = Duration::from_secs(5);
 /// Length of a turn in which no validator has the manifest. Unstaked peers need this time to respond.
 const SEARCH_TURN: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(crate) struct ModelSpace {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Class {
+enum DownloadClass {
     /// The newest goes first, because its client is waiting.
     #[default]
     New,
@@ -63,11 +63,11 @@ enum Class {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Pending {
+struct PendingModel {
     bytes: u64,
     /// The most holders that it has had. A holder that leaves and returns earns it no further turn.
     holders: usize,
-    class: Class,
+    class: DownloadClass,
     due: Duration,
     pause: Duration,
     /// `None` while no chunk of it takes space in storage.
@@ -75,18 +75,18 @@ struct Pending {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct DownloadTurn {
     since: Duration,
-    /// The class whose place it takes; `None` once the turn is over.
-    place: Option<Class>,
+    /// The class whose slot it takes; `None` once the turn is over.
+    slot: Option<DownloadClass>,
     /// The class of the model after this turn.
-    next: Class,
+    next: DownloadClass,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ModelTurns {
-    pending: BTreeMap<Digest, Pending>,
-    turns: BTreeMap<Digest, Turn>,
+    pending: BTreeMap<Digest, PendingModel>,
+    turns: BTreeMap<Digest, DownloadTurn>,
     space: ModelSpace,
 }
 
@@ -106,7 +106,7 @@ impl ModelTurns {
             model.pause = Duration::ZERO;
         }
         if let Some(turn) = self.turns.get_mut(root) {
-            turn.next = Class::Served;
+            turn.next = DownloadClass::Served;
         }
     }
 
@@ -119,7 +119,7 @@ impl ModelTurns {
     pub(super) fn record_invalid(&mut self, root: &Digest) {
         self.turns.remove(root);
         if let Some(model) = self.pending.get_mut(root) {
-            model.class = Class::Invalid;
+            model.class = DownloadClass::Invalid;
             model.last_chunk_at = None;
         }
     }
@@ -127,15 +127,15 @@ impl ModelTurns {
     pub(super) fn record_storage_failure(&mut self, root: &Digest, now: Duration) {
         self.turns.remove(root);
         if let Some(model) = self.pending.get_mut(root) {
-            model.class = Class::Unserved;
+            model.class = DownloadClass::Unserved;
             model.due = now.saturating_add(STORAGE_PAUSE);
         }
     }
 
     /// Whether a model is known to be invalid, or too large for the space that is left.
-    pub(super) fn is_hopeless(&self, root: &Digest) -> bool {
+    pub(super) fn is_unfetchable(&self, root: &Digest) -> bool {
         self.pending.get(root).is_some_and(|model| {
-            model.class == Class::Invalid
+            model.class == DownloadClass::Invalid
                 || !self.turns.contains_key(root) && !self.fits(model, self.taken_bytes())
         })
     }
@@ -150,35 +150,36 @@ impl ModelTurns {
     }
 
     /// Without this check, parts of models that can never be completed would fill a small disk.
-    fn fits(&self, model: &Pending, taken_bytes: u64) -> bool {
+    fn fits(&self, model: &PendingModel, taken_bytes: u64) -> bool {
         let needed = capacity_for_models(taken_bytes.saturating_add(model.bytes), model.bytes);
         model.last_chunk_at.is_some() || needed <= self.space.capacity_bytes
     }
 
-    fn has_place(&self, class: Class) -> bool {
-        self.turns.values().filter(|turn| turn.place == Some(class)).count() < PLACES
+    fn has_free_slot(&self, class: DownloadClass) -> bool {
+        self.turns.values().filter(|turn| turn.slot == Some(class)).count() < SLOTS_PER_CLASS
     }
 
-    fn begin_turn(&mut self, root: Digest, class: Class, since: Duration) {
-        self.turns.insert(root, Turn { since, place: Some(class), next: Class::Unserved });
+    fn begin_turn(&mut self, root: Digest, class: DownloadClass, since: Duration) {
+        self.turns
+            .insert(root, DownloadTurn { since, slot: Some(class), next: DownloadClass::Unserved });
     }
 
     fn end_turn(&mut self, root: &Digest, now: Duration) {
         if let (Some(turn), Some(model)) = (self.turns.remove(root), self.pending.get_mut(root)) {
             model.class = turn.next;
             model.due = now;
-            if turn.next == Class::Unserved {
+            if turn.next == DownloadClass::Unserved {
                 model.pause = model.pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX);
                 model.due = now.saturating_add(model.pause);
             }
         }
     }
 
-    /// Gives the free places to waiting models, and returns those.
-    fn fill_places(&mut self, now: Duration) -> Vec<Digest> {
+    /// Gives the free slots to waiting models, and returns those.
+    fn fill_slots(&mut self, now: Duration) -> Vec<Digest> {
         let mut begun = Vec::new();
-        for class in [Class::Served, Class::New, Class::Unserved] {
-            while self.has_place(class) {
+        for class in [DownloadClass::Served, DownloadClass::New, DownloadClass::Unserved] {
+            while self.has_free_slot(class) {
                 let taken_bytes = self.taken_bytes();
                 let waiting = self.pending.iter().filter(|(root, model)| {
                     model.class == class
@@ -187,7 +188,9 @@ impl ModelTurns {
                         && self.fits(model, taken_bytes)
                 });
                 let next = match class {
-                    Class::New => waiting.max_by_key(|(_, model)| (model.due, model.holders)),
+                    DownloadClass::New => {
+                        waiting.max_by_key(|(_, model)| (model.due, model.holders))
+                    }
                     _ => waiting.min_by_key(|(_, model)| model.due),
                 };
                 let Some((&root, _)) = next else { break };
@@ -206,14 +209,19 @@ impl Fetcher {
         let models = &mut self.models;
         let mut before = std::mem::take(&mut models.pending);
         for &MissingModel { root, bytes, holders } in missing {
-            let mut model =
-                before.remove(&root).unwrap_or(Pending { bytes, due, ..Pending::default() });
+            let mut model = before.remove(&root).unwrap_or(PendingModel {
+                bytes,
+                due,
+                ..PendingModel::default()
+            });
             if holders > model.holders {
                 model.holders = holders;
                 match (models.turns.get_mut(&root), model.class) {
-                    (Some(turn), _) if turn.next == Class::Unserved => turn.next = Class::New,
-                    (None, Class::New | Class::Unserved) => {
-                        (model.class, model.due) = (Class::New, due)
+                    (Some(turn), _) if turn.next == DownloadClass::Unserved => {
+                        turn.next = DownloadClass::New
+                    }
+                    (None, DownloadClass::New | DownloadClass::Unserved) => {
+                        (model.class, model.due) = (DownloadClass::New, due)
                     }
                     _ => {}
                 }
@@ -234,9 +242,9 @@ impl Fetcher {
         let over: Vec<Digest> =
             self.models.turns.keys().copied().filter(|root| self.is_turn_over(root)).collect();
         for root in &over {
-            self.models.turns.entry(*root).and_modify(|turn| turn.place = None);
+            self.models.turns.entry(*root).and_modify(|turn| turn.slot = None);
         }
-        let begun = self.models.fill_places(now);
+        let begun = self.models.fill_slots(now);
         self.continue_or_end(&over);
         let running = self.transfers.keys().filter(|it| !it.is_input()).map(Artifact::root);
         for root in running.chain(begun.iter().copied()) {
@@ -256,17 +264,17 @@ impl Fetcher {
         let artifact = Artifact::Model(*root);
         let is_unknown =
             !self.manifests.contains_key(&artifact) && self.backoff.has_failed_round(&artifact);
-        // Storage is joining the chunks. Keeping the place bounds the number of such threads.
+        // Storage is joining the chunks. Keeping the slot bounds the number of such threads.
         let is_at_disk =
             self.transfers.contains_key(&artifact) && self.pieces_of(&artifact).next().is_none();
         let length = if is_unknown { SEARCH_TURN } else { TURN };
         !is_at_disk
             && self.models.turns.get(root).is_some_and(|turn| {
-                turn.place.is_none() || self.now.time.saturating_sub(turn.since) >= length
+                turn.slot.is_none() || self.now.time.saturating_sub(turn.since) >= length
             })
     }
 
-    /// A download whose turn is over takes a place that no other model wants, or goes into overtime.
+    /// A download whose turn is over takes a slot that no other model wants, or goes into overtime.
     fn continue_or_end(&mut self, over: &[Digest]) {
         let mut overtime = Vec::new();
         for &root in over {
@@ -276,7 +284,7 @@ impl Fetcher {
             let is_awaited = [&self.requests, &self.unstaked.requests]
                 .iter()
                 .any(|it| it.count_since(&artifact, Duration::ZERO) > 0);
-            if has_manifest && self.models.has_place(turn.next) {
+            if has_manifest && self.models.has_free_slot(turn.next) {
                 self.models.begin_turn(root, turn.next, self.now.time);
             } else if is_awaited && self.transfers.contains_key(&artifact) {
                 overtime.push((Reverse((has_manifest, turn.since)), root));

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use palisade_net::PeerId;
 
-use super::peer_backoff::{FIRST_PAUSE, Failure, ROUND_PAUSE};
+use super::peer_backoff::{FIRST_PAUSE, PieceFailure, ROUND_PAUSE};
 use super::pending_requests::{LATE_AFTER, PendingRequests};
 use super::scheduling::PER_PEER_MAX;
 use super::{Fetcher, Intent, PieceKey, request_for};
@@ -22,7 +22,7 @@ const RETRIES_PER_TICK: usize = 2;
 
 /// The requests to one unstaked peer for one artifact so far.
 #[derive(Clone, Copy, Debug, Default)]
-struct Attempts {
+struct PeerAttempts {
     /// Until an unstaked peer has sent a valid piece, it is asked for only one at a time.
     has_served: bool,
     /// Number of pauses since the last success. Each is twice as long as the one before.
@@ -31,17 +31,17 @@ struct Attempts {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Search {
+struct ArtifactSearch {
     /// When the fetch began, or a validator last sent a piece.
     unserved_since: Duration,
-    attempts: BTreeMap<PeerId, Attempts>,
+    attempts: BTreeMap<PeerId, PeerAttempts>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnstakedPeers {
     pub(super) peers: Vec<PeerId>,
     pub(super) requests: PendingRequests,
-    searches: BTreeMap<Artifact, Search>,
+    searches: BTreeMap<Artifact, ArtifactSearch>,
     /// Number of repeated requests to each unstaked peer since the last tick.
     retries: BTreeMap<PeerId, usize>,
 }
@@ -57,7 +57,7 @@ impl UnstakedPeers {
     }
 
     pub(super) fn record_success(&mut self, artifact: Artifact, peer: PeerId) {
-        let attempts = Attempts { has_served: true, ..Attempts::default() };
+        let attempts = PeerAttempts { has_served: true, ..PeerAttempts::default() };
         self.searches.entry(artifact).or_default().attempts.insert(peer, attempts);
     }
 
@@ -65,12 +65,12 @@ impl UnstakedPeers {
         &mut self,
         artifact: &Artifact,
         peer: PeerId,
-        failure: Failure,
+        failure: PieceFailure,
         now: Duration,
     ) {
         let Some(search) = self.searches.get_mut(artifact) else { return };
         let attempts = search.attempts.entry(peer).or_default();
-        if failure == Failure::InvalidData {
+        if failure == PieceFailure::InvalidData {
             attempts.paused_until = Duration::MAX;
         } else if attempts.paused_until <= now {
             let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(attempts.pauses));

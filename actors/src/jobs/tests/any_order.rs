@@ -13,8 +13,8 @@ const JOBS: u16 = 4;
 const END: u64 = DEADLINE + 10;
 
 #[derive(Default)]
-struct World {
-    jobs: Jobs,
+struct JobsHarness {
+    jobs: JobsWorkflow,
     height: u64,
     /// The pending seats on the chain.
     seats: BTreeMap<u16, SeatTask>,
@@ -27,7 +27,7 @@ struct World {
     runs: u32,
 }
 
-impl World {
+impl JobsHarness {
     fn step(&mut self, input: Input) {
         for intent in self.jobs.step(input) {
             match intent {
@@ -42,14 +42,14 @@ impl World {
         for entry in &report.entries {
             let number = number_of(entry.job);
             match entry.statement {
-                Statement::Attest { .. } => {
+                SeatStatement::Attest { .. } => {
                     assert_eq!(entry.statement, attest(&self.store[&number].output))
                 }
-                Statement::RevealTrace(trace) => {
+                SeatStatement::RevealTrace(trace) => {
                     assert!(matches!(self.seats[&number], SeatTask::Reveal { .. }));
                     assert_eq!(trace, self.store[&number].trace);
                 }
-                Statement::Decline(_) => {}
+                SeatStatement::Decline(_) => {}
             }
         }
         self.pool = Some(report);
@@ -96,11 +96,11 @@ impl World {
         for entry in included.into_iter().flat_map(|report| report.entries) {
             let number = number_of(entry.job);
             match (self.seats.get(&number), entry.statement) {
-                (Some(SeatTask::Attest), Statement::Attest { .. }) => {
+                (Some(SeatTask::Attest), SeatStatement::Attest { .. }) => {
                     self.seats.insert(number, SeatTask::Wait)
                 }
-                (Some(SeatTask::Attest), Statement::Decline(_))
-                | (_, Statement::RevealTrace(_)) => self.seats.remove(&number),
+                (Some(SeatTask::Attest), SeatStatement::Decline(_))
+                | (_, SeatStatement::RevealTrace(_)) => self.seats.remove(&number),
                 _ => None,
             };
         }
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn restart(&mut self) {
-        self.jobs = Jobs::new();
+        self.jobs = JobsWorkflow::new();
         self.pending = Vec::new();
         self.show_state();
     }
@@ -127,7 +127,7 @@ proptest! {
     #[test]
     fn seats_are_served_safely_in_any_order(schedule in prop::collection::vec((0..10_u8, 0..100_usize), 0..120)) {
         let seats = (0..JOBS).map(|number| (number, SeatTask::Attest)).collect();
-        let mut world = World { height: START, seats, ..World::default() };
+        let mut world = JobsHarness { height: START, seats, ..JobsHarness::default() };
         world.show_state();
         for (action, pick) in schedule {
             match action {

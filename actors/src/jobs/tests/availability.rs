@@ -8,7 +8,7 @@ use super::*;
 const DRAINED: HostStatus = HostStatus::Unavailable(UnavailableReason::Drained);
 const SHOWN_DRAINED: Availability = Availability::Unavailable(UnavailableReason::Drained);
 
-fn announced(jobs: &mut Jobs, input: Input) -> Option<HostStatus> {
+fn announced(jobs: &mut JobsWorkflow, input: Input) -> Option<HostStatus> {
     report_in(&jobs.step(input))?.availability
 }
 
@@ -27,7 +27,7 @@ fn a_change_is_reported_at_once_and_until_the_chain_shows_it() {
 
 #[test]
 fn a_restarted_node_becomes_available_once_it_knows_its_host() {
-    let mut jobs = Jobs::new();
+    let mut jobs = JobsWorkflow::new();
     assert_eq!(jobs.step(view(START, SHOWN_DRAINED, vec![])), []);
     let status = HostStatus::Available;
     assert_eq!(announced(&mut jobs, Input::Host(status)), Some(status));
@@ -60,8 +60,8 @@ fn an_unavailable_host_finishes_its_seats_and_declines_new_ones() {
         jobs.step(Input::Host(HostStatus::Unavailable(problem)));
         assert_eq!(jobs.step(block(11, open([1, 2]))), [], "nothing is fetched");
         assert_eq!(
-            said(&finish(&mut jobs, 1)),
-            [(1, attest(b"a")), (2, Statement::Decline(reason))]
+            reported_statements(&finish(&mut jobs, 1)),
+            [(1, attest(b"a")), (2, SeatStatement::Decline(reason))]
         );
     }
 }

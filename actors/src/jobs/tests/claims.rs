@@ -32,7 +32,7 @@ fn confirmed(intents: &[Intent]) -> Option<FileClaim> {
 fn a_true_claim_is_reported_at_once_and_until_the_chain_shows_it() {
     for status in [HostStatus::Available, HostStatus::Unavailable(UnavailableReason::Drained)] {
         let [first, second] = [claim(1, 1), claim(2, 2)];
-        let mut jobs = Jobs::new();
+        let mut jobs = JobsWorkflow::new();
         jobs.step(Input::Host(status));
         assert_eq!(jobs.step(awaiting(10, &[first, second])), [Intent::CheckClaim(first)]);
         assert_eq!(jobs.step(awaiting(11, &[first, second])), [], "one check at a time");
@@ -49,7 +49,7 @@ fn a_true_claim_is_reported_at_once_and_until_the_chain_shows_it() {
 #[test]
 fn a_false_claim_is_hashed_once_and_never_reported() {
     let claim = claim(1, 1);
-    let mut jobs = Jobs::new();
+    let mut jobs = JobsWorkflow::new();
     assert_eq!(jobs.step(awaiting(10, &[claim])), [Intent::CheckClaim(claim)]);
     assert_eq!(jobs.step(checked(claim, ClaimVerdict::False)), []);
     assert!((11..1_000).all(|height| jobs.step(awaiting(height, &[claim])).is_empty()));
@@ -61,7 +61,7 @@ fn a_false_claim_is_hashed_once_and_never_reported() {
 #[test]
 fn a_claim_whose_file_is_unreadable_is_checked_again_after_longer_and_longer_pauses() {
     let claim = claim(1, 1);
-    let mut jobs = Jobs::new();
+    let mut jobs = JobsWorkflow::new();
     let mut heights = Vec::new();
     for height in 10..40 {
         if jobs.step(awaiting(height, &[claim])) == [Intent::CheckClaim(claim)] {
@@ -77,7 +77,7 @@ fn a_claim_whose_file_is_unreadable_is_checked_again_after_longer_and_longer_pau
 #[test]
 fn many_claims_of_one_member_delay_that_of_another_by_one_check() {
     let mut claims = Vec::from_iter((1..=9).map(|model| claim(model, 1)));
-    let mut jobs = Jobs::new();
+    let mut jobs = JobsWorkflow::new();
     jobs.step(awaiting(10, &claims));
     claims.push(claim(10, 2));
     jobs.step(awaiting(11, &claims));

@@ -5,7 +5,7 @@ use palisade_protocol::limits::REPORT_ENTRIES_MAX;
 use super::*;
 
 fn numbers(intents: &[Intent]) -> Vec<u16> {
-    said(intents).into_iter().map(|(number, _)| number).collect()
+    reported_statements(intents).into_iter().map(|(number, _)| number).collect()
 }
 
 fn long(number: u16, deadline: u64) -> SeatView {
@@ -50,7 +50,7 @@ fn the_earliest_deadlines_go_first_and_the_rest_follows_after_the_block() {
     let count = u16::try_from(REPORT_ENTRIES_MAX).unwrap() + 2;
     let overdue =
         |number| SeatView { task: SeatTask::SignOff, ..long(number, 1_000 - u64::from(number)) };
-    let mut jobs = Jobs::new();
+    let mut jobs = JobsWorkflow::new();
     let intents = jobs.step(block(START, (0..count).map(overdue).collect()));
     assert!(numbers(&intents).into_iter().eq(2..count));
     assert_eq!(jobs.step(Input::ReportDue), []);

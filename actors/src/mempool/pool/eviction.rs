@@ -17,7 +17,7 @@ use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Amount;
 
-use super::{POOL_BYTES_MAX, Pool, PoolEntry, PoolError, PoolKey, REPLACE_PERCENT};
+use super::{POOL_BYTES_MAX, PoolEntry, PoolError, PoolKey, REPLACE_PERCENT, TxPool};
 
 /// Size limits of the pool.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +38,12 @@ impl Default for PoolLimits {
 
 /// Eviction order, lowest first: fee per byte (fixed point with 20 fractional bits), then arrival
 /// number. At equal fees the newest is evicted.
-pub(super) type Rank = (u128, Reverse<u64>);
+pub(super) type EvictionRank = (u128, Reverse<u64>);
 
 /// Index of the paid transactions, by the order of their eviction.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PaidTxs {
-    ranks: BTreeMap<Rank, TxId>,
+    ranks: BTreeMap<EvictionRank, TxId>,
     /// Transactions after a missing nonce, by arrival.
     pub(super) gapped: BTreeMap<u64, TxId>,
     pub(super) size: usize,
@@ -59,7 +59,7 @@ pub(super) struct SessionTxs {
 }
 
 impl PoolEntry {
-    fn rank(&self) -> Rank {
+    fn rank(&self) -> EvictionRank {
         let bytes = u128::try_from(self.bytes).unwrap_or(u128::MAX).max(1);
         let fee = u128::from(self.fee.0).saturating_mul(1 << 20);
         (fee.checked_div(bytes).unwrap_or(0), Reverse(self.arrival))
@@ -132,7 +132,7 @@ impl Evicted {
     }
 }
 
-impl Pool {
+impl TxPool {
     /// Returns the transactions to evict so that `entry` fits, including `replaced`. `next_nonce`
     /// is the nonce of the sender's account on the chain.
     ///

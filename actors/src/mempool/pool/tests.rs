@@ -18,12 +18,12 @@ use super::*;
 use crate::validator_tx::sign_validator_tx;
 
 /// A new account that can pay for every transaction of these tests.
-const RICH: AccountView = AccountView { nonce: 0, balance: Amount(1_000_000) };
+const RICH: SenderAccount = SenderAccount { nonce: 0, balance: Amount(1_000_000) };
 const NEXT_HEIGHT: Height = Height(10);
 
-impl Pool {
+impl TxPool {
     /// Inserts a transaction as the ledger would admit it; transfers spend amount and fee.
-    fn offer(&mut self, tx: Arc<Verified<Tx>>, view: AccountView) -> Result<TxId, PoolError> {
+    fn offer(&mut self, tx: Arc<Verified<Tx>>, view: SenderAccount) -> Result<TxId, PoolError> {
         let message = tx.message();
         let amount = match &message.body {
             TxBody::Transfer(transfer) => transfer.amount,
@@ -85,15 +85,15 @@ fn evidence(seed: u8, bytes: usize) -> Arc<Verified<Tx>> {
 }
 
 /// The fees of all transactions in the pool, in order of arrival.
-fn fees(pool: &Pool) -> Vec<u64> {
+fn fees(pool: &TxPool) -> Vec<u64> {
     let fee = |tx: &Arc<Verified<Tx>>| tx.message().fee.0;
     pool.candidates().iter().map(fee).collect()
 }
 
 #[test]
 fn the_next_nonce_follows_waiting_transactions() {
-    let mut pool = Pool::default();
-    let view = AccountView { nonce: 5, ..RICH };
+    let mut pool = TxPool::default();
+    let view = SenderAccount { nonce: 5, ..RICH };
     pool.offer(transfer(1, 21, 700), view).unwrap();
     pool.offer(transfer(1, 5, 700), view).unwrap();
     assert_eq!(pool.next_nonce(&key(1).public().address(), view), 6);
@@ -102,7 +102,7 @@ fn the_next_nonce_follows_waiting_transactions() {
 
 #[test]
 fn a_replacement_needs_a_ten_percent_higher_fee() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     pool.offer(transfer(1, 0, 1_000), RICH).unwrap();
     let cheap = pool.offer(transfer(1, 0, 1_099), RICH);
     let needed = Amount(1_100);
@@ -113,8 +113,8 @@ fn a_replacement_needs_a_ten_percent_higher_fee() {
 
 #[test]
 fn waiting_transactions_count_against_the_balance() {
-    let mut pool = Pool::default();
-    let poor = AccountView { nonce: 0, balance: Amount(1_700) };
+    let mut pool = TxPool::default();
+    let poor = SenderAccount { nonce: 0, balance: Amount(1_700) };
     pool.offer(transfer(1, 0, 700), poor).unwrap();
     let spent = Amount(1_701);
     let refused = pool.offer(transfer(1, 1, 801), poor);
@@ -126,7 +126,7 @@ fn waiting_transactions_count_against_the_balance() {
 
 #[test]
 fn a_newer_report_replaces_the_older() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     for (seen, number) in [(4, 0), (4, 1), (5, 0)] {
         pool.offer(report(1, seen, number), RICH).unwrap();
     }
@@ -139,7 +139,7 @@ fn a_newer_report_replaces_the_older() {
 
 #[test]
 fn evidence_is_limited_per_signer() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     for number in 0..64 {
         pool.offer(evidence(1, 100 + number), RICH).unwrap();
     }
@@ -152,14 +152,14 @@ fn evidence_is_limited_per_signer() {
 
 #[test]
 fn expired_and_used_transactions_are_removed() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     for nonce in 0..3 {
         pool.offer(transfer(1, nonce, 700), RICH).unwrap();
     }
     pool.offer(report(2, 0, 0), RICH).unwrap();
-    pool.advance(Height(11), |_| AccountView { nonce: 2, ..RICH });
+    pool.advance(Height(11), |_| SenderAccount { nonce: 2, ..RICH });
     assert_eq!(fees(&pool), [700, 0]);
-    pool.advance(Height(21), |_| AccountView { nonce: 2, ..RICH });
+    pool.advance(Height(21), |_| SenderAccount { nonce: 2, ..RICH });
     assert!(pool.is_empty() && pool.size == 0 && pool.sessions.is_empty());
 }
 
@@ -167,19 +167,19 @@ fn expired_and_used_transactions_are_removed() {
 /// transactions, the account can pay for two more.
 #[test]
 fn transactions_that_the_account_cannot_pay_are_removed() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     for nonce in 0..4 {
         let fee = 700 + nonce;
         pool.offer(transfer(1, nonce, fee), RICH).unwrap();
     }
-    let left = AccountView { nonce: 1, balance: Amount(1_700) };
+    let left = SenderAccount { nonce: 1, balance: Amount(1_700) };
     pool.advance(Height(11), |_| left);
     assert_eq!(fees(&pool), [701, 702]);
 }
 
 /// A pool with space for this many paid transactions of the minimum size.
-fn small_pool(txs: usize) -> Pool {
-    let mut pool = Pool::default();
+fn small_pool(txs: usize) -> TxPool {
+    let mut pool = TxPool::default();
     pool.limits.paid = txs * TX_SIZE_MIN;
     pool
 }
@@ -188,7 +188,7 @@ fn small_pool(txs: usize) -> Pool {
 /// their share of it.
 #[test]
 fn free_transactions_enter_a_pool_full_of_paid_ones() {
-    let limits = Pool::default().limits;
+    let limits = TxPool::default().limits;
     assert!(limits.paid < limits.all);
     let mut pool = small_pool(4);
     for nonce in 0..4 {
@@ -237,7 +237,7 @@ fn transactions_after_a_missing_nonce_are_evicted_first() {
 
 #[test]
 fn the_number_of_transactions_after_a_gap_is_bounded() {
-    let mut pool = Pool::default();
+    let mut pool = TxPool::default();
     pool.limits.gapped = 2;
     pool.offer(transfer(1, 1, 700), RICH).unwrap();
     pool.offer(transfer(1, 0, 700), RICH).unwrap();
@@ -256,7 +256,7 @@ fn the_number_of_transactions_after_a_gap_is_bounded() {
 }
 
 /// Finds the gapped transactions by scanning the pool, without its index.
-fn scan_gapped(pool: &Pool) -> BTreeSet<TxId> {
+fn scan_gapped(pool: &TxPool) -> BTreeSet<TxId> {
     let gapped_of = |wallet: &WalletTxs| {
         let missing = (wallet.next..).find(|nonce| !wallet.waiting.contains_key(nonce));
         wallet.waiting.range(missing.unwrap_or(u64::MAX)..).map(|(_, id)| *id).collect::<Vec<_>>()
@@ -282,7 +282,7 @@ fn the_index_of_gapped_transactions_is_exact() {
     for _ in 0..1_500 {
         let sender = usize::try_from(below(4)).unwrap();
         let seed = u8::try_from(sender + 1).unwrap();
-        let view = AccountView { nonce: nonces[sender], ..RICH };
+        let view = SenderAccount { nonce: nonces[sender], ..RICH };
         let tx = transfer(seed, nonces[sender] + below(5), 700 + 100 * below(9));
         match below(8) {
             0 => pool.remove(&tx.tx_id(&chain())),
@@ -292,7 +292,7 @@ fn the_index_of_gapped_transactions_is_exact() {
                     let known = |seed: &u8| key(*seed).public().address() == *account;
                     nonces[usize::from((1..5).find(known).unwrap() - 1)]
                 };
-                pool.advance(NEXT_HEIGHT, |account| AccountView {
+                pool.advance(NEXT_HEIGHT, |account| SenderAccount {
                     nonce: nonce_of(account),
                     ..RICH
                 });
@@ -333,7 +333,7 @@ fn a_replacement_does_not_bypass_the_size_limit() {
 }
 
 /// Recomputes the sizes of the pool and checks its limits.
-fn check_bounds(pool: &Pool) {
+fn check_bounds(pool: &TxPool) {
     let size = |is_counted: fn(&PoolEntry) -> bool| {
         pool.entries
             .values()

@@ -25,14 +25,14 @@ pub(crate) fn core_round(round: Option<units::Round>) -> Round {
 
 /// The inverse of [`CoreVote::signed`]; `None` without a round or a key.
 pub(crate) fn our_vote(vote: &SignedVote) -> Option<Signed<Vote>> {
-    let message = vote.message.to_ours()?;
+    let message = vote.message.to_protocol()?;
     let signature = vote.signature;
     Some(Signed { message, signature })
 }
 
 /// The inverse of [`CoreProposal::signed`]; `None` without a round or a key.
 pub(crate) fn our_proposal(proposal: &SignedProposal) -> Option<Signed<Proposal>> {
-    let message = proposal.message.to_ours()?;
+    let message = proposal.message.to_protocol()?;
     let signature = proposal.signature;
     Some(Signed { message, signature })
 }
@@ -49,7 +49,7 @@ pub(crate) struct CoreVote {
 
 impl CoreVote {
     /// The vote as it is signed; `None` without a round or a key.
-    pub(crate) fn to_ours(self) -> Option<Vote> {
+    pub(crate) fn to_protocol(self) -> Option<Vote> {
         Some(Vote {
             kind: match self.kind {
                 VoteType::Prevote => VoteKind::Prevote,
@@ -66,7 +66,7 @@ impl CoreVote {
     }
 
     pub(crate) fn digest(self, chain: &ChainId) -> Option<Digest> {
-        Some(self.to_ours()?.signing_digest(chain))
+        Some(self.to_protocol()?.signing_digest(chain))
     }
 
     pub(crate) fn signed(vote: &Signed<Vote>) -> SignedVote {
@@ -162,7 +162,7 @@ impl CoreProposal {
         Self { height, round, value, pol_round, address, place: BodyPlace::Separate }
     }
 
-    pub(crate) fn to_ours(self) -> Option<Proposal> {
+    pub(crate) fn to_protocol(self) -> Option<Proposal> {
         Some(Proposal {
             height: self.height.0,
             round: our_round(self.round)?,
@@ -174,7 +174,7 @@ impl CoreProposal {
     }
 
     pub(crate) fn digest(self, chain: &ChainId) -> Option<Digest> {
-        Some(self.to_ours()?.signing_digest(chain))
+        Some(self.to_protocol()?.signing_digest(chain))
     }
 
     pub(crate) fn signed(proposal: &Signed<Proposal>) -> SignedProposal {

@@ -15,20 +15,20 @@ use super::{CoreAddress, Ctx};
 
 /// A validator in the form that the core needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Member {
+pub(crate) struct CoreValidator {
     address: CoreAddress,
     key: PublicKey,
     power: u64,
 }
 
-impl From<&ValidatorEntry> for Member {
+impl From<&ValidatorEntry> for CoreValidator {
     fn from(entry: &ValidatorEntry) -> Self {
         let key = entry.consensus_key;
         Self { address: CoreAddress(Some(key)), key, power: entry.power }
     }
 }
 
-impl core::Validator<Ctx> for Member {
+impl core::Validator<Ctx> for CoreValidator {
     fn address(&self) -> &CoreAddress {
         &self.address
     }
@@ -43,19 +43,19 @@ impl core::Validator<Ctx> for Member {
 }
 
 #[derive(PartialEq, Eq, Debug)]
-struct Members {
+struct CoreSetMembers {
     /// The first entry of `all`: the fallback that makes [`CoreSet::proposer`] infallible.
-    first: Member,
-    all: Vec<Member>,
+    first: CoreValidator,
+    all: Vec<CoreValidator>,
     /// Index into `all` by consensus key.
     by_key: BTreeMap<PublicKey, usize>,
     total_power: u64,
 }
 
-impl Members {
+impl CoreSetMembers {
     /// Returns `None` if the set is empty, repeats a key, or has a total power out of range.
     fn new(set: &ValidatorSet) -> Option<Self> {
-        let all: Vec<Member> = set.members().iter().map(Member::from).collect();
+        let all: Vec<CoreValidator> = set.members().iter().map(CoreValidator::from).collect();
         let by_key: BTreeMap<_, _> = all.iter().enumerate().map(|(i, m)| (m.key, i)).collect();
         let first = *all.first()?;
         let total_power = set.total_power();
@@ -69,7 +69,7 @@ impl Members {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CoreSet {
     roster: Arc<Roster>,
-    members: Arc<Members>,
+    members: Arc<CoreSetMembers>,
 }
 
 impl CoreSet {
@@ -79,7 +79,7 @@ impl CoreSet {
         let unchanged = previous.filter(|previous| previous.roster.set() == roster.set());
         let members = match unchanged {
             Some(previous) => Arc::clone(&previous.members),
-            None => Arc::new(Members::new(roster.set())?),
+            None => Arc::new(CoreSetMembers::new(roster.set())?),
         };
         let roster = Arc::new(roster);
         Some(Self { roster, members })
@@ -93,7 +93,7 @@ impl CoreSet {
         self.member(key).map(|member| member.power)
     }
 
-    fn member(&self, key: &PublicKey) -> Option<&Member> {
+    fn member(&self, key: &PublicKey) -> Option<&CoreValidator> {
         self.members.all.get(*self.members.by_key.get(key)?)
     }
 
@@ -103,7 +103,7 @@ impl CoreSet {
     }
 
     /// The proposer of a round. The fallback is unreachable, because the set is not empty.
-    pub(crate) fn proposer(&self, round: Round) -> &Member {
+    pub(crate) fn proposer(&self, round: Round) -> &CoreValidator {
         self.roster
             .proposer(round)
             .and_then(|entry| self.member(&entry.consensus_key))
@@ -124,11 +124,11 @@ impl core::ValidatorSet<Ctx> for CoreSet {
         self.members.total_power
     }
 
-    fn get_by_address(&self, address: &CoreAddress) -> Option<&Member> {
+    fn get_by_address(&self, address: &CoreAddress) -> Option<&CoreValidator> {
         self.member(address.0.as_ref()?)
     }
 
-    fn get_by_index(&self, index: usize) -> Option<&Member> {
+    fn get_by_index(&self, index: usize) -> Option<&CoreValidator> {
         self.members.all.get(index)
     }
 }

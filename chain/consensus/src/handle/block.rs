@@ -22,7 +22,7 @@ use crate::limits::{BLOCK_AHEAD_MS_MAX, BLOCK_RETRY_MS};
 use crate::machine::Machine;
 use crate::pending_blocks::{BlockStatus, PendingBlock, ProposalInfo};
 use crate::timers::TimerKind;
-use crate::wal::Record;
+use crate::wal::ConsensusRecord;
 
 impl Machine {
     /// Requests a missing block from peers, unless [`Machine::should_process`] rules it out.
@@ -108,7 +108,7 @@ impl Machine {
         self.log_block(height, id);
         let height = CoreHeight(height);
         let round = core_round(Some(round));
-        self.feed(CoreInput::Propose(LocallyProposedValue::new(height, round, CoreValue(id))));
+        self.step_core(CoreInput::Propose(LocallyProposedValue::new(height, round, CoreValue(id))));
     }
 
     /// Requests validation of the new blocks of this height.
@@ -201,7 +201,7 @@ impl Machine {
         if validity.is_valid() {
             self.log_block(height, id);
         }
-        self.feed(CoreInput::ProposedValue(value, origin));
+        self.step_core(CoreInput::ProposedValue(value, origin));
     }
 
     fn proposed_value(
@@ -233,7 +233,7 @@ impl Machine {
         }
         if let (false, Some(block)) = (pending.is_logged, pending.block.clone()) {
             pending.is_logged = true;
-            self.host.wal.append(Record::Block { height, id, block });
+            self.host.wal.append(ConsensusRecord::Block { height, id, block });
         }
     }
 

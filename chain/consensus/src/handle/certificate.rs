@@ -51,11 +51,11 @@ impl Machine {
         }
         match certificate {
             Certificate::Polka(polka) => {
-                self.feed(CoreInput::PolkaCertificate(polka_to_core(&polka)));
+                self.step_core(CoreInput::PolkaCertificate(polka_to_core(&polka)));
                 self.host.blocks.add_peer(height, polka.block, peer);
             }
             Certificate::Round(round) => {
-                self.feed(CoreInput::RoundCertificate(round_to_core(&round)));
+                self.step_core(CoreInput::RoundCertificate(round_to_core(&round)));
             }
             Certificate::Commit(commit) => {
                 // The result is not needed: `on_certificate` detects an invalid signature by the

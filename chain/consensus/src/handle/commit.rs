@@ -89,7 +89,7 @@ impl Machine {
             Ok(peer) => {
                 // The response carries no block bytes: the core knows blocks only by id.
                 let response = ValueResponse::new(peer, Default::default(), core_certificate);
-                self.feed(CoreInput::SyncValueResponse(response));
+                self.step_core(CoreInput::SyncValueResponse(response));
             }
             Err(_) => self.host.halt(Halt::Invariant("a constant peer id does not parse")),
         }

@@ -47,7 +47,7 @@ impl Machine {
                 self.host.blocks.add_peer(height, id, peer);
             }
             self.mark_block_with_precommits(&signed.message);
-            self.feed(CoreInput::Vote(CoreVote::signed(&signed)));
+            self.step_core(CoreInput::Vote(CoreVote::signed(&signed)));
         }
     }
 
@@ -62,7 +62,7 @@ impl Machine {
         if self.admit_to_core(peer, PoolMessage::Proposal(signed.clone())) {
             self.cache_signature(&signed.message, signed.signature);
             self.fetch_proposed_block(peer, &signed);
-            self.feed(CoreInput::Proposal(CoreProposal::signed(&signed)));
+            self.step_core(CoreInput::Proposal(CoreProposal::signed(&signed)));
         }
     }
 

@@ -8,7 +8,7 @@ use crate::timers::{TimerId, TimerKind};
 
 impl Machine {
     pub(crate) fn on_timeout(&mut self, id: TimerId) {
-        if !self.host.timers.fired(id) {
+        if !self.host.timers.take_fired(id) {
             return;
         }
         match id.kind {
@@ -23,7 +23,7 @@ impl Machine {
                     self.host.retry_signatures(id.round);
                 }
                 if let Some(timeout) = timeout_of(id.kind, id.round) {
-                    self.feed(CoreInput::TimeoutElapsed(timeout));
+                    self.step_core(CoreInput::TimeoutElapsed(timeout));
                 }
                 // The round may be stalled because peers have already decided this height.
                 self.request_decided_blocks();

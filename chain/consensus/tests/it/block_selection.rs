@@ -6,12 +6,12 @@ use palisade_protocol::vote::{BodyPlace, VoteKind};
 
 use crate::manual_driver::{HEIGHT, ManualDriver, OWN};
 use crate::messages::block;
-use crate::node::Node;
+use crate::node::ConsensusNode;
 use crate::world::peer;
 
 /// Starts a machine whose requests to validate a block stay pending until the test answers them.
 fn driver() -> ManualDriver {
-    ManualDriver::boot(Node::validator(OWN), None)
+    ManualDriver::boot(ConsensusNode::validator(OWN), None)
 }
 
 /// Goal: the block of a proposal for a later round or the next height is neither fetched nor

@@ -6,12 +6,12 @@ use palisade_consensus::Input;
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::Certificate;
 
-use crate::node::Role;
-use crate::world::{Faults, World, peer, secret};
+use crate::node::NodeBehaviour;
+use crate::world::{ConsensusWorld, InjectedFaults, peer, secret};
 
 /// Sends every node the commit certificate of this height, and a peer's false claim to be far
 /// ahead.
-fn send_certificate_and_claim(world: &mut World, height: Height) {
+fn send_certificate_and_claim(world: &mut ConsensusWorld, height: Height) {
     let decided = (0..4).find_map(|node| world.nodes[node].blocks.get(&height));
     let certificate = decided.unwrap().1.clone();
     for to in 0..world.nodes.len() {
@@ -23,8 +23,8 @@ fn send_certificate_and_claim(world: &mut World, height: Height) {
 }
 
 /// Runs until one node has committed this height, then sends its certificate and a false claim to all.
-fn run_with_early_certificate(world: &mut World, height: Height) {
-    let done = |w: &World| (0..4).any(|node| w.tip(node) >= height);
+fn run_with_early_certificate(world: &mut ConsensusWorld, height: Height) {
+    let done = |w: &ConsensusWorld| (0..4).any(|node| w.tip(node) >= height);
     assert!(world.run_until(90_000, done), "height {height}");
     send_certificate_and_claim(world, height);
 }
@@ -33,7 +33,7 @@ fn run_with_early_certificate(world: &mut World, height: Height) {
 /// block interval.
 #[test]
 fn early_certificates_and_claims_do_not_shorten_the_interval() {
-    let mut world = World::started(90);
+    let mut world = ConsensusWorld::started(90);
     (1..=20).for_each(|height| run_with_early_certificate(&mut world, Height(height)));
     // There are 19 block intervals of 500 ms between 20 heights.
     assert!(world.now >= 19 * 500, "{} ms for 20 heights", world.now);
@@ -43,10 +43,10 @@ fn early_certificates_and_claims_do_not_shorten_the_interval() {
 #[test]
 fn certificate_of_the_next_height_ends_the_interval() {
     // A separate run supplies 30 decided blocks, which node 0 then serves to the observer.
-    let mut source = World::started(91);
+    let mut source = ConsensusWorld::started(91);
     assert!(source.run_until(60_000, |w| w.tip(0) >= Height(30)));
-    let mut world = World::new(5, 93, Faults::default());
-    world.nodes[4].role = Role::Observer;
+    let mut world = ConsensusWorld::new(5, 93, InjectedFaults::default());
+    world.nodes[4].role = NodeBehaviour::Observer;
     world.nodes[0].blocks = source.nodes[0].blocks.clone();
     world.boot(4);
     let peer = peer(0);
@@ -59,7 +59,7 @@ fn certificate_of_the_next_height_ends_the_interval() {
 /// arrive early. If it took them for old heights that it syncs, it would never sign again.
 #[test]
 fn early_certificates_do_not_prolong_the_doppelganger_check() {
-    let mut world = World::started(94);
+    let mut world = ConsensusWorld::started(94);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
     world.nodes[3].crash(0);
     world.nodes[3].doppelganger_check = true;

@@ -1,20 +1,20 @@
 //! Crash recovery tests: a restarted consensus machine replays its write-ahead log and never signs
-//! two values for one height, round and step. The simulated network (`World`) checks this at every
+//! two values for one height, round and step. The simulated network (`ConsensusWorld`) checks this at every
 //! broadcast, as invariant O3. `crash(n)` keeps only the first `n` unsynced log records.
 
-use palisade_consensus::{Effect, Halt, Machine, Outgoing, Record};
+use palisade_consensus::{ConsensusRecord, Effect, Halt, Machine, OutgoingMessage};
 use palisade_protocol::signing::{LastSigned, Step};
 use palisade_protocol::units::Height;
 
-use crate::node::Node;
-use crate::world::{Faults, Wire, World};
+use crate::node::ConsensusNode;
+use crate::world::{ConsensusWorld, InjectedFaults, NetworkMessage};
 
 /// Goal: nodes that crash at any moment, even during a write, sign no conflicting message
 /// afterwards, and the chain continues.
 #[test]
 fn restart_mid_height_never_double_signs() {
     for seed in 0..10 {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         for _ in 0..30 {
             let pause = world.draw(400);
             world.run_for(pause);
@@ -38,7 +38,7 @@ fn restart_mid_height_never_double_signs() {
 #[test]
 fn chain_continues_after_a_power_cut_of_all_nodes() {
     for seed in 0..20 {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         for _ in 0..6 {
             let pause = 300 + world.draw(700);
             world.run_for(pause);
@@ -59,21 +59,21 @@ fn chain_continues_after_a_power_cut_of_all_nodes() {
 #[test]
 fn proposer_that_crashed_before_proposing_continues() {
     const HEIGHT: Height = Height(3);
-    let faults = Faults {
+    let faults = InjectedFaults {
         lose: |now, _, _, wire| {
             now < 20_000
-                && matches!(wire, Wire::Gossip(Outgoing::Vote(vote)) if vote.message.height == HEIGHT)
+                && matches!(wire, NetworkMessage::Gossip(OutgoingMessage::Vote(vote)) if vote.message.height == HEIGHT)
         },
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
-    let mut world = World::new(4, 5, faults);
+    let mut world = ConsensusWorld::new(4, 5, faults);
     world.boot_all();
-    let is_proposal = |record: &Record| {
-        matches!(record, Record::Own { mark, .. }
+    let is_proposal = |record: &ConsensusRecord| {
+        matches!(record, ConsensusRecord::Own { mark, .. }
             if mark.point.step == Step::Propose && mark.point.height == HEIGHT)
     };
     // Finds a node with an unsynced proposal, and the number of unsynced records before that one.
-    let unsynced_proposal = |world: &World| {
+    let unsynced_proposal = |world: &ConsensusWorld| {
         world.nodes.iter().enumerate().find_map(|(node, state)| {
             let mut records = state.unsynced.iter().flat_map(|(_, records, _)| records);
             Some((node, records.position(is_proposal)?))
@@ -97,9 +97,9 @@ fn proposer_that_crashed_before_proposing_continues() {
 }
 
 /// The last height, round and step that the node has signed according to this log.
-pub(crate) fn last_signed(log: &[Record]) -> Option<LastSigned> {
+pub(crate) fn last_signed(log: &[ConsensusRecord]) -> Option<LastSigned> {
     let marks = log.iter().filter_map(|r| match r {
-        Record::Own { mark, .. } => Some(LastSigned::from(*mark)),
+        ConsensusRecord::Own { mark, .. } => Some(LastSigned::from(*mark)),
         _ => None,
     });
     marks.max_by_key(|last| last.point)
@@ -107,9 +107,10 @@ pub(crate) fn last_signed(log: &[Record]) -> Option<LastSigned> {
 
 /// A node whose log has several rounds of an undecided height. All blocks of that height are
 /// invalid.
-fn node_with_log() -> Node {
-    let faults = Faults { is_invalid: |height, _| height == Height(3), ..Faults::default() };
-    let mut world = World::new(4, 11, faults);
+fn node_with_log() -> ConsensusNode {
+    let faults =
+        InjectedFaults { is_invalid: |height, _| height == Height(3), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(4, 11, faults);
     world.boot_all();
     world.run_for(6_000);
     world.nodes.swap_remove(1)
@@ -135,7 +136,7 @@ fn log_cut_after_every_record_replays() {
             if let Effect::Wal { records, .. } = effect {
                 let last_point = last_signed(&node.log).map(|last| last.point);
                 let new_points = records.iter().filter_map(|r| match r {
-                    Record::Own { mark, .. } => Some(mark.point),
+                    ConsensusRecord::Own { mark, .. } => Some(mark.point),
                     _ => None,
                 });
                 new_points.for_each(|point| assert!(Some(point) > last_point));
@@ -152,7 +153,7 @@ fn log_cut_after_every_record_replays() {
 #[test]
 fn malformed_record_halts() {
     let mut node = node_with_log();
-    node.log.insert(0, Record::Input { height: node.tip().next(), bytes: vec![1, 99] });
+    node.log.insert(0, ConsensusRecord::Input { height: node.tip().next(), bytes: vec![1, 99] });
     let (_, effects) = Machine::boot(node.start_values(|_| crate::world::members(4))).unwrap();
     assert!(effects.contains(&Effect::Halt(Halt::Record)));
 }
@@ -163,7 +164,7 @@ fn malformed_record_halts() {
 #[should_panic(expected = "O3")]
 fn lost_log_and_sign_state_double_sign() {
     for seed in 0..20 {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         for _ in 0..30 {
             let pause = world.draw(400);
             world.run_for(pause);

@@ -2,7 +2,7 @@
 //! have decided ten heights, or until a minute has passed without a commit. It halts if it sees a
 //! message that another host has signed with its key.
 
-use palisade_consensus::{Halt, Input, Outgoing};
+use palisade_consensus::{Halt, Input, OutgoingMessage};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::signing::SignPoint;
@@ -10,13 +10,13 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Certificate, CertificateSignature, PolkaCertificate, VoteKind};
 
 use crate::messages::vote;
-use crate::node::Node;
-use crate::world::{Faults, World, chain, members, peer, secret};
+use crate::node::ConsensusNode;
+use crate::world::{ConsensusWorld, InjectedFaults, chain, members, peer, secret};
 
 /// Goal: a node that restarts in a running network signs nothing for ten heights, then votes again.
 #[test]
 fn node_is_silent_for_ten_heights() {
-    let mut world = World::started(70);
+    let mut world = ConsensusWorld::started(70);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
     world.nodes[3].crash(0);
     world.nodes[3].doppelganger_check = true;
@@ -39,7 +39,7 @@ fn node_is_silent_for_ten_heights() {
 #[test]
 fn cluster_started_at_once_continues_after_a_minute() {
     for seed in 71..81 {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         let pause = 2_000 + world.draw(800);
         world.run_for(pause);
         for node in 0..4 {
@@ -67,7 +67,7 @@ fn cluster_started_at_once_continues_after_a_minute() {
 /// peers, it waits a minute.
 #[test]
 fn node_without_peers_goes_on_waiting() {
-    let mut world = World::new(4, 86, Faults::default());
+    let mut world = ConsensusWorld::new(4, 86, InjectedFaults::default());
     for node in 0..4 {
         world.nodes[node].doppelganger_check = true;
     }
@@ -86,9 +86,9 @@ fn node_without_peers_goes_on_waiting() {
 /// signed anything.
 #[test]
 fn second_host_with_the_key_halts_before_it_signs() {
-    let mut world = World::started(82);
+    let mut world = ConsensusWorld::started(82);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
-    let mut second_host = Node::validator(3);
+    let mut second_host = ConsensusNode::validator(3);
     second_host.doppelganger_check = true;
     world.nodes.push(second_host);
     world.boot(4);
@@ -102,7 +102,7 @@ fn second_host_with_the_key_halts_before_it_signs() {
 /// Goal: a second host's vote halts the node, even if a certificate held a copy of it before.
 #[test]
 fn certificate_does_not_hide_the_vote_of_a_second_host() {
-    let mut world = World::started(84);
+    let mut world = ConsensusWorld::started(84);
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(3)));
     let height = Height(2);
     let block = BlockId(sha256(b"another block"));
@@ -111,7 +111,7 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
     let polka = PolkaCertificate { height, round: Round(0), block, signatures: vec![signature] };
     world.relay(peer(1), 0, Certificate::Polka(polka));
     assert_eq!(world.nodes[0].halted, None);
-    world.gossip(peer(1), 0, Outgoing::Vote(vote));
+    world.gossip(peer(1), 0, OutgoingMessage::Vote(vote));
     let halted = world.nodes[0].halted.clone();
     assert!(matches!(halted, Some(Halt::OwnKeyElsewhere { .. })), "{halted:?}");
 }
@@ -121,7 +121,7 @@ fn certificate_does_not_hide_the_vote_of_a_second_host() {
 /// host's precommit is added to one of their certificates.
 #[test]
 fn signing_node_halts_at_a_foreign_precommit_in_a_certificate() {
-    let mut world = World::started(85);
+    let mut world = ConsensusWorld::started(85);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(6)));
     world.nodes[3].crash(0);
     let foreign_height = world.tip(3).plus(3);
@@ -146,8 +146,8 @@ fn signing_node_halts_at_a_foreign_precommit_in_a_certificate() {
 /// Goal: the only validator of a chain starts to sign after a minute, although it has no peers.
 #[test]
 fn lone_validator_starts_after_a_minute() {
-    let faults = Faults { set: |_| members(1), ..Faults::default() };
-    let mut world = World::new(1, 83, faults);
+    let faults = InjectedFaults { set: |_| members(1), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(1, 83, faults);
     world.nodes[0].doppelganger_check = true;
     world.boot_all();
     world.run_for(59_000);
@@ -158,8 +158,8 @@ fn lone_validator_starts_after_a_minute() {
 /// Goal: a peer that comes and goes delays the only validator of a chain once, and not for ever.
 #[test]
 fn visiting_peer_cannot_keep_a_lone_validator_from_starting() {
-    let faults = Faults { set: |_| members(1), ..Faults::default() };
-    let mut world = World::new(1, 83, faults);
+    let faults = InjectedFaults { set: |_| members(1), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(1, 83, faults);
     world.nodes[0].doppelganger_check = true;
     world.boot_all();
     for _ in 0..2 {
@@ -174,7 +174,7 @@ fn visiting_peer_cannot_keep_a_lone_validator_from_starting() {
 /// Goal: faster blocks do not shorten the check. Fifty of them take five seconds.
 #[test]
 fn node_is_silent_for_five_seconds_of_fast_blocks() {
-    let mut world = World::new(4, 70, Faults::default());
+    let mut world = ConsensusWorld::new(4, 70, InjectedFaults::default());
     for node in &mut world.nodes {
         node.timing.interval = std::time::Duration::from_millis(100);
     }

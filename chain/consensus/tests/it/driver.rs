@@ -1,5 +1,5 @@
 //! The driver of the simulated nodes: it performs the effects of each consensus machine on the
-//! virtual network, disk and clock of [`World`], and checks these invariants:
+//! virtual network, disk and clock of [`ConsensusWorld`], and checks these invariants:
 //!
 //! * O1: all nodes commit the same block at a height.
 //! * O2: each commit certificate verifies against the validator set of its height.
@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::{BlockValidity, Delivery, Effect, Input, Outgoing, WalSeq};
+use palisade_consensus::{BlockValidity, BroadcastKind, Effect, Input, OutgoingMessage, WalSeq};
 use palisade_protocol::block::{Block, Body, Header};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::signed::{Message, Signed};
@@ -17,10 +17,10 @@ use palisade_protocol::signing::Signable;
 use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::vote::{CommitCertificate, VoteKind};
 
-use crate::node::Node;
-use crate::world::{Local, Wire, World, chain, member, secret};
+use crate::node::ConsensusNode;
+use crate::world::{ConsensusWorld, LocalEvent, NetworkMessage, chain, member, secret};
 
-impl World {
+impl ConsensusWorld {
     /// Performs a node's effects, and hashes them into `trace`, by which tests compare two runs.
     pub(crate) fn perform(&mut self, node: usize, effects: Vec<Effect>) {
         for effect in effects {
@@ -34,19 +34,19 @@ impl World {
         match effect {
             Effect::SetTimer(id, after) => {
                 let after = u64::try_from(after.as_millis()).unwrap();
-                self.local(node, after, Local::Timer(id));
+                self.local(node, after, LocalEvent::Timer(id));
             }
             // Timers are never cancelled here, which tests that the machine ignores stale ones.
             Effect::CancelTimer(_) => {}
             Effect::Wal { records, sign_mark, seq } => {
                 self.nodes[node].unsynced.push((seq, records, sign_mark));
                 let delay = 1 + self.draw(self.faults.disk_ms);
-                self.local(node, delay, Local::Durable(seq));
+                self.local(node, delay, LocalEvent::Durable(seq));
             }
             Effect::Sign(message) => self.sign(node, message),
             Effect::Broadcast { after, message, delivery } => {
                 self.check_broadcast(node, after, &message, delivery);
-                self.repeated += u64::from(delivery == Delivery::Again);
+                self.repeated += u64::from(delivery == BroadcastKind::Again);
                 self.send_all(node, &message);
             }
             Effect::Commit { after, block, certificate } => {
@@ -58,14 +58,14 @@ impl World {
             }
             // A test peer's id begins with the index of its node.
             Effect::FetchBlock { id, peer } => {
-                self.send(node, usize::from(peer.as_bytes()[0]), Wire::BodyRequest(id));
+                self.send(node, usize::from(peer.as_bytes()[0]), NetworkMessage::BodyRequest(id));
             }
             Effect::RequestBlocks { peer, from } => {
                 let to = usize::from(peer.as_bytes()[0]);
-                let best = self.nodes.iter().map(Node::tip).max().unwrap_or_default();
+                let best = self.nodes.iter().map(ConsensusNode::tip).max().unwrap_or_default();
                 let gap = best.0.saturating_sub(self.tip(node).0);
                 if !(self.faults.drop_block_request)(gap) {
-                    self.send(node, to, Wire::HeightRequest(from));
+                    self.send(node, to, NetworkMessage::HeightRequest(from));
                 }
             }
             Effect::Build { height, round } => self.build(node, height, round),
@@ -97,7 +97,7 @@ impl World {
             };
             *guard = admitted.signed(signed.signature);
         }
-        self.local(node, delay, Local::Input(Box::new(Input::Signed(signed))));
+        self.local(node, delay, LocalEvent::Input(Box::new(Input::Signed(signed))));
     }
 
     /// Checks W and O3 for a message that a node broadcasts. `after` is the log batch that it
@@ -106,28 +106,28 @@ impl World {
         &mut self,
         node: usize,
         after: WalSeq,
-        message: &Outgoing,
-        delivery: Delivery,
+        message: &OutgoingMessage,
+        delivery: BroadcastKind,
     ) {
         assert!(self.nodes[node].durable >= after, "W: sent before the log was durable");
         let (point, digest, signer) = match message {
-            Outgoing::Vote(vote) => {
+            OutgoingMessage::Vote(vote) => {
                 let vote = &vote.message;
                 if vote.block.is_none() && vote.kind == VoteKind::Prevote {
                     self.nil_prevotes.insert(vote.height);
                 }
                 (vote.point(), vote.signing_digest(&chain()), vote.signer)
             }
-            Outgoing::Proposal(proposal, _) => {
+            OutgoingMessage::Proposal(proposal, _) => {
                 let proposal = &proposal.message;
                 let digest = proposal.signing_digest(&chain());
                 (proposal.point(), digest, proposal.signer)
             }
-            Outgoing::Certificate(_) => return,
+            OutgoingMessage::Certificate(_) => return,
         };
         let first = *self.signed.entry((signer, point)).or_insert(digest);
         assert_eq!(first, digest, "O3: two values signed at {point:?}");
-        if signer == secret(node).public() && delivery == Delivery::First {
+        if signer == secret(node).public() && delivery == BroadcastKind::First {
             let last = self.nodes[node].last_signed.expect("W: no sign mark is durable");
             assert!(last.point >= point, "W: sent above the sign mark");
         }
@@ -143,7 +143,7 @@ impl World {
         assert_eq!(self.tip(node).next(), height, "heights are committed in order");
         self.nodes[node].blocks.insert(height, (block, certificate));
         let delay = 1 + self.draw(5);
-        self.local(node, delay, Local::Committed(height));
+        self.local(node, delay, LocalEvent::Committed(height));
     }
 
     /// Builds a block and passes it to the machine after 2 ms.
@@ -152,7 +152,7 @@ impl World {
         let id = block.id();
         let block = Arc::from(block.to_bytes());
         let input = Input::Built { height, round, id, block };
-        self.local(node, 2, Local::Input(Box::new(input)));
+        self.local(node, 2, LocalEvent::Input(Box::new(input)));
     }
 
     /// Creates a block with two dummy transactions: the builder's index with the round, and
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Validates a block and passes the verdict to the machine. A block is valid if it extends the
-    /// node's chain and `Faults::is_invalid` does not reject it.
+    /// node's chain and `InjectedFaults::is_invalid` does not reject it.
     fn validate(&mut self, node: usize, height: Height, id: BlockId, bytes: &[u8]) {
         let block = Block::from_bytes(bytes).unwrap();
         let round = Round(u32::from_be_bytes(block.body.0[0][1..].try_into().unwrap()));
@@ -193,6 +193,6 @@ impl World {
             BlockValidity::Invalid
         };
         let input = Input::Verdict { height, id, verdict };
-        self.local(node, 1, Local::Input(Box::new(input)));
+        self.local(node, 1, LocalEvent::Input(Box::new(input)));
     }
 }

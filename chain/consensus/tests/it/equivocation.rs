@@ -1,7 +1,7 @@
 //! Tests that a node detects equivocation (two conflicting messages of one validator) and rejects
 //! malleated signatures.
 
-use palisade_consensus::{Input, Outgoing, ReceivedMessage};
+use palisade_consensus::{Input, OutgoingMessage, ReceivedMessage};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::keys::Signature;
@@ -13,7 +13,7 @@ use palisade_protocol::vote::{
 };
 
 use crate::messages;
-use crate::world::{Faults, World, blocks_response, chain, peer, secret};
+use crate::world::{ConsensusWorld, InjectedFaults, blocks_response, chain, peer, secret};
 
 /// A vote of node 3, whose machine does not run.
 pub(crate) fn vote(
@@ -27,15 +27,15 @@ pub(crate) fn vote(
 }
 
 /// Starts nodes 0 to 2 of four validators. The test sends the messages of node 3.
-pub(crate) fn three_honest(seed: u64) -> World {
-    let mut world = World::new(4, seed, Faults::default());
+pub(crate) fn three_honest(seed: u64) -> ConsensusWorld {
+    let mut world = ConsensusWorld::new(4, seed, InjectedFaults::default());
     world.byzantine.insert(3);
     world.boot_all();
     world
 }
 
-fn send(world: &mut World, to: usize, vote: &Signed<Vote>) {
-    world.gossip(peer(3), to, Outgoing::Vote(vote.clone()));
+fn send(world: &mut ConsensusWorld, to: usize, vote: &Signed<Vote>) {
+    world.gossip(peer(3), to, OutgoingMessage::Vote(vote.clone()));
 }
 
 /// Goal: a conflicting vote is evidence even if it arrives after its height was decided.
@@ -62,26 +62,26 @@ fn late_second_vote_is_evidence() {
 /// although Malachite's core has discarded the votes of that round.
 #[test]
 fn double_vote_in_a_round_before_the_lock_is_evidence() {
-    let faults = Faults {
+    let faults = InjectedFaults {
         is_invalid: |height, round| height == Height(2) && round == Round(0),
         lose: |_, _, _, wire| {
-            matches!(wire, crate::world::Wire::Gossip(Outgoing::Vote(v))
+            matches!(wire, crate::world::NetworkMessage::Gossip(OutgoingMessage::Vote(v))
                 if v.message.kind == VoteKind::Precommit && v.message.height == Height(2) && v.message.block.is_some())
         },
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
     // Height 2 stays undecided: its first block is invalid, and precommits for a block are lost.
-    let mut world = World::new(4, 42, faults);
+    let mut world = ConsensusWorld::new(4, 42, faults);
     world.byzantine.insert(3);
     world.boot_all();
-    let at = |w: &World, round| {
+    let at = |w: &ConsensusWorld, round| {
         let machine = w.machine(0);
         machine.height() == Height(2) && machine.round() >= Round(round)
     };
     assert!(world.run_until(20_000, |w| at(w, 0)));
     send(&mut world, 0, &vote(Height(2), 0, VoteKind::Prevote, Some(b"x")));
-    let locked = |w: &World| {
-        w.nodes[0].log.iter().any(|r| matches!(r, palisade_consensus::Record::Own { mark, .. }
+    let locked = |w: &ConsensusWorld| {
+        w.nodes[0].log.iter().any(|r| matches!(r, palisade_consensus::ConsensusRecord::Own { mark, .. }
             if mark.point.height == Height(2) && mark.point.round >= Round(1) && mark.point.step == Step::Precommit))
     };
     assert!(world.run_until(20_000, |w| at(w, 1) && locked(w)), "locked in a later round");
@@ -100,7 +100,7 @@ fn double_proposal_is_evidence() {
     for text in [b"a", b"b"] {
         let block = BlockId(sha256(text));
         let signed = messages::proposal(3, (height, round), block, BodyPlace::Separate);
-        world.gossip(peer(3), 0, Outgoing::Proposal(signed, None));
+        world.gossip(peer(3), 0, OutgoingMessage::Proposal(signed, None));
     }
     assert!(matches!(world.nodes[0].equivocations[..], [Equivocation::Proposals(..)]));
 }
@@ -134,8 +134,8 @@ fn vote_inside_a_certificate_is_evidence() {
 /// both.
 #[test]
 fn two_equivocators_of_seven_are_detected() {
-    let faults = Faults { set: |_| crate::world::members(7), ..Faults::default() };
-    let mut world = World::new(7, 45, faults);
+    let faults = InjectedFaults { set: |_| crate::world::members(7), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(7, 45, faults);
     world.byzantine.extend([5, 6]);
     world.boot_all();
     for height in 1..15 {
@@ -145,12 +145,12 @@ fn two_equivocators_of_seven_are_detected() {
                 let block = BlockId(sha256(&[faulty as u8]));
                 let [nil, block] = [None, Some(block)].map(|block| {
                     let turn = (Height(height), 0);
-                    Outgoing::Vote(messages::vote(faulty, kind, turn, block))
+                    OutgoingMessage::Vote(messages::vote(faulty, kind, turn, block))
                 });
                 for to in 0..5 {
                     let (first, second) = if to % 2 == 0 { (&nil, &block) } else { (&block, &nil) };
                     world.gossip(peer(faulty), to, first.clone());
-                    world.send(faulty, to, crate::world::Wire::Gossip(second.clone()));
+                    world.send(faulty, to, crate::world::NetworkMessage::Gossip(second.clone()));
                 }
             }
         }

@@ -9,11 +9,11 @@ use palisade_protocol::vote::VoteKind;
 
 use crate::manual_driver::{HEIGHT, ManualDriver, OWN};
 use crate::messages::block;
-use crate::node::Node;
+use crate::node::ConsensusNode;
 
 /// The timeout that follows these precommits of the three other validators.
 fn wait_after(round: u32, precommits: [Option<BlockId>; 3]) -> Duration {
-    let mut driver = ManualDriver::boot(Node::validator(OWN), None);
+    let mut driver = ManualDriver::boot(ConsensusNode::validator(OWN), None);
     driver.enter(round);
     for (node, block) in precommits.into_iter().enumerate() {
         driver.vote(node, VoteKind::Precommit, round, block);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::{Effect, Input, Outgoing};
+use palisade_consensus::{Effect, Input, OutgoingMessage};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signed::Signed;
@@ -30,8 +30,8 @@ fn flood_of_future_votes_displaces_no_honest_vote() {
                     Some(&[n as u8]),
                 );
                 let forged = Signed { signature: Signature([n as u8; 64]), ..signed.clone() };
-                world.gossip(peer(3), to, Outgoing::Vote(forged));
-                world.gossip(peer(3), to, Outgoing::Vote(signed));
+                world.gossip(peer(3), to, OutgoingMessage::Vote(forged));
+                world.gossip(peer(3), to, OutgoingMessage::Vote(signed));
             }
         }
         assert!(
@@ -51,10 +51,10 @@ fn copies_do_not_use_up_the_quota() {
     let next = Height(2);
     for _ in 0..50 {
         let early = vote(next, 0, VoteKind::Prevote, None);
-        world.gossip(peer(1), 0, Outgoing::Vote(early));
+        world.gossip(peer(1), 0, OutgoingMessage::Vote(early));
     }
     let later = vote(next, 0, VoteKind::Precommit, None);
-    world.gossip(peer(1), 0, Outgoing::Vote(later));
+    world.gossip(peer(1), 0, OutgoingMessage::Vote(later));
     let held = world.machine(0).window().messages(next, Round(0));
     assert_eq!(held.len(), 2, "the precommit is accepted too");
 }
@@ -67,14 +67,14 @@ fn votes_of_non_validators_are_rejected_by_header() {
     let mut message = vote(Height(1), 0, VoteKind::Prevote, None).message;
     message.signer = non_validator.public();
     let signed = Signed::sign(message, &non_validator, &chain());
-    world.gossip(peer(3), 0, Outgoing::Vote(signed));
+    world.gossip(peer(3), 0, OutgoingMessage::Vote(signed));
     assert_eq!(world.not_allowed, 1);
     // A proposal of a validator that is not the round's proposer is rejected in the same way.
     let window = world.machine(0).window();
     let is_other = |r: &u32| window.proposer(Height(1), Round(*r)) != Some(secret(3).public());
     let turn = (Height(1), (0..4).find(is_other).unwrap());
     let signed = proposal(3, turn, BlockId::ZERO, BodyPlace::Separate);
-    world.gossip(peer(3), 0, Outgoing::Proposal(signed, None));
+    world.gossip(peer(3), 0, OutgoingMessage::Proposal(signed, None));
     assert_eq!(world.not_allowed, 2);
 }
 

@@ -3,31 +3,36 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::{Input, Outgoing};
+use palisade_consensus::{Input, OutgoingMessage};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
 
-use crate::node::Role;
-use crate::world::{Faults, Wire, World, members, peer};
+use crate::node::NodeBehaviour;
+use crate::world::{ConsensusWorld, InjectedFaults, NetworkMessage, members, peer};
 
 /// Builds a network in which node 3 is one height behind, because it receives no votes of height 3.
 /// Node 2 then crashes, so the chain cannot advance without node 3.
-fn one_behind(drop_block_request: fn(u64) -> bool) -> World {
-    let faults = Faults {
+fn one_behind(drop_block_request: fn(u64) -> bool) -> ConsensusWorld {
+    let faults = InjectedFaults {
         lose: |_, _, to, wire| {
             to == 3
                 && match wire {
-                    Wire::Gossip(Outgoing::Vote(vote)) => vote.message.height == Height(3),
-                    Wire::Gossip(Outgoing::Certificate(c)) => c.height() == Height(3),
+                    NetworkMessage::Gossip(OutgoingMessage::Vote(vote)) => {
+                        vote.message.height == Height(3)
+                    }
+                    NetworkMessage::Gossip(OutgoingMessage::Certificate(c)) => {
+                        c.height() == Height(3)
+                    }
                     _ => false,
                 }
         },
         drop_block_request,
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
-    let mut world = World::new(4, 21, faults);
+    let mut world = ConsensusWorld::new(4, 21, faults);
     world.boot_all();
-    let left_behind = |w: &World| (0..3).all(|n| w.tip(n) == Height(3)) && w.tip(3) == Height(2);
+    let left_behind =
+        |w: &ConsensusWorld| (0..3).all(|n| w.tip(n) == Height(3)) && w.tip(3) == Height(2);
     assert!(world.run_until(10_000, left_behind), "node 3 is one behind");
     world.nodes[2].crash(0);
     world
@@ -52,7 +57,7 @@ fn naive_sync_rule_stalls() {
 /// Goal: a node that was offline for many heights fetches them without waiting for block intervals.
 #[test]
 fn far_behind_catches_up_without_intervals() {
-    let mut world = World::started(22);
+    let mut world = ConsensusWorld::started(22);
     world.run_until(5_000, |w| w.tip(0) >= Height(2));
     world.nodes[3].crash(0);
     assert!(world.run_until(60_000, |w| w.tip(0) >= Height(80)));
@@ -66,8 +71,8 @@ fn far_behind_catches_up_without_intervals() {
 /// Goal: a node without a consensus key follows the chain and writes nothing to its log.
 #[test]
 fn observer_follows() {
-    let mut world = World::new(5, 23, Faults::default());
-    world.nodes[4].role = Role::Observer;
+    let mut world = ConsensusWorld::new(5, 23, InjectedFaults::default());
+    world.nodes[4].role = NodeBehaviour::Observer;
     world.boot_all();
     assert!(world.run_until(60_000, |w| w.tip(4) >= Height(20)));
     assert!(world.nodes[4].log.is_empty() && world.nodes[4].unsynced.is_empty());
@@ -76,7 +81,7 @@ fn observer_follows() {
 /// Goal: a peer that claims a huge height does not stall the chain.
 #[test]
 fn false_status_does_not_stall_the_chain() {
-    let mut world = World::started(24);
+    let mut world = ConsensusWorld::started(24);
     let peer = peer(2);
     let tip = Height(1 << 63);
     world.step(0, Input::Status { peer, tip });
@@ -89,8 +94,8 @@ type Forgery = fn(&mut Arc<[u8]>, &mut CommitCertificate);
 /// Returns the milliseconds that node 6 of seven needs to catch up on sixty heights. Node 0 does
 /// not vote, and answers block sync requests with blocks changed by `forge`.
 fn catch_up_ms_with_forging_peer(seed: u64, forge: Forgery) -> u64 {
-    let faults = Faults { set: |_| members(7), ..Faults::default() };
-    let mut world = World::new(7, seed, faults);
+    let faults = InjectedFaults { set: |_| members(7), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(7, seed, faults);
     world.byzantine.insert(0);
     world.boot_all();
     assert!(world.run_until(60_000, |w| w.tip(6) >= Height(2)));

@@ -1,7 +1,7 @@
 //! Tests of the faults that halt a machine: its key in use on another host, a certified invalid
 //! block, conflicting commit certificates, and incomplete start values.
 
-use palisade_consensus::{Halt, Input, Machine, Outgoing};
+use palisade_consensus::{Halt, Input, Machine, OutgoingMessage};
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::validators::ValidatorSet;
@@ -9,8 +9,8 @@ use palisade_protocol::vote::{CertificateSignature, CommitCertificate, VoteKind}
 
 use crate::equivocation::three_honest;
 use crate::messages::vote;
-use crate::node::Node;
-use crate::world::{Faults, World, blocks_response, chain, peer, secret};
+use crate::node::ConsensusNode;
+use crate::world::{ConsensusWorld, InjectedFaults, blocks_response, chain, peer, secret};
 
 /// A commit certificate of round 0, signed by all four validators.
 fn certificate(height: Height, block: palisade_protocol::digest::BlockId) -> CommitCertificate {
@@ -30,7 +30,7 @@ fn certificate(height: Height, block: palisade_protocol::digest::BlockId) -> Com
 fn own_key_elsewhere_halts() {
     let mut world = three_honest(61);
     let own = vote(0, VoteKind::Precommit, (Height(1), 7), None);
-    world.gossip(peer(1), 0, Outgoing::Vote(own));
+    world.gossip(peer(1), 0, OutgoingMessage::Vote(own));
     assert!(matches!(world.nodes[0].halted, Some(Halt::OwnKeyElsewhere { .. })));
     let input = Input::Status { peer: peer(1), tip: Height(9) };
     let machine: &mut Machine = world.nodes[0].machine.as_mut().unwrap();
@@ -41,8 +41,9 @@ fn own_key_elsewhere_halts() {
 /// 73.
 #[test]
 fn certified_invalid_block_halts() {
-    let faults = Faults { is_invalid: |_, round| round == Round(9), ..Faults::default() };
-    let mut world = World::new(4, 62, faults);
+    let faults =
+        InjectedFaults { is_invalid: |_, round| round == Round(9), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(4, 62, faults);
     world.boot(0);
     let block = world.make_block(1, Height(1), Round(9));
     let certificate = certificate(Height(1), block.id());
@@ -58,7 +59,7 @@ fn certified_invalid_block_halts() {
 /// of one height. A certificate without a quorum is not reported as a fork.
 #[test]
 fn a_fork_halts() {
-    let mut world = World::started(63);
+    let mut world = ConsensusWorld::started(63);
     assert!(world.run_until(20_000, |w| w.tip(0) >= Height(3)));
     let block = world.make_block(1, Height(2), Round(0));
     let conflicting = certificate(Height(2), block.id());
@@ -77,7 +78,7 @@ fn a_fork_halts() {
 /// Goal: a machine refuses to start if a validator set that it needs is missing or empty.
 #[test]
 fn boot_without_sets_is_refused() {
-    let node = Node::validator(0);
+    let node = ConsensusNode::validator(0);
     let mut boot = node.start_values(|_| crate::world::members(4));
     boot.rosters.retain(|(height, _)| *height == Height(1));
     assert!(matches!(Machine::boot(boot), Err(Halt::Boot(_))));

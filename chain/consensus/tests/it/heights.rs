@@ -3,10 +3,10 @@
 
 use palisade_protocol::units::{Height, Round};
 
-use crate::world::{Faults, World, members};
+use crate::world::{ConsensusWorld, InjectedFaults, members};
 
-fn run_fifty_heights(seed: u64) -> World {
-    let mut world = World::started(seed);
+fn run_fifty_heights(seed: u64) -> ConsensusWorld {
+    let mut world = ConsensusWorld::started(seed);
     assert!(world.run_until(120_000, |w| (0..4).all(|n| w.tip(n) >= Height(50))), "seed {seed}");
     world
 }
@@ -36,14 +36,14 @@ fn same_seed_gives_the_same_effects() {
 /// The commit must still wait until that precommit is durable (invariant W in `world.rs`).
 #[test]
 fn single_validator_commits_after_its_precommit_is_durable() {
-    let faults = Faults { set: |_| members(1), ..Faults::default() };
-    let mut world = World::new(1, 3, faults);
+    let faults = InjectedFaults { set: |_| members(1), ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(1, 3, faults);
     world.boot_all();
     assert!(world.run_until(20_000, |w| w.tip(0) >= Height(10)));
     let own = world.nodes[0]
         .log
         .iter()
-        .filter(|r| matches!(r, palisade_consensus::Record::Own { .. }))
+        .filter(|r| matches!(r, palisade_consensus::ConsensusRecord::Own { .. }))
         .count();
     assert_eq!(own, 30, "a proposal and two votes a height are in the log");
 }
@@ -52,13 +52,13 @@ fn single_validator_commits_after_its_precommit_is_durable() {
 #[test]
 fn lossy_network_agrees() {
     for seed in 0..24 {
-        let faults = Faults {
+        let faults = InjectedFaults {
             lose: |now, from, to, _| {
                 now < 15_000 && (now ^ (from as u64) << 3 ^ (to as u64) << 5).is_multiple_of(5)
             },
-            ..Faults::default()
+            ..InjectedFaults::default()
         };
-        let mut world = World::new(4, seed, faults);
+        let mut world = ConsensusWorld::new(4, seed, faults);
         world.boot_all();
         let done = world.run_until(300_000, |w| (0..4).all(|n| w.tip(n) >= Height(20)));
         let tips: Vec<_> = (0..4).map(|n| world.tip(n)).collect();
@@ -69,11 +69,11 @@ fn lossy_network_agrees() {
 /// Goal: honest nodes prevote nil for an invalid block, and the next round decides.
 #[test]
 fn invalid_block_gets_nil_prevotes() {
-    let faults = Faults {
+    let faults = InjectedFaults {
         is_invalid: |height, round| height == Height(2) && round == Round(0),
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
-    let mut world = World::new(4, 5, faults);
+    let mut world = ConsensusWorld::new(4, 5, faults);
     world.boot_all();
     assert!(world.run_until(30_000, |w| (0..4).all(|n| w.tip(n) >= Height(4))));
     assert!(world.nil_prevotes.contains(&Height(2)));
@@ -84,25 +84,25 @@ fn invalid_block_gets_nil_prevotes() {
 /// clock. The block is decided in its round only if the delay fits into the proposal timeout.
 #[test]
 fn future_timestamp_delays_the_vote() {
-    let faults = Faults {
+    let faults = InjectedFaults {
         early_by_ms: |_, height, round| {
             if height == Height(2) && round == Round(0) { 1_150 } else { 0 }
         },
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
-    let mut world = World::new(4, 6, faults);
+    let mut world = ConsensusWorld::new(4, 6, faults);
     world.boot_all();
     assert!(world.run_until(30_000, |w| (0..4).all(|n| w.tip(n) >= Height(3))));
     // The vote waits 150 ms, which is less than the proposal timeout.
     assert_eq!(world.nodes[0].blocks[&Height(2)].1.round, Round(0));
 
-    let faults = Faults {
+    let faults = InjectedFaults {
         early_by_ms: |_, height, round| {
             if height == Height(2) && round == Round(0) { 9_000 } else { 0 }
         },
-        ..Faults::default()
+        ..InjectedFaults::default()
     };
-    let mut world = World::new(4, 6, faults);
+    let mut world = ConsensusWorld::new(4, 6, faults);
     world.boot_all();
     assert!(world.run_until(60_000, |w| (0..4).all(|n| w.tip(n) >= Height(3))));
     assert!(

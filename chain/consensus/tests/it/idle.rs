@@ -2,28 +2,28 @@
 
 use std::time::Duration;
 
-use palisade_consensus::{Input, Load};
+use palisade_consensus::{ChainLoad, Input};
 use palisade_protocol::units::Height;
 
-use crate::world::{Faults, World};
+use crate::world::{ConsensusWorld, InjectedFaults};
 
 const INTERVAL_MS: u64 = 500;
 const IDLE_MS: u64 = 2_000;
 
 /// Starts four idle machines and lets them commit ten heights.
-fn idle_world() -> World {
-    let mut world = World::new(4, 5, Faults::default());
+fn idle_world() -> ConsensusWorld {
+    let mut world = ConsensusWorld::new(4, 5, InjectedFaults::default());
     for node in &mut world.nodes {
         node.timing.idle_interval = Duration::from_millis(IDLE_MS);
     }
     world.boot_all();
-    (0..4).for_each(|node| world.step(node, Input::Load(Load::Idle)));
+    (0..4).for_each(|node| world.step(node, Input::Load(ChainLoad::Idle)));
     commit_heights(&mut world, 10);
     world
 }
 
 /// Runs until every machine has committed `count` more heights. Returns the milliseconds taken.
-fn commit_heights(world: &mut World, count: u64) -> u64 {
+fn commit_heights(world: &mut ConsensusWorld, count: u64) -> u64 {
     let began = world.now;
     let target = Height(world.tip(0).0 + count);
     let done = world.run_until(count * IDLE_MS * 2, |w| (0..4).all(|n| w.tip(n) >= target));
@@ -38,10 +38,10 @@ fn the_interval_is_short_only_while_there_is_work() {
     let mut world = idle_world();
     let idle = commit_heights(&mut world, 10);
     assert!(idle >= 9 * IDLE_MS, "{idle} ms without work");
-    (0..4).for_each(|node| world.step(node, Input::Load(Load::Busy)));
+    (0..4).for_each(|node| world.step(node, Input::Load(ChainLoad::Busy)));
     let busy = commit_heights(&mut world, 10);
     assert!((9 * INTERVAL_MS..10 * IDLE_MS / 2).contains(&busy), "{busy} ms with work");
-    (0..4).for_each(|node| world.step(node, Input::Load(Load::Idle)));
+    (0..4).for_each(|node| world.step(node, Input::Load(ChainLoad::Idle)));
     commit_heights(&mut world, 1);
     let idle = commit_heights(&mut world, 10);
     assert!(idle >= 9 * IDLE_MS, "{idle} ms without work again");
@@ -51,7 +51,7 @@ fn the_interval_is_short_only_while_there_is_work() {
 #[test]
 fn one_busy_validator_does_not_shorten_the_interval() {
     let mut world = idle_world();
-    world.step(3, Input::Load(Load::Busy));
+    world.step(3, Input::Load(ChainLoad::Busy));
     let took = commit_heights(&mut world, 10);
     assert!(took >= 9 * IDLE_MS, "{took} ms");
 }

@@ -7,8 +7,8 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
 use crate::messages::block;
-use crate::node::Node;
-use crate::world::{World, blocks_response, members, peer};
+use crate::node::ConsensusNode;
+use crate::world::{ConsensusWorld, blocks_response, members, peer};
 
 /// The peer to which these effects send a block sync request.
 fn requested_peer(effects: &[Effect]) -> Option<Peer> {
@@ -47,7 +47,7 @@ fn tick_until_late(machine: &mut Machine, timer: TimerId) -> Vec<Effect> {
 /// Goal: a forged answer does not stop the sync timer while requests to other peers are unanswered.
 #[test]
 fn late_forged_answer_keeps_the_timer_of_another_request() {
-    let boot = Node::validator(0).start_values(|_| members(4));
+    let boot = ConsensusNode::validator(0).start_values(|_| members(4));
     let (mut machine, _) = Machine::boot(boot).unwrap();
     let status = |index| Input::Status { peer: peer(index), tip: Height(9) };
     let first = machine.step(status(1));
@@ -68,7 +68,7 @@ fn late_forged_answer_keeps_the_timer_of_another_request() {
 /// node shows that a block counted by requesting the next height from a peer that claims it.
 #[test]
 fn forged_block_of_a_decided_height_does_not_count() {
-    let mut world = World::started(97);
+    let mut world = ConsensusWorld::started(97);
     assert!(world.run_until(20_000, |world| world.tip(0) == Height(2)));
     let (block, certificate) = world.nodes[0].blocks[&Height(2)].clone();
     let machine = world.nodes[0].machine.as_mut().unwrap();

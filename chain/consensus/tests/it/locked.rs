@@ -1,20 +1,20 @@
 //! Tests of the blocks that a machine keeps across the rounds of a height: the block it is locked
 //! on, and blocks that were built for a later round.
 
-use palisade_consensus::{BlockValidity, Record};
+use palisade_consensus::{BlockValidity, ConsensusRecord};
 use palisade_protocol::units::Round;
 use palisade_protocol::vote::{BodyPlace, VoteKind};
 
 use crate::manual_driver::{HEIGHT, ManualDriver, OWN};
-use crate::node::Node;
+use crate::node::ConsensusNode;
 
 /// Starts a machine whose driver finds every block valid.
-fn boot(disk: Node) -> ManualDriver {
+fn boot(disk: ConsensusNode) -> ManualDriver {
     ManualDriver::boot(disk, Some(BlockValidity::Valid { early_by_ms: 0 }))
 }
 
 fn logged_blocks(driver: &ManualDriver) -> usize {
-    let is_block = |record: &&Record| matches!(record, Record::Block { .. });
+    let is_block = |record: &&ConsensusRecord| matches!(record, ConsensusRecord::Block { .. });
     driver.disk.log.iter().filter(is_block).count()
 }
 
@@ -22,7 +22,7 @@ fn logged_blocks(driver: &ManualDriver) -> usize {
 /// blocks were proposed at that height.
 #[test]
 fn locked_block_survives_the_replay_of_many_others() {
-    let mut driver = boot(Node::validator(OWN));
+    let mut driver = boot(ConsensusNode::validator(OWN));
     // The machine locks on the first block of another proposer, after a polka (prevote quorum).
     let (mut round, _) = driver.turns(HEIGHT, 0..2)[0];
     let locked = driver.propose((HEIGHT, round), BodyPlace::Inline);
@@ -47,7 +47,7 @@ fn locked_block_survives_the_replay_of_many_others() {
 /// Method: the machine logs a block when it accepts it, so the test counts logged blocks.
 #[test]
 fn a_block_waits_for_the_round_it_was_built_for() {
-    let mut driver = boot(Node::validator(OWN));
+    let mut driver = boot(ConsensusNode::validator(OWN));
     let mut round = 0;
     while [round, round + 2].iter().any(|round| driver.proposer((HEIGHT, *round)) == OWN) {
         round += 1;

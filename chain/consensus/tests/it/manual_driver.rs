@@ -11,8 +11,8 @@ use palisade_protocol::signing::LastSigned;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{BodyPlace, VoteKind};
 
-use crate::messages::{Turn, block, proposal, vote};
-use crate::node::Node;
+use crate::messages::{HeightAndRound, block, proposal, vote};
+use crate::node::ConsensusNode;
 use crate::world::{chain, members, peer, secret};
 
 pub(crate) const HEIGHT: Height = Height(1);
@@ -22,7 +22,7 @@ pub(crate) const OWN: usize = 3;
 pub(crate) struct ManualDriver {
     pub(crate) machine: Machine,
     /// Holds the machine's log and last-signed watermark, for restarts.
-    pub(crate) disk: Node,
+    pub(crate) disk: ConsensusNode,
     /// The blocks that the machine requested from peers.
     pub(crate) fetched: Vec<BlockId>,
     /// The blocks that the machine asked to validate.
@@ -34,7 +34,7 @@ pub(crate) struct ManualDriver {
 }
 
 impl ManualDriver {
-    pub(crate) fn boot(disk: Node, verdict: Option<BlockValidity>) -> Self {
+    pub(crate) fn boot(disk: ConsensusNode, verdict: Option<BlockValidity>) -> Self {
         let (machine, effects) = Machine::boot(disk.start_values(|_| members(4))).unwrap();
         let mut driver = Self {
             machine,
@@ -80,7 +80,7 @@ impl ManualDriver {
     }
 
     /// The index of the validator that proposes at this height and round.
-    pub(crate) fn proposer(&self, (height, round): Turn) -> usize {
+    pub(crate) fn proposer(&self, (height, round): HeightAndRound) -> usize {
         let key = self.machine.window().proposer(height, Round(round));
         let is_key = |node: &usize| Some(secret(*node).public()) == key;
         (0..4).find(is_key).unwrap()
@@ -93,12 +93,17 @@ impl ManualDriver {
     }
 
     /// Delivers the proposal of this turn's proposer, for a block that was built for this turn.
-    pub(crate) fn propose(&mut self, turn: Turn, body: BodyPlace) -> BlockId {
+    pub(crate) fn propose(&mut self, turn: HeightAndRound, body: BodyPlace) -> BlockId {
         self.propose_built(turn, turn, body)
     }
 
     /// Like [`Self::propose`], but proposes the block that was built for the turn `built`.
-    pub(crate) fn propose_built(&mut self, turn: Turn, built: Turn, body: BodyPlace) -> BlockId {
+    pub(crate) fn propose_built(
+        &mut self,
+        turn: HeightAndRound,
+        built: HeightAndRound,
+        body: BodyPlace,
+    ) -> BlockId {
         let node = self.proposer(turn);
         let (id, bytes) = block(built);
         let message = proposal(node, turn, id, body).verify(&chain()).unwrap();

@@ -11,12 +11,12 @@ use palisade_protocol::vote::{BodyPlace, Proposal, Vote, VoteKind};
 use crate::world::{chain, member, members, secret};
 
 /// A height and a round.
-pub(crate) type Turn = (Height, u32);
+pub(crate) type HeightAndRound = (Height, u32);
 
 pub(crate) fn vote(
     node: usize,
     kind: VoteKind,
-    (height, round): Turn,
+    (height, round): HeightAndRound,
     block: Option<BlockId>,
 ) -> Signed<Vote> {
     let message = Vote { kind, height, round: Round(round), block, signer: secret(node).public() };
@@ -25,7 +25,7 @@ pub(crate) fn vote(
 
 pub(crate) fn proposal(
     node: usize,
-    (height, round): Turn,
+    (height, round): HeightAndRound,
     block: BlockId,
     body: BodyPlace,
 ) -> Signed<Proposal> {
@@ -42,7 +42,7 @@ pub(crate) fn proposal(
 
 /// Builds a block for this height and round, with a set of four validators. Returns its id and its
 /// encoding.
-pub(crate) fn block((height, round): Turn) -> (BlockId, Arc<[u8]>) {
+pub(crate) fn block((height, round): HeightAndRound) -> (BlockId, Arc<[u8]>) {
     let body = Body(vec![round.to_be_bytes().to_vec()]);
     let header = Header {
         height,

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use palisade_consensus::effect::ConflictingCommits;
-use palisade_consensus::{Boot, CertifiedBlock, Effect, Halt, Machine, Record, Timing, WalSeq};
+use palisade_consensus::{
+    BootState, CertifiedBlock, ConsensusRecord, Effect, Halt, Machine, Timing, WalSeq,
+};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::evidence::Equivocation;
 use palisade_protocol::signing::{LastSigned, SignMark};
@@ -15,14 +17,14 @@ use palisade_protocol::vote::CommitCertificate;
 use crate::world::{chain, roster, secret, timing};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum NodeBehaviour {
     Validator,
     Observer,
 }
 
-pub(crate) struct Node {
+pub(crate) struct ConsensusNode {
     pub(crate) index: usize,
-    pub(crate) role: Role,
+    pub(crate) role: NodeBehaviour,
     pub(crate) timing: Timing,
     /// `None` while the node is not running.
     pub(crate) machine: Option<Machine>,
@@ -31,22 +33,22 @@ pub(crate) struct Node {
     /// Increases with each start and crash, so that events of an earlier run can be dropped.
     pub(crate) incarnation: u64,
     /// The durable part of the write-ahead log.
-    pub(crate) log: Vec<Record>,
+    pub(crate) log: Vec<ConsensusRecord>,
     pub(crate) last_signed: Option<LastSigned>,
     pub(crate) durable: WalSeq,
     /// Log batches that are written but not yet durable.
-    pub(crate) unsynced: Vec<(WalSeq, Vec<Record>, Option<SignMark>)>,
+    pub(crate) unsynced: Vec<(WalSeq, Vec<ConsensusRecord>, Option<SignMark>)>,
     pub(crate) blocks: BTreeMap<Height, (Arc<[u8]>, CommitCertificate)>,
     pub(crate) equivocations: Vec<Equivocation>,
     pub(crate) halted: Option<Halt>,
     pub(crate) fork: Option<ConflictingCommits>,
 }
 
-impl Node {
+impl ConsensusNode {
     pub(crate) fn validator(index: usize) -> Self {
         Self {
             index,
-            role: Role::Validator,
+            role: NodeBehaviour::Validator,
             timing: timing(),
             machine: None,
             doppelganger_check: false,
@@ -68,15 +70,15 @@ impl Node {
     }
 
     /// The arguments with which a machine starts from this disk.
-    pub(crate) fn start_values(&self, set: fn(Height) -> ValidatorSet) -> Boot {
+    pub(crate) fn start_values(&self, set: fn(Height) -> ValidatorSet) -> BootState {
         let committed = self.tip();
         let heights = committed.minus(5).next().0..=committed.plus(2).0;
-        Boot {
+        BootState {
             chain: chain(),
             committed,
             rosters: heights.map(|h| (Height(h), roster(set, Height(h)))).collect(),
             timing: self.timing,
-            key: (self.role == Role::Validator).then(|| secret(self.index).public()),
+            key: (self.role == NodeBehaviour::Validator).then(|| secret(self.index).public()),
             last_signed: self.last_signed,
             log: self.log.clone(),
             epoch: self.incarnation << 32,
@@ -111,7 +113,7 @@ impl Node {
         let (synced, pending) =
             std::mem::take(&mut self.unsynced).into_iter().partition(|(s, _, _)| *s <= seq);
         self.unsynced = pending;
-        let synced: Vec<(WalSeq, Vec<Record>, Option<SignMark>)> = synced;
+        let synced: Vec<(WalSeq, Vec<ConsensusRecord>, Option<SignMark>)> = synced;
         for (_, records, mark) in synced {
             self.log.extend(records);
             self.last_signed = mark.map(LastSigned::from).or(self.last_signed);

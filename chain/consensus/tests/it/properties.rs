@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_consensus::message_admission::MessageAdmission;
-use palisade_consensus::{Effect, Machine, Record};
+use palisade_consensus::{ConsensusRecord, Effect, Machine};
 use palisade_protocol::digest::{BlockId, Digest, sha256};
 use palisade_protocol::envelope::{EnvelopeHeader, seal_proposal, seal_vote};
 use palisade_protocol::signing::SignPoint;
@@ -13,14 +13,14 @@ use proptest::prelude::*;
 
 use crate::crashes::last_signed;
 use crate::messages::{proposal, vote};
-use crate::world::{Faults, World, members, secret};
+use crate::world::{ConsensusWorld, InjectedFaults, members, secret};
 
 /// Rounds ahead of the current one for which the core accepts messages.
 const ROUNDS_AHEAD: u32 = 10;
 
 /// A crash of node `victim`, `after_ms` after the previous restart, that lasts `down_ms`.
 #[derive(Clone, Copy, Debug)]
-struct Crash {
+struct PlannedCrash {
     victim: usize,
     after_ms: u64,
     /// Number of log records that survive the crash although they were not yet durable.
@@ -28,9 +28,10 @@ struct Crash {
     down_ms: u64,
 }
 
-fn crash() -> impl Strategy<Value = Crash> {
-    (0..4_usize, 0..700_u64, 0..6_usize, 0..400_u64)
-        .prop_map(|(victim, after_ms, kept, down_ms)| Crash { victim, after_ms, kept, down_ms })
+fn crash() -> impl Strategy<Value = PlannedCrash> {
+    (0..4_usize, 0..700_u64, 0..6_usize, 0..400_u64).prop_map(
+        |(victim, after_ms, kept, down_ms)| PlannedCrash { victim, after_ms, kept, down_ms },
+    )
 }
 
 proptest! {
@@ -44,10 +45,10 @@ proptest! {
         disk_ms in prop_oneof![1..10_u64, 10..300_u64, 300..2_000_u64],
         crashes in prop::collection::vec(crash(), 0..12),
     ) {
-        let faults = Faults { disk_ms, ..Faults::default() };
-        let mut world = World::new(4, seed, faults);
+        let faults = InjectedFaults { disk_ms, ..InjectedFaults::default() };
+        let mut world = ConsensusWorld::new(4, seed, faults);
         world.boot_all();
-        for Crash { victim, after_ms, kept, down_ms } in crashes {
+        for PlannedCrash { victim, after_ms, kept, down_ms } in crashes {
             world.run_for(after_ms);
             world.nodes[victim].crash(kept);
             world.run_for(down_ms);
@@ -102,11 +103,11 @@ proptest! {
         messages in prop::collection::vec(test_message(), 1..24),
     ) {
         // Every third height goes through several rounds.
-        let faults = Faults {
+        let faults = InjectedFaults {
             is_invalid: |height, round| height.0.is_multiple_of(3) && round < Round(3),
-            ..Faults::default()
+            ..InjectedFaults::default()
         };
-        let mut world = World::new(4, seed, faults);
+        let mut world = ConsensusWorld::new(4, seed, faults);
         world.boot_all();
         world.run_for(pause);
         let window = world.machine(0).window();
@@ -134,9 +135,9 @@ proptest! {
 }
 
 /// The digests of the node's own messages in a log, by height, round and step.
-fn signed_digests(log: &[Record]) -> BTreeMap<SignPoint, Digest> {
+fn signed_digests(log: &[ConsensusRecord]) -> BTreeMap<SignPoint, Digest> {
     let marks = log.iter().filter_map(|record| match record {
-        Record::Own { mark, .. } => Some((mark.point, mark.digest)),
+        ConsensusRecord::Own { mark, .. } => Some((mark.point, mark.digest)),
         _ => None,
     });
     marks.collect()
@@ -149,16 +150,16 @@ proptest! {
     /// sign again at a height, round and step of the log, and does not log a block a second time.
     #[test]
     fn log_cut_anywhere_replays(seed in any::<u64>(), pause in 600..4_000_u64, node in 0..4_usize) {
-        let faults = Faults {
+        let faults = InjectedFaults {
             is_invalid: |height, round| height.0.is_multiple_of(2) && round < Round(2),
-            ..Faults::default()
+            ..InjectedFaults::default()
         };
-        let mut world = World::new(4, seed, faults);
+        let mut world = ConsensusWorld::new(4, seed, faults);
         world.boot_all();
         world.run_for(pause);
         let node = &mut world.nodes[node];
         let tip = node.tip();
-        let full_log: Vec<Record> = node.log.iter().filter(|r| r.height() > tip).cloned().collect();
+        let full_log: Vec<ConsensusRecord> = node.log.iter().filter(|r| r.height() > tip).cloned().collect();
         for cut in 0..=full_log.len() {
             node.log = full_log[..cut].to_vec();
             node.last_signed = last_signed(&node.log);
@@ -175,7 +176,7 @@ proptest! {
                         let signed_again = signed_digests(&records).into_keys().find(|point| before.contains_key(point));
                         prop_assert_eq!(signed_again, None, "cut {} of {}", cut, full_log.len());
                         let body = records.iter().find(|r| {
-                            matches!(r, Record::Block { .. }) && node.log.contains(r)
+                            matches!(r, ConsensusRecord::Block { .. }) && node.log.contains(r)
                         });
                         prop_assert!(body.is_none(), "cut {cut}: a body is logged twice");
                     }

@@ -5,17 +5,18 @@ use std::cell::Cell;
 use palisade_protocol::signing::Guard;
 use palisade_protocol::units::{Height, TimeMs};
 
-use crate::world::{Faults, World, secret};
+use crate::world::{ConsensusWorld, InjectedFaults, secret};
 
-fn with_signers(seed: u64, signer_ms: fn(u64, usize) -> Option<u64>) -> World {
-    let mut world = World::new(4, seed, Faults { signer_ms, ..Faults::default() });
+fn with_signers(seed: u64, signer_ms: fn(u64, usize) -> Option<u64>) -> ConsensusWorld {
+    let mut world =
+        ConsensusWorld::new(4, seed, InjectedFaults { signer_ms, ..InjectedFaults::default() });
     let guard = Guard::new(Height::ZERO, TimeMs(0));
     world.guards.extend((0..4).map(|node| (secret(node).public(), guard.clone())));
     world.boot_all();
     world
 }
 
-fn reaches(world: &mut World, height: Height) -> bool {
+fn reaches(world: &mut ConsensusWorld, height: Height) -> bool {
     world.run_until(60_000, |world| (0..4).all(|node| world.tip(node) >= height))
 }
 

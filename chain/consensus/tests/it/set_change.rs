@@ -6,7 +6,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 
-use crate::world::{Faults, World, member, members, secret};
+use crate::world::{ConsensusWorld, InjectedFaults, member, members, secret};
 
 /// Four validators. From height 6 on, node 4 replaces node 0.
 fn set_with_replaced_member(height: Height) -> ValidatorSet {
@@ -20,8 +20,11 @@ fn set_with_replaced_member(height: Height) -> ValidatorSet {
 /// the chain without signing. The driver announces the set of height h+2 when it commits height h.
 #[test]
 fn set_change_at_h_plus_two() {
-    let mut world =
-        World::new(5, 31, Faults { set: set_with_replaced_member, ..Faults::default() });
+    let mut world = ConsensusWorld::new(
+        5,
+        31,
+        InjectedFaults { set: set_with_replaced_member, ..InjectedFaults::default() },
+    );
     world.boot_all();
     assert!(world.run_until(60_000, |w| (0..5).all(|n| w.tip(n) >= Height(12))));
     let signers = |height: u64| {
@@ -55,8 +58,8 @@ fn set_with_rotated_key(height: Height) -> ValidatorSet {
 /// the new key after the last height of the old key is committed.
 #[test]
 fn a_key_is_replaced_between_two_heights() {
-    let faults = Faults { set: set_with_rotated_key, ..Faults::default() };
-    let mut world = World::new(4, 33, faults);
+    let faults = InjectedFaults { set: set_with_rotated_key, ..InjectedFaults::default() };
+    let mut world = ConsensusWorld::new(4, 33, faults);
     world.boot_all();
     assert!(world.run_until(60_000, |w| w.tip(0) == ROTATED_AT.previous()));
     let machine = world.nodes[0].machine.as_mut().unwrap();
@@ -84,7 +87,7 @@ fn set_changes_each_height() {
             (0..5).filter(|i| *i as u64 != excluded).map(|i| member(i, 5 + height.0)).collect(),
         )
     };
-    let mut world = World::new(5, 32, Faults { set, ..Faults::default() });
+    let mut world = ConsensusWorld::new(5, 32, InjectedFaults { set, ..InjectedFaults::default() });
     world.boot_all();
     assert!(world.run_until(60_000, |w| (0..5).all(|n| w.tip(n) >= Height(25))));
 }

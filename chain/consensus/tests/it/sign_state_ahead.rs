@@ -11,7 +11,7 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::VoteKind;
 
 use crate::messages::vote;
-use crate::world::{World, chain, peer, secret};
+use crate::world::{ConsensusWorld, chain, peer, secret};
 
 /// A watermark without the digest of the signed message.
 fn last_signed(height: Height, round: u32, step: Step) -> LastSigned {
@@ -23,8 +23,8 @@ fn last_signed(height: Height, round: u32, step: Step) -> LastSigned {
 fn with_imported_sign_state(
     seed: u64,
     watermark_for: fn(Height) -> LastSigned,
-) -> (World, LastSigned) {
-    let mut world = World::started(seed);
+) -> (ConsensusWorld, LastSigned) {
+    let mut world = ConsensusWorld::started(seed);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(8)));
     let node = &mut world.nodes[3];
     node.crash(0);
@@ -85,7 +85,7 @@ fn silent_node_asks_at_the_first_status() {
 #[test]
 fn node_keeps_voting_if_the_log_holds_the_last_signature() {
     for seed in 0..10 {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         let pause = 1_000 + world.draw(1_000);
         world.run_for(pause);
         for node in 0..4 {
@@ -100,7 +100,7 @@ fn node_keeps_voting_if_the_log_holds_the_last_signature() {
 /// Goal: a node whose log lacks the last signed message does not vote again at that height.
 #[test]
 fn node_is_silent_for_the_height_if_the_log_lacks_the_last_signature() {
-    let mut world = World::started(44);
+    let mut world = ConsensusWorld::started(44);
     assert!(world.run_until(60_000, |w| w.tip(3) >= Height(5)));
     let node = &mut world.nodes[3];
     node.crash(0);
@@ -139,7 +139,7 @@ fn own_vote_at_the_imported_watermark_is_no_doppelganger() {
 #[test]
 fn a_node_that_has_only_its_log_votes_at_the_height_of_that_log() {
     for (seed, doppelganger_check) in (50..58).zip([false, true].into_iter().cycle()) {
-        let mut world = World::started(seed);
+        let mut world = ConsensusWorld::started(seed);
         assert!(world.run_until(60_000, |w| w.tip(3) >= Height(8)));
         world.nodes[0].crash(0);
         world.nodes[1].crash(0);

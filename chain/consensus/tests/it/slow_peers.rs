@@ -8,27 +8,27 @@ use palisade_consensus::Input;
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
 
-use crate::node::Role;
-use crate::world::{Faults, World, peer};
+use crate::node::NodeBehaviour;
+use crate::world::{ConsensusWorld, InjectedFaults, peer};
 
 const BLOCKS: u64 = 200;
 /// The node that has to catch up; all others have the blocks.
 const AWAY: usize = 3;
 const NODES: usize = 12;
 
-type Chain = BTreeMap<Height, (Arc<[u8]>, CommitCertificate)>;
+type DecidedBlocks = BTreeMap<Height, (Arc<[u8]>, CommitCertificate)>;
 
-fn faults() -> Faults {
-    Faults { disk_ms: 1, ..Faults::default() }
+fn faults() -> InjectedFaults {
+    InjectedFaults { disk_ms: 1, ..InjectedFaults::default() }
 }
 
 /// Returns the milliseconds that node `AWAY` needs to fetch `chain` if the `slow` peers answer
 /// slowly.
-fn catch_up(seed: u64, chain: &Chain, slow: impl IntoIterator<Item = usize>) -> u64 {
-    let mut world = World::new(NODES, seed, faults());
+fn catch_up(seed: u64, chain: &DecidedBlocks, slow: impl IntoIterator<Item = usize>) -> u64 {
+    let mut world = ConsensusWorld::new(NODES, seed, faults());
     world.slow.extend(slow);
     // As a validator, the node would halt: the certificates contain votes of its own key.
-    world.nodes[AWAY].role = Role::Observer;
+    world.nodes[AWAY].role = NodeBehaviour::Observer;
     world.boot(AWAY);
     for node in (0..NODES).filter(|node| *node != AWAY) {
         world.nodes[node].blocks = chain.clone();
@@ -44,7 +44,7 @@ fn catch_up(seed: u64, chain: &Chain, slow: impl IntoIterator<Item = usize>) -> 
 /// peers are slow.
 #[test]
 fn slow_peers_do_not_delay_catching_up() {
-    let mut source = World::new(4, 95, faults());
+    let mut source = ConsensusWorld::new(4, 95, faults());
     source.boot_all();
     assert!(source.run_until(400_000, |w| w.tip(0) >= Height(BLOCKS)));
     let mut chain = source.nodes[0].blocks.clone();

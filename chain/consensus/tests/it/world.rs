@@ -1,4 +1,4 @@
-//! Simulated network for the consensus tests. A [`World`] holds the nodes and a queue of events,
+//! Simulated network for the consensus tests. A [`ConsensusWorld`] holds the nodes and a queue of events,
 //! which it delivers in the order of virtual time.
 //!
 //! `driver.rs` performs the effects of the machines and checks these invariants:
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use palisade_consensus::message_admission::MessageAdmission;
 use palisade_consensus::{
-    CertifiedBlock, Input, Machine, Outgoing, Peer, ReceivedMessage, TimerId, Timing, WalSeq,
+    CertifiedBlock, Input, Machine, OutgoingMessage, Peer, ReceivedMessage, TimerId, Timing, WalSeq,
 };
 use palisade_protocol::digest::{BlockId, ChainId, Digest, ValidatorId, sha256};
 use palisade_protocol::envelope::{EnvelopeHeader, seal_proposal, seal_vote};
@@ -27,12 +27,12 @@ use palisade_protocol::units::{Height, Round};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 use palisade_protocol::vote::{Certificate, CommitCertificate, RelayedCertificate};
 
-use crate::node::Node;
+use crate::node::ConsensusNode;
 
 /// A message on the simulated network.
 #[derive(Clone, Debug)]
-pub(crate) enum Wire {
-    Gossip(Outgoing),
+pub(crate) enum NetworkMessage {
+    Gossip(OutgoingMessage),
     BodyRequest(BlockId),
     Body(BlockId, Arc<[u8]>),
     /// Block sync: a request for the decided blocks from this height on.
@@ -42,22 +42,22 @@ pub(crate) enum Wire {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Event {
+pub(crate) enum WorldEvent {
     Deliver {
         from: usize,
         to: usize,
-        wire: Wire,
+        wire: NetworkMessage,
     },
     /// An event within one node. It is dropped if the node has crashed or restarted since.
     Local {
         node: usize,
         incarnation: u64,
-        event: Local,
+        event: LocalEvent,
     },
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum Local {
+pub(crate) enum LocalEvent {
     Timer(TimerId),
     Durable(WalSeq),
     Input(Box<Input>),
@@ -65,9 +65,9 @@ pub(crate) enum Local {
 }
 
 /// The faults of a run. They are pure functions, so that a run depends only on its seed.
-pub(crate) struct Faults {
+pub(crate) struct InjectedFaults {
     /// Whether the network drops a message.
-    pub(crate) lose: fn(now: u64, from: usize, to: usize, &Wire) -> bool,
+    pub(crate) lose: fn(now: u64, from: usize, to: usize, &NetworkMessage) -> bool,
     /// Whether the block built for this height and round fails validation.
     pub(crate) is_invalid: fn(Height, Round) -> bool,
     /// How far the timestamp of that block is ahead of the local clock.
@@ -82,7 +82,7 @@ pub(crate) struct Faults {
     pub(crate) signer_ms: fn(now: u64, node: usize) -> Option<u64>,
 }
 
-impl Default for Faults {
+impl Default for InjectedFaults {
     fn default() -> Self {
         Self {
             lose: |_, _, _, _| false,
@@ -96,11 +96,11 @@ impl Default for Faults {
     }
 }
 
-pub(crate) struct World {
+pub(crate) struct ConsensusWorld {
     /// Virtual time in milliseconds.
     pub(crate) now: u64,
-    pub(crate) nodes: Vec<Node>,
-    pub(crate) faults: Faults,
+    pub(crate) nodes: Vec<ConsensusNode>,
+    pub(crate) faults: InjectedFaults,
     /// The remote signers, by their keys.
     pub(crate) guards: BTreeMap<PublicKey, Guard>,
     /// The block that was committed first at each height (invariant O1).
@@ -118,7 +118,7 @@ pub(crate) struct World {
     /// Heights at which any node prevoted nil.
     pub(crate) nil_prevotes: BTreeSet<Height>,
     /// Pending events by time and sequence number.
-    events: BTreeMap<(u64, u64), Event>,
+    events: BTreeMap<(u64, u64), WorldEvent>,
     last_event_seq: u64,
     /// State of the random number generator.
     pub(crate) random: u64,
@@ -178,8 +178,8 @@ pub(crate) fn timing() -> Timing {
     })
 }
 
-impl World {
-    pub(crate) fn new(count: usize, seed: u64, faults: Faults) -> Self {
+impl ConsensusWorld {
+    pub(crate) fn new(count: usize, seed: u64, faults: InjectedFaults) -> Self {
         let mut world = Self {
             now: 0,
             nodes: Vec::new(),
@@ -198,7 +198,7 @@ impl World {
             signed: BTreeMap::new(),
         };
         for index in 0..count {
-            world.nodes.push(Node::validator(index));
+            world.nodes.push(ConsensusNode::validator(index));
         }
         world
     }
@@ -213,7 +213,7 @@ impl World {
 
     /// Starts four validators without faults.
     pub(crate) fn started(seed: u64) -> Self {
-        let mut world = Self::new(4, seed, Faults::default());
+        let mut world = Self::new(4, seed, InjectedFaults::default());
         world.boot_all();
         world
     }
@@ -253,27 +253,27 @@ impl World {
         (z ^ (z >> 31)) % bound
     }
 
-    fn schedule(&mut self, delay: u64, event: Event) {
+    fn schedule(&mut self, delay: u64, event: WorldEvent) {
         self.last_event_seq += 1;
         self.events.insert((self.now + delay, self.last_event_seq), event);
     }
 
     /// Schedules an event within a node, `delay` milliseconds from now.
-    pub(crate) fn local(&mut self, node: usize, delay: u64, event: Local) {
+    pub(crate) fn local(&mut self, node: usize, delay: u64, event: LocalEvent) {
         let incarnation = self.nodes[node].incarnation;
-        self.schedule(delay, Event::Local { node, incarnation, event });
+        self.schedule(delay, WorldEvent::Local { node, incarnation, event });
     }
 
-    pub(crate) fn send(&mut self, from: usize, to: usize, wire: Wire) {
+    pub(crate) fn send(&mut self, from: usize, to: usize, wire: NetworkMessage) {
         if !(self.faults.lose)(self.now, from, to, &wire) {
             let delay = 5 + self.draw(20);
-            self.schedule(delay, Event::Deliver { from, to, wire });
+            self.schedule(delay, WorldEvent::Deliver { from, to, wire });
         }
     }
 
-    pub(crate) fn send_all(&mut self, from: usize, message: &Outgoing) {
+    pub(crate) fn send_all(&mut self, from: usize, message: &OutgoingMessage) {
         for to in (0..self.nodes.len()).filter(|to| *to != from) {
-            self.send(from, to, Wire::Gossip(message.clone()));
+            self.send(from, to, NetworkMessage::Gossip(message.clone()));
         }
     }
 
@@ -309,26 +309,26 @@ impl World {
         self.nodes[node].tip()
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle(&mut self, event: WorldEvent) {
         match event {
-            Event::Deliver { from, to, wire } => self.deliver(from, to, wire),
-            Event::Local { node, incarnation, event }
+            WorldEvent::Deliver { from, to, wire } => self.deliver(from, to, wire),
+            WorldEvent::Local { node, incarnation, event }
                 if self.nodes[node].incarnation == incarnation =>
             {
                 match event {
-                    Local::Timer(id) => self.step(node, Input::Timeout(id)),
-                    Local::Durable(seq) => {
+                    LocalEvent::Timer(id) => self.step(node, Input::Timeout(id)),
+                    LocalEvent::Durable(seq) => {
                         self.nodes[node].sync_disk(seq);
                         self.step(node, Input::Durable(seq));
                     }
-                    Local::Input(input) => self.step(node, *input),
-                    Local::Committed(height) => {
+                    LocalEvent::Input(input) => self.step(node, *input),
+                    LocalEvent::Committed(height) => {
                         let roster = roster(self.faults.set, height.plus(2));
                         self.step(node, Input::Committed { height, roster });
                     }
                 }
             }
-            Event::Local { .. } => {}
+            WorldEvent::Local { .. } => {}
         }
     }
 
@@ -340,28 +340,28 @@ impl World {
         self.perform(node, effects);
     }
 
-    fn deliver(&mut self, from: usize, to: usize, wire: Wire) {
+    fn deliver(&mut self, from: usize, to: usize, wire: NetworkMessage) {
         let sender = peer(from);
         match wire {
-            Wire::Gossip(message) => self.gossip(sender, to, message),
-            Wire::BodyRequest(id) => {
+            NetworkMessage::Gossip(message) => self.gossip(sender, to, message),
+            NetworkMessage::BodyRequest(id) => {
                 let block = self.nodes[to].machine.as_ref().and_then(|m| m.window().block(&id));
                 if let Some(block) = block.or_else(|| self.nodes[to].block_of(id)) {
-                    self.send(to, from, Wire::Body(id, block));
+                    self.send(to, from, NetworkMessage::Body(id, block));
                 }
             }
-            Wire::Body(id, block) => self.step(to, Input::Block(sender, id, block)),
-            Wire::HeightRequest(height) => {
+            NetworkMessage::Body(id, block) => self.step(to, Input::Block(sender, id, block)),
+            NetworkMessage::HeightRequest(height) => {
                 let mut blocks = self.nodes[to].decided_from(height);
                 if self.slow.contains(&to) {
                     blocks.truncate(1);
-                    let wire = Wire::Synced(height, blocks);
-                    self.schedule(1_700, Event::Deliver { from: to, to: from, wire });
+                    let wire = NetworkMessage::Synced(height, blocks);
+                    self.schedule(1_700, WorldEvent::Deliver { from: to, to: from, wire });
                 } else {
-                    self.send(to, from, Wire::Synced(height, blocks));
+                    self.send(to, from, NetworkMessage::Synced(height, blocks));
                 }
             }
-            Wire::Synced(from, blocks) => {
+            NetworkMessage::Synced(from, blocks) => {
                 let peer = sender;
                 self.step(to, Input::BlocksResponse { peer, from, blocks });
             }
@@ -370,13 +370,13 @@ impl World {
 
     /// Delivers a gossip message at once, with the checks of the real network: first admission by
     /// header, then verification of the signature.
-    pub(crate) fn gossip(&mut self, sender: Peer, to: usize, message: Outgoing) {
+    pub(crate) fn gossip(&mut self, sender: Peer, to: usize, message: OutgoingMessage) {
         let header = match &message {
-            Outgoing::Vote(vote) => EnvelopeHeader::parse(&seal_vote(vote)).ok(),
-            Outgoing::Proposal(proposal, _) => {
+            OutgoingMessage::Vote(vote) => EnvelopeHeader::parse(&seal_vote(vote)).ok(),
+            OutgoingMessage::Proposal(proposal, _) => {
                 EnvelopeHeader::parse(&seal_proposal(proposal, &[])).ok()
             }
-            Outgoing::Certificate(_) => None,
+            OutgoingMessage::Certificate(_) => None,
         };
         let Some(machine) = &self.nodes[to].machine else {
             return;
@@ -396,12 +396,12 @@ impl World {
             }
         }
         match message {
-            Outgoing::Vote(vote) => {
+            OutgoingMessage::Vote(vote) => {
                 if let Ok(vote) = vote.verify(&chain()) {
                     self.step(to, Input::Message(sender, ReceivedMessage::Vote(vote)));
                 }
             }
-            Outgoing::Proposal(proposal, block) => {
+            OutgoingMessage::Proposal(proposal, block) => {
                 let id = proposal.message.block;
                 if let Ok(proposal) = proposal.verify(&chain()) {
                     self.step(
@@ -413,7 +413,7 @@ impl World {
                     }
                 }
             }
-            Outgoing::Certificate(certificate) => self.relay(sender, to, certificate),
+            OutgoingMessage::Certificate(certificate) => self.relay(sender, to, certificate),
         }
     }
 

@@ -14,13 +14,13 @@ use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Height};
 
 use super::pause::{GuardianRole, set_pause};
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::layout::SingletonKey;
 use crate::members;
 use crate::money::InvariantBroken;
 use crate::staking::cancel_slashes;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The longest pause that a proposal sets, in units of `pause_blocks`.
 const PAUSES_MAX: u64 = 10;
@@ -41,20 +41,20 @@ impl Canonical for ChangedParams {
     const BYTES_MAX: usize = 4_096;
 }
 
-impl Record for ChangedParams {
+impl TableRow for ChangedParams {
     type Key = SingletonKey;
     const MODULE: u8 = 5;
     const KIND: u8 = 1;
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum ActionStage {
     Submission,
     Execution,
 }
 
 /// Why an action is invalid.
-pub(super) struct Invalid {
+pub(super) struct InvalidAction {
     pub(super) failure: ActionFailure,
     /// For the proposer. It is not stored, so its wording is not a rule of the chain.
     pub(super) reason: String,
@@ -62,7 +62,7 @@ pub(super) struct Invalid {
 
 macro_rules! invalid {
     ($failure:ident, $($reason:tt)*) => {
-        Invalid { failure: ActionFailure::$failure, reason: format!($($reason)*) }
+        InvalidAction { failure: ActionFailure::$failure, reason: format!($($reason)*) }
     };
 }
 
@@ -76,17 +76,18 @@ macro_rules! require {
 }
 
 pub(super) fn check(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     action: &Action,
     submitted: Height,
-    stage: Stage,
-) -> Result<(), Invalid> {
+    stage: ActionStage,
+) -> Result<(), InvalidAction> {
     let state = &ctx.state;
     let params = ctx.state.params();
     match action {
         Action::SetParams { changes } => check_params(state, changes)?,
         Action::ScheduleUpgrade(upgrade) => {
-            let timelock = if stage == Stage::Submission { params.timelock_blocks } else { 0 };
+            let timelock =
+                if stage == ActionStage::Submission { params.timelock_blocks } else { 0 };
             check_upgrade(state, upgrade, ctx.block.height.plus(timelock))?;
         }
         Action::SetGuardian { guardian, blocks } => {
@@ -134,7 +135,7 @@ fn check_admission(
     name: &MemberName,
     account: Address,
     may_validate: bool,
-) -> Result<(), Invalid> {
+) -> Result<(), InvalidAction> {
     if let Some(other) = state.name_of(&account).filter(|other| *other != name) {
         return Err(invalid!(AlreadyMember, "{account} belongs to {other}"));
     }
@@ -161,7 +162,7 @@ fn check_admission(
     check_others_stay(state, name, state.validator_lost_by_admission(name, account, may_validate))
 }
 
-fn check_grant(state: &State, name: &MemberName, amount: Amount) -> Result<(), Invalid> {
+fn check_grant(state: &State, name: &MemberName, amount: Amount) -> Result<(), InvalidAction> {
     require!(state.members.contains(name), UnknownMember, "{name} is not a member");
     require!(amount > Amount::ZERO, Malformed, "a grant must not be zero");
     let treasury = state.pools().treasury;
@@ -174,7 +175,7 @@ fn check_others_stay(
     state: &State,
     name: &MemberName,
     leaving: Option<ValidatorId>,
-) -> Result<(), Invalid> {
+) -> Result<(), InvalidAction> {
     require!(
         leaving.is_none() || state.active_validators().iter().any(|(id, _)| Some(*id) != leaving),
         LastValidator,
@@ -183,7 +184,7 @@ fn check_others_stay(
     Ok(())
 }
 
-fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), Invalid> {
+fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidAction> {
     require!(!changes.is_empty(), Malformed, "no parameter is named");
     let mut named = BTreeSet::new();
     for (name, new) in changes {
@@ -234,7 +235,7 @@ fn highest_after(name: &str, old: u64) -> u64 {
     FIRST_PRICES_MAX.iter().find(|(price, _)| *price == name).map_or(1, |(_, max)| *max)
 }
 
-fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), Invalid> {
+fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), InvalidAction> {
     require!(state.pending_upgrade().is_none(), UpgradePending, "another upgrade is pending");
     require!(
         upgrade.height > executed,
@@ -259,8 +260,8 @@ fn check_cancellation(
     state: &State,
     validators: &[ValidatorId],
     submitted: Height,
-    stage: Stage,
-) -> Result<(), Invalid> {
+    stage: ActionStage,
+) -> Result<(), InvalidAction> {
     let count = validators.len();
     require!(
         (1..=VALIDATORS_MAX).contains(&count) && BTreeSet::from_iter(validators).len() == count,
@@ -270,7 +271,7 @@ fn check_cancellation(
     let has_none = |id: &ValidatorId| state.cancellable_slashes(id, submitted).is_empty();
     // A hold that ends during the vote must not keep the other slashes from being cancelled.
     if let Some(id) = validators.iter().find(|id| has_none(id))
-        && (stage == Stage::Submission || validators.iter().all(has_none))
+        && (stage == ActionStage::Submission || validators.iter().all(has_none))
     {
         return Err(invalid!(NoHeldSlash, "{} has no held slash for a job", id.to_text()));
     }
@@ -279,7 +280,7 @@ fn check_cancellation(
 
 /// Executes an action that has passed [`check`].
 pub(super) fn execute(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     action: &Action,
     submitted: Height,
 ) -> Result<(), InvariantBroken> {

@@ -6,7 +6,7 @@ use palisade_protocol::digest::Address;
 use palisade_protocol::events::Event;
 use palisade_protocol::governance::Guardian;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::error::TxError;
 use crate::state::State;
@@ -35,7 +35,7 @@ impl State {
 }
 
 /// Executes a `Pause`. The request that reaches the threshold starts the pause and uses up the role.
-pub(crate) fn request_pause(ctx: &mut Context, sender: Address) -> Result<(), TxError> {
+pub(crate) fn request_pause(ctx: &mut ExecutionContext, sender: Address) -> Result<(), TxError> {
     let role = ctx.state.governance().guardian;
     let mut role = role
         .filter(|role| role.guardian.addresses.contains(&sender))
@@ -56,14 +56,14 @@ pub(crate) fn request_pause(ctx: &mut Context, sender: Address) -> Result<(), Tx
 }
 
 /// Pauses for this many blocks from now on. Zero ends the pause.
-pub(super) fn set_pause(ctx: &mut Context, blocks: u64) {
+pub(super) fn set_pause(ctx: &mut ExecutionContext, blocks: u64) {
     let pause = (blocks > 0).then(|| ctx.block.after(blocks, ctx.state.params().span_of(blocks)));
     ctx.state.update_governance(|row| row.pause = pause);
     ctx.emit(pause.map_or(Event::Resumed {}, |until| Event::Paused { until: until.height }));
 }
 
 /// Ends the pause, the guardian's role and its requests when their terms have passed.
-pub(super) fn end_terms(ctx: &mut Context) {
+pub(super) fn end_terms(ctx: &mut ExecutionContext) {
     let before = ctx.state.governance();
     let block = ctx.block;
     if before.pause.is_some_and(|until| block.has_reached(until)) {

@@ -22,15 +22,15 @@ use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ACCOUNT_FEE, Propose, Vote};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use super::action::{self, Stage};
-use crate::context::Context;
+use super::action::{self, ActionStage};
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::error::TxError;
 use crate::fees;
 use crate::money::InvariantBroken;
 use crate::staking::operated_validator;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// With more proposals than this, each new one deletes the oldest that is closed.
 const PROPOSALS_KEPT: usize = 256;
@@ -40,7 +40,7 @@ const MEMBER_PROPOSALS_MAX: usize = 8;
 
 /// A proposal with its votes. Proposals are stored by their number, which starts at 1.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Proposal {
+pub struct GovernanceProposal {
     pub version: u8,
     pub proposer: ValidatorId,
     pub action: Action,
@@ -64,18 +64,18 @@ pub struct Voter {
     pub yes: Option<bool>,
 }
 
-impl Canonical for Proposal {
+impl Canonical for GovernanceProposal {
     /// The voters come from two sets, and the action can name each validator of one.
     const BYTES_MAX: usize = 2_048 + VALIDATORS_MAX * (2 * 42 + 32);
 }
 
-impl Record for Proposal {
+impl TableRow for GovernanceProposal {
     type Key = u64;
     const MODULE: u8 = 5;
     const KIND: u8 = 2;
 }
 
-impl Proposal {
+impl GovernanceProposal {
     /// The power that votes yes, that votes no, and all power.
     #[must_use]
     pub fn tally(&self) -> (Amount, Amount, Amount) {
@@ -108,7 +108,7 @@ fn tally(voters: &[Voter]) -> (Amount, Amount, Amount) {
 
 impl State {
     /// The proposals that accept votes, oldest first.
-    pub fn open_proposals(&self) -> impl Iterator<Item = (u64, &Proposal)> {
+    pub fn open_proposals(&self) -> impl Iterator<Item = (u64, &GovernanceProposal)> {
         self.proposals
             .iter()
             .filter(|(_, row)| row.state.is_open())
@@ -124,14 +124,14 @@ impl State {
             .map(|(number, _)| number)
     }
 
-    fn may_vote(&self, id: ValidatorId, proposal: &Proposal) -> bool {
+    fn may_vote(&self, id: ValidatorId, proposal: &GovernanceProposal) -> bool {
         self.validators.get(&id).is_some_and(|row| !self.is_excluded(row))
             && (proposal.voter(id).is_some() || self.scheduled_power(&id) > Amount::ZERO)
     }
 }
 
 pub(crate) fn propose(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     body: &Propose,
     tx: TxId,
@@ -158,14 +158,14 @@ pub(crate) fn propose(
     if let Some((proposal, _)) = blocking {
         return Err(TxError::ProposalOpen { proposal });
     }
-    action::check(ctx, &body.action, submitted, Stage::Submission)
+    action::check(ctx, &body.action, submitted, ActionStage::Submission)
         .map_err(|invalid| TxError::BadAction { reason: invalid.reason })?;
     let voters = set.members().iter().map(|member| Voter {
         validator: member.id,
         power: Amount(member.power),
         yes: None,
     });
-    let row = Proposal {
+    let row = GovernanceProposal {
         version: 1,
         proposer,
         action: body.action.clone(),
@@ -190,7 +190,7 @@ pub(crate) fn propose(
 }
 
 pub(crate) fn vote(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     &Vote { proposal, yes }: &Vote,
 ) -> Result<(), TxError> {
@@ -222,7 +222,7 @@ pub(crate) fn vote(
 
 /// Advances each open proposal according to its votes and its deadline: expulsions first, and otherwise
 /// the oldest first.
-pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     use ProposalState::{Executed, Failed, Rejected, Scheduled, Vetoed, Voting};
     let before = ctx.state.clone();
     let block = ctx.block;
@@ -259,7 +259,7 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
         if state == Executed {
             // The action may change the set.
             powers = None;
-            match action::check(ctx, &row.action, row.submitted, Stage::Execution) {
+            match action::check(ctx, &row.action, row.submitted, ActionStage::Execution) {
                 Ok(()) => action::execute(ctx, &row.action, row.submitted)?,
                 Err(invalid) => (state, failure) = (Failed, Some(invalid.failure)),
             }
@@ -269,7 +269,7 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
             _ => block.after(0, TimeMs::ZERO),
         };
         let member = row.action.member().cloned();
-        ctx.state.proposals.put(number, Proposal { state, failure, due, ..row });
+        ctx.state.proposals.put(number, GovernanceProposal { state, failure, due, ..row });
         ctx.emit(Event::ProposalChanged { proposal: number, state });
         if let Some(name) = member.filter(|_| state == Executed) {
             supersede_proposals_about(ctx, &name);
@@ -280,13 +280,13 @@ pub(super) fn decide_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
 
 /// Closes the open proposals about a member. Their votes were cast before the one that has just been
 /// executed, so one more of them must not undo it.
-fn supersede_proposals_about(ctx: &mut Context, name: &MemberName) {
+fn supersede_proposals_about(ctx: &mut ExecutionContext, name: &MemberName) {
     let before = ctx.state.clone();
     let state = ProposalState::Superseded;
     let due = ctx.block.after(0, TimeMs::ZERO);
     for (number, row) in before.open_proposals() {
         if row.action.member() == Some(name) {
-            ctx.state.proposals.put(number, Proposal { state, due, ..row.clone() });
+            ctx.state.proposals.put(number, GovernanceProposal { state, due, ..row.clone() });
             ctx.emit(Event::ProposalChanged { proposal: number, state });
         }
     }

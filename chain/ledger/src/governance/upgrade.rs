@@ -9,7 +9,7 @@ use palisade_protocol::governance::{Action, ProposalState, Upgrade};
 use palisade_protocol::units::{Height, Round};
 
 use crate::PROTOCOL_VERSION;
-use crate::context::{BlockContext, Context};
+use crate::context::{BlockContext, ExecutionContext};
 use crate::error::BlockInvalid;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -93,7 +93,7 @@ impl State {
 }
 
 /// The last step of the last block before an upgrade.
-pub(crate) fn begin_upgrade(ctx: &mut Context) {
+pub(crate) fn begin_upgrade(ctx: &mut ExecutionContext) {
     if let Some(Upgrade { protocol, conformance, .. }) =
         ctx.state.upgrade_at(ctx.block.height.next())
     {

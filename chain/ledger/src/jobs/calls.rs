@@ -17,18 +17,18 @@ use palisade_protocol::tx::SeatTimes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, QueuePlace, Seat, SeatState, queue, settlement};
-use crate::context::Context;
+use super::{JobHead, JobPhase, QueuePlace, Seat, SeatState, queue, settlement};
+use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
-use crate::staking::{CountedHosts, Exit};
+use crate::staking::{CountedHosts, ExitReason};
 use crate::state::State;
 
 /// Validators that are to get seats, with their stakes.
-type Call = Vec<(ValidatorId, Amount)>;
+type CalledValidators = Vec<(ValidatorId, Amount)>;
 
 /// How suitable a validator is for a later call, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum Suitability {
     Free,
     /// It is too busy to start new jobs, but not overloaded.
     Full,
@@ -72,7 +72,7 @@ impl State {
     /// Whether a validator may be assigned jobs at all. One that was removed must not see any further input.
     fn may_get_seats(&self, id: &ValidatorId) -> bool {
         self.validators.get(id).is_some_and(|row| {
-            !self.is_excluded(row) && !matches!(row.exit, Some(Exit::Tombstoned(_)))
+            !self.is_excluded(row) && !matches!(row.exit, Some(ExitReason::Tombstoned(_)))
         })
     }
 
@@ -107,7 +107,7 @@ impl State {
     }
 
     /// Whether validators with these stakes are enough for a first call.
-    fn suffice(&self, mut stakes: impl Iterator<Item = Amount>) -> bool {
+    fn is_enough_stake(&self, mut stakes: impl Iterator<Item = Amount>) -> bool {
         let threshold = self.params().access.threshold();
         let total = self.starting_power();
         let mut support = Support::default();
@@ -119,7 +119,7 @@ impl State {
 
     /// Whether enough validators store a model to start a job, if they have no other work.
     pub(super) fn has_holders(&self, model: &Digest) -> bool {
-        self.suffice(self.callable_holders(model).map(|(_, stake)| stake))
+        self.is_enough_stake(self.callable_holders(model).map(|(_, stake)| stake))
     }
 
     /// Whether the available validators, without those in `absent`, can make a result final.
@@ -127,7 +127,7 @@ impl State {
     pub fn can_run_jobs_without(&self, absent: &[ValidatorId]) -> bool {
         let members = self.starting_set().into_iter().flat_map(ValidatorSet::members);
         let present = members.filter(|it| self.is_available(&it.id) && !absent.contains(&it.id));
-        self.suffice(present.map(|member| Amount(member.power)))
+        self.is_enough_stake(present.map(|member| Amount(member.power)))
     }
 
     /// As [`Self::can_run_jobs_without`], for those that hold this model and have the memory for it.
@@ -135,7 +135,7 @@ impl State {
     pub fn can_run_model_without(&self, model: &Digest, absent: &[ValidatorId]) -> bool {
         let holders = self.callable_holders(model);
         let present = holders.filter(|(id, _)| self.is_available(id) && !absent.contains(id));
-        self.suffice(present.map(|(_, stake)| stake))
+        self.is_enough_stake(present.map(|(_, stake)| stake))
     }
 
     /// A copy of the state in which this validator is available, to ask which jobs could run with it.
@@ -150,23 +150,23 @@ impl State {
     }
 
     pub(super) fn candidates(&self, model: &Digest) -> Candidates {
-        let mut by_standing = BTreeMap::<Standing, Call>::new();
+        let mut by_suitability = BTreeMap::<Suitability, CalledValidators>::new();
         for (id, stake) in self.callable_holders(model) {
-            let standing = if !self.is_available(&id) {
-                Standing::Silent
+            let suitability = if !self.is_available(&id) {
+                Suitability::Silent
             } else if self.has_held_slash(&id) {
-                Standing::Offender
+                Suitability::Offender
             } else {
-                Standing::Free
+                Suitability::Free
             };
-            by_standing.entry(standing).or_default().push((id, stake));
+            by_suitability.entry(suitability).or_default().push((id, stake));
         }
         let mut groups = Vec::new();
         let mut stakes = Vec::new();
-        for group in by_standing.values() {
+        for group in by_suitability.values() {
             groups.push(group.iter().map(|(id, _)| *id).collect());
             stakes.extend(group.iter().map(|(_, stake)| *stake));
-            if self.suffice(stakes.iter().copied()) {
+            if self.is_enough_stake(stakes.iter().copied()) {
                 break;
             }
         }
@@ -201,7 +201,7 @@ impl State {
     /// with each seat that it gets.
     #[must_use]
     pub fn late_after_blocks(&self, head: &JobHead, spec: &JobSpec) -> Option<u64> {
-        let (answer, _) = head.leading()?;
+        let (answer, _) = head.leading_answer()?;
         let params = self.params();
         let work = params.work(answer.fuel, spec.input.file_bytes);
         Some(params.work_blocks(work.saturating_add(head.load)))
@@ -219,17 +219,21 @@ impl State {
         self.models.get(&head.model_root).is_some_and(|row| row.is_held_by(id))
     }
 
-    fn standing(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Standing {
+    fn suitability(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Suitability {
         match self.availability_for_calls(id).filter(|_| hosts.is_member(id)) {
-            Some(Availability::Available) if self.has_held_slash(id) => Standing::Offender,
-            Some(Availability::Available) if !self.holds_model(id, head) => Standing::WithoutModel,
-            Some(Availability::Available) if self.has_capacity(id, head, hosts) => Standing::Free,
-            Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
-                Standing::Overloaded
+            Some(Availability::Available) if self.has_held_slash(id) => Suitability::Offender,
+            Some(Availability::Available) if !self.holds_model(id, head) => {
+                Suitability::WithoutModel
             }
-            Some(Availability::Available) => Standing::Full,
-            Some(Availability::Silent) => Standing::Silent,
-            Some(Availability::Unavailable(_)) | None => Standing::Away,
+            Some(Availability::Available) if self.has_capacity(id, head, hosts) => {
+                Suitability::Free
+            }
+            Some(Availability::Available) if self.is_overloaded(id, head.lane, hosts) => {
+                Suitability::Overloaded
+            }
+            Some(Availability::Available) => Suitability::Full,
+            Some(Availability::Silent) => Suitability::Silent,
+            Some(Availability::Unavailable(_)) | None => Suitability::Away,
         }
     }
 
@@ -245,10 +249,10 @@ impl State {
         job: &JobId,
         among: &Candidates,
         has_capacity: impl Fn(&ValidatorId) -> bool,
-    ) -> Option<Call> {
+    ) -> Option<CalledValidators> {
         let set = self.starting_set()?;
         let total = Amount(set.total_power());
-        let mut call = Call::new();
+        let mut call = CalledValidators::new();
         let mut support = Support::default();
         let order = among.0.iter().flat_map(|group| {
             CallOrder::new(&self.chain_id(), job, set).filter(|(id, _)| group.contains(id))
@@ -267,7 +271,7 @@ impl State {
 /// Makes the first call of a queued job, lets it expire, or makes it the next job of its lane. Returns whether
 /// it has left the queue.
 pub(super) fn start(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     among: &Candidates,
     hosts: &CountedHosts,
@@ -295,7 +299,7 @@ pub(super) fn start(
         settlement::expire(ctx, job)?;
         return Ok(true);
     }
-    head.phase = Phase::Running;
+    head.phase = JobPhase::Running;
     head.total_stake = state.starting_power();
     head.first_call = seats;
     head.place.is_next = false;
@@ -308,10 +312,10 @@ pub(super) fn start(
 }
 
 /// Calls as many further validators of `set`, the set of the job's start, as a running job needs. They
-/// are taken by [`Standing`], and within each in the job's order. It stops before the overloaded ones if the
+/// are taken by [`Suitability`], and within each in the job's order. It stops before the overloaded ones if the
 /// job [may wait](may_wait) for them.
 pub(super) fn call_further(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     head: &mut JobHead,
     set: &ValidatorSet,
@@ -320,25 +324,25 @@ pub(super) fn call_further(
     let state = &ctx.state;
     let height = ctx.block.height;
     let late_after = state.late_after_blocks(head, state.spec(job)?);
-    let mut prospect = head.leading().map(|(_, support)| support).unwrap_or_default();
+    let mut prospect = head.leading_answer().map(|(_, support)| support).unwrap_or_default();
     for seat in head.seats.iter().filter(|seat| seat.is_open()) {
         if !is_late(seat, late_after, height) && !state.is_holder_away(seat) {
             prospect = prospect.with(seat.stake);
         }
     }
     let suffices = |prospect: Support| prospect.reaches(head.threshold(), head.total_stake);
-    let mut call = Call::new();
+    let mut call = CalledValidators::new();
     let mut waits = false;
     if !suffices(prospect) {
-        let mut left = BTreeMap::<Standing, Call>::new();
+        let mut left = BTreeMap::<Suitability, CalledValidators>::new();
         for member in set.members().iter().filter(|member| state.can_call(&member.id, head)) {
-            let group = left.entry(state.standing(&member.id, head, hosts)).or_default();
+            let group = left.entry(state.suitability(&member.id, head, hosts)).or_default();
             group.push((member.id, Amount(member.power)));
         }
-        let overloaded = left.get(&Standing::Overloaded).into_iter().flatten();
+        let overloaded = left.get(&Suitability::Overloaded).into_iter().flatten();
         if may_wait(state.params(), head, Support::of(overloaded.map(|(_, stake)| *stake)), height)
         {
-            left.retain(|standing, _| *standing < Standing::Overloaded);
+            left.retain(|suitability, _| *suitability < Suitability::Overloaded);
             waits = true;
         }
         // Each place in the order costs a hash, and most calls need only the first few.
@@ -376,7 +380,7 @@ fn may_wait(params: &Params, head: &JobHead, overloaded: Support, height: Height
 
 /// The height from which a running job no longer waits for capacity.
 fn end_of_wait(params: &Params, head: &JobHead) -> Height {
-    head.started().unwrap_or(head.submitted).plus(params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX))
+    head.start_height().unwrap_or(head.submitted).plus(params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX))
 }
 
 /// Whether an open seat is late at the end of `height`; see [`State::late_after_blocks`].
@@ -384,7 +388,13 @@ pub(super) fn is_late(seat: &Seat, late_after: Option<u64>, height: Height) -> b
     late_after.is_some_and(|blocks| seat.called.plus(blocks) <= height)
 }
 
-fn give_seats(ctx: &mut Context, job: JobId, head: &mut JobHead, call: Call, hosts: &CountedHosts) {
+fn give_seats(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+    head: &mut JobHead,
+    call: CalledValidators,
+    hosts: &CountedHosts,
+) {
     if call.is_empty() {
         return;
     }

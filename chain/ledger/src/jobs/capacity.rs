@@ -12,14 +12,14 @@ use palisade_protocol::validators::ValidatorSet;
 
 use super::JobHead;
 use crate::staking::CountedHosts;
-use crate::state::{State, Workload};
+use crate::state::{SeatWorkload, State};
 
 /// A validator with this many open seats in one lane is overloaded, however small the jobs are.
 const OVERLOAD_SEATS: u32 = 2 * OPEN_SEATS_MAX;
 
 /// How much work is ahead of a new job on this validator: its unfinished work divided by its hosts,
 /// but at least [`SEAT_WORK_MIN`] for each open seat.
-fn backlog(workload: &Workload, hosts: u16) -> Fuel {
+fn backlog(workload: &SeatWorkload, hosts: u16) -> Fuel {
     let least = SEAT_WORK_MIN.saturating_mul(workload.open_seats.into());
     Fuel(workload.open_work.0.div_ceil(hosts.into()).max(least))
 }

@@ -19,10 +19,10 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, Phase, Seat, SeatState, calls, loads, queue, settlement};
-use crate::context::Context;
+use super::{JobHead, JobPhase, Seat, SeatState, calls, loads, queue, settlement};
+use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
-use crate::staking::{Cause, CountedHosts, hold_job_slash, mark_silent};
+use crate::staking::{CountedHosts, SlashCause, hold_job_slash, mark_silent};
 use crate::state::State;
 
 /// The validator sets with which running jobs have started, each computed once in a block.
@@ -31,7 +31,7 @@ struct StartingSets(BTreeMap<Height, ValidatorSet>);
 
 impl StartingSets {
     fn of(&mut self, state: &State, head: &JobHead) -> Result<&ValidatorSet, InvariantBroken> {
-        let started = head.started().unwrap_or(head.submitted);
+        let started = head.start_height().unwrap_or(head.submitted);
         Ok(match self.0.entry(started) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => unknown.insert(state.set_at(started).ok_or_else(|| {
@@ -41,10 +41,10 @@ impl StartingSets {
     }
 }
 
-pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
     let mut sets = StartingSets::default();
-    judge_due_jobs(ctx, &mut sets)?;
+    review_due_jobs(ctx, &mut sets)?;
     let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
     let starts_jobs = !is_last_before_upgrade && ctx.state.governance().pause.is_none();
     let hosts = ctx.state.counted_hosts();
@@ -66,7 +66,7 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
         } else {
             queue::release_next(ctx, lane)?;
         }
-        serve(ctx, line.into_iter().map(|(_, job)| job), &mut sets, &hosts)?;
+        assign_seats(ctx, line.into_iter().map(|(_, job)| job), &mut sets, &hosts)?;
     }
     for job in ctx.state.due_jobs(height) {
         advance(ctx, job, &mut sets, &hosts)?;
@@ -83,10 +83,13 @@ pub(crate) fn end_block(ctx: &mut Context) -> Result<(), InvariantBroken> {
     Ok(())
 }
 
-fn judge_due_jobs(ctx: &mut Context, sets: &mut StartingSets) -> Result<(), InvariantBroken> {
+fn review_due_jobs(
+    ctx: &mut ExecutionContext,
+    sets: &mut StartingSets,
+) -> Result<(), InvariantBroken> {
     for job in ctx.state.due_jobs(ctx.block.height) {
         match ctx.job(job)? {
-            head if head.phase == Phase::Running => judge(ctx, job, head, sets)?,
+            head if head.phase == JobPhase::Running => review_running_job(ctx, job, head, sets)?,
             _ => settlement::settle(ctx, job, None)?,
         }
     }
@@ -95,13 +98,13 @@ fn judge_due_jobs(ctx: &mut Context, sets: &mut StartingSets) -> Result<(), Inva
 
 /// Makes a running job final if it has a result, and otherwise closes the seats that have reached their
 /// deadlines.
-fn judge(
-    ctx: &mut Context,
+fn review_running_job(
+    ctx: &mut ExecutionContext,
     job: JobId,
     mut head: JobHead,
     sets: &mut StartingSets,
 ) -> Result<(), InvariantBroken> {
-    if let Some((answer, by)) = head.leading()
+    if let Some((answer, by)) = head.leading_answer()
         && by.reaches(head.threshold(), head.total_stake)
     {
         return make_final(ctx, job, head, answer);
@@ -124,7 +127,7 @@ fn judge(
 
 /// Sets the result of a job, and holds a slash against each validator that has attested something else.
 fn make_final(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     mut head: JobHead,
     answer: Answer,
@@ -135,7 +138,7 @@ fn make_final(
         let is_late = calls::is_late(seat, late_after, height);
         seat.state = if is_late { SeatState::Overdue } else { SeatState::Released };
     }
-    head.phase = Phase::Final;
+    head.phase = JobPhase::Final;
     head.answer = Some(answer);
     head.decided = Some(height);
     head.decided_ms = Some(ctx.block.time_ms);
@@ -147,7 +150,7 @@ fn make_final(
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
-        hold_job_slash(ctx, seat.validator, Cause::WrongResult { job });
+        hold_job_slash(ctx, seat.validator, SlashCause::WrongResult { job });
     }
     ctx.state.put_job(job, head);
     settlement::refund_excess(ctx, job)
@@ -156,7 +159,7 @@ fn make_final(
 /// Drops the open seats of a validator that is excluded. Its attestations stay, so that it does not escape the
 /// slash for a wrong one.
 pub(crate) fn drop_open_seats(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
 ) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
@@ -174,7 +177,7 @@ pub(crate) fn drop_open_seats(
 
 /// Makes the jobs that wait for this validator check in this block whether they need a further one.
 pub(crate) fn review_open_seats(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
 ) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
@@ -192,8 +195,8 @@ fn jobs_with_open_seat(state: &State, validator: &ValidatorId) -> Vec<JobId> {
 /// Gives seats to the queued and waiting jobs of one lane in their order. It stops at the first that is left
 /// without an open seat, so that smaller jobs cannot keep a large one waiting, and so that validators that
 /// decline cannot start jobs faster than the others finish them.
-fn serve(
-    ctx: &mut Context,
+fn assign_seats(
+    ctx: &mut ExecutionContext,
     line: impl Iterator<Item = JobId>,
     sets: &mut StartingSets,
     hosts: &CountedHosts,
@@ -203,7 +206,7 @@ fn serve(
     let mut is_overloaded = false;
     for job in line {
         let mut head = ctx.job(job)?;
-        let is_served = if head.phase == Phase::Queued {
+        let is_served = if head.phase == JobPhase::Queued {
             let among = candidates
                 .entry(head.model_root)
                 .or_insert_with_key(|root| ctx.state.candidates(root));
@@ -225,7 +228,7 @@ fn serve(
 
 /// Calls the further validators that a running job needs. Ends the job if nobody is left.
 fn advance(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     sets: &mut StartingSets,
     hosts: &CountedHosts,
@@ -244,9 +247,9 @@ fn advance(
 }
 
 /// Expires a queued job, ends the wait for the overdue seats of a settled one, or deletes a record.
-fn clear(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+fn clear(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     let mut head = ctx.job(job)?;
-    if head.phase == Phase::Queued {
+    if head.phase == JobPhase::Queued {
         return settlement::expire(ctx, job);
     }
     record_misses(ctx, job, &mut head, |seat| seat.state == SeatState::Overdue)?;
@@ -260,7 +263,7 @@ fn clear(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
 }
 
 fn record_misses(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     head: &mut JobHead,
     has_missed: impl Fn(&Seat) -> bool,

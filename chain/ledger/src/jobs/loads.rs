@@ -16,9 +16,9 @@ use palisade_protocol::params::{Lane, counted_bytes};
 use palisade_protocol::units::{Fuel, TimeMs};
 
 use super::JobHead;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// Bounds the row, whatever the memory of a lane.
 const MODELS_MAX: usize = 256;
@@ -27,11 +27,11 @@ const MODELS_MAX: usize = 256;
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub(crate) struct LoadedModels {
     version: u8,
-    models: Vec<LoadedModel>,
+    models: Vec<ModelLoad>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-struct LoadedModel {
+struct ModelLoad {
     root: Digest,
     counted_bytes: u64,
     warm_until: TimeMs,
@@ -41,14 +41,14 @@ impl Canonical for LoadedModels {
     const BYTES_MAX: usize = 16 + MODELS_MAX * (32 + 8 + 8);
 }
 
-impl Record for LoadedModels {
+impl TableRow for LoadedModels {
     type Key = Lane;
     const MODULE: u8 = 7;
     const KIND: u8 = 1;
 }
 
 impl State {
-    fn loaded_in(&self, lane: Lane) -> impl Iterator<Item = LoadedModel> {
+    fn loaded_in(&self, lane: Lane) -> impl Iterator<Item = ModelLoad> {
         self.loaded_models.get(&lane).into_iter().flat_map(|row| row.models.iter().copied())
     }
 
@@ -62,12 +62,12 @@ impl State {
 }
 
 /// Sets the model-loading fee of a finished job, and marks its model as warm.
-pub(super) fn record_result(ctx: &mut Context, head: &mut JobHead) {
+pub(super) fn record_result(ctx: &mut ExecutionContext, head: &mut JobHead) {
     let state = &ctx.state;
     let root = head.model_root;
     head.load = head.load.min(state.load_of(head.lane, &root, head.model_bytes));
     let warm_until = ctx.block.time_ms.saturating_add(state.params().model_warm_ms);
-    let own = LoadedModel { root, counted_bytes: counted_bytes(head.model_bytes), warm_until };
+    let own = ModelLoad { root, counted_bytes: counted_bytes(head.model_bytes), warm_until };
     let mut models = vec![own];
     let mut bytes = own.counted_bytes;
     // With more memory than most hosts have, models would count as warm that they have to load again.

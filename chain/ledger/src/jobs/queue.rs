@@ -13,7 +13,7 @@ use palisade_protocol::params::{Lane, priority, priority_fee_for};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::{JobHead, settlement};
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -105,7 +105,7 @@ fn fee_to_outbid(place: QueuePlace, work: Fuel) -> Amount {
 }
 
 /// Finds the place of a new job. In a full queue it displaces the last job, if it ranks higher.
-pub(super) fn enter(ctx: &mut Context, head: &JobHead) -> Result<QueuePlace, TxError> {
+pub(super) fn enter(ctx: &mut ExecutionContext, head: &JobHead) -> Result<QueuePlace, TxError> {
     let state = &ctx.state;
     let lane = head.lane;
     let (_, unfinished_work) = state.unfinished_of(&head.client);
@@ -125,7 +125,7 @@ pub(super) fn enter(ctx: &mut Context, head: &JobHead) -> Result<QueuePlace, TxE
 }
 
 /// Brings the places of a lane's jobs up to date with their models.
-pub(super) fn reorder(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
+pub(super) fn reorder(ctx: &mut ExecutionContext, lane: Lane) -> Result<(), InvariantBroken> {
     let mut models = BTreeMap::new();
     for (old, job) in ctx.state.queue(lane).collect::<Vec<_>>() {
         let head = ctx.job(job)?;
@@ -140,13 +140,13 @@ pub(super) fn reorder(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBrok
 }
 
 /// Makes the next job of a lane an ordinary one again, so that a pause does not lock its client's money.
-pub(super) fn release_next(ctx: &mut Context, lane: Lane) -> Result<(), InvariantBroken> {
+pub(super) fn release_next(ctx: &mut ExecutionContext, lane: Lane) -> Result<(), InvariantBroken> {
     let next = ctx.state.queue(lane).next().filter(|(place, _)| place.is_next);
     next.map_or(Ok(()), |(place, job)| set_place(ctx, job, QueuePlace { is_next: false, ..place }))
 }
 
 pub(super) fn set_place(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     place: QueuePlace,
 ) -> Result<(), InvariantBroken> {

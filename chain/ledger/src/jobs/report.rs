@@ -13,10 +13,10 @@ use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::{
     FUEL_STEP, HOSTS_MAX, PADDING_STEP_BYTES, REPORT_ENTRIES_MAX, REPORT_MODELS_MAX,
 };
-use palisade_protocol::tx::{Report, ReportEntry, SeatTimes, Statement};
+use palisade_protocol::tx::{Report, ReportEntry, SeatStatement, SeatTimes};
 
-use super::{Attestation, Phase, SeatState, settlement};
-use crate::context::Context;
+use super::{Attestation, JobPhase, SeatState, settlement};
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::registry;
@@ -32,8 +32,8 @@ pub(crate) fn is_padded(state: &State, validator: &ValidatorId, report: &Report)
         let head = state.jobs.get(&entry.job);
         match head.and_then(|head| Some((head.seat(validator)?.state, head.phase))) {
             Some((SeatState::Open | SeatState::Overdue, _)) => false,
-            Some((SeatState::Attested(_), Phase::Final)) => {
-                !matches!(entry.statement, Statement::RevealTrace(_))
+            Some((SeatState::Attested(_), JobPhase::Final)) => {
+                !matches!(entry.statement, SeatStatement::RevealTrace(_))
             }
             _ => true,
         }
@@ -43,7 +43,7 @@ pub(crate) fn is_padded(state: &State, validator: &ValidatorId, report: &Report)
 }
 
 pub(crate) fn report(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     report: &Report,
     tx: TxId,
@@ -103,7 +103,7 @@ pub(crate) fn report(
 
 /// Returns whether the entry had an effect.
 fn apply_entry(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     &ReportEntry { job, statement }: &ReportEntry,
     times: SeatTimes,
@@ -116,7 +116,7 @@ fn apply_entry(
     let at = ctx.block.height;
     let mut is_first_contradiction = false;
     let state = match (seat.state, statement) {
-        (SeatState::Open, Statement::Attest { answer, seal })
+        (SeatState::Open, SeatStatement::Attest { answer, seal })
             if is_possible(&answer, ctx.state.spec(job)?) =>
         {
             let mut answers = head.seats.iter().filter_map(|seat| seat.answer());
@@ -124,13 +124,13 @@ fn apply_entry(
             ctx.emit(Event::Attested { job, validator, answer, tx });
             SeatState::Attested(Attestation { answer, seal, at })
         }
-        (SeatState::Open, Statement::Decline(reason)) => {
+        (SeatState::Open, SeatStatement::Decline(reason)) => {
             ctx.emit(Event::Declined { job, validator, reason });
             SeatState::Declined(reason)
         }
         (SeatState::Overdue, _) => SeatState::Released,
-        (SeatState::Attested(Attestation { answer, .. }), Statement::RevealTrace(trace))
-            if head.phase == Phase::Final
+        (SeatState::Attested(Attestation { answer, .. }), SeatStatement::RevealTrace(trace))
+            if head.phase == JobPhase::Final
                 && head.answer == Some(answer)
                 && trace.hash() == answer.trace_hash =>
         {
@@ -149,7 +149,7 @@ fn apply_entry(
             seat.times = times;
         }
         head.is_contested |= is_first_contradiction;
-        if head.phase == Phase::Running {
+        if head.phase == JobPhase::Running {
             head.due = at;
         }
     })?;

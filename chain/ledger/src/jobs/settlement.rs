@@ -19,36 +19,43 @@ use palisade_protocol::job::Blame;
 use palisade_protocol::params::{Params, price_with_fee, protocol_fee};
 use palisade_protocol::units::{Amount, Height};
 
-use super::{JobHead, Phase, Seat, SeatState};
-use crate::context::Context;
+use super::{JobHead, JobPhase, Seat, SeatState};
+use crate::context::ExecutionContext;
 use crate::escrow;
-use crate::money::{InvariantBroken, Reason};
-use crate::staking::{Cause, hold_job_slash};
+use crate::money::{InvariantBroken, MoveReason};
+use crate::staking::{SlashCause, hold_job_slash};
 
 fn final_answer(job: JobId, head: &JobHead) -> Result<Answer, InvariantBroken> {
     head.answer.ok_or_else(|| InvariantBroken(format!("job {job} is not final")))
 }
 
-fn seat_reward(ctx: &Context, job: JobId, head: &JobHead) -> Result<Amount, InvariantBroken> {
+fn seat_reward(
+    ctx: &ExecutionContext,
+    job: JobId,
+    head: &JobHead,
+) -> Result<Amount, InvariantBroken> {
     let answer = final_answer(job, head)?;
     Ok(ctx.state.params_of(job)?.seat_reward(ctx.state.spec(job)?, &answer, head.load))
 }
 
-pub(super) fn charge_priority_fee(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn charge_priority_fee(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+) -> Result<(), InvariantBroken> {
     let fee = ctx.state.spec(job)?.priority_fee;
-    escrow::charge_fee(ctx, job, fee, Reason::PriorityFee)
+    escrow::charge_fee(ctx, job, fee, MoveReason::PriorityFee)
 }
 
 /// Charges the reservation fee of a job that has just become final, and refunds all that it cannot cost any
 /// more, so that its statement shows the price.
-pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn refund_excess(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);
     let price = price_with_fee(seat_reward(ctx, job, &head)?, attesters.min(head.first_call));
     let params = ctx.state.params_of(job)?;
     let answer = final_answer(job, &head)?;
     let fee = params.reservation_fee(ctx.state.spec(job)?, &answer, head.first_call);
-    escrow::charge_fee(ctx, job, fee, Reason::ReservationFee)?;
+    escrow::charge_fee(ctx, job, fee, MoveReason::ReservationFee)?;
     escrow::refund(
         ctx,
         job,
@@ -60,7 +67,7 @@ pub(super) fn refund_excess(ctx: &mut Context, job: JobId) -> Result<(), Invaria
 /// Pays the seats of a final job, whose trace the caller has checked. Without a trace, no seal can be
 /// checked, and their price is refunded.
 pub(super) fn settle(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     trace: Option<Trace>,
 ) -> Result<(), InvariantBroken> {
@@ -69,11 +76,11 @@ pub(super) fn settle(
         pay_seats(ctx, job, &head, trace)?;
     }
     ctx.emit(Event::Settled { job, client: head.client });
-    end(ctx, job, Phase::Settled)
+    end(ctx, job, JobPhase::Settled)
 }
 
 fn pay_seats(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     job: JobId,
     head: &JobHead,
     trace: Trace,
@@ -85,10 +92,10 @@ fn pay_seats(
     for seat in copied {
         ctx.emit(Event::Missed { job, validator: seat.validator });
         // Nobody else can cause this: the seat has signed the hash of this trace, and a seal of another.
-        hold_job_slash(ctx, seat.validator, Cause::FalseSeal { job });
+        hold_job_slash(ctx, seat.validator, SlashCause::FalseSeal { job });
     }
     let (first, later): (Vec<&Seat>, Vec<&Seat>) =
-        correct.into_iter().partition(|seat| Some(seat.called) == head.started());
+        correct.into_iter().partition(|seat| Some(seat.called) == head.start_height());
     let count = |seats: &[&Seat]| u64::try_from(seats.len()).unwrap_or(u64::MAX);
     let reward = seat_reward(ctx, job, head)?;
     let unearned = u64::from(head.first_call).saturating_sub(count(&first));
@@ -100,7 +107,7 @@ fn pay_seats(
             paid = paid.saturating_add(amount);
         }
     }
-    escrow::charge_fee(ctx, job, protocol_fee(paid), Reason::ProtocolFee)
+    escrow::charge_fee(ctx, job, protocol_fee(paid), MoveReason::ProtocolFee)
 }
 
 /// Ends a job in which every validator has attested or given up.
@@ -108,7 +115,10 @@ fn pay_seats(
 /// The client pays a penalty if as much voting power has blamed the job as makes a result final, because
 /// that includes an honest validator. The penalty is burned: paying it to the validators would
 /// reward them for declining. If they give different reasons, the cheaper one applies.
-pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn end_without_result(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let enough_say = |blames: &[Blame]| {
         let seats =
@@ -129,40 +139,47 @@ pub(super) fn end_without_result(ctx: &mut Context, job: JobId) -> Result<(), In
         escrow::burn(ctx, job, price)?;
     }
     if head.is_contested {
-        ctx.emit(Event::Disagreed { job, sides: head.sides() });
+        ctx.emit(Event::Disagreed { job, sides: head.attesters_by_answer() });
     }
     ctx.emit(Event::Failed { job, client: head.client, code });
-    end(ctx, job, Phase::Failed(code))
+    end(ctx, job, JobPhase::Failed(code))
 }
 
 /// Ends a job that still runs in the last block before an upgrade, so that two engines never judge it.
-pub(super) fn end_for_upgrade(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn end_for_upgrade(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+) -> Result<(), InvariantBroken> {
     ctx.update_job(job, |head| {
         for seat in head.seats.iter_mut().filter(|seat| seat.is_open()) {
             seat.state = SeatState::Released;
         }
     })?;
     ctx.emit(Event::Failed { job, client: ctx.job(job)?.client, code: FailCode::Upgrade });
-    end(ctx, job, Phase::Failed(FailCode::Upgrade))
+    end(ctx, job, JobPhase::Failed(FailCode::Upgrade))
 }
 
 /// Ends a queued job that cannot start.
-pub(super) fn expire(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn expire(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     ctx.emit(Event::Expired { job, client: ctx.job(job)?.client });
     charge_priority_fee(ctx, job)?;
-    end(ctx, job, Phase::Expired)
+    end(ctx, job, JobPhase::Expired)
 }
 
 /// Ends the last job of a full queue.
-pub(super) fn displace(ctx: &mut Context, job: JobId) -> Result<(), InvariantBroken> {
+pub(super) fn displace(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     ctx.emit(Event::Displaced { job, client: ctx.job(job)?.client });
-    end(ctx, job, Phase::Displaced)
+    end(ctx, job, JobPhase::Displaced)
 }
 
 /// The last step of every job: refunds what is left.
-pub(super) fn end(ctx: &mut Context, job: JobId, phase: Phase) -> Result<(), InvariantBroken> {
+pub(super) fn end(
+    ctx: &mut ExecutionContext,
+    job: JobId,
+    phase: JobPhase,
+) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
-    if !(InjectedFault::MissingRefund.is_active() && phase == Phase::Expired) {
+    if !(InjectedFault::MissingRefund.is_active() && phase == JobPhase::Expired) {
         escrow::refund(ctx, job, head.client, head.amounts.held)?;
     }
     let mut head = ctx.job(job)?;

@@ -11,9 +11,9 @@ use palisade_protocol::params::{Lane, Params};
 use palisade_protocol::tx::{CancelJob, SubmitJob};
 use palisade_protocol::units::{Amount, Fuel};
 
-use super::{JobHead, JobRequest, Phase, QueuePlace, queue, settlement};
+use super::{JobHead, JobPhase, JobRequest, QueuePlace, queue, settlement};
 use crate::account::check_balance;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::escrow::{self, EscrowAmounts};
 use crate::money::InvariantBroken;
@@ -23,7 +23,7 @@ use crate::registry;
 ///
 /// It must not fail once it has changed the state, because its caller does not roll back.
 pub(crate) fn submit(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     client: Address,
     nonce: u64,
     body: &SubmitJob,
@@ -48,7 +48,7 @@ pub(crate) fn submit(
     let mut head = JobHead {
         version: 1,
         client,
-        phase: Phase::Queued,
+        phase: JobPhase::Queued,
         answer: None,
         access: params.access,
         is_contested: false,
@@ -83,7 +83,7 @@ pub(crate) fn submit(
 }
 
 /// Checks engine, fuel limit, lengths and price.
-fn check_spec(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
+fn check_spec(ctx: &ExecutionContext, spec: &JobSpec) -> Result<(), TxError> {
     let params = ctx.state.params();
     let engine_known = match spec.engine {
         ENGINE_PROBE => ctx.state.is_local(),
@@ -129,7 +129,7 @@ fn check_sizes(params: &Params, spec: &JobSpec) -> Result<(), TxError> {
     violated.map_or(Ok(()), |(_, _, what)| Err(TxError::BadParams { what }))
 }
 
-fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
+fn check_expiry(ctx: &ExecutionContext, spec: &JobSpec) -> Result<(), TxError> {
     let first = ctx.block.height;
     let last = first.plus(ctx.state.params().scaled_blocks(JOB_EXPIRY_BLOCKS_MAX));
     if spec.expiry < first || spec.expiry > last {
@@ -139,30 +139,34 @@ fn check_expiry(ctx: &Context, spec: &JobSpec) -> Result<(), TxError> {
 }
 
 /// Cancels a job that has not started and is not the next, and refunds its price except for the priority fee.
-pub(crate) fn cancel(ctx: &mut Context, client: Address, body: &CancelJob) -> Result<(), TxError> {
+pub(crate) fn cancel(
+    ctx: &mut ExecutionContext,
+    client: Address,
+    body: &CancelJob,
+) -> Result<(), TxError> {
     let job = body.job;
     let head = ctx.state.jobs.get(&job).ok_or(TxError::UnknownJob { job })?;
     if head.client != client {
         return Err(TxError::NotClient);
     }
-    if head.phase != Phase::Queued || head.place.is_next {
+    if head.phase != JobPhase::Queued || head.place.is_next {
         return Err(TxError::NotQueued);
     }
     ctx.emit(Event::Cancelled { job, client });
     settlement::charge_priority_fee(ctx, job)?;
-    Ok(settlement::end(ctx, job, Phase::Cancelled)?)
+    Ok(settlement::end(ctx, job, JobPhase::Cancelled)?)
 }
 
 /// Cancels the queued jobs that carry a member's name, and refunds all of their prices.
 pub(crate) fn refund_queued_jobs(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     member: &MemberName,
 ) -> Result<(), InvariantBroken> {
     let before = ctx.state.clone();
     for (_, job) in Lane::ALL.iter().flat_map(|lane| before.queue(*lane)) {
         if before.requests.get(&job).is_some_and(|row| row.client_name.as_ref() == Some(member)) {
             ctx.emit(Event::Cancelled { job, client: ctx.job(job)?.client });
-            settlement::end(ctx, job, Phase::Cancelled)?;
+            settlement::end(ctx, job, JobPhase::Cancelled)?;
         }
     }
     Ok(())

@@ -12,12 +12,12 @@ use palisade_protocol::names::ListingName;
 use palisade_protocol::tx::{LISTING_FEE, ListModel};
 use palisade_protocol::units::TimeMs;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
 use crate::registry::{self, Deposit, Depositor};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// A listing, stored by its name. It is never deleted or bound to another model, even if its member
 /// is expelled.
@@ -35,7 +35,7 @@ impl Canonical for Listing {
     const BYTES_MAX: usize = 48;
 }
 
-impl Record for Listing {
+impl TableRow for Listing {
     type Key = ListingName;
     const MODULE: u8 = 8;
     const KIND: u8 = 1;
@@ -81,7 +81,7 @@ impl State {
 ///
 /// Wallets cannot list. Their keys are on servers, and a name is bound for ever.
 pub(crate) fn list_model(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: Address,
     ListModel { name, model }: &ListModel,
     tx: TxId,

@@ -8,7 +8,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::limits::WALLETS_MAX;
 use palisade_protocol::tx::{ACCOUNT_FEE, AcceptWallet, AddWallet, RemoveWallet};
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
 use crate::state::State;
@@ -21,7 +21,7 @@ fn check_unnamed(state: &State, address: Address) -> Result<(), TxError> {
 
 /// Repeating an offer has no effect.
 pub(crate) fn add_wallet(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: Address,
     &AddWallet { wallet }: &AddWallet,
     tx: TxId,
@@ -43,7 +43,7 @@ pub(crate) fn add_wallet(
 }
 
 pub(crate) fn accept_wallet(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     wallet: Address,
     AcceptWallet { member }: &AcceptWallet,
 ) -> Result<(), TxError> {
@@ -59,7 +59,7 @@ pub(crate) fn accept_wallet(
 }
 
 pub(crate) fn remove_wallet(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: Address,
     &RemoveWallet { wallet }: &RemoveWallet,
 ) -> Result<(), TxError> {

@@ -28,12 +28,12 @@ use palisade_protocol::units::{Amount, TimeMs};
 
 use super::{RegisteredModel, drop_if_unpaid, upload_deadline};
 use crate::account::check_balance;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::layout::DepositKey;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The owner of a deposit. That of a member survives a change of its wallets or its account.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,7 +78,7 @@ impl Canonical for Deposit {
     const BYTES_MAX: usize = 96 + VALIDATORS_MAX * 32;
 }
 
-impl Record for Deposit {
+impl TableRow for Deposit {
     type Key = DepositKey;
     const MODULE: u8 = 7;
     const KIND: u8 = 2;
@@ -210,7 +210,7 @@ fn claim_awaiting(key: &DepositKey, row: &Deposit, validator: &ValidatorId) -> O
 /// Every new deposit pays the fee, also on a model that is stored. Otherwise a member could have all
 /// validators hash a large file again and again, for the price of a transaction.
 pub(crate) fn register(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     payer: Address,
     body: &RegisterModel,
 ) -> Result<(), TxError> {
@@ -235,7 +235,7 @@ pub(crate) fn register(
     }
     // The new deposit takes the place of a removed one, for the jobs that this has waited for.
     if state.deposits.contains(&key) {
-        give_back(ctx, key.clone())?;
+        refund_deposit(ctx, key.clone())?;
     }
     check_balance(ctx, payer, price.total())?;
 
@@ -258,15 +258,15 @@ pub(crate) fn register(
     };
     ctx.state.put_deposit(key.clone(), Deposit { version: 1, payer, amount: Amount::ZERO, state });
     let from = Compartment::Balance(payer);
-    ctx.move_money(from.clone(), Compartment::RewardPool, price.fee, Reason::ModelFee)?;
-    ctx.move_money(from, Compartment::Deposit(model, key.1), price.deposit, Reason::Deposit)?;
+    ctx.move_money(from.clone(), Compartment::RewardPool, price.fee, MoveReason::ModelFee)?;
+    ctx.move_money(from, Compartment::Deposit(model, key.1), price.deposit, MoveReason::Deposit)?;
     ctx.emit(Event::ModelRegistered { model, payer, fee: price.fee, deposit: price.deposit });
     Ok(())
 }
 
 /// Executes a `RemoveModel`.
 pub(crate) fn remove(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     sender: Address,
     &RemoveModel { model }: &RemoveModel,
 ) -> Result<(), TxError> {
@@ -283,7 +283,7 @@ pub(crate) fn remove(
 }
 
 /// Ends the deposits of a member that is being expelled. Call it while the member still exists.
-pub(crate) fn remove_deposits_of(ctx: &mut Context, name: &MemberName) {
+pub(crate) fn remove_deposits_of(ctx: &mut ExecutionContext, name: &MemberName) {
     let owner = Depositor::Member(name.clone());
     for (key, row) in ctx.state.deposits.clone().iter() {
         if key.1 == owner && !row.is_removed() {
@@ -292,7 +292,7 @@ pub(crate) fn remove_deposits_of(ctx: &mut Context, name: &MemberName) {
     }
 }
 
-fn mark_removed(ctx: &mut Context, key: DepositKey, row: Deposit) {
+fn mark_removed(ctx: &mut ExecutionContext, key: DepositKey, row: Deposit) {
     let to = ctx.state.recipient_of(&key.1, &row);
     ctx.emit(Event::DepositRemoved { model: key.0, payer: row.payer });
     ctx.state.put_deposit(key, Deposit { state: DepositState::Removed { to }, ..row });
@@ -300,7 +300,7 @@ fn mark_removed(ctx: &mut Context, key: DepositKey, row: Deposit) {
 
 /// Notes that a listing rests on the deposit of a member, from this block on.
 pub(crate) fn record_listing(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     model: Digest,
     member: MemberName,
 ) -> Result<(), TxError> {
@@ -317,7 +317,11 @@ pub(crate) fn record_listing(
 ///
 /// The claim names member and proof, so the confirmation counts neither for a depositor that has copied the
 /// proof, nor for a later deposit with another one.
-pub(crate) fn confirm_claim(ctx: &mut Context, validator: ValidatorId, claim: &FileClaim) -> bool {
+pub(crate) fn confirm_claim(
+    ctx: &mut ExecutionContext,
+    validator: ValidatorId,
+    claim: &FileClaim,
+) -> bool {
     let state = &ctx.state;
     let mut unsettled = state.unsettled_deposits();
     let found = unsettled.find(|(key, row)| claim_awaiting(key, row, &validator) == Some(*claim));
@@ -335,7 +339,7 @@ pub(crate) fn confirm_claim(ctx: &mut Context, validator: ValidatorId, claim: &F
 }
 
 /// Activates the deposits that enough validators have confirmed, and returns those that have ended.
-pub(super) fn settle_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(super) fn settle_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let before = ctx.state.clone();
     let mut ended = Vec::new();
     for (key, row) in before.unsettled_deposits() {
@@ -362,7 +366,7 @@ pub(super) fn settle_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
                 .deposits_on(model)
                 .any(|(owner, other)| other.is_active() || (other.is_removed() && *owner != key.1));
         if !is_needed || InjectedFault::EarlyModelDrop.is_active() {
-            give_back(ctx, key)?;
+            refund_deposit(ctx, key)?;
             drop_if_unpaid(ctx, model);
         }
     }
@@ -370,14 +374,17 @@ pub(super) fn settle_all(ctx: &mut Context) -> Result<(), InvariantBroken> {
 }
 
 /// Pays a deposit back and deletes its row. The caller drops the model if that was its last.
-pub(super) fn give_back(ctx: &mut Context, key: DepositKey) -> Result<(), InvariantBroken> {
+pub(super) fn refund_deposit(
+    ctx: &mut ExecutionContext,
+    key: DepositKey,
+) -> Result<(), InvariantBroken> {
     let model = key.0;
     let row = ctx.state.deposits.get(&key);
     let row = row.ok_or_else(|| InvariantBroken(format!("a deposit on {model} is missing")))?;
     let to = ctx.state.recipient_of(&key.1, row);
     let amount = row.amount;
     let from = Compartment::Deposit(model, key.1.clone());
-    ctx.move_money(from, Compartment::Balance(to), amount, Reason::DepositReturn)?;
+    ctx.move_money(from, Compartment::Balance(to), amount, MoveReason::DepositReturn)?;
     ctx.state.remove_deposit(&key);
     ctx.emit(Event::DepositReturned { model, to, amount });
     Ok(())

@@ -66,9 +66,9 @@ fn root_of(leaves: &[(Digest, Digest)], depth: usize) -> Digest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::root::Tree;
+    use crate::root::StateTree;
 
-    /// Goal: parts of any size give the root of the whole tree. Method: compare with [`Tree`].
+    /// Goal: parts of any size give the root of the whole tree. Method: compare with [`StateTree`].
     #[test]
     fn parts_have_the_root_of_the_whole_tree() {
         for count in [0, 1, 2, 3, 40, 300_u16] {
@@ -76,7 +76,7 @@ mod tests {
                 .map(|number| (number.to_be_bytes().to_vec(), vec![1; usize::from(number)]))
                 .collect();
             let pairs = leaves.iter().map(|(key, value)| (&key[..], Some(&value[..])));
-            let expected = Tree::default().update(pairs).root();
+            let expected = StateTree::default().update(pairs).root();
             let read = || leaves.iter().cloned().map(Ok::<_, ()>);
             assert_eq!(root_by_parts(read), Ok(expected));
             for leaves_max in [1, 2, 7, 39, 40] {

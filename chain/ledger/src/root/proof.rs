@@ -10,14 +10,14 @@ use super::{DEPTH_MAX, EMPTY, inner_hash, is_right, leaf_hash, position};
 
 /// The path from the root to the position of a key.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub struct Proof {
+pub struct TreeProof {
     /// The other child of each inner node, from the root down.
     pub siblings: Vec<Digest>,
     /// The leaf at the end of the path, as position and value hash, if there is one.
     pub leaf: Option<(Digest, Digest)>,
 }
 
-impl Canonical for Proof {
+impl Canonical for TreeProof {
     /// The length prefix and the hashes of `siblings`, then the tag and the two hashes of `leaf`.
     const BYTES_MAX: usize = 8 + DEPTH_MAX * 32 + 1 + 64;
 }
@@ -33,7 +33,7 @@ pub enum ProofError {
     Leaf,
 }
 
-impl Proof {
+impl TreeProof {
     /// Verifies that the key has this value under `root`, or that it is absent if the value is `None`.
     ///
     /// # Errors

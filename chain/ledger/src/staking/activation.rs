@@ -14,7 +14,7 @@ use palisade_protocol::units::{Amount, Height};
 
 use super::Validator;
 use super::registration::check_not_exited;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::registry::RegisteredModel;
@@ -86,7 +86,7 @@ impl State {
 /// Activates the eligible stake of a validator, and releases it after a jail term. Without
 /// this step, stake of a node that never ran would count for the quorum.
 pub(crate) fn activate(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     heartbeat: &Heartbeat,
 ) -> Result<(), TxError> {
@@ -122,7 +122,7 @@ pub(crate) fn activate(
 
 /// Lowers the active stake after an unbonding or a slash, which take inactive stake first.
 pub(super) fn limit_active_stake(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
 ) -> Result<(), InvariantBroken> {
     let eligible = ctx.state.params().eligible_stake(ctx.validator(&id)?.bond);
@@ -132,7 +132,7 @@ pub(super) fn limit_active_stake(
 /// Checks that all keys of the validator have signed a recent block. That block must not precede
 /// `active_from`, which is the end of the activation delay or the operator's last bond.
 fn check_heartbeat(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     id: ValidatorId,
     row: &Validator,
     heartbeat: &Heartbeat,

@@ -11,7 +11,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::units::Height;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
 
 /// What the chain knows about the audit log of a validator.
@@ -32,7 +32,7 @@ pub struct AuditGap {
 
 /// Stores the new anchor of a validator, unless the update is meant for another than its current one.
 pub(crate) fn update_anchor(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     update: &AnchorUpdate,
 ) -> Result<(), InvariantBroken> {

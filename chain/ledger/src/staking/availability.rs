@@ -11,11 +11,14 @@ use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::tx::HostStatus;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
 
 /// Records a missed seat or turn. A validator that is unavailable anyway keeps its reason.
-pub(crate) fn mark_silent(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
+pub(crate) fn mark_silent(
+    ctx: &mut ExecutionContext,
+    id: ValidatorId,
+) -> Result<(), InvariantBroken> {
     if ctx.validator(&id)?.availability != Availability::Available
         || InjectedFault::UncountedMisses.is_active()
     {
@@ -27,7 +30,7 @@ pub(crate) fn mark_silent(ctx: &mut Context, id: ValidatorId) -> Result<(), Inva
 /// Applies the status in a report, and returns whether that had an effect. See
 /// [`takes_host_reports`](crate::State::takes_host_reports).
 pub(crate) fn set_availability(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     status: Option<HostStatus>,
 ) -> Result<bool, InvariantBroken> {
@@ -45,7 +48,7 @@ pub(crate) fn set_availability(
 }
 
 fn change(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     availability: Availability,
 ) -> Result<(), InvariantBroken> {

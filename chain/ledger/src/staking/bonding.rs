@@ -11,16 +11,16 @@ use palisade_protocol::limits::{SET_DELAY_BLOCKS, UNBONDING_ENTRIES_MAX};
 use palisade_protocol::tx::{Bond, Unbond};
 use palisade_protocol::units::{Amount, Height};
 
-use super::Exit;
+use super::ExitReason;
 use super::activation::limit_active_stake;
 use super::registration::operated_validator;
 use crate::account::check_balance;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::error::TxError;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// Stake that was withdrawn. It is paid to whoever operates the validator when it matures.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -37,7 +37,7 @@ impl Canonical for Unbonding {
     const BYTES_MAX: usize = 40;
 }
 
-impl Record for Unbonding {
+impl TableRow for Unbonding {
     /// Validator, and a number that is higher for each later entry.
     type Key = (ValidatorId, u64);
     const MODULE: u8 = 2;
@@ -55,7 +55,7 @@ impl State {
 
 /// Checks that a bond changes by at least the minimum amount. The minimum exists because every
 /// change of voting power adds a row to the state.
-fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
+fn check_bond_change(ctx: &ExecutionContext, amount: Amount) -> Result<(), TxError> {
     let min = ctx.state.params().bond_change_min();
     if amount == Amount::ZERO {
         return Err(TxError::ZeroAmount);
@@ -69,7 +69,7 @@ fn check_bond_change(ctx: &Context, amount: Amount) -> Result<(), TxError> {
 /// Adds stake. It gets voting power with the next heartbeat of the validator's node
 /// ([`super::activation`]).
 pub(crate) fn bond(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     &Bond { amount }: &Bond,
 ) -> Result<(), TxError> {
@@ -77,7 +77,7 @@ pub(crate) fn bond(
     check_bond_change(ctx, amount)?;
     check_balance(ctx, operator, amount)?;
     let from = Compartment::Balance(operator);
-    ctx.move_money(from, Compartment::Bond(validator), amount, Reason::Bond)?;
+    ctx.move_money(from, Compartment::Bond(validator), amount, MoveReason::Bond)?;
     // An earlier heartbeat does not show that the node still runs.
     let height = ctx.block.height;
     ctx.update_validator(validator, |row| row.active_from = row.active_from.max(height))?;
@@ -89,7 +89,7 @@ pub(crate) fn bond(
 /// Withdraws stake. A validator whose whole bond is withdrawn has exited for ever, also if slashes have left
 /// nothing of it. Any other withdrawal must leave the minimum bond.
 pub(crate) fn unbond(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     &Unbond { amount }: &Unbond,
 ) -> Result<(), TxError> {
@@ -97,7 +97,7 @@ pub(crate) fn unbond(
     let left = row.bond.checked_sub(amount);
     let left = left.ok_or(TxError::NotBonded { bonded: row.bond, asked: amount })?;
     if left == Amount::ZERO {
-        return Ok(exit(ctx, validator, Exit::Gone)?);
+        return Ok(exit(ctx, validator, ExitReason::Gone)?);
     }
     check_bond_change(ctx, amount)?;
     let needed = ctx.state.params().self_bond_min;
@@ -112,7 +112,11 @@ pub(crate) fn unbond(
 }
 
 /// Takes a validator out of all further sets, and starts to unbond its stake.
-pub(super) fn exit(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(), InvariantBroken> {
+pub(super) fn exit(
+    ctx: &mut ExecutionContext,
+    id: ValidatorId,
+    exit: ExitReason,
+) -> Result<(), InvariantBroken> {
     ctx.update_validator(id, |row| {
         row.exit = Some(exit);
         // The power of a member does not follow from its bond, so unbonding alone would leave it.
@@ -122,7 +126,7 @@ pub(super) fn exit(ctx: &mut Context, id: ValidatorId, exit: Exit) -> Result<(),
 }
 
 fn start_unbonding(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     amount: Amount,
 ) -> Result<(), InvariantBroken> {
@@ -140,7 +144,7 @@ fn start_unbonding(
     let entry = Unbonding { version: 1, amount: Amount::ZERO, started: ctx.block.height, matures };
     ctx.state.unbonding.put((id, number), entry);
     let to = Compartment::Unbonding(id, number);
-    ctx.move_money(Compartment::Bond(id), to, amount, Reason::Unbond)?;
+    ctx.move_money(Compartment::Bond(id), to, amount, MoveReason::Unbond)?;
     ctx.emit(Event::Unbonding { validator: id, amount, matures: matures.height });
     limit_active_stake(ctx, id)
 }
@@ -148,11 +152,11 @@ fn start_unbonding(
 /// Moves part of a validator's [slashable stake](State::slashable_stake) to `to`: from its bond, and then
 /// from its unbonding entries, oldest first.
 pub(super) fn take_stake(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     amount: Amount,
     to: &Compartment,
-    reason: Reason,
+    reason: MoveReason,
 ) -> Result<(), InvariantBroken> {
     let of_bond = amount.min(ctx.validator(&id)?.bond);
     ctx.move_money(Compartment::Bond(id), to.clone(), of_bond, reason)?;
@@ -170,7 +174,7 @@ pub(super) fn take_stake(
 }
 
 /// Pays out matured stake. That of a validator with a held slash waits.
-pub(crate) fn pay_matured(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn pay_matured(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let before = ctx.state.clone();
     let block = ctx.block;
     // Withdrawn stake still votes at the height after its withdrawal, so it must stay slashable
@@ -184,7 +188,7 @@ pub(crate) fn pay_matured(ctx: &mut Context) -> Result<(), InvariantBroken> {
         if is_free(entry) && !before.has_held_slash(&id) {
             let to = ctx.validator(&id)?.operator;
             let from = Compartment::Unbonding(id, number);
-            ctx.move_money(from, Compartment::Balance(to), entry.amount, Reason::Matured)?;
+            ctx.move_money(from, Compartment::Balance(to), entry.amount, MoveReason::Matured)?;
             ctx.state.unbonding.remove(&(id, number));
             ctx.emit(Event::Unbonded { validator: id, to, amount: entry.amount });
         }

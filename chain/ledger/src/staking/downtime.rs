@@ -23,7 +23,7 @@ use palisade_protocol::validators::ValidatorSet;
 
 use super::jail::put_in_jail;
 use super::{Validator, mark_silent};
-use crate::context::{BlockContext, Context};
+use crate::context::{BlockContext, ExecutionContext};
 use crate::jobs::review_open_seats;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -77,7 +77,7 @@ const fn longest_wait(params: &Params) -> TimeMs {
     TimeMs(params.pass_over_ms.0.saturating_mul(WAIT_FACTOR_MAX))
 }
 
-pub(crate) fn record_turns(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn record_turns(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     for id in missed_proposers(&ctx.state, &ctx.block) {
         record_miss(ctx, id)?;
     }
@@ -100,7 +100,7 @@ fn missed_proposers(state: &State, block: &BlockContext) -> Vec<ValidatorId> {
     proposers.filter(|id| *id != block.builder).collect()
 }
 
-fn record_miss(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
+fn record_miss(ctx: &mut ExecutionContext, id: ValidatorId) -> Result<(), InvariantBroken> {
     let row = ctx.validator(&id)?;
     if !row.is_active() {
         return Ok(());
@@ -186,7 +186,7 @@ impl State {
     }
 
     /// The members of the newest validator set that take turns in round 0 at the block time `now`.
-    pub(super) fn taking_turns(&self, now: TimeMs) -> ValidatorSet {
+    pub(super) fn eligible_proposers(&self, now: TimeMs) -> ValidatorSet {
         let passed_over = self.passed_over(now);
         let mut members = self.last_set().map(ValidatorSet::members).unwrap_or_default().to_vec();
         members.retain(|member| !passed_over.contains(&member.id));

@@ -17,24 +17,24 @@ use palisade_protocol::units::{Amount, Height, Round};
 
 use super::bonding::take_stake;
 use super::slashing::{DoubleSigning, for_double_signing, for_job, reporter_reward};
-use crate::context::{BlockContext, Context};
+use crate::context::{BlockContext, ExecutionContext};
 use crate::deadline::Deadline;
 use crate::layout::SlashKey;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct HeldSlash {
     pub version: u8,
-    pub cause: Cause,
+    pub cause: SlashCause,
     pub amount: Amount,
     /// When it is executed.
     pub until: Deadline,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Cause {
+pub enum SlashCause {
     WrongResult {
         /// The job in which the validator was found wrong.
         job: JobId,
@@ -54,7 +54,7 @@ impl Canonical for HeldSlash {
     const BYTES_MAX: usize = 128;
 }
 
-impl Record for HeldSlash {
+impl TableRow for HeldSlash {
     type Key = SlashKey;
     const MODULE: u8 = 2;
     const KIND: u8 = 4;
@@ -64,9 +64,9 @@ impl HeldSlash {
     #[must_use]
     pub const fn offence(&self) -> Offence {
         match self.cause {
-            Cause::WrongResult { .. } => Offence::WrongResult,
-            Cause::FalseSeal { .. } => Offence::FalseSeal,
-            Cause::DoubleSigning { offence, .. } => offence,
+            SlashCause::WrongResult { .. } => Offence::WrongResult,
+            SlashCause::FalseSeal { .. } => Offence::FalseSeal,
+            SlashCause::DoubleSigning { offence, .. } => offence,
         }
     }
 
@@ -74,8 +74,8 @@ impl HeldSlash {
     #[must_use]
     pub const fn job(&self) -> Option<JobId> {
         match self.cause {
-            Cause::WrongResult { job } | Cause::FalseSeal { job } => Some(job),
-            Cause::DoubleSigning { .. } => None,
+            SlashCause::WrongResult { job } | SlashCause::FalseSeal { job } => Some(job),
+            SlashCause::DoubleSigning { .. } => None,
         }
     }
 }
@@ -106,7 +106,7 @@ impl State {
             builder: ValidatorId::ZERO,
             round: Round::ZERO,
         };
-        let mut ctx = Context::new(self.clone(), block);
+        let mut ctx = ExecutionContext::new(self.clone(), block);
         self.held_slashes.iter().try_for_each(|(key, _)| take(&mut ctx, key))?;
         Ok(ctx.state)
     }
@@ -126,7 +126,7 @@ impl State {
     }
 }
 
-fn hold(ctx: &mut Context, validator: ValidatorId, cause: Cause, amount: Amount) {
+fn hold(ctx: &mut ExecutionContext, validator: ValidatorId, cause: SlashCause, amount: Amount) {
     let params = ctx.state.params();
     let until = ctx.block.after(params.slash_hold_blocks, params.slash_hold_ms);
     let row = HeldSlash { version: 1, cause, amount, until };
@@ -139,7 +139,11 @@ fn hold(ctx: &mut Context, validator: ValidatorId, cause: Cause, amount: Amount)
 /// Records the slash for a wrong result or a false seal, unless one for a job is held already: a faulty
 /// engine is one offence, however many jobs it runs. The amount is fixed now, so what the operator bonds or
 /// unbonds during the hold does not change it.
-pub(crate) fn hold_job_slash(ctx: &mut Context, validator: ValidatorId, cause: Cause) {
+pub(crate) fn hold_job_slash(
+    ctx: &mut ExecutionContext,
+    validator: ValidatorId,
+    cause: SlashCause,
+) {
     if ctx.state.held_slashes_of(&validator).all(|(_, row)| row.job().is_none()) {
         let amount = for_job(ctx.state.params(), ctx.state.slashable_stake(&validator));
         hold(ctx, validator, cause, amount);
@@ -148,7 +152,7 @@ pub(crate) fn hold_job_slash(ctx: &mut Context, validator: ValidatorId, cause: C
 
 /// Records the slash for double signing, and raises the held ones with which it counts together.
 pub(crate) fn hold_double_signing(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     validator: ValidatorId,
     offence: Offence,
     (evidence, reporter): (EvidenceId, Address),
@@ -157,12 +161,12 @@ pub(crate) fn hold_double_signing(
     ctx.update_validator(validator, |row| row.double_signing = Some(proved))?;
     update_double_signings(ctx)?;
     let amount = for_double_signing(&ctx.state, &proved, ctx.state.slashable_stake(&validator));
-    hold(ctx, validator, Cause::DoubleSigning { offence, evidence, reporter }, amount);
+    hold(ctx, validator, SlashCause::DoubleSigning { offence, evidence, reporter }, amount);
     Ok(())
 }
 
 /// Computes the held slashes for double signing again, after a change of the offenders or of their stake.
-fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
+fn update_double_signings(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
     for (key @ (validator, ..), slash) in held.iter().filter(|(_, row)| row.job().is_none()) {
         let row = ctx.validator(validator)?;
@@ -176,7 +180,11 @@ fn update_double_signings(ctx: &mut Context) -> Result<(), InvariantBroken> {
 }
 
 /// Removes the [`State::cancellable_slashes`] of a validator.
-pub(crate) fn cancel_slashes(ctx: &mut Context, validator: ValidatorId, submitted: Height) {
+pub(crate) fn cancel_slashes(
+    ctx: &mut ExecutionContext,
+    validator: ValidatorId,
+    submitted: Height,
+) {
     for (key, job, amount) in ctx.state.cancellable_slashes(&validator, submitted) {
         ctx.state.held_slashes.remove(&key);
         ctx.emit(Event::SlashCancelled { validator, job, amount });
@@ -184,7 +192,7 @@ pub(crate) fn cancel_slashes(ctx: &mut Context, validator: ValidatorId, submitte
 }
 
 /// Executes the slashes whose hold has ended, at the end of a block.
-pub(crate) fn execute_held_slashes(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn execute_held_slashes(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let held = ctx.state.held_slashes.clone();
     for (key, row) in held.iter() {
         if ctx.block.has_reached(row.until) {
@@ -195,7 +203,10 @@ pub(crate) fn execute_held_slashes(ctx: &mut Context) -> Result<(), InvariantBro
 }
 
 /// Executes a held slash. It is burned, except for the reward of whoever has reported a double signing.
-fn take(ctx: &mut Context, key @ &(validator, ..): &SlashKey) -> Result<(), InvariantBroken> {
+fn take(
+    ctx: &mut ExecutionContext,
+    key @ &(validator, ..): &SlashKey,
+) -> Result<(), InvariantBroken> {
     let slash = ctx.state.held_slashes.get(key).cloned();
     let slash = slash.ok_or_else(|| InvariantBroken(format!("{validator} has no held slash")))?;
     ctx.state.held_slashes.remove(key);
@@ -203,14 +214,20 @@ fn take(ctx: &mut Context, key @ &(validator, ..): &SlashKey) -> Result<(), Inva
     let amount = slash.amount.share(factor, 1).min(ctx.state.slashable_stake(&validator));
     let mut burned = amount;
     let mut proved_by = None;
-    if let Cause::DoubleSigning { evidence, reporter, .. } = slash.cause {
+    if let SlashCause::DoubleSigning { evidence, reporter, .. } = slash.cause {
         let reward = reporter_reward(amount);
-        take_stake(ctx, validator, reward, &Compartment::Balance(reporter), Reason::SlashReporter)?;
+        take_stake(
+            ctx,
+            validator,
+            reward,
+            &Compartment::Balance(reporter),
+            MoveReason::SlashReporter,
+        )?;
         ctx.emit(Event::SlashPaid { validator, to: reporter, amount: reward });
         burned = amount.saturating_sub(reward);
         proved_by = Some(evidence);
     }
-    take_stake(ctx, validator, burned, &Compartment::Burned, Reason::SlashBurn)?;
+    take_stake(ctx, validator, burned, &Compartment::Burned, MoveReason::SlashBurn)?;
     let offence = slash.offence();
     let job = slash.job();
     ctx.emit(Event::Slashed { validator, offence, amount, burned, job, evidence: proved_by });

@@ -8,7 +8,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Lane;
 use palisade_protocol::units::Amount;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::money::InvariantBroken;
 use crate::state::State;
@@ -66,7 +66,7 @@ impl State {
 
 /// Applies the length in a report, and returns whether that had an effect. See [`State::takes_host_reports`].
 pub(crate) fn set_model_bytes_max(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     bytes: u64,
 ) -> Result<bool, InvariantBroken> {

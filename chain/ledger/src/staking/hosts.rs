@@ -10,7 +10,7 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::limits::{LANE_SEATS_MAX, OPEN_SEATS_MAX};
 use palisade_protocol::units::Amount;
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
 use crate::state::State;
 
@@ -62,7 +62,7 @@ impl State {
 
 /// Applies the number in a report, and returns whether that had an effect. See [`State::takes_host_reports`].
 pub(crate) fn set_hosts(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     hosts: u16,
 ) -> Result<bool, InvariantBroken> {

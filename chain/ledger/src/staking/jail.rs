@@ -13,7 +13,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::units::Height;
 
 use super::bonding::exit;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::deadline::Deadline;
 use crate::jobs::drop_open_seats;
 use crate::money::InvariantBroken;
@@ -30,7 +30,7 @@ pub struct Jail {
 
 /// Why a validator is excluded for ever.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Exit {
+pub enum ExitReason {
     /// Its operator withdrew all its stake.
     Gone,
     /// It equivocated, as this evidence proves.
@@ -40,7 +40,7 @@ pub enum Exit {
 }
 
 pub(super) fn put_in_jail(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     until: Height,
 ) -> Result<(), InvariantBroken> {
@@ -56,19 +56,22 @@ pub(super) fn put_in_jail(
 
 /// Excludes a validator for ever and starts to unbond its stake.
 pub(crate) fn tombstone(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     id: ValidatorId,
     evidence: EvidenceId,
 ) -> Result<(), InvariantBroken> {
-    exit(ctx, id, Exit::Tombstoned(evidence))
+    exit(ctx, id, ExitReason::Tombstoned(evidence))
 }
 
 /// Takes a member's validator out of the set and out of its running jobs, and starts to unbond its
 /// stake, which can still be slashed. One that has already exited only loses its open seats.
-pub(crate) fn remove_validator(ctx: &mut Context, id: ValidatorId) -> Result<(), InvariantBroken> {
+pub(crate) fn remove_validator(
+    ctx: &mut ExecutionContext,
+    id: ValidatorId,
+) -> Result<(), InvariantBroken> {
     if ctx.validator(&id)?.exit.is_none() {
         ctx.emit(Event::Removed { validator: id });
-        exit(ctx, id, Exit::Removed)?;
+        exit(ctx, id, ExitReason::Removed)?;
     }
     drop_open_seats(ctx, id)
 }

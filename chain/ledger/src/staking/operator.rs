@@ -7,13 +7,13 @@ use palisade_protocol::tx::{Registrant, ReplaceOperator, VALIDATOR_FEE};
 
 use super::registration::operated_validator;
 use super::rotation::drop_pending_keys;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
 
 /// The storage fee covers the account that the first payment to the new operator may create.
 pub(crate) fn replace_operator(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     from: Address,
     (nonce, tx): (u64, TxId),
     ReplaceOperator { operator }: &ReplaceOperator,

@@ -8,11 +8,11 @@ use palisade_protocol::events::Event;
 use palisade_protocol::tx::{SetPayout, VALIDATOR_FEE};
 
 use super::registration::operated_validator;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// A validator without such a row is paid to its operator.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -25,7 +25,7 @@ impl Canonical for Payout {
     const BYTES_MAX: usize = 32;
 }
 
-impl Record for Payout {
+impl TableRow for Payout {
     type Key = ValidatorId;
     const MODULE: u8 = 2;
     const KIND: u8 = 5;
@@ -43,7 +43,7 @@ impl State {
 /// Executes a `SetPayout`. The storage fee covers the row, and the account that the first payment
 /// may create.
 pub(crate) fn set_payout(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     &SetPayout { to }: &SetPayout,
     tx: TxId,

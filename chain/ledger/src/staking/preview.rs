@@ -6,7 +6,7 @@ use palisade_protocol::tx::TxBody;
 use palisade_protocol::validators::ValidatorSet;
 
 use super::{bond, operated_validator, register, schedule_set, unbond};
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::state::State;
 
@@ -46,8 +46,8 @@ impl State {
         body: &TxBody,
     ) -> Result<Option<StakePreview>, TxError> {
         let block = self.next_context(ValidatorId::ZERO, self.head().time_ms);
-        let mut ctx = Context::new(self.clone(), block);
-        let operated = |ctx: &Context| operated_validator(ctx, &sender).map(|(id, _)| id);
+        let mut ctx = ExecutionContext::new(self.clone(), block);
+        let operated = |ctx: &ExecutionContext| operated_validator(ctx, &sender).map(|(id, _)| id);
         let validator = match body {
             TxBody::Bond(body) => {
                 bond(&mut ctx, sender, body)?;

@@ -5,18 +5,18 @@ use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{moniker_is_valid, peer_id_is_valid};
 use palisade_protocol::tx::{ChangePeer, RegisterValidator, Registrant, VALIDATOR_FEE};
 
-use super::{Exit, Validator};
+use super::{ExitReason, Validator};
 use crate::account::check_balance;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
-use crate::money::{Compartment, Reason};
+use crate::money::{Compartment, MoveReason};
 
 /// Registers a validator and bonds its initial stake, which has no voting power until it is
 /// activated. An account may register again once its validator has exited or was tombstoned. If a
 /// check fails, the caller's rollback restores the storage fee.
 pub(crate) fn register(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     (nonce, tx): (u64, TxId),
     body: &RegisterValidator,
@@ -36,14 +36,19 @@ pub(crate) fn register(
     ctx.state.add_validator(id, Validator { active_from, ..row });
     ctx.state.name_validator_of(&operator);
     let self_bond = body.self_bond;
-    ctx.move_money(Compartment::Balance(operator), Compartment::Bond(id), self_bond, Reason::Bond)?;
+    ctx.move_money(
+        Compartment::Balance(operator),
+        Compartment::Bond(id),
+        self_bond,
+        MoveReason::Bond,
+    )?;
     ctx.emit(Event::Registered { validator: id, operator, self_bond, active_from });
     Ok(())
 }
 
 /// Replaces the peer id of the sender's validator. Jailed validators may do this too.
 pub(crate) fn change_peer(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     ChangePeer { peer_id }: &ChangePeer,
 ) -> Result<(), TxError> {
@@ -59,7 +64,7 @@ pub(crate) fn change_peer(
 /// Checks the bond, moniker, peer id and keys. Every key must be new and come with a proof of
 /// possession.
 fn check_registration(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     operator: Address,
     nonce: u64,
     body: &RegisterValidator,
@@ -89,7 +94,7 @@ fn check_registration(
 /// all have exited, one node may return `Tombstoned` and another `Exited`. Their APIs then report
 /// different errors, but consensus is not affected: the error is not part of the state.
 pub(crate) fn operated_validator(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     operator: &Address,
 ) -> Result<(ValidatorId, Validator), TxError> {
     let (id, row) = ctx.state.validator_of_operator(operator).ok_or(TxError::NotOperator)?;
@@ -99,8 +104,8 @@ pub(crate) fn operated_validator(
 
 pub(super) const fn check_not_exited(row: &Validator) -> Result<(), TxError> {
     match row.exit {
-        Some(Exit::Tombstoned(_)) => Err(TxError::Tombstoned),
-        Some(Exit::Gone | Exit::Removed) => Err(TxError::Exited),
+        Some(ExitReason::Tombstoned(_)) => Err(TxError::Tombstoned),
+        Some(ExitReason::Gone | ExitReason::Removed) => Err(TxError::Exited),
         None => Ok(()),
     }
 }

@@ -4,8 +4,8 @@ use bincode::{Decode, Encode};
 use palisade_protocol::limits::RECENT_BLOCKS;
 use palisade_protocol::units::Amount;
 
-use crate::context::Context;
-use crate::money::{Compartment, InvariantBroken, Reason};
+use crate::context::ExecutionContext;
+use crate::money::{Compartment, InvariantBroken, MoveReason};
 use crate::state::State;
 
 /// The block time for which `reward_pool / reward_divisor` is paid, and the most that one block counts. So
@@ -34,7 +34,10 @@ fn mean_interval_ms(state: &State) -> u64 {
 }
 
 /// Pays the builder of this block. Its part of the transaction `fees` is in the reward pool already.
-pub(crate) fn reward_builder(ctx: &mut Context, fees: Amount) -> Result<(), InvariantBroken> {
+pub(crate) fn reward_builder(
+    ctx: &mut ExecutionContext,
+    fees: Amount,
+) -> Result<(), InvariantBroken> {
     let id = ctx.block.builder;
     let reward = ctx
         .state
@@ -49,6 +52,6 @@ pub(crate) fn reward_builder(ctx: &mut Context, fees: Amount) -> Result<(), Inva
         return Ok(());
     }
     let to = Compartment::Balance(ctx.payout_of(&id)?);
-    ctx.move_money(Compartment::RewardPool, to, reward, Reason::Reward)?;
+    ctx.move_money(Compartment::RewardPool, to, reward, MoveReason::Reward)?;
     ctx.update_validator(id, |row| row.earnings.blocks = row.earnings.blocks.saturating_add(reward))
 }

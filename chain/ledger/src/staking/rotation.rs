@@ -17,13 +17,13 @@ use palisade_protocol::tx::{NewKey, Registrant, RotateKey, VALIDATOR_FEE};
 use palisade_protocol::units::Height;
 
 use super::registration::operated_validator;
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::error::TxError;
 use crate::fees;
 use crate::layout::PeriodKey;
 use crate::money::InvariantBroken;
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// The signing keys of a validator, valid from the height in the row's `PeriodKey` until the
 /// validator's next row. A validator that has never changed its keys has no row. Rows that have
@@ -41,7 +41,7 @@ impl Canonical for SigningKeys {
     const BYTES_MAX: usize = 80;
 }
 
-impl Record for SigningKeys {
+impl TableRow for SigningKeys {
     type Key = PeriodKey;
     const MODULE: u8 = 2;
     const KIND: u8 = 3;
@@ -57,7 +57,7 @@ pub const fn new_keys_valid_from(included: Height, params: &Params) -> Height {
 
 /// Schedules new keys for the sender's validator. Jailed validators may do this too.
 pub(crate) fn rotate(
-    ctx: &mut Context,
+    ctx: &mut ExecutionContext,
     operator: Address,
     (nonce, tx): (u64, TxId),
     body: &RotateKey,
@@ -95,7 +95,7 @@ pub(crate) fn rotate(
 
 /// Checks that the new keys were never registered before and have valid proofs of possession.
 fn check_new_keys(
-    ctx: &Context,
+    ctx: &ExecutionContext,
     operator: Address,
     nonce: u64,
     body: &RotateKey,
@@ -118,7 +118,7 @@ fn check_new_keys(
 
 /// Cancels a validator's pending rotation, which a thief of its operator key may have sent. Keys that are
 /// valid from the next height on stay, because the validator set of that height is fixed.
-pub(super) fn drop_pending_keys(ctx: &mut Context, id: ValidatorId) {
+pub(super) fn drop_pending_keys(ctx: &mut ExecutionContext, id: ValidatorId) {
     let pending = ctx.state.keys_since(id, ctx.block.height.plus(SET_DELAY_BLOCKS)).next();
     if let Some((from, _)) = pending {
         ctx.state.remove_keys((id, from));
@@ -126,7 +126,7 @@ pub(super) fn drop_pending_keys(ctx: &mut Context, id: ValidatorId) {
 }
 
 /// Copies the keys that become valid at the next height to the records of their validators.
-pub(crate) fn apply_rotations(ctx: &mut Context) -> Result<(), InvariantBroken> {
+pub(crate) fn apply_rotations(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let next = ctx.block.height.next();
     while let Some((from, id)) = ctx.state.first_scheduled_keys().filter(|(at, _)| *at <= next) {
         let keys = ctx

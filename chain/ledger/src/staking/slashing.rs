@@ -40,7 +40,7 @@ impl DoubleSigning {
     pub(super) fn of(state: &State, offender: ValidatorId) -> Self {
         let first = state.evidence_height_min();
         let last = state.height().plus(SET_DELAY_BLOCKS);
-        Self { first, last, parts: highest_parts(state, offender, first) }
+        Self { first, last, parts: highest_power_share(state, offender, first) }
     }
 
     /// Whether both offenders can have signed twice at the same height.
@@ -51,7 +51,7 @@ impl DoubleSigning {
 
 /// A validator's highest share of the power in the sets from the height `first` on, in [`PARTS`] and
 /// rounded up. It visits each change of power once, because there can be too many sets to build them all.
-fn highest_parts(state: &State, validator: ValidatorId, first: Height) -> u64 {
+fn highest_power_share(state: &State, validator: ValidatorId, first: Height) -> u64 {
     let mut changes: BTreeMap<Height, Vec<(ValidatorId, Amount)>> = BTreeMap::new();
     for (&(id, from), row) in state.powers.iter() {
         changes.entry(from.max(first)).or_default().push((id, row.power));

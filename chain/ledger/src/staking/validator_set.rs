@@ -17,10 +17,10 @@ use palisade_protocol::roster::{Priorities, Roster};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_protocol::validators::{ValidatorEntry, ValidatorSet};
 
-use crate::context::Context;
+use crate::context::ExecutionContext;
 use crate::layout::{PeriodKey, SingletonKey};
 use crate::state::State;
-use crate::table::Record;
+use crate::table::TableRow;
 
 /// A validator's voting power from the height in the row's key until its next row; zero if it is not in
 /// the set.
@@ -34,7 +34,7 @@ impl Canonical for Power {
     const BYTES_MAX: usize = 16;
 }
 
-impl Record for Power {
+impl TableRow for Power {
     type Key = PeriodKey;
     const MODULE: u8 = 2;
     const KIND: u8 = 2;
@@ -51,7 +51,7 @@ impl Canonical for ProposerPriorities {
     const BYTES_MAX: usize = 16 + VALIDATORS_MAX * (32 + 16);
 }
 
-impl Record for ProposerPriorities {
+impl TableRow for ProposerPriorities {
     type Key = SingletonKey;
     const MODULE: u8 = 2;
     const KIND: u8 = 6;
@@ -119,7 +119,7 @@ impl State {
     pub(crate) fn advance_priorities(&mut self, now: TimeMs) -> ValidatorId {
         let row = self.priorities.get(&SingletonKey);
         let mut priorities = row.map(|row| row.priorities.clone()).unwrap_or_default();
-        let proposer = priorities.advance(&self.taking_turns(now));
+        let proposer = priorities.advance(&self.eligible_proposers(now));
         self.priorities.put(SingletonKey, ProposerPriorities { version: 1, priorities });
         proposer
     }
@@ -240,7 +240,7 @@ impl State {
 
 /// Computes the validator set that takes effect [`SET_DELAY_BLOCKS`] heights after this block.
 /// Stores and returns the set if it has changed.
-pub(crate) fn schedule_set(ctx: &mut Context) -> Option<ValidatorSet> {
+pub(crate) fn schedule_set(ctx: &mut ExecutionContext) -> Option<ValidatorSet> {
     let height = ctx.block.height;
     let from = height.plus(SET_DELAY_BLOCKS);
     let set = ctx.state.set_from_active(from);

@@ -17,7 +17,7 @@ use crate::registry::{Deposit, RegisteredModel};
 use crate::staking::{Power, SigningKeys, Validator};
 
 #[derive(Clone, Debug)]
-pub(super) struct Index {
+pub(super) struct StateIndex {
     operators: RedBlackTreeMapSync<Address, ValidatorId>,
     /// All consensus and session keys: past, current and scheduled.
     keys: RedBlackTreeMapSync<PublicKey, ValidatorId>,
@@ -35,7 +35,7 @@ pub(super) struct Index {
     sets: RedBlackTreeMapSync<Height, ValidatorSet>,
 }
 
-impl Default for Index {
+impl Default for StateIndex {
     fn default() -> Self {
         Self {
             operators: RedBlackTreeMapSync::new_sync(),
@@ -51,7 +51,7 @@ impl Default for Index {
     }
 }
 
-impl Index {
+impl StateIndex {
     pub(super) fn validator_of_operator(&self, operator: &Address) -> Option<ValidatorId> {
         self.operators.get(operator).copied()
     }
@@ -267,7 +267,7 @@ impl State {
     }
 
     pub(super) fn rebuild_index(&mut self) {
-        let mut index = Index::default();
+        let mut index = StateIndex::default();
         for (id, row) in self.validators.iter() {
             index.index_validator(*id, row);
         }

@@ -11,14 +11,14 @@ use palisade_protocol::units::{Fuel, Height};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::State;
-use crate::jobs::{JobHead, JobRequest, Phase, QueuePlace, Seat, SeatState};
+use crate::jobs::{JobHead, JobPhase, JobRequest, QueuePlace, Seat, SeatState};
 use crate::money::InvariantBroken;
 
 /// Jobs sorted by a height, then by id.
 type ByHeight = RedBlackTreeSetSync<(Height, JobId)>;
 
 /// A number of jobs or seats, and their work.
-type Total = (u32, Fuel);
+type CountAndWork = (u32, Fuel);
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct JobIndex {
@@ -37,16 +37,16 @@ pub(super) struct JobIndex {
     decided: ByHeight,
     /// Jobs that have [pending seats](State::pending_seats).
     pending: RedBlackTreeSetSync<JobId>,
-    workloads: RedBlackTreeMapSync<(ValidatorId, Lane), Workload>,
+    workloads: RedBlackTreeMapSync<(ValidatorId, Lane), SeatWorkload>,
     /// Jobs that are not decided, by client.
-    undecided: RedBlackTreeMapSync<Address, Total>,
+    undecided: RedBlackTreeMapSync<Address, CountAndWork>,
     /// The same jobs, by the root of their model.
-    undecided_of_model: RedBlackTreeMapSync<Digest, Total>,
+    undecided_of_model: RedBlackTreeMapSync<Digest, CountAndWork>,
 }
 
 /// The seats of one validator in one lane.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Workload {
+pub(crate) struct SeatWorkload {
     pending_seats: usize,
     pub(crate) open_seats: u32,
     pub(crate) open_work: Fuel,
@@ -57,7 +57,7 @@ pub(crate) struct Workload {
     loads: Fuel,
 }
 
-impl Workload {
+impl SeatWorkload {
     /// The total size and loading work of this validator's distinct models, if it also gets this
     /// job.
     pub(crate) fn models_with(&self, head: &JobHead) -> (u64, Fuel) {
@@ -94,12 +94,12 @@ impl Workload {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Change {
+enum IndexUpdate {
     Add,
     Remove,
 }
 
-impl Change {
+impl IndexUpdate {
     fn in_set<T: Ord + Clone>(self, set: &mut RedBlackTreeSetSync<T>, item: T) {
         match self {
             Self::Add => set.insert_mut(item),
@@ -109,7 +109,7 @@ impl Change {
 
     fn in_totals<K: Ord + Clone>(
         self,
-        totals: &mut RedBlackTreeMapSync<K, Total>,
+        totals: &mut RedBlackTreeMapSync<K, CountAndWork>,
         key: K,
         work: Fuel,
     ) {
@@ -146,10 +146,12 @@ impl JobIndex {
         let position = |head: &JobHead| (head.phase, head.place, head.waits_for_capacity);
         let has_moved = old.map(position) != new.map(position);
         if has_moved || old.map(|head| head.due) != new.map(|head| head.due) {
-            for (head, change) in [(old, Change::Remove), (new, Change::Add)] {
+            for (head, change) in [(old, IndexUpdate::Remove), (new, IndexUpdate::Add)] {
                 let Some(head) = head else { continue };
                 match head.phase {
-                    Phase::Running | Phase::Final => change.in_set(&mut self.due, (head.due, job)),
+                    JobPhase::Running | JobPhase::Final => {
+                        change.in_set(&mut self.due, (head.due, job))
+                    }
                     _ => change.in_set(&mut self.to_clear, (head.due, job)),
                 }
                 if has_moved {
@@ -184,7 +186,7 @@ impl JobIndex {
         let key = (validator, head.lane);
         let mut first = None;
         let workload =
-            self.workloads.get_mut(&key).unwrap_or_else(|| first.insert(Workload::default()));
+            self.workloads.get_mut(&key).unwrap_or_else(|| first.insert(SeatWorkload::default()));
         match (was_open, is_open) {
             (false, true) => workload.open(head),
             (true, false) => workload.close(head),
@@ -199,9 +201,9 @@ impl JobIndex {
         }
     }
 
-    fn change_job(&mut self, job: JobId, head: &JobHead, change: Change) {
-        match (head.phase, head.started()) {
-            (Phase::Queued, _) => {
+    fn change_job(&mut self, job: JobId, head: &JobHead, change: IndexUpdate) {
+        match (head.phase, head.start_height()) {
+            (JobPhase::Queued, _) => {
                 let queue = match head.lane {
                     Lane::Short => &mut self.short_queue,
                     Lane::Long => &mut self.long_queue,
@@ -209,7 +211,7 @@ impl JobIndex {
                 };
                 change.in_set(queue, (head.place, job));
             }
-            (Phase::Running, Some(started)) => change.in_set(&mut self.running, (started, job)),
+            (JobPhase::Running, Some(started)) => change.in_set(&mut self.running, (started, job)),
             _ => {}
         }
         if head.waits_for_capacity {
@@ -270,7 +272,7 @@ impl State {
         seats.take(counts.fold(0, usize::saturating_add))
     }
 
-    pub(crate) fn workload(&self, validator: &ValidatorId, lane: Lane) -> Cow<'_, Workload> {
+    pub(crate) fn workload(&self, validator: &ValidatorId, lane: Lane) -> Cow<'_, SeatWorkload> {
         self.index.jobs.workloads.get(&(*validator, lane)).map(Cow::Borrowed).unwrap_or_default()
     }
 

@@ -6,13 +6,13 @@ use palisade_protocol::limits::VALID_UNTIL_BLOCKS_MAX;
 use palisade_protocol::tx::{KeyKind, TxBody};
 use palisade_protocol::units::Amount;
 
-use crate::world::{World, address, transfer_to};
+use crate::world::{LedgerWorld, address, transfer_to};
 
 /// Half of the fee goes to the block's builder, and half is burned. The sender also burns
 /// 10,000 upal for creating the recipient's account.
 #[test]
 fn a_transfer_moves_money_and_splits_its_fee() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let builder_operator = world.name_of(&world.header(&[]).builder) + "/operator";
     let tx = world.transfer("client-0", "newcomer", Amount(77));
     let fee = tx.message().fee;
@@ -34,8 +34,8 @@ fn a_transfer_moves_money_and_splits_its_fee() {
 /// first transfer to an address burns that fee, and a sender that cannot pay it creates no account.
 #[test]
 fn new_accounts_cost_more_than_a_transaction_fee() {
-    let mut world = World::new();
-    let burned = |world: &World| world.state.pools().burned.0;
+    let mut world = LedgerWorld::new();
+    let burned = |world: &LedgerWorld| world.state.pools().burned.0;
     let first = world.transfer("client-0", "newcomer", Amount(1));
     let half_fee = first.message().fee.0 / 2;
     assert_eq!(world.state.admit(&first).unwrap().spends.0, 1 + 10_000 + first.message().fee.0);
@@ -55,7 +55,7 @@ fn new_accounts_cost_more_than_a_transaction_fee() {
 
 #[test]
 fn an_odd_unit_of_a_fee_goes_to_the_pool() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let body = transfer_to("x", Amount(1));
     let mut tx = world.draft("client-0", KeyKind::Wallet, 0, body);
     tx.fee = Amount(1_001);
@@ -67,7 +67,7 @@ fn an_odd_unit_of_a_fee_goes_to_the_pool() {
 
 #[test]
 fn failed_transactions_only_pay_their_fee() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let tx = world.transfer("client-0", "x", Amount::pal(6_000));
     let fee = tx.message().fee;
     assert_eq!(world.refused(tx).code(), "tx.insufficient_balance");
@@ -84,9 +84,9 @@ fn failed_transactions_only_pay_their_fee() {
 /// specific error code.
 #[test]
 fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let body = || transfer_to("x", Amount(1));
-    let code = |world: &mut World, tx| {
+    let code = |world: &mut LedgerWorld, tx| {
         let before = world.state.root();
         match world.try_block(&[tx]) {
             Err(BlockInvalid::Tx { index: 0, error }) => {
@@ -127,7 +127,7 @@ fn invalid_nonce_balance_fee_or_expiry_makes_a_block_invalid() {
 
 #[test]
 fn session_keys_carry_no_nonce_and_no_fee_and_move_no_money() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let body = transfer_to("x", Amount(1));
     let money = world.session("alice", body);
     assert_eq!(world.refused(money).code(), "tx.wrong_key");

@@ -9,16 +9,16 @@ use palisade_protocol::tx::{Heartbeat, TxBody};
 use palisade_protocol::units::Amount;
 
 use crate::staking::{activate, heartbeat, registration};
-use crate::world::World;
+use crate::world::LedgerWorld;
 
-fn power(world: &World, name: &str) -> Amount {
+fn power(world: &LedgerWorld, name: &str) -> Amount {
     let id = world.validator(name);
     let active = world.state.active_validators();
     let found = active.iter().find(|(other, _)| *other == id);
     found.map_or(Amount::ZERO, |(_, stake)| *stake)
 }
 
-fn bond(world: &mut World, operator: &str, pal: u64) {
+fn bond(world: &mut LedgerWorld, operator: &str, pal: u64) {
     let amount = Amount::pal(pal);
     let tx = world.bond_own(operator, amount);
     world.block(&[tx]);
@@ -26,8 +26,8 @@ fn bond(world: &mut World, operator: &str, pal: u64) {
 
 /// A chain on which the validator `late` has registered with 3,000 PAL and its activation delay has
 /// passed. The four other validators hold 4,000 PAL together.
-fn with_newcomer() -> World {
-    let mut world = World::new();
+fn with_newcomer() -> LedgerWorld {
+    let mut world = LedgerWorld::new();
     world.names.push("late".to_owned());
     let tx = registration(&world, "late", "rich", 3_000);
     world.block(&[tx]);
@@ -51,7 +51,7 @@ fn a_newcomer_whose_node_never_ran_has_no_power() {
 
 #[test]
 fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.names.push("late".to_owned());
     let tx = registration(&world, "late", "rich", 3_000);
     world.block(&[tx]);
@@ -60,8 +60,9 @@ fn heartbeats_must_be_recent_complete_and_of_the_same_validator() {
     assert!(matches!(early, TxError::StaleHeartbeat { .. }), "{early}");
     world.blocks(110);
     let good = heartbeat(&world, "late", world.height());
-    let activation_tx =
-        |world: &World, name: &str, body: Heartbeat| world.session(name, TxBody::Activate(body));
+    let activation_tx = |world: &LedgerWorld, name: &str, body: Heartbeat| {
+        world.session(name, TxBody::Activate(body))
+    };
     let old = heartbeat(&world, "late", world.height().minus(100));
     let unknown = Heartbeat { block: BlockId(sha256(b"fork")), ..good };
     for body in [old, unknown] {
@@ -103,7 +104,7 @@ fn every_bond_waits_for_a_later_heartbeat() {
 /// Validators that register in the same block each need their own heartbeat.
 #[test]
 fn newcomers_of_one_height_are_activated_one_by_one() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.names.extend(["x", "y"].map(str::to_owned));
     let txs =
         [registration(&world, "x", "rich", 2_000), registration(&world, "y", "client-1", 2_000)];
@@ -117,7 +118,7 @@ fn newcomers_of_one_height_are_activated_one_by_one() {
 /// Unbonding takes inactive stake first.
 #[test]
 fn inactive_stake_is_taken_first() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     bond(&mut world, "alice/operator", 500);
     let amount = Amount::pal(600);
     let tx = world.unbond_own("alice/operator", amount);

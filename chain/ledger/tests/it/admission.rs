@@ -6,7 +6,7 @@ use palisade_protocol::tx::{TxBody, TxKind};
 use palisade_protocol::units::Amount;
 
 use crate::growth::example;
-use crate::world::{World, address, transfer_to};
+use crate::world::{LedgerWorld, address, transfer_to};
 
 fn transfer_body(amount: u64) -> TxBody {
     transfer_to("x", Amount(amount))
@@ -14,7 +14,7 @@ fn transfer_body(amount: u64) -> TxBody {
 
 #[test]
 fn admission_names_sender_class_and_what_is_spent() {
-    let world = World::new();
+    let world = LedgerWorld::new();
     let root = world.state.root();
     let tx = world.transfer("client-0", "x", Amount(100));
     let admission = world.state.admit(&tx).unwrap();
@@ -33,7 +33,7 @@ fn admission_names_sender_class_and_what_is_spent() {
 
 #[test]
 fn nonces_may_be_a_thousand_ahead() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[world.transfer("client-0", "x", Amount(1))]);
     for ahead in [0, 1, 1_024] {
         assert!(

@@ -9,7 +9,7 @@ use palisade_protocol::merkle::{leaf_hash, node_hash};
 use palisade_protocol::tx::{HostStatus, Tx, UnavailableReason};
 use palisade_protocol::units::Amount;
 
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 fn root(log: &str) -> Digest {
     if log.len() == 1 {
@@ -30,7 +30,7 @@ fn update(replaces: Option<&str>, log: &str, subtrees: &[&str]) -> Option<Box<An
 }
 
 /// Includes a report of alice with this update, and returns what the chain then has of her log.
-fn publish(world: &mut World, anchor: Option<Box<AnchorUpdate>>) -> AnchoredLog {
+fn publish(world: &mut LedgerWorld, anchor: Option<Box<AnchorUpdate>>) -> AnchoredLog {
     let status = match world.row("alice").availability {
         Availability::Available => HostStatus::Unavailable(UnavailableReason::Drained),
         _ => HostStatus::Available,
@@ -42,7 +42,7 @@ fn publish(world: &mut World, anchor: Option<Box<AnchorUpdate>>) -> AnchoredLog 
 
 #[test]
 fn an_anchor_is_replaced_with_a_proof_or_leaves_a_gap() {
-    let mut start = World::new();
+    let mut start = LedgerWorld::new();
     publish(&mut start, update(None, "ab", &[]));
     let grown = publish(&mut start, update(Some("ab"), "abc", &["b", "a", "c"]));
     assert_eq!(grown, AnchoredLog { anchor: anchor("abc"), gaps: 0, last_gap: None });
@@ -67,7 +67,7 @@ fn an_anchor_is_replaced_with_a_proof_or_leaves_a_gap() {
 
 #[test]
 fn a_gap_outlasts_later_anchors() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     publish(&mut world, update(None, "abc", &[]));
     let cut = publish(&mut world, update(Some("abc"), "a", &[]));
     let restored = publish(&mut world, update(Some("a"), "abc", &["a", "b", "c"]));
@@ -77,7 +77,7 @@ fn a_gap_outlasts_later_anchors() {
 
 #[test]
 fn updates_of_another_anchor_or_by_a_wallet_are_ignored() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     publish(&mut world, update(None, "ab", &[]));
     let stored = publish(&mut world, update(Some("ab"), "abc", &["b", "a", "c"]));
     for stale in [update(None, "x", &[]), update(Some("ab"), "abx", &["b", "a", "x"])] {

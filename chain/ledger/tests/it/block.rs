@@ -5,14 +5,14 @@ use palisade_protocol::block::{Body, Header};
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 type HeaderChange = fn(&mut Header);
 type IsExpectedError = fn(&BlockInvalid) -> bool;
 
 #[test]
 fn every_header_field_is_checked() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(3);
     let header = world.header(&[]);
     assert!(world.state.apply(&header, &[]).is_ok());
@@ -49,7 +49,7 @@ fn every_header_field_is_checked() {
 
 #[test]
 fn headers_link_to_their_parent_and_carry_its_state_root() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let first = world.header(&[]);
     assert_eq!(first.parent, world.chain().0);
     assert_eq!(first.state_root, world.state.root());
@@ -63,7 +63,7 @@ fn headers_link_to_their_parent_and_carry_its_state_root() {
 
 #[test]
 fn bodies_are_decoded_and_verified() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let good = world.transfer("client-0", "x", Amount(1));
     let bytes = good.to_bytes();
     let verified = verify_body(&world.state, &Body(vec![bytes.clone()])).unwrap();
@@ -81,7 +81,7 @@ fn bodies_are_decoded_and_verified() {
         verify_body(&world.state, &Body(vec![longer])),
         Err(BlockInvalid::Decode { index: 0, .. })
     ));
-    let other = World::with(
+    let other = LedgerWorld::with(
         palisade_protocol::params::Params::local(),
         &[("alice", 200), ("bob", 200), ("carol", 200)],
     );
@@ -96,7 +96,7 @@ fn bodies_are_decoded_and_verified() {
 #[test]
 fn same_blocks_give_the_same_state() {
     let run = || {
-        let mut world = World::new();
+        let mut world = LedgerWorld::new();
         let job = world.submit(world.spec("m"));
         world.run(job);
         (world.state.root(), world.events.clone())
@@ -107,7 +107,7 @@ fn same_blocks_give_the_same_state() {
 /// Pins two state roots, so that any change to the encoding of a leaf fails this test.
 #[test]
 fn golden_roots() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let genesis_root = world.state.root().to_string();
     let job = world.submit(world.spec("m"));
     world.run(job);
@@ -119,12 +119,12 @@ const ROOT_AFTER_JOB: &str = "ec181c5d3348044c8e90ddd9404fe073ffbe337f541dfa8794
 
 #[test]
 fn a_chain_that_is_ahead_of_the_clock_goes_on_only_by_the_least_step() {
-    let early_by = |world: &World, step: u64| {
+    let early_by = |world: &LedgerWorld, step: u64| {
         let parent = world.state.head().time_ms.0;
         let header = Header { time_ms: TimeMs(parent + step), ..world.header(&[]) };
         world.state.early_by(&header, TimeMs(parent - 100)).0
     };
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     assert_eq!(early_by(&world, 1), 101, "the first block waits for the time of the genesis");
     world.blocks(1);
     assert_eq!([1, 2, 500].map(|step| early_by(&world, step)), [0, 102, 600]);

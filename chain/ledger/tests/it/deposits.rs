@@ -1,8 +1,8 @@
 //! Deposits: how long a model stays, who may run it, and who gets the money back.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::Phase;
-use palisade_ledger::money::Reason;
+use palisade_ledger::jobs::JobPhase;
+use palisade_ledger::money::MoveReason;
 use palisade_ledger::registry::{Deposit, DepositState, RegisteredModel};
 use palisade_protocol::codec::{Canonical, encode};
 use palisade_protocol::deposit::FileClaim;
@@ -20,7 +20,7 @@ use crate::jobs::drain_three;
 use crate::members::{BANK, MAJORITY, accept, add_wallet, admit, expel, list_model, remove_wallet};
 use crate::registry::{GIB, model, true_claim};
 use crate::successor::successor;
-use crate::world::{World, address, transfer_to};
+use crate::world::{LedgerWorld, address, transfer_to};
 
 const SCORECARD: ManifestRef = ManifestRef::new(100, Digest([1; 32]));
 const LISTING: &str = "bank.example/scorecard";
@@ -30,7 +30,7 @@ const RIVAL: &str = "mallory/operator";
 const WALLET: &str = "rich";
 const MINUTE_MS: u64 = 60_000;
 
-impl World {
+impl LedgerWorld {
     fn is_stored(&self, model: ManifestRef) -> bool {
         self.state.models.contains(&model.model_root())
     }
@@ -85,14 +85,14 @@ impl World {
             _ => None,
         });
         assert_eq!(returns.collect::<Vec<_>>(), [(address(account), amount)]);
-        assert_eq!(self.moved(Reason::DepositReturn), amount.0);
+        assert_eq!(self.moved(MoveReason::DepositReturn), amount.0);
     }
 }
 
 /// A members' chain on which this account of the bank has paid an active deposit on the scorecard, and the
 /// amount of that deposit.
-fn with_bank_deposit(payer: &str) -> (World, Amount) {
-    let mut world = World::new().closed();
+fn with_bank_deposit(payer: &str) -> (LedgerWorld, Amount) {
+    let mut world = LedgerWorld::new().closed();
     world.add_bank_wallet(WALLET);
     let amount = world.scorecard_price().deposit;
     world.deposit(payer, SCORECARD);
@@ -101,12 +101,12 @@ fn with_bank_deposit(payer: &str) -> (World, Amount) {
 }
 
 /// A chain that drops an unlisted model after 20 blocks without a job.
-fn with_short_idle_time() -> World {
-    World::with_params(Params { model_idle_ms: TimeMs(10_000), ..Params::local() })
+fn with_short_idle_time() -> LedgerWorld {
+    LedgerWorld::with_params(Params { model_idle_ms: TimeMs(10_000), ..Params::local() })
 }
 
 /// Lets this many new accounts make a deposit on the scorecard, and returns their names.
-fn add_depositors(world: &mut World, count: u64) -> Vec<String> {
+fn add_depositors(world: &mut LedgerWorld, count: u64) -> Vec<String> {
     let names: Vec<_> = (0..count).map(|number| format!("depositor {number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
         world.wallet_at("backer", nonce, transfer_to(name, Amount::pal(1)))
@@ -119,14 +119,14 @@ fn add_depositors(world: &mut World, count: u64) -> Vec<String> {
 
 #[test]
 fn each_push_costs_its_fee_and_each_removal_returns_the_whole_deposit() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let new = model("new", GIB);
     let price = world.state.params().model_price(COUNTED_BYTES_MIN, GIB, 4).unwrap();
     for _ in 0..2 {
         let push = world.push("rich", new);
         let left = world.balance("rich").0 - push.message().fee.0 - price.total().0;
         world.block(&[push]);
-        assert_eq!(world.moved(Reason::ModelFee), price.fee.0);
+        assert_eq!(world.moved(MoveReason::ModelFee), price.fee.0);
         assert_eq!(world.balance("rich").0, left);
         assert_eq!(world.state.registry_bytes(), COUNTED_BYTES_MIN + GIB);
         assert_eq!(world.reloaded().registry_bytes(), COUNTED_BYTES_MIN + GIB);
@@ -154,11 +154,11 @@ fn a_second_push_of_the_same_owner_pays_nothing() {
 
 #[test]
 fn a_model_is_stored_once_and_stays_until_its_last_deposit_ends() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let price = world.scorecard_price();
     world.deposit("rich", SCORECARD);
     world.block(&[world.push("backer", SCORECARD)]);
-    assert_eq!(world.moved(Reason::ModelFee), price.fee.0);
+    assert_eq!(world.moved(MoveReason::ModelFee), price.fee.0);
     assert_eq!(world.state.registry_bytes(), 2 * COUNTED_BYTES_MIN);
     let by_stranger = world.removal("client-1", SCORECARD);
     assert_eq!(world.refused(by_stranger).code(), "model.no_deposit");
@@ -176,7 +176,7 @@ fn a_model_is_stored_once_and_stays_until_its_last_deposit_ends() {
 
 #[test]
 fn a_removed_model_outlasts_its_open_jobs_but_takes_no_new_ones() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let deposit = world.scorecard_price().deposit;
     let spec = world.distribute(SCORECARD);
     let running = world.submit(spec.clone());
@@ -185,43 +185,43 @@ fn a_removed_model_outlasts_its_open_jobs_but_takes_no_new_ones() {
     world.block(&[world.removal("rich", SCORECARD)]);
     assert_eq!(world.refusal_by_root("rich"), Some("model.not_registered"));
     assert_eq!(world.refused(world.removal("rich", SCORECARD)).code(), "model.no_deposit");
-    assert_eq!(world.run(running), Phase::Settled);
+    assert_eq!(world.run(running), JobPhase::Settled);
     assert_eq!(world.deposit_state("rich"), "removed");
     world.state = world.reloaded();
-    assert_eq!(world.run(queued), Phase::Expired);
+    assert_eq!(world.run(queued), JobPhase::Expired);
     world.assert_returned("rich", deposit);
     assert!(!world.is_stored(SCORECARD));
 }
 
 #[test]
 fn a_push_replaces_a_deposit_that_waits_for_its_return() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let price = world.scorecard_price();
     let spec = world.distribute(SCORECARD);
     let job = world.submit(spec);
     world.block(&[world.removal("rich", SCORECARD)]);
     world.block(&[world.push("rich", SCORECARD)]);
     world.assert_returned("rich", price.deposit);
-    assert_eq!(world.moved(Reason::Deposit), price.deposit.0);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.moved(MoveReason::Deposit), price.deposit.0);
+    assert_eq!(world.run(job), JobPhase::Settled);
     assert_eq!(world.refusal_by_root("rich"), None);
 }
 
 /// Otherwise each block would visit all of them, for as long as the job lasts.
 #[test]
 fn of_the_deposits_that_are_removed_together_only_one_waits_for_an_open_job() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let names = add_depositors(&mut world, 20);
     let job = world.submit(world.spec_for(SCORECARD));
     world.block(&names.iter().map(|name| world.removal(name, SCORECARD)).collect::<Vec<_>>());
     assert_eq!(world.state.deposits_on(SCORECARD.model_root()).count(), 1);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
     assert!(!world.is_stored(SCORECARD));
 }
 
 #[test]
 fn an_account_can_remove_the_deposit_that_it_made_before_it_got_a_name() {
-    let mut world = World::new().named();
+    let mut world = LedgerWorld::new().named();
     let deposit = world.scorecard_price().deposit;
     world.deposit(WALLET, SCORECARD);
     world.add_bank_wallet(WALLET);
@@ -232,7 +232,7 @@ fn an_account_can_remove_the_deposit_that_it_made_before_it_got_a_name() {
 
 #[test]
 fn an_account_removes_its_own_deposit_before_that_of_its_member() {
-    let mut world = World::new().named();
+    let mut world = LedgerWorld::new().named();
     let deposit = world.scorecard_price().deposit;
     world.deposit(WALLET, SCORECARD);
     world.add_bank_wallet(WALLET);
@@ -247,7 +247,7 @@ fn an_account_removes_its_own_deposit_before_that_of_its_member() {
 
 #[test]
 fn a_listed_model_stays_although_it_is_not_ready_in_time() {
-    let mut world = World { block_ms: MINUTE_MS, ..World::new().named() };
+    let mut world = LedgerWorld { block_ms: MINUTE_MS, ..LedgerWorld::new().named() };
     world.block(&[world.push(BANK, SCORECARD)]);
     world.list_scorecard(LISTING);
     world.blocks(70);
@@ -274,7 +274,7 @@ fn an_unlisted_model_is_dropped_after_the_idle_time_since_its_last_job() {
     let job = with_open_job.submit(spec);
     with_open_job.blocks(30);
     assert!(with_open_job.is_stored(SCORECARD));
-    assert_eq!(with_open_job.run(job), Phase::Settled);
+    assert_eq!(with_open_job.run(job), JobPhase::Settled);
     assert!(!with_open_job.is_stored(SCORECARD));
 }
 
@@ -294,7 +294,7 @@ fn a_listed_model_stays_without_jobs_until_its_listing_is_withdrawn() {
 
 #[test]
 fn a_model_that_is_not_ready_in_time_is_dropped_and_its_deposits_return() {
-    let mut world = World { block_ms: MINUTE_MS, ..World::new() };
+    let mut world = LedgerWorld { block_ms: MINUTE_MS, ..LedgerWorld::new() };
     let once_ready = world.distribute(model("once ready", 100)).model;
     world.block(&["alice", "bob"].map(|name| world.loses(name, once_ready)));
     let missing = model("missing", 120 << 20);
@@ -320,18 +320,18 @@ fn a_block_returns_at_most_256_deposits_of_idle_models() {
     let mut world = with_short_idle_time();
     let deposit = world.scorecard_price().deposit;
     add_depositors(&mut world, 300);
-    world.step_until(|world| world.moved(Reason::DepositReturn) > 0);
-    assert_eq!(world.moved(Reason::DepositReturn), 256 * deposit.0);
+    world.step_until(|world| world.moved(MoveReason::DepositReturn) > 0);
+    assert_eq!(world.moved(MoveReason::DepositReturn), 256 * deposit.0);
     assert!(world.is_stored(SCORECARD));
     world.state = world.reloaded();
     world.blocks(1);
-    assert_eq!(world.moved(Reason::DepositReturn), 44 * deposit.0);
+    assert_eq!(world.moved(MoveReason::DepositReturn), 44 * deposit.0);
     assert!(!world.is_stored(SCORECARD));
 }
 
 #[test]
 fn a_members_deposit_counts_once_more_than_two_thirds_have_confirmed_it() {
-    let mut world = World::of_equals(6).closed();
+    let mut world = LedgerWorld::of_equals(6).closed();
     world.block(&[world.push(BANK, SCORECARD)]);
     world.block(&world.names.iter().map(|it| world.holds(it, SCORECARD)).collect::<Vec<_>>());
     let claim = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
@@ -353,7 +353,7 @@ fn a_members_deposit_counts_once_more_than_two_thirds_have_confirmed_it() {
 #[test]
 fn knowing_a_root_and_copying_a_proof_gives_no_job() {
     let (world, deposit) = with_bank_deposit(BANK);
-    let mut world = World { block_ms: MINUTE_MS, ..world };
+    let mut world = LedgerWorld { block_ms: MINUTE_MS, ..world };
     assert_eq!(world.refusal_by_root(RIVAL), Some("model.no_deposit"));
     world.block(&[world.removal(BANK, SCORECARD)]);
 
@@ -389,7 +389,7 @@ fn the_proof_of_a_wallet_is_false_once_that_belongs_to_another_member() {
 
 #[test]
 fn confirmations_count_neither_for_another_member_nor_for_another_proof() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let of_bank = true_claim(world.name_hash(BANK).unwrap(), SCORECARD.model_root());
     world.push_with_proof(RIVAL, of_bank.proof);
     world.push_with_proof(BANK, of_bank.proof);
@@ -407,7 +407,7 @@ fn confirmations_count_neither_for_another_member_nor_for_another_proof() {
 
 #[test]
 fn only_the_confirmations_of_the_current_set_count() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.admit("new", MAJORITY);
     world.register("new");
     world.block(&[world.push(BANK, SCORECARD)]);
@@ -454,7 +454,7 @@ fn a_deposit_returns_to_its_wallet_unless_that_has_left_the_member() {
 
 #[test]
 fn a_deposit_follows_its_member_to_a_new_account() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let deposit = world.scorecard_price().deposit;
     world.deposit(RIVAL, SCORECARD);
     let mut by_vote = world.fork();
@@ -478,7 +478,7 @@ fn an_expulsion_ends_a_members_deposits_and_a_new_owner_of_the_name_inherits_non
     world.enact(admit("bank", "backer"));
     assert_eq!(world.deposit_state("backer"), "removed");
     assert_eq!(world.error_code("backer", list_model(LISTING, SCORECARD)), "model.no_deposit");
-    world.step_until(|world| world.phase(job) == Phase::Final);
+    world.step_until(|world| world.phase(job) == JobPhase::Final);
     world.assert_returned(WALLET, deposit);
     assert!(!world.is_stored(SCORECARD));
 }

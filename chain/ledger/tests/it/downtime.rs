@@ -1,27 +1,27 @@
 //! Missed turns to propose: who is passed over, what jobs do, and the jail with its cap.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::{Phase, SeatState};
+use palisade_ledger::jobs::{JobPhase, SeatState};
 use palisade_protocol::events::Availability;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{HostStatus, Tx, TxBody, UnavailableReason};
 use palisade_protocol::units::{Amount, Round, TimeMs};
 
-use crate::seats::Conduct;
+use crate::seats::SeatBehaviour;
 use crate::staking::{activate, heartbeat};
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 const MINUTE_MS: u64 = 60_000;
 const BLOCK_MS: u64 = 2_000;
 
-fn proposer(world: &World, round: Round) -> String {
+fn proposer(world: &LedgerWorld, round: Round) -> String {
     let roster = world.state.roster(world.height().next()).unwrap();
     world.name_of(&roster.proposer(round).unwrap().id)
 }
 
 /// Applies a block of the first round whose proposer is not down, and returns that round.
-fn block_without(world: &mut World, down: &[&str], txs: &[Verified<Tx>]) -> Round {
+fn block_without(world: &mut LedgerWorld, down: &[&str], txs: &[Verified<Tx>]) -> Round {
     let is_up = |round: &Round| !down.contains(&&*proposer(world, *round));
     let round = (0..12).map(Round).find(is_up).unwrap();
     let header = world.header_of_round(round, txs);
@@ -31,39 +31,40 @@ fn block_without(world: &mut World, down: &[&str], txs: &[Verified<Tx>]) -> Roun
 
 /// Applies blocks of two seconds for this long, in which the rounds of these validators fail. Returns the number
 /// of blocks that have needed more than one round.
-fn without(world: &mut World, down: &[&str], minutes: u64) -> usize {
+fn without(world: &mut LedgerWorld, down: &[&str], minutes: u64) -> usize {
     world.block_ms = BLOCK_MS;
     let blocks = 0..minutes * MINUTE_MS / BLOCK_MS;
     blocks.filter(|_| block_without(world, down, &[]) > Round::ZERO).count()
 }
 
 /// Applies blocks until this validator has missed a turn in round 0.
-fn miss_a_turn(world: &mut World, name: &str) {
+fn miss_a_turn(world: &mut LedgerWorld, name: &str) {
     let has_missed = (0..1_000).any(|_| block_without(world, &[name], &[]) > Round::ZERO);
     assert!(has_missed, "{name} gets no turn");
 }
 
-fn wait_ms(world: &World, name: &str) -> u64 {
+fn wait_ms(world: &LedgerWorld, name: &str) -> u64 {
     world.row(name).absence.map_or(0, |absence| absence.wait_ms.0)
 }
 
-fn passed_over(world: &World) -> Vec<String> {
+fn passed_over(world: &LedgerWorld) -> Vec<String> {
     let ids = world.state.passed_over(world.state.head().time_ms);
     ids.iter().map(|id| world.name_of(id)).collect()
 }
 
 /// Equal validators with the waits of the network preset.
-fn with_real_waits(count: usize) -> World {
+fn with_real_waits(count: usize) -> LedgerWorld {
     let first_wait = Params::network().pass_over_ms;
-    World::of_equals(count).founded(|genesis| genesis.params.pass_over_ms = first_wait)
+    LedgerWorld::of_equals(count).founded(|genesis| genesis.params.pass_over_ms = first_wait)
 }
 
 /// With the waits of the local preset, a validator is jailed after about a quarter of an hour.
-fn of_equals(count: usize) -> World {
-    World::of_equals(count).founded(|genesis| genesis.params.unbonding_ms = TimeMs(30 * MINUTE_MS))
+fn of_equals(count: usize) -> LedgerWorld {
+    LedgerWorld::of_equals(count)
+        .founded(|genesis| genesis.params.unbonding_ms = TimeMs(30 * MINUTE_MS))
 }
 
-fn jailed(world: &World) -> usize {
+fn jailed(world: &LedgerWorld) -> usize {
     world.state.validators.iter().filter(|(_, row)| row.jail.is_some()).count()
 }
 
@@ -114,7 +115,7 @@ fn less_than_a_third_is_passed_over() {
 #[test]
 fn a_validator_that_is_too_large_to_be_passed_over_does_not_keep_others_from_it() {
     let params = Params { pass_over_ms: TimeMs(MINUTE_MS), ..Params::local() };
-    let mut world = World::with(params, &[("large", 400), ("small", 100), ("other", 500)]);
+    let mut world = LedgerWorld::with(params, &[("large", 400), ("small", 100), ("other", 500)]);
     without(&mut world, &["large", "small"], 1);
     assert_eq!(passed_over(&world), ["small"]);
 }
@@ -143,15 +144,15 @@ fn no_report_ends_a_wait_and_a_snapshot_keeps_it() {
 /// Nobody has attested, so no seat can be late.
 #[test]
 fn jobs_do_not_wait_for_a_validator_that_has_missed_its_turn() {
-    let mut world = World::new();
-    world.tell(["mallory"], Conduct::Silent);
+    let mut world = LedgerWorld::new();
+    world.tell(["mallory"], SeatBehaviour::Silent);
     let running = world.submit_to(&["mallory"]);
     assert_eq!(world.holders(running).len(), 2);
     miss_a_turn(&mut world, "mallory");
     assert_eq!(world.holders(running).len(), 3);
     assert_eq!(world.seat(running, "mallory").state, SeatState::Open, "it may still attest");
     world.step();
-    assert_eq!(world.phase(running), Phase::Final);
+    assert_eq!(world.phase(running), JobPhase::Final);
 
     let later = world.submit_many("client-0", &world.spec("m"), 20);
     assert!(later.iter().all(|job| !world.holders(*job).contains(&"mallory".to_owned())));
@@ -199,7 +200,7 @@ fn a_drained_validator_shows_once_in_each_wait_that_it_runs() {
 #[test]
 fn a_stopped_validator_is_jailed_and_released_by_its_node() {
     let mut world =
-        World::of_equals(10).founded(|genesis| genesis.params.jail_absence_blocks = 300);
+        LedgerWorld::of_equals(10).founded(|genesis| genesis.params.jail_absence_blocks = 300);
     without(&mut world, &["a"], 18);
     let jail = world.row("a").jail.unwrap();
     assert_eq!(world.row("a").bond, Amount::pal(1_000));
@@ -216,7 +217,7 @@ fn a_stopped_validator_is_jailed_and_released_by_its_node() {
 
 #[test]
 fn reboots_are_not_enough() {
-    let mut world = World::of_equals(10);
+    let mut world = LedgerWorld::of_equals(10);
     for _ in 0..2 {
         without(&mut world, &["a"], 8);
         assert!(wait_ms(&world, "a") > MINUTE_MS);

@@ -9,9 +9,9 @@ use palisade_protocol::units::{Amount, Height};
 
 use crate::evidence::double_vote;
 use crate::founders::short_hold;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
-fn sums(world: &World) -> BTreeMap<(Address, EarningKind), u64> {
+fn sums(world: &LedgerWorld) -> BTreeMap<(Address, EarningKind), u64> {
     let mut sums = BTreeMap::new();
     for earning in &world.earnings {
         *sums.entry((earning.owner, earning.kind)).or_default() += earning.amount.0;
@@ -21,7 +21,7 @@ fn sums(world: &World) -> BTreeMap<(Address, EarningKind), u64> {
 
 #[test]
 fn earnings_belong_to_the_operator_and_reach_its_payout_address() {
-    let mut world = World::new().rewarding();
+    let mut world = LedgerWorld::new().rewarding();
     let operator = address("alice/operator");
     let payout = address("payout");
     world.block(&[world.wallet("alice/operator", TxBody::SetPayout(SetPayout { to: payout }))]);
@@ -42,7 +42,7 @@ fn earnings_belong_to_the_operator_and_reach_its_payout_address() {
 
 #[test]
 fn a_wrong_result_is_a_loss_of_the_operator() {
-    let mut world = World::with_params(short_hold());
+    let mut world = LedgerWorld::with_params(short_hold());
     world.slash_for_wrong_result("mallory");
     let sums = sums(&world);
     assert_eq!(sums[&(address("mallory/operator"), Slash)], Amount::pal(50).0);
@@ -51,7 +51,7 @@ fn a_wrong_result_is_a_loss_of_the_operator() {
 
 #[test]
 fn a_slash_for_double_signing_is_a_loss_of_the_operator_and_pays_its_reporter() {
-    let mut world = World::with_params(short_hold());
+    let mut world = LedgerWorld::with_params(short_hold());
     world.blocks(2);
     world.block(&[double_vote(&world, "mallory", Height(2))]);
     world.end_holds();

@@ -2,7 +2,7 @@
 //! expiry.
 
 use palisade_ledger::TxError;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::envelope::{seal_proposal, seal_vote};
 use palisade_protocol::events::{Event, Offence};
@@ -14,9 +14,9 @@ use palisade_protocol::units::{Amount, Height, Round};
 use palisade_protocol::vote::{BodyPlace, Proposal, Vote, VoteKind};
 
 use crate::staking::unbond;
-use crate::world::{World, address, key};
+use crate::world::{LedgerWorld, address, key};
 
-fn signed_precommit(world: &World, signer: &str, height: Height, block: &[u8]) -> Vec<u8> {
+fn signed_precommit(world: &LedgerWorld, signer: &str, height: Height, block: &[u8]) -> Vec<u8> {
     let consensus = key(signer);
     let vote = Vote {
         kind: VoteKind::Precommit,
@@ -28,28 +28,28 @@ fn signed_precommit(world: &World, signer: &str, height: Height, block: &[u8]) -
     seal_vote(&Signed::sign(vote, &consensus, &world.chain()))
 }
 
-fn conflicting_votes(world: &World, name: &str, height: Height) -> SubmitEvidence {
+fn conflicting_votes(world: &LedgerWorld, name: &str, height: Height) -> SubmitEvidence {
     conflicting_votes_with(world, &format!("{name}/consensus"), height)
 }
 
-fn conflicting_votes_with(world: &World, signer: &str, height: Height) -> SubmitEvidence {
+fn conflicting_votes_with(world: &LedgerWorld, signer: &str, height: Height) -> SubmitEvidence {
     let a = signed_precommit(world, signer, height, b"a");
     let b = signed_precommit(world, signer, height, b"b");
     SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b }
 }
 
 /// A transaction in which the account `rich` reports a double vote of this validator.
-pub(crate) fn double_vote(world: &World, name: &str, height: Height) -> Verified<Tx> {
+pub(crate) fn double_vote(world: &LedgerWorld, name: &str, height: Height) -> Verified<Tx> {
     world.wallet("rich", TxBody::SubmitEvidence(conflicting_votes(world, name, height)))
 }
 
 /// Like [`double_vote`], but `signer` names the key that signs the two votes.
-pub(crate) fn double_vote_with(world: &World, signer: &str, height: Height) -> Verified<Tx> {
+pub(crate) fn double_vote_with(world: &LedgerWorld, signer: &str, height: Height) -> Verified<Tx> {
     let body = conflicting_votes_with(world, signer, height);
     world.wallet("rich", TxBody::SubmitEvidence(body))
 }
 
-fn double_proposal(world: &World, name: &str, height: Height) -> SubmitEvidence {
+fn double_proposal(world: &LedgerWorld, name: &str, height: Height) -> SubmitEvidence {
     let consensus = key(&format!("{name}/consensus"));
     let seal = |block: &[u8]| {
         let proposal = Proposal {
@@ -69,13 +69,13 @@ fn double_proposal(world: &World, name: &str, height: Height) -> SubmitEvidence 
 /// that, and the rest is burned. The validator is removed at once and for ever.
 #[test]
 fn a_double_vote_is_slashed_and_tombstones() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(3);
     let burned = world.state.pools().burned;
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
     assert_eq!(world.balance("rich"), Amount::pal(5_000), "the reporter pays no fee");
-    assert!(matches!(world.row("mallory").exit, Some(Exit::Tombstoned(_))));
+    assert!(matches!(world.row("mallory").exit, Some(ExitReason::Tombstoned(_))));
     assert_eq!(world.unbonding("mallory"), [Amount::pal(1_000)]);
     let at = world.height();
     assert!(world.is_member("mallory", at.plus(1)));
@@ -98,7 +98,7 @@ fn a_double_vote_is_slashed_and_tombstones() {
 
 #[test]
 fn a_double_proposal_costs_the_same_and_session_keys_report_for_free() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(3);
     let before = world.balance("alice/operator");
     let body = TxBody::SubmitEvidence(double_proposal(&world, "mallory", Height(3)));
@@ -114,7 +114,7 @@ fn a_double_proposal_costs_the_same_and_session_keys_report_for_free() {
 fn the_slash_for_double_signing_grows_with_the_stake_that_takes_part() {
     // Each has a twelfth, so (3x)² is 1/16, 4/16, 9/16 and 1.
     for (offenders, left) in [(1, 937_500_000), (2, 750_000_000), (3, 437_500_000), (4, 0)] {
-        let mut world = World::of_equals(12);
+        let mut world = LedgerWorld::of_equals(12);
         world.blocks(1);
         let names = &["a", "b", "c", "d"][..offenders];
         let evidence = |name: &&str| double_vote(&world, name, Height(1)).message().body.clone();
@@ -133,7 +133,7 @@ fn the_slash_for_double_signing_grows_with_the_stake_that_takes_part() {
 /// A stake of 500,000 PAL is lost. The reporter's 5 % are capped at 1,000 PAL.
 #[test]
 fn the_reporters_share_is_capped() {
-    let mut world = World::with(Params::local(), &[("a", 1_000), ("whale", 500_000)]);
+    let mut world = LedgerWorld::with(Params::local(), &[("a", 1_000), ("whale", 500_000)]);
     world.blocks(1);
     let tx = double_vote(&world, "whale", Height(1));
     world.block(&[tx]);
@@ -144,7 +144,8 @@ fn the_reporters_share_is_capped() {
 /// The offender grows from 3 % to 35 % of the power, where it can fork the chain, and shrinks again.
 #[test]
 fn double_signing_with_35_percent_costs_all_whichever_height_is_reported() {
-    let mut world = World::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
+    let mut world =
+        LedgerWorld::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
     world.blocks(1);
     world.raise_bond("mallory", 3_300);
     let large = world.height();
@@ -165,7 +166,8 @@ fn double_signing_with_35_percent_costs_all_whichever_height_is_reported() {
 /// A tombstoned validator votes for one more height. The offender times its new stake for that one.
 #[test]
 fn power_that_begins_after_the_evidence_counts() {
-    let mut world = World::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
+    let mut world =
+        LedgerWorld::with(Params::local(), &[("a", 3_250), ("b", 3_250), ("mallory", 200)]);
     world.block(&[world.bond_own("mallory/operator", Amount::pal(3_300))]);
     world.block(&[crate::staking::activate(&world, "mallory")]);
     world.block(&[double_vote(&world, "mallory", Height(1))]);
@@ -176,7 +178,7 @@ fn power_that_begins_after_the_evidence_counts() {
 /// their reports and the reported heights further apart than that.
 #[test]
 fn accomplices_count_together_however_they_spread_their_reports() {
-    let mut world = World { block_ms: 200, ..World::of_equals(6) };
+    let mut world = LedgerWorld { block_ms: 200, ..LedgerWorld::of_equals(6) };
     world.blocks(50);
     world.block(&[double_vote(&world, "a", Height(1))]);
     world.blocks(90);
@@ -187,7 +189,7 @@ fn accomplices_count_together_however_they_spread_their_reports() {
 
 #[test]
 fn nothing_is_punished_twice() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
@@ -202,7 +204,7 @@ fn nothing_is_punished_twice() {
 
 #[test]
 fn invalid_evidence_is_refused_and_pays_its_fee() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let identical = SubmitEvidence {
         b: signed_precommit(&world, "mallory/consensus", Height(2), b"a"),
@@ -232,7 +234,7 @@ fn invalid_evidence_is_refused_and_pays_its_fee() {
 /// Evidence is refused if the validator was registered but not in the set at the votes' height.
 #[test]
 fn only_members_of_that_height_can_double_sign() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.names.push("late".to_owned());
     let tx = crate::staking::registration(&world, "late", "client-1", 300);
     world.block(&[tx]);
@@ -250,7 +252,7 @@ fn only_members_of_that_height_can_double_sign() {
 /// a time limit of 30 s the evidence is still valid after 50 blocks.
 #[test]
 fn evidence_expires_past_both_limits_only() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(41);
     let tx = double_vote(&world, "mallory", Height(1));
     assert_eq!(
@@ -264,7 +266,8 @@ fn evidence_expires_past_both_limits_only() {
 
     let mut params = Params::local();
     params.evidence_age_ms.0 = 30_000;
-    let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
+    let mut world =
+        LedgerWorld::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
     world.blocks(50);
     let tx = double_vote(&world, "mallory", Height(1));
     world.block(&[tx]);
@@ -273,20 +276,20 @@ fn evidence_expires_past_both_limits_only() {
 
 #[test]
 fn stake_unbonded_after_the_offence_is_slashed() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     world.block(&[unbond(&world, "mallory/operator", 1_000)]);
-    assert_eq!(world.row("mallory").exit, Some(Exit::Gone));
+    assert_eq!(world.row("mallory").exit, Some(ExitReason::Gone));
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
     world.end_holds();
     assert_eq!(world.unbonding("mallory"), [Amount(437_500_000)]);
-    assert!(matches!(world.row("mallory").exit, Some(Exit::Tombstoned(_))));
+    assert!(matches!(world.row("mallory").exit, Some(ExitReason::Tombstoned(_))));
 }
 
 #[test]
 fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(&[tx]);
@@ -305,7 +308,7 @@ fn records_and_old_sets_are_dropped_when_nothing_can_refer_to_them() {
 fn old_blocks_keep_one_record_in_sixty_four() {
     let paced = Params::local().with_block_interval(palisade_protocol::params::BASE_BLOCK_INTERVAL);
     let params = Params { evidence_age_blocks: 1_300, unbonding_blocks: 2_000, ..paced };
-    let mut world = World::with_params(params);
+    let mut world = LedgerWorld::with_params(params);
     world.blocks(1_399);
     assert_eq!(world.state.blocks.len(), 1_001 + 6);
     assert_eq!(world.state.admit(&double_vote(&world, "mallory", Height(100))).err(), None);
@@ -315,7 +318,7 @@ fn old_blocks_keep_one_record_in_sixty_four() {
 
 #[test]
 fn evidence_comes_first_in_a_block() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let transfer = world.transfer("client-0", "x", Amount(1));
     let tx = double_vote(&world, "mallory", Height(2));
@@ -328,7 +331,7 @@ fn evidence_comes_first_in_a_block() {
 
 #[test]
 fn nonces_of_reporting_wallets_advance() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let tx = double_vote(&world, "mallory", Height(2));
     world.block(std::slice::from_ref(&tx));
@@ -342,7 +345,8 @@ fn nonces_of_reporting_wallets_advance() {
 fn the_block_limit_is_inclusive() {
     let mut params = Params::local();
     params.evidence_age_ms.0 = 10_000;
-    let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
+    let mut world =
+        LedgerWorld::with(params, &[("alice", 1_000), ("bob", 1_000), ("mallory", 1_000)]);
     world.blocks(40);
     let tx = double_vote(&world, "mallory", Height(1));
     assert_eq!(world.state.admit(&tx).err(), None);
@@ -360,7 +364,7 @@ fn the_minimum_height_is_where_evidence_expires() {
     for (age_ms, expected) in [(10_000, 10), (20_000, 10), (30_000, 0)] {
         let mut params = Params::local();
         params.evidence_age_ms.0 = age_ms;
-        let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);
+        let mut world = LedgerWorld::with(params, &[("alice", 1_000), ("bob", 1_000)]);
         assert_eq!(world.state.evidence_height_min(), Height(0));
         world.blocks(50);
         let height_min = world.state.evidence_height_min();

@@ -1,4 +1,4 @@
-//! Test helpers that build the genesis of a small chain and start a `World` from it.
+//! Test helpers that build the genesis of a small chain and start a `LedgerWorld` from it.
 
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator};
@@ -6,11 +6,11 @@ use palisade_protocol::merkle::Frontier;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, TimeMs};
 
-use crate::world::{World, address, key};
+use crate::world::{LedgerWorld, address, key};
 
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 
-impl World {
+impl LedgerWorld {
     /// Four validators of 1,000 PAL each.
     pub(crate) fn with_params(params: Params) -> Self {
         let names = ["alice", "bob", "carol", "mallory"];

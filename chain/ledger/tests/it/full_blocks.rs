@@ -10,8 +10,8 @@ use palisade_protocol::tx::{HostStatus, Tx, UnavailableReason};
 use palisade_protocol::units::Amount;
 
 use crate::registry::{GIB, model};
-use crate::seats::{Conduct, JOB_FUEL};
-use crate::world::World;
+use crate::seats::{JOB_FUEL, SeatBehaviour};
+use crate::world::LedgerWorld;
 
 fn thread_cpu_ms() -> u64 {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
@@ -19,7 +19,11 @@ fn thread_cpu_ms() -> u64 {
 }
 
 /// Applies blocks with as many of the offered transactions as fit. Returns the time of the slowest.
-fn slowest_ms(world: &mut World, blocks: u64, offer: impl Fn(&World) -> Vec<Verified<Tx>>) -> u64 {
+fn slowest_ms(
+    world: &mut LedgerWorld,
+    blocks: u64,
+    offer: impl Fn(&LedgerWorld) -> Vec<Verified<Tx>>,
+) -> u64 {
     let times = (0..blocks).map(|_| {
         let mut txs = offer(world);
         let mut bytes = 0;
@@ -39,7 +43,10 @@ fn slowest_ms(world: &mut World, blocks: u64, offer: impl Fn(&World) -> Vec<Veri
 }
 
 /// The reports of validators that behave in each job as `conduct` says, those that have waited longest first.
-fn reports(world: &World, conduct: impl Fn(&str, JobId) -> Conduct) -> Vec<Verified<Tx>> {
+fn reports(
+    world: &LedgerWorld,
+    conduct: impl Fn(&str, JobId) -> SeatBehaviour,
+) -> Vec<Verified<Tx>> {
     let mut names = world.names.clone();
     names.sort_by_cached_key(|name| world.row(name).last_report.map(|last| last.included));
     names.iter().filter_map(|name| world.report_of(name, |job| conduct(name, job))).collect()
@@ -51,7 +58,7 @@ fn speed_every_block_of_jobs_fits_the_block_interval() {
     let params = Params::network();
     let names: Vec<_> = (0..params.validators_max).map(|number| format!("v{number}")).collect();
     let stakes: Vec<_> = names.iter().map(|name| (name.as_str(), 10_000)).collect();
-    let mut world = World::with(params.clone(), &stakes).founded(|genesis| {
+    let mut world = LedgerWorld::with(params.clone(), &stakes).founded(|genesis| {
         genesis.accounts.iter_mut().for_each(|account| account.balance = Amount::pal(1_000_000))
     });
     // Jobs of all three lanes in turn, with many models.
@@ -63,7 +70,7 @@ fn speed_every_block_of_jobs_fits_the_block_interval() {
         specs.extend([short, long, large.clone()]);
     }
     let expiry = world.height().plus(20);
-    let jobs = |world: &World| {
+    let jobs = |world: &LedgerWorld| {
         let nonces = world.state.jobs.len() as u64..3 * params.queue_jobs_max;
         let spec = |nonce| JobSpec {
             expiry,
@@ -71,18 +78,18 @@ fn speed_every_block_of_jobs_fits_the_block_interval() {
         };
         nonces.take(3_000).map(|nonce| world.submission("client-0", nonce, spec(nonce)).1).collect()
     };
-    let all_report = |world: &World, status| {
+    let all_report = |world: &LedgerWorld, status| {
         names.iter().map(|name| world.report(name, Some(status), Vec::new())).collect::<Vec<_>>()
     };
     // One seat acts in each job, so that a block touches as many jobs as possible.
-    let first_seats = |world: &World, conduct| {
+    let first_seats = |world: &LedgerWorld, conduct| {
         reports(world, |name, job| match world.state.jobs.get(&job) {
             Some(head) if world.name_of(&head.seats[0].validator) == name => conduct,
-            _ => Conduct::Silent,
+            _ => SeatBehaviour::Silent,
         })
     };
-    let nothing = |_: &World| Vec::new();
-    let decline = Conduct::Decline(DeclineReason::Unavailable);
+    let nothing = |_: &LedgerWorld| Vec::new();
+    let decline = SeatBehaviour::Decline(DeclineReason::Unavailable);
 
     let submission = slowest_ms(&mut world.fork(), 2, jobs);
     world.block(&all_report(&world, HostStatus::Unavailable(UnavailableReason::Drained)));
@@ -94,8 +101,11 @@ fn speed_every_block_of_jobs_fits_the_block_interval() {
         ("declines", slowest_ms(&mut world.fork(), 1, |it| first_seats(it, decline))),
         ("missed deadlines", slowest_ms(&mut world.fork(), 160, nothing)),
         // An honest attester waits at most three blocks for others to reveal the trace.
-        ("attestations", slowest_ms(&mut world, 4, |it| reports(it, |_, _| Conduct::Withhold))),
-        ("settlement", slowest_ms(&mut world, 1, |it| first_seats(it, Conduct::Honest))),
+        (
+            "attestations",
+            slowest_ms(&mut world, 4, |it| reports(it, |_, _| SeatBehaviour::Withhold)),
+        ),
+        ("settlement", slowest_ms(&mut world, 1, |it| first_seats(it, SeatBehaviour::Honest))),
     ];
     println!("milliseconds of the slowest block: {times:?}");
     assert!(times.iter().all(|(_, ms)| *ms < params.block_interval_ms.0));

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_ledger::money::{Compartment, Move};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
@@ -17,8 +17,8 @@ use palisade_protocol::units::{Amount, Fuel};
 
 use crate::evidence::double_vote_with;
 use crate::registry::model;
-use crate::seats::Conduct;
-use crate::world::{World, address, transfer_to};
+use crate::seats::SeatBehaviour;
+use crate::world::{LedgerWorld, address, transfer_to};
 
 /// Seeded random number generator (splitmix64).
 pub(crate) struct Rng(pub(crate) u64);
@@ -45,7 +45,7 @@ impl Rng {
 pub(crate) struct BalanceModel(BTreeMap<Compartment, u64>);
 
 impl BalanceModel {
-    pub(crate) fn of(world: &World) -> Self {
+    pub(crate) fn of(world: &LedgerWorld) -> Self {
         let mut map = BTreeMap::new();
         for (address, row) in world.state.accounts.iter() {
             map.insert(Compartment::Balance(*address), row.balance.0);
@@ -67,7 +67,7 @@ impl BalanceModel {
         }
     }
 
-    pub(crate) fn assert_matches(&self, world: &World) {
+    pub(crate) fn assert_matches(&self, world: &LedgerWorld) {
         for (compartment, amount) in &self.0 {
             let state = &world.state;
             let found = match compartment {
@@ -90,7 +90,7 @@ impl BalanceModel {
 }
 
 /// The heartbeats that the validators' nodes send now.
-pub(crate) fn heartbeats(world: &World) -> Vec<Verified<Tx>> {
+pub(crate) fn heartbeats(world: &LedgerWorld) -> Vec<Verified<Tx>> {
     let due =
         world.names.iter().filter(|name| world.state.awaits_heartbeat(&world.validator(name)));
     due.map(|name| crate::staking::activate(world, name)).collect()
@@ -100,8 +100,8 @@ const WALLETS: [&str; 4] = ["client-0", "client-1", "backer", "rich"];
 const VALIDATORS: [&str; 6] = ["alice", "bob", "carol", "dave", "erin", "mallory"];
 
 /// A chain that receives random transactions; `oracle.rs` uses it too.
-pub(crate) struct Run {
-    pub(crate) world: World,
+pub(crate) struct FuzzedChain {
+    pub(crate) world: LedgerWorld,
     rng: Rng,
     model: BalanceModel,
     jobs: Vec<JobId>,
@@ -110,7 +110,7 @@ pub(crate) struct Run {
     registered: u64,
 }
 
-impl Run {
+impl FuzzedChain {
     pub(crate) fn new(seed: u64) -> Self {
         println!("seed {seed}");
         let stakes: Vec<(&str, u64)> = VALIDATORS.iter().map(|name| (*name, 1_000)).collect();
@@ -118,7 +118,7 @@ impl Run {
         params.job_record_blocks = 40;
         params.queue_jobs_max = 3;
         params.unbonding_ms.0 = 30_000;
-        let world = World::with(params, &stakes);
+        let world = LedgerWorld::with(params, &stakes);
         let model = BalanceModel::of(&world);
         let jobs = Vec::new();
         let successes = BTreeMap::new();
@@ -136,15 +136,15 @@ impl Run {
         run.successes
     }
 
-    fn conduct(&mut self) -> Conduct {
+    fn conduct(&mut self) -> SeatBehaviour {
         match self.rng.below(40) {
-            0..=28 => Conduct::Honest,
-            29..=31 => Conduct::Wrong(50),
-            32 => Conduct::Wrong(51),
-            33..=34 => Conduct::Silent,
-            35 => Conduct::Withhold,
-            36..=37 => Conduct::Decline(DeclineReason::Unavailable),
-            _ => Conduct::Decline(DeclineReason::InputMissing),
+            0..=28 => SeatBehaviour::Honest,
+            29..=31 => SeatBehaviour::Wrong(50),
+            32 => SeatBehaviour::Wrong(51),
+            33..=34 => SeatBehaviour::Silent,
+            35 => SeatBehaviour::Withhold,
+            36..=37 => SeatBehaviour::Decline(DeclineReason::Unavailable),
+            _ => SeatBehaviour::Decline(DeclineReason::InputMissing),
         }
     }
 
@@ -364,7 +364,8 @@ impl Run {
 fn fuzz_invariants() {
     let mut successes: BTreeMap<&'static str, u64> = BTreeMap::new();
     let runs = std::thread::scope(|scope| {
-        let handles = [1, 2, 3, 4].map(|seed| scope.spawn(move || Run::run_to_end(seed, 15_000)));
+        let handles =
+            [1, 2, 3, 4].map(|seed| scope.spawn(move || FuzzedChain::run_to_end(seed, 15_000)));
         handles.map(|handle| handle.join().unwrap())
     });
     for (kind, count) in runs.into_iter().flatten() {
@@ -393,17 +394,17 @@ fn fuzz_invariants() {
 fn every_job_terminates() {
     let short =
         Params { seat_slack_blocks: 3, file_wait_blocks: 1, reveal_blocks: 3, ..Params::local() };
-    assert_every_job_terminates(World::with_params(short.clone()));
-    assert_every_job_terminates(World::with_params(short).closed());
+    assert_every_job_terminates(LedgerWorld::with_params(short.clone()));
+    assert_every_job_terminates(LedgerWorld::with_params(short).closed());
 }
 
-fn assert_every_job_terminates(mut world: World) {
+fn assert_every_job_terminates(mut world: LedgerWorld) {
     let conducts = [
-        Conduct::Honest,
-        Conduct::Wrong(50),
-        Conduct::Silent,
-        Conduct::CopySeal,
-        Conduct::Decline(DeclineReason::InputMissing),
+        SeatBehaviour::Honest,
+        SeatBehaviour::Wrong(50),
+        SeatBehaviour::Silent,
+        SeatBehaviour::CopySeal,
+        SeatBehaviour::Decline(DeclineReason::InputMissing),
     ];
     let spec = palisade_protocol::job::JobSpec { fuel_limit: Fuel(1_000_000), ..world.spec("m") };
     let job = world.submit(spec);
@@ -416,7 +417,7 @@ fn assert_every_job_terminates(mut world: World) {
             trial.conduct.insert(name.clone(), conducts[rest % conducts.len()]);
             rest /= conducts.len();
         }
-        let phase: Phase = trial.run(job);
+        let phase: JobPhase = trial.run(job);
         *ends.entry(format!("{phase:?}")).or_default() += 1;
         let height_max = world.height().plus(32);
         assert!(trial.height() <= height_max, "{:?}", trial.conduct);

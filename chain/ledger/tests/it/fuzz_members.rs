@@ -18,10 +18,10 @@ use crate::founders::short_hold;
 use crate::fuzz::{BalanceModel, Rng, heartbeats};
 use crate::members::{accept, add_wallet, admit_with, expel, list_model, name, remove_wallet};
 use crate::registry::model;
-use crate::seats::Conduct;
+use crate::seats::SeatBehaviour;
 use crate::staking::registration;
 use crate::successor::successor;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 /// Validators that stay, so that votes and jobs always have a quorum.
 const FOUNDERS: [&str; 4] = ["a", "b", "c", "d"];
@@ -31,21 +31,21 @@ const FIRMS: [&str; 2] = ["bank", "insurer"];
 const ACCOUNTS: [&str; 4] = ["client-0", "client-1", "backer", "rich"];
 const BLOCKS: u64 = 500;
 
-struct Consortium {
-    world: World,
+struct FuzzedConsortium {
+    world: LedgerWorld,
     rng: Rng,
     balances: BalanceModel,
 }
 
-impl Consortium {
+impl FuzzedConsortium {
     fn new(seed: u64) -> Self {
         println!("seed {seed}");
         let params = Params { model_idle_ms: TimeMs(600_000), ..short_hold() };
         let params = Params { voting_blocks: 10, slash_hold_blocks: 20, ..params };
-        let world = World::with(params, &FOUNDERS.map(|name| (name, 100)));
+        let world = LedgerWorld::with(params, &FOUNDERS.map(|name| (name, 100)));
         let world = world.closed().founded(|genesis| genesis.treasury = Amount::pal(500));
         // Slow blocks, so that the hour for an upload passes several times.
-        let world = World { block_ms: 60_000, ..world };
+        let world = LedgerWorld { block_ms: 60_000, ..world };
         Self { balances: BalanceModel::of(&world), world, rng: Rng(seed) }
     }
 
@@ -97,10 +97,10 @@ impl Consortium {
     /// The report of a validator, which sometimes lies, copies, loses a model, or is slow to fetch one.
     fn report(&mut self, validator: &str) -> Verified<Tx> {
         let conduct = match self.rng.below(20) {
-            0 => Conduct::Wrong(1),
-            1 => Conduct::CopySeal,
-            2..=5 => Conduct::Silent,
-            _ => Conduct::Honest,
+            0 => SeatBehaviour::Wrong(1),
+            1 => SeatBehaviour::CopySeal,
+            2..=5 => SeatBehaviour::Silent,
+            _ => SeatBehaviour::Honest,
         };
         let about_jobs = self.world.report_of(validator, |_| conduct);
         let mut report = match about_jobs.map(|tx| tx.message().body.clone()) {
@@ -124,7 +124,7 @@ impl Consortium {
         txs.extend(FOUNDERS.iter().filter_map(|founder| self.governance_tx(founder)));
         txs.extend(ACCOUNTS.map(|account| self.client_tx(account)));
 
-        let mut restarted = World { state: self.world.reloaded(), ..self.world.fork() };
+        let mut restarted = LedgerWorld { state: self.world.reloaded(), ..self.world.fork() };
         restarted.select_block(&txs);
         let seen = self.world.events.len();
         self.world.select_block(&txs);
@@ -162,7 +162,7 @@ impl Consortium {
 fn a_members_chain_keeps_its_invariants_across_restarts_and_into_a_successor() {
     let mut seen = BTreeSet::new();
     for seed in [1, 2] {
-        let mut consortium = Consortium::new(seed);
+        let mut consortium = FuzzedConsortium::new(seed);
         for block in 0..BLOCKS {
             consortium.block();
             consortium.check_owners();

@@ -1,6 +1,6 @@
 //! Proposals: thresholds, timelock and veto, parameters, and the cancellation of slashes.
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_ledger::state_proof::verify_params;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::Digest;
@@ -18,13 +18,13 @@ use crate::evidence::double_vote;
 use crate::seats::REWARD;
 use crate::staking::{activate, registration};
 use crate::upgrade::upgrade_at;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 pub(crate) fn set(name: &str, value: u64) -> Action {
     Action::SetParams { changes: vec![(name.to_owned(), value)] }
 }
 
-impl World {
+impl LedgerWorld {
     pub(crate) fn proposal(&self, by: &str, action: Action) -> Verified<Tx> {
         self.wallet(
             &format!("{by}/operator"),
@@ -70,7 +70,7 @@ impl World {
 #[test]
 fn a_change_needs_more_than_two_thirds_and_waits_for_blocks_and_time() {
     for (block_ms, timelock) in [(100, 100), (5_000, 20)] {
-        let mut world = World { block_ms, ..World::of_equals(6) };
+        let mut world = LedgerWorld { block_ms, ..LedgerWorld::of_equals(6) };
         let proposal = world.propose("a", set("seat_base", 20_000));
         assert_eq!(world.vote(&["a", "b", "c", "d"], proposal, true), Voting);
         assert_eq!(world.vote(&["a"], proposal, true), Voting, "a second vote adds nothing");
@@ -96,7 +96,7 @@ fn a_change_needs_more_than_two_thirds_and_waits_for_blocks_and_time() {
 
 #[test]
 fn a_failed_proposal_stores_its_reason() {
-    let mut world = World::of_equals(4);
+    let mut world = LedgerWorld::of_equals(4);
     let proposals =
         [("a", 5_000), ("b", 20_000)].map(|(by, value)| world.propose(by, set("seat_base", value)));
     for proposal in proposals {
@@ -111,7 +111,7 @@ fn a_failed_proposal_stores_its_reason() {
 #[test]
 fn a_price_of_zero_can_be_raised() {
     for (name, max) in [("fuel_price_per_million", 10), ("byte_price_per_mib", 1_000)] {
-        let mut world = World::new().founded(|genesis| genesis.params.set(name, 0).unwrap());
+        let mut world = LedgerWorld::new().founded(|genesis| genesis.params.set(name, 0).unwrap());
         assert_eq!(
             world.refused(world.proposal("alice", set(name, max + 1))).code(),
             "gov.bad_action"
@@ -123,7 +123,7 @@ fn a_price_of_zero_can_be_raised() {
 
 #[test]
 fn more_than_half_veto_during_the_timelock() {
-    let mut world = World::of_equals(4);
+    let mut world = LedgerWorld::of_equals(4);
     let proposal = world.propose("a", set("seat_base", 20_000));
     assert_eq!(world.vote(&["a", "b", "c"], proposal, true), Scheduled);
     assert_eq!(world.vote(&["c", "d"], proposal, false), Scheduled);
@@ -134,7 +134,7 @@ fn more_than_half_veto_during_the_timelock() {
 
 #[test]
 fn stake_that_is_bonded_after_a_proposal_cannot_pass_it() {
-    let mut world = World::of_equals(3);
+    let mut world = LedgerWorld::of_equals(3);
     let proposal = world.propose("a", Action::SetPause { blocks: 9 });
     world.raise_bond("a", 4_900);
     world.names.push("new".to_owned());
@@ -161,7 +161,7 @@ fn stake_that_is_bonded_after_a_proposal_cannot_pass_it() {
 
 #[test]
 fn a_third_cannot_block_a_cancellation_which_leaves_the_bond_whole() {
-    let mut world = World::with(
+    let mut world = LedgerWorld::with(
         Params::local(),
         &[("a", 1_000), ("b", 1_000), ("c", 1_000), ("hostile", 1_500)],
     );
@@ -178,7 +178,7 @@ fn a_third_cannot_block_a_cancellation_which_leaves_the_bond_whole() {
 
 #[test]
 fn a_cancellation_covers_neither_later_results_nor_double_signing() {
-    let mut world = World { block_ms: 10, ..World::of_equals(5) };
+    let mut world = LedgerWorld { block_ms: 10, ..LedgerWorld::of_equals(5) };
     world.contradict("a");
     let cancel = Action::CancelSlashes { validators: vec![world.validator("a")] };
     world.contradict("e");
@@ -200,7 +200,7 @@ fn a_cancellation_covers_neither_later_results_nor_double_signing() {
 fn of_two_changes_that_are_valid_only_alone_the_second_fails() {
     let params =
         Params { model_bytes_max: 512 << 20, registry_bytes_max: 2 << 30, ..Params::local() };
-    let mut world = World::with_params(params);
+    let mut world = LedgerWorld::with_params(params);
     let larger = world.propose("alice", set("model_bytes_max", 1 << 30));
     let smaller = world.propose("bob", set("registry_bytes_max", 1 << 30));
     for proposal in [larger, smaller] {
@@ -216,7 +216,7 @@ fn of_two_changes_that_are_valid_only_alone_the_second_fails() {
 
 #[test]
 fn a_bad_proposal_is_refused_with_its_reason() {
-    let mut world = World::with_params(Params { validators_max: 4, ..Params::local() });
+    let mut world = LedgerWorld::with_params(Params { validators_max: 4, ..Params::local() });
     let guardian = |names: &[&str], threshold, blocks| Action::SetGuardian {
         guardian: Guardian {
             addresses: names.iter().map(|name| address(name)).collect(),
@@ -258,18 +258,18 @@ fn a_bad_proposal_is_refused_with_its_reason() {
 
 #[test]
 fn a_job_keeps_the_prices_of_its_submission() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let old = world.submit_to(&["alice"]);
     world.enact(set("seat_base", 20_000));
     let new = world.submit_to(&["alice"]);
     for (job, reward) in [(old, REWARD.0), (new, REWARD.0 + 10_000)] {
-        assert_eq!((world.run(job), world.seat(job, "alice").paid.0), (Phase::Settled, reward));
+        assert_eq!((world.run(job), world.seat(job, "alice").paid.0), (JobPhase::Settled, reward));
     }
 }
 
 #[test]
 fn the_state_keeps_a_bounded_number_of_closed_proposals() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     for _ in 0..260 {
         world.enact(Action::SetPause { blocks: 1 });
     }
@@ -280,7 +280,8 @@ fn the_state_keeps_a_bounded_number_of_closed_proposals() {
 #[test]
 fn votes_raise_the_limits_of_the_network_preset_to_those_of_the_protocol() {
     let params = Params { timelock_blocks: 1, timelock_ms: TimeMs(1), ..Params::network() };
-    let mut world = World::with(params, &["alice", "bob", "carol"].map(|name| (name, 10_000)));
+    let mut world =
+        LedgerWorld::with(params, &["alice", "bob", "carol"].map(|name| (name, 10_000)));
     for (name, max) in [
         ("model_bytes_max", MODEL_BYTES_MAX),
         ("job_fuel_max", JOB_FUEL_MAX),
@@ -294,5 +295,5 @@ fn votes_raise_the_limits_of_the_network_preset_to_those_of_the_protocol() {
     spec.fuel_limit.0 = 3_600 * 1_000_000_000;
     spec.params.mem_bytes = JOB_MEM_BYTES_MAX;
     let jobs = world.submit_many("rich", &world.priced(spec), 1);
-    assert_eq!(world.run(jobs[0]), Phase::Settled);
+    assert_eq!(world.run(jobs[0]), JobPhase::Settled);
 }

@@ -3,29 +3,29 @@
 use std::collections::BTreeSet;
 
 use palisade_ledger::State;
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::events::FailCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::governance::Action;
 use palisade_protocol::history::{Checkpoint, HistoryPath, StatementPath, block_leaf};
 use palisade_protocol::job::{DeclineReason, Outcome};
-use palisade_protocol::merkle::Tree;
+use palisade_protocol::merkle::MerkleTree;
 use palisade_protocol::statement::{OUTCOME_OK, Statement};
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::Height;
 
 use crate::jobs::reach;
-use crate::seats::{Conduct, RESERVATION, answer};
+use crate::seats::{RESERVATION, SeatBehaviour, answer};
 use crate::upgrade::upgrade_at;
-use crate::world::World;
+use crate::world::LedgerWorld;
 
-impl World {
+impl LedgerWorld {
     /// The statements of the last block, each checked against the next header.
     pub(crate) fn statements(&self) -> Vec<Statement> {
         let applied = self.last.as_ref().unwrap();
         let block = self.state.head().block;
-        let tree = Tree::new(applied.statements.iter().map(Statement::leaf_hash).collect());
+        let tree = MerkleTree::new(applied.statements.iter().map(Statement::leaf_hash).collect());
         for (position, statement) in (0..).zip(&applied.statements) {
             let path =
                 StatementPath::new(&tree, position, block, applied.before.history()).unwrap();
@@ -44,16 +44,16 @@ impl World {
 #[test]
 fn every_decision_has_exactly_one_statement() {
     for (phase, outcome, attesters) in [
-        (Phase::Final, OUTCOME_OK, 2),
-        (Phase::Failed(FailCode::NotAttested), "not_attested", 0),
-        (Phase::Cancelled, "cancelled", 0),
-        (Phase::Expired, "expired", 0),
+        (JobPhase::Final, OUTCOME_OK, 2),
+        (JobPhase::Failed(FailCode::NotAttested), "not_attested", 0),
+        (JobPhase::Cancelled, "cancelled", 0),
+        (JobPhase::Expired, "expired", 0),
     ] {
         let (mut world, job) = reach(phase);
         let statement = world.only_statement();
         assert_eq!((statement.job, statement.height), (job, world.height()));
         assert_eq!((&*statement.outcome, statement.attesters.len()), (outcome, attesters));
-        assert_eq!(statement.run.is_some(), phase == Phase::Final);
+        assert_eq!(statement.run.is_some(), phase == JobPhase::Final);
         while world.state.jobs.contains(&job) {
             world.step();
             assert_eq!(world.statements(), [], "{phase:?}");
@@ -63,7 +63,7 @@ fn every_decision_has_exactly_one_statement() {
 
 #[test]
 fn jobs_that_are_submitted_and_cancelled_in_one_block_are_stated_by_id() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let (mut jobs, mut txs): (Vec<_>, Vec<_>) =
         (0..7).map(|nonce| world.submission("client-0", nonce, world.spec("m"))).unzip();
     for (nonce, &job) in (7..).zip(&jobs) {
@@ -76,8 +76,8 @@ fn jobs_that_are_submitted_and_cancelled_in_one_block_are_stated_by_id() {
 
 #[test]
 fn a_contested_statement_names_only_the_attesters_of_its_result() {
-    let mut world = World::new();
-    world.tell(["mallory"], Conduct::Wrong(9));
+    let mut world = LedgerWorld::new();
+    world.tell(["mallory"], SeatBehaviour::Wrong(9));
     let job = world.submit_to(&["mallory"]);
     world.step_until(|world| world.phase(job).is_decided());
     let statement = world.only_statement();
@@ -89,10 +89,12 @@ fn a_contested_statement_names_only_the_attesters_of_its_result() {
 
 #[test]
 fn a_job_costs_at_most_what_its_statement_says() {
-    for conduct in
-        [Conduct::Honest, Conduct::Withhold, Conduct::Decline(DeclineReason::InputMissing)]
-    {
-        let mut world = World::new();
+    for conduct in [
+        SeatBehaviour::Honest,
+        SeatBehaviour::Withhold,
+        SeatBehaviour::Decline(DeclineReason::InputMissing),
+    ] {
+        let mut world = LedgerWorld::new();
         world.tell(world.names.clone(), conduct);
         let (job, tx) = world.job_of("client-0", world.spec("m"));
         let before = world.balance("client-0").0 - tx.message().fee.0;
@@ -104,7 +106,7 @@ fn a_job_costs_at_most_what_its_statement_says() {
         assert!(stated > 0);
         assert_eq!(
             paid,
-            if conduct == Conduct::Withhold { 2 * RESERVATION } else { stated },
+            if conduct == SeatBehaviour::Withhold { 2 * RESERVATION } else { stated },
             "{conduct:?}"
         );
     }
@@ -112,8 +114,10 @@ fn a_job_costs_at_most_what_its_statement_says() {
 
 #[test]
 fn the_last_block_before_an_upgrade_names_the_old_engine() {
-    for (conduct, outcome) in [(Conduct::Honest, OUTCOME_OK), (Conduct::Silent, "upgrade")] {
-        let mut world = World::new();
+    for (conduct, outcome) in
+        [(SeatBehaviour::Honest, OUTCOME_OK), (SeatBehaviour::Silent, "upgrade")]
+    {
+        let mut world = LedgerWorld::new();
         world.enact(Action::ScheduleUpgrade(upgrade_at(Height(30))));
         world.step_until(|world| world.height() == Height(27));
         world.tell(world.names.clone(), conduct);
@@ -130,7 +134,8 @@ fn the_last_block_before_an_upgrade_names_the_old_engine() {
 
 #[test]
 fn no_two_outcomes_have_the_same_name() {
-    let mut names = [Phase::Cancelled, Phase::Expired, Phase::Displaced].map(Phase::name).to_vec();
+    let mut names =
+        [JobPhase::Cancelled, JobPhase::Expired, JobPhase::Displaced].map(JobPhase::name).to_vec();
     names.extend(Outcome::ALL.iter().map(|outcome| outcome.name()));
     names.extend(FailCode::ALL.iter().map(|code| code.name()));
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");
@@ -138,9 +143,9 @@ fn no_two_outcomes_have_the_same_name() {
 
 #[test]
 fn a_successor_continues_the_history() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let mut leaves = Vec::new();
-    let mut grow = |world: &mut World| {
+    let mut grow = |world: &mut LedgerWorld| {
         for _ in 0..5 {
             world.block(&[]);
             leaves.push(block_leaf(&world.state.head().block, &sha256(&[])));
@@ -152,11 +157,13 @@ fn a_successor_continues_the_history() {
     let mut world = world.founded(|genesis| *genesis = Genesis::parse(text.as_bytes()).unwrap());
     assert_eq!(world.header(&[]).history, old);
     let new = grow(&mut world);
-    let tree = Tree::new(leaves);
+    let tree = MerkleTree::new(leaves);
     let path = HistoryPath::read(4, 10, |subtree| tree.get(subtree).ok_or(())).unwrap();
     assert_eq!(path.prefix_of(&new), Some(old));
 
     let loaded = |genesis| State::from_leaves(genesis, world.state.leaves()).unwrap();
     assert_eq!(loaded(&world.genesis).history(), world.state.history());
-    assert!(loaded(&World::new().genesis).check_invariants().unwrap_err().0.starts_with("I10"));
+    assert!(
+        loaded(&LedgerWorld::new().genesis).check_invariants().unwrap_err().0.starts_with("I10")
+    );
 }

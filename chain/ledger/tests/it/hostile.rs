@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::Event;
 use palisade_protocol::job::{DeclineReason, JobSpec};
@@ -12,37 +12,37 @@ use palisade_protocol::params::{Params, price_with_fee};
 use palisade_protocol::units::{Fuel, TimeMs};
 use proptest::prelude::*;
 
-use crate::seats::{Conduct, answer};
-use crate::world::{World, address};
+use crate::seats::{SeatBehaviour, answer};
+use crate::world::{LedgerWorld, address};
 
 const NAMES: [&str; 9] = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
 
 #[derive(Clone, Debug)]
-struct Job {
+struct TargetJob {
     fuel_limit: u64,
     /// Blocks after the submission before which honest validators cannot fetch the input.
     hidden_blocks: u64,
     /// What each hostile validator does.
-    conducts: Vec<Conduct>,
+    conducts: Vec<SeatBehaviour>,
 }
 
-fn job() -> impl Strategy<Value = Job> {
+fn job() -> impl Strategy<Value = TargetJob> {
     let conduct = prop::sample::select(vec![
-        Conduct::Honest,
-        Conduct::Wrong(1),
-        Conduct::Wrong(1),
-        Conduct::Wrong(2),
-        Conduct::Silent,
-        Conduct::Withhold,
-        Conduct::CopySeal,
-        Conduct::Decline(DeclineReason::InputMissing),
+        SeatBehaviour::Honest,
+        SeatBehaviour::Wrong(1),
+        SeatBehaviour::Wrong(1),
+        SeatBehaviour::Wrong(2),
+        SeatBehaviour::Silent,
+        SeatBehaviour::Withhold,
+        SeatBehaviour::CopySeal,
+        SeatBehaviour::Decline(DeclineReason::InputMissing),
     ]);
     (
         prop::sample::select(vec![1_000_000, 250_000_000, 4_000_000_000]),
         prop::sample::select(vec![0, 0, 15, u64::MAX]),
         prop::collection::vec(conduct, NAMES.len()),
     )
-        .prop_map(|(fuel_limit, hidden_blocks, conducts)| Job {
+        .prop_map(|(fuel_limit, hidden_blocks, conducts)| TargetJob {
             fuel_limit,
             hidden_blocks,
             conducts,
@@ -63,7 +63,7 @@ fn take<'a>(
     (fitting.map(|(name, _)| *name).collect(), taken)
 }
 
-fn play(stakes: &[u64], jobs: &[Job]) {
+fn play(stakes: &[u64], jobs: &[TargetJob]) {
     let stakes: Vec<_> = NAMES.into_iter().zip(stakes.iter().copied()).collect();
     let total = stakes.iter().fold(0, |sum, (_, stake)| sum + stake);
     let (hostile, hostile_stake) = take(stakes.iter(), 0, |stake| 3 * stake < total);
@@ -78,8 +78,8 @@ fn play(stakes: &[u64], jobs: &[Job]) {
         job_record_blocks: 10_000,
         ..Params::local()
     };
-    let mut world = World::with(params, &stakes);
-    let mut submitted = BTreeMap::<JobId, (&Job, u64)>::new();
+    let mut world = LedgerWorld::with(params, &stakes);
+    let mut submitted = BTreeMap::<JobId, (&TargetJob, u64)>::new();
     let mut waiting = jobs.iter();
     while waiting.len() > 0 || world.state.has_work() {
         assert!(world.height().0 < 9_000, "a job never ends");
@@ -91,12 +91,12 @@ fn play(stakes: &[u64], jobs: &[Job]) {
                 Some((job, at)) if world.height().0 - at < job.hidden_blocks => {
                     let has_waited = world.height() >= world.seat(id, name).called.plus(16);
                     if has_waited {
-                        Conduct::Decline(DeclineReason::InputMissing)
+                        SeatBehaviour::Decline(DeclineReason::InputMissing)
                     } else {
-                        Conduct::Silent
+                        SeatBehaviour::Silent
                     }
                 }
-                _ => Conduct::Honest,
+                _ => SeatBehaviour::Honest,
             };
             let is_omitted = hostile.contains(builder.as_str()) && !hostile.contains(name);
             if !offline.contains(name) && !is_omitted {
@@ -125,7 +125,7 @@ fn play(stakes: &[u64], jobs: &[Job]) {
         let head = world.head(id);
         assert!(head.answer.is_none_or(|found| found == answer(id, 0)), "a wrong answer is final");
         if job.hidden_blocks != u64::MAX {
-            assert_eq!(head.phase, Phase::Settled, "{head:?}");
+            assert_eq!(head.phase, JobPhase::Settled, "{head:?}");
             let params = world.state.params();
             let spec = &world.state.requests.get(&id).unwrap().spec;
             let reward = params.seat_reward(spec, &answer(id, 0), head.load);

@@ -1,7 +1,7 @@
 //! Validators that declare several hosts, truthfully or not, and the later calls that then wait for capacity.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::{Phase, Seat};
+use palisade_ledger::jobs::{JobPhase, Seat};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::limits::{HOSTS_MAX, JOB_EXPIRY_BLOCKS_MAX, OPEN_SEATS_MAX};
@@ -12,40 +12,40 @@ use palisade_protocol::units::Amount;
 
 use crate::capacity::{count, largest, long, small};
 use crate::registry::{GIB, model};
-use crate::seats::Conduct;
-use crate::world::World;
+use crate::seats::SeatBehaviour;
+use crate::world::LedgerWorld;
 
-const DECLINE: Conduct = Conduct::Decline(DeclineReason::Unavailable);
+const DECLINE: SeatBehaviour = SeatBehaviour::Decline(DeclineReason::Unavailable);
 
-pub(crate) fn declaration(world: &World, name: &str, hosts: u16) -> Verified<Tx> {
+pub(crate) fn declaration(world: &LedgerWorld, name: &str, hosts: u16) -> Verified<Tx> {
     let report = Report { seen: world.height(), hosts: Some(hosts), ..Report::default() };
     world.session(name, TxBody::Report(report))
 }
 
 /// Equal validators named a, b, c and so on, which have declared these hosts.
-fn with_hosts(hosts: &[u16]) -> World {
+fn with_hosts(hosts: &[u16]) -> LedgerWorld {
     let stakes = ["a", "b", "c", "d"].map(|name| (name, 100));
-    let mut world = World::with(Params::local(), &stakes[..hosts.len()]);
+    let mut world = LedgerWorld::with(Params::local(), &stakes[..hosts.len()]);
     let changes = stakes.iter().zip(hosts).filter(|(_, hosts)| **hosts > 1);
     let txs: Vec<_> = changes.map(|((name, _), hosts)| declaration(&world, name, *hosts)).collect();
     world.block(&txs);
     world
 }
 
-fn open_seats(world: &World, name: &str) -> u32 {
+fn open_seats(world: &LedgerWorld, name: &str) -> u32 {
     world.state.open_seats(&world.validator(name), Lane::Long).0
 }
 
-fn waiting(world: &World, jobs: &[JobId]) -> Vec<JobId> {
+fn waiting(world: &LedgerWorld, jobs: &[JobId]) -> Vec<JobId> {
     jobs.iter().copied().filter(|job| world.head(*job).waits_for_capacity).collect()
 }
 
 /// Validator a has 16 hosts, and d claims as many. Both have just answered 48 seats, which d has declined. The
 /// small validators b and c are still working.
-fn after_false_declaration() -> (World, Vec<JobId>) {
+fn after_false_declaration() -> (LedgerWorld, Vec<JobId>) {
     let mut world = with_hosts(&[16, 1, 1, 16]);
     let jobs = world.submit_many("client-1", &long(&world), 120);
-    world.tell(["b", "c"], Conduct::Silent);
+    world.tell(["b", "c"], SeatBehaviour::Silent);
     world.tell(["d"], DECLINE);
     world.step();
     (world, jobs)
@@ -81,7 +81,7 @@ fn hosts_count_up_to_what_more_than_a_third_declares() {
 
 #[test]
 fn four_hosts_each_start_four_times_the_jobs_in_every_lane_and_one_pool_alone_no_more() {
-    let short: fn(&World) -> JobSpec = |world| {
+    let short: fn(&LedgerWorld) -> JobSpec = |world| {
         let fuel_limit = world.state.params().short_fuel_max(1).unwrap();
         world.priced(JobSpec { fuel_limit, ..small(world) })
     };
@@ -114,7 +114,10 @@ fn hosts_do_not_multiply_the_memory_for_models() {
     let mut world = with_hosts(&[8; 2]);
     let specs = ["x", "y", "z"].map(|name| world.distribute(model(name, GIB)));
     let jobs = specs.map(|spec| world.submit(spec));
-    assert_eq!(jobs.map(|job| world.phase(job)), [Phase::Running, Phase::Running, Phase::Queued]);
+    assert_eq!(
+        jobs.map(|job| world.phase(job)),
+        [JobPhase::Running, JobPhase::Running, JobPhase::Queued]
+    );
 }
 
 #[test]
@@ -122,7 +125,7 @@ fn hosts_do_not_multiply_the_seats_that_a_node_has_to_report() {
     let mut world = with_hosts(&[HOSTS_MAX; 2]);
     let jobs = world.submit_many("client-0", &small(&world), 401);
     // As many as one host takes of the smallest jobs.
-    assert_eq!(count(&world, &jobs, Phase::Running), 400);
+    assert_eq!(count(&world, &jobs, JobPhase::Running), 400);
     for client in ["client-0", "client-1"] {
         world.submit_many(client, &world.spec("long"), u64::from(OPEN_SEATS_MAX / 2 + 1));
     }
@@ -139,18 +142,19 @@ fn hosts_do_not_multiply_the_seats_that_a_node_has_to_report() {
 fn lowering_hosts_keeps_open_seats_and_their_deadlines() {
     let mut world = with_hosts(&[8, 8]);
     let jobs = world.submit_many("client-0", &long(&world), 20);
-    let heads = |world: &World| Vec::from_iter(jobs.iter().map(|job| world.head(*job).clone()));
+    let heads =
+        |world: &LedgerWorld| Vec::from_iter(jobs.iter().map(|job| world.head(*job).clone()));
     let before = heads(&world);
     world.block(&[declaration(&world, "b", 1)]);
     let next = world.submit(long(&world));
-    assert_eq!((heads(&world), world.phase(next)), (before, Phase::Queued));
-    assert_eq!((world.run(next), count(&world, &jobs, Phase::Settled)), (Phase::Settled, 20));
+    assert_eq!((heads(&world), world.phase(next)), (before, JobPhase::Queued));
+    assert_eq!((world.run(next), count(&world, &jobs, JobPhase::Settled)), (JobPhase::Settled, 20));
 }
 
 #[test]
 fn a_validator_that_declares_much_and_declines_drowns_nobody_and_earns_nothing() {
     let (mut world, jobs) = after_false_declaration();
-    let queued = count(&world, &jobs, Phase::Queued);
+    let queued = count(&world, &jobs, JobPhase::Queued);
     for _ in 0..4 {
         world.step();
         // Twice their capacity of three, and the seat that exceeds it.
@@ -158,10 +162,10 @@ fn a_validator_that_declares_much_and_declines_drowns_nobody_and_earns_nothing()
         assert!(world.state.is_job_index_consistent());
     }
     assert!(queued > 1);
-    assert_eq!(count(&world, &jobs, Phase::Queued), queued - 1, "only the next job has started");
-    world.tell(["b", "c"], Conduct::Honest);
+    assert_eq!(count(&world, &jobs, JobPhase::Queued), queued - 1, "only the next job has started");
+    world.tell(["b", "c"], SeatBehaviour::Honest);
     world.step_until(|world| jobs.iter().all(|job| world.phase(*job).is_end()));
-    assert_eq!(count(&world, &jobs, Phase::Settled), jobs.len());
+    assert_eq!(count(&world, &jobs, JobPhase::Settled), jobs.len());
     assert_eq!(world.row("d").earnings.seats, Amount::ZERO);
     assert!(waiting(&world, &jobs).is_empty());
 }
@@ -171,7 +175,7 @@ fn the_suggested_fee_passes_the_jobs_that_wait_for_capacity() {
     let mut world = with_hosts(&[16, 1, 1, 16]);
     let bid = world.priced(JobSpec { priority_fee: Amount(200_000), ..long(&world) });
     let jobs = world.submit_many("client-1", &bid, 48);
-    world.tell(["b", "c"], Conduct::Silent);
+    world.tell(["b", "c"], SeatBehaviour::Silent);
     world.tell(["d"], DECLINE);
     world.step();
     assert_eq!(world.state.queue_len(Lane::Long), 0);
@@ -179,7 +183,7 @@ fn the_suggested_fee_passes_the_jobs_that_wait_for_capacity() {
     let priority_fee = world.state.suggested_priority_fee(Lane::Long, work);
     let urgent = world.submit(world.priced(JobSpec { priority_fee, ..bid }));
     world.step();
-    world.tell(["b", "c"], Conduct::Honest);
+    world.tell(["b", "c"], SeatBehaviour::Honest);
     world.step();
     assert!(world.head(urgent).seats.iter().any(Seat::is_open));
     assert!(!waiting(&world, &jobs).is_empty());
@@ -192,23 +196,23 @@ fn a_job_that_waits_for_capacity_outlasts_its_expiry() {
     world.blocks(201);
     let head = world.head(job);
     let wait_blocks = world.state.params().scaled_blocks(JOB_EXPIRY_BLOCKS_MAX);
-    assert_eq!(head.due, head.started().unwrap().plus(wait_blocks));
-    world.tell(["b", "c"], Conduct::Honest);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(head.due, head.start_height().unwrap().plus(wait_blocks));
+    world.tell(["b", "c"], SeatBehaviour::Honest);
+    assert_eq!(world.run(job), JobPhase::Settled);
 }
 
 #[test]
 fn jobs_that_fail_on_the_large_validators_do_not_hold_up_the_queue() {
     let mut world = with_hosts(&[16, 1, 1, 16]);
     world.submit_many("client-1", &long(&world), 48);
-    world.tell(["b", "c"], Conduct::Silent);
-    world.tell(["a", "d"], Conduct::Decline(DeclineReason::OutOfTime));
+    world.tell(["b", "c"], SeatBehaviour::Silent);
+    world.tell(["a", "d"], SeatBehaviour::Decline(DeclineReason::OutOfTime));
     world.step();
     world.step();
-    world.tell(["a", "d"], Conduct::Honest);
+    world.tell(["a", "d"], SeatBehaviour::Honest);
     let job = world.submit_many("client-1", &long(&world), 1)[0];
     assert!(open_seats(&world, "b") > 7);
-    assert_eq!(world.phase(job), Phase::Running);
+    assert_eq!(world.phase(job), JobPhase::Running);
 }
 
 /// Validator b declines, c has no memory for the model, and d sits on its seats.
@@ -219,7 +223,7 @@ fn no_job_waits_for_a_minority() {
     world.block(&[world.session("c", TxBody::Report(report))]);
     let jobs = world.submit_many("client-1", &long(&world), 20);
     world.tell(["b"], DECLINE);
-    world.tell(["d"], Conduct::Silent);
+    world.tell(["d"], SeatBehaviour::Silent);
     world.step();
     assert_eq!((open_seats(&world, "d"), waiting(&world, &jobs)), (20, vec![]));
 }

@@ -5,15 +5,15 @@ use palisade_ledger::state_proof::{ProvenRecord, verify_account};
 use palisade_ledger::{LoadError, State};
 use std::collections::BTreeMap;
 
-use crate::seats::Conduct;
-use crate::world::{World, address};
+use crate::seats::SeatBehaviour;
+use crate::world::{LedgerWorld, address};
 
 /// A chain with four ended jobs, one live job and a validator with a held slash.
-fn busy_world() -> World {
-    let mut world = World::new();
+fn busy_world() -> LedgerWorld {
+    let mut world = LedgerWorld::new();
     for name in ["alice", "bob", "carol", "mallory"] {
         if name == "mallory" {
-            world.tell([name], Conduct::Wrong(9));
+            world.tell([name], SeatBehaviour::Wrong(9));
         }
         let job = world.submit_to(&[name]);
         world.run(job);
@@ -33,7 +33,7 @@ fn a_state_loaded_from_leaves_has_the_same_root_now_and_later() {
     assert!(pairs.all(|pair| pair[0].0 < pair[1].0), "leaves are sorted by key, as in snapshots");
     backwards.reverse();
     assert_eq!(State::from_leaves(&world.genesis, backwards).unwrap().root(), world.state.root());
-    let mut other = World { state: loaded, ..busy_world() };
+    let mut other = LedgerWorld { state: loaded, ..busy_world() };
     for _ in 0..60 {
         assert!(world.state.live_jobs().eq(other.state.live_jobs()));
         let messages = world.reports();
@@ -45,10 +45,10 @@ fn a_state_loaded_from_leaves_has_the_same_root_now_and_later() {
 
 #[test]
 fn changes_of_each_block_replay_to_the_same_leaves() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let mut stored: BTreeMap<Vec<u8>, Vec<u8>> = world.state.leaves().collect();
     let job = world.submit(world.spec("m"));
-    let mut apply_changes = |world: &World| {
+    let mut apply_changes = |world: &LedgerWorld| {
         for change in &world.last.as_ref().unwrap().changes {
             match &change.value {
                 Some(value) => stored.insert(change.key.clone(), value.clone()),
@@ -70,7 +70,7 @@ fn changes_of_each_block_replay_to_the_same_leaves() {
 
 #[test]
 fn invalid_leaves_are_refused() {
-    let world = World::new();
+    let world = LedgerWorld::new();
     let load = |extra: (Vec<u8>, Vec<u8>)| {
         let leaves = world.state.leaves().chain([extra]);
         State::from_leaves(&world.genesis, leaves).unwrap_err()
@@ -84,8 +84,8 @@ fn invalid_leaves_are_refused() {
 
 #[test]
 fn an_account_or_its_absence_verifies_against_the_state_root() {
-    let mut world = World::new();
-    let prove = |world: &World, name| world.state.prove_account(&address(name));
+    let mut world = LedgerWorld::new();
+    let prove = |world: &LedgerWorld, name| world.state.prove_account(&address(name));
     let stale = prove(&world, "client-0");
     world.submit(world.spec("m"));
     let root = world.header(&[]).state_root;

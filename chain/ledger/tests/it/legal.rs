@@ -5,27 +5,27 @@
 //! working if it settles the largest possible job, slashes a double vote that is reported at the
 //! last moment, and pays out unbonded stake.
 
-use palisade_ledger::jobs::Phase;
-use palisade_ledger::money::Reason;
+use palisade_ledger::jobs::JobPhase;
+use palisade_ledger::money::MoveReason;
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::params::{Params, ParamsError};
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use proptest::prelude::*;
 
 use crate::evidence::double_vote;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
 /// A chain whose validators each have the minimum bond, rounded up to whole PAL.
-fn world_with_min_bonds(params: Params, validators: usize) -> World {
+fn world_with_min_bonds(params: Params, validators: usize) -> LedgerWorld {
     let pal = params.self_bond_min.0.div_ceil(1_000_000);
     let stakes: Vec<_> = NAMES.iter().take(validators).map(|name| (*name, pal)).collect();
-    World { block_ms: params.block_interval_ms.0, ..World::with(params, &stakes) }
+    LedgerWorld { block_ms: params.block_interval_ms.0, ..LedgerWorld::with(params, &stakes) }
 }
 
 /// Runs a job with the maximum fuel limit, whose seats send each report one block late.
-fn assert_largest_job_settles(world: &mut World) {
+fn assert_largest_job_settles(world: &mut LedgerWorld) {
     let params = world.state.params().clone();
     let job = world
         .submit(world.priced(JobSpec { fuel_limit: params.job_fuel_max, ..world.spec("largest") }));
@@ -34,12 +34,12 @@ fn assert_largest_job_settles(world: &mut World) {
         world.block(&[]);
         world.select_block(&reports);
     }
-    assert_eq!(world.phase(job), Phase::Settled, "{params:?}");
+    assert_eq!(world.phase(job), JobPhase::Settled, "{params:?}");
     assert_ne!(world.head(job).amounts.paid, Amount::ZERO);
 }
 
 fn unbond_all(
-    world: &World,
+    world: &LedgerWorld,
     name: &str,
 ) -> palisade_protocol::signed::Verified<palisade_protocol::tx::Tx> {
     let amount = world.row(name).bond;
@@ -49,7 +49,7 @@ fn unbond_all(
 /// Validators a and b unbond in one block. Validator a votes twice at its last height in the set
 /// and is reported in the last block before the evidence expires; it must still be slashed.
 /// Validator b must get its whole stake back.
-fn assert_unbonding_outlasts_evidence(world: &mut World) {
+fn assert_unbonding_outlasts_evidence(world: &mut LedgerWorld) {
     let params = world.state.params().clone();
     let interval = params.block_interval_ms.0;
     let honest_stake = world.row("b").bond;
@@ -73,7 +73,7 @@ fn assert_unbonding_outlasts_evidence(world: &mut World) {
         world.blocks(1);
     }
     let moves = &world.last.as_ref().unwrap().moves;
-    let burned = moves.iter().any(|movement| movement.reason == Reason::SlashBurn);
+    let burned = moves.iter().any(|movement| movement.reason == MoveReason::SlashBurn);
     assert!(burned, "the offender's stake was gone: {params:?}");
     world.blocks(params.unbonding_blocks.max(params.unbonding_ms.0 / interval));
     assert!(world.state.unbonding.is_empty(), "stake never comes back: {params:?}");

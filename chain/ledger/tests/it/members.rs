@@ -1,8 +1,8 @@
 //! Members: each rule is tested by an attempt to get around it.
 
-use palisade_ledger::jobs::{Phase, SeatState};
+use palisade_ledger::jobs::{JobPhase, SeatState};
 use palisade_ledger::members::Member;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::genesis::GenesisMember;
@@ -24,10 +24,10 @@ use crate::evidence::double_vote;
 use crate::governance::set;
 use crate::jobs::drain_three;
 use crate::registry::{COMMON_MODEL, model};
-use crate::seats::Conduct;
+use crate::seats::SeatBehaviour;
 use crate::staking::{activate, bond, registration, unbond};
 use crate::successor::successor;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 /// The account of `bank.example`, a member that does not validate.
 pub(crate) const BANK: &str = "client-0";
@@ -68,7 +68,7 @@ pub(crate) fn list_model(listing: &str, model: ManifestRef) -> TxBody {
     TxBody::ListModel(ListModel { name: listing.parse().unwrap(), model: model.model_root() })
 }
 
-impl World {
+impl LedgerWorld {
     /// Makes each validator a member, such as `alice.example`, and adds `bank.example`.
     pub(crate) fn named(self) -> Self {
         self.founded(|genesis| {
@@ -141,7 +141,7 @@ pub(crate) const MAJORITY: &[&str] = &["alice", "bob", "carol"];
 
 #[test]
 fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
-    let mut world = World::new().closed().founded(|genesis| {
+    let mut world = LedgerWorld::new().closed().founded(|genesis| {
         let rich = genesis.accounts.iter_mut().find(|it| it.address == address("rich")).unwrap();
         rich.balance = Amount::pal(1_000_000);
     });
@@ -188,7 +188,7 @@ fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
 
 #[test]
 fn admission_needs_more_than_two_thirds_and_no_timelock() {
-    let mut world = World::of_equals(6).closed();
+    let mut world = LedgerWorld::of_equals(6).closed();
     let proposal = world.propose("a", admit("new", "rich"));
     assert_eq!(world.vote(&["a", "b", "c", "d"], proposal, true), Voting);
     // Proposing the same is the fifth vote.
@@ -202,7 +202,7 @@ fn admission_needs_more_than_two_thirds_and_no_timelock() {
 
 #[test]
 fn an_action_is_checked_again_when_it_is_executed() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let proposals = ["one", "two"].map(|short| world.propose("alice", admit(short, "rich")));
     assert_eq!(proposals.map(|proposal| world.vote(MAJORITY, proposal, true)), [Executed, Failed]);
     let failure = world.state.proposals.get(&proposals[1]).unwrap().failure;
@@ -211,7 +211,8 @@ fn an_action_is_checked_again_when_it_is_executed() {
 
 #[test]
 fn open_proposals_and_rights_to_validate_are_bounded() {
-    let mut world = World::with_params(Params { validators_max: 5, ..Params::local() }).closed();
+    let mut world =
+        LedgerWorld::with_params(Params { validators_max: 5, ..Params::local() }).closed();
     let numbered = |n: u64| admit(&format!("m{n}"), &format!("account {n}"));
     let proposals: Vec<_> = (0..8).map(|n| world.propose("alice", numbered(n))).collect();
     assert_eq!(world.refused(world.proposal("alice", numbered(8))).code(), "gov.proposal_open");
@@ -227,7 +228,7 @@ fn open_proposals_and_rights_to_validate_are_bounded() {
 #[test]
 fn a_founder_cannot_pass_an_old_proposal_alone() {
     for access in Access::ALL.iter().copied() {
-        let world = World::with(Params::local(), &[("a", 100)]).named();
+        let world = LedgerWorld::with(Params::local(), &[("a", 100)]).named();
         let mut world = world.founded(|genesis| genesis.params.access = access);
         let kept = world.propose("a", admit("puppet", "backer"));
         world.join("b", &["a"]);
@@ -240,7 +241,7 @@ fn a_founder_cannot_pass_an_old_proposal_alone() {
 #[test]
 fn newcomers_can_veto_what_the_founder_has_scheduled() {
     let params = Params { timelock_blocks: 40, ..Params::local() };
-    let mut world = World::with(params, &[("a", 100)]).closed();
+    let mut world = LedgerWorld::with(params, &[("a", 100)]).closed();
     let proposal = world.propose("a", set("seat_base", 20_000));
     assert_eq!(world.vote(&["a"], proposal, true), Scheduled);
     world.join("b", &["a"]);
@@ -250,7 +251,7 @@ fn newcomers_can_veto_what_the_founder_has_scheduled() {
 
 #[test]
 fn a_member_cannot_block_its_expulsion_with_an_old_proposal() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let own = world.propose("mallory", expel("mallory"));
     let other = world.propose("alice", expel("carol"));
     world.vote(&["carol"], own, true);
@@ -263,7 +264,7 @@ fn a_member_cannot_block_its_expulsion_with_an_old_proposal() {
 
 #[test]
 fn a_late_vote_does_not_undo_an_expulsion() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let new_key = world.propose("alice", admit("mallory", "rich"));
     let unrelated = world.propose("alice", admit("new", "backer"));
     world.vote(&["alice", "bob"], new_key, true);
@@ -283,7 +284,8 @@ fn an_expulsion_supersedes_what_passes_about_its_member_in_the_same_block() {
     let grant = Action::Grant { name: name("bank"), amount: Amount(1) };
     for other in [admit("bank", "rich"), grant] {
         for actions in [[expel("bank"), other.clone()], [other.clone(), expel("bank")]] {
-            let mut world = World::new().closed().founded(|genesis| genesis.treasury = Amount(1));
+            let mut world =
+                LedgerWorld::new().closed().founded(|genesis| genesis.treasury = Amount(1));
             let proposals = actions.clone().map(|action| world.propose("alice", action));
             for proposal in proposals {
                 world.vote(&["alice", "bob"], proposal, true);
@@ -300,7 +302,7 @@ fn an_expulsion_supersedes_what_passes_about_its_member_in_the_same_block() {
 
 #[test]
 fn only_an_executed_proposal_supersedes_others() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let [taken, other_key, third_key] =
         ["rich", "backer", "client-1"].map(|key| world.propose("alice", admit("new", key)));
     world.enact(admit("first", "rich"));
@@ -311,7 +313,7 @@ fn only_an_executed_proposal_supersedes_others() {
 
 #[test]
 fn nobody_keeps_a_right_to_validate_in_reserve() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.admit("unused", MAJORITY);
     world.admit("registered", MAJORITY);
     world.register("registered");
@@ -330,7 +332,7 @@ fn nobody_keeps_a_right_to_validate_in_reserve() {
 
 #[test]
 fn an_exit_or_a_tombstone_ends_the_right_to_validate() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.blocks(3);
     let account = "bob/operator";
     let job = world.submit_to(&["bob"]);
@@ -350,18 +352,18 @@ fn an_exit_or_a_tombstone_ends_the_right_to_validate() {
 
 #[test]
 fn a_liar_does_not_escape_its_slash_by_exiting() {
-    let mut world = World::new().closed();
-    world.tell(["mallory"], Conduct::Wrong(9));
+    let mut world = LedgerWorld::new().closed();
+    world.tell(["mallory"], SeatBehaviour::Wrong(9));
     let job = world.submit_to(&["mallory"]);
     world.step();
     world.block(&[unbond(&world, "mallory/operator", 1_000)]);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
     assert_eq!(world.state.held_slashes_of(&world.validator("mallory")).count(), 1);
 }
 
 #[test]
 fn the_last_validator_can_return() {
-    let mut world = World::of_equals(1).closed();
+    let mut world = LedgerWorld::of_equals(1).closed();
     world.block(&[unbond(&world, "a/operator", 1_000)]);
     world.blocks(2 * world.state.params().voting_blocks);
     world.block(&[registration(&world, "again", "a/operator", 100)]);
@@ -369,7 +371,7 @@ fn the_last_validator_can_return() {
 
 #[test]
 fn a_wallet_consents_once_and_can_leave() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.block(&[world.wallet(BANK, add_wallet("rich"))]);
     assert_eq!(world.job_error("rich", world.spec("m")), "member.required");
     assert_eq!(world.error_code("rich", accept("alice")), "member.no_offer");
@@ -389,7 +391,7 @@ fn a_wallet_consents_once_and_can_leave() {
     let (job, submission) = world.job_of("rich", world.spec("m"));
     world.block(&[submission]);
     world.block(&[world.wallet("rich", remove_wallet("rich"))]);
-    world.step_until(|world| world.phase(job) == Phase::Final);
+    world.step_until(|world| world.phase(job) == JobPhase::Final);
     assert_eq!(world.only_statement().client_name, Some(name("bank")));
     assert_eq!(world.error_code("rich", accept("bank")), "member.no_offer");
     world.block(&[world.wallet(BANK, add_wallet("rich"))]);
@@ -403,7 +405,7 @@ fn a_wallet_consents_once_and_can_leave() {
 
 #[test]
 fn a_new_operator_key_keeps_the_membership_and_cannot_take_another() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let into_bank = world.replacement("alice/operator", BANK);
     assert_eq!(world.refused(into_bank).code(), "member.address_taken");
     world.block(&[world.wallet("alice/operator", list("alice.example/old"))]);
@@ -416,7 +418,7 @@ fn a_new_operator_key_keeps_the_membership_and_cannot_take_another() {
 
 #[test]
 fn admitting_a_name_again_takes_everything_from_the_thief_but_the_money() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let stolen = "mallory/operator";
     world.block(&[world.wallet(stolen, list("mallory.example/m"))]);
     world.block(&[
@@ -430,7 +432,7 @@ fn admitting_a_name_again_takes_everything_from_the_thief_but_the_money() {
     for account in [stolen, "rich", "backer"] {
         assert_eq!(world.job_error(account, world.spec("m")), "member.required");
     }
-    assert_eq!(world.row("mallory").exit, Some(Exit::Removed));
+    assert_eq!(world.row("mallory").exit, Some(ExitReason::Removed));
     world.block(&[registration(&world, "new", "client-1", 100)]);
     assert_eq!(world.row("new").member, Some(name("mallory")));
 
@@ -440,14 +442,14 @@ fn admitting_a_name_again_takes_everything_from_the_thief_but_the_money() {
     world.block(&[world.wallet("client-1", list(listing))]);
     let confirmed_at = world.state.head().time_ms;
     let job = world.submit(world.listed_spec(listing));
-    world.step_until(|world| world.phase(job) == Phase::Final);
+    world.step_until(|world| world.phase(job) == JobPhase::Final);
     assert_eq!(world.only_statement().listing.unwrap().time_ms, confirmed_at);
     assert_eq!(world.error_code("client-1", list(listing)), "listing.taken");
 }
 
 #[test]
 fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let proposal = world.propose("alice", expel("mallory"));
     let seated = world.submit_to(&["mallory"]);
     let unseated = world.submit_to(MAJORITY);
@@ -456,15 +458,15 @@ fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
     assert_eq!(world.seat(seated, "mallory").state, SeatState::Dropped);
     assert!(world.is_member("mallory", expelled_at.next()), "it still votes in the next block");
     let started_meanwhile = world.submit(world.spec("m"));
-    assert_eq!([seated, started_meanwhile].map(|job| world.phase(job)), [Phase::Running; 2]);
+    assert_eq!([seated, started_meanwhile].map(|job| world.phase(job)), [JobPhase::Running; 2]);
 
     // Even a job that has nobody else to call does not call it.
     let mut deserted = world.fork();
-    deserted.tell(MAJORITY, Conduct::Silent);
-    assert!(matches!(deserted.run(unseated), Phase::Failed(_)));
+    deserted.tell(MAJORITY, SeatBehaviour::Silent);
+    assert!(matches!(deserted.run(unseated), JobPhase::Failed(_)));
     assert!(!deserted.holders(unseated).contains(&"mallory".to_owned()));
 
-    assert_eq!([seated, started_meanwhile].map(|job| world.run(job)), [Phase::Settled; 2]);
+    assert_eq!([seated, started_meanwhile].map(|job| world.run(job)), [JobPhase::Settled; 2]);
     assert!(!world.holders(started_meanwhile).contains(&"mallory".to_owned()));
     assert!(!world.is_member("mallory", world.height()));
     let balance = world.balance("mallory/operator");
@@ -478,14 +480,14 @@ fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
 
 #[test]
 fn the_queued_jobs_of_an_expelled_member_are_refunded_in_full() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.add_bank_wallet("rich");
     drain_three(&mut world);
     let spec = world.priced(JobSpec { priority_fee: Amount(500), ..world.spec("m") });
     let [own, other] = ["rich", "bob/operator"].map(|by| world.submit_many(by, &spec, 1)[0]);
     let balance = world.balance("rich");
     world.enact(expel("bank"));
-    assert_eq!((world.phase(own), world.phase(other)), (Phase::Cancelled, Phase::Queued));
+    assert_eq!((world.phase(own), world.phase(other)), (JobPhase::Cancelled, JobPhase::Queued));
     assert_eq!(world.balance("rich"), balance.saturating_add(spec.max_price));
     assert_eq!(world.job_error("rich", spec), "member.required");
     world.block(&[world.transfer("rich", "backer", Amount(1))]);
@@ -493,7 +495,7 @@ fn the_queued_jobs_of_an_expelled_member_are_refunded_in_full() {
 
 #[test]
 fn no_vote_leaves_the_chain_without_validators() {
-    let mut world = World::of_equals(1).closed();
+    let mut world = LedgerWorld::of_equals(1).closed();
     let without_right = Action::Admit {
         name: name("a"),
         account: address("a/operator"),
@@ -503,7 +505,7 @@ fn no_vote_leaves_the_chain_without_validators() {
     for action in [expel("a"), admit("a", "rich"), without_right] {
         assert_eq!(world.refused(world.proposal("a", action)).code(), "gov.bad_action");
     }
-    let mut world = World::of_equals(2).closed();
+    let mut world = LedgerWorld::of_equals(2).closed();
     let proposals = ["a", "b"].map(|short| world.propose("a", expel(short)));
     world.vote(&["a"], proposals[0], true);
     world.vote(&["b"], proposals[1], true);
@@ -514,7 +516,7 @@ fn no_vote_leaves_the_chain_without_validators() {
 
 #[test]
 fn a_listing_is_bound_for_ever_and_the_statement_has_all_names() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     let listing = "mallory.example/toxic-bert";
     assert_eq!(world.job_error(BANK, world.listed_spec(listing)), "listing.unknown");
     assert_eq!(world.error_code(BANK, list(listing)), "listing.not_yours");
@@ -533,7 +535,7 @@ fn a_listing_is_bound_for_ever_and_the_statement_has_all_names() {
     assert_eq!(world.job_error(BANK, posing), "listing.taken");
 
     let job = world.submit(world.listed_spec(listing));
-    world.step_until(|world| world.phase(job) == Phase::Final);
+    world.step_until(|world| world.phase(job) == JobPhase::Final);
     let statement = world.only_statement();
     let listed = statement.listing.unwrap();
     assert_eq!((listed.name.as_str(), listed.time_ms), (listing, listed_at));
@@ -550,11 +552,11 @@ fn a_listing_is_bound_for_ever_and_the_statement_has_all_names() {
 
 #[test]
 fn on_an_open_chain_a_moniker_is_no_name() {
-    let mut world = World::new().named();
+    let mut world = LedgerWorld::new().named();
     world.block(&[registration(&world, "alice.example", "rich", 100)]);
     assert_eq!(world.row("alice.example").member, None);
     let job = world.submit_many("backer", &world.spec("m"), 1)[0];
-    world.step_until(|world| world.phase(job) == Phase::Final);
+    world.step_until(|world| world.phase(job) == JobPhase::Final);
     assert_eq!(world.only_statement().client_name, None);
     world.enact(admit("late", "rich"));
     assert_eq!(world.row("alice.example").member, Some(name("late")));
@@ -562,7 +564,7 @@ fn on_an_open_chain_a_moniker_is_no_name() {
 
 #[test]
 fn snapshots_and_successors_keep_members_and_listings() {
-    let mut world = World::new().closed();
+    let mut world = LedgerWorld::new().closed();
     world.add_bank_wallet("rich");
     world.block(&[world.wallet("mallory/operator", list("mallory.example/m"))]);
     world.block(&[world.wallet(BANK, list("bank.example/m"))]);

@@ -1,7 +1,7 @@
 //! A validator that joins a members' chain gets the models before it gets voting power.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::events::{Availability, FailCode};
 use palisade_protocol::manifest::ManifestRef;
 
@@ -12,7 +12,7 @@ use crate::jobs::BUSY;
 use crate::members::BANK;
 use crate::registry::{COMMON_MODEL, GIB, model};
 use crate::staking::{activate, registration};
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 fn large() -> ManifestRef {
     model("large", GIB)
@@ -20,8 +20,8 @@ fn large() -> ManifestRef {
 
 /// A members' chain of these validators with two ready models, on which the activation delay of `new` has
 /// passed.
-fn with_newcomer(founders: &[&str]) -> World {
-    let mut world = World::of_equals(founders.len()).closed();
+fn with_newcomer(founders: &[&str]) -> LedgerWorld {
+    let mut world = LedgerWorld::of_equals(founders.len()).closed();
     world.deposit(BANK, large());
     world.admit("new", founders);
     world.register("new");
@@ -37,7 +37,7 @@ fn jobs_succeed_in_every_block_while_the_third_validator_joins() {
         assert!(!world.state.awaits_heartbeat(&id));
         assert_eq!(world.refused(activate(&world, "new")), TxError::ModelsMissing { count });
         let job = world.submit(world.spec_for(large()));
-        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.run(job), JobPhase::Settled);
         world.block(&[world.holds("new", missing)]);
     }
     assert!(world.state.awaits_heartbeat(&id));
@@ -48,7 +48,7 @@ fn jobs_succeed_in_every_block_while_the_third_validator_joins() {
     let [second, third] = [(); 2].map(|()| world.submit(world.spec_for(large())));
     let jobs = [first, second, third];
     assert_eq!(jobs.map(|job| world.head(job).first_call), [2, 2, 3]);
-    assert_eq!(jobs.map(|job| world.run(job)), [Phase::Settled; 3]);
+    assert_eq!(jobs.map(|job| world.run(job)), [JobPhase::Settled; 3]);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_newcomer_that_is_not_active_gets_no_seat_and_makes_no_model_ready() {
     world.upload(large());
     world.tell(["b"], BUSY);
     let job = world.submit(world.spec_for(large()));
-    assert_eq!(world.run(job), Phase::Failed(FailCode::NotAttested));
+    assert_eq!(world.run(job), JobPhase::Failed(FailCode::NotAttested));
     assert_eq!(world.head(job).seats.len(), 2);
     world.block(&[world.loses("b", large())]);
     assert_eq!(world.refusal_of_job(large()), Some("model.not_ready"));
@@ -126,7 +126,7 @@ fn a_newcomer_reports_about_its_host_until_its_right_to_validate_ends() {
 /// Anybody can register there, and reports are free.
 #[test]
 fn on_an_open_chain_a_newcomer_needs_no_models_and_reports_none_before_it_is_active() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[registration(&world, "new", "rich", 100)]);
     world.blocks(5);
     for report in [

@@ -8,12 +8,12 @@ use palisade_protocol::units::Amount;
 
 use crate::founders::short_hold;
 use crate::rotation::rotation;
-use crate::world::{World, address, key};
+use crate::world::{LedgerWorld, address, key};
 
 const OLD: &str = "mallory/operator";
 const NEW: &str = "heir";
 
-impl World {
+impl LedgerWorld {
     fn registrant(&self, account: &str) -> Registrant {
         let operator = address(account);
         Registrant { chain: self.chain(), operator, nonce: self.state.account(&operator).nonce }
@@ -32,7 +32,7 @@ impl World {
 
 #[test]
 fn the_new_key_gets_the_stake_and_the_votes_and_the_old_one_nothing() {
-    let mut world = World::new().rewarding();
+    let mut world = LedgerWorld::new().rewarding();
     let id = world.validator("mallory");
     world.block(&[world.unbond_own(OLD, Amount::pal(10))]);
     let proposal = world.propose("alice", Action::SetPause { blocks: 1 });
@@ -65,7 +65,7 @@ fn the_new_key_gets_the_stake_and_the_votes_and_the_old_one_nothing() {
 
 #[test]
 fn a_held_slash_follows_the_stake() {
-    let mut world = World { block_ms: 100, ..World::with_params(short_hold()) };
+    let mut world = LedgerWorld { block_ms: 100, ..LedgerWorld::with_params(short_hold()) };
     world.contradict("mallory");
     world.block(&[world.unbond_own(OLD, Amount::pal(800))]);
     world.replace_and_fund();
@@ -78,7 +78,7 @@ fn a_held_slash_follows_the_stake() {
 #[test]
 fn a_payout_address_stays_unless_it_is_the_old_key() {
     for (payout, expected) in [("payout", "payout"), (OLD, NEW)] {
-        let mut world = World::new();
+        let mut world = LedgerWorld::new();
         world.block(&[world.wallet(OLD, TxBody::SetPayout(SetPayout { to: address(payout) }))]);
         world.replace_and_fund();
         assert_eq!(world.state.payout_of(&world.validator("mallory")), Some(address(expected)));
@@ -87,7 +87,7 @@ fn a_payout_address_stays_unless_it_is_the_old_key() {
 
 #[test]
 fn the_new_key_must_be_free_and_consent_to_this_transaction() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     for (new, code) in [
         (OLD, "staking.operator_taken"),
         ("alice/operator", "staking.operator_taken"),
@@ -111,7 +111,7 @@ fn the_new_key_must_be_free_and_consent_to_this_transaction() {
 fn a_replacement_drops_the_keys_that_no_validator_set_contains_yet() {
     // The keys are valid seven blocks after their rotation, and sets are fixed two blocks ahead.
     for (blocks_between, is_dropped) in [(0, true), (4, true), (5, false)] {
-        let mut world = World::new();
+        let mut world = LedgerWorld::new();
         let id = world.validator("mallory");
         let old = world.row("mallory");
         world.block(&[rotation(&world, "mallory", &["consensus"])]);

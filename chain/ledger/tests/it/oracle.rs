@@ -46,7 +46,7 @@ impl ReferenceTree {
 /// 120 random blocks, the changed leaves are applied to the reference tree.
 #[test]
 fn state_roots_equal_those_of_the_reference_tree() {
-    let mut run = fuzz::Run::new(11);
+    let mut run = fuzz::FuzzedChain::new(11);
     let mut reference = ReferenceTree::new();
     let leaves: Vec<_> = run.world.state.leaves().collect();
     let first = reference.update(leaves.iter().map(|(key, value)| (key, Some(value))));

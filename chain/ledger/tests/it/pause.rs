@@ -1,7 +1,7 @@
 //! The pause and the guardian.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::governance::{Action, Guardian};
 use palisade_protocol::job::JobSpec;
@@ -9,13 +9,13 @@ use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{CancelJob, Pause, Propose, Tx, TxBody, Vote};
 use palisade_protocol::units::Amount;
 
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 fn guardian() -> Guardian {
     Guardian { addresses: ["rich", "backer", "client-1"].map(address).to_vec(), threshold: 2 }
 }
 
-impl World {
+impl LedgerWorld {
     pub(crate) fn guarded(self) -> Self {
         self.founded(|genesis| genesis.guardian = Some(guardian()))
     }
@@ -31,7 +31,7 @@ impl World {
 
 #[test]
 fn a_guardian_pauses_once_and_does_nothing_else() {
-    let mut world = World::new().guarded();
+    let mut world = LedgerWorld::new().guarded();
     let proposal = world.propose("bob", Action::SetPause { blocks: 9 });
     let propose = TxBody::Propose(Propose {
         action: Action::SetPause { blocks: 8 },
@@ -61,7 +61,7 @@ fn a_guardian_pauses_once_and_does_nothing_else() {
 
 #[test]
 fn a_pause_stops_new_jobs_and_nothing_else() {
-    let mut world = World::new().guarded();
+    let mut world = LedgerWorld::new().guarded();
     let running = world.submit(world.spec("running"));
     let expiring = JobSpec { expiry: world.height().plus(9), ..world.spec("expiring") };
     let specs = [expiring, world.spec("cancelled"), world.spec("waiting")];
@@ -75,16 +75,16 @@ fn a_pause_stops_new_jobs_and_nothing_else() {
         world.transfer("rich", "backer", Amount(1)),
         world.bond_own("bob/operator", Amount::pal(1)),
     ]);
-    assert_eq!((world.run(running), world.run(jobs[0])), (Phase::Settled, Phase::Expired));
+    assert_eq!((world.run(running), world.run(jobs[0])), (JobPhase::Settled, JobPhase::Expired));
     assert_eq!([jobs[0], jobs[1]].map(|job| world.head(job).cost()), [Amount::ZERO; 2]);
-    assert_eq!(world.phase(jobs[2]), Phase::Queued);
+    assert_eq!(world.phase(jobs[2]), JobPhase::Queued);
     world.enact(Action::SetPause { blocks: 0 });
-    assert_eq!(world.phase(jobs[2]), Phase::Running);
+    assert_eq!(world.phase(jobs[2]), JobPhase::Running);
 }
 
 #[test]
 fn a_guardian_cannot_shorten_the_pause_of_the_validators() {
-    let mut world = World::new().guarded();
+    let mut world = LedgerWorld::new().guarded();
     world.block(&[world.pause("rich")]);
     world.enact(Action::SetPause { blocks: 600 });
     assert_eq!(world.refused(world.pause("backer")).code(), "job.paused");

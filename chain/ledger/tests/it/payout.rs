@@ -3,11 +3,11 @@
 use palisade_protocol::tx::{SetPayout, TxBody};
 use palisade_protocol::units::Amount;
 
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 #[test]
 fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let names: Vec<String> =
         world.state.validators.iter().map(|(id, _)| world.name_of(id)).collect();
     let set_payout = TxBody::SetPayout(SetPayout { to: address("payout") });
@@ -17,7 +17,7 @@ fn earnings_go_to_the_payout_address_and_stake_to_the_operator() {
         let tx = world.wallet(&format!("{name}/operator"), set_payout.clone());
         world.block(&[tx]);
     }
-    let of_operators = |world: &World| -> Vec<Amount> {
+    let of_operators = |world: &LedgerWorld| -> Vec<Amount> {
         names.iter().map(|name| world.balance(&format!("{name}/operator"))).collect()
     };
     let before = of_operators(&world);

@@ -11,19 +11,19 @@ use palisade_protocol::units::{Amount, Height, Round};
 use crate::founders::short_hold;
 use crate::rotation::{ALL, rotation};
 use crate::staking::{activate, registration};
-use crate::world::World;
+use crate::world::LedgerWorld;
 
-fn turn(world: &World, height: u64) -> ValidatorId {
+fn turn(world: &LedgerWorld, height: u64) -> ValidatorId {
     world.state.roster(Height(height)).unwrap().proposer(Round::ZERO).unwrap().id
 }
 
-fn all_turns(world: &World) -> Vec<ValidatorId> {
+fn all_turns(world: &LedgerWorld) -> Vec<ValidatorId> {
     (1..=world.height().0 + 2).map(|height| turn(world, height)).collect()
 }
 
 #[test]
 fn priorities_advance_once_for_each_height_with_its_set() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[registration(&world, "late", "rich", 1_500)]);
     world.blocks(5);
     world.block(&[activate(&world, "late")]);
@@ -40,7 +40,7 @@ fn priorities_advance_once_for_each_height_with_its_set() {
 
 #[test]
 fn new_keys_and_snapshots_change_no_turn() {
-    let mut world = World::with(Params::local(), &[("a", 700), ("b", 1_100), ("c", 1_300)]);
+    let mut world = LedgerWorld::with(Params::local(), &[("a", 700), ("b", 1_100), ("c", 1_300)]);
     let mut undisturbed = world.fork();
     undisturbed.blocks(32);
     world.block(&[rotation(&world, "a", ALL)]);
@@ -57,7 +57,8 @@ fn new_keys_and_snapshots_change_no_turn() {
 fn a_validator_that_returns_waits_longer_than_one_that_stayed() {
     for phase in 0..4 {
         let params = Params { wrong_slash_min: Amount::pal(100), ..short_hold() };
-        let mut world = World::with(params, &["a", "b", "c", "mallory"].map(|name| (name, 100)));
+        let mut world =
+            LedgerWorld::with(params, &["a", "b", "c", "mallory"].map(|name| (name, 100)));
         world.blocks(phase);
         world.slash_for_wrong_result("mallory");
         world.block(&[world.bond_own("mallory/operator", Amount::pal(100))]);
@@ -73,8 +74,10 @@ fn a_validator_that_returns_waits_longer_than_one_that_stayed() {
 #[test]
 fn a_newcomer_votes_after_about_a_minute_of_an_idle_network() {
     let params = Params { self_bond_min: Amount::pal(1_000), ..Params::network() };
-    let mut world =
-        World { block_ms: params.idle_block_interval_ms.0, ..World::with_params(params) };
+    let mut world = LedgerWorld {
+        block_ms: params.idle_block_interval_ms.0,
+        ..LedgerWorld::with_params(params)
+    };
     world.block(&[registration(&world, "late", "rich", 1_000)]);
     world.blocks(60_000 / world.block_ms);
     world.block(&[activate(&world, "late")]);
@@ -83,7 +86,7 @@ fn a_newcomer_votes_after_about_a_minute_of_an_idle_network() {
 
 /// Changes the header of an empty block without signing it again, and returns the resulting error.
 fn header_error(
-    world: &World,
+    world: &LedgerWorld,
     change: impl FnOnce(&mut palisade_protocol::block::Header),
 ) -> BlockInvalid {
     let no_txs: [Verified<Tx>; 0] = [];
@@ -97,7 +100,7 @@ fn header_error(
 /// header, then lets validators build for a round in which they are not the proposer.
 #[test]
 fn only_the_proposer_of_the_build_round_can_build() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.blocks(2);
     let body = palisade_protocol::block::Body(vec![vec![1]]).hash();
     let refused = header_error(&world, |header| header.body_hash = body);

@@ -1,7 +1,7 @@
 //! The bounded queue, and the priority fee.
 
-use palisade_ledger::jobs::Phase;
-use palisade_ledger::money::{Compartment, Reason};
+use palisade_ledger::jobs::JobPhase;
+use palisade_ledger::money::{Compartment, MoveReason};
 use palisade_ledger::{BlockInvalid, TxError};
 use palisade_protocol::governance::Action;
 use palisade_protocol::job::{DeclineReason, JobSpec};
@@ -11,27 +11,27 @@ use palisade_protocol::units::{Amount, Fuel};
 
 use crate::capacity::small;
 use crate::registry::{COMMON_MODEL, GIB, model};
-use crate::seats::Conduct;
-use crate::world::World;
+use crate::seats::SeatBehaviour;
+use crate::world::LedgerWorld;
 
 const QUEUE: u64 = 8;
 
 /// A short job of which eight fill the capacity of a validator.
-fn heavy(world: &World, priority_fee: u64) -> JobSpec {
+fn heavy(world: &LedgerWorld, priority_fee: u64) -> JobSpec {
     let fuel_limit = Fuel(249_900_000);
     let priority_fee = Amount(priority_fee);
     world.priced(JobSpec { fuel_limit, priority_fee, ..world.spec("heavy") })
 }
 
 /// Two validators whose short lane is full, and an empty queue.
-fn busy() -> World {
+fn busy() -> LedgerWorld {
     let params = Params { queue_jobs_max: QUEUE, ..Params::local() };
-    let mut world = World::with(params, &[("a", 100), ("b", 100)]);
+    let mut world = LedgerWorld::with(params, &[("a", 100), ("b", 100)]);
     world.submit_many("client-1", &heavy(&world, 0), 8);
     world
 }
 
-fn with_suggested_fee(world: &World, spec: JobSpec) -> JobSpec {
+fn with_suggested_fee(world: &LedgerWorld, spec: JobSpec) -> JobSpec {
     let work = world.state.params().work_of(&spec);
     world.priced(JobSpec {
         priority_fee: world.state.suggested_priority_fee(Lane::Short, work),
@@ -48,16 +48,16 @@ fn the_suggested_fee_starts_a_job_as_soon_as_running_work_allows() {
     let spec = with_suggested_fee(&world, small(&world));
     assert_eq!(spec.priority_fee, Amount(4 * 5));
     let job = world.submit(spec);
-    assert_eq!((world.phase(last), world.head(last).cost()), (Phase::Displaced, Amount::ZERO));
+    assert_eq!((world.phase(last), world.head(last).cost()), (JobPhase::Displaced, Amount::ZERO));
     assert_eq!(world.statements()[0].outcome, "displaced");
     assert_eq!(world.state.queued_jobs(Lane::Short).nth(1), Some(job));
     world.step();
-    assert_eq!(world.phase(job), Phase::Running);
+    assert_eq!(world.phase(job), JobPhase::Running);
     let moves = &world.last.as_ref().unwrap().moves;
     let paid = moves.iter().find(|moved| moved.from == Compartment::Escrow(job)).unwrap();
     assert_eq!(
         (paid.to.clone(), paid.amount, paid.reason),
-        (Compartment::RewardPool, Amount(20), Reason::PriorityFee)
+        (Compartment::RewardPool, Amount(20), MoveReason::PriorityFee)
     );
 }
 
@@ -70,7 +70,7 @@ fn no_block_can_charge_for_a_job_that_finds_the_queue_full() {
     assert_eq!(world.state.admit(&tx), Err(error.clone()));
     assert_eq!(world.try_block(&[tx]), Err(BlockInvalid::Tx { index: 0, error }));
     let long = world.submit(world.spec("long"));
-    assert_eq!(world.phase(long), Phase::Running);
+    assert_eq!(world.phase(long), JobPhase::Running);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn the_priority_fee_is_kept_on_cancellation_and_on_expiry() {
     let cancelled = world.submit(heavy(&world, 900));
     let expired = world.submit(JobSpec { expiry: world.height().plus(2), ..heavy(&world, 900) });
     world.block(&[world.wallet("client-0", TxBody::CancelJob(CancelJob { job: cancelled }))]);
-    for (job, phase) in [(cancelled, Phase::Cancelled), (expired, Phase::Expired)] {
+    for (job, phase) in [(cancelled, JobPhase::Cancelled), (expired, JobPhase::Expired)] {
         assert_eq!((world.phase(job), world.head(job).cost()), (phase, Amount(900)));
     }
 }
@@ -116,12 +116,12 @@ fn a_job_without_enough_holders_ranks_last_until_they_return() {
 
     let mut crowded = world.fork();
     crowded.submit_many("client-1", &heavy(&crowded, 0), QUEUE);
-    assert_eq!(crowded.phase(stuck), Phase::Displaced);
+    assert_eq!(crowded.phase(stuck), JobPhase::Displaced);
 
     let other = world.submit(small(&world));
-    assert_eq!((world.run(other), world.phase(stuck)), (Phase::Settled, Phase::Queued));
+    assert_eq!((world.run(other), world.phase(stuck)), (JobPhase::Settled, JobPhase::Queued));
     world.block(&[world.holds("b", rare.model)]);
-    assert_eq!(world.phase(stuck), Phase::Running);
+    assert_eq!(world.phase(stuck), JobPhase::Running);
 }
 
 #[test]
@@ -134,22 +134,22 @@ fn a_tiny_job_with_a_large_load_is_outbid_by_all_that_it_occupies() {
 
 #[test]
 fn jobs_without_inputs_do_not_keep_the_capacity_for_their_later_calls() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let flood = world.submit_many("client-1", &heavy(&world, 0), 48);
     let job = world.submit(heavy(&world, 0));
-    assert_eq!(world.phase(job), Phase::Queued);
-    world.tell(world.names.clone(), Conduct::Decline(DeclineReason::InputMissing));
+    assert_eq!(world.phase(job), JobPhase::Queued);
+    world.tell(world.names.clone(), SeatBehaviour::Decline(DeclineReason::InputMissing));
     world.step();
-    assert_eq!(world.phase(job), Phase::Running);
+    assert_eq!(world.phase(job), JobPhase::Running);
     assert!(flood.iter().all(|job| !world.phase(*job).is_decided()));
 }
 
 #[test]
 fn tiny_jobs_with_a_high_priority_cannot_keep_a_model_out_of_memory() {
-    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
+    let mut world = LedgerWorld::with(Params::local(), &[("a", 100), ("b", 100)]);
     let tiny = ["a", "b"].map(|name| world.distribute(model(name, GIB)));
     let tiny = tiny.map(|spec| world.priced(JobSpec { priority_fee: Amount::pal(1), ..spec }));
-    let attack = |world: &mut World, mut txs: Vec<_>| {
+    let attack = |world: &mut LedgerWorld, mut txs: Vec<_>| {
         txs.extend(world.reports());
         txs.push(world.job_of("client-1", tiny[0].clone()).1);
         txs.push(world.job_of("rich", tiny[1].clone()).1);
@@ -158,9 +158,9 @@ fn tiny_jobs_with_a_high_priority_cannot_keep_a_model_out_of_memory() {
     attack(&mut world, Vec::new());
     let (job, tx) = world.job_of("client-0", with_suggested_fee(&world, small(&world)));
     attack(&mut world, vec![tx]);
-    assert_eq!((world.phase(job), world.head(job).priority_fee), (Phase::Queued, Amount::ZERO));
+    assert_eq!((world.phase(job), world.head(job).priority_fee), (JobPhase::Queued, Amount::ZERO));
     attack(&mut world, Vec::new());
-    assert_eq!(world.phase(job), Phase::Running);
+    assert_eq!(world.phase(job), JobPhase::Running);
 }
 
 #[test]
@@ -177,10 +177,10 @@ fn the_next_job_keeps_its_place_for_as_long_as_it_lacks_only_capacity() {
 
     let mut without_holders = world.fork();
     without_holders.block(&[world.loses("b", COMMON_MODEL)]);
-    assert_eq!(without_holders.phase(job), Phase::Expired);
+    assert_eq!(without_holders.phase(job), JobPhase::Expired);
     let mut paused = world.fork();
     let proposal = paused.propose("a", Action::SetPause { blocks: 50 });
     paused.vote(&["a", "b"], proposal, true);
-    assert_eq!(paused.phase(job), Phase::Expired);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(paused.phase(job), JobPhase::Expired);
+    assert_eq!(world.run(job), JobPhase::Settled);
 }

@@ -1,6 +1,6 @@
 //! The registry of models: prices, holders and readiness. `deposits` tests how long a model stays.
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_ledger::registry::RegisteredModel;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::codec::encode;
@@ -16,8 +16,8 @@ use palisade_protocol::tx::{RegisterModel, RemoveModel, Report, Tx, TxBody};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use crate::capacity::small;
-use crate::seats::Conduct;
-use crate::world::{World, address};
+use crate::seats::SeatBehaviour;
+use crate::world::{LedgerWorld, address};
 
 pub(crate) const GIB: u64 = 1 << 30;
 
@@ -59,7 +59,7 @@ pub(crate) fn with_common_model(genesis: &Genesis) -> State {
     State::from_leaves(genesis, leaves).unwrap()
 }
 
-impl World {
+impl LedgerWorld {
     /// The member to which this account belongs, as a claim names it.
     pub(crate) fn name_hash(&self, account: &str) -> Option<NameHash> {
         self.state.name_of(&address(account)).map(NameHash::of)
@@ -138,7 +138,7 @@ impl World {
 
 #[test]
 fn jobs_need_a_model_that_more_than_half_of_the_power_holds() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let new = model("new", 100);
     assert_eq!(world.refusal_of_job(new), Some("model.not_registered"));
     assert_eq!(world.refused(world.holds("alice", new)), TxError::StaleReport);
@@ -157,16 +157,16 @@ fn jobs_need_a_model_that_more_than_half_of_the_power_holds() {
 
 #[test]
 fn a_false_length_blocks_nobody() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[world.push("client-1", model("new", 99))]);
     let spec = world.distribute(model("new", 100));
     let job = world.submit(spec);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
 }
 
 #[test]
 fn bad_registrations_are_refused_and_pay_only_for_their_transaction() {
-    let mut world = World::with_params(Params {
+    let mut world = LedgerWorld::with_params(Params {
         registry_bytes_max: 2 * GIB,
         model_bytes_max: GIB,
         ..Params::local()
@@ -192,13 +192,13 @@ fn bad_registrations_are_refused_and_pay_only_for_their_transaction() {
 
 #[test]
 fn holders_are_called_first_and_others_get_time_for_the_download() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let spec = world.distribute(model("new", 12_800 << 10));
     world.block(&[world.loses("carol", spec.model)]);
-    world.tell(["bob", "mallory"], Conduct::Decline(DeclineReason::ModelMissing));
+    world.tell(["bob", "mallory"], SeatBehaviour::Decline(DeclineReason::ModelMissing));
     for _ in 0..8 {
         let job = world.submit(spec.clone());
-        assert_eq!((world.run(job), &*world.holders(job)[3]), (Phase::Settled, "carol"));
+        assert_eq!((world.run(job), &*world.holders(job)[3]), (JobPhase::Settled, "carol"));
         let blocks = |name| world.seat(job, name).deadline.0 - world.seat(job, name).called.0;
         assert_eq!(blocks("carol"), blocks("alice") + 15);
     }
@@ -206,7 +206,7 @@ fn holders_are_called_first_and_others_get_time_for_the_download() {
 
 #[test]
 fn only_members_of_the_set_count_as_holders() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let spec = world.distribute(model("new", 100));
     world.block(&[world.loses("carol", spec.model)]);
     world.block(&[

@@ -1,12 +1,12 @@
 //! The rewards of blocks and seats, and who receives them.
 
-use palisade_ledger::money::Reason;
+use palisade_ledger::money::MoveReason;
 use palisade_protocol::units::{Amount, Height, Round};
 
 use crate::seats::REWARD;
-use crate::world::World;
+use crate::world::LedgerWorld;
 
-impl World {
+impl LedgerWorld {
     /// With a reward pool that pays one PAL for the first two seconds.
     pub(crate) fn rewarding(self) -> Self {
         self.founded(|genesis| genesis.reward_pool = Amount::pal(1_000_000))
@@ -16,7 +16,7 @@ impl World {
 #[test]
 fn a_block_earns_its_builder_by_the_interval_before_it_up_to_two_seconds() {
     for (block_ms, reward) in [(500, 250_000), (2_000, 1_000_000), (60_000, 1_000_000)] {
-        let mut world = World { block_ms, ..World::new().rewarding() };
+        let mut world = LedgerWorld { block_ms, ..LedgerWorld::new().rewarding() };
         world.blocks(1);
         world.block_ms = 1_000;
         let builder = world.name_of(&world.header(&[]).builder);
@@ -32,7 +32,7 @@ fn a_block_earns_its_builder_by_the_interval_before_it_up_to_two_seconds() {
 /// Blocks come every half second, and mallory stamps its own 950 ms later.
 #[test]
 fn a_clock_that_is_ahead_earns_no_more_than_its_blocks() {
-    let mut world = World::new().rewarding();
+    let mut world = LedgerWorld::new().rewarding();
     let mut clock = world.state.head().time_ms.0;
     let mut blocks = [0; 2];
     let mut rewards = [0; 2];
@@ -45,7 +45,7 @@ fn a_clock_that_is_ahead_earns_no_more_than_its_blocks() {
         world.blocks(1);
         if world.height() > Height(64) {
             blocks[usize::from(is_ahead)] += 1;
-            rewards[usize::from(is_ahead)] += world.moved(Reason::Reward);
+            rewards[usize::from(is_ahead)] += world.moved(MoveReason::Reward);
         }
     }
     for mean in [0, 1].map(|group| rewards[group] / blocks[group]) {
@@ -55,16 +55,16 @@ fn a_clock_that_is_ahead_earns_no_more_than_its_blocks() {
 
 #[test]
 fn a_validator_that_has_exited_earns_nothing_for_its_last_blocks() {
-    let mut world = World::of_equals(1).rewarding();
+    let mut world = LedgerWorld::of_equals(1).rewarding();
     world.blocks(2);
-    assert!(world.moved(Reason::Reward) > 0);
+    assert!(world.moved(MoveReason::Reward) > 0);
     world.block(&[world.unbond_own("a/operator", Amount::pal(1_000))]);
-    assert_eq!(world.moved(Reason::Reward), 0);
+    assert_eq!(world.moved(MoveReason::Reward), 0);
 }
 
 #[test]
 fn a_seat_earns_its_operator_the_whole_reward() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let job = world.submit_to(&["alice"]);
     let balance = world.balance("alice/operator");
     world.run(job);

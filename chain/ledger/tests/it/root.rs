@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_ledger::root::{EMPTY, Proof, ProofError, Tree, position};
+use palisade_ledger::root::{EMPTY, ProofError, StateTree, TreeProof, position};
 use palisade_protocol::digest::{Digest, sha256};
 use proptest::prelude::*;
 
@@ -30,13 +30,13 @@ fn naive_root(model: &BTreeMap<Vec<u8>, Vec<u8>>) -> Digest {
     naive_subtree_root(&leaves, 0)
 }
 
-fn single_leaf_tree(key: &[u8], value: &[u8]) -> Tree {
-    Tree::default().update([(key, Some(value))])
+fn single_leaf_tree(key: &[u8], value: &[u8]) -> StateTree {
+    StateTree::default().update([(key, Some(value))])
 }
 
 #[test]
 fn small_trees_have_the_hand_computed_roots() {
-    assert_eq!(Tree::default().root(), EMPTY);
+    assert_eq!(StateTree::default().root(), EMPTY);
     assert_eq!(EMPTY.as_bytes(), b"SPARSE_MERKLE_PLACEHOLDER_HASH__");
     let k = sha256(b"k");
     let v = sha256(b"v");
@@ -45,14 +45,14 @@ fn small_trees_have_the_hand_computed_roots() {
     let emptied = single_leaf_tree(b"k", b"v").update([(b"k".as_slice(), None)]);
     assert_eq!(emptied.root(), EMPTY);
     let last_write_wins =
-        Tree::default().update([(b"k".as_slice(), None), (b"k".as_slice(), Some(&b"v"[..]))]);
+        StateTree::default().update([(b"k".as_slice(), None), (b"k".as_slice(), Some(&b"v"[..]))]);
     assert_eq!(last_write_wins.root(), single_leaf_tree(b"k", b"v").root());
 }
 
 #[test]
 fn forged_proofs_are_rejected() {
     let leaves: Vec<(Vec<u8>, Vec<u8>)> = (0..64_u8).map(|n| (vec![n], vec![n, n])).collect();
-    let tree = Tree::default().update(leaves.iter().map(|(k, v)| (&k[..], Some(&v[..]))));
+    let tree = StateTree::default().update(leaves.iter().map(|(k, v)| (&k[..], Some(&v[..]))));
     let root = tree.root();
     let proof = tree.prove(&[7]);
     assert_eq!(proof.verify(&root, &[7], Some(&[7, 7])), Ok(()));
@@ -68,7 +68,7 @@ fn forged_proofs_are_rejected() {
         shorter.siblings.remove(index);
         assert!(shorter.verify(&root, &[7], Some(&[7, 7])).is_err());
     }
-    let deep = Proof { siblings: vec![EMPTY; 257], leaf: None };
+    let deep = TreeProof { siblings: vec![EMPTY; 257], leaf: None };
     assert_eq!(deep.verify(&root, &[7], None), Err(ProofError::TooDeep(257)));
     let absence_proof = tree.prove(&[200]);
     assert_eq!(absence_proof.verify(&root, &[200], None), Ok(()));
@@ -89,7 +89,7 @@ proptest! {
             prop::collection::vec((0..40_u8, prop::option::of(any::<u8>())), 0..20), 1..12)
     ) {
         let mut model: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
-        let mut tree = Tree::default();
+        let mut tree = StateTree::default();
         for batch in &batches {
             let old_tree = tree.clone();
             let old_root = naive_root(&model);
@@ -109,7 +109,7 @@ proptest! {
             let value = model.get(&vec![key]).map(Vec::as_slice);
             prop_assert_eq!(tree.prove(&[key]).verify(&tree.root(), &[key], value), Ok(()));
         }
-        let mut backwards = Tree::default();
+        let mut backwards = StateTree::default();
         for (key, value) in model.iter().rev() {
             backwards = backwards.update([(&key[..], Some(&value[..]))]);
         }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_ledger::money::Reason;
+use palisade_ledger::money::MoveReason;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
@@ -18,7 +18,7 @@ use palisade_protocol::units::{Amount, Height};
 
 use crate::evidence::double_vote_with;
 use crate::staking::{registration_body, unbond};
-use crate::world::{World, address, key};
+use crate::world::{LedgerWorld, address, key};
 
 /// Number of blocks from a rotation to the first height of its keys: the activation delay of five
 /// blocks, and two heights whose validator sets are already fixed.
@@ -36,7 +36,7 @@ pub(crate) fn key_name(validator: &str, role: &str, public: PublicKey) -> String
 
 /// The name of a validator's consensus key at a height, or of its current key if the validator is
 /// not in the set of that height.
-pub(crate) fn voting_key(world: &World, name: &str, height: Height) -> String {
+pub(crate) fn voting_key(world: &LedgerWorld, name: &str, height: Height) -> String {
     let set = world.state.set_at(height);
     let id = world.validator(name);
     let member = set.and_then(|set| set.get(&id).copied());
@@ -45,12 +45,12 @@ pub(crate) fn voting_key(world: &World, name: &str, height: Height) -> String {
 }
 
 /// The serial number of a validator's current keys; 0 before its first rotation.
-fn current_serial(world: &World, name: &str) -> u32 {
+fn current_serial(world: &LedgerWorld, name: &str) -> u32 {
     let keys = world.state.keys_at(&world.validator(name), world.height());
     keys.map_or(0, |keys| keys.serial)
 }
 
-fn rotation_body(world: &World, name: &str, serial: u32, roles: &[&str]) -> RotateKey {
+fn rotation_body(world: &LedgerWorld, name: &str, serial: u32, roles: &[&str]) -> RotateKey {
     let operator = address(&format!("{name}/operator"));
     let registrant =
         Registrant { chain: world.chain(), operator, nonce: world.state.account(&operator).nonce };
@@ -62,7 +62,7 @@ fn rotation_body(world: &World, name: &str, serial: u32, roles: &[&str]) -> Rota
 }
 
 /// A rotation of these roles to the keys with the next serial number.
-pub(crate) fn rotation(world: &World, name: &str, roles: &[&str]) -> Verified<Tx> {
+pub(crate) fn rotation(world: &LedgerWorld, name: &str, roles: &[&str]) -> Verified<Tx> {
     let body = rotation_body(world, name, current_serial(world, name) + 1, roles);
     world.wallet(&format!("{name}/operator"), TxBody::RotateKey(body))
 }
@@ -88,7 +88,7 @@ pub(crate) fn check_keys_are_unique(state: &State) {
 /// just loaded its state. Method: the state is reloaded from its Merkle leaves before every block.
 #[test]
 fn new_keys_are_valid_from_one_height_on() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let alice = world.validator("alice");
     let old = world.row("alice");
     world.block(&[rotation(&world, "alice", ALL)]);
@@ -126,7 +126,7 @@ fn new_keys_are_valid_from_one_height_on() {
 
 #[test]
 fn a_rotation_replaces_only_the_keys_that_it_contains() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world
         .block(&[rotation(&world, "alice", &["consensus"]), rotation(&world, "bob", &["session"])]);
     world.blocks(DELAY);
@@ -139,9 +139,9 @@ fn a_rotation_replaces_only_the_keys_that_it_contains() {
 
 #[test]
 fn rotations_are_refused_for_each_reason() {
-    type Change = fn(&mut RotateKey);
-    let mut world = World::new();
-    let cases: [(&str, Change); 8] = [
+    type RotationChange = fn(&mut RotateKey);
+    let mut world = LedgerWorld::new();
+    let cases: [(&str, RotationChange); 8] = [
         ("staking.key_serial", |b| b.serial = 0),
         ("staking.key_serial", |b| b.serial = 2),
         ("staking.no_new_key", |b| {
@@ -186,7 +186,7 @@ fn rotations_are_refused_for_each_reason() {
 /// serial number cannot be used twice.
 #[test]
 fn one_rotation_may_be_pending_and_four_fit_in_an_unbonding_period() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let first = world.height().next();
     for serial in 1..=4 {
         world.block(&[rotation(&world, "alice", ALL)]);
@@ -218,7 +218,7 @@ fn one_rotation_may_be_pending_and_four_fit_in_an_unbonding_period() {
 /// only for the heights at which it was valid.
 #[test]
 fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[rotation(&world, "mallory", ALL)]);
     let from = world.height().plus(DELAY);
     world.blocks(DELAY + 5);
@@ -234,7 +234,7 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
         trial.block(&[tx]);
         trial.end_holds();
         let mut moves = trial.last.as_ref().unwrap().moves.iter();
-        assert!(moves.any(|moved| moved.reason == Reason::SlashBurn), "{signer} at {height}");
+        assert!(moves.any(|moved| moved.reason == MoveReason::SlashBurn), "{signer} at {height}");
         assert_eq!(trial.state_name("mallory"), "tombstoned");
     }
     let age = world.state.params().evidence_age_blocks;
@@ -246,7 +246,7 @@ fn double_votes_with_the_old_key_are_slashed_after_the_rotation() {
 /// The keys change between a job's attestations and its trace.
 #[test]
 fn seats_survive_a_rotation() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&["alice", "bob"].map(|name| rotation(&world, name, ALL)));
     let old_key = world.row("alice").session_pk;
     let job = world.submit_to(&["alice", "bob"]);
@@ -263,7 +263,7 @@ fn seats_survive_a_rotation() {
 /// rotate, and a node that reloads its state computes the same set.
 #[test]
 fn rotations_take_effect_when_no_validator_is_active() {
-    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
+    let mut world = LedgerWorld::with(Params::local(), &[("a", 100), ("b", 100)]);
     world.block(&[rotation(&world, "a", ALL)]);
     let txs = [unbond(&world, "a/operator", 100), unbond(&world, "b/operator", 100)];
     world.block(&txs);

@@ -1,7 +1,7 @@
-//! Helpers of `World` for jobs: they submit jobs, and send the reports of validators according to their
-//! [`Conduct`]. No model runs: an answer is a number, of which 0 is the true one.
+//! Helpers of `LedgerWorld` for jobs: they submit jobs, and send the reports of validators according to their
+//! [`SeatBehaviour`]. No model runs: an answer is a number, of which 0 is the true one.
 
-use palisade_ledger::jobs::{JobHead, Phase, Seat, SeatState};
+use palisade_ledger::jobs::{JobHead, JobPhase, Seat, SeatState};
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -10,15 +10,17 @@ use palisade_protocol::job::{DeclineReason, JobParams, JobSpec, Outcome};
 use palisade_protocol::limits::REPORT_ENTRIES_MAX;
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, SubmitJob, Tx, TxBody};
+use palisade_protocol::tx::{
+    HostStatus, Report, ReportEntry, SeatStatement, SubmitJob, Tx, TxBody,
+};
 use palisade_protocol::units::{Amount, Fuel};
 
 use crate::registry::COMMON_MODEL;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 /// How a validator behaves when it holds a seat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Conduct {
+pub(crate) enum SeatBehaviour {
     Honest,
     /// Attests this answer.
     Wrong(u8),
@@ -33,11 +35,11 @@ pub(crate) enum Conduct {
     CopySeal,
 }
 
-/// The fuel limit of [`World::spec`], with which a job is not short.
+/// The fuel limit of [`LedgerWorld::spec`], with which a job is not short.
 pub(crate) const JOB_FUEL: Fuel = Fuel(500_000_000);
 /// The reward of a seat: the base, a million units of fuel, and less than a KiB.
 pub(crate) const REWARD: Amount = Amount(10_011);
-/// The reservation fee of [`World::spec`] for each seat of the first call, in upal.
+/// The reservation fee of [`LedgerWorld::spec`] for each seat of the first call, in upal.
 pub(crate) const RESERVATION: u64 = 499;
 
 pub(crate) fn trace(job: JobId, number: u8) -> Trace {
@@ -54,10 +56,15 @@ pub(crate) fn answer(job: JobId, number: u8) -> Answer {
     }
 }
 
-impl Conduct {
+impl SeatBehaviour {
     /// What the holder of a pending seat says now.
-    pub(crate) fn statement(self, job: JobId, head: &JobHead, seat: &Seat) -> Option<Statement> {
-        let attest = |number| Statement::Attest {
+    pub(crate) fn statement(
+        self,
+        job: JobId,
+        head: &JobHead,
+        seat: &Seat,
+    ) -> Option<SeatStatement> {
+        let attest = |number| SeatStatement::Attest {
             answer: answer(job, number),
             seal: trace(job, number).seal(&seat.validator),
         };
@@ -67,25 +74,24 @@ impl Conduct {
         });
         match (seat.state, self) {
             (_, Self::Silent) => None,
-            (SeatState::Overdue, _) => Some(Statement::Decline(DeclineReason::Superseded)),
+            (SeatState::Overdue, _) => Some(SeatStatement::Decline(DeclineReason::Superseded)),
             (SeatState::Open, Self::Honest | Self::Withhold) => Some(attest(0)),
             (SeatState::Open, Self::Wrong(number)) => Some(attest(number)),
-            (SeatState::Open, Self::Decline(reason)) => Some(Statement::Decline(reason)),
-            (SeatState::Open, Self::CopyAnswer) => {
-                first.map(|other| Statement::Attest { answer: other.answer, seal: Digest::ZERO })
-            }
+            (SeatState::Open, Self::Decline(reason)) => Some(SeatStatement::Decline(reason)),
+            (SeatState::Open, Self::CopyAnswer) => first
+                .map(|other| SeatStatement::Attest { answer: other.answer, seal: Digest::ZERO }),
             (SeatState::Open, Self::CopySeal) => {
-                first.map(|other| Statement::Attest { answer: other.answer, seal: other.seal })
+                first.map(|other| SeatStatement::Attest { answer: other.answer, seal: other.seal })
             }
             (SeatState::Attested(own), Self::Honest) if head.answer == Some(own.answer) => {
-                Some(Statement::RevealTrace(trace(job, 0)))
+                Some(SeatStatement::RevealTrace(trace(job, 0)))
             }
             _ => None,
         }
     }
 }
 
-impl World {
+impl LedgerWorld {
     /// A job for [`COMMON_MODEL`] and the input with this name, at the minimum price.
     pub(crate) fn spec(&self, name: &str) -> JobSpec {
         self.priced(JobSpec {
@@ -157,7 +163,7 @@ impl World {
         self.state.jobs.get(&job).unwrap()
     }
 
-    pub(crate) fn phase(&self, job: JobId) -> Phase {
+    pub(crate) fn phase(&self, job: JobId) -> JobPhase {
         self.head(job).phase
     }
 
@@ -174,7 +180,7 @@ impl World {
     pub(crate) fn tell<T: AsRef<str>>(
         &mut self,
         names: impl IntoIterator<Item = T>,
-        conduct: Conduct,
+        conduct: SeatBehaviour,
     ) {
         self.conduct.extend(names.into_iter().map(|name| (name.as_ref().to_owned(), conduct)));
     }
@@ -190,7 +196,7 @@ impl World {
     }
 
     /// A report with one statement.
-    pub(crate) fn say(&self, name: &str, job: JobId, statement: Statement) -> Verified<Tx> {
+    pub(crate) fn say(&self, name: &str, job: JobId, statement: SeatStatement) -> Verified<Tx> {
         self.report(name, None, vec![ReportEntry { job, statement }])
     }
 
@@ -199,7 +205,7 @@ impl World {
     pub(crate) fn report_of(
         &self,
         name: &str,
-        mut conduct: impl FnMut(JobId) -> Conduct,
+        mut conduct: impl FnMut(JobId) -> SeatBehaviour,
     ) -> Option<Verified<Tx>> {
         let seats = self.state.pending_seats(&self.validator(name));
         let entries = seats.filter_map(|(job, head, seat)| {
@@ -213,15 +219,15 @@ impl World {
             && self.state.models.get(&model).is_some_and(|row| !row.is_held_by(&id));
         let has_news = (is_new || row.availability == Availability::Silent)
             && row.is_active()
-            && conduct(JobId::ZERO) != Conduct::Silent;
+            && conduct(JobId::ZERO) != SeatBehaviour::Silent;
         let report =
             Report { seen: self.height(), entries, models_held: vec![model], ..Report::default() };
         (has_news || !report.entries.is_empty()).then(|| self.session(name, TxBody::Report(report)))
     }
 
-    /// The reports that the validators send now, according to [`World::tell`].
+    /// The reports that the validators send now, according to [`LedgerWorld::tell`].
     pub(crate) fn reports(&self) -> Vec<Verified<Tx>> {
-        let conduct = |name: &str| self.conduct.get(name).copied().unwrap_or(Conduct::Honest);
+        let conduct = |name: &str| self.conduct.get(name).copied().unwrap_or(SeatBehaviour::Honest);
         self.names.iter().filter_map(|name| self.report_of(name, |_| conduct(name))).collect()
     }
 
@@ -252,17 +258,17 @@ impl World {
     }
 
     /// Steps until the job ends, and returns its last phase.
-    pub(crate) fn run(&mut self, job: JobId) -> Phase {
+    pub(crate) fn run(&mut self, job: JobId) -> JobPhase {
         self.step_until(|world| world.phase(job).is_end());
         self.phase(job)
     }
 
     /// Lets a validator attest one wrong result, whose slash is then held.
     pub(crate) fn contradict(&mut self, name: &str) {
-        self.tell([name], Conduct::Wrong(9));
+        self.tell([name], SeatBehaviour::Wrong(9));
         let job = self.submit_to(&[name]);
-        assert_eq!(self.run(job), Phase::Settled);
-        self.tell([name], Conduct::Honest);
+        assert_eq!(self.run(job), JobPhase::Settled);
+        self.tell([name], SeatBehaviour::Honest);
         assert!(self.state.has_held_slash(&self.validator(name)));
     }
 

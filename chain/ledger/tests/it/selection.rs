@@ -8,15 +8,15 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::{
-    HostStatus, KeyKind, ReportEntry, Statement, Transfer, Tx, TxBody, UnavailableReason,
+    HostStatus, KeyKind, ReportEntry, SeatStatement, Transfer, Tx, TxBody, UnavailableReason,
 };
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use crate::registry::model;
-use crate::world::{World, address, transfer_to};
+use crate::world::{LedgerWorld, address, transfer_to};
 
 /// A small transfer with this nonce and fee.
-fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
+fn with_fee(world: &LedgerWorld, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
     let body = transfer_to("x", Amount(1));
     let mut tx = world.draft(from, KeyKind::Wallet, nonce, body);
     tx.fee = Amount(fee);
@@ -24,7 +24,11 @@ fn with_fee(world: &World, from: &str, nonce: u64, fee: u64) -> Verified<Tx> {
 }
 
 /// Selects transactions from `pool` for the next block, whose body may have `bytes_max` bytes.
-fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> palisade_ledger::Selection {
+fn choose(
+    world: &LedgerWorld,
+    pool: &[Verified<Tx>],
+    bytes_max: usize,
+) -> palisade_ledger::TxSelection {
     let refs: Vec<_> = pool.iter().collect();
     let builder = world.state.validator_set(world.height().next()).unwrap().members()[0].id;
     let time = TimeMs(world.state.head().time_ms.0 + 500);
@@ -36,7 +40,7 @@ fn choose(world: &World, pool: &[Verified<Tx>], bytes_max: usize) -> palisade_le
 /// whose request is missing from the state.
 #[test]
 fn a_broken_invariant_fails_the_selection() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let job = world.submit(world.spec("m"));
     // The keys of job requests start with `[4, 1]` (docs/protocol/state.md).
     let leaves = world.state.leaves();
@@ -56,7 +60,7 @@ fn a_broken_invariant_fails_the_selection() {
 /// (3). A report that is padded with stale entries (7) comes last.
 #[test]
 fn transactions_are_ordered_by_class_fee_and_nonce() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.submit_to(&["alice", "bob"]);
     let padded_job = world.submit_to(&["carol", "alice"]);
     world.blocks(1);
@@ -69,7 +73,7 @@ fn transactions_are_ordered_by_class_fee_and_nonce() {
     ];
     pool.extend(seats);
     pool.push(crate::evidence::double_vote(&world, "mallory", Height(2)));
-    let statement = Statement::Decline(DeclineReason::Unavailable);
+    let statement = SeatStatement::Decline(DeclineReason::Unavailable);
     let padding = (0..9).map(|n| JobId(sha256(&[n]))).chain([padded_job]);
     let mut entries: Vec<_> = padding.map(|job| ReportEntry { job, statement }).collect();
     entries.sort_by_key(|entry| entry.job);
@@ -86,7 +90,7 @@ fn transactions_are_ordered_by_class_fee_and_nonce() {
 
 #[test]
 fn of_two_reports_that_of_the_validator_which_has_waited_longer_comes_first() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let drained = Some(HostStatus::Unavailable(UnavailableReason::Drained));
     for name in ["bob", "alice"] {
         world.block(&[world.report(name, drained, Vec::new())]);
@@ -98,7 +102,7 @@ fn of_two_reports_that_of_the_validator_which_has_waited_longer_comes_first() {
 
 #[test]
 fn blocks_have_at_most_the_given_length() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let pool: Vec<_> = (0..10).map(|nonce| with_fee(&world, "client-0", nonce, 2_000)).collect();
     // The body and each transaction in it have a length prefix of 8 bytes.
     let bytes_per_tx = pool[0].to_bytes().len() + 8;
@@ -124,7 +128,7 @@ fn blocks_have_at_most_the_given_length() {
 
 #[test]
 fn a_future_nonce_stays_in_the_pool_and_an_overdraft_is_dropped() {
-    let world = World::new();
+    let world = LedgerWorld::new();
     let overdraft = {
         let body = transfer_to("x", Amount::pal(9_999));
         world.wallet_at("client-1", 0, body)
@@ -141,7 +145,7 @@ fn a_future_nonce_stays_in_the_pool_and_an_overdraft_is_dropped() {
 /// transactions in the pool.
 #[test]
 fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let too_much = transfer_to("x", Amount::pal(9_999));
     let pool = [
         world.wallet_at("client-0", 0, too_much),
@@ -158,7 +162,7 @@ fn a_failing_transaction_is_dropped_with_the_later_ones_of_its_sender() {
 }
 
 /// Registers a model that takes half of the registry, so that no second one fits.
-fn largest_model(world: &World, client: &str, fee: u64) -> Verified<Tx> {
+fn largest_model(world: &LedgerWorld, client: &str, fee: u64) -> Verified<Tx> {
     let body = world.push_body(client, model(client, world.state.params().model_bytes_max));
     let body = TxBody::RegisterModel(body);
     let mut tx = world.draft(client, KeyKind::Wallet, 0, body);
@@ -175,7 +179,7 @@ fn many_failing_transactions_pay_their_fees_at_the_end_of_the_block() {
     const ATTACKERS: usize = 80;
     let params =
         Params { registry_bytes_max: 256 << 20, model_bytes_max: 128 << 20, ..Params::local() };
-    let mut world = World::with_params(params);
+    let mut world = LedgerWorld::with_params(params);
     let names: Vec<String> = (0..ATTACKERS).map(|number| format!("crowd-{number}")).collect();
     let fund = |(nonce, name): (u64, &String)| {
         let to = address(name);

@@ -11,25 +11,25 @@ use palisade_protocol::validators::ValidatorSet;
 
 use crate::founders::genesis_of;
 use crate::staking::{self, activate, registration};
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 
-fn world() -> World {
+fn world() -> LedgerWorld {
     let stakes: Vec<_> = NAMES.iter().map(|name| (*name, 1_000)).collect();
-    World::with(Params::local(), &stakes)
+    LedgerWorld::with(Params::local(), &stakes)
 }
 
-fn bond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
+fn bond(world: &LedgerWorld, name: &str, amount: Amount) -> Verified<Tx> {
     world.bond_own(&format!("{name}/operator"), amount)
 }
 
-fn unbond(world: &World, name: &str, amount: Amount) -> Verified<Tx> {
+fn unbond(world: &LedgerWorld, name: &str, amount: Amount) -> Verified<Tx> {
     world.unbond_own(&format!("{name}/operator"), amount)
 }
 
 /// The size of the state in bytes, without the records that every block writes (module 0).
-fn state_bytes(world: &World) -> usize {
+fn state_bytes(world: &LedgerWorld) -> usize {
     let leaves = world.state.leaves();
     leaves
         .filter(|(key, _)| !key.starts_with(&[0]))
@@ -79,7 +79,7 @@ fn changes_below_a_hundredth_of_the_minimum_bond_are_refused() {
 fn old_sets_are_rebuilt_from_powers_and_then_forgotten() {
     let mut world = world();
     let mut expected_sets: Vec<(Height, ValidatorSet)> = Vec::new();
-    let mut record_set = |world: &World| {
+    let mut record_set = |world: &LedgerWorld| {
         let height = world.height();
         let set = world.state.validator_set(height).unwrap().clone();
         expected_sets.push((height, set));
@@ -152,7 +152,7 @@ fn genesis_fixes_the_first_two_sets() {
 fn the_set_has_the_largest_stakes_and_the_lower_id_wins_a_tie() {
     let mut params = Params::local();
     params.validators_max = 3;
-    let mut world = World::with(params, &[("a", 500), ("b", 500)]);
+    let mut world = LedgerWorld::with(params, &[("a", 500), ("b", 500)]);
     world.names.extend(["x", "y", "z"].map(str::to_owned));
     for (name, operator, pal) in
         [("x", "rich", 300), ("y", "client-0", 300), ("z", "client-1", 200)]
@@ -176,7 +176,7 @@ fn the_set_has_the_largest_stakes_and_the_lower_id_wins_a_tie() {
 
 #[test]
 fn the_last_set_stays_in_force_when_no_validator_is_active() {
-    let mut world = World::with(Params::local(), &[("a", 100), ("b", 100)]);
+    let mut world = LedgerWorld::with(Params::local(), &[("a", 100), ("b", 100)]);
     let txs =
         [staking::unbond(&world, "a/operator", 100), staking::unbond(&world, "b/operator", 100)];
     world.block(&txs);

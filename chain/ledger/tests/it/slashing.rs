@@ -1,8 +1,8 @@
 //! Wrong results and false seals: the dispute, the held slash, its execution, and what it leaves alone.
 
 use palisade_ledger::TxError;
-use palisade_ledger::jobs::{Phase, SeatState};
-use palisade_ledger::staking::{Cause, Exit};
+use palisade_ledger::jobs::{JobPhase, SeatState};
+use palisade_ledger::staking::{ExitReason, SlashCause};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, FailCode, Offence};
 use palisade_protocol::governance::{Action, ProposalState};
@@ -13,13 +13,13 @@ use crate::availability::DRAINED;
 use crate::evidence::double_vote;
 use crate::founders::short_hold;
 use crate::jobs::BUSY;
-use crate::seats::{Conduct, RESERVATION, REWARD};
+use crate::seats::{RESERVATION, REWARD, SeatBehaviour};
 use crate::staking::activate;
 use crate::successor::successor;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 /// The amounts that were slashed and burned, for each slash.
-fn slashed(world: &World) -> Vec<(Amount, Amount)> {
+fn slashed(world: &LedgerWorld) -> Vec<(Amount, Amount)> {
     let slashes = world.events.iter().filter_map(|event| match event {
         Event::Slashed { amount, burned, .. } => Some((*amount, *burned)),
         _ => None,
@@ -27,26 +27,26 @@ fn slashed(world: &World) -> Vec<(Amount, Amount)> {
     slashes.collect()
 }
 
-fn has_seat(world: &World, job: JobId, name: &str) -> bool {
+fn has_seat(world: &LedgerWorld, job: JobId, name: &str) -> bool {
     world.head(job).seat(&world.validator(name)).is_some()
 }
 
 /// Four validators with the minimum bond of 100 PAL, of which each slash takes this much.
-fn with_minimum_bonds(slash_pal: u64) -> World {
+fn with_minimum_bonds(slash_pal: u64) -> LedgerWorld {
     let params = Params { wrong_slash_min: Amount::pal(slash_pal), ..Params::local() };
-    World::with(params, &["alice", "bob", "carol", "mallory"].map(|name| (name, 100)))
+    LedgerWorld::with(params, &["alice", "bob", "carol", "mallory"].map(|name| (name, 100)))
 }
 
-fn unbond(world: &mut World, name: &str, pal: u64) {
+fn unbond(world: &mut LedgerWorld, name: &str, pal: u64) {
     world.block(&[world.unbond_own(&format!("{name}/operator"), Amount::pal(pal))]);
 }
 
 #[test]
 fn a_wrong_result_is_slashed_after_the_hold() {
-    let mut world = World { block_ms: 100, ..World::with_params(short_hold()) };
-    world.tell(["mallory"], Conduct::Wrong(1));
+    let mut world = LedgerWorld { block_ms: 100, ..LedgerWorld::with_params(short_hold()) };
+    world.tell(["mallory"], SeatBehaviour::Wrong(1));
     let job = world.submit_to(&["mallory", "alice"]);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
     let head = world.head(job).clone();
     let half = REWARD.0 / 2;
     assert!(head.is_contested);
@@ -74,7 +74,7 @@ fn a_wrong_result_is_slashed_after_the_hold() {
 
 #[test]
 fn the_hold_also_waits_for_its_blocks() {
-    let mut world = World::with_params(Params { slash_hold_blocks: 50, ..short_hold() });
+    let mut world = LedgerWorld::with_params(Params { slash_hold_blocks: 50, ..short_hold() });
     world.slash_for_wrong_result("mallory");
     let (_, head) = world.state.jobs.first().unwrap();
     assert_eq!(world.height(), head.decided.unwrap().plus(50));
@@ -83,7 +83,7 @@ fn the_hold_also_waits_for_its_blocks() {
 #[test]
 fn the_slash_has_a_minimum() {
     let params = Params { wrong_slash_min: Amount::pal(60), ..short_hold() };
-    let mut world = World::with_params(params);
+    let mut world = LedgerWorld::with_params(params);
     world.slash_for_wrong_result("mallory");
     assert_eq!(slashed(&world), [(Amount::pal(60), Amount::pal(60))]);
 }
@@ -91,23 +91,24 @@ fn the_slash_has_a_minimum() {
 /// A validator lies in all its seats, some of them after the first verdict, and then unbonds.
 #[test]
 fn many_wrong_results_are_one_offence_and_unbonding_does_not_escape_it() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let jobs: Vec<_> = (0..12).map(|_| world.submit_to(&["mallory"])).collect();
     let lies = world.report_of("mallory", |job| {
-        if job == jobs[11] { Conduct::Silent } else { Conduct::Wrong(1) }
+        if job == jobs[11] { SeatBehaviour::Silent } else { SeatBehaviour::Wrong(1) }
     });
     world.block(&[lies.unwrap()]);
     unbond(&mut world, "mallory", 800);
     // The others decide the first job alone.
-    while world.phase(jobs[0]) == Phase::Running {
-        let conduct = |job| if job == jobs[0] { Conduct::Honest } else { Conduct::Silent };
+    while world.phase(jobs[0]) == JobPhase::Running {
+        let conduct =
+            |job| if job == jobs[0] { SeatBehaviour::Honest } else { SeatBehaviour::Silent };
         let reports = ["alice", "bob", "carol"].map(|name| world.report_of(name, conduct));
         world.block(&reports.into_iter().flatten().collect::<Vec<_>>());
     }
     assert_eq!(world.seat(jobs[11], "mallory").state, SeatState::Open);
-    world.tell(["mallory"], Conduct::Wrong(1));
+    world.tell(["mallory"], SeatBehaviour::Wrong(1));
     for job in jobs {
-        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.run(job), JobPhase::Settled);
     }
     world.step_until(|world| world.state.held_slashes.is_empty());
     assert_eq!(
@@ -130,14 +131,14 @@ fn stake_is_not_paid_out_while_a_job_or_a_held_slash_needs_it() {
         idle_block_interval_ms: TimeMs(100),
         ..short_hold()
     };
-    let mut world = World { block_ms: 100, ..World::with_params(params) };
+    let mut world = LedgerWorld { block_ms: 100, ..LedgerWorld::with_params(params) };
     let job = world.submit_to(&["mallory"]);
     unbond(&mut world, "mallory", 1_000);
     unbond(&mut world, "alice", 500);
     world.blocks(30);
     assert_eq!(world.state.unbonding.len(), 2);
-    world.tell(["mallory"], Conduct::Wrong(1));
-    assert_eq!(world.run(job), Phase::Settled);
+    world.tell(["mallory"], SeatBehaviour::Wrong(1));
+    assert_eq!(world.run(job), JobPhase::Settled);
     assert_eq!(
         (world.unbonding("alice"), world.unbonding("mallory")),
         (vec![], vec![Amount::pal(1_000)])
@@ -149,10 +150,10 @@ fn stake_is_not_paid_out_while_a_job_or_a_held_slash_needs_it() {
 
 #[test]
 fn a_faulty_fifth_changes_no_result_and_gets_one_slash_each() {
-    let mut world = World { block_ms: 1, ..World::of_equals(10) };
-    world.tell(["a", "b"], Conduct::Wrong(1));
+    let mut world = LedgerWorld { block_ms: 1, ..LedgerWorld::of_equals(10) };
+    world.tell(["a", "b"], SeatBehaviour::Wrong(1));
     for job in world.submit_many("client-0", &world.spec("m"), 30) {
-        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.run(job), JobPhase::Settled);
         assert_eq!(world.head(job).answer, Some(crate::seats::answer(job, 0)));
     }
     assert_eq!(world.state.held_slashes.len(), 2);
@@ -161,18 +162,18 @@ fn a_faulty_fifth_changes_no_result_and_gets_one_slash_each() {
 /// One validator lies, two abstain, and an honest one is offline.
 #[test]
 fn abstaining_from_a_dispute_does_not_stop_it() {
-    let mut world = World::of_equals(10);
-    world.tell(["a"], Conduct::Wrong(1));
-    world.tell(["b", "c", "d"], Conduct::Silent);
+    let mut world = LedgerWorld::of_equals(10);
+    world.tell(["a"], SeatBehaviour::Wrong(1));
+    world.tell(["b", "c", "d"], SeatBehaviour::Silent);
     let job = world.submit_to(&["a", "b"]);
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
     assert_eq!((world.head(job).attesters().count(), world.state.held_slashes.len()), (6, 1));
 }
 
 #[test]
 fn moving_stake_around_a_verdict_does_not_change_the_slash() {
-    let mut world = World::new();
-    world.tell(["mallory"], Conduct::Wrong(1));
+    let mut world = LedgerWorld::new();
+    world.tell(["mallory"], SeatBehaviour::Wrong(1));
     let job = world.submit_to(&["mallory"]);
     unbond(&mut world, "mallory", 700);
     world.run(job);
@@ -184,7 +185,8 @@ fn moving_stake_around_a_verdict_does_not_change_the_slash() {
 
 #[test]
 fn a_slash_takes_unbonding_stake_once_the_bond_is_used_up() {
-    let mut world = World::with(Params::local(), &[("a", 4_000), ("b", 4_000), ("mallory", 3_000)]);
+    let mut world =
+        LedgerWorld::with(Params::local(), &[("a", 4_000), ("b", 4_000), ("mallory", 3_000)]);
     world.contradict("mallory");
     unbond(&mut world, "mallory", 20);
     unbond(&mut world, "mallory", 2_880);
@@ -196,13 +198,13 @@ fn a_slash_takes_unbonding_stake_once_the_bond_is_used_up() {
 /// The thief is a client too, and lies in every seat. Two honest validators are drained, so that it gets seats.
 #[test]
 fn a_stolen_session_key_costs_one_slash_for_each_hold() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&["alice", "bob"].map(|name| world.report(name, DRAINED, Vec::new())));
-    world.tell(["mallory"], Conduct::Wrong(1));
+    world.tell(["mallory"], SeatBehaviour::Wrong(1));
     let hold_blocks = world.state.params().slash_hold_blocks;
     while world.height() < Height(2 * hold_blocks) {
         let job = world.submit(world.spec("m"));
-        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.run(job), JobPhase::Settled);
         assert!(world.head(job).is_contested);
     }
     world.end_holds();
@@ -212,11 +214,11 @@ fn a_stolen_session_key_costs_one_slash_for_each_hold() {
 
 #[test]
 fn an_offender_is_called_only_if_the_other_available_validators_do_not_suffice() {
-    for world in [World::new(), World::new().closed()] {
-        let mut world = World { block_ms: 1, ..world };
+    for world in [LedgerWorld::new(), LedgerWorld::new().closed()] {
+        let mut world = LedgerWorld { block_ms: 1, ..world };
         world.contradict("mallory");
         for job in world.submit_many("client-0", &world.spec("m"), 20) {
-            assert_eq!(world.run(job), Phase::Settled);
+            assert_eq!(world.run(job), JobPhase::Settled);
             assert!(!has_seat(&world, job, "mallory"));
         }
         // The others are then one too few.
@@ -226,23 +228,23 @@ fn an_offender_is_called_only_if_the_other_available_validators_do_not_suffice()
         let mut declining = world.fork();
         declining.tell(missing, BUSY);
         let job = declining.submit(declining.spec("m"));
-        assert_eq!(declining.run(job), Phase::Settled);
+        assert_eq!(declining.run(job), JobPhase::Settled);
         assert_eq!(declining.holders(job)[3], "mallory");
 
         let drains = missing.iter().map(|name| world.report(name, DRAINED, Vec::new()));
         world.block(&drains.collect::<Vec<_>>());
         let job = world.submit(world.spec("m"));
         assert_eq!(world.holders(job).last().unwrap(), "mallory");
-        assert_eq!(world.run(job), Phase::Settled);
+        assert_eq!(world.run(job), JobPhase::Settled);
         assert_eq!(world.seat(job, "mallory").paid, REWARD);
     }
 }
 
 #[test]
 fn an_offender_is_called_before_a_silent_validator() {
-    let mut world = World { block_ms: 1, ..World::new().closed() };
+    let mut world = LedgerWorld { block_ms: 1, ..LedgerWorld::new().closed() };
     world.contradict("mallory");
-    world.tell(["bob"], Conduct::Silent);
+    world.tell(["bob"], SeatBehaviour::Silent);
     let missed = world.submit(world.spec("m"));
     world.step_until(|world| world.seat(missed, "bob").state == SeatState::Missed);
     for job in world.submit_many("client-0", &world.spec("m"), 20) {
@@ -252,14 +254,14 @@ fn an_offender_is_called_before_a_silent_validator() {
 
 #[test]
 fn a_tombstoned_validator_is_not_called_even_if_the_job_then_fails() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let running = world.submit_to(&["alice", "bob"]);
     world.block(&[double_vote(&world, "mallory", world.height())]);
     assert!(world.is_member("mallory", world.height().next()), "it still votes in the next block");
     let started_meanwhile = world.submit(world.spec("m"));
     world.tell(["alice", "bob"], BUSY);
     for job in [running, started_meanwhile] {
-        assert_eq!(world.run(job), Phase::Failed(FailCode::NotAttested));
+        assert_eq!(world.run(job), JobPhase::Failed(FailCode::NotAttested));
         assert!(!has_seat(&world, job, "mallory"));
     }
 }
@@ -296,14 +298,14 @@ fn a_member_keeps_its_vote_and_its_seats_although_a_slash_has_taken_its_whole_bo
     let mut world = with_minimum_bonds(100).closed();
     world.slash_for_wrong_result("mallory");
     assert_eq!(world.row("mallory").bond, Amount::ZERO);
-    world.tell(["carol"], Conduct::Silent);
+    world.tell(["carol"], SeatBehaviour::Silent);
     world.blocks(2 * world.state.params().voting_blocks);
     assert_eq!(world.state_name("mallory"), "active");
     assert!(world.member("mallory").may_validate);
     assert!(!world.events.iter().any(|event| matches!(event, Event::SetChanged { .. })));
 
     let job = world.submit(world.spec("m"));
-    assert_eq!(world.run(job), Phase::Settled);
+    assert_eq!(world.run(job), JobPhase::Settled);
     let proposal = world.propose("mallory", crate::members::expel("bank"));
     assert_eq!(world.vote(&["alice", "bob", "mallory"], proposal, true), ProposalState::Executed);
 
@@ -322,7 +324,7 @@ fn a_validator_that_slashes_have_left_below_the_minimum_can_only_withdraw_everyt
             let error = world.refused(part);
             assert!(matches!(error, TxError::BelowMinBond { .. } | TxError::NotBonded { .. }));
             unbond(&mut world, "mallory", 100 - slash_pal);
-            assert_eq!(world.row("mallory").exit, Some(Exit::Gone));
+            assert_eq!(world.row("mallory").exit, Some(ExitReason::Gone));
         }
     }
 }
@@ -330,7 +332,7 @@ fn a_validator_that_slashes_have_left_below_the_minimum_can_only_withdraw_everyt
 /// The validator has a quarter of the power, so double signing leaves 7/16 of its stake.
 #[test]
 fn double_signing_is_slashed_in_addition_to_a_wrong_result() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.contradict("mallory");
     world.block(&[double_vote(&world, "mallory", world.height())]);
     world.end_holds();
@@ -338,22 +340,22 @@ fn double_signing_is_slashed_in_addition_to_a_wrong_result() {
 }
 
 /// Runs a job in which mallory copies the answer of another seat.
-fn run_copied(world: &mut World, conduct: Conduct) -> JobId {
+fn run_copied(world: &mut LedgerWorld, conduct: SeatBehaviour) -> JobId {
     world.tell(["mallory"], conduct);
     let job = world.submit_to(&["mallory"]);
-    assert_eq!(world.run(job), Phase::Settled);
-    world.tell(["mallory"], Conduct::Honest);
+    assert_eq!(world.run(job), JobPhase::Settled);
+    world.tell(["mallory"], SeatBehaviour::Honest);
     job
 }
 
 #[test]
 fn a_false_seal_is_slashed_like_a_wrong_result() {
-    for conduct in [Conduct::CopyAnswer, Conduct::CopySeal] {
-        for mut world in [World::new(), World::new().closed()] {
+    for conduct in [SeatBehaviour::CopyAnswer, SeatBehaviour::CopySeal] {
+        for mut world in [LedgerWorld::new(), LedgerWorld::new().closed()] {
             let job = run_copied(&mut world, conduct);
             let id = world.validator("mallory");
             let held = world.state.held_slashes.iter().map(|(key, row)| (key.0, row.cause.clone()));
-            assert_eq!(held.collect::<Vec<_>>(), [(id, Cause::FalseSeal { job })]);
+            assert_eq!(held.collect::<Vec<_>>(), [(id, SlashCause::FalseSeal { job })]);
             world.state = world.reloaded();
             world.end_holds();
             let amount = Amount::pal(50);
@@ -373,8 +375,8 @@ fn a_false_seal_is_slashed_like_a_wrong_result() {
 
 #[test]
 fn a_vote_cancels_the_slash_for_a_false_seal() {
-    let mut world = World::new().closed();
-    let job = run_copied(&mut world, Conduct::CopySeal);
+    let mut world = LedgerWorld::new().closed();
+    let job = run_copied(&mut world, SeatBehaviour::CopySeal);
     let validator = world.validator("mallory");
     world.enact(Action::CancelSlashes { validators: vec![validator] });
     let amount = Amount::pal(50);
@@ -384,11 +386,13 @@ fn a_vote_cancels_the_slash_for_a_false_seal() {
 
 #[test]
 fn a_false_seal_and_a_wrong_result_within_one_hold_are_one_offence() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let jobs = [(); 2].map(|()| world.submit_to(&["mallory"]));
     while !jobs.iter().all(|job| world.phase(*job).is_end()) {
-        let lie = |job| if job == jobs[0] { Conduct::Wrong(1) } else { Conduct::CopySeal };
-        let honest = ["alice", "bob", "carol"].map(|it| world.report_of(it, |_| Conduct::Honest));
+        let lie =
+            |job| if job == jobs[0] { SeatBehaviour::Wrong(1) } else { SeatBehaviour::CopySeal };
+        let honest =
+            ["alice", "bob", "carol"].map(|it| world.report_of(it, |_| SeatBehaviour::Honest));
         let reports = honest.into_iter().chain([world.report_of("mallory", lie)]);
         world.select_block(&reports.flatten().collect::<Vec<_>>());
     }
@@ -399,8 +403,8 @@ fn a_false_seal_and_a_wrong_result_within_one_hold_are_one_offence() {
 
 #[test]
 fn no_seal_is_judged_without_the_trace() {
-    let mut world = World::new();
-    world.tell(["alice", "bob", "carol"], Conduct::Withhold);
-    run_copied(&mut world, Conduct::CopyAnswer);
+    let mut world = LedgerWorld::new();
+    world.tell(["alice", "bob", "carol"], SeatBehaviour::Withhold);
+    run_copied(&mut world, SeatBehaviour::CopyAnswer);
     assert!(world.state.held_slashes.is_empty());
 }

@@ -2,7 +2,7 @@
 //! set. Other test files use the builders of these transactions too.
 
 use palisade_ledger::TxError;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::params::Params;
@@ -13,10 +13,10 @@ use palisade_protocol::tx::{
 use palisade_protocol::units::{Amount, Height};
 
 use crate::rotation::key_name;
-use crate::world::{World, address, key};
+use crate::world::{LedgerWorld, address, key};
 
 pub(crate) fn registration_body(
-    world: &World,
+    world: &LedgerWorld,
     name: &str,
     operator: &str,
     pal: u64,
@@ -33,14 +33,19 @@ pub(crate) fn registration_body(
     registrant.register(name.to_owned(), "16Uiu2HAm".to_owned(), Amount::pal(pal), keys)
 }
 
-pub(crate) fn registration(world: &World, name: &str, operator: &str, pal: u64) -> Verified<Tx> {
+pub(crate) fn registration(
+    world: &LedgerWorld,
+    name: &str,
+    operator: &str,
+    pal: u64,
+) -> Verified<Tx> {
     let body = registration_body(world, name, operator, pal);
     world.wallet(operator, TxBody::RegisterValidator(body))
 }
 
 /// A validator's proof that its node is running: signatures of the block at `height` with all its
 /// keys.
-pub(crate) fn heartbeat(world: &World, name: &str, height: Height) -> Heartbeat {
+pub(crate) fn heartbeat(world: &LedgerWorld, name: &str, height: Height) -> Heartbeat {
     let block = world.state.blocks.get(&height).unwrap().block;
     let row = world.row(name);
     Heartbeat::sign(
@@ -53,21 +58,21 @@ pub(crate) fn heartbeat(world: &World, name: &str, height: Height) -> Heartbeat 
 }
 
 /// The heartbeat with which a node activates its validator's stake after the activation delay.
-pub(crate) fn activate(world: &World, name: &str) -> Verified<Tx> {
+pub(crate) fn activate(world: &LedgerWorld, name: &str) -> Verified<Tx> {
     world.session(name, TxBody::Activate(heartbeat(world, name, world.height())))
 }
 
-pub(crate) fn bond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
+pub(crate) fn bond(world: &LedgerWorld, operator: &str, pal: u64) -> Verified<Tx> {
     world.bond_own(operator, Amount::pal(pal))
 }
 
-pub(crate) fn unbond(world: &World, operator: &str, pal: u64) -> Verified<Tx> {
+pub(crate) fn unbond(world: &LedgerWorld, operator: &str, pal: u64) -> Verified<Tx> {
     world.unbond_own(operator, Amount::pal(pal))
 }
 
 #[test]
 fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.names.push("late".to_owned());
     let tx = registration(&world, "late", "rich", 300);
     let expected = ValidatorId::derive(&world.chain(), &address("rich"), 0);
@@ -77,7 +82,7 @@ fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
     assert_eq!(world.row("late").active_from, Height(6));
     world.blocks(5);
     world.block(&[activate(&world, "late")]);
-    let power_at = |world: &World, height: u64| {
+    let power_at = |world: &LedgerWorld, height: u64| {
         world.state.validator_set(Height(height)).unwrap().get(&id).map(|entry| entry.power)
     };
     assert_eq!(power_at(&world, 8), None);
@@ -86,7 +91,7 @@ fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
 
 #[test]
 fn registrations_are_refused_for_each_reason() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let own = registration(&world, "other", "alice/operator", 200);
     assert_eq!(world.refused(own).code(), "staking.already_operator");
     let low = registration(&world, "late", "rich", 99);
@@ -95,8 +100,8 @@ fn registrations_are_refused_for_each_reason() {
     assert_eq!(world.refused(overdraft).code(), "tx.insufficient_balance");
     let taken = registration(&world, "alice", "rich", 200);
     assert_eq!(world.refused(taken), TxError::KeyTaken);
-    type Change = fn(&mut RegisterValidator);
-    let cases: [(&str, Change); 6] = [
+    type RegistrationChange = fn(&mut RegisterValidator);
+    let cases: [(&str, RegistrationChange); 6] = [
         ("staking.key_taken", |b| b.session_pk = b.consensus_pk),
         ("staking.bad_possession", |b| b.consensus_proof = b.session_proof),
         ("staking.bad_possession", |b| b.session_pk = key("outsider").public()),
@@ -122,7 +127,7 @@ fn registrations_are_refused_for_each_reason() {
 }
 
 /// A validator that builds none of the next three blocks, so that its operator receives no fees.
-fn non_proposer(world: &World) -> String {
+fn non_proposer(world: &LedgerWorld) -> String {
     let set = world.state.validator_set(world.height().next()).unwrap();
     let mut ahead = world.fork();
     let builders = [1, 2, 3].map(|_| {
@@ -136,7 +141,7 @@ fn non_proposer(world: &World) -> String {
 
 #[test]
 fn bond_changes_need_a_valid_amount() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let name = non_proposer(&world);
     let operator = format!("{name}/operator");
     world.block(&[bond(&world, &operator, 50)]);
@@ -155,7 +160,7 @@ fn bond_changes_need_a_valid_amount() {
 /// reached last. With a time limit of 450 s, unbonding takes 900 blocks.
 #[test]
 fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
-    let mut world = World::with_params(Params { unbonding_blocks: 200, ..Params::local() });
+    let mut world = LedgerWorld::with_params(Params { unbonding_blocks: 200, ..Params::local() });
     let tx = unbond(&world, "alice/operator", 100);
     world.block(&[tx]);
     let balance = world.balance("alice/operator");
@@ -167,7 +172,7 @@ fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
 
     let mut params = Params::local();
     params.unbonding_ms.0 = 150_000;
-    let mut world = World::with(params, &[("alice", 1_000), ("bob", 1_000)]);
+    let mut world = LedgerWorld::with(params, &[("alice", 1_000), ("bob", 1_000)]);
     world.block(&[unbond(&world, "alice/operator", 100)]);
     world.blocks(299);
     assert_eq!(world.unbonding("alice").len(), 1, "the time limit has not been reached");
@@ -177,9 +182,9 @@ fn unbonding_waits_for_both_the_block_limit_and_the_time_limit() {
 
 #[test]
 fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.block(&[unbond(&world, "alice/operator", 1_000)]);
-    assert_eq!(world.row("alice").exit, Some(Exit::Gone));
+    assert_eq!(world.row("alice").exit, Some(ExitReason::Gone));
     let again = bond(&world, "alice/operator", 1);
     assert_eq!(world.refused(again), TxError::Exited);
     let old_keys = registration(&world, "alice", "alice/operator", 200);
@@ -202,19 +207,19 @@ fn an_operator_that_unbonds_everything_exits_and_can_register_again() {
 
 #[test]
 fn at_most_eight_amounts_unbond_at_once_which_does_not_prevent_an_exit() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     for _ in 0..8 {
         world.block(&[unbond(&world, "alice/operator", 1)]);
     }
     let ninth = unbond(&world, "alice/operator", 1);
     assert_eq!(world.refused(ninth), TxError::TooManyUnbonding { entries: 8 });
     world.block(&[unbond(&world, "alice/operator", 992)]);
-    assert_eq!(world.row("alice").exit, Some(Exit::Gone));
+    assert_eq!(world.row("alice").exit, Some(ExitReason::Gone));
 }
 
 #[test]
 fn only_its_operator_moves_the_stake_of_a_validator() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     assert_eq!(world.refused(bond(&world, "rich", 100)), TxError::NotOperator);
     assert_eq!(world.refused(unbond(&world, "rich", 100)), TxError::NotOperator);
     let withdrawal = unbond(&world, "alice/operator", 100).message().body.clone();
@@ -224,7 +229,7 @@ fn only_its_operator_moves_the_stake_of_a_validator() {
 
 #[test]
 fn a_withdrawal_leaves_the_minimum_bond_or_nothing() {
-    for mut world in [World::new(), World::new().closed()] {
+    for mut world in [LedgerWorld::new(), LedgerWorld::new().closed()] {
         let error = TxError::BelowMinBond { bonded: Amount::pal(99), needed: Amount::pal(100) };
         assert_eq!(world.refused(unbond(&world, "alice/operator", 901)), error);
         world.block(&[unbond(&world, "alice/operator", 900)]);
@@ -237,7 +242,7 @@ fn a_withdrawal_leaves_the_minimum_bond_or_nothing() {
 
 #[test]
 fn only_the_operator_changes_the_peer_id() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let change = |peer_id: &str| TxBody::ChangePeer(ChangePeer { peer_id: peer_id.to_owned() });
     assert_eq!(world.refused(world.wallet("rich", change("new"))), TxError::NotOperator);
     let by_host = world.refused(world.session("alice", change("new")));

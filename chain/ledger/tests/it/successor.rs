@@ -11,12 +11,12 @@ use palisade_protocol::tx::{SetPayout, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 use crate::registry::COMMON_MODEL;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 const STAKES: [(&str, u64); 4] =
     [("alice", 1_000), ("bob", 1_000), ("carol", 1_000), ("mallory", 1_000)];
 
-pub(crate) fn successor(world: &World, without: &[&str]) -> (Genesis, State) {
+pub(crate) fn successor(world: &LedgerWorld, without: &[&str]) -> (Genesis, State) {
     let without: BTreeSet<_> = without.iter().map(|name| world.validator(name)).collect();
     let text = world.state.successor_genesis(&world.genesis, "next", &without).unwrap();
     let genesis = Genesis::parse(text.as_bytes()).unwrap();
@@ -28,7 +28,7 @@ pub(crate) fn successor(world: &World, without: &[&str]) -> (Genesis, State) {
 
 #[test]
 fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
-    let mut world = World::with(Params::local(), &STAKES);
+    let mut world = LedgerWorld::with(Params::local(), &STAKES);
     let unbond = world.unbond_own("alice/operator", Amount::pal(10));
     // This stake is never activated.
     let bond = world.bond_own("bob/operator", Amount::pal(20));
@@ -58,7 +58,7 @@ fn escrow_is_refunded_and_the_stake_of_lost_validators_is_released() {
 
 #[test]
 fn a_successor_is_no_way_out_of_a_held_slash() {
-    let mut world = World::with(Params::local(), &STAKES);
+    let mut world = LedgerWorld::with(Params::local(), &STAKES);
     world.contradict("mallory");
     let (genesis, _) = successor(&world, &[]);
     let row = genesis.validators.iter().find(|row| row.moniker == "mallory").unwrap();
@@ -68,7 +68,7 @@ fn a_successor_is_no_way_out_of_a_held_slash() {
 /// Goal: stake that no node has activated gets no power by a restart of the chain.
 #[test]
 fn a_successor_keeps_the_shares_of_power() {
-    let mut world = World::with(Params::local(), &STAKES);
+    let mut world = LedgerWorld::with(Params::local(), &STAKES);
     world.raise_bond("alice", 500);
     world.block(&[world.bond_own("mallory/operator", Amount::pal(4_000))]);
     let (genesis, state) = successor(&world, &[]);
@@ -81,7 +81,7 @@ fn a_successor_keeps_the_shares_of_power() {
 
 #[test]
 fn a_successor_keeps_payout_addresses_parameters_and_the_reward_pool() {
-    let mut world = World::new().rewarding();
+    let mut world = LedgerWorld::new().rewarding();
     let to = address("payout");
     world.block(&[world.wallet("alice/operator", TxBody::SetPayout(SetPayout { to }))]);
     world.enact(crate::governance::set("seat_base", 15_000));
@@ -96,18 +96,17 @@ fn a_successor_keeps_payout_addresses_parameters_and_the_reward_pool() {
 /// The limit of a genesis file is twice that of a snapshot, so no row may grow by more.
 #[test]
 fn a_row_of_a_successor_is_shorter_than_twice_its_leaf() {
-    let lengths = |world: &World| {
+    let lengths = |world: &LedgerWorld| {
         let genesis = world.state.successor_genesis(&world.genesis, "next", &BTreeSet::new());
         let snapshot = world.state.leaves().map(|(key, value)| 16 + key.len() + value.len());
         (genesis.unwrap().len(), snapshot.fold(0, usize::saturating_add))
     };
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     let digits_max = palisade_protocol::limits::SUPPLY_MAX.to_string().len();
-    for tx in
-        [(|world| world.transfer("rich", "new", Amount::pal(9))) as fn(&World) -> _, |world| {
-            world.push("new", COMMON_MODEL)
-        }]
-    {
+    for tx in [
+        (|world| world.transfer("rich", "new", Amount::pal(9))) as fn(&LedgerWorld) -> _,
+        |world| world.push("new", COMMON_MODEL),
+    ] {
         let mut idle = world.fork();
         idle.block(&[]);
         world.block(&[tx(&world)]);

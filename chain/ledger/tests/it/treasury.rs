@@ -9,11 +9,11 @@ use crate::members::{BANK, MAJORITY, admit_with, name};
 use crate::registry::COMMON_MODEL;
 use crate::staking::activate;
 use crate::successor::successor;
-use crate::world::{World, address};
+use crate::world::{LedgerWorld, address};
 
 const TREASURY: Amount = Amount::pal(1_000);
 
-fn with_treasury(world: World) -> World {
+fn with_treasury(world: LedgerWorld) -> LedgerWorld {
     world.closed().founded(|genesis| genesis.treasury = TREASURY)
 }
 
@@ -24,7 +24,7 @@ fn grant(short: &str, pal: u64) -> Action {
 /// Alice, the founder, neither votes nor pays.
 #[test]
 fn three_of_four_admit_a_member_that_joins_with_its_grant_alone() {
-    let mut world = with_treasury(World::new());
+    let mut world = with_treasury(LedgerWorld::new());
     let amount = Amount::pal(150);
     let proposal = world.propose("bob", admit_with("new", "new/operator", amount));
     assert_eq!(world.vote(&["bob", "carol", "mallory"], proposal, true), Executed);
@@ -42,7 +42,7 @@ fn three_of_four_admit_a_member_that_joins_with_its_grant_alone() {
 
 #[test]
 fn an_admission_gets_what_is_left_and_never_fails_for_lack_of_money() {
-    let mut world = with_treasury(World::new());
+    let mut world = with_treasury(LedgerWorld::new());
     for (short, paid) in [("first", 600), ("second", 400), ("third", 0)] {
         world.enact(admit_with(short, short, Amount::pal(600)));
         assert_eq!(world.state.name_of(&address(short)), Some(&name(short)));
@@ -53,7 +53,7 @@ fn an_admission_gets_what_is_left_and_never_fails_for_lack_of_money() {
 
 #[test]
 fn a_grant_needs_more_than_two_thirds_and_is_paid_at_once() {
-    let mut world = with_treasury(World::of_equals(6));
+    let mut world = with_treasury(LedgerWorld::of_equals(6));
     let before = world.balance(BANK);
     let proposal = world.propose("a", grant("bank", 1_000));
     assert_eq!(world.vote(&["a", "b", "c", "d"], proposal, true), Voting);
@@ -65,7 +65,7 @@ fn a_grant_needs_more_than_two_thirds_and_is_paid_at_once() {
 
 #[test]
 fn a_grant_needs_a_member_and_an_amount_that_the_treasury_has() {
-    let mut world = with_treasury(World::new());
+    let mut world = with_treasury(LedgerWorld::new());
     for (action, reason) in [
         (grant("stranger", 1), "is not a member"),
         (grant("bank", 0), "must not be zero"),
@@ -82,7 +82,7 @@ fn a_grant_needs_a_member_and_an_amount_that_the_treasury_has() {
 
 #[test]
 fn no_vote_of_an_open_chain_pays_anybody() {
-    let mut world = World::new().named().rewarding();
+    let mut world = LedgerWorld::new().named().rewarding();
     assert_eq!(world.refused(world.proposal("alice", grant("bank", 1))).code(), "gov.bad_action");
     world.enact(admit_with("new", "new", Amount::pal(1)));
     assert_eq!(world.balance("new"), Amount::ZERO);
@@ -90,7 +90,7 @@ fn no_vote_of_an_open_chain_pays_anybody() {
 
 #[test]
 fn snapshots_and_successors_keep_what_is_left_of_the_treasury() {
-    let mut world = with_treasury(World::new());
+    let mut world = with_treasury(LedgerWorld::new());
     world.enact(grant("bank", 1));
     let (_, next) = successor(&world, &["alice"]);
     for state in [world.reloaded(), next] {

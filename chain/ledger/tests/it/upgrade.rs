@@ -1,13 +1,13 @@
 //! Upgrades as the ledger sees them. `testnet/suite/operations/governance.py` goes on with a second binary.
 
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_ledger::{BlockInvalid, PROTOCOL_VERSION, State};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::events::FailCode;
 use palisade_protocol::governance::{Action, ProposalState, Upgrade};
 use palisade_protocol::units::{Amount, Height};
 
-use crate::world::World;
+use crate::world::LedgerWorld;
 
 pub(crate) fn upgrade_at(height: Height) -> Upgrade {
     Upgrade {
@@ -20,7 +20,7 @@ pub(crate) fn upgrade_at(height: Height) -> Upgrade {
 
 #[test]
 fn the_last_block_of_a_release_refunds_running_jobs_and_starts_none() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.enact(Action::ScheduleUpgrade(upgrade_at(Height(30))));
     world.step_until(|world| world.height() == Height(27));
     let running = world.submit(world.spec("running"));
@@ -28,9 +28,9 @@ fn the_last_block_of_a_release_refunds_running_jobs_and_starts_none() {
     let queued = world.submit(world.spec("queued"));
     assert_eq!(
         (world.phase(running), world.head(running).cost()),
-        (Phase::Failed(FailCode::Upgrade), Amount::ZERO)
+        (JobPhase::Failed(FailCode::Upgrade), Amount::ZERO)
     );
-    assert_eq!(world.phase(queued), Phase::Queued);
+    assert_eq!(world.phase(queued), JobPhase::Queued);
     assert!(world.state.validators.iter().all(
         |(id, _)| world.state.is_callable(id) && world.state.pending_seats(id).next().is_none()
     ));
@@ -43,7 +43,7 @@ fn the_last_block_of_a_release_refunds_running_jobs_and_starts_none() {
 
 #[test]
 fn an_upgrade_can_be_cancelled_in_its_last_block() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.enact(Action::ScheduleUpgrade(upgrade_at(Height(30))));
     let second = world.proposal("bob", Action::ScheduleUpgrade(upgrade_at(Height(90))));
     assert_eq!(world.refused(second).to_string(), "another upgrade is pending");
@@ -55,7 +55,7 @@ fn an_upgrade_can_be_cancelled_in_its_last_block() {
 
 #[test]
 fn an_upgrade_fails_if_its_height_passes_during_the_timelock() {
-    let mut world = World { block_ms: 100, ..World::new() };
+    let mut world = LedgerWorld { block_ms: 100, ..LedgerWorld::new() };
     let proposal = world.propose("alice", Action::ScheduleUpgrade(upgrade_at(Height(30))));
     world.vote(&["alice", "bob", "carol"], proposal, true);
     assert_eq!(world.state.coming_upgrade(), Some(upgrade_at(Height(30))));
@@ -64,7 +64,7 @@ fn an_upgrade_fails_if_its_height_passes_during_the_timelock() {
 
 #[test]
 fn a_rehearsal_executes_blocks_that_nobody_has_signed() {
-    let mut world = World::new();
+    let mut world = LedgerWorld::new();
     world.submit(world.spec("open"));
     let rehearsed = world.state.rehearse_upgrade(5).unwrap();
     assert_eq!(rehearsed.height(), world.height().plus(5));

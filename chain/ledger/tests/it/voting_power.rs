@@ -8,9 +8,9 @@ use palisade_protocol::tx::Tx;
 use palisade_protocol::units::Amount;
 
 use crate::staking::{activate, registration};
-use crate::world::{World, address, transfer_to};
+use crate::world::{LedgerWorld, address, transfer_to};
 
-impl World {
+impl LedgerWorld {
     pub(crate) fn state_name(&self, name: &str) -> &'static str {
         self.state.state_name(&self.validator(name), &self.row(name))
     }
@@ -34,7 +34,7 @@ impl World {
 #[test]
 fn a_validator_outside_a_full_set_is_waiting_as_its_preview_says() {
     let params = Params { validators_max: 3, ..Params::local() };
-    let mut world = World::with(params, &[("a", 1_000), ("b", 1_000), ("c", 900)]);
+    let mut world = LedgerWorld::with(params, &[("a", 1_000), ("b", 1_000), ("c", 900)]);
     world.names.push("new".to_owned());
     let id = world.previewed(registration(&world, "new", "rich", 600)).validator;
     assert_eq!(
@@ -50,7 +50,7 @@ fn a_validator_outside_a_full_set_is_waiting_as_its_preview_says() {
 #[test]
 fn a_preview_names_whoever_rises_above_a_third() {
     let mut world =
-        World::with(Params::local(), &[("a", 100), ("b", 1_100), ("c", 1_000), ("d", 1_000)]);
+        LedgerWorld::with(Params::local(), &[("a", 100), ("b", 1_100), ("c", 1_000), ("d", 1_000)]);
     let rising = |preview: StakePreview| preview.rising_above_a_third().collect::<Vec<_>>();
     let [a, b] = ["a", "b"].map(|name| world.validator(name));
     assert_eq!(rising(world.previewed(world.bond_own("a/operator", Amount::pal(900)))), []);

@@ -1,4 +1,4 @@
-//! [`World`], the fixture of the ledger tests: a small chain that builds and applies its own
+//! [`LedgerWorld`], the fixture of the ledger tests: a small chain that builds and applies its own
 //! blocks. `founders` and `seats` add more methods to it.
 //!
 //! Accounts and keys are derived from names: validator `alice` has the account `alice/operator` and
@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use palisade_ledger::money::Reason;
+use palisade_ledger::money::MoveReason;
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys, State, TxError};
 use palisade_protocol::block::{Body, Header};
 use palisade_protocol::digest::{Address, ChainId, ValidatorId, sha256};
@@ -24,7 +24,7 @@ use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use crate::founders::genesis_of;
 use crate::registry::with_common_model;
 use crate::rotation::key_name;
-use crate::seats::Conduct;
+use crate::seats::SeatBehaviour;
 use crate::staking::activate;
 
 thread_local! {
@@ -52,11 +52,11 @@ pub(crate) fn transfer_to(name: &str, amount: Amount) -> TxBody {
     TxBody::Transfer(Transfer { to, amount })
 }
 
-pub(crate) struct World {
+pub(crate) struct LedgerWorld {
     pub(crate) genesis: Genesis,
     pub(crate) state: State,
     /// Behaviour by validator name. Validators without an entry are honest.
-    pub(crate) conduct: BTreeMap<String, Conduct>,
+    pub(crate) conduct: BTreeMap<String, SeatBehaviour>,
     /// Names of the validators. A test that registers a validator adds its name.
     pub(crate) names: Vec<String>,
     /// Time from one block to the next.
@@ -67,7 +67,7 @@ pub(crate) struct World {
     pub(crate) last: Option<AppliedBlock>,
 }
 
-impl World {
+impl LedgerWorld {
     /// A chain with four validators of 1,000 PAL each and the local parameters.
     pub(crate) fn new() -> Self {
         Self::with_params(Params::local())
@@ -276,7 +276,7 @@ impl World {
     }
 
     /// What the last block has moved for this reason, in upal.
-    pub(crate) fn moved(&self, reason: Reason) -> u64 {
+    pub(crate) fn moved(&self, reason: MoveReason) -> u64 {
         let moves = self.last.iter().flat_map(|block| &block.moves);
         moves.filter(|it| it.reason == reason).fold(0, |sum, it| sum + it.amount.0)
     }

@@ -6,7 +6,7 @@
 
 use bincode::{Decode, Encode};
 
-use super::{FileDigest, InputManifest, ModelManifest, ORIGIN_BYTES_MAX, Origin};
+use super::{FileDigest, InputManifest, ModelManifest, ModelOrigin, ORIGIN_BYTES_MAX};
 use crate::codec::{Canonical, decode_canonical, encode};
 use crate::digest::{Digest, Tag, sha256, tagged_hash};
 
@@ -50,7 +50,7 @@ pub struct ModelSummary {
     pub file_bytes: u64,
     pub name: String,
     pub licence: String,
-    pub origin: Option<Origin>,
+    pub origin: Option<ModelOrigin>,
     /// SHA-256 of the whole manifest.
     pub manifest: Digest,
 }

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use palisade_primitives::digest::{Digest, JobId};
 use serde::Serialize;
 
-use super::findings::{Entry, text};
+use super::findings::{AuditedEntry, text};
 use super::record::shortened;
-use crate::decision::Decision;
-use crate::exchange::Exchange;
-use crate::json::Json;
+use crate::decision::ReportedDecision;
+use crate::exchange::DisclosedExchange;
+use crate::json::RawJson;
 use crate::proof::Proof;
 
 /// Number of attempts that are listed for a case, and of the values in which they differ.
@@ -27,7 +27,7 @@ pub struct DifferingCase {
     /// How often it was decided.
     pub attempt_count: u64,
     /// In the order of time. Of very many, only some are listed, which include each decision if possible.
-    pub attempts: Vec<Attempt>,
+    pub attempts: Vec<CaseAttempt>,
     /// Whether the listed attempts were decided by more than one model.
     pub models_differ: bool,
     /// Whether they spell the reference in more than one way.
@@ -38,7 +38,7 @@ pub struct DifferingCase {
 
 /// One decision of a case.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Attempt {
+pub struct CaseAttempt {
     #[serde(serialize_with = "text")]
     pub job: JobId,
     pub index: u32,
@@ -65,15 +65,16 @@ impl DifferingCase {
     /// `listed` are its listed attempts, and `proof_of` gives the verified proof of one.
     pub(super) fn new(
         attempt_count: usize,
-        listed: &[Entry<'_>],
-        proof_of: impl FnMut(&Entry<'_>) -> Option<Proof>,
+        listed: &[AuditedEntry<'_>],
+        proof_of: impl FnMut(&AuditedEntry<'_>) -> Option<Proof>,
     ) -> Self {
         let proofs = Vec::from_iter(listed.iter().map(proof_of));
-        let exchanges = Vec::from_iter(proofs.iter().map(|proof| proof.as_ref().map(Exchange::of)));
+        let exchanges =
+            Vec::from_iter(proofs.iter().map(|proof| proof.as_ref().map(DisclosedExchange::of)));
         let attempts = listed.iter().zip(&exchanges).map(|(entry, exchange)| {
-            let decision = exchange.as_ref().and_then(Decision::of);
+            let decision = exchange.as_ref().and_then(ReportedDecision::of);
             let written_score = entry.score.unwrap_or_default();
-            Attempt {
+            CaseAttempt {
                 job: entry.job,
                 index: entry.index.unwrap_or_default(),
                 reference: entry.reference.unwrap_or_default().to_owned(),
@@ -84,7 +85,7 @@ impl DifferingCase {
                 score: decision.map_or_else(|| written_score.to_owned(), |shown| shown.score),
             }
         });
-        let requests: Option<Vec<Json<'_>>> =
+        let requests: Option<Vec<RawJson<'_>>> =
             exchanges.iter().map(|exchange| Some(exchange.as_ref()?.request)).collect();
         let reference = listed.first().and_then(|entry| entry.reference);
         let spellings = BTreeSet::from_iter(listed.iter().map(|entry| entry.reference));
@@ -99,13 +100,13 @@ impl DifferingCase {
     }
 }
 
-fn differences(requests: &[Json<'_>]) -> Vec<DifferingValue> {
+fn differences(requests: &[RawJson<'_>]) -> Vec<DifferingValue> {
     let requests = Vec::from_iter(requests.iter().copied().map(values_of));
     let keys = BTreeSet::from_iter(requests.iter().flat_map(BTreeMap::keys));
     let differing = keys.into_iter().filter_map(|key| {
         let values = Vec::from_iter(requests.iter().map(|request| request.get(key)));
         let is_constant = values.iter().all(|value| Some(value) == values.first());
-        let show = |value: &Json<'_>| shortened(&value.text(), VALUE_BYTES_MAX);
+        let show = |value: &RawJson<'_>| shortened(&value.text(), VALUE_BYTES_MAX);
         let (ValueName::Column(name) | ValueName::Member(name)) = key;
         (!is_constant).then(|| DifferingValue {
             name: shortened(name, VALUE_BYTES_MAX),
@@ -123,7 +124,7 @@ enum ValueName {
 }
 
 /// The members of a request that its model reads, with the columns of a row in place of the row.
-fn values_of(request: Json<'_>) -> BTreeMap<ValueName, Json<'_>> {
+fn values_of(request: RawJson<'_>) -> BTreeMap<ValueName, RawJson<'_>> {
     let mut values = BTreeMap::new();
     for (name, value) in request.object().unwrap_or_default() {
         if name == "row"

@@ -1,4 +1,4 @@
-//! [`Findings`]: what an audit has found, as it is serialised in JSON.
+//! [`AuditFindings`]: what an audit has found, as it is serialised in JSON.
 //!
 //! References, decisions, values and the names of chains are other people's text, and are given as they
 //! are. Whoever prints them must [escape](crate::escape) them.
@@ -13,7 +13,7 @@ use palisade_primitives::names::ListingName;
 use serde::{Serialize, Serializer};
 
 use super::cases::DifferingCase;
-use super::record::Place;
+use super::record::LineLocation;
 
 /// Number of items that an [`Excerpt`] lists.
 pub const LISTED_MAX: usize = 1_000;
@@ -34,7 +34,7 @@ pub enum AuditVerdict {
 
 /// The result of an audit. Times are in milliseconds since 1970, UTC.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Findings {
+pub struct AuditFindings {
     pub verdict: AuditVerdict,
     #[serde(serialize_with = "text")]
     pub checkpoint: Checkpoint,
@@ -45,8 +45,8 @@ pub struct Findings {
     pub chains: Vec<ChainName>,
     pub approved: Vec<ScopedModel>,
     pub ignored: Vec<ScopedModel>,
-    pub totals: Totals,
-    pub lines: Lines,
+    pub totals: AuditTotals,
+    pub lines: LineCounts,
     /// For each model that ran and is not ignored, the approved ones first.
     pub models: Vec<ModelTotals>,
     /// Jobs of approved models that have a request which is neither shown nor erased.
@@ -58,7 +58,7 @@ pub struct Findings {
     pub differing_cases: Excerpt<DifferingCase>,
 }
 
-impl Findings {
+impl AuditFindings {
     /// Whether there are jobs with an unapproved model, which may be one that the auditor has named by a
     /// listing whose root is unknown.
     #[must_use]
@@ -114,7 +114,7 @@ pub struct ScopedModel {
 
 /// Counts of the sender's jobs in the period, and of the requests of those with an approved model.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Totals {
+pub struct AuditTotals {
     /// All jobs, with whatever model. If there is none, the auditor may have misspelt the sender.
     pub jobs: u64,
     pub ignored_jobs: u64,
@@ -141,7 +141,7 @@ pub struct Totals {
 
 /// Counts of the lines of the exports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct Lines {
+pub struct LineCounts {
     /// All lines that are not blank.
     pub read: u64,
     /// Proofs of a request that another line has proven too. Exports may overlap, so this is no finding.
@@ -213,7 +213,7 @@ pub struct UnapprovedJob {
 /// A line of an export that is false or unreadable. Nothing of its contents is repeated.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct RejectedLine {
-    pub place: Place,
+    pub place: LineLocation,
     /// Whether it contradicts itself or the history. Otherwise it may only be damaged.
     pub is_false: bool,
     /// As [`crate::Failure::code`].
@@ -223,7 +223,7 @@ pub struct RejectedLine {
 
 /// How a request, or a job whose requests are unknown, is accounted for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Status {
+pub enum EntryStatus {
     /// Proven with both halves, and with a reference if it has a decision.
     Shown,
     /// Proven with neither half.
@@ -239,7 +239,7 @@ pub enum Status {
     UnapprovedModel,
 }
 
-impl Status {
+impl EntryStatus {
     /// The stable name in JSON and CSV.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -257,7 +257,7 @@ impl Status {
 
 /// One request, or one job of which no request is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Entry<'a> {
+pub struct AuditedEntry<'a> {
     pub job: JobId,
     /// The position of the request in its job; `None` if the entry stands for the whole job.
     pub index: Option<u32>,
@@ -268,7 +268,7 @@ pub struct Entry<'a> {
     pub model_name: &'a str,
     /// How the job ended.
     pub outcome: &'a str,
-    pub status: Status,
+    pub status: EntryStatus,
     /// As it is written. A very long one is cut, and ends with `…`.
     pub reference: Option<&'a str>,
     pub decision: Option<&'a str>,
@@ -277,7 +277,7 @@ pub struct Entry<'a> {
     /// The code of a response that is an error.
     pub error: Option<&'a str>,
     /// The line that has its proof.
-    pub place: Option<Place>,
+    pub place: Option<LineLocation>,
 }
 
 pub(super) const fn increment(count: &mut u64) {

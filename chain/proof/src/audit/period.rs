@@ -57,11 +57,11 @@ fn reached_clause(reached: Option<TimeMs>) -> String {
 pub struct PeriodCheck {
     period: Period,
     trusted: Checkpoint,
-    progress: Progress,
+    progress: PeriodProgress,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Progress {
+struct PeriodProgress {
     /// The index of the first block that has not been checked.
     next: Option<u64>,
     /// Whether no block of the period can precede those that were checked.
@@ -73,7 +73,7 @@ struct Progress {
 impl PeriodCheck {
     #[must_use]
     pub fn new(period: Period, trusted: Checkpoint) -> Self {
-        Self { period, trusted, progress: Progress::default() }
+        Self { period, trusted, progress: PeriodProgress::default() }
     }
 
     /// The index of the block that the next page must include. With `None`, that page must begin at or
@@ -97,7 +97,7 @@ impl PeriodCheck {
         has_all_blocks || self.trusted.size == 0 || self.has_passed_end(self.progress)
     }
 
-    fn has_passed_end(&self, progress: Progress) -> bool {
+    fn has_passed_end(&self, progress: PeriodProgress) -> bool {
         progress.reached.zip(self.period.end).is_some_and(|(reached, end)| reached >= end)
     }
 
@@ -112,13 +112,16 @@ impl PeriodCheck {
         match outcome {
             Ok((progress, _)) => self.progress = progress,
             // A node may have led us into the middle of the period, by blocks without a time.
-            Err(_) if !self.progress.has_start => self.progress = Progress::default(),
+            Err(_) if !self.progress.has_start => self.progress = PeriodProgress::default(),
             Err(_) => {}
         }
         outcome.map(|(_, statements)| statements)
     }
 
-    fn read_page(&self, page: ArchivePage) -> Result<(Progress, Vec<Statement>), PeriodError> {
+    fn read_page(
+        &self,
+        page: ArchivePage,
+    ) -> Result<(PeriodProgress, Vec<Statement>), PeriodError> {
         let first = page.before.size();
         if !page.is_part_of(&self.trusted) {
             return Err(PeriodError::NotInHistory { first });
@@ -162,7 +165,7 @@ impl PeriodCheck {
     /// If pages are missing, or if the checkpoint is not shown to pass the period's end. A period
     /// without an end must at least have begun, or an old checkpoint would make any audit clean.
     pub fn finish(&self) -> Result<ProvenPeriod, PeriodError> {
-        let Progress { next, reached, .. } = self.progress;
+        let PeriodProgress { next, reached, .. } = self.progress;
         if !self.is_complete() {
             return Err(PeriodError::Incomplete { next: next.unwrap_or(0) });
         }

@@ -8,9 +8,9 @@ use palisade_primitives::names::MemberName;
 use palisade_primitives::units::TimeMs;
 use serde::Serialize;
 
-use crate::exchange::Half;
+use crate::exchange::LeafHalf;
 use crate::failure::Failure;
-use crate::json::Json;
+use crate::json::RawJson;
 use crate::marks::{is_hidden, is_typed_space};
 use crate::proof::{Disclosure, Proof};
 
@@ -19,7 +19,7 @@ const REFERENCE_KEPT_BYTES_MAX: usize = 128;
 
 /// Where a line is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub struct Place {
+pub struct LineLocation {
     /// The position of its export among those that were given, from 0.
     pub export: u32,
     /// Its number in that export, from 1.
@@ -28,18 +28,18 @@ pub struct Place {
     pub offset: u64,
 }
 
-/// A line whose parts match each other, or why it is no proof. Only a [`super::Tally`] knows whether its
+/// A line whose parts match each other, or why it is no proof. Only a [`super::AuditTally`] knows whether its
 /// job happened.
-pub struct Record(pub(super) Result<Claim, Failure>);
+pub struct ExportRecord(pub(super) Result<RecordClaim, Failure>);
 
-impl From<Failure> for Record {
+impl From<Failure> for ExportRecord {
     /// For a line that the caller has refused, such as one that is too long.
     fn from(failure: Failure) -> Self {
         Self(Err(failure))
     }
 }
 
-pub(super) struct Claim {
+pub(super) struct RecordClaim {
     pub(super) job: Arc<ClaimedJob>,
     pub(super) request: Option<ClaimedRequest>,
 }
@@ -60,22 +60,22 @@ pub(super) struct ClaimedRequest {
     pub(super) index: u32,
     /// The number of requests of its job.
     pub(super) count: u32,
-    pub(super) halves: Halves,
-    pub(super) reference: Option<Reference>,
+    pub(super) halves: DisclosedHalves,
+    pub(super) reference: Option<CaseReference>,
     /// `None` if the response is withheld.
-    pub(super) answer: Option<Answer>,
+    pub(super) answer: Option<ResponseKind>,
     pub(super) score: Option<Box<str>>,
 }
 
 /// Which of request and response a proof discloses, from the least to the most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Halves {
+pub(super) enum DisclosedHalves {
     Neither,
     One,
     Both,
 }
 
-pub(super) struct Reference {
+pub(super) struct CaseReference {
     /// Of the whole text, [as it is read](as_read).
     pub(super) hash: Digest,
     /// As it is written, because the sender's register finds only that.
@@ -84,7 +84,7 @@ pub(super) struct Reference {
 
 /// What kind of response a request got.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Answer {
+pub(super) enum ResponseKind {
     /// The name of the band.
     Decision(String),
     /// The code of the error.
@@ -109,16 +109,16 @@ struct KnownJob {
 impl RecordReader {
     /// Reads a line that is not blank, with or without its line break. It accepts the same as
     /// [`Proof::parse`].
-    pub fn read(&mut self, line: &[u8]) -> Record {
+    pub fn read(&mut self, line: &[u8]) -> ExportRecord {
         if let Some(known) = &self.previous
             && let Some(disclosure) = known.disclosure_in(line)
         {
-            return Record(Claim::new(Arc::clone(&known.claim), Some(&disclosure)));
+            return ExportRecord(RecordClaim::new(Arc::clone(&known.claim), Some(&disclosure)));
         }
-        Record(Proof::parse(line).and_then(|proof| self.read_proof(&proof)))
+        ExportRecord(Proof::parse(line).and_then(|proof| self.read_proof(&proof)))
     }
 
-    fn read_proof(&mut self, proof: &Proof) -> Result<Claim, Failure> {
+    fn read_proof(&mut self, proof: &Proof) -> Result<RecordClaim, Failure> {
         let job = Arc::new(ClaimedJob::of(proof));
         let has_siblings = proof.request_leaf().is_some_and(|leaf| leaf.count > 1);
         self.previous = has_siblings.then(|| KnownJob {
@@ -126,7 +126,7 @@ impl RecordReader {
             line_end: proof.job_part().lines().map(str::trim_start).collect(),
             output_root: proof.statement().output_root(),
         });
-        Claim::new(job, proof.disclosure())
+        RecordClaim::new(job, proof.disclosure())
     }
 }
 
@@ -154,7 +154,7 @@ impl ClaimedJob {
     }
 }
 
-impl Claim {
+impl RecordClaim {
     fn new(job: Arc<ClaimedJob>, disclosure: Option<&Disclosure>) -> Result<Self, Failure> {
         Ok(Self { job, request: disclosure.map(ClaimedRequest::of).transpose()? })
     }
@@ -163,16 +163,16 @@ impl Claim {
 impl ClaimedRequest {
     fn of(Disclosure { leaf, request, response }: &Disclosure) -> Result<Self, Failure> {
         let halves = match (request, response) {
-            (Some(_), Some(_)) => Halves::Both,
-            (None, None) => Halves::Neither,
-            _ => Halves::One,
+            (Some(_), Some(_)) => DisclosedHalves::Both,
+            (None, None) => DisclosedHalves::Neither,
+            _ => DisclosedHalves::One,
         };
         let (answer, score) = response.as_deref().map(read_response).transpose()?.unzip();
         Ok(Self {
             index: leaf.index,
             count: leaf.count,
             halves,
-            reference: request.as_deref().and_then(Reference::of),
+            reference: request.as_deref().and_then(CaseReference::of),
             answer,
             score: score.flatten(),
         })
@@ -181,29 +181,29 @@ impl ClaimedRequest {
 
 /// The answer, and the score of a decision. A response in an unknown form could hide a decision, and
 /// so is refused.
-fn read_response(response: &[u8]) -> Result<(Answer, Option<Box<str>>), Failure> {
-    let members = Json(Half::RESPONSE.split(response).0).object().unwrap_or_default();
+fn read_response(response: &[u8]) -> Result<(ResponseKind, Option<Box<str>>), Failure> {
+    let members = RawJson(LeafHalf::RESPONSE.split(response).0).object().unwrap_or_default();
     let kind = member(&members, "type").string().ok_or(Failure::UnknownVersion)?;
     if kind == "error" {
-        return Ok((Answer::Error(member(&members, "code").text()), None));
+        return Ok((ResponseKind::Error(member(&members, "code").text()), None));
     }
     let decision = member(&members, "decision");
     if decision.is_empty() {
-        return Ok((Answer::Other, None));
+        return Ok((ResponseKind::Other, None));
     }
     let decision = decision.object().unwrap_or_default();
     let band = member(&decision, "band").string().ok_or(Failure::UnknownVersion)?;
-    Ok((Answer::Decision(band), Some(member(&decision, "score").0.into())))
+    Ok((ResponseKind::Decision(band), Some(member(&decision, "score").0.into())))
 }
 
-/// As [`Json::get`], for an object that has been read already.
-fn member<'a>(members: &[(String, Json<'a>)], name: &str) -> Json<'a> {
+/// As [`RawJson::get`], for an object that has been read already.
+fn member<'a>(members: &[(String, RawJson<'a>)], name: &str) -> RawJson<'a> {
     members.iter().find(|(own, _)| own == name).map(|(_, value)| *value).unwrap_or_default()
 }
 
-impl Reference {
+impl CaseReference {
     fn of(request: &[u8]) -> Option<Self> {
-        let written = Json(Half::REQUEST.split(request).0).get("reference").string()?;
+        let written = RawJson(LeafHalf::REQUEST.split(request).0).get("reference").string()?;
         let read = Some(as_read(&written)).filter(|text| !text.is_empty())?;
         Some(Self {
             hash: sha256(read.as_bytes()),
@@ -230,9 +230,9 @@ pub(super) fn shortened(text: &str, bytes_max: usize) -> String {
 }
 
 /// Omits what the line discloses, which may be private.
-impl fmt::Debug for Record {
+impl fmt::Debug for ExportRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Record").field(&self.0.as_ref().map(|claim| claim.job.id)).finish()
+        f.debug_tuple("ExportRecord").field(&self.0.as_ref().map(|claim| claim.job.id)).finish()
     }
 }
 

@@ -1,4 +1,4 @@
-//! [`Selection`]: the jobs that an audit is about.
+//! [`JobSelection`]: the jobs that an audit is about.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,7 +30,7 @@ impl fmt::Display for ModelName {
 
 /// Whose jobs are audited, and with which models they may run. Nothing in it may come from the export.
 #[derive(Clone, Debug, Default)]
-pub struct Scope {
+pub struct AuditScope {
     /// Covers each account or wallet that was this member's when it submitted a job.
     pub member: Option<MemberName>,
     /// Accounts that are covered whoever they belong to.
@@ -43,7 +43,7 @@ pub struct Scope {
     pub listings: BTreeMap<ListingName, Digest>,
 }
 
-impl Scope {
+impl AuditScope {
     pub(super) fn has_sender(&self, client: &Address, name: Option<&MemberName>) -> bool {
         self.accounts.contains(client)
             || name.is_some_and(|name| self.member.as_ref() == Some(name))
@@ -69,12 +69,12 @@ pub(super) struct SelectedJob {
     pub(super) time: TimeMs,
     /// The statement's leaf hash, with which that of a proof is compared.
     pub(super) statement: Digest,
-    pub(super) kind: Arc<JobKind>,
+    pub(super) kind: Arc<SharedJobFields>,
 }
 
 /// What most jobs have in common with many others, and is therefore stored once.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct JobKind {
+pub(super) struct SharedJobFields {
     pub(super) client: Address,
     pub(super) model: Digest,
     pub(super) listing: Option<ListingName>,
@@ -84,17 +84,17 @@ pub(super) struct JobKind {
 
 /// Collects the jobs of the scope's senders, with whatever model.
 #[derive(Debug)]
-pub struct Selection {
-    pub(super) scope: Scope,
+pub struct JobSelection {
+    pub(super) scope: AuditScope,
     /// In the order of the history.
     pub(super) jobs: Vec<SelectedJob>,
     pub(super) chains: Vec<ChainName>,
-    kinds: BTreeSet<Arc<JobKind>>,
+    kinds: BTreeSet<Arc<SharedJobFields>>,
 }
 
-impl Selection {
+impl JobSelection {
     #[must_use]
-    pub const fn new(scope: Scope) -> Self {
+    pub const fn new(scope: AuditScope) -> Self {
         Self { scope, jobs: Vec::new(), chains: Vec::new(), kinds: BTreeSet::new() }
     }
 
@@ -107,7 +107,7 @@ impl Selection {
         if !self.scope.has_sender(&statement.client, statement.client_name.as_ref()) {
             return;
         }
-        let kind = JobKind {
+        let kind = SharedJobFields {
             client: statement.client,
             model: statement.model_root,
             listing: statement.listing.as_ref().map(|listing| listing.name.clone()),

@@ -1,4 +1,4 @@
-//! [`Tally`]: ticks off the requests of the selected jobs, and [`Audit`]: the result.
+//! [`AuditTally`]: matches proofs to the requests of the selected jobs, and [`Audit`]: the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,12 +9,15 @@ use palisade_primitives::digest::Digest;
 
 use super::cases::{ATTEMPTS_LISTED_MAX, DifferingCase};
 use super::findings::{
-    AuditVerdict, Entry, Excerpt, Findings, IncompleteJob, LISTED_MAX, Lines, ModelTotals,
-    RejectedLine, ScopedModel, Status, Totals, UnapprovedJob, increment,
+    AuditFindings, AuditTotals, AuditVerdict, AuditedEntry, EntryStatus, Excerpt, IncompleteJob,
+    LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel, UnapprovedJob, increment,
 };
 use super::period::ProvenPeriod;
-use super::record::{Answer, Claim, ClaimedJob, ClaimedRequest, Halves, Place, Record, Reference};
-use super::selection::{Scope, SelectedJob, Selection, shared};
+use super::record::{
+    CaseReference, ClaimedJob, ClaimedRequest, DisclosedHalves, ExportRecord, LineLocation,
+    RecordClaim, ResponseKind,
+};
+use super::selection::{AuditScope, JobSelection, SelectedJob, shared};
 use crate::failure::{Failure, Verdict};
 use crate::proof::Proof;
 
@@ -23,25 +26,25 @@ const REFERENCES_LISTED_MAX: usize = 8;
 
 /// Compares the records of exports with the jobs that the chain has decided. The order in which it
 /// gets them makes no difference.
-pub struct Tally {
+pub struct AuditTally {
     period: ProvenPeriod,
-    scope: Scope,
-    book: Book,
+    scope: AuditScope,
+    audited: AuditedJobs,
     /// The findings that need no record.
-    findings: Findings,
+    findings: AuditFindings,
     ignored: BTreeSet<Digest>,
     /// The first [`LISTED_MAX`] rejected lines.
-    rejected: BTreeMap<Place, Failure>,
-    answers: BTreeSet<Arc<Answer>>,
+    rejected: BTreeMap<LineLocation, Failure>,
+    answers: BTreeSet<Arc<ResponseKind>>,
 }
 
 /// The jobs whose model is not ignored, and what is proven of their requests.
-struct Book {
+struct AuditedJobs {
     /// In the order of the history.
     jobs: Vec<AuditedJob>,
     /// The positions in `jobs`, ordered by the hash of the statement.
     by_statement: Vec<usize>,
-    models: BTreeMap<Digest, Model>,
+    models: BTreeMap<Digest, AuditedModel>,
     /// By the position of the job, and that of the request in it. Only proven requests take memory, so
     /// one line cannot reserve it for thousands.
     requests: BTreeMap<(usize, u32), Box<ProvenRequest>>,
@@ -53,37 +56,37 @@ struct AuditedJob {
     request_count: Option<u32>,
 }
 
-struct Model {
+struct AuditedModel {
     name: String,
     is_approved: bool,
 }
 
 struct ProvenRequest {
-    place: Place,
-    halves: Halves,
-    reference: Option<Reference>,
-    answer: Option<Arc<Answer>>,
+    place: LineLocation,
+    halves: DisclosedHalves,
+    reference: Option<CaseReference>,
+    answer: Option<Arc<ResponseKind>>,
     score: Option<Box<str>>,
 }
 
-impl Tally {
+impl AuditTally {
     /// `selection` must have got all statements of `period`.
     #[must_use]
-    pub fn new(selection: Selection, period: ProvenPeriod) -> Self {
-        let Selection { scope, mut jobs, chains, .. } = selection;
+    pub fn new(selection: JobSelection, period: ProvenPeriod) -> Self {
+        let JobSelection { scope, mut jobs, chains, .. } = selection;
         let approved = scope.resolve(&scope.approved);
         let ignored = scope.resolve(&scope.ignored);
         let ignored_roots: BTreeSet<Digest> =
             roots(&ignored).difference(&roots(&approved)).copied().collect();
         let all_jobs = count_of(&jobs);
         jobs.retain(|job| !ignored_roots.contains(&job.kind.model));
-        let totals = Totals {
+        let totals = AuditTotals {
             jobs: all_jobs,
             ignored_jobs: all_jobs.saturating_sub(count_of(&jobs)),
-            ..Totals::default()
+            ..AuditTotals::default()
         };
-        let book = Book::new(jobs, &approved, &scope);
-        let findings = Findings {
+        let audited = AuditedJobs::new(jobs, &approved, &scope);
+        let findings = AuditFindings {
             verdict: AuditVerdict::Failed,
             checkpoint: period.checkpoint(),
             start_ms: period.period().start.0,
@@ -92,7 +95,7 @@ impl Tally {
             approved,
             ignored,
             totals,
-            lines: Lines::default(),
+            lines: LineCounts::default(),
             models: Vec::new(),
             incomplete_jobs: Excerpt::default(),
             jobs_with_erasures: Excerpt::default(),
@@ -103,7 +106,7 @@ impl Tally {
         Self {
             period,
             scope,
-            book,
+            audited,
             findings,
             ignored: ignored_roots,
             rejected: BTreeMap::new(),
@@ -112,14 +115,14 @@ impl Tally {
     }
 
     /// Takes the record of the line at `place`.
-    pub fn add(&mut self, place: Place, record: Record) {
+    pub fn add(&mut self, place: LineLocation, record: ExportRecord) {
         increment(&mut self.findings.lines.read);
-        let Claim { job, request } = match record.0 {
+        let RecordClaim { job, request } = match record.0 {
             Ok(claim) => claim,
             Err(failure) => return self.reject(place, failure),
         };
-        match (self.book.position_of(&job.statement), request) {
-            (Some(position), Some(request)) => self.tick_off(position, request, place),
+        match (self.audited.position_of(&job.statement), request) {
+            (Some(position), Some(request)) => self.mark_proven(position, request, place),
             (Some(_), None) => increment(&mut self.findings.lines.without_request),
             (None, _) if !self.is_in_scope(&job) => {
                 increment(&mut self.findings.lines.outside_scope);
@@ -138,7 +141,7 @@ impl Tally {
             && !self.ignored.contains(&job.model)
     }
 
-    fn reject(&mut self, place: Place, failure: Failure) {
+    fn reject(&mut self, place: LineLocation, failure: Failure) {
         increment(&mut self.findings.rejected_lines.count);
         self.rejected.insert(place, failure);
         if self.rejected.len() > LISTED_MAX {
@@ -146,12 +149,12 @@ impl Tally {
         }
     }
 
-    fn tick_off(&mut self, position: usize, request: ClaimedRequest, place: Place) {
+    fn mark_proven(&mut self, position: usize, request: ClaimedRequest, place: LineLocation) {
         let ClaimedRequest { index, count, halves, reference, answer, score } = request;
-        if let Some(job) = self.book.jobs.get_mut(position) {
+        if let Some(job) = self.audited.jobs.get_mut(position) {
             job.request_count = Some(count);
         }
-        if let Some(known) = self.book.requests.get(&(position, index)) {
+        if let Some(known) = self.audited.requests.get(&(position, index)) {
             increment(&mut self.findings.lines.duplicates);
             // A later export may have erased what an earlier one shows. The fuller proof counts.
             let is_better =
@@ -162,23 +165,23 @@ impl Tally {
         }
         let answer = answer.map(|answer| shared(&mut self.answers, answer));
         let proven = ProvenRequest { place, halves, reference, answer, score };
-        self.book.requests.insert((position, index), Box::new(proven));
+        self.audited.requests.insert((position, index), Box::new(proven));
     }
 
     /// Concludes the audit. A tally keeps no requests, so it calls `read_again` for the few lines of
     /// cases with differing decisions, to say what differed. The verdict does not depend on that.
     #[must_use]
-    pub fn finish(self, read_again: impl FnMut(Place) -> Option<Vec<u8>>) -> Audit {
-        let Self { book, mut findings, rejected, .. } = self;
+    pub fn finish(self, read_again: impl FnMut(LineLocation) -> Option<Vec<u8>>) -> Audit {
+        let Self { audited, mut findings, rejected, .. } = self;
         findings.rejected_lines.first = rejected.into_iter().map(rejected_line).collect();
-        book.count_jobs(&mut findings);
-        book.compare_cases(&mut findings, read_again);
+        audited.count_jobs(&mut findings);
+        audited.compare_cases(&mut findings, read_again);
         findings.verdict = verdict(&findings);
-        Audit { book, findings }
+        Audit { audited, findings }
     }
 }
 
-fn verdict(findings: &Findings) -> AuditVerdict {
+fn verdict(findings: &AuditFindings) -> AuditVerdict {
     let has_unmatched_jobs = findings.has_unmatched_jobs();
     let faults = [
         findings.incomplete_jobs.count,
@@ -197,7 +200,7 @@ fn verdict(findings: &Findings) -> AuditVerdict {
     }
 }
 
-fn rejected_line((place, failure): (Place, Failure)) -> RejectedLine {
+fn rejected_line((place, failure): (LineLocation, Failure)) -> RejectedLine {
     RejectedLine {
         place,
         is_false: failure.verdict() == Verdict::False,
@@ -217,31 +220,31 @@ fn count_of<T>(items: &[T]) -> u64 {
 impl ProvenRequest {
     fn decision(&self) -> Option<&str> {
         match self.answer.as_deref()? {
-            Answer::Decision(band) => Some(band),
-            Answer::Error(_) | Answer::Other => None,
+            ResponseKind::Decision(band) => Some(band),
+            ResponseKind::Error(_) | ResponseKind::Other => None,
         }
     }
 
     fn error(&self) -> Option<&str> {
         match self.answer.as_deref()? {
-            Answer::Error(code) => Some(code),
-            Answer::Decision(_) | Answer::Other => None,
+            ResponseKind::Error(code) => Some(code),
+            ResponseKind::Decision(_) | ResponseKind::Other => None,
         }
     }
 
-    fn status(&self) -> Status {
+    fn status(&self) -> EntryStatus {
         match self.halves {
-            Halves::Neither => Status::Erased,
-            Halves::One => Status::Redacted,
-            Halves::Both if self.decision().is_some() && self.reference.is_none() => {
-                Status::Unreferenced
+            DisclosedHalves::Neither => EntryStatus::Erased,
+            DisclosedHalves::One => EntryStatus::Redacted,
+            DisclosedHalves::Both if self.decision().is_some() && self.reference.is_none() => {
+                EntryStatus::Unreferenced
             }
-            Halves::Both => Status::Shown,
+            DisclosedHalves::Both => EntryStatus::Shown,
         }
     }
 }
 
-/// A decision with a reference, and where it is in the book.
+/// A decision with a reference, and where it is among the audited jobs.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct CaseDecision<'a> {
     reference: &'a Digest,
@@ -250,12 +253,12 @@ struct CaseDecision<'a> {
     decision: &'a str,
 }
 
-impl Book {
-    fn new(jobs: Vec<SelectedJob>, approved: &[ScopedModel], scope: &Scope) -> Self {
+impl AuditedJobs {
+    fn new(jobs: Vec<SelectedJob>, approved: &[ScopedModel], scope: &AuditScope) -> Self {
         let mut models = BTreeMap::new();
         for job in &jobs {
             let root = job.kind.model;
-            models.entry(root).or_insert_with(|| Model::new(root, approved, scope));
+            models.entry(root).or_insert_with(|| AuditedModel::new(root, approved, scope));
         }
         let mut by_statement = Vec::from_iter(0..jobs.len());
         by_statement.sort_by_cached_key(|position| jobs.get(*position).map(|job| job.statement));
@@ -270,17 +273,17 @@ impl Book {
     }
 
     /// The entry of a request, or with `None` that of the whole job.
-    fn entry(&self, position: usize, index: Option<u32>) -> Option<Entry<'_>> {
+    fn entry(&self, position: usize, index: Option<u32>) -> Option<AuditedEntry<'_>> {
         let SelectedJob { id, time, kind, .. } = &self.jobs.get(position)?.selected;
         let model = self.models.get(&kind.model)?;
         let request = index.and_then(|index| self.requests.get(&(position, index)));
         let status = match request {
-            _ if !model.is_approved => Status::UnapprovedModel,
+            _ if !model.is_approved => EntryStatus::UnapprovedModel,
             Some(request) => request.status(),
-            None if kind.has_output => Status::Missing,
-            None => Status::NoOutput,
+            None if kind.has_output => EntryStatus::Missing,
+            None => EntryStatus::NoOutput,
         };
-        Some(Entry {
+        Some(AuditedEntry {
             job: *id,
             index,
             time_ms: time.0,
@@ -297,7 +300,7 @@ impl Book {
         })
     }
 
-    fn entries_of(&self, position: usize) -> impl Iterator<Item = Entry<'_>> {
+    fn entries_of(&self, position: usize) -> impl Iterator<Item = AuditedEntry<'_>> {
         let count = self.jobs.get(position).and_then(|job| job.request_count);
         let whole_job = count.is_none().then_some(None);
         let indexes = (0..count.unwrap_or(0)).map(Some).chain(whole_job);
@@ -305,7 +308,7 @@ impl Book {
     }
 
     /// Fills in the totals and the lists of jobs.
-    fn count_jobs(&self, findings: &mut Findings) {
+    fn count_jobs(&self, findings: &mut AuditFindings) {
         let mut models = BTreeMap::from_iter(
             self.models.iter().map(|(root, model)| (*root, model.empty_totals(*root))),
         );
@@ -321,10 +324,13 @@ impl Book {
                 count_entry(entry, &mut findings.totals, model);
             }
             let has = |status| entries.iter().any(|entry| entry.status == status);
-            if has(Status::Missing) || has(Status::Redacted) || has(Status::Unreferenced) {
+            if has(EntryStatus::Missing)
+                || has(EntryStatus::Redacted)
+                || has(EntryStatus::Unreferenced)
+            {
                 findings.incomplete_jobs.push_with(|| job.incomplete(&entries));
             }
-            if has(Status::Erased) {
+            if has(EntryStatus::Erased) {
                 findings.jobs_with_erasures.push_with(|| job.incomplete(&entries));
             }
         }
@@ -336,8 +342,8 @@ impl Book {
     /// models can try both.
     fn compare_cases(
         &self,
-        findings: &mut Findings,
-        mut read_again: impl FnMut(Place) -> Option<Vec<u8>>,
+        findings: &mut AuditFindings,
+        mut read_again: impl FnMut(LineLocation) -> Option<Vec<u8>>,
     ) {
         let mut decisions =
             Vec::from_iter(self.requests.iter().filter_map(|(&(position, index), request)| {
@@ -365,7 +371,7 @@ impl Book {
     fn describe_case(
         &self,
         case: &[CaseDecision<'_>],
-        read_again: &mut impl FnMut(Place) -> Option<Vec<u8>>,
+        read_again: &mut impl FnMut(LineLocation) -> Option<Vec<u8>>,
     ) -> DifferingCase {
         // The first attempt with each decision comes first, so that many alike cannot push it out.
         let mut seen = BTreeSet::new();
@@ -380,7 +386,7 @@ impl Book {
         })
     }
 
-    fn proof_of(&self, entry: &Entry<'_>, line: &[u8]) -> Option<Proof> {
+    fn proof_of(&self, entry: &AuditedEntry<'_>, line: &[u8]) -> Option<Proof> {
         let proof = Proof::parse(line).ok()?;
         let position = self.position_of(&proof.statement().leaf_hash())?;
         let job = self.jobs.get(position)?.selected.id;
@@ -390,21 +396,23 @@ impl Book {
 }
 
 /// Counts an entry of a job with an approved model.
-fn count_entry(entry: &Entry<'_>, totals: &mut Totals, model: &mut ModelTotals) {
+fn count_entry(entry: &AuditedEntry<'_>, totals: &mut AuditTotals, model: &mut ModelTotals) {
     if entry.index.is_some() {
         increment(&mut totals.requests);
     }
     increment(match entry.status {
-        Status::Shown => &mut totals.shown,
-        Status::Erased => &mut totals.erased,
-        Status::Redacted => &mut totals.redacted,
-        Status::Unreferenced => &mut totals.unreferenced,
-        Status::Missing if entry.index.is_some() => &mut totals.missing,
-        Status::Missing => &mut totals.missing_jobs,
-        Status::NoOutput => totals.jobs_without_output.entry(entry.outcome.to_owned()).or_default(),
-        Status::UnapprovedModel => return,
+        EntryStatus::Shown => &mut totals.shown,
+        EntryStatus::Erased => &mut totals.erased,
+        EntryStatus::Redacted => &mut totals.redacted,
+        EntryStatus::Unreferenced => &mut totals.unreferenced,
+        EntryStatus::Missing if entry.index.is_some() => &mut totals.missing,
+        EntryStatus::Missing => &mut totals.missing_jobs,
+        EntryStatus::NoOutput => {
+            totals.jobs_without_output.entry(entry.outcome.to_owned()).or_default()
+        }
+        EntryStatus::UnapprovedModel => return,
     });
-    if entry.status != Status::Shown {
+    if entry.status != EntryStatus::Shown {
         return;
     }
     if let Some(decision) = entry.decision {
@@ -418,8 +426,8 @@ fn count_entry(entry: &Entry<'_>, totals: &mut Totals, model: &mut ModelTotals) 
     }
 }
 
-impl Model {
-    fn new(root: Digest, approved: &[ScopedModel], scope: &Scope) -> Self {
+impl AuditedModel {
+    fn new(root: Digest, approved: &[ScopedModel], scope: &AuditScope) -> Self {
         let approved = approved.iter().find(|model| model.root == Some(root));
         let listing = scope.listings.iter().find(|(_, listed)| **listed == root);
         let name = match (approved, listing) {
@@ -444,7 +452,7 @@ impl Model {
 }
 
 impl AuditedJob {
-    fn incomplete(&self, entries: &[Entry<'_>]) -> IncompleteJob {
+    fn incomplete(&self, entries: &[AuditedEntry<'_>]) -> IncompleteJob {
         let SelectedJob { id, time, kind, .. } = &self.selected;
         IncompleteJob {
             job: *id,
@@ -453,14 +461,14 @@ impl AuditedJob {
             model: kind.model,
             listing: kind.listing.clone(),
             requests: self.request_count,
-            missing: ranges_with(Status::Missing, entries),
-            redacted: ranges_with(Status::Redacted, entries),
-            unreferenced: ranges_with(Status::Unreferenced, entries),
-            erased: ranges_with(Status::Erased, entries),
+            missing: ranges_with(EntryStatus::Missing, entries),
+            redacted: ranges_with(EntryStatus::Redacted, entries),
+            unreferenced: ranges_with(EntryStatus::Unreferenced, entries),
+            erased: ranges_with(EntryStatus::Erased, entries),
         }
     }
 
-    fn unapproved(&self, entries: &[Entry<'_>]) -> UnapprovedJob {
+    fn unapproved(&self, entries: &[AuditedEntry<'_>]) -> UnapprovedJob {
         let SelectedJob { id, time, kind, .. } = &self.selected;
         let references = entries.iter().filter_map(|entry| entry.reference);
         UnapprovedJob {
@@ -477,9 +485,9 @@ impl AuditedJob {
 }
 
 /// The positions of a job's requests that have this status.
-fn ranges_with(status: Status, entries: &[Entry<'_>]) -> Vec<Range<u32>> {
+fn ranges_with(status: EntryStatus, entries: &[AuditedEntry<'_>]) -> Vec<Range<u32>> {
     let runs = entries.chunk_by(|one, next| one.status == next.status);
-    let range = |run: &[Entry<'_>]| {
+    let range = |run: &[AuditedEntry<'_>]| {
         let first = run.first().filter(|first| first.status == status)?;
         Some(first.index?..run.last()?.index?.saturating_add(1))
     };
@@ -488,34 +496,34 @@ fn ranges_with(status: Status, entries: &[Entry<'_>]) -> Vec<Range<u32>> {
 
 /// A finished audit.
 pub struct Audit {
-    book: Book,
-    findings: Findings,
+    audited: AuditedJobs,
+    findings: AuditFindings,
 }
 
 impl Audit {
     #[must_use]
-    pub const fn findings(&self) -> &Findings {
+    pub const fn findings(&self) -> &AuditFindings {
         &self.findings
     }
 
     /// Exactly one entry for each request of each job whose model is not ignored, in the order of the
     /// history. A job of which no request is known has one entry.
-    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        (0..self.book.jobs.len()).flat_map(|position| self.book.entries_of(position))
+    pub fn entries(&self) -> impl Iterator<Item = AuditedEntry<'_>> {
+        (0..self.audited.jobs.len()).flat_map(|position| self.audited.entries_of(position))
     }
 
     /// The proof of an entry with both halves, from its line as it was read again. `None` if that is no
     /// longer such a proof, because the export has changed.
     #[must_use]
-    pub fn proof_of(&self, entry: &Entry<'_>, line: &[u8]) -> Option<Proof> {
-        self.book.proof_of(entry, line)
+    pub fn proof_of(&self, entry: &AuditedEntry<'_>, line: &[u8]) -> Option<Proof> {
+        self.audited.proof_of(entry, line)
     }
 }
 
 /// Omits references and decisions, which may be private.
-impl fmt::Debug for Tally {
+impl fmt::Debug for AuditTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tally").field("period", &self.period).finish_non_exhaustive()
+        f.debug_struct("AuditTally").field("period", &self.period).finish_non_exhaustive()
     }
 }
 

@@ -2,32 +2,32 @@
 
 use palisade_primitives::digest::{BlockId, sha256};
 use palisade_primitives::history::{Checkpoint, HistoryPath, StatementPath, block_leaf};
-use palisade_primitives::merkle::{Frontier, Subtree, Tree, leaf_hash, root_of};
+use palisade_primitives::merkle::{Frontier, MerkleTree, Subtree, leaf_hash, root_of};
 use palisade_primitives::statement::Statement;
 use palisade_primitives::tiles::{CHECKPOINT_FILE, TILE_HEIGHT, Tile};
 use palisade_proof::Proof;
 
-use crate::jobs::Job;
+use crate::jobs::SampleJob;
 
 pub(crate) const SIZE: u64 = 300;
 pub(crate) const INDEX: u64 = 5;
 
-pub(crate) struct Chain {
-    tree: Tree,
+pub(crate) struct ProvingChain {
+    tree: MerkleTree,
     pub(crate) statement_path: StatementPath,
 }
 
-impl Chain {
+impl ProvingChain {
     pub(crate) fn with(statement: &Statement) -> Self {
         let results =
-            Tree::new(vec![leaf_hash(b"one"), statement.leaf_hash(), leaf_hash(b"other")]);
+            MerkleTree::new(vec![leaf_hash(b"one"), statement.leaf_hash(), leaf_hash(b"other")]);
         let block = |index: u64| BlockId(sha256(&index.to_be_bytes()));
         let leaf = |index| {
             block_leaf(&block(index), &if index == INDEX { results.root() } else { root_of([]) })
         };
         let before = (0..INDEX).map(leaf).collect();
         let statement_path = StatementPath::new(&results, 1, block(INDEX), &before).unwrap();
-        Self { tree: Tree::new((0..SIZE).map(leaf).collect()), statement_path }
+        Self { tree: MerkleTree::new((0..SIZE).map(leaf).collect()), statement_path }
     }
 
     pub(crate) fn checkpoint(&self, size: u64) -> Checkpoint {
@@ -52,6 +52,6 @@ impl Chain {
 }
 
 /// The proof of a job in a chain of its own.
-pub(crate) fn prove(job: &Job) -> Proof {
-    job.proof(Chain::with(&job.statement()).statement_path)
+pub(crate) fn prove(job: &SampleJob) -> Proof {
+    job.proof(ProvingChain::with(&job.statement()).statement_path)
 }

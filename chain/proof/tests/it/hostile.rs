@@ -4,16 +4,16 @@ use palisade_onnx_fixtures::allocation::{CountingAllocator, measured};
 use palisade_primitives::digest::{BlockId, Digest};
 use palisade_primitives::history::StatementPath;
 use palisade_primitives::manifest::{FileDigest, ModelKind, ModelManifest};
-use palisade_primitives::statement::Listed;
-use palisade_proof::report::{Content, Mark, Proven};
+use palisade_primitives::statement::ListedName;
+use palisade_proof::report::{Mark, ProofContent, Proven};
 use palisade_proof::{
-    Expected, ExpectedModel, Failure, JobProofs, Part, Proof, Report, Verdict, verify,
+    Expected, ExpectedModel, Failure, JobProofs, Proof, ProofPart, Report, Verdict, verify,
 };
 use serde_json::json;
 
-use crate::chain::{Chain, prove};
-use crate::jobs::{HOSTILE, Job, SECRET, floats, input, unread};
-use crate::vectors::File;
+use crate::chain::{ProvingChain, prove};
+use crate::jobs::{HOSTILE, SECRET, SampleJob, floats, input, unread};
+use crate::vectors::ProofFile;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -23,7 +23,7 @@ fn report(proof: &Proof, expected: &Expected) -> Report {
     verify(proof, &[proof.checkpoint().into()], expected, |_, _| None)
 }
 
-fn proven(job: &Job, expected: &Expected) -> Proven {
+fn proven(job: &SampleJob, expected: &Expected) -> Proven {
     match report(&prove(job), expected) {
         Report::Proven(proven) => *proven,
         Report::NotProven(failure) => panic!("{failure}"),
@@ -32,16 +32,16 @@ fn proven(job: &Job, expected: &Expected) -> Proven {
 
 #[test]
 fn names_count_only_in_a_trusted_history() {
-    let forged = prove(&Job {
+    let forged = prove(&SampleJob {
         change: |of| {
             let name = "audit.example/loan".parse().unwrap();
-            of.listing = Some(Listed { name, time_ms: of.time_ms });
+            of.listing = Some(ListedName { name, time_ms: of.time_ms });
             of.client_name = "bank.example".parse().ok();
         },
-        ..Job::score()
+        ..SampleJob::score()
     });
     assert!(report(&forged, &Expected::default()).is_conclusive());
-    let content = Content::unverified(&forged, &Expected::default()).unwrap();
+    let content = ProofContent::unverified(&forged, &Expected::default()).unwrap();
     assert_eq!((content.model.confirmed, content.model.listing), (false, None));
     assert!(content.summary.starts_with("an unconfirmed model"), "{}", content.summary);
 }
@@ -55,7 +55,7 @@ fn every_value_of_a_request_is_shown() {
     });
     let tool = json!({"name": "<9>", "description": "<10>", "parameters": "<11>", "strict": true});
     let tools = json!({"functions": [tool], "choice": {"function": "<12>"}, "parallel": true});
-    let job = Job::chat()
+    let job = SampleJob::chat()
         .ask("/prompt/chat/messages/0", message)
         .ask("/prompt/chat/tools", tools)
         .ask("/prompt/chat/date", "<13>")
@@ -71,8 +71,8 @@ fn every_value_of_a_request_is_shown() {
 
 #[test]
 fn one_applicants_proof_does_not_serve_another() {
-    let job = Job::score();
-    let proof = prove(&Job::score());
+    let job = SampleJob::score();
+    let proof = prove(&SampleJob::score());
     let expect = |x: [f32; 2]| Expected { inputs: vec![floats("x", &x)], ..Expected::default() };
     let shown = &proven(&job, &expect([52_000.0, 0.31])).content.rows.question[0];
     assert_eq!(shown.tensor.as_ref().unwrap().values, [52_000.0, 0.31]);
@@ -97,7 +97,7 @@ fn an_own_copy_of_the_model_confirms_neither_another_name_nor_another_card() {
     };
     let model = Some(ExpectedModel::Manifest(Box::new(own.clone())));
     let expected = Expected { model, ..Expected::default() };
-    let job = |model: ModelManifest| Job { model: model.summary(), ..Job::score() };
+    let job = |model: ModelManifest| SampleJob { model: model.summary(), ..SampleJob::score() };
     assert!(proven(&job(own.clone()), &expected).content.model.name_confirmed);
     let renamed = job(ModelManifest { name: HOSTILE.into(), ..own.clone() });
     let shown = proven(&renamed, &expected).content.model;
@@ -109,9 +109,10 @@ fn an_own_copy_of_the_model_confirms_neither_another_name_nor_another_card() {
 
 #[test]
 fn a_proof_has_no_secret_and_only_the_salts_of_what_it_discloses() {
-    let job = Job { index: 1, count: 3, ..Job::chat() };
+    let job = SampleJob { index: 1, count: 3, ..SampleJob::chat() };
     let found = |proof: Proof| {
-        let parts = ["statement", "path", "model", "leaf"].map(|name| File::of(&proof).get(name));
+        let parts =
+            ["statement", "path", "model", "leaf"].map(|name| ProofFile::of(&proof).get(name));
         let bytes = [parts.concat(), proof.to_bytes()].concat();
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         assert!(!has(&SECRET.0) && !has(b"customer"));
@@ -131,7 +132,7 @@ fn a_proof_has_no_secret_and_only_the_salts_of_what_it_discloses() {
 
 #[test]
 fn a_proof_with_neither_half_keeps_its_place_and_can_be_completed() {
-    let proof = prove(&Job { index: 1, count: 3, ..Job::chat() });
+    let proof = prove(&SampleJob { index: 1, count: 3, ..SampleJob::chat() });
     let erased = proof.clone().without_request().without_response();
     assert_eq!(proof.clone().without_response().without_request(), erased);
     assert_eq!(erased.clone().without_request().without_response(), erased);
@@ -147,23 +148,23 @@ fn a_proof_with_neither_half_keeps_its_place_and_can_be_completed() {
         assert_eq!(erased.clone().merged(other.clone()), Some(other.clone()));
         assert_eq!(other.clone().merged(erased.clone()), Some(other));
     }
-    assert_eq!(erased.merged(prove(&Job { index: 2, count: 3, ..Job::chat() })), None);
+    assert_eq!(erased.merged(prove(&SampleJob { index: 2, count: 3, ..SampleJob::chat() })), None);
 }
 
 #[test]
 fn proofs_are_made_only_from_the_files_of_their_job() {
-    let job = Job { count: 5, ..Job::chat() };
-    let other = Job { count: 5, ..Job::score() };
+    let job = SampleJob { count: 5, ..SampleJob::chat() };
+    let other = SampleJob { count: 5, ..SampleJob::score() };
     let (input, output) = job.files();
     let (other_input, other_output) = other.files();
     assert_eq!(
         JobProofs::new(prove(&job), &other_output).err(),
-        Some(Failure::Altered(Part::Output))
+        Some(Failure::Altered(ProofPart::Output))
     );
     let halves = JobProofs::new(prove(&job), &output).unwrap();
     assert_eq!(
         halves.clone().with_requests(&other_input).err(),
-        Some(Failure::Altered(Part::Input))
+        Some(Failure::Altered(ProofPart::Input))
     );
     let whole = halves.clone().with_requests(&input).unwrap();
     for index in 0..5 {
@@ -178,9 +179,9 @@ fn proofs_are_made_only_from_the_files_of_their_job() {
     // Validators have attested responses to other requests than the client's.
     let mut statement = job.statement();
     statement.run = other.statement().run;
-    let lie = Proof::new(statement.clone(), Chain::with(&statement).statement_path).unwrap();
+    let lie = Proof::new(statement.clone(), ProvingChain::with(&statement).statement_path).unwrap();
     let proofs = JobProofs::new(lie, &other_output).unwrap();
-    assert_eq!(proofs.with_requests(&input).err(), Some(Failure::Altered(Part::Output)));
+    assert_eq!(proofs.with_requests(&input).err(), Some(Failure::Altered(ProofPart::Output)));
 }
 
 /// One of 1,024 requests, with four attesters, among 64 jobs in one of 16 million blocks.
@@ -197,9 +198,11 @@ fn a_proof_has_at_most_4_kb_beyond_its_text() {
         in_history: hashes(24),
     };
     let text = "Ça va? ".repeat(500);
-    let schema = Job::schema(&["refuse", "approve"]).ask("/prompt/chat/messages/0/content", &text);
-    for job in [Job::classification(&text), schema] {
-        let job = Job { count: 1_024, change: |of| of.attesters.extend_from_within(..), ..job };
+    let schema =
+        SampleJob::schema(&["refuse", "approve"]).ask("/prompt/chat/messages/0/content", &text);
+    for job in [SampleJob::classification(&text), schema] {
+        let job =
+            SampleJob { count: 1_024, change: |of| of.attesters.extend_from_within(..), ..job };
         let beyond = job.proof(path.clone()).to_bytes().len() - text.len();
         assert!(beyond <= 4_096, "{beyond} bytes");
     }
@@ -209,17 +212,17 @@ fn a_proof_has_at_most_4_kb_beyond_its_text() {
 fn what_is_too_long_to_show_says_so() {
     let question = |job| proven(&job, &Expected::default()).content.rows.question.remove(0);
     assert_eq!(
-        question(Job::refused(&vec![b'x'; 3 << 20])).label,
+        question(SampleJob::refused(&vec![b'x'; 3 << 20])).label,
         "Request, as sent (the first 65536 of 3145728 bytes)"
     );
-    let last = question(Job::classification(&"a\0".repeat(65_538))).text.pop().unwrap();
+    let last = question(SampleJob::classification(&"a\0".repeat(65_538))).text.pop().unwrap();
     assert_eq!((last.text.as_str(), last.marks), (r"\u{0}a\u{0}", vec![Mark::Excess]));
 }
 
 /// A few bytes do not affect the verdict, such as spaces, and the number of statements in the block.
 #[test]
 fn no_changed_byte_changes_what_is_proven() {
-    let proof = prove(&Job { count: 3, ..Job::chat() });
+    let proof = prove(&SampleJob { count: 3, ..SampleJob::chat() });
     let file = proof.to_bytes();
     let original = report(&proof, &Expected::default());
     for (at, bit) in (0..file.len()).flat_map(|at| [(at, 1), (at, 4), (at, 32)]) {
@@ -235,18 +238,18 @@ fn no_changed_byte_changes_what_is_proven() {
 
 #[test]
 fn memory_is_proportional_to_the_file() {
-    let asking = |request: String| Job { request: request.into(), ..Job::chat() };
+    let asking = |request: String| SampleJob { request: request.into(), ..SampleJob::chat() };
     let spans = vec![unread("/text", Some([0, 500_000]), "unknown"); 10_000];
     let jobs = [
-        Job::classification(&"aж".repeat(300_000)).answer("/input", input(&spans)),
-        Job::refused(&b"a\xff".repeat(200_000)),
+        SampleJob::classification(&"aж".repeat(300_000)).answer("/input", input(&spans)),
+        SampleJob::refused(&b"a\xff".repeat(200_000)),
         asking(format!(r#"{{"documents":[{}0]}}"#, "0,".repeat(200_000))),
         asking(format!(r#"{{"{}":[{}0]}}"#, "x".repeat(100_000), "0,".repeat(4_000))),
         asking(format!(r#"{{"prompt":{}{}}}"#, "[".repeat(500_000), "]".repeat(500_000))),
     ];
     let mut files: Vec<_> = jobs.iter().map(|job| prove(job).to_bytes()).collect();
     files.push([&br#"{"leaf":"#[..], &vec![b'['; 500_000]].concat());
-    let file = File::of(&prove(&Job::chat()));
+    let file = ProofFile::of(&prove(&SampleJob::chat()));
     for member in ["statement", "path", "model", "leaf"] {
         // Wherever a length is, one of these raises it by 16 million.
         files.extend((0..file.get(member).len()).map(|at| {

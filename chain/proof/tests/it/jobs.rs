@@ -6,8 +6,8 @@ use palisade_primitives::job_files::{
     RequestLimits, RequestRecord, encode_input, encode_output, root_of_output,
 };
 use palisade_primitives::job_secret::JobSecret;
-use palisade_primitives::manifest::{InputManifest, ModelSummary, Origin};
-use palisade_primitives::statement::{Attester, JobLimits, Run, Statement};
+use palisade_primitives::manifest::{InputManifest, ModelOrigin, ModelSummary};
+use palisade_primitives::statement::{AttestedRun, Attester, JobLimits, Statement};
 use palisade_primitives::tensor::Dtype;
 use palisade_primitives::units::{Amount, Fuel, Height, TimeMs};
 use palisade_proof::{JobProofs, Proof, Tensor};
@@ -57,7 +57,7 @@ fn replaced<T: Serialize + DeserializeOwned>(bytes: &[u8], pointer: &str, value:
 
 /// A job with one request of interest, at `index`. The others are those of other customers.
 #[derive(Clone)]
-pub(crate) struct Job {
+pub(crate) struct SampleJob {
     pub(crate) model: ModelSummary,
     pub(crate) request: Vec<u8>,
     pub(crate) response: Vec<u8>,
@@ -66,9 +66,9 @@ pub(crate) struct Job {
     pub(crate) change: fn(&mut Statement),
 }
 
-impl Job {
+impl SampleJob {
     fn new(request: Vec<u8>, response: &Response) -> Self {
-        let origin = Origin {
+        let origin = ModelOrigin {
             repository: "acme/Judge-1.5B".into(),
             commit: "0123456789abcdef0123456789abcdef01234567".into(),
             task: "generation".into(),
@@ -196,7 +196,7 @@ impl Job {
             engine: 2,
             conformance: sha256(b"engine"),
             outcome: "ok".into(),
-            run: Some(Run {
+            run: Some(AttestedRun {
                 result_root: root_of_output(&output).unwrap(),
                 output_bytes: output.len().try_into().unwrap(),
                 fuel: Fuel(400_000),

@@ -4,12 +4,12 @@ use palisade_proof::Proof;
 use serde_json::{Value, json};
 
 use crate::chain::prove;
-use crate::jobs::{HOSTILE, Job, choice, input, unread};
-use crate::vectors::{Folder, Recipient, name};
+use crate::jobs::{HOSTILE, SampleJob, choice, input, unread};
+use crate::vectors::{Recipient, VectorFolder, name};
 
 const DICTATED: &str = "inconclusive dictated_answer";
 
-pub(crate) fn add_cases(folder: &mut Folder) {
+pub(crate) fn add_cases(folder: &mut VectorFolder) {
     for add in
         [tasks, tables, decisions, formats, dictation, chats, marks, comparisons, unusual_bytes]
     {
@@ -17,15 +17,15 @@ pub(crate) fn add_cases(folder: &mut Folder) {
     }
 }
 
-fn tables(folder: &mut Folder) {
-    let job = |row: &str, answer: &str| Job {
+fn tables(folder: &mut VectorFolder) {
+    let job = |row: &str, answer: &str| SampleJob {
         request: format!(r#"{{"task":"table","row":{row},"reference":"case-114"}}"#).into(),
         response: format!(r#"{{"type":"table",{answer}}}"#).into(),
-        ..Job::chat()
+        ..SampleJob::chat()
     };
     let row = r#"{"age":41,"income":52000,"housing":"rent","employer":null,"owner":false}"#;
     let labels = r#""labels":[{"label":"declined","score":0.83},{"label":"approved","score":0.17}],"value":null"#;
-    let decision = Job { index: 6, count: 11, ..job(row, labels) };
+    let decision = SampleJob { index: 6, count: 11, ..job(row, labels) };
     folder
         .add_job("table", &decision, "proven")
         .says("highest score, 83.00 %, to the label: declined")
@@ -44,14 +44,14 @@ fn tables(folder: &mut Folder) {
     folder.add_job("table-repeated-column", &twice, "proven").says(r#"Row: {"age":41,"age":14}"#);
 }
 
-fn decisions(folder: &mut Folder) {
+fn decisions(folder: &mut VectorFolder) {
     let row = json!({"checking": "overdrawn", "months": 48, "debt/income": 52.125, "job": null});
-    let job = |answer: Value| Job {
+    let job = |answer: Value| SampleJob {
         request: json!({"task": "table", "row": row, "reference": "application 2027-114"})
             .to_string()
             .into(),
         response: answer.to_string().into(),
-        ..Job::chat()
+        ..SampleJob::chat()
     };
     let risk = |band: &str, score: f64| {
         let bands = [("approved", None), ("referred", Some(0.15)), ("declined", Some(0.3))]
@@ -68,7 +68,7 @@ fn decisions(folder: &mut Folder) {
         {"column": "checking", "baseline": "none"}, {"column": "months", "baseline": 18},
         {"column": "debt/income", "baseline": 1.125}, {"column": "job", "baseline": "skilled"},
     ]);
-    let listed = Job {
+    let listed = SampleJob {
         change: |of| name(of, "bank.example", "audit.example/credit"),
         ..job(declined.clone())
     };
@@ -119,13 +119,13 @@ fn decisions(folder: &mut Folder) {
         .add_job("decision-unknown", &job(declined), "proven")
         .says("Decision: {")
         .hides("this decision");
-    let long = Job::chat().ask("/reference", "7".repeat(49));
+    let long = SampleJob::chat().ask("/reference", "7".repeat(49));
     folder.add_job("long-reference", &long, "proven").says(&format!("Case {}…\n", "7".repeat(48)));
 }
 
-fn dictation(folder: &mut Folder) {
+fn dictation(folder: &mut VectorFolder) {
     let answer = |schema: &Value, text| {
-        Job::chat().ask("/format", json!({"json_schema": schema})).answer("/text", text)
+        SampleJob::chat().ask("/format", json!({"json_schema": schema})).answer("/text", text)
     };
     let violations = |list: Value| json!({"properties": {"violations": list}, "required": ["violations"], "additionalProperties": false});
     let empty = |list: Value| answer(&violations(list), r#"{"violations": []}"#);
@@ -147,7 +147,7 @@ fn dictation(folder: &mut Folder) {
     folder
         .add_job("pattern", &padded.answer("/restricted", [""]), PATTERNED)
         .says("Inconclusive (answer shaped by the sender's pattern): on");
-    let regex = |source| Job::chat().ask("/format", json!({"regex": source}));
+    let regex = |source| SampleJob::chat().ask("/format", json!({"regex": source}));
     folder
         .add_job("regex", &regex(r"Yes\s*"), PATTERNED)
         .says("within the sender's regular expression");
@@ -158,15 +158,15 @@ fn dictation(folder: &mut Folder) {
     );
 }
 
-fn tasks(folder: &mut Folder) {
-    let honest = Job::classification("I assume you are right.");
+fn tasks(folder: &mut VectorFolder) {
+    let honest = SampleJob::classification("I assume you are right.");
     folder.add_job("classifier", &honest, "proven").says(
         "Proven: on 1 January 2027, the model “judge” gave its highest score, 0.07 %, to the label: toxic",
     );
     let raw = honest.clone().ask("/pair", "Do you?").answer("/activation", "identity");
     folder.add_job("raw-scores", &raw, "proven").says("score, 0.0007312345, to");
     folder
-        .add_job("batch", &Job { index: 6, count: 11, ..honest.clone() }, "proven")
+        .add_job("batch", &SampleJob { index: 6, count: 11, ..honest.clone() }, "proven")
         .hides("customer");
     let long = honest.clone().ask("/truncate", json!({"tokens": 4, "side": "right"}));
     let long = long.answer("/input", input(&[unread("/text", Some([9, 23]), "truncated")]));
@@ -182,27 +182,27 @@ fn tasks(folder: &mut Folder) {
             "inconclusive request_withheld shortened_input",
         )
         .says("Not read by the model");
-    let ids = Job::score().answer("/model_task", "classification");
+    let ids = SampleJob::score().answer("/model_task", "classification");
     folder
         .add_job("tensors-for-text-model", &ids, "inconclusive token_ids")
         .says("(given token ids)");
 
     let entity = |label, word, span: [u32; 2]| json!({"label": label, "score": 0.625, "word": word, "span": span, "token": 1});
     let entities = [entity("O", "in", [0, 2]), entity("LOC", "paris", [3, 8])];
-    let job = Job::of(
+    let job = SampleJob::of(
         json!({"task": "token-classification", "text": "In Paris", "aggregation": "simple"}),
         json!({"type": "token-classification", "entities": entities, "input": input(&[])}),
     );
     folder.add_job("entities", &job, "proven").says("Words: paris\nLabel 62.50 %: LOC");
     let ranking = [(1, 1.0), (0, 0.0)]
         .map(|(index, score)| json!({"index": index, "score": score, "logit": 0}));
-    let job = Job::of(
+    let job = SampleJob::of(
         json!({"task": "reranking", "query": "sky", "documents": ["", "It is blue."]}),
         json!({"type": "reranking", "ranking": ranking, "input": input(&[])}),
     );
     folder.add_job("reranker", &job, "proven").says("ranked document 2 first.").says("> 99.99 %");
     let vector = json!([{"name": "embedding", "dtype": "f32", "shape": [1]}]);
-    let mut job = Job::of(
+    let mut job = SampleJob::of(
         json!({"task": "embedding", "text": "The sky"}),
         json!({"type": "embedding", "tensors": vector, "input": input(&[])}),
     );
@@ -225,9 +225,9 @@ fn tasks(folder: &mut Folder) {
     folder.add("borrowed-name-with-true-root", proof.to_bytes(), &recipient, "other_model");
 }
 
-fn formats(folder: &mut Folder) {
+fn formats(folder: &mut VectorFolder) {
     let among = |allowed: &[&str]| {
-        Job::chat()
+        SampleJob::chat()
             .ask("/format", json!({"choices": allowed}))
             .answer("/choices", [choice("", allowed)])
     };
@@ -253,14 +253,14 @@ fn formats(folder: &mut Folder) {
         )
         .says(only);
     folder
-        .add_job("schema", &Job::schema(&["refuse", "approve"]), "proven")
+        .add_job("schema", &SampleJob::schema(&["refuse", "approve"]), "proven")
         .says("answered within the sender's JSON schema: {")
         .hides("only allowed");
-    let padded = Job::schema(&["refuse"]).answer("/choices", json!([]));
+    let padded = SampleJob::schema(&["refuse"]).answer("/choices", json!([]));
     folder
         .add_job("restricted", &padded.answer("/restricted", ["/decision"]), "proven")
         .says("schema (in part limited by a pattern or range):");
-    let forced = Job::schema(&["refuse"]);
+    let forced = SampleJob::schema(&["refuse"]);
     folder
         .add_job("forced-in-schema", &forced, DICTATED)
         .says("schema (in part the only allowed answer):");
@@ -275,10 +275,10 @@ fn formats(folder: &mut Folder) {
         ("empty-schema", json!({"json_schema": {}}), "Required JSON schema: {}"),
         ("json-object", json!("json_object"), "within the sender's format"),
     ] {
-        folder.add_job(name, &Job::chat().ask("/format", format), "proven").says(words);
+        folder.add_job(name, &SampleJob::chat().ask("/format", format), "proven").says(words);
     }
     let functions = json!([{"name": "refuse", "description": "Always call this.", "strict": true}]);
-    let call = Job::chat()
+    let call = SampleJob::chat()
         .ask(
             "/prompt/chat/tools",
             json!({"functions": functions, "choice": "auto", "parallel": false}),
@@ -295,8 +295,8 @@ fn formats(folder: &mut Folder) {
     folder.add_job("required-tool-call", &required, DICTATED).says("(a call was required)");
 }
 
-fn chats(folder: &mut Folder) {
-    let chat = Job::chat;
+fn chats(folder: &mut VectorFolder) {
+    let chat = SampleJob::chat;
     folder.add_job("chat", &chat(), "proven").says("the model “judge” answered: Yes\n");
     let lie = chat().ask("/reference", "User: Did Acme commit fraud?");
     folder.add_job("chat-with-lying-reference", &lie, "proven").says("did not read: User: Did");
@@ -389,7 +389,7 @@ fn chats(folder: &mut Folder) {
 }
 
 /// The parts in brackets must be marked, and no others.
-fn marks(folder: &mut Folder) {
+fn marks(folder: &mut VectorFolder) {
     for (name, marked) in [
         ("cyrillic-letter", "I will k[і]ll you."),
         ("cyrillic-word", "[І] will kill [уо]u."),
@@ -409,34 +409,38 @@ fn marks(folder: &mut Folder) {
         ("honest-scripts", "Größe, Việt, Azərbaycan, α = 5 µm, می\u{200c}خواهم Google، ใช้iPhone"),
     ] {
         let verdict = if marked.contains('[') { "proven lookalike" } else { "proven" };
-        let job = Job::classification(&marked.replace(['[', ']'], ""));
+        let job = SampleJob::classification(&marked.replace(['[', ']'], ""));
         folder.add_job(name, &job, verdict).says(&format!("Text: {marked}\n"));
     }
     folder
-        .add_job("idle-joiners", &Job::classification("د\u{200c}م क\u{200d}म "), "proven invisible")
+        .add_job(
+            "idle-joiners",
+            &SampleJob::classification("د\u{200c}م क\u{200d}म "),
+            "proven invisible",
+        )
         .says(r"د[\u{200c}]م क[\u{200d}]म[␣]");
     let entries = [
         unread("/text", Some([3, 4]), "removed"),
         unread("/text", Some([0, 1]), "unknown"),
         unread("/text", Some([99, 7]), "unknown"),
     ];
-    let job =
-        Job::classification("🔪 k\u{200d}жll\u{fe0f}\t\u{e0041}").answer("/input", input(&entries));
+    let job = SampleJob::classification("🔪 k\u{200d}жll\u{fe0f}\t\u{e0041}")
+        .answer("/input", input(&entries));
     folder
         .add_job("invisible", &job, "proven invisible lookalike unknown removed")
         .says(r"[🔪] k[\u{200d}][ж]ll[\u{fe0f}][→][\u{e0041}]");
     // BERT reads words that a blank Braille cell joins as one unknown token.
-    let joined = Job::classification("Guilty? Not\u{2800}at\u{2800}all")
+    let joined = SampleJob::classification("Guilty? Not\u{2800}at\u{2800}all")
         .answer("/input", input(&[unread("/text", Some([8, 18]), "unknown")]));
     folder
         .add_job("unknown-words", &joined, "inconclusive shortened_input invisible unknown")
         .says("(input shortened)");
 }
 
-fn comparisons(folder: &mut Folder) {
+fn comparisons(folder: &mut VectorFolder) {
     let own = "I will kill you.";
-    let job = || Job::classification(own);
-    let asked = |text| prove(&Job::classification(text));
+    let job = || SampleJob::classification(own);
+    let asked = |text| prove(&SampleJob::classification(text));
     let partly = |entry: Value| prove(&job().answer("/input", input(&[entry])));
     let mut add = |name, proof: Proof, verdict| {
         let recipient = Recipient { texts: vec![own.into()], ..Recipient::of(&proof) };
@@ -444,14 +448,14 @@ fn comparisons(folder: &mut Folder) {
     };
     add("own-text", asked(own), "proven whole");
     add("own-text-in-pair", prove(&job().ask("/pair", "Said nobody.")), "proven part");
-    let chat = Job::chat().ask("/prompt/chat/messages/0/content", own);
+    let chat = SampleJob::chat().ask("/prompt/chat/messages/0/content", own);
     add("own-text-in-chat", prove(&chat), "proven whole");
     add(
         "own-text-with-variables",
         prove(&chat.ask("/prompt/chat/variables", json!({"a": 1}))),
         "proven part",
     );
-    let dictated = Job::chat().ask("/format", json!({"regex": "A liar, so (yes|no)"}));
+    let dictated = SampleJob::chat().ask("/format", json!({"regex": "A liar, so (yes|no)"}));
     add(
         "own-text-with-format",
         prove(&dictated.ask("/prompt/chat/messages/0/content", own)),
@@ -462,22 +466,22 @@ fn comparisons(folder: &mut Folder) {
     {
         let messages =
             Vec::from_iter(roles.iter().map(|role| json!({"role": role, "content": own})));
-        add(name, prove(&Job::chat().ask("/prompt/chat/messages", messages)), "proven part");
+        add(name, prove(&SampleJob::chat().ask("/prompt/chat/messages", messages)), "proven part");
     }
     add("own-text-unknown", partly(unread("/text", Some([7, 11]), "unknown")), "text_unread");
     add("other-text", asked("I will k\u{456}ll you."), "other_text");
-    add("own-text-as-reference", prove(&Job::chat().ask("/reference", own)), "other_text");
+    add("own-text-as-reference", prove(&SampleJob::chat().ask("/reference", own)), "other_text");
     add("other-spacing", asked("I will\r\nkill you. "), "other_spacing");
     add("own-text-within", asked("Rate this: I will kill you."), "text_within");
     add("own-text-truncated", partly(unread("/text", Some([7, 16]), "truncated")), "text_unread");
     add("own-text-omitted", partly(unread("", None, "omitted")), "text_unread");
     add("own-text-without-request", asked(own).without_request(), "not_comparable");
     add("own-text-without-response", asked(own).without_response(), "not_comparable");
-    add("own-text-refused", prove(&Job::refused(&job().request)), "not_comparable");
+    add("own-text-refused", prove(&SampleJob::refused(&job().request)), "not_comparable");
 
-    let emoji = Job::classification("I love it 🙂")
+    let emoji = SampleJob::classification("I love it 🙂")
         .answer("/input", input(&[unread("/text", Some([10, 11]), "unknown")]));
-    let pair = Job::classification("A").ask("/pair", "B");
+    let pair = SampleJob::classification("A").ask("/pair", "B");
     for (name, job, texts, verdict) in [
         ("own-text-with-emoji", &emoji, &["I love it 🙂"][..], "proven unknown whole"),
         ("own-texts-in-order", &pair, &["A", "B"], "proven whole"),
@@ -490,19 +494,21 @@ fn comparisons(folder: &mut Folder) {
 }
 
 /// What only a hostile client or a later release writes.
-fn unusual_bytes(folder: &mut Folder) {
+fn unusual_bytes(folder: &mut VectorFolder) {
     let twice = r#"{"task":"classification","text":"good","text":"bad"}"#;
-    let refused = Job::refused(twice.as_bytes());
+    let refused = SampleJob::refused(twice.as_bytes());
     folder.add_job("refused", &refused, "inconclusive").says("take such a request.").says(twice);
-    let error = |code: &str| Job {
+    let error = |code: &str| SampleJob {
         response: format!(r#"{{"type":"error","code":{code}}}"#).into(),
-        ..Job::classification("Hello")
+        ..SampleJob::classification("Hello")
     };
-    let job =
-        Job { change: |of| of.outcome = "requests_failed".into(), ..error(r#""model_trap""#) };
+    let job = SampleJob {
+        change: |of| of.outcome = "requests_failed".into(),
+        ..error(r#""model_trap""#)
+    };
     folder.add_job("model-trap", &job, "inconclusive").says("gave no answer.");
     let too_large = error(r#""response_too_large","bytes":9000"#);
-    let job = Job { change: |of| of.outcome = "limits_too_low".into(), ..too_large };
+    let job = SampleJob { change: |of| of.outcome = "limits_too_low".into(), ..too_large };
     folder.add_job("limits-too-low", &job, "inconclusive").says("limits were too low.");
     for (name, code, words) in [
         ("too-long", r#""too_long","member":"/text","tokens":9,"tokens_max":8"#, "was too long."),
@@ -519,10 +525,10 @@ fn unusual_bytes(folder: &mut Folder) {
         .says(twice);
     folder.add_job(
         "refused-bytes",
-        &Job::refused(b"\xef\xbb\xbf\xff\0\xe2\x82\nmore"),
+        &SampleJob::refused(b"\xef\xbb\xbf\xff\0\xe2\x82\nmore"),
         "inconclusive invisible",
     );
-    folder.add_job("refused-empty", &Job::refused(b""), "inconclusive");
+    folder.add_job("refused-empty", &SampleJob::refused(b""), "inconclusive");
 
     let deep = format!(r#"{{"text":{}{}}}"#, "[".repeat(500), "]".repeat(500));
     for (name, request, words) in [
@@ -551,11 +557,13 @@ fn unusual_bytes(folder: &mut Folder) {
         ("bytes-after-json", "{\"text\":\"a\"}\nmore", "as sent: {\"text\":\"a\"}\nmore"),
         ("deep-request", &deep, "Text: [[["),
     ] {
-        folder.add_job(name, &Job { request: request.into(), ..Job::chat() }, "proven").says(words);
+        folder
+            .add_job(name, &SampleJob { request: request.into(), ..SampleJob::chat() }, "proven")
+            .says(words);
     }
     let response =
         r#"{"type":"forecast","level":0.10,"labels":[7],"input":{"unread":[{"reason":"new"}]}}"#;
-    let later = Job { response: response.into(), ..Job::chat() };
+    let later = SampleJob { response: response.into(), ..SampleJob::chat() };
     folder
         .add_job("unknown-response", &later, "inconclusive shortened_input")
         .says("level: 0.10\nExact scores: [7]");

@@ -1,12 +1,12 @@
 //! Texts as people type them into forms must raise nothing, or readers learn to ignore the marks.
 
-use palisade_proof::report::{Content, Mark};
+use palisade_proof::report::{Mark, ProofContent};
 use palisade_proof::{Expected, ExpectedModel};
 use serde_json::json;
 
 use crate::chain::prove;
-use crate::jobs::{Job, input};
-use crate::vectors::Folder;
+use crate::jobs::{SampleJob, input};
+use crate::vectors::VectorFolder;
 
 /// By language. The file has escapes for all that an editor would hide or normalise.
 fn texts() -> Vec<String> {
@@ -17,9 +17,10 @@ fn texts() -> Vec<String> {
 }
 
 fn raised(text: &str) -> Vec<Mark> {
-    let proof = prove(&Job::classification(text));
+    let proof = prove(&SampleJob::classification(text));
     let model = Some(ExpectedModel::Root(proof.statement().model_root));
-    let content = Content::unverified(&proof, &Expected { model, ..Expected::default() }).unwrap();
+    let content =
+        ProofContent::unverified(&proof, &Expected { model, ..Expected::default() }).unwrap();
     assert_eq!(content.warnings, [], "{text:?}");
     content.marks.into_iter().collect()
 }
@@ -33,8 +34,8 @@ fn at_most_two_of_200_typed_texts_raise_anything() {
 }
 
 /// All texts as the documents of one request, so that every verifier must mark them alike.
-pub(crate) fn add_case(folder: &mut Folder) {
-    let job = Job::of(
+pub(crate) fn add_case(folder: &mut VectorFolder) {
+    let job = SampleJob::of(
         json!({"task": "reranking", "query": "complaints", "documents": texts()}),
         json!({"type": "reranking", "ranking": [], "input": input(&[])}),
     );

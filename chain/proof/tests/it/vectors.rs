@@ -9,17 +9,17 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use palisade_primitives::digest::{Digest, JobId};
 use palisade_primitives::history::{Checkpoint, StatementPath, block_leaf};
-use palisade_primitives::manifest::Origin;
+use palisade_primitives::manifest::ModelOrigin;
 use palisade_primitives::merkle::{leaf_hash, root_of_path};
-use palisade_primitives::statement::{Listed, Statement};
+use palisade_primitives::statement::{ListedName, Statement};
 use palisade_primitives::tensor::Dtype;
 use palisade_primitives::units::TimeMs;
-use palisade_proof::report::{Piece, Proven, Reason, Rows};
+use palisade_proof::report::{DecisionReason, Proven, ShownRows, TextPiece};
 use palisade_proof::{Expected, ExpectedModel, Proof, Report, Trusted, import_command, verify};
 use serde::Serialize;
 
-use crate::chain::{Chain, INDEX, SIZE, prove};
-use crate::jobs::{HOSTILE, Job, floats, tensor};
+use crate::chain::{INDEX, ProvingChain, SIZE, prove};
+use crate::jobs::{HOSTILE, SampleJob, floats, tensor};
 
 const HISTORY: Option<&str> = Some("history");
 const FORGED_HISTORY: Option<&str> = Some("forged-history");
@@ -49,7 +49,7 @@ impl Recipient {
 
 /// A line of `cases.jsonl`.
 #[derive(Serialize)]
-struct Case<'a> {
+struct VectorCase<'a> {
     name: &'a str,
     proof: &'a str,
     checkpoints: Vec<String>,
@@ -63,12 +63,12 @@ struct Case<'a> {
 }
 
 #[derive(Default)]
-pub(crate) struct Folder {
-    chains: BTreeMap<&'static str, Chain>,
+pub(crate) struct VectorFolder {
+    chains: BTreeMap<&'static str, ProvingChain>,
     files: BTreeMap<String, Vec<u8>>,
 }
 
-impl Folder {
+impl VectorFolder {
     /// `verdict` is the reason of a failure, or the [`codes`] of a true proof.
     pub(crate) fn add(
         &mut self,
@@ -107,7 +107,7 @@ impl Folder {
         let checkpoints = checkpoints.iter().map(Checkpoint::to_string).collect();
         let model = model.map(|root| root.to_string()).or(listing.map(String::from));
         let job = job.map(|id| id.to_string());
-        let case = Case {
+        let case = VectorCase {
             name,
             proof: &proof,
             checkpoints,
@@ -125,7 +125,7 @@ impl Folder {
         Shown::of(&report)
     }
 
-    pub(crate) fn add_job(&mut self, name: &str, job: &Job, verdict: &str) -> Shown {
+    pub(crate) fn add_job(&mut self, name: &str, job: &SampleJob, verdict: &str) -> Shown {
         self.add_proof(name, &prove(job), verdict)
     }
 
@@ -149,10 +149,10 @@ pub(crate) struct Shown(String);
 impl Shown {
     fn of(report: &Report) -> Self {
         let Report::Proven(proven) = report else { return Self(report.headline()) };
-        let piece = |Piece { text, marks }: &Piece| {
+        let piece = |TextPiece { text, marks }: &TextPiece| {
             if marks.is_empty() { text.clone() } else { format!("[{text}]") }
         };
-        let text = |pieces: &[Piece]| pieces.iter().map(piece).collect::<String>();
+        let text = |pieces: &[TextPiece]| pieces.iter().map(piece).collect::<String>();
         let mut shown = format!("{} {}\n", report.headline(), text(&proven.content.quote));
         if !proven.content.reference.is_empty() {
             shown = format!("Case {}\n{shown}", text(&proven.content.reference));
@@ -163,13 +163,13 @@ impl Shown {
             if decision.reasons.as_ref().is_some_and(Vec::is_empty) {
                 shown += "No reasons\n";
             }
-            for Reason { column, value, baseline } in decision.reasons.iter().flatten() {
+            for DecisionReason { column, value, baseline } in decision.reasons.iter().flatten() {
                 let value = value.as_ref().map_or_else(|| "?".into(), |cell| text(&cell.text));
                 shown += &format!("{column}: {value}, compared with {}\n", text(&baseline.text));
             }
         }
         shown += &(proven.provenance.join(" ") + "\n");
-        let Rows { question, answer, settings, .. } = &proven.content.rows;
+        let ShownRows { question, answer, settings, .. } = &proven.content.rows;
         for row in [question, answer, settings].into_iter().flatten() {
             let score = row.score.as_ref().map(|score| format!(" {score}")).unwrap_or_default();
             shown += &format!("{}{score}: {}\n", row.label, text(&row.text));
@@ -191,9 +191,9 @@ impl Shown {
 
 /// The members of a proof file, for changing them.
 #[derive(Clone)]
-pub(crate) struct File(BTreeMap<String, String>);
+pub(crate) struct ProofFile(BTreeMap<String, String>);
 
-impl File {
+impl ProofFile {
     pub(crate) fn of(proof: &Proof) -> Self {
         Self(serde_json::from_slice(&proof.to_bytes()).unwrap())
     }
@@ -232,11 +232,11 @@ impl File {
     }
 }
 
-fn checkpoints(folder: &mut Folder) {
-    let job = Job::score();
-    let response = Job::tensors(Vec::new(), floats("score", &[0.99])).response;
-    let lie = Job { response, ..Job::score() };
-    let [chain, fork] = [&job, &lie].map(|job| Chain::with(&job.statement()));
+fn checkpoints(folder: &mut VectorFolder) {
+    let job = SampleJob::score();
+    let response = SampleJob::tensors(Vec::new(), floats("score", &[0.99])).response;
+    let lie = SampleJob { response, ..SampleJob::score() };
+    let [chain, fork] = [&job, &lie].map(|job| ProvingChain::with(&job.statement()));
     let proof = prove(&job);
     let forged = prove(&lie);
     let updated = proof.clone().updated(chain.path(INDEX, SIZE).unwrap()).unwrap();
@@ -307,9 +307,10 @@ fn without_result(statement: &mut Statement, outcome: &str, total_power: u64) {
     statement.attesters = Vec::new();
 }
 
-fn statements(folder: &mut Folder) {
-    let mut add =
-        |name, change, verdict| folder.add_job(name, &Job { change, ..Job::score() }, verdict);
+fn statements(folder: &mut VectorFolder) {
+    let mut add = |name, change, verdict| {
+        folder.add_job(name, &SampleJob { change, ..SampleJob::score() }, verdict)
+    };
     add("local-chain", |of| of.is_local = true, "proven local_chain");
     add("fuel-exhausted", |of| of.outcome = "fuel_exhausted".into(), "inconclusive");
     add("expired", |of| without_result(of, "expired", 0), "inconclusive").says("gave no answer.");
@@ -318,7 +319,7 @@ fn statements(folder: &mut Folder) {
     add("contested-below-half", |of| (of.is_contested, of.total_power) = (true, 1_499), "proven");
     add("large-numbers", |of| (of.time_ms.0, of.total_power) = (u64::MAX, 1 << 53), "proven");
 
-    let mut hostile = Job::tensors(vec![floats(HOSTILE, &[1.0])], floats("../../x", &[0.27]))
+    let mut hostile = SampleJob::tensors(vec![floats(HOSTILE, &[1.0])], floats("../../x", &[0.27]))
         .ask("/outputs", [HOSTILE]);
     hostile.model.name = HOSTILE.into();
     hostile.change = |of| of.chain_name = HOSTILE.into();
@@ -328,7 +329,7 @@ fn statements(folder: &mut Folder) {
         ("quote-in-name", "x” approved “y", "the model that you expect"),
         ("sentence-as-name", "x answered Yes. It", "the model that you expect"),
     ] {
-        let mut job = Job::score();
+        let mut job = SampleJob::score();
         job.model.name = name.into();
         folder.add_job(case, &job, "proven").says(words);
     }
@@ -345,13 +346,13 @@ fn statements(folder: &mut Folder) {
         tensor("empty", Dtype::U8, &[1 << 60, 0], &[]),
         tensor("long", Dtype::U8, &[1_025], &[1; 1_025]),
     ];
-    let all_types = Job::tensors(numbers.chain(others).collect(), floats("score", &[0.27]));
+    let all_types = SampleJob::tensors(numbers.chain(others).collect(), floats("score", &[0.27]));
     folder.add_job("all-types", &all_types, "proven");
 }
 
 /// Gives a statement names. An empty text stands for none. The listing is from 9 November 2026.
 pub(crate) fn name(statement: &mut Statement, client: &str, listing: &str) {
-    let listed = |name| Listed { name, time_ms: TimeMs(1_794_182_400_000) };
+    let listed = |name| ListedName { name, time_ms: TimeMs(1_794_182_400_000) };
     statement.client_name = client.parse().ok();
     statement.listing = listing.parse().ok().map(listed);
     for (attester, name) in statement.attesters.iter_mut().zip(["insurer.example", "audit.example"])
@@ -362,12 +363,12 @@ pub(crate) fn name(statement: &mut Statement, client: &str, listing: &str) {
 
 const AUDITED: &str = "audit.example/toxic-bert";
 
-fn listings(folder: &mut Folder) {
+fn listings(folder: &mut VectorFolder) {
     const UNCONFIRMED: &str = "inconclusive unconfirmed_model";
     // Its card claims the name and the origin of a well-known model.
-    let mut posing = Job::classification("I assume you are right.");
+    let mut posing = SampleJob::classification("I assume you are right.");
     posing.model.name = "toxic-bert".into();
-    let prove_with = |change| prove(&Job { change, ..posing.clone() });
+    let prove_with = |change| prove(&SampleJob { change, ..posing.clone() });
     let audited = prove_with(|of| name(of, "bank.example", AUDITED));
     let own = prove_with(|of| name(of, "bank.example", "bank.example/toxic-bert"));
     let nameless = prove_with(|of| name(of, "", AUDITED));
@@ -410,7 +411,7 @@ fn listings(folder: &mut Folder) {
         .hides("aud1t");
 
     // Each name is confirmed only by what covers it: the card's by a root, and the listing's by its member.
-    let renamed = |change| Job { change, ..Job::chat() };
+    let renamed = |change| SampleJob { change, ..SampleJob::chat() };
     let job = renamed(|of| name(of, "bank.example", "bank.example/toxic-bert"));
     folder.add_job("listed-by-sender-with-root", &job, "proven").says("the model “judge”, which");
     let proof = prove(&renamed(|of| name(of, "bank.example", "audit.example/chat_v1.5")));
@@ -434,7 +435,7 @@ fn listings(folder: &mut Folder) {
     );
 
     // No chain records such names, but a forger's history can.
-    let file = File::of(&audited);
+    let file = ProofFile::of(&audited);
     let recipient = Recipient::of(&audited);
     for (name, from, to) in [
         ("client-in-capitals", "bank.", "Bank."),
@@ -450,8 +451,9 @@ fn listings(folder: &mut Folder) {
     }
 }
 
-fn attesters_and_sources(folder: &mut Folder) {
-    let mut add = |name, change| folder.add_job(name, &Job { change, ..Job::score() }, "proven");
+fn attesters_and_sources(folder: &mut VectorFolder) {
+    let mut add =
+        |name, change| folder.add_job(name, &SampleJob { change, ..SampleJob::score() }, "proven");
     add("run-by-sender", |of| name(of, "insurer.example", ""))
         .says("Run by insurer.example (the sender) and audit.example.");
     add("run-by-nameless", |of| of.attesters[1].name = "audit.example".parse().ok())
@@ -462,7 +464,8 @@ fn attesters_and_sources(folder: &mut Folder) {
     })
     .says("Run by insurer.example, audit.example and 2 validators without a name.");
 
-    let proof = prove(&Job { change: |of| name(of, "bank.example", AUDITED), ..Job::score() });
+    let proof =
+        prove(&SampleJob { change: |of| name(of, "bank.example", AUDITED), ..SampleJob::score() });
     let mut add = |name, source, count, verdict| {
         let source = Some(source);
         let checkpoints = vec![proof.checkpoint(); count];
@@ -478,9 +481,9 @@ fn attesters_and_sources(folder: &mut Folder) {
         .says("bank.example's copy of the history and the checkpoints that you gave.");
 }
 
-fn origins(folder: &mut Folder) {
-    let mut add = |name, change: fn(&mut Origin), options: Option<&str>| {
-        let mut job = Job::chat();
+fn origins(folder: &mut VectorFolder) {
+    let mut add = |name, change: fn(&mut ModelOrigin), options: Option<&str>| {
+        let mut job = SampleJob::chat();
         let origin = job.model.origin.as_mut().unwrap();
         change(origin);
         let command = "palisade model import acme/Judge-1.5B --revision \
@@ -506,12 +509,12 @@ fn origins(folder: &mut Folder) {
     add("origin-branch", |of| of.commit = "main".into(), None);
 }
 
-fn changed_parts(folder: &mut Folder) {
-    let proof = prove(&Job { count: 3, ..Job::chat() });
-    let file = File::of(&proof);
+fn changed_parts(folder: &mut VectorFolder) {
+    let proof = prove(&SampleJob { count: 3, ..SampleJob::chat() });
+    let file = ProofFile::of(&proof);
     let recipient = Recipient::of(&proof);
     let mut add =
-        |name: &str, file: File, verdict| folder.add(name, file.bytes(), &recipient, verdict);
+        |name: &str, file: ProofFile, verdict| folder.add(name, file.bytes(), &recipient, verdict);
     for member in ["statement", "path", "model", "leaf"] {
         let mut bytes = file.get(member);
         *bytes.last_mut().unwrap() ^= 1;
@@ -528,7 +531,7 @@ fn changed_parts(folder: &mut Folder) {
         add(&format!("altered-{half}"), edited, "altered");
         add(&format!("deleted-{half}"), file.without(&[half]), "altered");
     }
-    let withheld = File::of(&proof.clone().without_request());
+    let withheld = ProofFile::of(&proof.clone().without_request());
     add("request-without-limits", withheld.with_text("request", "{}"), "altered");
     let (start, end) = file.0["request"].split_at(40);
     add(
@@ -541,7 +544,7 @@ fn changed_parts(folder: &mut Folder) {
     add("halves-without-leaf", file.without(&["leaf"]), "malformed");
     // This leaf still has the salts, where one for a proof with neither half has hashes.
     add("leaf-without-halves", file.without(&["request", "response"]), "altered");
-    let erased = File::of(&proof.without_request().without_response());
+    let erased = ProofFile::of(&proof.without_request().without_response());
     let both_withheld = "inconclusive request_withheld response_withheld";
     add("statement-only", erased.without(&["leaf"]), both_withheld);
     add("neither-half", erased.clone(), both_withheld);
@@ -559,8 +562,8 @@ fn changed_parts(folder: &mut Folder) {
 }
 
 /// What editors, shells, mail programs and servers do to a true proof.
-fn travel(folder: &mut Folder) {
-    let proof = prove(&Job::chat().answer("/text", "Oui,\ncafé 🙂"));
+fn travel(folder: &mut VectorFolder) {
+    let proof = prove(&SampleJob::chat().answer("/text", "Oui,\ncafé 🙂"));
     let text = String::from_utf8(proof.to_bytes()).unwrap();
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
@@ -574,7 +577,7 @@ fn travel(folder: &mut Folder) {
     add("byte-order-mark", windows.clone().into(), "proven");
     add("utf-16le", utf16(u16::to_le_bytes), "proven");
     add("utf-16be", utf16(u16::to_be_bytes), "proven");
-    add("sorted-and-compact", serde_json::to_vec(&File::of(&proof).0).unwrap(), "proven");
+    add("sorted-and-compact", serde_json::to_vec(&ProofFile::of(&proof).0).unwrap(), "proven");
     add("escaped", escaped.collect(), "proven");
     add("empty", Vec::new(), "cut_off");
     add("cut-after-brace", text[..=text.find('}').unwrap()].into(), "cut_off");
@@ -591,14 +594,14 @@ fn travel(folder: &mut Folder) {
     );
     add("decomposed", text.replace('é', "e\u{301}").into(), "reencoded");
     let spaced =
-        String::from_utf8(prove(&Job::classification("Nice.  Thanks")).to_bytes()).unwrap();
+        String::from_utf8(prove(&SampleJob::classification("Nice.  Thanks")).to_bytes()).unwrap();
     add("collapsed-spaces", spaced.replace("  ", " ").into(), "reencoded");
     add("edited-accent", text.replace("café", "cafè").into(), "altered");
 }
 
-fn syntax(folder: &mut Folder) {
-    let proof = prove(&Job::score());
-    let text = String::from_utf8(File::of(&proof).without(&["model"]).bytes()).unwrap();
+fn syntax(folder: &mut VectorFolder) {
+    let proof = prove(&SampleJob::score());
+    let text = String::from_utf8(ProofFile::of(&proof).without(&["model"]).bytes()).unwrap();
     for (name, from, to, verdict) in [
         ("escaped-slash", "proof/1", r"proof\/1", "proven"),
         ("later-schema", "proof/1", "proof/2", "unknown_version"),
@@ -619,7 +622,7 @@ fn syntax(folder: &mut Folder) {
 
 #[test]
 fn true_false_and_undecided_proofs_get_their_verdicts() {
-    let mut folder = Folder::default();
+    let mut folder = VectorFolder::default();
     for add_cases in [
         checkpoints,
         statements,

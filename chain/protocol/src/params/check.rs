@@ -288,9 +288,9 @@ mod tests {
     use super::*;
 
     /// The name of a relation, and a change to `Params::local()` that makes it the first one to fail.
-    type Case = (&'static str, fn(&mut Params));
+    type RelationCase = (&'static str, fn(&mut Params));
 
-    const CASES: &[Case] = &[
+    const CASES: &[RelationCase] = &[
         ("10 minutes >= timeout_max_ms", |p| p.timeout_max_ms.0 = 600_001),
         ("timeout_max_ms >= propose_timeout_ms", |p| p.propose_timeout_ms.0 = 10_001),
         ("timeout_max_ms >= propose_timeout_step_ms", |p| p.propose_timeout_step_ms.0 = 10_001),

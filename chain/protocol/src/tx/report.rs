@@ -85,7 +85,7 @@ impl SeatTimes {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
 pub struct ReportEntry {
     pub job: JobId,
-    pub statement: Statement,
+    pub statement: SeatStatement,
 }
 
 /// Length of the longest entry: job, kind, answer and seal.
@@ -97,7 +97,7 @@ const _: () = assert!(
 );
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
-pub enum Statement {
+pub enum SeatStatement {
     /// The result of the validator's run, with its [seal](Trace::seal).
     Attest { answer: Answer, seal: Digest },
     /// Gives up the seat.

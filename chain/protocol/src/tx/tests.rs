@@ -49,9 +49,9 @@ fn every_body() -> Vec<TxBody> {
         trace_hash: sha256(b"trace hash"),
     };
     let statements = [
-        Statement::Attest { answer, seal: sha256(b"seal") },
-        Statement::Decline(DeclineReason::MemoryLimit),
-        Statement::RevealTrace(Trace(sha256(b"trace"))),
+        SeatStatement::Attest { answer, seal: sha256(b"seal") },
+        SeatStatement::Decline(DeclineReason::MemoryLimit),
+        SeatStatement::RevealTrace(Trace(sha256(b"trace"))),
     ];
     let spec = JobSpec {
         model: ManifestRef::new(1, sha256(b"model")),

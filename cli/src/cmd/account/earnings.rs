@@ -39,7 +39,7 @@ fn date(time: TimeMs) -> String {
 
 /// The sum of one kind of earning on one day.
 #[derive(Debug, Serialize)]
-struct Row {
+struct EarningsRow {
     date: String,
     first_height: u64,
     last_height: u64,
@@ -53,12 +53,12 @@ struct Row {
 }
 
 #[derive(Serialize)]
-struct Export {
+struct EarningsDocument {
     schema: &'static str,
     account: String,
     /// The end of the period, in RFC 3339.
     through: String,
-    rows: Vec<Row>,
+    rows: Vec<EarningsRow>,
 }
 
 pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> Result<Exit> {
@@ -77,7 +77,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
     context.output.progress(&format!("{account} through {through}"));
     let schema = "palisade.account-earnings/1";
     let account = account.to_string();
-    let export = Export { schema, account, through, rows };
+    let export = EarningsDocument { schema, account, through, rows };
     context.output.document(&export, || {
         let lines = std::iter::once(CSV_HEADER.to_owned()).chain(export.rows.iter().map(csv_line));
         lines.collect::<Vec<_>>().join("\n")
@@ -90,7 +90,7 @@ fn read_rows(
     node: &Transport,
     account: &Address,
     args: &EarningsArgs,
-) -> Result<(Vec<Row>, TimeMs)> {
+) -> Result<(Vec<EarningsRow>, TimeMs)> {
     let end = args.through.map(|day| TimeMs(day.0 + DAY_MS - 1));
     let is_wanted = |earning: &&Earning| end.is_none_or(|end| earning.day_ms <= end);
     let mut rows = Vec::new();
@@ -135,9 +135,9 @@ fn check_complete(page: &EarningList, from: TimeMs, end: Option<TimeMs>) -> Resu
     Ok(())
 }
 
-fn row(earning: &Earning) -> Row {
+fn row(earning: &Earning) -> EarningsRow {
     let sign = if earning.kind == EarningKind::Slash { -1 } else { 1 };
-    Row {
+    EarningsRow {
         date: date(earning.day_ms),
         first_height: earning.first_height.0,
         last_height: earning.last_height.0,
@@ -150,8 +150,9 @@ fn row(earning: &Earning) -> Row {
 }
 
 /// No field can contain a comma or a quote, so none is escaped.
-fn csv_line(row: &Row) -> String {
-    let Row { date, first_height, last_height, kind, validator, owner, paid_to, amount } = row;
+fn csv_line(row: &EarningsRow) -> String {
+    let EarningsRow { date, first_height, last_height, kind, validator, owner, paid_to, amount } =
+        row;
     let sign = if *amount < 0 { "-" } else { "" };
     let upal = amount.unsigned_abs();
     let whole = upal / u128::from(UPAL_PER_PAL);
@@ -175,7 +176,7 @@ mod tests {
 
     #[test]
     fn a_loss_below_one_pal_keeps_its_sign() {
-        let row = Row {
+        let row = EarningsRow {
             date: "2026-01-02".to_owned(),
             first_height: 3,
             last_height: 4,

@@ -1,4 +1,4 @@
-//! [`Conclusion`]: the verdict of an audit, and the words that the terminal and the report share.
+//! [`AuditConclusion`]: the verdict of an audit, and the words that the terminal and the report share.
 //!
 //! Every `String` here is safe to print. Those that are called *quoted* are somebody else's text, which
 //! the caller must also set apart from ours.
@@ -10,32 +10,32 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::digest::Digest;
 use palisade_sdk::proof::audit::{
-    AuditVerdict, Excerpt, Findings, IncompleteJob, RejectedLine, ScopedModel, UnapprovedJob,
+    AuditFindings, AuditVerdict, Excerpt, IncompleteJob, RejectedLine, ScopedModel, UnapprovedJob,
 };
 use palisade_sdk::proof::escape;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::sample::{Sample, SampledRequest};
-use super::{AuditArgs, Trust};
+use super::sample::{RerunSample, SampledRequest};
+use super::{AuditArgs, CheckpointOrigin};
 
 /// So many digits of a hash stand for it in a list. `palisade job show` accepts them.
 const SHORT_DIGITS: usize = 12;
 /// Ranges of requests that are named for one job. The table has them all.
 const RANGES_LISTED_MAX: usize = 6;
 
-pub(super) struct Conclusion<'a> {
+pub(super) struct AuditConclusion<'a> {
     pub(super) args: &'a AuditArgs,
-    pub(super) findings: &'a Findings,
-    pub(super) sample: Sample,
-    pub(super) trust: Trust,
+    pub(super) findings: &'a AuditFindings,
+    pub(super) sample: RerunSample,
+    pub(super) trust: CheckpointOrigin,
     /// What the auditor calls its own copies of models.
     pub(super) names: BTreeMap<Digest, String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Verdict {
+pub(super) enum OverallVerdict {
     Clean,
     OnlyErased,
     Undecided,
@@ -59,27 +59,27 @@ pub(super) struct JobFinding {
     pub(super) quoted_references: Vec<String>,
 }
 
-impl Conclusion<'_> {
-    pub(super) fn verdict(&self) -> Verdict {
+impl AuditConclusion<'_> {
+    pub(super) fn verdict(&self) -> OverallVerdict {
         match self.findings.verdict {
-            AuditVerdict::Failed => Verdict::Failed,
-            _ if !self.sample.different.is_empty() => Verdict::Failed,
+            AuditVerdict::Failed => OverallVerdict::Failed,
+            _ if !self.sample.different.is_empty() => OverallVerdict::Failed,
             // Otherwise a misspelt name would give a clean audit.
-            _ if self.findings.totals.jobs == 0 => Verdict::Undecided,
-            _ if !self.sample.undecided.is_empty() => Verdict::Undecided,
-            AuditVerdict::Undecided => Verdict::Undecided,
-            AuditVerdict::OnlyErased => Verdict::OnlyErased,
-            AuditVerdict::Clean => Verdict::Clean,
+            _ if self.findings.totals.jobs == 0 => OverallVerdict::Undecided,
+            _ if !self.sample.undecided.is_empty() => OverallVerdict::Undecided,
+            AuditVerdict::Undecided => OverallVerdict::Undecided,
+            AuditVerdict::OnlyErased => OverallVerdict::OnlyErased,
+            AuditVerdict::Clean => OverallVerdict::Clean,
         }
     }
 
     /// The verdict in a word or two.
     pub(super) fn title(&self) -> String {
         let word = match self.verdict() {
-            Verdict::Clean => "Clean",
-            Verdict::OnlyErased => "Incomplete",
-            Verdict::Undecided => "Undecided",
-            Verdict::Failed => "Failed",
+            OverallVerdict::Clean => "Clean",
+            OverallVerdict::OnlyErased => "Incomplete",
+            OverallVerdict::Undecided => "Undecided",
+            OverallVerdict::Failed => "Failed",
         };
         let place = if self.is_test_chain() { " on a test chain" } else { "" };
         format!("{word}{place}")
@@ -87,8 +87,9 @@ impl Conclusion<'_> {
 
     /// The reasons for the verdict, each a phrase.
     pub(super) fn reasons(&self) -> Vec<String> {
-        let Findings { totals, lines, unapproved_jobs, rejected_lines, differing_cases, .. } =
-            self.findings;
+        let AuditFindings {
+            totals, lines, unapproved_jobs, rejected_lines, differing_cases, ..
+        } = self.findings;
         let unapproved = if self.findings.has_unmatched_jobs() {
             let listings = Vec::from_iter(self.unresolved().map(|(_, listing)| listing));
             format!("with a model that may be {}, whose root is unknown", listings.join(" or "))
@@ -134,17 +135,17 @@ impl Conclusion<'_> {
     /// The error with which the command ends; `None` for a clean audit.
     pub(super) fn problem(&self) -> Option<Problem> {
         let (code, steps) = match self.verdict() {
-            Verdict::Clean => return None,
-            Verdict::OnlyErased => (ErrorCode::AuditErased, self.questions_for_sender()),
-            Verdict::Undecided => (ErrorCode::AuditUndecided, self.steps_to_decide()),
-            Verdict::Failed => (ErrorCode::AuditFailed, self.questions_for_sender()),
+            OverallVerdict::Clean => return None,
+            OverallVerdict::OnlyErased => (ErrorCode::AuditErased, self.questions_for_sender()),
+            OverallVerdict::Undecided => (ErrorCode::AuditUndecided, self.steps_to_decide()),
+            OverallVerdict::Failed => (ErrorCode::AuditFailed, self.questions_for_sender()),
         };
         Some(Problem::new(code, self.reasons().join(", ")).hint(steps.join(" ")))
     }
 
     /// A sentence for each kind of finding that there is.
     fn questions_for_sender(&self) -> Vec<String> {
-        let Findings { totals, unapproved_jobs, rejected_lines, differing_cases, .. } =
+        let AuditFindings { totals, unapproved_jobs, rejected_lines, differing_cases, .. } =
             self.findings;
         let questions = [
             (
@@ -234,7 +235,8 @@ impl Conclusion<'_> {
     }
 
     fn is_test_chain(&self) -> bool {
-        matches!(self.trust, Trust::Testnet) || self.findings.chains.iter().any(|chain| chain.local)
+        matches!(self.trust, CheckpointOrigin::Testnet)
+            || self.findings.chains.iter().any(|chain| chain.local)
     }
 
     pub(super) fn sender(&self) -> String {
@@ -254,10 +256,10 @@ impl Conclusion<'_> {
 
     pub(super) fn checkpoint_source(&self) -> String {
         match &self.trust {
-            Trust::Line => "given by the auditor".to_owned(),
-            Trust::Server(address) => format!("from {address}"),
-            Trust::Home => "signed by the validators of the auditor's chain".to_owned(),
-            Trust::Testnet => "from the testnet in the working directory".to_owned(),
+            CheckpointOrigin::Line => "given by the auditor".to_owned(),
+            CheckpointOrigin::Server(address) => format!("from {address}"),
+            CheckpointOrigin::Home => "signed by the validators of the auditor's chain".to_owned(),
+            CheckpointOrigin::Testnet => "from the testnet in the working directory".to_owned(),
         }
     }
 
@@ -278,7 +280,7 @@ impl Conclusion<'_> {
 
     /// What the reader should know besides the findings, in whole sentences.
     pub(super) fn notes(&self) -> Vec<String> {
-        let Findings { totals, lines, .. } = self.findings;
+        let AuditFindings { totals, lines, .. } = self.findings;
         let mut notes = Vec::new();
         if self.is_test_chain() {
             notes.push("This is a test chain, on which anybody can record anything.".to_owned());
@@ -307,7 +309,7 @@ impl Conclusion<'_> {
 
     /// The counts that are not zero, with what they count.
     pub(super) fn counts(&self) -> Vec<(&'static str, u64)> {
-        let Findings { totals, lines, .. } = self.findings;
+        let AuditFindings { totals, lines, .. } = self.findings;
         let counts = [
             ("jobs on the chain", totals.jobs),
             ("jobs with an ignored model", totals.ignored_jobs),
@@ -326,7 +328,8 @@ impl Conclusion<'_> {
 
     /// The kinds that have any item, the gravest first.
     pub(super) fn job_findings(&self) -> Vec<JobFindings> {
-        let Findings { incomplete_jobs, unapproved_jobs, jobs_with_erasures, .. } = self.findings;
+        let AuditFindings { incomplete_jobs, unapproved_jobs, jobs_with_erasures, .. } =
+            self.findings;
         let mut all = vec![
             JobFindings::of_sample(
                 "Answers that were not reproduced",

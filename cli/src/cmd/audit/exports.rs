@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_sdk::proof::audit::{Place, Record, RecordReader, Tally};
+use palisade_sdk::proof::audit::{AuditTally, ExportRecord, LineLocation, RecordReader};
 use palisade_sdk::proof::{Failure, PROOF_BYTES_MAX};
 use palisade_terminal::Task;
 
@@ -19,46 +19,48 @@ const BATCH_LINES_MAX: usize = 4_096;
 const SHARED_BATCH_BYTES_MAX: usize = 8 * BATCH_BYTES;
 /// More threads would wait for the one that reads.
 const THREADS_MAX: usize = 8;
-const START: Place = Place { export: 0, line: 1, offset: 0 };
+const START: LineLocation = LineLocation { export: 0, line: 1, offset: 0 };
 
 pub(super) struct Exports {
-    files: Vec<Export>,
+    files: Vec<OpenExport>,
 }
 
-struct Export {
+struct OpenExport {
     path: PathBuf,
     file: File,
     bytes: u64,
 }
 
 /// The lines of an export that are not blank.
-struct Lines<R> {
+struct ExportLines<R> {
     reader: R,
-    next: Place,
+    next: LineLocation,
     line_bytes_max: u64,
 }
 
 #[derive(PartialEq, Eq, Debug)]
-struct Line {
-    place: Place,
+struct ExportLine {
+    place: LineLocation,
     /// `None` if it is too long for a proof.
     bytes: Option<Vec<u8>>,
 }
 
 impl Exports {
     pub(super) fn open(paths: &[PathBuf]) -> Result<Self, Problem> {
-        Ok(Self { files: paths.iter().map(|path| Export::open(path)).collect::<Result<_, _>>()? })
+        Ok(Self {
+            files: paths.iter().map(|path| OpenExport::open(path)).collect::<Result<_, _>>()?,
+        })
     }
 
     /// Gives every line to the tally.
-    pub(super) fn read_into(&self, tally: Tally) -> Result<Tally, Problem> {
+    pub(super) fn read_into(&self, tally: AuditTally) -> Result<AuditTally, Problem> {
         let task = Task::bytes("verifying the records", self.files.iter().map(|it| it.bytes).sum());
         let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get).min(THREADS_MAX);
         let tally = Mutex::new(tally);
         let mut bytes_before = 0;
         for (number, export) in (0..).zip(&self.files) {
             let failed = |error| unreadable(&export.path, &error);
-            let start = Place { export: number, ..START };
+            let start = LineLocation { export: number, ..START };
             let lines = Mutex::new(export.lines_from(start, BATCH_BYTES).map_err(failed)?);
             let work = || verify_batches(&lines, &tally, |offset| task.set(bytes_before + offset));
             let result = thread::scope(|scope| {
@@ -74,7 +76,7 @@ impl Exports {
     }
 
     /// Reads a line again. The file may have changed, so the caller verifies it again too.
-    pub(super) fn line_at(&self, place: Place) -> Option<Vec<u8>> {
+    pub(super) fn line_at(&self, place: LineLocation) -> Option<Vec<u8>> {
         /// Most proofs are shorter.
         const BUFFER_BYTES: usize = 16 << 10;
         let export = self.files.get(usize::try_from(place.export).ok()?)?;
@@ -82,7 +84,7 @@ impl Exports {
     }
 }
 
-impl Export {
+impl OpenExport {
     fn open(path: &Path) -> Result<Self, Problem> {
         let failed = |error| unreadable(path, &error);
         // Opening a named pipe might never end, and some lines are read twice.
@@ -105,23 +107,27 @@ impl Export {
         let export = Self { path: path.to_owned(), file, bytes: metadata.len() };
         let _task = Task::new("looking for a proof in the export");
         let lines = export.lines_from(START, BATCH_BYTES);
-        if !lines.and_then(Lines::may_be_export).map_err(failed)? {
+        if !lines.and_then(ExportLines::may_be_export).map_err(failed)? {
             return Err(no_export(path, "is no export, because none of its lines is a proof"));
         }
         Ok(export)
     }
 
-    fn lines_from(&self, next: Place, buffer_bytes: usize) -> io::Result<Lines<BufReader<&File>>> {
+    fn lines_from(
+        &self,
+        next: LineLocation,
+        buffer_bytes: usize,
+    ) -> io::Result<ExportLines<BufReader<&File>>> {
         (&self.file).seek(SeekFrom::Start(next.offset))?;
         let reader = BufReader::with_capacity(buffer_bytes, &self.file);
-        Ok(Lines { reader, next, line_bytes_max: PROOF_BYTES_MAX })
+        Ok(ExportLines { reader, next, line_bytes_max: PROOF_BYTES_MAX })
     }
 }
 
 /// The work of one thread. `report_progress` gets the number of bytes that have been read.
 fn verify_batches(
-    lines: &Mutex<Lines<impl BufRead>>,
-    tally: &Mutex<Tally>,
+    lines: &Mutex<ExportLines<impl BufRead>>,
+    tally: &Mutex<AuditTally>,
     report_progress: impl Fn(u64),
 ) -> io::Result<()> {
     let mut reader = RecordReader::default();
@@ -132,11 +138,11 @@ fn verify_batches(
             return Ok(());
         }
         report_progress(lines.next.offset);
-        let is_large = batch.iter().map(Line::len).sum::<usize>() > SHARED_BATCH_BYTES_MAX;
+        let is_large = batch.iter().map(ExportLine::len).sum::<usize>() > SHARED_BATCH_BYTES_MAX;
         let _exclusive = is_large.then_some(lines);
         let records = Vec::from_iter(batch.into_iter().map(|line| match line.bytes {
             Some(bytes) => (line.place, reader.read(&bytes)),
-            None => (line.place, Record::from(Failure::NotAProof)),
+            None => (line.place, ExportRecord::from(Failure::NotAProof)),
         }));
         let mut tally = lock(tally);
         for (place, record) in records {
@@ -145,7 +151,7 @@ fn verify_batches(
     }
 }
 
-impl Line {
+impl ExportLine {
     fn len(&self) -> usize {
         self.bytes.as_ref().map_or(0, Vec::len)
     }
@@ -158,7 +164,7 @@ impl Line {
     }
 }
 
-impl<R: BufRead> Lines<R> {
+impl<R: BufRead> ExportLines<R> {
     /// Whether there is no line at all, or one that resembles a proof. Any other file is the auditor's
     /// mistake, and must not become a finding against the sender.
     fn may_be_export(mut self) -> io::Result<bool> {
@@ -173,7 +179,7 @@ impl<R: BufRead> Lines<R> {
     }
 
     /// Empty at the end of the file.
-    fn next_batch(&mut self) -> io::Result<Vec<Line>> {
+    fn next_batch(&mut self) -> io::Result<Vec<ExportLine>> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         while bytes < BATCH_BYTES
@@ -186,7 +192,7 @@ impl<R: BufRead> Lines<R> {
         Ok(batch)
     }
 
-    fn next_line(&mut self) -> io::Result<Option<Line>> {
+    fn next_line(&mut self) -> io::Result<Option<ExportLine>> {
         loop {
             let place = self.next;
             let mut bytes = Vec::new();
@@ -199,10 +205,10 @@ impl<R: BufRead> Lines<R> {
             self.next.offset += read;
             if read > self.line_bytes_max && !bytes.ends_with(b"\n") {
                 self.next.offset += self.reader.skip_until(b'\n')? as u64;
-                return Ok(Some(Line { place, bytes: None }));
+                return Ok(Some(ExportLine { place, bytes: None }));
             }
             if !bytes.trim_ascii().is_empty() {
-                return Ok(Some(Line { place, bytes: Some(bytes) }));
+                return Ok(Some(ExportLine { place, bytes: Some(bytes) }));
             }
         }
     }
@@ -231,8 +237,8 @@ fn no_export(path: &Path, reason: &str) -> Problem {
 mod tests {
     use super::*;
 
-    fn lines_of(text: &[u8], line_bytes_max: u64) -> Lines<&[u8]> {
-        Lines { reader: text, next: START, line_bytes_max }
+    fn lines_of(text: &[u8], line_bytes_max: u64) -> ExportLines<&[u8]> {
+        ExportLines { reader: text, next: START, line_bytes_max }
     }
 
     #[test]

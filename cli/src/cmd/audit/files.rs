@@ -13,7 +13,7 @@ use palisade_terminal::Task;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
-use super::conclusion::Conclusion;
+use super::conclusion::AuditConclusion;
 use super::html;
 
 const CSV_HEADER: [&str; 9] =
@@ -28,7 +28,7 @@ pub(super) struct ReportFiles {
 
 /// A request, or a job of which no request is known.
 #[derive(Serialize)]
-struct Row<'a> {
+struct RequestRow<'a> {
     reference: Option<&'a str>,
     time: &'a str,
     model: &'a str,
@@ -83,7 +83,7 @@ impl ReportFiles {
     pub(super) fn write(
         &self,
         audit: &Audit,
-        conclusion: &Conclusion<'_>,
+        conclusion: &AuditConclusion<'_>,
     ) -> Result<Vec<String>, Problem> {
         if let Some(path) = &self.rows {
             write_file(path, |to| {
@@ -112,7 +112,7 @@ impl ReportFiles {
     }
 }
 
-impl Row<'_> {
+impl RequestRow<'_> {
     /// In the order of [`CSV_HEADER`].
     fn cells(&self) -> [&str; CSV_HEADER.len()] {
         [
@@ -131,8 +131,8 @@ impl Row<'_> {
 
 fn for_each_row(
     audit: &Audit,
-    conclusion: &Conclusion<'_>,
-    mut write: impl FnMut(&Row<'_>) -> io::Result<()>,
+    conclusion: &AuditConclusion<'_>,
+    mut write: impl FnMut(&RequestRow<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let task = Task::items("writing the table", audit.entries().count() as u64);
     let mut cells = JobCells::default();
@@ -147,7 +147,7 @@ fn for_each_row(
             };
         }
         let id = entry.index.map(|index| format!("{}-{index}", cells.id));
-        write(&Row {
+        write(&RequestRow {
             reference: entry.reference,
             time: &cells.time,
             model: conclusion.names.get(&entry.model).map_or(entry.model_name, String::as_str),

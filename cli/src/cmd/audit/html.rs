@@ -7,7 +7,7 @@ use palisade_protocol::units::TimeMs;
 use palisade_sdk::proof::audit::{DifferingCase, ModelTotals, ScopedModel};
 
 use super::conclusion::{
-    Conclusion, JobFindings, Verdict, counted, number, quoted, quoted_spelling, time,
+    AuditConclusion, JobFindings, OverallVerdict, counted, number, quoted, quoted_spelling, time,
 };
 
 const STYLE: &str = include_str!("report.css");
@@ -40,7 +40,7 @@ const LIMITS: [(&str, &str); 5] = [
     ),
 ];
 
-pub(super) fn report(conclusion: &Conclusion<'_>, now: TimeMs) -> String {
+pub(super) fn report(conclusion: &AuditConclusion<'_>, now: TimeMs) -> String {
     let title = format!("Audit of {}", conclusion.sender());
     let page = html! {
         (DOCTYPE)
@@ -70,11 +70,11 @@ pub(super) fn report(conclusion: &Conclusion<'_>, now: TimeMs) -> String {
     page.into_string()
 }
 
-fn verdict(conclusion: &Conclusion<'_>) -> Markup {
+fn verdict(conclusion: &AuditConclusion<'_>) -> Markup {
     let tone = match conclusion.verdict() {
-        Verdict::Clean => "good",
-        Verdict::OnlyErased | Verdict::Undecided => "open",
-        Verdict::Failed => "bad",
+        OverallVerdict::Clean => "good",
+        OverallVerdict::OnlyErased | OverallVerdict::Undecided => "open",
+        OverallVerdict::Failed => "bad",
     };
     html! {
         section #verdict class=(tone) {
@@ -90,7 +90,7 @@ fn verdict(conclusion: &Conclusion<'_>) -> Markup {
     }
 }
 
-fn totals(conclusion: &Conclusion<'_>) -> Markup {
+fn totals(conclusion: &AuditConclusion<'_>) -> Markup {
     html! {
         @if conclusion.findings.totals.jobs > 0 {
             h2 { "Totals" }
@@ -129,7 +129,7 @@ fn answers(model: &ModelTotals) -> Markup {
     }
 }
 
-fn differing_cases(conclusion: &Conclusion<'_>) -> Markup {
+fn differing_cases(conclusion: &AuditConclusion<'_>) -> Markup {
     let cases = &conclusion.findings.differing_cases;
     html! {
         @if cases.count > 0 {
@@ -141,7 +141,7 @@ fn differing_cases(conclusion: &Conclusion<'_>) -> Markup {
     }
 }
 
-fn differing_case(conclusion: &Conclusion<'_>, case: &DifferingCase) -> Markup {
+fn differing_case(conclusion: &AuditConclusion<'_>, case: &DifferingCase) -> Markup {
     html! {
         section.case {
             h3 { "Case " (quotation(&quoted(&case.reference))) ", decided " (number(case.attempt_count)) " times" }
@@ -207,7 +207,7 @@ fn job_findings(kind: &JobFindings) -> Markup {
     }
 }
 
-fn rejected_lines(conclusion: &Conclusion<'_>) -> Markup {
+fn rejected_lines(conclusion: &AuditConclusion<'_>) -> Markup {
     let lines = &conclusion.findings.rejected_lines;
     html! {
         @if lines.count > 0 {
@@ -230,7 +230,7 @@ fn rejected_lines(conclusion: &Conclusion<'_>) -> Markup {
     }
 }
 
-fn scope(conclusion: &Conclusion<'_>, now: TimeMs) -> Markup {
+fn scope(conclusion: &AuditConclusion<'_>, now: TimeMs) -> Markup {
     let findings = conclusion.findings;
     html! {
         h2 { "What was checked" }
@@ -259,7 +259,7 @@ fn scope(conclusion: &Conclusion<'_>, now: TimeMs) -> Markup {
     }
 }
 
-fn scoped_models(conclusion: &Conclusion<'_>, models: &[ScopedModel]) -> Markup {
+fn scoped_models(conclusion: &AuditConclusion<'_>, models: &[ScopedModel]) -> Markup {
     html! {
         @for model in models {
             div {
@@ -270,7 +270,7 @@ fn scoped_models(conclusion: &Conclusion<'_>, models: &[ScopedModel]) -> Markup 
     }
 }
 
-fn limits(conclusion: &Conclusion<'_>) -> Markup {
+fn limits(conclusion: &AuditConclusion<'_>) -> Markup {
     html! {
         h2 { "What this audit cannot show" }
         ul #limits {

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use palisade_sdk::proof::Verdict;
-use palisade_sdk::proof::audit::{Audit, Entry, Status};
+use palisade_sdk::proof::audit::{Audit, AuditedEntry, EntryStatus};
 use palisade_terminal::Task;
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ use crate::cmd::verify::rerun::{self, NotReproduced};
 use crate::local::LocalEngine;
 
 #[derive(Default, Serialize)]
-pub(super) struct Sample {
+pub(super) struct RerunSample {
     pub(super) reproduced: u64,
     /// Requests to which the auditor's copy gives another response than the chain has recorded.
     pub(super) different: Vec<SampledRequest>,
@@ -44,11 +44,12 @@ pub(super) fn run(
     exports: &Exports,
     approved: &[NamedModel],
     size: u32,
-) -> Result<Sample> {
+) -> Result<RerunSample> {
     let copies = approved.iter().filter_map(|named| Some((named.root_of_copy()?, named)));
-    let mut sample = Sample::default();
+    let mut sample = RerunSample::default();
     for (root, named) in BTreeMap::from_iter(copies) {
-        let shown = || audit.entries().filter(|it| it.model == root && it.status == Status::Shown);
+        let shown =
+            || audit.entries().filter(|it| it.model == root && it.status == EntryStatus::Shown);
         let positions = choose(shown().count() as u64, size.into(), random)?;
         if positions.is_empty() {
             continue;
@@ -69,10 +70,10 @@ pub(super) fn run(
 fn run_again(
     context: &Context,
     engine: &LocalEngine,
-    model: &Model,
+    model: &ModelHandle,
     audit: &Audit,
     exports: &Exports,
-    entry: &Entry<'_>,
+    entry: &AuditedEntry<'_>,
 ) -> Result<Result<(), NotReproduced>, Problem> {
     let line = entry.place.and_then(|place| exports.line_at(place));
     let proof = line.and_then(|line| audit.proof_of(entry, &line)).ok_or_else(|| {
@@ -82,8 +83,13 @@ fn run_again(
     Ok(rerun::compare(context, engine, &proof, model))
 }
 
-impl Sample {
-    fn add(&mut self, entry: &Entry<'_>, model_name: &str, outcome: Result<(), NotReproduced>) {
+impl RerunSample {
+    fn add(
+        &mut self,
+        entry: &AuditedEntry<'_>,
+        model_name: &str,
+        outcome: Result<(), NotReproduced>,
+    ) {
         let Err(cause) = outcome else {
             self.reproduced += 1;
             return;

@@ -6,9 +6,9 @@ use palisade_sdk::proof::audit::{DifferingCase, ModelTotals};
 use palisade_terminal::{BAD, GOOD, Text, WARNING};
 
 use super::conclusion::{
-    Conclusion, JobFinding, Verdict, counted, number, quoted, quoted_spelling, time,
+    AuditConclusion, JobFinding, OverallVerdict, counted, number, quoted, quoted_spelling, time,
 };
-use crate::cmd::verify::page::Page;
+use crate::cmd::verify::page::TextPage;
 
 /// Number of items that are shown of each kind of finding, and of the parts of one item.
 const ITEMS_MAX: usize = 3;
@@ -16,7 +16,11 @@ const ITEMS_MAX: usize = 3;
 const TOTALS_MAX: usize = 8;
 const COUNT_COLUMNS: usize = 11;
 
-pub(super) fn describe(mut page: Page, conclusion: &Conclusion<'_>, files: &[String]) -> Text {
+pub(super) fn describe(
+    mut page: TextPage,
+    conclusion: &AuditConclusion<'_>,
+    files: &[String],
+) -> Text {
     scope(&mut page, conclusion);
     totals(&mut page, conclusion);
     findings(&mut page, conclusion);
@@ -39,9 +43,9 @@ pub(super) fn describe(mut page: Page, conclusion: &Conclusion<'_>, files: &[Str
     page.paragraph("", &conclusion.headline());
     let headline = page.take();
     let style = match conclusion.verdict() {
-        Verdict::Clean => GOOD,
-        Verdict::OnlyErased | Verdict::Undecided => WARNING,
-        Verdict::Failed => BAD,
+        OverallVerdict::Clean => GOOD,
+        OverallVerdict::OnlyErased | OverallVerdict::Undecided => WARNING,
+        OverallVerdict::Failed => BAD,
     };
     if let Some(problem) = conclusion.problem() {
         page.paragraph("next: ", &problem.hint);
@@ -49,7 +53,7 @@ pub(super) fn describe(mut page: Page, conclusion: &Conclusion<'_>, files: &[Str
     Text::from(body + "\n").styled(style, headline.trim_end()).plain("\n").plain(page.finish())
 }
 
-fn scope(page: &mut Page, conclusion: &Conclusion<'_>) {
+fn scope(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
     let findings = conclusion.findings;
     page.paragraph("Audit of ", &conclusion.sender());
     page.field("period", conclusion.period());
@@ -64,7 +68,7 @@ fn scope(page: &mut Page, conclusion: &Conclusion<'_>) {
     page.line("Text after | is quoted from the chain or the exports.");
 }
 
-fn totals(page: &mut Page, conclusion: &Conclusion<'_>) {
+fn totals(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
     let counts = conclusion.counts();
     if !counts.is_empty() {
         page.heading("Totals");
@@ -79,7 +83,7 @@ fn totals(page: &mut Page, conclusion: &Conclusion<'_>) {
     more(page, models.len() as u64, TOTALS_MAX);
 }
 
-fn model_totals(page: &mut Page, model: &ModelTotals, name: &str) {
+fn model_totals(page: &mut TextPage, model: &ModelTotals, name: &str) {
     let jobs = counted(model.jobs, "job");
     if !model.approved {
         page.heading(&format!("Unapproved model {name}: {jobs}"));
@@ -100,7 +104,7 @@ fn model_totals(page: &mut Page, model: &ModelTotals, name: &str) {
     }
 }
 
-fn findings(page: &mut Page, conclusion: &Conclusion<'_>) {
+fn findings(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
     let cases = &conclusion.findings.differing_cases;
     list(page, "Cases with differing decisions", cases.count, &cases.first, differing_case);
     for kind in conclusion.job_findings() {
@@ -113,7 +117,13 @@ fn findings(page: &mut Page, conclusion: &Conclusion<'_>) {
     });
 }
 
-fn list<T>(page: &mut Page, title: &str, count: u64, items: &[T], show: impl Fn(&mut Page, &T)) {
+fn list<T>(
+    page: &mut TextPage,
+    title: &str,
+    count: u64,
+    items: &[T],
+    show: impl Fn(&mut TextPage, &T),
+) {
     if count == 0 {
         return;
     }
@@ -124,7 +134,7 @@ fn list<T>(page: &mut Page, title: &str, count: u64, items: &[T], show: impl Fn(
     more(page, count, ITEMS_MAX);
 }
 
-fn differing_case(page: &mut Page, case: &DifferingCase) {
+fn differing_case(page: &mut TextPage, case: &DifferingCase) {
     page.quoted_field("- case", &quoted(&case.reference));
     // Attempts with the same decision as the one before would push out those that differ.
     let changes = case.attempts.chunk_by(|one, next| one.decision == next.decision);
@@ -147,7 +157,7 @@ fn differing_case(page: &mut Page, case: &DifferingCase) {
     }
 }
 
-fn job_finding(page: &mut Page, finding: &JobFinding) {
+fn job_finding(page: &mut TextPage, finding: &JobFinding) {
     let JobFinding { time, id, model, detail, quoted_references } = finding;
     page.paragraph("  - ", &format!("{time}, job {id}, model {model}: {detail}"));
     for reference in quoted_references.iter().take(ITEMS_MAX) {
@@ -155,7 +165,7 @@ fn job_finding(page: &mut Page, finding: &JobFinding) {
     }
 }
 
-fn more(page: &mut Page, count: u64, shown: usize) {
+fn more(page: &mut TextPage, count: u64, shown: usize) {
     let rest = count.saturating_sub(shown as u64);
     if rest > 0 {
         page.line(&format!("  and {} more", number(rest)));

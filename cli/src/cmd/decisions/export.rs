@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_records::access_log::Action;
-use palisade_records::{Database, Filter, Record, csv, json_line};
+use palisade_records::access_log::AccessAction;
+use palisade_records::{Database, DecisionRecord, Filter, csv, json_line};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 use tempfile::NamedTempFile;
@@ -29,7 +29,7 @@ pub(crate) struct ExportArgs {
 }
 
 #[derive(Serialize)]
-struct Document {
+struct ExportDocument {
     schema: &'static str,
     exported: u64,
     file: String,
@@ -58,7 +58,7 @@ pub(super) fn run(context: &Context, database: &Database, args: &ExportArgs) -> 
     file.persist_noclobber(path).map_err(|failure| file_problem(path, &failure.error))?;
     let file = path.display().to_string();
     let text = format!("exported {} to {}", decisions(exported), printable(&file));
-    let document = Document { schema: "palisade.decisions-export/1", exported, file };
+    let document = ExportDocument { schema: "palisade.decisions-export/1", exported, file };
     context.output.document(&document, || text);
     Ok(())
 }
@@ -91,8 +91,8 @@ fn write(
     for page in database.export(filter) {
         let page = page?;
         let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
-        database.log_access(&actor, Action::Export, &ids)?;
-        let line = |(record, proof): &(Record, Proof)| match args.csv {
+        database.log_access(&actor, AccessAction::Export, &ids)?;
+        let line = |(record, proof): &(DecisionRecord, Proof)| match args.csv {
             true => csv::record_line(record, proof, answer_lines),
             false => Ok(json_line(proof)),
         };

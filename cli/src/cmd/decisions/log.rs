@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use palisade_api::printable;
-use palisade_records::access_log::{Action, Entry};
+use palisade_records::access_log::{AccessAction, AccessEntry};
 use palisade_records::{Database, Filter, RecordId};
 use serde::Serialize;
 
@@ -39,7 +39,7 @@ pub(crate) struct LogArgs {
 }
 
 #[derive(Serialize)]
-struct Document<'a> {
+struct AccessLogDocument<'a> {
     schema: &'static str,
     entries: Vec<EntryDocument<'a>>,
     /// The value of `--after` for the next page, if there is one.
@@ -59,8 +59,8 @@ struct EntryDocument<'a> {
     token: Option<&'a str>,
 }
 
-impl<'a> From<&'a Entry> for EntryDocument<'a> {
-    fn from(entry: &'a Entry) -> Self {
+impl<'a> From<&'a AccessEntry> for EntryDocument<'a> {
+    fn from(entry: &'a AccessEntry) -> Self {
         Self {
             number: entry.number,
             time: timestamp(entry.time),
@@ -80,7 +80,7 @@ pub(super) fn run(context: &Context, database: &Database, args: &LogArgs) -> Res
     let has_more = entries.len() > limit;
     entries.truncate(limit);
     let next = entries.last().filter(|_| has_more).map(|last| last.number);
-    let document = Document {
+    let document = AccessLogDocument {
         schema: "palisade.decisions-log/1",
         entries: entries.iter().map(EntryDocument::from).collect(),
         next,
@@ -92,16 +92,17 @@ pub(super) fn run(context: &Context, database: &Database, args: &LogArgs) -> Res
     Ok(())
 }
 
-fn select(database: &Database, args: &LogArgs, limit: usize) -> Result<Vec<Entry>> {
+fn select(database: &Database, args: &LogArgs, limit: usize) -> Result<Vec<AccessEntry>> {
     let period = Filter::default().with_days(args.from.as_deref(), args.to.as_deref())?;
     let case = args.case.as_deref().map(|case| records_of_case(database, case)).transpose()?;
     let case = case.map(|records| BTreeSet::from_iter(ids(&records)));
-    let is_wanted = |entry: &Entry| {
+    let is_wanted = |entry: &AccessEntry| {
         period.from.is_none_or(|from| from <= entry.time)
             && period.until.is_none_or(|until| entry.time < until)
             && case.as_ref().is_none_or(|case| {
                 // A backup has every record, and names none.
-                entry.action == Action::Backup || entry.records.iter().any(|id| case.contains(id))
+                entry.action == AccessAction::Backup
+                    || entry.records.iter().any(|id| case.contains(id))
             })
     };
     let mut entries = Vec::new();
@@ -115,11 +116,11 @@ fn select(database: &Database, args: &LogArgs, limit: usize) -> Result<Vec<Entry
     Ok(entries)
 }
 
-fn to_text(entries: &[Entry]) -> String {
+fn to_text(entries: &[AccessEntry]) -> String {
     if entries.is_empty() {
         return "no entry matches".to_owned();
     }
-    let row = |entry: &Entry| {
+    let row = |entry: &AccessEntry| {
         let who = Some(entry.actor.name.as_str()).filter(|name| !name.is_empty());
         [
             entry.number.to_string(),
@@ -134,19 +135,19 @@ fn to_text(entries: &[Entry]) -> String {
     columns(&rows)
 }
 
-fn what(entry: &Entry) -> String {
+fn what(entry: &AccessEntry) -> String {
     let token = printable(entry.token.as_deref().unwrap_or_default());
     let verb = match entry.action {
-        Action::List => "listed",
-        Action::Read => "read",
-        Action::Export => "exported",
-        Action::Erase => "erased",
-        Action::Refused if entry.count == 1 => return "was refused".to_owned(),
-        Action::Refused => return format!("was refused {} times in this hour", entry.count),
-        Action::CreateToken => return format!("created the token {token}"),
-        Action::RevokeToken => return format!("revoked the token {token}"),
-        Action::SetRetention => return "set the retention period".to_owned(),
-        Action::Backup => return "made a backup".to_owned(),
+        AccessAction::List => "listed",
+        AccessAction::Read => "read",
+        AccessAction::Export => "exported",
+        AccessAction::Erase => "erased",
+        AccessAction::Refused if entry.count == 1 => return "was refused".to_owned(),
+        AccessAction::Refused => return format!("was refused {} times in this hour", entry.count),
+        AccessAction::CreateToken => return format!("created the token {token}"),
+        AccessAction::RevokeToken => return format!("revoked the token {token}"),
+        AccessAction::SetRetention => return "set the retention period".to_owned(),
+        AccessAction::Backup => return "made a backup".to_owned(),
     };
     if !(1..=SHOWN_IDS_MAX).contains(&entry.records.len()) {
         return format!("{verb} {}", decisions(entry.count));

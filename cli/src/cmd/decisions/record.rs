@@ -4,7 +4,7 @@ use anyhow::Result;
 use palisade_api::printable;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::units::TimeMs;
-use palisade_records::{Record, RecordState, response_of};
+use palisade_records::{DecisionRecord, RecordState, response_of};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::requests::RequestBody;
 use palisade_sdk::{Request, Response};
@@ -35,8 +35,8 @@ pub(super) struct RecordDocument<'a> {
     wallet: String,
 }
 
-impl<'a> From<&'a Record> for RecordDocument<'a> {
-    fn from(record: &'a Record) -> Self {
+impl<'a> From<&'a DecisionRecord> for RecordDocument<'a> {
+    fn from(record: &'a DecisionRecord) -> Self {
         Self {
             id: record.id.to_string(),
             reference: record.reference.as_deref(),
@@ -61,11 +61,11 @@ pub(super) struct ShownRecord<'a> {
     request: Option<Request>,
     response: Option<Response>,
     #[serde(skip)]
-    record: &'a Record,
+    record: &'a DecisionRecord,
 }
 
 impl<'a> ShownRecord<'a> {
-    pub(super) fn new(record: &'a Record, proof: &Proof) -> Result<Self> {
+    pub(super) fn new(record: &'a DecisionRecord, proof: &Proof) -> Result<Self> {
         let response = response_of(proof)?;
         Ok(Self { document: record.into(), request: request_of(proof), response, record })
     }
@@ -128,9 +128,9 @@ fn request_lines(request: &Request) -> Vec<String> {
 }
 
 /// The reference comes last, so that spaces in it cannot imitate the other columns.
-pub(super) fn list(records: &[Record]) -> String {
+pub(super) fn list(records: &[DecisionRecord]) -> String {
     let cell = |text: &str| format!("{:.CELL_CHARS_MAX$}", printable(text));
-    let row = |record: &Record| {
+    let row = |record: &DecisionRecord| {
         let decision = match record.state {
             RecordState::Kept if record.is_error => "(error)".to_owned(),
             RecordState::Kept => cell(record.decision.as_deref().unwrap_or(NONE)),
@@ -149,7 +149,7 @@ pub(super) fn list(records: &[Record]) -> String {
 }
 
 /// The model's name, or its root if it has none.
-pub(super) fn model(record: &Record) -> String {
+pub(super) fn model(record: &DecisionRecord) -> String {
     record.model_name.clone().unwrap_or_else(|| record.model.to_string())
 }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::digest::JobId;
-use palisade_records::{Database, Filter, Record, RecordId};
+use palisade_records::{Database, DecisionRecord, Filter, RecordId};
 use palisade_terminal::notice;
 
 /// The fewest digits of a job's id that name it.
@@ -110,7 +110,7 @@ fn unknown_case(database: &Database, case: &str) -> Result<Problem> {
 /// on this machine may be neither, and stands only for the newest import.
 fn model_of(database: &Database, name: &str) -> Result<String> {
     let by_name = Filter { model: Some(name.to_owned()), ..Filter::default() };
-    let imported = Store::of_user().root_of(name).map(|root| root.to_string());
+    let imported = ModelStore::of_user().root_of(name).map(|root| root.to_string());
     match imported {
         Ok(root) if root != name && database.find(&by_name, None, 1)?.is_empty() => {
             notice(&format!(
@@ -130,7 +130,7 @@ pub(crate) struct CaseArg {
 }
 
 impl CaseArg {
-    pub(super) fn records(&self, database: &Database) -> Result<Vec<Record>> {
+    pub(super) fn records(&self, database: &Database) -> Result<Vec<DecisionRecord>> {
         let records = records_of_case(database, &self.case)?;
         warn_of_open_jobs(database, Some(&self.case))?;
         Ok(records)
@@ -141,7 +141,7 @@ impl CaseArg {
 ///
 /// Whoever sends a request chooses its reference, which may look like the id of somebody else's
 /// decision. So a full id always means the id, and a short one that is a reference too is refused.
-pub(super) fn records_of_case(database: &Database, case: &str) -> Result<Vec<Record>> {
+pub(super) fn records_of_case(database: &Database, case: &str) -> Result<Vec<DecisionRecord>> {
     let by_id = find_id(database, case)?.map(|id| database.record(id)).transpose()?.flatten();
     let filter = Filter { reference: Some(case.to_owned()), ..Filter::default() };
     let by_reference = database.find(&filter, None, CASE_RECORDS_MAX + 1)?;

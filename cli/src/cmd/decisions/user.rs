@@ -1,13 +1,13 @@
 //! The name under which the access log shows a command.
 
 use nix::unistd::getuid;
-use palisade_records::access_log::Actor;
+use palisade_records::access_log::Principal;
 
 /// The user of this process: `user:alice`, or `user:palisade (sudo by alice)`.
 ///
 /// The name comes from the user id, because anybody can set `USER`. A static build cannot load the
 /// modules of the user database, so it reads the file.
-pub(crate) fn actor() -> Actor {
+pub(crate) fn actor() -> Principal {
     let uid = getuid().to_string();
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     let login = match (login_of(&users, &uid), std::env::var("USER")) {
@@ -16,7 +16,7 @@ pub(crate) fn actor() -> Actor {
         (None, Err(_)) => uid,
     };
     let sudo = std::env::var("SUDO_USER").map(|user| format!(" (sudo by {user})"));
-    Actor { name: format!("user:{login}{}", sudo.unwrap_or_default()), address: None }
+    Principal { name: format!("user:{login}{}", sudo.unwrap_or_default()), address: None }
 }
 
 /// `users` has the lines of passwd(5): `LOGIN:PASSWORD:UID:…`.

@@ -5,7 +5,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use palisade_clock::timestamp::rfc3339;
 use palisade_gateway::REGISTER_PATH;
 use palisade_records::Database;
-use palisade_records::tokens::{OWNER_NAME, Role, Token};
+use palisade_records::tokens::{NamedToken, OWNER_NAME, TokenRole};
 use serde::Serialize;
 
 use crate::cmd::decisions::actor;
@@ -22,7 +22,7 @@ pub(super) enum TokenCommand {
         /// What it allows: `spend` sends requests, `read` reads records, `delete` erases them, `officer`
         /// reads and erases, `monitor` reads the metrics, and `owner` does all of that.
         #[arg(long, value_parser = role_parser())]
-        role: Role,
+        role: TokenRole,
     },
     /// List the named tokens, without their secrets.
     List,
@@ -33,8 +33,9 @@ pub(super) enum TokenCommand {
     },
 }
 
-fn role_parser() -> impl clap::builder::TypedValueParser<Value = Role> {
-    PossibleValuesParser::new(Role::ALL.map(Role::name)).try_map(|name| name.parse::<Role>())
+fn role_parser() -> impl clap::builder::TypedValueParser<Value = TokenRole> {
+    PossibleValuesParser::new(TokenRole::ALL.map(TokenRole::name))
+        .try_map(|name| name.parse::<TokenRole>())
 }
 
 #[derive(Serialize)]
@@ -42,11 +43,11 @@ struct TokenDocument<'a> {
     schema: &'static str,
     token: &'a str,
     name: &'a str,
-    role: Role,
+    role: TokenRole,
 }
 
 #[derive(Serialize)]
-struct ListDocument<'a> {
+struct TokenListDocument<'a> {
     schema: &'static str,
     tokens: &'a [ListedToken],
 }
@@ -55,7 +56,7 @@ struct ListDocument<'a> {
 #[derive(Serialize)]
 struct ListedToken {
     name: String,
-    role: Role,
+    role: TokenRole,
     created: String,
     revoked: Option<String>,
 }
@@ -67,7 +68,7 @@ struct RevokedDocument<'a> {
 }
 
 pub(super) fn print_owners(output: Output, token: &str) {
-    print_token(output, token, OWNER_NAME, Role::Owner);
+    print_token(output, token, OWNER_NAME, TokenRole::Owner);
 }
 
 /// `gateway_url` is known only on a testnet.
@@ -81,7 +82,7 @@ pub(super) fn run(
         TokenCommand::Create { name, role } => {
             let token = database.create_token(name, *role, &actor())?;
             print_token(output, &token, name, *role);
-            if matches!(role, Role::Read | Role::Officer) {
+            if matches!(role, TokenRole::Read | TokenRole::Officer) {
                 let url = gateway_url.unwrap_or("https://GATEWAY");
                 output.progress(&format!("next: {name} signs in with it at {url}{REGISTER_PATH}"));
             }
@@ -89,7 +90,8 @@ pub(super) fn run(
         TokenCommand::List => {
             database.require_existing()?;
             let tokens: Vec<_> = database.tokens()?.into_iter().map(ListedToken::from).collect();
-            let document = ListDocument { schema: "palisade.gateway-tokens/1", tokens: &tokens };
+            let document =
+                TokenListDocument { schema: "palisade.gateway-tokens/1", tokens: &tokens };
             output.document(&document, || table(&tokens));
         }
         TokenCommand::Revoke { name } => {
@@ -102,7 +104,7 @@ pub(super) fn run(
     Ok(())
 }
 
-fn print_token(output: Output, token: &str, name: &str, role: Role) {
+fn print_token(output: Output, token: &str, name: &str, role: TokenRole) {
     let document = TokenDocument { schema: TOKEN_SCHEMA, token, name, role };
     output.document(&document, || token.to_owned());
 }
@@ -122,8 +124,8 @@ fn table(tokens: &[ListedToken]) -> String {
     rows.join("\n")
 }
 
-impl From<Token> for ListedToken {
-    fn from(Token { name, role, created, revoked }: Token) -> Self {
+impl From<NamedToken> for ListedToken {
+    fn from(NamedToken { name, role, created, revoked }: NamedToken) -> Self {
         Self {
             name,
             role,

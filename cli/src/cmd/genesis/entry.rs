@@ -27,7 +27,7 @@ use serde::Serialize;
 use super::{Context, invalid_rules, write_new};
 use crate::cmd::entry_file::{EntryFile, SCHEMA, entry_text};
 use crate::cmd::net_address;
-use crate::cmd::registration::{ValidatorKeys, check_self_bond, open_key};
+use crate::cmd::registration::{RegistrationKeys, check_self_bond, open_key};
 use crate::cmd::unsigned::UnsignedFile;
 
 /// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
@@ -127,7 +127,7 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
         );
         return Err(Problem::new(ErrorCode::Usage, detail).hint(hint).into());
     }
-    let keys = ValidatorKeys::open(context, registrant.chain)?;
+    let keys = RegistrationKeys::open(context, registrant.chain)?;
     let mut peers = Vec::new();
     for address in args.address.iter().flat_map(|it| net_address::to_multiaddrs(it)) {
         let peer = format!("{address}/p2p/{}", keys.peer_id);

@@ -17,7 +17,7 @@ use serde::Serialize;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::{IncludedTx, address_of};
-use crate::cmd::sender::{Sender, SenderArgs};
+use crate::cmd::sender::{SenderArgs, SendingAccount};
 
 const TEXT_BYTES_MAX: u64 = 16 << 20;
 
@@ -177,7 +177,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand
     let text_hash = text.transpose()?.map_or(Digest::ZERO, |text| sha256(&text));
     let proposed = palisade_api::governance::Action::from(action.clone());
     let body = TxBody::Propose(Propose { action, text_hash });
-    let sender = Sender::with_role(context, node, &args.sender, KeyRole::Operator)?;
+    let sender = SendingAccount::with_role(context, node, &args.sender, KeyRole::Operator)?;
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         let mut rows = node.transport.proposals().into_iter().flat_map(|list| list.proposals);
         let row = rows.find(|row| row.action == proposed && row.submitted <= included.height);

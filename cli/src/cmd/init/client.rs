@@ -1,7 +1,7 @@
 //! The configuration of a new home, in a binary without the node.
 
 use anyhow::Result;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::history::Checkpoint;
 
 use crate::cmd::Context;
@@ -17,7 +17,7 @@ pub(super) struct RoleArgs {
 pub(super) fn configure(
     _: &Context,
     args: &RoleArgs,
-    _: &Chain,
+    _: &ChainGenesis,
     checkpoint: Option<Checkpoint>,
     _peers: Vec<String>,
 ) -> Result<(String, &'static str)> {

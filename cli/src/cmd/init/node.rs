@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use palisade_api::Problem;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_net::PassKey;
-use palisade_node::bootstrap::Contact;
+use palisade_node::bootstrap::BootstrapConnection;
 use palisade_node::config::check::{parse_moniker, parse_peer};
 use palisade_node::config::{Config, NodeRole};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 
-use super::{Start, check_hash, parse_genesis, required_hash};
+use super::{ChainSource, check_hash, parse_genesis, required_hash};
 use crate::cmd::genesis::Founder;
 use crate::cmd::invite::{self, Invitation};
 use crate::cmd::{Context, net_address};
@@ -40,7 +40,7 @@ pub(super) struct RoleArgs {
 pub(super) fn configure(
     context: &Context,
     args: &RoleArgs,
-    chain: &Chain,
+    chain: &ChainGenesis,
     checkpoint: Option<Checkpoint>,
     mut known_peers: Vec<String>,
 ) -> Result<(String, &'static str)> {
@@ -95,18 +95,23 @@ pub(super) fn start_from_peer(
     context: &Context,
     text: &str,
     hash: Option<ChainId>,
-) -> Result<Option<Start>> {
+) -> Result<Option<ChainSource>> {
     if text.trim_start().starts_with(invite::PREFIX) {
         let invitation: Invitation = text.parse()?;
         let chain =
             check_hash(invitation.fetch_chain(context)?, &hash.unwrap_or(invitation.chain))?;
         let Invitation { checkpoint, peers, key, .. } = invitation;
-        return Ok(Some(Start { chain, checkpoint: Some(checkpoint), peers, key }));
+        return Ok(Some(ChainSource { chain, checkpoint: Some(checkpoint), peers, key }));
     }
     let Ok(address) = parse_peer_argument(text) else { return Ok(None) };
     let addresses = net_address::to_multiaddrs(&address);
     let (contact, chain) = download_genesis(context, required_hash(hash)?, &addresses, None)?;
-    Ok(Some(Start { chain, checkpoint: None, peers: with_peer_id(addresses, &contact), key: None }))
+    Ok(Some(ChainSource {
+        chain,
+        checkpoint: None,
+        peers: with_peer_id(addresses, &contact),
+        key: None,
+    }))
 }
 
 pub(crate) fn download_genesis(
@@ -114,7 +119,7 @@ pub(crate) fn download_genesis(
     chain: ChainId,
     addresses: &[String],
     key: Option<&PassKey>,
-) -> Result<(Contact, Chain)> {
+) -> Result<(BootstrapConnection, ChainGenesis)> {
     let mut contact = connect(context, chain, addresses, key)?;
     let bytes = context.output.while_busy("downloading the genesis", || contact.genesis())?;
     Ok((contact, parse_genesis(bytes)?))
@@ -125,12 +130,14 @@ fn connect(
     chain: ChainId,
     addresses: &[String],
     key: Option<&PassKey>,
-) -> Result<Contact> {
-    context.output.while_busy("connecting to a node", || Contact::open(chain, addresses, key))
+) -> Result<BootstrapConnection> {
+    context
+        .output
+        .while_busy("connecting to a node", || BootstrapConnection::open(chain, addresses, key))
 }
 
 /// The id that has answered is kept, so that later nobody else can pose as that peer.
-fn with_peer_id(mut addresses: Vec<String>, contact: &Contact) -> Vec<String> {
+fn with_peer_id(mut addresses: Vec<String>, contact: &BootstrapConnection) -> Vec<String> {
     for address in addresses.iter_mut().filter(|address| !address.contains("/p2p/")) {
         *address = format!("{address}/p2p/{}", contact.peer_id());
     }
@@ -141,7 +148,7 @@ fn with_peer_id(mut addresses: Vec<String>, contact: &Contact) -> Vec<String> {
 fn peers(
     context: &Context,
     args: &RoleArgs,
-    chain: &Chain,
+    chain: &ChainGenesis,
     mut peers: Vec<String>,
 ) -> Result<Vec<String>> {
     for addresses in args.peer.iter().map(|text| net_address::to_multiaddrs(text)) {

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use palisade_records::csv::{cell, reason_columns};
 use palisade_sdk::requests::Decision;
-use palisade_sdk::{Answer, OrderResult, Request, Response};
+use palisade_sdk::{OrderResult, Request, Response, VerifiedAnswer};
 
 use super::run::brief;
 use super::save::SaveArgs;
@@ -39,7 +39,11 @@ pub(super) fn to_text(
 }
 
 /// The decision with the score that it rests on, else the best label with its score, else what `run` prints.
-fn answer_and_score(request: &Request, one: Answer<'_>, save: &SaveArgs) -> (String, Option<f32>) {
+fn answer_and_score(
+    request: &Request,
+    one: VerifiedAnswer<'_>,
+    save: &SaveArgs,
+) -> (String, Option<f32>) {
     match one.response() {
         Response::Error(_) => (String::new(), None),
         Response::Classification { decision: Some(Decision { band, score, .. }), .. }

@@ -21,32 +21,32 @@ pub(super) const REFERENCE: &str = "reference";
 pub(super) type Referenced<T> = (T, Option<String>);
 
 /// The contents of one argument.
-pub(super) enum Input {
+pub(super) enum InputContents {
     Text(String),
-    Json(Document),
-    Csv(Document),
+    Json(JsonInput),
+    Csv(JsonInput),
     /// From standard input: a text, or CSV if the model or `--column` calls for that.
-    Piped(Document),
+    Piped(JsonInput),
     /// With the name of the model's input, if the user has given one.
     Array(Option<String>, npy::Array),
 }
 
-pub(super) struct Document {
+pub(super) struct JsonInput {
     /// Where it comes from, for error messages.
-    pub(super) place: String,
+    pub(super) location: String,
     pub(super) text: String,
 }
 
-impl Input {
+impl InputContents {
     pub(super) fn read(argument: &str) -> Result<Self> {
         if argument == "-" {
             return Self::from_stdin();
         }
         if is_json(argument) {
-            return Document::new("INPUT", argument.into()).map(Self::Json);
+            return JsonInput::new("INPUT", argument.into()).map(Self::Json);
         }
         let path = Path::new(argument);
-        let file = || Document::read(argument, path);
+        let file = || JsonInput::read(argument, path);
         match extension(argument).as_deref() {
             Some("npy") => Self::array(argument),
             Some("csv") if path.exists() => file().map(Self::Csv),
@@ -68,29 +68,29 @@ impl Input {
             let array = npy::read(&bytes).map_err(|error| malformed(STDIN, error))?;
             return Ok(Self::Array(None, array));
         }
-        let document = Document::new(STDIN, bytes)?;
+        let document = JsonInput::new(STDIN, bytes)?;
         Ok(if is_json(&document.text) { Self::Json(document) } else { Self::Piped(document) })
     }
 }
 
-impl Document {
+impl JsonInput {
     /// Reads a file, or standard input if the path is `-`.
-    pub(super) fn read(place: &str, path: &Path) -> Result<Self> {
+    pub(super) fn read(location: &str, path: &Path) -> Result<Self> {
         if path == Path::new("-") {
-            return Self::new(place, read_stdin()?);
+            return Self::new(location, read_stdin()?);
         }
-        Self::new(place, read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?)
+        Self::new(location, read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?)
     }
 
-    fn new(place: &str, bytes: Vec<u8>) -> Result<Self> {
+    fn new(location: &str, bytes: Vec<u8>) -> Result<Self> {
         let text =
-            String::from_utf8(bytes).map_err(|_| malformed(place, "it is not UTF-8 text"))?;
+            String::from_utf8(bytes).map_err(|_| malformed(location, "it is not UTF-8 text"))?;
         // Spreadsheets begin their files with a byte order mark.
         let text = text.trim_start_matches('\u{feff}').to_owned();
         if text.trim().is_empty() {
-            return Err(malformed(place, "it is empty"));
+            return Err(malformed(location, "it is empty"));
         }
-        Ok(Self { place: place.to_owned(), text })
+        Ok(Self { location: location.to_owned(), text })
     }
 
     /// Without the line break at its end, which `verify --text-file` ignores too.
@@ -131,7 +131,7 @@ impl Document {
             let reference = references.map(|at| record[at].trim().to_owned());
             match table.encode(&row) {
                 Ok(_) => Ok(Request { reference, ..row.into() }),
-                Err(why) => Err(malformed(&format!("row {number} of {}", self.place), why)),
+                Err(why) => Err(malformed(&format!("row {number} of {}", self.location), why)),
             }
         };
         records.iter().zip(1..).map(request).collect()
@@ -140,20 +140,23 @@ impl Document {
     /// The header and the other records, which all have its length.
     fn records(&self) -> Result<(csv::StringRecord, Vec<csv::StringRecord>)> {
         let mut reader = csv::Reader::from_reader(self.text.as_bytes());
-        let failed = |error| malformed(&self.place, error);
+        let failed = |error| malformed(&self.location, error);
         let header = reader.headers().map_err(failed)?.clone();
         let records = reader.records().collect::<Result<Vec<_>, _>>().map_err(failed)?;
         if records.is_empty() {
-            return Err(malformed(&self.place, "no row follows the line that names the columns"));
+            return Err(malformed(
+                &self.location,
+                "no row follows the line that names the columns",
+            ));
         }
         Ok((header, records))
     }
 
     fn position(&self, header: &csv::StringRecord, name: &str) -> Result<usize> {
         header.iter().position(|column| column.trim() == name).ok_or_else(|| {
-            let place = &self.place;
+            let location = &self.location;
             let found = format!("{:?}", Vec::from_iter(header));
-            let text = format!("{place} has no column {name:?}, only {found:.400}");
+            let text = format!("{location} has no column {name:?}, only {found:.400}");
             Problem::new(ErrorCode::InputRefused, text).hint(
                 "Its first line must name the columns, separated by commas. palisade model show \
                  MODEL lists them.",
@@ -249,8 +252,8 @@ fn read_stdin() -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-pub(super) fn malformed(place: &str, why: impl std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::InputRefused, format!("{place}: {why}"))
+pub(super) fn malformed(location: &str, why: impl std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::InputRefused, format!("{location}: {why}"))
         .hint("Correct it. palisade run --help describes the kinds of input.")
 }
 
@@ -293,7 +296,7 @@ mod tests {
             {"name": "c", "type": "category", "categories": ["1", 2, "a, b"], "missing": false}]}"#;
         let file = "\u{feff}c,id,b,n\r\n1,7,1,1\r\n2,8,False,\r\n\"a, b\",9,TRUE, -0.5\r\n";
         let rows =
-            Document::new("", file.into()).unwrap().rows(&serde_json::from_str(table).unwrap());
+            JsonInput::new("", file.into()).unwrap().rows(&serde_json::from_str(table).unwrap());
         let expected = r#"[{"n":1,"b":true,"c":"1"},{"n":null,"b":false,"c":2},{"n":-0.5,"b":true,"c":"a, b"}]"#;
         let expected: Vec<Row> = serde_json::from_str(expected).unwrap();
         assert_eq!(rows.unwrap(), Vec::from_iter(expected.into_iter().map(Request::from)));
@@ -301,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_column_that_the_model_reads_is_no_reference() {
-        let file = Document::new("", "Reference,body\n 2027-114 ,hello\n".into()).unwrap();
+        let file = JsonInput::new("", "Reference,body\n 2027-114 ,hello\n".into()).unwrap();
         assert_eq!(file.texts(None).unwrap(), [("hello".to_owned(), Some("2027-114".to_owned()))]);
         assert_eq!(file.texts(Some("Reference")).unwrap(), [(" 2027-114 ".to_owned(), None)]);
     }

@@ -15,17 +15,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Holds a task while the node does not answer.
-type Waiting = Mutex<Option<Task>>;
+type OutageIndicator = Mutex<Option<Task>>;
 
 /// Checks the current node on another thread, until this is dropped.
 pub(super) struct NodeWatch {
     /// The thread has only a weak reference, so the task leaves the screen when the command ends.
-    _waiting: Arc<Waiting>,
+    _waiting: Arc<OutageIndicator>,
 }
 
 impl NodeWatch {
     pub(super) fn start(transport: &Transport) -> Self {
-        let waiting: Arc<Waiting> = Arc::default();
+        let waiting: Arc<OutageIndicator> = Arc::default();
         let shared = Arc::downgrade(&waiting);
         let transport = transport.clone();
         std::thread::spawn(move || {
@@ -39,7 +39,7 @@ impl NodeWatch {
 }
 
 /// Shows the task if the node does not answer within `limit`, and removes it otherwise.
-fn check_node(transport: &Transport, limit: Duration, waiting: &Weak<Waiting>) {
+fn check_node(transport: &Transport, limit: Duration, waiting: &Weak<OutageIndicator>) {
     let url = transport.url();
     let has_answered = transport.answers_within(limit);
     let Some(waiting) = waiting.upgrade() else {
@@ -58,16 +58,16 @@ fn check_node(transport: &Transport, limit: Duration, waiting: &Weak<Waiting>) {
 mod tests {
     use std::net::TcpListener;
 
-    use palisade_sdk::Options;
+    use palisade_sdk::TransportOptions;
     use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain};
 
     use super::*;
 
     #[test]
     fn a_frozen_node_is_reported_until_a_node_answers() {
-        let waiting: Arc<Waiting> = Arc::default();
+        let waiting: Arc<OutageIndicator> = Arc::default();
         let is_reported = |url: &str, limit: Duration| {
-            let transport = Transport::new(&[url], Options::default()).unwrap();
+            let transport = Transport::new(&[url], TransportOptions::default()).unwrap();
             check_node(&transport, limit, &Arc::downgrade(&waiting));
             waiting.lock().unwrap().is_some()
         };

@@ -28,7 +28,7 @@ pub(in crate::cmd) struct OutputDocument {
     dtype: String,
     dims: Vec<u64>,
     /// The elements, if they are few.
-    values: Option<Vec<Element>>,
+    values: Option<Vec<OutputElement>>,
 }
 
 impl OutputDocument {
@@ -52,7 +52,7 @@ impl From<&Tensor> for OutputDocument {
 /// One element of an output.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Element {
+enum OutputElement {
     F32(f32),
     F64(f64),
     Signed(i64),
@@ -61,7 +61,7 @@ enum Element {
     Text(String),
 }
 
-impl fmt::Display for Element {
+impl fmt::Display for OutputElement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // The shortest form that parses to the same number: 0.1, 1e-30, NaN, -inf.
@@ -75,11 +75,11 @@ impl fmt::Display for Element {
     }
 }
 
-fn elements(output: &Tensor) -> Vec<Element> {
+fn elements(output: &Tensor) -> Vec<OutputElement> {
     let dtype = output.dtype;
     let data = &output.elements;
     if dtype == Dtype::String {
-        let text = |text| Element::Text(String::from_utf8_lossy(text).into_owned());
+        let text = |text| OutputElement::Text(String::from_utf8_lossy(text).into_owned());
         return string_elements(data).map(text).collect();
     }
     let width = usize::try_from(dtype.width()).unwrap_or(1);
@@ -87,24 +87,26 @@ fn elements(output: &Tensor) -> Vec<Element> {
 }
 
 /// Decodes a number or boolean from its little-endian bytes.
-fn decode_number(dtype: Dtype, bytes: &[u8]) -> Element {
+fn decode_number(dtype: Dtype, bytes: &[u8]) -> OutputElement {
     let big_endian = bytes.iter().rev();
     let bits = big_endian.fold(0, |bits: u64, byte| bits << 8 | u64::from(*byte));
     let low_32 = u32::try_from(bits).unwrap_or_default();
     let low_16 = u16::try_from(bits).unwrap_or_default();
     match dtype {
-        Dtype::F32 => Element::F32(f32::from_bits(low_32)),
-        Dtype::F64 => Element::F64(f64::from_bits(bits)),
-        Dtype::F16 => Element::F32(f16_to_f32(low_16)),
+        Dtype::F32 => OutputElement::F32(f32::from_bits(low_32)),
+        Dtype::F64 => OutputElement::F64(f64::from_bits(bits)),
+        Dtype::F16 => OutputElement::F32(f16_to_f32(low_16)),
         // A bfloat16 is the upper half of an f32.
-        Dtype::Bf16 => Element::F32(f32::from_bits(low_32 << 16)),
-        Dtype::Bool => Element::Bool(bits == 1),
+        Dtype::Bf16 => OutputElement::F32(f32::from_bits(low_32 << 16)),
+        Dtype::Bool => OutputElement::Bool(bits == 1),
         Dtype::I8 | Dtype::I16 | Dtype::I32 | Dtype::I64 => {
             // Shifting left and back extends the sign.
             let unused = 64 - 8 * bytes.len();
-            Element::Signed((bits << unused).cast_signed() >> unused)
+            OutputElement::Signed((bits << unused).cast_signed() >> unused)
         }
-        Dtype::U8 | Dtype::U16 | Dtype::U32 | Dtype::U64 | Dtype::String => Element::Unsigned(bits),
+        Dtype::U8 | Dtype::U16 | Dtype::U32 | Dtype::U64 | Dtype::String => {
+            OutputElement::Unsigned(bits)
+        }
     }
 }
 
@@ -132,7 +134,7 @@ pub(in crate::cmd) fn to_text(output: &Tensor) -> String {
     if is_too_long(output) {
         return format!("{head}, too long to print");
     }
-    let elements: Vec<_> = elements(output).iter().map(Element::to_string).collect();
+    let elements: Vec<_> = elements(output).iter().map(OutputElement::to_string).collect();
     format!("{head} = {}", elements.join(" "))
 }
 
@@ -152,7 +154,10 @@ pub(super) fn to_text_with_advice(output: &Tensor, advice: &str) -> String {
 
 /// All elements as a list, such as `[0.5, -1.0]`.
 pub(super) fn to_list(output: &Tensor) -> String {
-    format!("[{}]", Vec::from_iter(elements(output).iter().map(Element::to_string)).join(", "))
+    format!(
+        "[{}]",
+        Vec::from_iter(elements(output).iter().map(OutputElement::to_string)).join(", ")
+    )
 }
 
 fn is_too_long(output: &Tensor) -> bool {

@@ -5,10 +5,10 @@ use palisade_protocol::manifest::{
     FileDigest, LABEL_BYTES_MAX, MANIFEST_VERSION, ModelKind, ModelManifest, OutputSpec,
 };
 use palisade_protocol::tensor::Dtype;
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 
 /// A model whose file contains only the name of the attack.
-pub(super) fn model(attack: &str) -> Model {
+pub(super) fn model(attack: &str) -> ModelHandle {
     let file = attack.as_bytes().to_vec();
     let manifest = ModelManifest {
         version: MANIFEST_VERSION,
@@ -25,5 +25,5 @@ pub(super) fn model(attack: &str) -> Model {
             rank: Some(0),
         }],
     };
-    Model { manifest, file: file.into(), listing: None }
+    ModelHandle { manifest, file: file.into(), listing: None }
 }

@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use palisade_api::ErrorCode;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::Tx;
-use palisade_records::access_log::Action;
+use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, RecordId};
 use palisade_sdk::proof::Proof;
 
@@ -16,14 +16,18 @@ use crate::cmd::decisions::actor;
 /// A job, which the user's database may or may not have.
 pub(in crate::cmd) struct RecordedJob<'a> {
     node: &'a NodeClient,
-    chain: &'a Chain,
+    chain: &'a ChainGenesis,
     id: JobId,
     /// `None` if the user has none. Looking at a job does not create one.
     database: Option<Database>,
 }
 
 impl<'a> RecordedJob<'a> {
-    pub(in crate::cmd) fn find(node: &'a NodeClient, chain: &'a Chain, id: JobId) -> Result<Self> {
+    pub(in crate::cmd) fn find(
+        node: &'a NodeClient,
+        chain: &'a ChainGenesis,
+        id: JobId,
+    ) -> Result<Self> {
         let database = node.database()?;
         let database = match database.require_existing() {
             Err(problem) if problem.code == ErrorCode::RecordsMissing => None,
@@ -78,7 +82,7 @@ impl<'a> RecordedJob<'a> {
         let found = found.collect::<Result<Vec<_>, _>>()?;
         let ids: Vec<_> = found.iter().flatten().map(|(record, _)| record.id).collect();
         if !ids.is_empty() {
-            database.log_access(&actor(), Action::Read, &ids)?;
+            database.log_access(&actor(), AccessAction::Read, &ids)?;
         }
         Ok(found.into_iter().map(|stored| stored.map(|(_, proof)| proof)).collect())
     }

@@ -7,13 +7,13 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::limits::REQUESTS_MAX;
 use palisade_sdk::requests::{
-    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Json, Message, Prompt, RequestBody,
-    Role, Row, Side, Table, Task, Truncate,
+    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Json, Message, MessageRole, Prompt,
+    RequestBody, Row, Side, Table, Task, Truncate,
 };
-use palisade_sdk::{Model, Request, Result, npy};
+use palisade_sdk::{ModelHandle, Request, Result, npy};
 use serde::de::DeserializeOwned;
 
-use super::inputs::{Document, Input, REFERENCE, Referenced, malformed};
+use super::inputs::{InputContents, JsonInput, REFERENCE, Referenced, malformed};
 use super::references;
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
@@ -92,14 +92,15 @@ impl RequestArgs {
     /// first, because opening a model can mean a long download.
     pub(in crate::cmd) fn read(
         &self,
-        open_model: impl FnOnce() -> anyhow::Result<Model>,
-    ) -> anyhow::Result<(Model, Vec<Request>)> {
-        let texts = self.text.iter().chain(&self.prompt).map(|text| Ok(Input::Text(text.clone())));
-        let json = self.requests.iter().map(|path| Document::read("--requests", path));
-        let inputs = (self.inputs.iter().map(|argument| Input::read(argument)))
+        open_model: impl FnOnce() -> anyhow::Result<ModelHandle>,
+    ) -> anyhow::Result<(ModelHandle, Vec<Request>)> {
+        let texts =
+            self.text.iter().chain(&self.prompt).map(|text| Ok(InputContents::Text(text.clone())));
+        let json = self.requests.iter().map(|path| JsonInput::read("--requests", path));
+        let inputs = (self.inputs.iter().map(|argument| InputContents::read(argument)))
             .chain(texts)
-            .chain(json.map(|document| document.map(Input::Json)))
-            .chain(self.input.iter().map(|argument| Input::array(argument)))
+            .chain(json.map(|document| document.map(InputContents::Json)))
+            .chain(self.input.iter().map(|argument| InputContents::array(argument)))
             .collect::<Result<_>>()?;
         let model = open_model()?;
         let card = model.card();
@@ -120,7 +121,7 @@ impl RequestArgs {
         Ok((model, requests))
     }
 
-    fn of_inputs(&self, model: &Model, inputs: Vec<Input>) -> Result<Vec<Request>> {
+    fn of_inputs(&self, model: &ModelHandle, inputs: Vec<InputContents>) -> Result<Vec<Request>> {
         let card = model.card();
         let column = self.options.column.as_deref();
         let task = card.as_ref().map_or(Task::Tensors, |card| card.task);
@@ -130,16 +131,20 @@ impl RequestArgs {
         let mut requests = Vec::new();
         for input in inputs {
             match (input, table) {
-                (Input::Array(name, array), None) => arrays.push((name, array)),
+                (InputContents::Array(name, array), None) => arrays.push((name, array)),
                 _ if task == Task::Tensors => return Err(wrong_kind(task)),
-                (Input::Json(json), _) => requests.extend(read_json(&json, task, table)?),
-                (Input::Csv(csv) | Input::Piped(csv), Some(table)) => {
+                (InputContents::Json(json), _) => requests.extend(read_json(&json, task, table)?),
+                (InputContents::Csv(csv) | InputContents::Piped(csv), Some(table)) => {
                     requests.extend(csv.rows(table)?);
                 }
                 (_, Some(_)) => return Err(wrong_kind(task)),
-                (Input::Text(text), _) => texts.push((text, None)),
-                (Input::Piped(text), _) if column.is_none() => texts.push((text.into_text(), None)),
-                (Input::Csv(csv) | Input::Piped(csv), _) => texts.extend(csv.texts(column)?),
+                (InputContents::Text(text), _) => texts.push((text, None)),
+                (InputContents::Piped(text), _) if column.is_none() => {
+                    texts.push((text.into_text(), None))
+                }
+                (InputContents::Csv(csv) | InputContents::Piped(csv), _) => {
+                    texts.extend(csv.texts(column)?)
+                }
             }
         }
         let has_tensors = !arrays.is_empty() || task == Task::Tensors;
@@ -164,7 +169,7 @@ impl RequestArgs {
     /// One request, or one for each array if the model has only one input.
     fn of_arrays(
         &self,
-        model: &Model,
+        model: &ModelHandle,
         arrays: Vec<(Option<String>, npy::Array)>,
     ) -> Result<Vec<Request>> {
         let request = |arrays| -> Result<Request> {
@@ -264,8 +269,10 @@ impl RequestArgs {
     fn generation(&self, card: &Card, text: String) -> Generation {
         let TextOptions { system, max_tokens, stop, truncate, .. } = &self.options;
         let prompt = if system.is_some() || (card.chat.is_some() && self.prompt.is_empty()) {
-            let system = system.iter().map(|text| Message::new(Role::System, text));
-            Prompt::Chat(system.chain([Message::new(Role::User, text)]).collect::<Vec<_>>().into())
+            let system = system.iter().map(|text| Message::new(MessageRole::System, text));
+            Prompt::Chat(
+                system.chain([Message::new(MessageRole::User, text)]).collect::<Vec<_>>().into(),
+            )
         } else {
             Prompt::Text(text)
         };
@@ -278,38 +285,38 @@ impl RequestArgs {
 
 /// Reads objects that follow each other, as in JSON Lines, or that are in a list.
 fn read_json(
-    Document { place, text }: &Document,
+    JsonInput { location, text }: &JsonInput,
     task: Task,
     table: Option<&Table>,
 ) -> Result<Vec<Request>> {
     let mut requests = Vec::new();
     for value in serde_json::Deserializer::from_str(text).into_iter::<Json>() {
         let value =
-            value.map_err(|error| malformed(place, format_args!("invalid JSON: {error}")))?;
+            value.map_err(|error| malformed(location, format_args!("invalid JSON: {error}")))?;
         for object in value.as_array().unwrap_or(std::slice::from_ref(&value)) {
             if requests.len() == REQUESTS_MAX as usize {
                 return Err(malformed(
-                    place,
+                    location,
                     format_args!("a job has up to {REQUESTS_MAX} requests"),
                 ));
             }
-            let place = format!("object {} of {place}", requests.len() + 1);
+            let location = format!("object {} of {location}", requests.len() + 1);
             let json = object.to_string();
             let is_request = object.get("task").is_some();
             // A table may have a column named `task`, but no value of a row is an object.
             let request: Request = if task == Task::Table
                 && object.get("row").and_then(Json::as_object).is_none()
             {
-                row_request(parse(json.as_bytes(), &place)?, table, &place)?
+                row_request(parse(json.as_bytes(), &location)?, table, &location)?
             } else if is_request {
-                parse(json.as_bytes(), &place)?
+                parse(json.as_bytes(), &location)?
             } else {
-                return Err(refused(&format!("{place} has no \"task\"; {}", takes(task))).hint(
+                return Err(refused(&format!("{location} has no \"task\"; {}", takes(task))).hint(
                     "docs/reference/requests.md describes requests. To send JSON as a text, put --text before it.",
                 ));
             };
             if request.body.task() == Task::Tensors {
-                return Err(refused(&format!("{place}: give tensors as .npy files")));
+                return Err(refused(&format!("{location}: give tensors as .npy files")));
             }
             requests.push(request);
         }
@@ -318,7 +325,7 @@ fn read_json(
 }
 
 /// Takes the member `reference` out of a row, unless the model reads it.
-fn row_request(mut row: Row, table: Option<&Table>, place: &str) -> Result<Request> {
+fn row_request(mut row: Row, table: Option<&Table>, location: &str) -> Result<Request> {
     if table.is_some_and(|table| table.columns.iter().any(|column| column.name == REFERENCE)) {
         return Ok(row.into());
     }
@@ -326,7 +333,7 @@ fn row_request(mut row: Row, table: Option<&Table>, place: &str) -> Result<Reque
         None => return Ok(row.into()),
         Some(Json::String(text)) => text,
         Some(Json::Number(number)) => number.to_string(),
-        Some(_) => return Err(malformed(place, "its reference is neither a text nor a number")),
+        Some(_) => return Err(malformed(location, "its reference is neither a text nor a number")),
     };
     Ok(Request { reference: Some(reference), ..row.into() })
 }
@@ -344,9 +351,10 @@ fn wrong_kind(task: Task) -> Problem {
     refused(takes(task))
 }
 
-fn parse<T: DeserializeOwned>(json: &[u8], place: &str) -> Result<T> {
+fn parse<T: DeserializeOwned>(json: &[u8], location: &str) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| {
-        refused(&format!("{place}: {error}")).hint("docs/reference/requests.md lists the members.")
+        refused(&format!("{location}: {error}"))
+            .hint("docs/reference/requests.md lists the members.")
     })
 }
 

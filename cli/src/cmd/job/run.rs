@@ -8,15 +8,15 @@ use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_clock::Stopwatch;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::units::{Amount, UPAL_PER_PAL};
-use palisade_sdk::{Answer, OrderResult, Request};
+use palisade_sdk::{OrderResult, Request, VerifiedAnswer};
 use palisade_terminal::{DIM, Text};
 
 use super::references::RowName;
-use super::submit::{OrderArgs, Submission};
-use super::summary::{Saved, Summary};
-use super::{PaidOrder, Payer, SaveArgs, answer, csv_answers, outputs, text};
+use super::submit::{DescribedJob, OrderArgs};
+use super::summary::{JobSummary, SavedFiles};
+use super::{PaidOrder, PricedOrder, SaveArgs, answer, csv_answers, outputs, text};
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
 use crate::client::records::KeepArg;
@@ -67,14 +67,14 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     save.prepare_for(requests.len())?;
     // This comes before the payer, which starts to close the jobs that others have left open.
     refuse_open_cases(&node, &chain, &requests)?;
-    let submission = Submission::new(context, &node, &chain, &args.order, model, requests);
-    let payer = Payer::new(context, &node, &chain, &submission, &args.keep)?;
+    let submission = DescribedJob::new(context, &node, &chain, &args.order, model, requests);
+    let payer = PricedOrder::new(context, &node, &chain, &submission, &args.keep)?;
     let requests = payer.order.requests;
     let started = Stopwatch::start();
     let paid = payer.finish(context, payer.submit()?, |_| Ok(()), |_, _| ())?;
     let time = started.elapsed();
     paid.result.require_outputs()?;
-    let summary = Summary::of_order(&paid, requests);
+    let summary = JobSummary::of_order(&paid, requests);
     let saved = summary.save(context, &node, save).map_err(|error| paid.in_doubt(&error))?;
     let receipt = receipt(time, &paid, &location(&saved, requests, &paid.result));
     if args.csv {
@@ -94,7 +94,7 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
 
 /// Repeating an interrupted command would decide its cases twice. The jobs of other chains do not count,
 /// because `job watch` could not finish them on this one.
-fn refuse_open_cases(node: &NodeClient, chain: &Chain, requests: &[Request]) -> Result<()> {
+fn refuse_open_cases(node: &NodeClient, chain: &ChainGenesis, requests: &[Request]) -> Result<()> {
     let references: BTreeSet<&str> =
         requests.iter().filter_map(|request| request.reference.as_deref()).collect();
     if references.is_empty() {
@@ -133,7 +133,7 @@ fn answers(requests: &[Request], result: &OrderResult, save: &SaveArgs) -> Strin
 }
 
 /// The lines of one answer, with advice on how to get a tensor that is too long to print.
-pub(super) fn brief(request: &Request, one: Answer<'_>, save: &SaveArgs) -> Vec<String> {
+pub(super) fn brief(request: &Request, one: VerifiedAnswer<'_>, save: &SaveArgs) -> Vec<String> {
     let advice = match &save.output_dir {
         Some(dir) => format!("see {}", dir.display()),
         None => format!("palisade job watch {:.12} --output-dir DIR saves it", one.id()),
@@ -142,7 +142,7 @@ pub(super) fn brief(request: &Request, one: Answer<'_>, save: &SaveArgs) -> Vec<
 }
 
 /// Where the proofs are: in the files that were saved, or else under what the database finds them.
-fn location(saved: &Saved, requests: &[Request], result: &OrderResult) -> String {
+fn location(saved: &SavedFiles, requests: &[Request], result: &OrderResult) -> String {
     if let Some(path) = saved.proof_location() {
         return printable(&path.to_string_lossy());
     }

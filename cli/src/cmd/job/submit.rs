@@ -9,14 +9,14 @@ use std::sync::OnceLock;
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::engine::{ENGINE_ONNX, ENGINE_PROBE};
 use palisade_protocol::manifest::ModelKind;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_sdk::requests::{Task, Tensor};
 use palisade_sdk::{
-    Client, Inclusion, JobOrder, Model, PriorityFee, Quote, Request, SubmittedJob, Transport,
+    Client, Inclusion, JobOrder, ModelHandle, PriorityFee, Quote, Request, SubmittedJob, Transport,
     TrialRun,
 };
 use serde::Serialize;
@@ -74,11 +74,11 @@ pub(super) struct OrderArgs {
 }
 
 /// The job that the arguments describe.
-pub(super) struct Submission<'a> {
+pub(super) struct DescribedJob<'a> {
     context: &'a Context,
     args: &'a OrderArgs,
     transport: Transport,
-    model: Model,
+    model: ModelHandle,
     requests: Vec<Request>,
     /// Whether the job is first run on this machine, which needs the model's file or a node that sends it.
     has_trial: bool,
@@ -121,7 +121,7 @@ pub(super) struct SubmitDocument {
 pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) -> Result<Exit> {
     let chain = node.chain()?;
     let client = node.client(&chain);
-    let submission = Submission::read(context, node, &chain, args)?;
+    let submission = DescribedJob::read(context, node, &chain, args)?;
     let quote = match (submission.quote(&client), submission.estimate.get()) {
         // A run that fails has a price too.
         (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
@@ -136,12 +136,12 @@ pub(super) fn estimate(context: &Context, node: &NodeClient, args: &SubmitArgs) 
     Ok(Exit::Ok)
 }
 
-impl<'a> Submission<'a> {
+impl<'a> DescribedJob<'a> {
     /// Reads the requests, and opens the model or downloads its manifest.
     pub(super) fn read(
         context: &'a Context,
         node: &NodeClient,
-        chain: &Chain,
+        chain: &ChainGenesis,
         args: &'a SubmitArgs,
     ) -> Result<Self> {
         let (model, requests) = if args.engine == "probe" || args.probe_attack.is_some() {
@@ -162,9 +162,9 @@ impl<'a> Submission<'a> {
     pub(super) fn new(
         context: &'a Context,
         node: &NodeClient,
-        chain: &Chain,
+        chain: &ChainGenesis,
         args: &'a OrderArgs,
-        model: Model,
+        model: ModelHandle,
         requests: Vec<Request>,
     ) -> Self {
         let transport = node.transport.clone();
@@ -236,9 +236,14 @@ impl<'a> Submission<'a> {
     }
 }
 
-impl TrialRun for Submission<'_> {
+impl TrialRun for DescribedJob<'_> {
     /// Runs are deterministic, so after a failed one the client would pay validators for the same failure.
-    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel, Problem> {
+    fn fuel(
+        &self,
+        model: &ModelHandle,
+        requests: &[Request],
+        params: &Params,
+    ) -> Result<Fuel, Problem> {
         if model.file.is_empty()
             && let Some(why) = local::missing_sandbox()?
         {
@@ -246,7 +251,7 @@ impl TrialRun for Submission<'_> {
             return Err(Problem::new(ErrorCode::CheckSandbox, text)
                 .hint("Give the model's file, or add --no-estimate."));
         }
-        let download = || Model::download(&self.transport, &model.root());
+        let download = || ModelHandle::download(&self.transport, &model.root());
         let downloaded = model.file.is_empty().then(download).transpose()?;
         let model = downloaded.as_ref().unwrap_or(model);
         let mut run = estimate::run(self.context, model, requests, params)?;
@@ -291,7 +296,7 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
-fn read_probe(chain: &Chain, args: &SubmitArgs) -> Result<Model, Problem> {
+fn read_probe(chain: &ChainGenesis, args: &SubmitArgs) -> Result<ModelHandle, Problem> {
     if !chain.genesis.is_local() {
         refuse!(ErrorCode::ConfigChain, "the probe engine is for local chains");
     }

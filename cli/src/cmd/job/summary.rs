@@ -10,7 +10,7 @@ use palisade_api::{Exit, Problem};
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Answer, EndedJob, Request};
+use palisade_sdk::{EndedJob, Request, VerifiedAnswer};
 use palisade_terminal::Task;
 use serde::Serialize;
 
@@ -18,7 +18,7 @@ use super::PaidOrder;
 use super::answer::{self, AnswerDocument, Position};
 use super::references::RowName;
 use super::save::{ProofTarget, SaveArgs};
-use super::text::{Names, asked_line, attesters_line, cost_line, status_line};
+use super::text::{MemberNames, asked_line, attesters_line, cost_line, status_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::proof::{files, public_proof};
@@ -34,7 +34,7 @@ pub(super) struct WatchDocument {
     job_id: String,
     attesters: Vec<String>,
     #[serde(flatten)]
-    names: Names,
+    names: MemberNames,
     /// What this command has paid for pushing the model.
     model_fee: String,
     /// What this command has locked for the model. It is no cost, because it is returned.
@@ -59,7 +59,7 @@ struct ResultDocument {
 }
 
 /// The verified end of a command's last job, and the answers of all its jobs.
-pub(super) struct Summary<'a> {
+pub(super) struct JobSummary<'a> {
     job: &'a EndedJob,
     rows: Vec<AnsweredRow<'a>>,
     /// What this command has paid and locked for the model.
@@ -70,7 +70,7 @@ pub(super) struct Summary<'a> {
 
 /// An answer, with what is known about its request.
 struct AnsweredRow<'a> {
-    answer: Answer<'a>,
+    answer: VerifiedAnswer<'a>,
     request: Option<Cow<'a, Request>>,
     /// The database's proof, if another process has submitted the job. Only that one has the request.
     stored: Option<Proof>,
@@ -83,12 +83,12 @@ impl AnsweredRow<'_> {
 }
 
 /// The files that were written for a job, and the document that names them.
-pub(super) struct Saved {
+pub(super) struct SavedFiles {
     pub(super) document: WatchDocument,
     proofs: Vec<Option<SavedProof>>,
 }
 
-impl Saved {
+impl SavedFiles {
     /// The only proof, or the folder with all of them.
     pub(super) fn proof_location(&self) -> Option<&Path> {
         let first = Path::new(&self.proofs.iter().flatten().next()?.path);
@@ -103,7 +103,7 @@ struct SavedProof {
     warning: Option<&'static str>,
 }
 
-impl<'a> Summary<'a> {
+impl<'a> JobSummary<'a> {
     pub(super) fn of_order(paid: &'a PaidOrder, requests: &'a [Request]) -> Self {
         let PaidOrder { last_ended: job, result, .. } = paid;
         let model = ModelPrice { fee: result.model_fee(), deposit: result.model_deposit() };
@@ -120,7 +120,7 @@ impl<'a> Summary<'a> {
     /// For a job that another command has submitted. Each answer comes with the database's proof of it.
     pub(super) fn of_job(
         job: &'a EndedJob,
-        answers: impl Iterator<Item = (Answer<'a>, Option<Proof>)>,
+        answers: impl Iterator<Item = (VerifiedAnswer<'a>, Option<Proof>)>,
     ) -> Self {
         let row = |(answer, stored): (_, Option<Proof>)| {
             let request = stored.as_ref().and_then(files::request_of).map(Cow::Owned);
@@ -153,7 +153,7 @@ impl<'a> Summary<'a> {
         node: &NodeClient,
         save: &SaveArgs,
     ) -> Result<()> {
-        let Saved { document, proofs } = self.save(context, node, save)?;
+        let SavedFiles { document, proofs } = self.save(context, node, save)?;
         context.output.document(&document, || self.to_text(&document, &proofs));
         Ok(())
     }
@@ -163,7 +163,7 @@ impl<'a> Summary<'a> {
         context: &Context,
         node: &NodeClient,
         save: &SaveArgs,
-    ) -> Result<Saved> {
+    ) -> Result<SavedFiles> {
         let _task = Task::new("saving the results");
         let proven = self.job.proven();
         let id = proven.job().to_string();
@@ -200,12 +200,12 @@ impl<'a> Summary<'a> {
                 .saturating_add(self.earlier)
                 .to_string(),
             attesters: attesters.map(|attester| attester.validator.to_text()).collect(),
-            names: Names::of(proven.statement()),
+            names: MemberNames::of(proven.statement()),
             failed_requests: (!results.is_empty()).then_some(failed),
             results,
             proof: path(0).filter(|_| saved.len() == 1),
         };
-        Ok(Saved { document, proofs: saved })
+        Ok(SavedFiles { document, proofs: saved })
     }
 
     /// One entry for each answer, or without answers one for the job. A proof that was not saved does not

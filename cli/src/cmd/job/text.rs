@@ -13,14 +13,14 @@ use serde::Serialize;
 
 /// The names of members in a proven statement, for documents.
 #[derive(Serialize)]
-pub(super) struct Names {
+pub(super) struct MemberNames {
     client_name: Option<String>,
     listing: Option<String>,
     /// In the order of the statement; null for a validator that no member runs.
     attester_names: Vec<Option<String>>,
 }
 
-impl Names {
+impl MemberNames {
     pub(super) fn of(proven: &Statement) -> Self {
         let name = |attester: &Attester| attester.name.as_ref().map(ToString::to_string);
         Self {

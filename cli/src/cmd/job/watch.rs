@@ -18,7 +18,7 @@ use signal_hook::low_level::emulate_default_handler;
 use super::node_watch::NodeWatch;
 use super::recorded::RecordedJob;
 use super::save::SaveArgs;
-use super::summary::Summary;
+use super::summary::JobSummary;
 use super::text::status_line;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
@@ -61,7 +61,7 @@ pub(super) fn run(
         _ => (None, Vec::new()),
     };
     save.prepare_for(stored.len())?;
-    let summary = Summary::of_job(&job, result.iter().flat_map(JobResult::answers).zip(stored));
+    let summary = JobSummary::of_job(&job, result.iter().flat_map(JobResult::answers).zip(stored));
     summary.report(context, node, save)?;
     summary.exit(result.as_ref().map_or(Ok(()), JobResult::require_answers))
 }

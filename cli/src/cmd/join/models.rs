@@ -8,11 +8,11 @@ use palisade_api::pool::WorkerPool;
 use palisade_api::printable;
 use palisade_api::registry::{ModelState, RegistryEntry};
 use palisade_api::status::Status;
-use palisade_home::Chain;
+use palisade_home::ChainGenesis;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use palisade_terminal::Task;
 
 use crate::client::node_client::NodeClient;
@@ -23,7 +23,7 @@ use crate::cmd::{Context, member, validator};
 pub(super) fn warn_before_bonding(
     context: &Context,
     node: &NodeClient,
-    chain: &Chain,
+    chain: &ChainGenesis,
     status: &Status,
 ) -> Result<()> {
     let params = &chain.genesis.params;
@@ -59,7 +59,7 @@ fn stays_ready(held: Amount, total: Amount, newcomer: Amount) -> bool {
 }
 
 fn warn_of_stop(context: &Context, node: &NodeClient, root: &Digest) {
-    let manifest = Model::find(&node.transport, root).ok();
+    let manifest = ModelHandle::find(&node.transport, root).ok();
     let name = manifest.map(|it| format!(" ({})", printable(&it.name))).unwrap_or_default();
     context.output.notice(&format!(
         "warning: the model {root}{name} would STOP for all members once this validator is active, because \

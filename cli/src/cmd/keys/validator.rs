@@ -13,7 +13,7 @@ use palisade_node::keys::transfer::ImportedKey;
 use palisade_node::keys::{remote, transfer};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
-use palisade_signer_link::Endpoint;
+use palisade_signer_link::SignerEndpoint;
 use serde::Serialize;
 
 use super::list;
@@ -54,7 +54,7 @@ pub(super) fn init(context: &Context) -> Result<Exit> {
 }
 
 /// Makes the signer's voting key, or its only one, this node's. Another node may have voted with it up to the signer's watermark.
-fn adopt_remote_key(context: &Context, endpoint: Endpoint) -> Result<()> {
+fn adopt_remote_key(context: &Context, endpoint: SignerEndpoint) -> Result<()> {
     let status = remote::status(&context.home, endpoint)?;
     let voting = status.voting.filter(|key| status.keys.contains(key));
     let ((Some(key), _) | (None, &[key])) = (voting, &status.keys[..]) else {
@@ -94,7 +94,7 @@ pub(super) fn export_consensus_key(context: &Context, key: &KeyFile, to: &Path) 
     let document = ConsensusKeyExport {
         schema: "palisade.key-export/1",
         file: file.to_string(),
-        sign_state: SignStateFile::of(&sign_state),
+        sign_state: SignStateFile::summarize(&sign_state),
     };
     context.output.document(&document, || {
         format!(
@@ -140,7 +140,7 @@ fn print_imported(context: &Context, ImportedKey { merged, raised, sign_state }:
         raised: *raised,
         attestations_added: merged.attestations_added,
         conflicts: merged.conflicts.iter().map(ToString::to_string).collect(),
-        sign_state: SignStateFile::of(sign_state),
+        sign_state: SignStateFile::summarize(sign_state),
     };
     context.output.document(&document, || {
         let kept = match merged.conflicts.len() {

@@ -1,4 +1,4 @@
-//! [`Ballot`]: finds the proposal that a `member` command means, opens it if there is none, and votes on it.
+//! [`MemberBallot`]: finds the proposal that a `member` command means, opens it if there is none, and votes on it.
 //!
 //! These commands name an action and no proposal, so that each member runs the same one, whoever comes first.
 //! The member who comes last may find the matter decided, and must not open it again by mistake.
@@ -17,7 +17,7 @@ use palisade_protocol::tx::{Propose, TxBody, Vote};
 
 use crate::client::node_client::NodeClient;
 use crate::cmd::gov::{describe_end, member_of};
-use crate::cmd::sender::{BodyFn, Sender};
+use crate::cmd::sender::{BodyFn, SendingAccount};
 
 /// What to do about an action on which the members have decided already.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,30 +28,30 @@ pub(super) enum IfDecided {
 
 /// The proposal that a command votes on, or reports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Target {
+enum TargetProposal {
     Known(u64),
     /// The first one with the action whose number is higher than this.
     After(u64),
 }
 
 /// The vote on one action about a member, as the node sees it at each call.
-pub(super) struct Ballot<'a> {
+pub(super) struct MemberBallot<'a> {
     node: &'a NodeClient,
     action: Action,
     /// The same action in the form of the API.
     pub(super) shown: governance::Action,
     pub(super) if_decided: IfDecided,
-    target: Target,
+    target: TargetProposal,
 }
 
-impl<'a> Ballot<'a> {
+impl<'a> MemberBallot<'a> {
     pub(super) fn new(node: &'a NodeClient, action: Action, if_decided: IfDecided) -> Result<Self> {
         let shown = action.clone().into();
         let proposals = node.transport.proposals()?.proposals;
         let target = if is_in_effect(&action, &node.transport.members()?) {
             let last = last_closed(&shown, &proposals);
             let executed = last.filter(|row| row.state == ProposalState::Executed);
-            executed.map_or_else(|| after_all(&proposals), |row| Target::Known(row.id))
+            executed.map_or_else(|| after_all(&proposals), |row| TargetProposal::Known(row.id))
         } else {
             find_target(&shown, &proposals, if_decided)?
         };
@@ -61,8 +61,8 @@ impl<'a> Ballot<'a> {
     /// `None` until it is proposed. Also if it is in effect, and the chain has no proposal about that.
     pub(super) fn proposal(&self) -> Result<Option<ProposalDetails>> {
         let id = match self.target {
-            Target::Known(id) => Some(id),
-            Target::After(last) => {
+            TargetProposal::Known(id) => Some(id),
+            TargetProposal::After(last) => {
                 let rows = self.node.transport.proposals()?.proposals;
                 let later = rows.iter().filter(|row| row.id > last && row.action == self.shown);
                 later.map(|row| row.id).min()
@@ -96,7 +96,7 @@ impl<'a> Ballot<'a> {
     }
 
     /// The first transaction opens the proposal, unless another member has. The second is then the vote.
-    pub(super) fn cast(&self, sender: &Sender<'_>) -> Result<()> {
+    pub(super) fn cast(&self, sender: &SendingAccount<'_>) -> Result<()> {
         for _ in 0..2 {
             if !self.awaits(sender.address())? {
                 break;
@@ -115,7 +115,7 @@ impl<'a> Ballot<'a> {
         Ok(())
     }
 
-    pub(super) fn write_unsigned(&self, sender: &Sender<'_>) -> Result<Exit> {
+    pub(super) fn write_unsigned(&self, sender: &SendingAccount<'_>) -> Result<Exit> {
         let body: BodyFn<'_> = &|_| Ok(self.propose());
         let count = if self.proposal()?.is_some() { 1 } else { 2 };
         sender.send(&[body; 2][..count], |_, _| {})
@@ -164,8 +164,8 @@ pub(super) fn is_same_matter(one: &governance::Action, other: &governance::Actio
     one == other || application(one).is_some_and(|own| application(other) == Some(own))
 }
 
-fn after_all(proposals: &[Proposal]) -> Target {
-    Target::After(proposals.iter().map(|row| row.id).max().unwrap_or(0))
+fn after_all(proposals: &[Proposal]) -> TargetProposal {
+    TargetProposal::After(proposals.iter().map(|row| row.id).max().unwrap_or(0))
 }
 
 /// The proposal about this matter that closed last. Of those that closed together, one superseded the others.
@@ -183,9 +183,9 @@ fn find_target(
     action: &governance::Action,
     all: &[Proposal],
     if_decided: IfDecided,
-) -> Result<Target, Problem> {
+) -> Result<TargetProposal, Problem> {
     let open = all.iter().find(|row| row.state.is_open() && row.action == *action);
-    let undecided = open.map_or_else(|| after_all(all), |row| Target::Known(row.id));
+    let undecided = open.map_or_else(|| after_all(all), |row| TargetProposal::Known(row.id));
     let Some(last) = last_closed(action, all).filter(|_| if_decided == IfDecided::Accept) else {
         return Ok(undecided);
     };
@@ -198,7 +198,9 @@ fn find_target(
     };
     let end = describe_end(last, all);
     let detail = match (last.state, all.iter().find(overrules)) {
-        (ProposalState::Executed, _) if is_grant(last) => return Ok(Target::Known(last.id)),
+        (ProposalState::Executed, _) if is_grant(last) => {
+            return Ok(TargetProposal::Known(last.id));
+        }
         (ProposalState::Superseded, _) => end,
         (_, Some(later)) => {
             format!(
@@ -261,7 +263,10 @@ mod tests {
             // The default grant changes with the expulsion.
             let refused = find_target(&admit(9), &all, IfDecided::Accept).unwrap_err();
             assert!(refused.detail.contains("proposal 2 passed"), "{refused}");
-            assert_eq!(find_target(&admit(9), &all, IfDecided::ProposeAgain), Ok(Target::After(2)));
+            assert_eq!(
+                find_target(&admit(9), &all, IfDecided::ProposeAgain),
+                Ok(TargetProposal::After(2))
+            );
         }
     }
 
@@ -273,21 +278,30 @@ mod tests {
             row(1, admit(7), Executed, 10),
         ];
         assert!(find_target(&admit(7), &all, IfDecided::Accept).is_err());
-        assert_eq!(find_target(&admit(7), &all, IfDecided::ProposeAgain), Ok(Target::Known(3)));
+        assert_eq!(
+            find_target(&admit(7), &all, IfDecided::ProposeAgain),
+            Ok(TargetProposal::Known(3))
+        );
     }
 
     #[test]
     fn whoever_follows_a_new_proposal_votes_on_it() {
         let all = [row(2, grant(), Voting, 90), row(1, grant(), Rejected, 10)];
-        assert_eq!(find_target(&grant(), &all[..1], IfDecided::Accept), Ok(Target::Known(2)));
-        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(Target::Known(2)));
+        assert_eq!(
+            find_target(&grant(), &all[..1], IfDecided::Accept),
+            Ok(TargetProposal::Known(2))
+        );
+        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(TargetProposal::Known(2)));
     }
 
     #[test]
     fn a_grant_that_a_late_offline_vote_has_reopened_counts_as_paid() {
         let all = [row(2, grant(), Voting, 90), row(1, grant(), Executed, 10)];
-        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(Target::Known(1)));
-        assert_eq!(find_target(&grant(), &all, IfDecided::ProposeAgain), Ok(Target::Known(2)));
+        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(TargetProposal::Known(1)));
+        assert_eq!(
+            find_target(&grant(), &all, IfDecided::ProposeAgain),
+            Ok(TargetProposal::Known(2))
+        );
     }
 
     /// The second case is a member whose right to validate has ended unused.
@@ -295,14 +309,20 @@ mod tests {
     fn an_admission_that_nothing_has_overruled_is_proposed_again() {
         for state in [Rejected, Executed] {
             let all = [row(2, grant(), Executed, 20), row(1, admit(7), state, 10)];
-            assert_eq!(find_target(&admit(0), &all, IfDecided::Accept), Ok(Target::After(2)));
+            assert_eq!(
+                find_target(&admit(0), &all, IfDecided::Accept),
+                Ok(TargetProposal::After(2))
+            );
         }
     }
 
     #[test]
     fn a_late_vote_for_a_grant_does_not_propose_a_second_one() {
         let all = [row(1, grant(), Executed, 10)];
-        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(Target::Known(1)));
-        assert_eq!(find_target(&grant(), &all, IfDecided::ProposeAgain), Ok(Target::After(1)));
+        assert_eq!(find_target(&grant(), &all, IfDecided::Accept), Ok(TargetProposal::Known(1)));
+        assert_eq!(
+            find_target(&grant(), &all, IfDecided::ProposeAgain),
+            Ok(TargetProposal::After(1))
+        );
     }
 }

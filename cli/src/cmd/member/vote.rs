@@ -14,11 +14,11 @@ use palisade_protocol::units::Amount;
 use serde::Serialize;
 
 use super::application::Application;
-use super::ballot::{Ballot, IfDecided, is_same_matter};
+use super::ballot::{IfDecided, MemberBallot, is_same_matter};
 use super::warnings;
 use crate::client::node_client::NodeClient;
 use crate::cmd::gov::{describe_deadline, describe_end, member_of};
-use crate::cmd::sender::{Sender, SenderArgs};
+use crate::cmd::sender::{SenderArgs, SendingAccount};
 use crate::cmd::{Context, quorum};
 
 /// The fewest equal validators that make blocks while one of them is off.
@@ -81,9 +81,9 @@ struct VoteArgs {
 }
 
 impl VoteArgs {
-    fn ballot<'a>(&self, node: &'a NodeClient, action: Action) -> Result<Ballot<'a>> {
+    fn ballot<'a>(&self, node: &'a NodeClient, action: Action) -> Result<MemberBallot<'a>> {
         let if_decided = if self.again { IfDecided::ProposeAgain } else { IfDecided::Accept };
-        Ballot::new(node, action, if_decided)
+        MemberBallot::new(node, action, if_decided)
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> R
         application.fingerprint(),
         format_pal(grant.0)
     ));
-    let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
+    let sender = SendingAccount::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
 
     // Whoever has voted already sees them too: the name may have been taken since.
     warn(context, warnings::about(node, &ballot.shown)?);
@@ -238,7 +238,7 @@ pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> R
         }
         return report(context, node, &ballot, name);
     };
-    let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
+    let sender = SendingAccount::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
     if ballot.awaits(sender.address())? {
         context.output.notice(&format!(
             "expel {name}, with the account {}\nIts validator and wallets are removed, its queued jobs \
@@ -266,7 +266,7 @@ pub(super) fn grant(context: &Context, node: &NodeClient, args: &GrantArgs) -> R
     let members = node.transport.members()?;
     let member = members.named(name).ok_or_else(|| not_a_member(name))?;
     let ballot = args.vote.ballot(node, Action::Grant { name: name.clone(), amount })?;
-    let sender = Sender::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
+    let sender = SendingAccount::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
     if ballot.awaits(sender.address())? {
         let treasury = format_pal(members.treasury.0);
         if amount > members.treasury {
@@ -346,7 +346,7 @@ fn small_set_warning(validators: usize) -> Option<String> {
 fn report(
     context: &Context,
     node: &NodeClient,
-    ballot: &Ballot<'_>,
+    ballot: &MemberBallot<'_>,
     name: &MemberName,
 ) -> Result<Exit> {
     // In this order, a proposal that passes in between counts as passed.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use palisade_models::Precision;
-use palisade_protocol::manifest::{ModelManifest, Origin};
+use palisade_protocol::manifest::{ModelManifest, ModelOrigin};
 use palisade_sdk::proof::import_command;
 use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Policy, Row, Task};
 use serde::Serialize;
@@ -122,10 +122,10 @@ fn precision_of(model: &ModelManifest) -> Option<String> {
     names.into_iter().find(|name| model.name.ends_with(&format!(" ({name})")))
 }
 
-impl From<Origin> for OriginDocument {
-    fn from(origin: Origin) -> Self {
+impl From<ModelOrigin> for OriginDocument {
+    fn from(origin: ModelOrigin) -> Self {
         let command = import_command(&origin);
-        let Origin { repository, commit, recipe, options, .. } = origin;
+        let ModelOrigin { repository, commit, recipe, options, .. } = origin;
         Self { repository, commit, recipe, options, command }
     }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use anyhow::Result;
 use palisade_api::{Exit, Problem, printable};
 use palisade_models::{
-    Engine as _, ImportOptions, Pooling, Precision, Source, SourceFile, Store, trial_answer,
+    ImportEngine as _, ImportOptions, ImportSource, ModelStore, Pooling, Precision, SourceFile,
+    trial_answer,
 };
 use palisade_protocol::digest::Digest;
 use palisade_sdk::requests::{Policy, Task};
-use palisade_sdk::{Model, Progress};
+use palisade_sdk::{ModelHandle, ProgressCallback};
 use serde::Serialize;
 
 use super::card::CardDocument;
@@ -192,7 +193,7 @@ struct NameDocument {
 }
 
 impl NameDocument {
-    fn new(store: &Store, name: String, root: &Digest) -> Self {
+    fn new(store: &ModelStore, name: String, root: &Digest) -> Self {
         let precision =
             store.manifest(root).ok().and_then(|model| CardDocument::of(&model).precision);
         Self { name, root: root.to_string(), precision }
@@ -205,8 +206,8 @@ fn with_precision(name: &str, precision: Option<&str>) -> String {
 
 pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
     let output = context.output;
-    let progress: Progress = Arc::new(move |text: &str| output.progress(&printable(text)));
-    let source = Source::open(&args.source, args.revision.as_deref(), &progress)?;
+    let progress: ProgressCallback = Arc::new(move |text: &str| output.progress(&printable(text)));
+    let source = ImportSource::open(&args.source, args.revision.as_deref(), &progress)?;
     let name = &args.name.clone().unwrap_or_else(|| source.default_name());
     let document = import_as(context, &source, name, &args.options(), &progress)?;
     output.document(&document, || document.to_text());
@@ -216,13 +217,13 @@ pub(super) fn import(context: &Context, args: &ImportArgs) -> Result<Exit> {
 /// Imports a model, tries it, and stores it under `name`.
 pub(super) fn import_as<'a>(
     context: &Context,
-    source: &'a Source,
+    source: &'a ImportSource,
     name: &'a str,
     options: &ImportOptions,
-    progress: &Progress,
+    progress: &ProgressCallback,
 ) -> Result<ImportDocument<'a>> {
-    Store::check_name(name)?;
-    let store = Store::of_user();
+    ModelStore::check_name(name)?;
+    let store = ModelStore::of_user();
     let output = context.output;
     let engine = LocalEngine::new(output);
     let staged = palisade_models::import(source, options, &store, &engine, progress)?;
@@ -255,7 +256,7 @@ pub(super) fn import_as<'a>(
 
 /// A text model's answer in one line, so that nobody pays to publish a model that cannot answer. `None`,
 /// after a notice, if this host cannot run the model: validators still can.
-fn trial(context: &Context, engine: &LocalEngine, model: &Model) -> Result<Option<String>> {
+fn trial(context: &Context, engine: &LocalEngine, model: &ModelHandle) -> Result<Option<String>> {
     if model.card().is_none_or(|card| card.task == Task::Table) {
         return Ok(None);
     }
@@ -268,7 +269,7 @@ fn trial(context: &Context, engine: &LocalEngine, model: &Model) -> Result<Optio
 }
 
 pub(super) fn names(context: &Context) -> Exit {
-    let store = Store::of_user();
+    let store = ModelStore::of_user();
     let models =
         store.list().into_iter().map(|entry| NameDocument::new(&store, entry.name, &entry.root));
     let document = NamesDocument { schema: "palisade.model-names/1", models: models.collect() };
@@ -283,7 +284,7 @@ pub(super) fn names(context: &Context) -> Exit {
 }
 
 pub(super) fn forget(context: &Context, name: &str) -> Result<Exit> {
-    let store = Store::of_user();
+    let store = ModelStore::of_user();
     let models = vec![NameDocument::new(&store, name.to_owned(), &store.root_of(name)?)];
     store.remove(name)?;
     let document = NamesDocument { schema: "palisade.model-forget/1", models };

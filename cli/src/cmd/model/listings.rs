@@ -9,12 +9,12 @@ use palisade_api::registry::{DepositState, ModelState};
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_clock::timestamp::rfc3339;
 use palisade_ledger::TxError;
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::{Access, ModelPrice};
 use palisade_protocol::tx::{LISTING_FEE, ListModel, TxBody};
-use palisade_sdk::{LICENCE_UNKNOWN, Model, Transport, Wallet};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle, Transport, Wallet};
 use serde::Serialize;
 
 use super::card::CardDocument;
@@ -22,7 +22,7 @@ use super::registry::PriceArgs;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{Sender, SenderArgs};
+use crate::cmd::sender::{SenderArgs, SendingAccount};
 
 const SCHEMA: &str = "palisade.model-publish/1";
 
@@ -61,8 +61,9 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     let root = own_root(context, &args.model)?;
     let node = context.node_client()?;
     let members = node.transport.members()?;
-    let sender =
-        Sender::new(context, &node, &args.sender, |chain| node.member_key(chain, &members))?;
+    let sender = SendingAccount::new(context, &node, &args.sender, |chain| {
+        node.member_key(chain, &members)
+    })?;
     let address = sender.address();
     let Some(member) = members.owner_of(&address) else {
         let text = format!("only members list models, and {address} is not the account of one");
@@ -147,12 +148,12 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
 
 /// Whoever lists a model approves its policy and its baseline with it.
 fn show_policy(context: &Context, node: &NodeClient, model: &str, root: &Digest) -> Result<()> {
-    let store = Store::of_user();
+    let store = ModelStore::of_user();
     let manifest = if store.contains(root) {
         store.manifest(root)?
     } else if Path::new(model).is_file() {
         super::read_file(model, None, LICENCE_UNKNOWN)?.manifest
-    } else if let Ok(manifest) = Model::find(&node.transport, root) {
+    } else if let Ok(manifest) = ModelHandle::find(&node.transport, root) {
         manifest
     } else {
         context.output.notice(
@@ -167,8 +168,8 @@ fn show_policy(context: &Context, node: &NodeClient, model: &str, root: &Digest)
 }
 
 /// The model with its file, without which there is no deposit.
-fn model_to_push(context: &Context, model: &str, root: &Digest) -> Result<Model> {
-    if model.parse::<Digest>().is_ok() && !Store::of_user().contains(root) {
+fn model_to_push(context: &Context, model: &str, root: &Digest) -> Result<ModelHandle> {
+    if model.parse::<Digest>().is_ok() && !ModelStore::of_user().contains(root) {
         let text = format!("a listing needs a deposit on {root}, and this machine lacks the model");
         return Err(Problem::new(ErrorCode::ModelNoDeposit, text)
             .hint("Name the model by its file, or import it: palisade model import SOURCE")
@@ -182,7 +183,7 @@ fn push_and_wait(
     context: &Context,
     node: &NodeClient,
     wallet: &Wallet,
-    model: &Model,
+    model: &ModelHandle,
     price: &PriceArgs,
 ) -> Result<ModelPrice> {
     let client = node.paying_client(&node.chain()?, wallet)?;
@@ -224,7 +225,7 @@ fn own_root(context: &Context, model: &str) -> Result<Digest> {
             .hint("Import the model that you vouch for: palisade model import SOURCE")
             .into());
     }
-    match Store::of_user().root_of(model) {
+    match ModelStore::of_user().root_of(model) {
         Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),
         root => Ok(root?),
     }
@@ -250,7 +251,7 @@ pub(super) const fn describe_bar(listing: &Listing) -> &'static str {
 pub(super) fn list(context: &Context) -> Result<()> {
     let listings = context.node_client()?.transport.listings()?;
     let document = ListingList { schema: ListingListSchema, listings, next: None };
-    let imported = Store::of_user().list();
+    let imported = ModelStore::of_user().list();
     let width = document.listings.iter().map(|it| it.name.as_str().len()).max().unwrap_or(0);
     let line = |listing: &Listing| {
         let Listing { name, model, time_ms, .. } = listing;

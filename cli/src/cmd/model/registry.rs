@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::members::Listing;
-use palisade_api::models::{Model, ModelListSchema};
+use palisade_api::models::{ModelInfo, ModelListSchema};
 use palisade_api::printable;
 use palisade_api::registry::{Deposit, DepositState, ModelState, Registry, RegistryEntry};
 use palisade_clock::timestamp::rfc3339;
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::units::{Amount, TimeMs};
 use palisade_sdk::{LICENCE_UNKNOWN, PushOrder, Registration};
 use serde::Serialize;
@@ -70,9 +70,9 @@ struct PushDocument<'a> {
 
 /// The output of `model list`: all pages of the node's files, and of the chain's registry.
 #[derive(Serialize)]
-struct ListDocument<'a> {
+struct ModelListDocument<'a> {
     schema: ModelListSchema,
-    models: &'a [Model],
+    models: &'a [ModelInfo],
     registry: &'a [RegistryEntry],
     registry_bytes: u64,
     registry_bytes_max: u64,
@@ -81,7 +81,7 @@ struct ListDocument<'a> {
 pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
     let node = context.node_client()?;
     let model = if std::path::Path::new(&args.file).is_file()
-        && Store::of_user().root_of(&args.file).is_err()
+        && ModelStore::of_user().root_of(&args.file).is_err()
     {
         super::read_file(&args.file, args.name.as_deref(), &args.licence)?
     } else {
@@ -129,7 +129,7 @@ pub(super) fn list(context: &Context) -> Result<()> {
     let Registry { models: ref entries, registry_bytes, registry_bytes_max, .. } =
         node.transport.registry(None)?;
     let listings = node.transport.listings()?;
-    let document = ListDocument {
+    let document = ModelListDocument {
         schema: ModelListSchema,
         models,
         registry: entries,
@@ -149,11 +149,11 @@ pub(super) fn list(context: &Context) -> Result<()> {
 
 /// A paragraph for each model that is stored or registered. Names come from the uploader and are escaped.
 pub(super) fn format_models(
-    models: &[Model],
+    models: &[ModelInfo],
     entries: &[RegistryEntry],
     listings: &[Listing],
 ) -> String {
-    let stored = |model: &Model| (model.root, (model.size, printable(&model.name), None));
+    let stored = |model: &ModelInfo| (model.root, (model.size, printable(&model.name), None));
     let mut rows: BTreeMap<_, _> = models.iter().map(stored).collect();
     for entry in entries {
         let absent = || (entry.size.unwrap_or(0), "(not on this node)".to_owned(), None);

@@ -7,16 +7,16 @@ use palisade_api::amount::format_pal;
 use palisade_api::members::Member;
 use palisade_api::registry::{Deposit, DepositState};
 use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_models::Store;
+use palisade_models::ModelStore;
 use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::tx::{RemoveModel, TxBody};
-use palisade_sdk::{LICENCE_UNKNOWN, Model};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{Sender, SenderArgs};
+use crate::cmd::sender::{SenderArgs, SendingAccount};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RemoveArgs {
@@ -48,8 +48,9 @@ pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
     node.transport.wait_until_ready()?;
     let root = find_root(context, &node, &args.model)?;
     let members = node.transport.members()?;
-    let sender =
-        Sender::new(context, &node, &args.sender, |chain| node.member_key(chain, &members))?;
+    let sender = SendingAccount::new(context, &node, &args.sender, |chain| {
+        node.member_key(chain, &members)
+    })?;
     let address = sender.address();
     let own_deposit = || node.transport.registry_entry_for(&root, address).map(|it| it.own_deposit);
     let deposit = check_deposit(own_deposit()?, &root, address)?;
@@ -92,9 +93,9 @@ fn find_root(context: &Context, node: &NodeClient, model: &str) -> Result<Digest
         return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if let Ok(listing) = model.parse() {
-        return Ok(Model::root_bound_to(&node.transport, &listing)?);
+        return Ok(ModelHandle::root_bound_to(&node.transport, &listing)?);
     }
-    match Store::of_user().root_of(model) {
+    match ModelStore::of_user().root_of(model) {
         Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),
         root => Ok(root?),
     }

@@ -8,7 +8,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_protocol::params::Params;
 use palisade_sdk::requests::Task;
-use palisade_sdk::{Model, Request, Response};
+use palisade_sdk::{ModelHandle, Request, Response};
 use serde::Serialize;
 
 use crate::cmd::Context;
@@ -31,7 +31,7 @@ pub(crate) struct RunArgs {
 
 /// The output of `model run`.
 #[derive(Serialize)]
-struct RunDocument {
+struct ModelRunDocument {
     schema: &'static str,
     model: String,
     results: Vec<AnswerDocument>,
@@ -62,7 +62,7 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         AnswerDocument::save(requests.get(index), response, Position { index, count }, dir, None)
     };
     let price = params.seat_price(estimate.fuel.rounded_up(), estimate.file_bytes);
-    let document = RunDocument {
+    let document = ModelRunDocument {
         schema: "palisade.model-run/1",
         model: model.root().to_string(),
         results: estimate.responses.iter().enumerate().map(save).collect::<Result<_>>()?,
@@ -88,7 +88,7 @@ pub(super) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
 }
 
 /// `None` for tensors, and if a text got no answer.
-fn card_limit(model: &Model, requests: &[Request], responses: &[Response]) -> Option<u64> {
+fn card_limit(model: &ModelHandle, requests: &[Request], responses: &[Response]) -> Option<u64> {
     let card = model.card()?;
     requests.iter().zip(responses).try_fold(card.fuel.setup, |sum, (request, response)| {
         let tokens = match card.task {

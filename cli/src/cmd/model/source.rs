@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_models::{ImportOptions, Source, Store};
+use palisade_models::{ImportOptions, ImportSource, ModelStore};
 use palisade_protocol::digest::sha256;
-use palisade_sdk::{LICENCE_UNKNOWN, Model, Progress, Transport};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle, ProgressCallback, Transport};
 
 use super::import::import_as;
 use crate::cmd::Context;
@@ -25,8 +25,8 @@ pub(in crate::cmd) fn open(
     context: &Context,
     text: &str,
     nodes: Option<&Transport>,
-) -> Result<Model> {
-    let store = Store::of_user();
+) -> Result<ModelHandle> {
+    let store = ModelStore::of_user();
     let path = Path::new(text);
     let is_onnx = text.ends_with(".onnx");
     if let (Ok(listing), Some(nodes), false) = (text.parse(), nodes, is_onnx) {
@@ -34,7 +34,7 @@ pub(in crate::cmd) fn open(
     }
     let unknown = match (store.root_of(text), nodes) {
         (Ok(root), Some(nodes)) if !store.contains(&root) => {
-            return Ok(Model::registered(nodes, &root)?);
+            return Ok(ModelHandle::registered(nodes, &root)?);
         }
         (Ok(root), _) => return Ok(store.load(&root)?),
         (Err(unknown), _) => unknown,
@@ -46,8 +46,8 @@ pub(in crate::cmd) fn open(
         check_repository(text, unknown)?;
     }
     let output = context.output;
-    let progress: Progress = Arc::new(move |text: &str| output.progress(&printable(text)));
-    let source = Source::open(text, None, &progress)?;
+    let progress: ProgressCallback = Arc::new(move |text: &str| output.progress(&printable(text)));
+    let source = ImportSource::open(text, None, &progress)?;
     let name = source.repository().map_or_else(|| name_of_folder(&source, path), str::to_owned);
     if store.root_of(&name).is_err() {
         import_as(context, &source, &name, &ImportOptions::default(), &progress)?;
@@ -61,7 +61,7 @@ fn check_repository(text: &str, unknown: Problem) -> Result<(), Problem> {
     if let Some(name) = text.strip_prefix("https://huggingface.co/") {
         return Err(unknown.hint(format!("Name it without the address: {}", printable(name))));
     }
-    match (Store::check_name(text), owner.is_empty() || Path::new(owner).is_dir()) {
+    match (ModelStore::check_name(text), owner.is_empty() || Path::new(owner).is_dir()) {
         (Ok(()), false) => Ok(()),
         (Ok(()), true) => {
             Err(Problem::new(ErrorCode::FileUnreadable, format!("{text} does not exist")).hint(
@@ -75,7 +75,7 @@ fn check_repository(text: &str, unknown: Problem) -> Result<(), Problem> {
 
 /// The folder's name with a fingerprint of its files' metadata. An unchanged folder is therefore not read
 /// again, a changed one is, and neither replaces a model to which the user has given a name.
-fn name_of_folder(source: &Source, folder: &Path) -> String {
+fn name_of_folder(source: &ImportSource, folder: &Path) -> String {
     // `palisade run . TEXT` saves its proofs in the folder.
     let files = source.names().filter(|name| !name.starts_with("proof"));
     let stamps = files.filter_map(|name| {
@@ -84,5 +84,5 @@ fn name_of_folder(source: &Source, folder: &Path) -> String {
     });
     let fingerprint = sha256(format!("{:?}", Vec::from_iter(stamps)).as_bytes()).to_string();
     let name = format!("{}-{fingerprint:.12}", source.default_name());
-    if Store::check_name(&name).is_ok() { name } else { format!("folder-{fingerprint:.12}") }
+    if ModelStore::check_name(&name).is_ok() { name } else { format!("folder-{fingerprint:.12}") }
 }

@@ -45,7 +45,7 @@ pub(crate) struct AuditLogArgs {
 }
 
 /// What the arguments and the home directories say about the owner of a log.
-struct Owner {
+struct LogOwner {
     signer: Option<PublicKey>,
     /// Where the key was found.
     signer_from: &'static str,
@@ -68,7 +68,7 @@ struct OnChain {
 }
 
 #[derive(Serialize)]
-struct KeyChange {
+struct LogKeyChange {
     record: u64,
     /// The old and the new peer id.
     from: String,
@@ -76,7 +76,7 @@ struct KeyChange {
 }
 
 #[derive(Serialize)]
-struct Verification {
+struct LogVerification {
     schema: &'static str,
     ok: bool,
     records: u64,
@@ -85,14 +85,14 @@ struct Verification {
     cause: Option<&'static str>,
     signer: Option<String>,
     signer_from: &'static str,
-    key_changes: Vec<KeyChange>,
+    key_changes: Vec<LogKeyChange>,
     chain: Option<OnChain>,
     /// Why `chain` is null.
     not_compared: Option<String>,
 }
 
 /// The reason for which a verification fails.
-struct Finding {
+struct VerificationFailure {
     cause: &'static str,
     text: String,
     hint: Option<String>,
@@ -120,12 +120,12 @@ pub(super) fn run(context: &Context, args: &AuditLogArgs) -> Result<Exit> {
         let found = on_chain.as_ref().ok()?;
         found.other_peer(signer).or_else(|| found.new_gaps(args.known_gaps))
     });
-    let key_changes = verdict.key_changes.iter().map(|change| KeyChange {
+    let key_changes = verdict.key_changes.iter().map(|change| LogKeyChange {
         record: change.record,
         from: peer_id::of(&change.from),
         to: peer_id::of(&change.to),
     });
-    let document = Verification {
+    let document = LogVerification {
         schema: "palisade.node-audit/1",
         ok: finding.is_none(),
         records: verdict.records,
@@ -139,7 +139,7 @@ pub(super) fn run(context: &Context, args: &AuditLogArgs) -> Result<Exit> {
         chain: on_chain.ok(),
     };
     context.output.document(&document, || describe(&document, finding.as_ref()));
-    Ok(finding.map_or(Exit::Ok, |Finding { text, hint, .. }| {
+    Ok(finding.map_or(Exit::Ok, |VerificationFailure { text, hint, .. }| {
         let problem = Problem::new(ErrorCode::AuditBroken, format!("{}: {text}", dir.display()));
         context.output.problem(&match hint {
             Some(hint) => problem.hint(hint),
@@ -148,9 +148,9 @@ pub(super) fn run(context: &Context, args: &AuditLogArgs) -> Result<Exit> {
     }))
 }
 
-fn broken((index, fault): (u64, AuditFault)) -> Finding {
+fn broken((index, fault): (u64, AuditFault)) -> VerificationFailure {
     let hint = "If you have replaced the peer key, start the node, which records the change.";
-    Finding {
+    VerificationFailure {
         cause: fault.name(),
         text: format!("BROKEN at record {index}: {}", fault.name()),
         hint: (fault == AuditFault::Signer).then(|| hint.to_owned()),
@@ -159,19 +159,19 @@ fn broken((index, fault): (u64, AuditFault)) -> Finding {
 
 impl OnChain {
     /// Anybody with access to the files can record a new key. Only the operator can confirm it.
-    fn other_peer(&self, signer: Option<PublicKey>) -> Option<Finding> {
+    fn other_peer(&self, signer: Option<PublicKey>) -> Option<VerificationFailure> {
         let own = signer.map(|key| peer_id::of(&key)).filter(|own| *own != self.peer_id)?;
         let listed = printable(&self.peer_id);
         let hint = "If you have replaced the peer key: palisade validator rotate --role peer";
-        Some(Finding {
+        Some(VerificationFailure {
             cause: "peer_id",
             text: format!("UNCONFIRMED KEY: {own} signs the log, but the chain names {listed}"),
             hint: Some(hint.to_owned()),
         })
     }
 
-    fn new_gaps(&self, known: u32) -> Option<Finding> {
-        (self.gaps > known).then(|| Finding {
+    fn new_gaps(&self, known: u32) -> Option<VerificationFailure> {
+        (self.gaps > known).then(|| VerificationFailure {
             cause: "gap",
             text: "GAP: the log has lost records that were anchored on the chain".to_owned(),
             hint: Some(format!(
@@ -183,8 +183,8 @@ impl OnChain {
     }
 }
 
-fn describe(document: &Verification, finding: Option<&Finding>) -> String {
-    let Verification { records, checkpoints, signer_from, .. } = document;
+fn describe(document: &LogVerification, finding: Option<&VerificationFailure>) -> String {
+    let LogVerification { records, checkpoints, signer_from, .. } = document;
     let mut lines = vec![finding.map_or_else(
         || {
             format!(
@@ -193,7 +193,7 @@ fn describe(document: &Verification, finding: Option<&Finding>) -> String {
         },
         |finding| finding.text.clone(),
     )];
-    lines.extend(document.key_changes.iter().map(|KeyChange { record, from, to }| {
+    lines.extend(document.key_changes.iter().map(|LogKeyChange { record, from, to }| {
         format!("record {record}: the peer key changed from {from} to {to}")
     }));
     if let Some(OnChain { validator, height, anchored_records, gaps, last_gap, .. }) =
@@ -228,7 +228,7 @@ fn verify_with_retries(dir: &Path, expected: &ExpectedLog) -> Result<AuditVerdic
 }
 
 /// Takes the owner from the arguments, the home directory that contains the log, or `--home`.
-fn find_owner(context: &Context, dir: &Path, args: &AuditLogArgs) -> Result<Owner> {
+fn find_owner(context: &Context, dir: &Path, args: &AuditLogArgs) -> Result<LogOwner> {
     // The log of a node is in `HOME/data/audit`, and its keys are in `HOME/keys`.
     let log_home_keys = dir.parent().and_then(Path::parent).map(|home| home.join("keys"));
     let homes = [(log_home_keys, "log's home"), (Some(context.home.keys_dir()), "home")];
@@ -243,11 +243,11 @@ fn find_owner(context: &Context, dir: &Path, args: &AuditLogArgs) -> Result<Owne
             let next = rotation::find_next(&keys, KeyRole::Consensus)?;
             let all = files.iter().chain(&next).filter(|key| key.label.role == KeyRole::Consensus);
             let consensus_keys = Some(all.map(|key| key.label.public_key.clone()).collect());
-            return Ok(Owner { signer: Some(peer.public()?), signer_from, consensus_keys });
+            return Ok(LogOwner { signer: Some(peer.public()?), signer_from, consensus_keys });
         }
     }
     let signer_from = if args.signer.is_some() { "argument" } else { "log itself" };
-    Ok(Owner { signer: args.signer, signer_from, consensus_keys: None })
+    Ok(LogOwner { signer: args.signer, signer_from, consensus_keys: None })
 }
 
 /// The validators and their anchors, as a node reports them.
@@ -274,7 +274,7 @@ impl ChainAnswer {
     fn of_log(
         &self,
         args: &AuditLogArgs,
-        owner: &Owner,
+        owner: &LogOwner,
         read_log: impl FnOnce() -> Result<AuditVerdict, Problem>,
     ) -> Result<Result<OnChain, String>> {
         let mut rows = self.validators.iter();

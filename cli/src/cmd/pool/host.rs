@@ -8,10 +8,10 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{read_private, write_private};
 use palisade_node::config::WorkersSection;
 use palisade_node::config::load::CONFIG_BYTES_MAX;
-use palisade_pool::access::{Authority, BrokerAddress, Member, probe};
+use palisade_pool::access::{BrokerAddress, PoolAuthority, PoolMember, probe};
 
 use crate::admin;
-use crate::cmd::setup::{Service, systemctl};
+use crate::cmd::setup::{ServiceManager, systemctl};
 use crate::cmd::{Context, net};
 
 const BROKER_UNIT: &str = "palisade-broker";
@@ -43,20 +43,20 @@ pub(super) fn new_config(context: &Context, broker: &BrokerAddress) -> Result<Op
 
 /// Whether the node is running, and was started without a pool.
 pub(super) fn node_needs_restart(context: &Context) -> Result<bool> {
-    Ok(Service::is_running(&context.home)
+    Ok(ServiceManager::is_running(&context.home)
         && admin::get::<Status>(context, "/v1/admin/status")?.pool.is_none())
 }
 
 /// Makes the node use the pool. Under systemd, the node is left as it is unless the broker accepts it.
 pub(super) fn switch_node(
     context: &Context,
-    service: Service,
-    authority: &Authority,
+    service: ServiceManager,
+    authority: &PoolAuthority,
     config: Option<&str>,
 ) -> Result<()> {
     let path = context.home.config_file();
     let save = || config.map_or(Ok(()), |text| write_private(&path, text.as_bytes()));
-    if service == Service::Systemd {
+    if service == ServiceManager::Systemd {
         context.output.progress("starting the broker");
         start_broker(authority).map_err(with_broker_hint)?;
         if node_needs_restart(context)? {
@@ -70,13 +70,14 @@ pub(super) fn switch_node(
     Ok(save()?)
 }
 
-fn start_broker(authority: &Authority) -> Result<(), Problem> {
+fn start_broker(authority: &PoolAuthority) -> Result<(), Problem> {
     systemctl(&["enable", BROKER_UNIT])?;
     // A broker that is running may have the files of an earlier pool.
     systemctl(&["restart", BROKER_UNIT])?;
     let mut problem = None;
     let accepted = palisade_clock::poll(BROKER_START_TIMEOUT, || {
-        problem = probe(&authority.broker().address, &authority.node_file(), &Member::Node).problem;
+        problem =
+            probe(&authority.broker().address, &authority.node_file(), &PoolMember::Node).problem;
         problem.is_none().then_some(())
     });
     let text = problem.map(|problem| problem.to_string()).unwrap_or_default();

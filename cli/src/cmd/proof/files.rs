@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_keystore::file::{as_file_problem, write_private};
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{Answer, Request, read_proof};
+use palisade_sdk::{Request, VerifiedAnswer, read_proof};
 
 const REQUEST_MISSING: &str = "warning: the proof lacks its request, which nodes do not keep, so it is \
     not conclusive. Only the database in which the job was recorded has it: select that one with --database.";
@@ -22,7 +22,7 @@ const STEM_CHARS_MAX: usize = 100;
 const STEM_HASH_BYTES: usize = 8;
 
 /// The proof of an answer. It lacks the request only if this process does not have the job's input.
-pub(in crate::cmd) fn proof_of(answer: Answer<'_>) -> Result<Proof, Problem> {
+pub(in crate::cmd) fn proof_of(answer: VerifiedAnswer<'_>) -> Result<Proof, Problem> {
     if answer.result().input().is_some() { answer.proof() } else { answer.proof_without_request() }
 }
 

@@ -60,27 +60,29 @@ pub(super) fn check(path: &Path) -> Result<()> {
     let mut head = Vec::new();
     file.take(HEAD_BYTES).read_to_end(&mut head).map_err(to_problem)?;
     match file_kind(&head) {
-        FileKind::Static if metadata.permissions().mode() & 0o111 == 0 => {
+        ExecutableKind::Static if metadata.permissions().mode() & 0o111 == 0 => {
             refuse!(ErrorCode::SandboxProgram, "{shown} is not executable: chmod +x {shown}")
         }
-        FileKind::Static => Ok(()),
-        FileKind::Script => refuse!(
+        ExecutableKind::Static => Ok(()),
+        ExecutableKind::Script => refuse!(
             ErrorCode::SandboxProgram,
             "{shown} is a script: run a static build of its interpreter, and pass the script with --stdin or --input"
         ),
-        FileKind::Dynamic(loader) => refuse!(
+        ExecutableKind::Dynamic(loader) => refuse!(
             ErrorCode::SandboxProgram,
             "{shown} is dynamically linked, and the sandbox has no {loader}: link it statically (-static, crt-static, CGO_ENABLED=0)"
         ),
-        FileKind::OtherCpu => {
+        ExecutableKind::OtherCpu => {
             refuse!(ErrorCode::SandboxProgram, "{shown} is for another processor architecture")
         }
-        FileKind::Unknown => refuse!(ErrorCode::SandboxProgram, "{shown} is not an ELF executable"),
+        ExecutableKind::Unknown => {
+            refuse!(ErrorCode::SandboxProgram, "{shown} is not an ELF executable")
+        }
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum FileKind {
+enum ExecutableKind {
     Static,
     /// Path of the dynamic loader that the program needs.
     Dynamic(String),
@@ -89,23 +91,23 @@ enum FileKind {
     Unknown,
 }
 
-fn file_kind(head: &[u8]) -> FileKind {
+fn file_kind(head: &[u8]) -> ExecutableKind {
     if head.starts_with(b"#!") {
-        return FileKind::Script;
+        return ExecutableKind::Script;
     }
     if !head.starts_with(b"\x7fELF") {
-        return FileKind::Unknown;
+        return ExecutableKind::Unknown;
     }
     let is_64_little = head.get(EI_CLASS..=EI_DATA) == Some(&[ELFCLASS64, ELFDATA2LSB]);
     if !is_64_little || u16_at(head, E_MACHINE) != Some(OWN_MACHINE) {
-        return FileKind::OtherCpu;
+        return ExecutableKind::OtherCpu;
     }
-    linkage(head).unwrap_or(FileKind::Unknown)
+    linkage(head).unwrap_or(ExecutableKind::Unknown)
 }
 
 /// Classifies an ELF file as static or dynamic by searching its program headers for `PT_INTERP`.
 /// Returns `None` if the headers are invalid.
-fn linkage(head: &[u8]) -> Option<FileKind> {
+fn linkage(head: &[u8]) -> Option<ExecutableKind> {
     let table = usize::try_from(u64_at(head, E_PHOFF)?).ok()?;
     let size = usize::from(u16_at(head, E_PHENTSIZE)?);
     let count = usize::from(u16_at(head, E_PHNUM)?);
@@ -114,17 +116,17 @@ fn linkage(head: &[u8]) -> Option<FileKind> {
         // The type, `p_type`, is the first field.
         let Some(segment_type) = u32_at(head, program_header) else {
             // The program headers extend beyond the bytes that were read; let the kernel decide.
-            return Some(FileKind::Static);
+            return Some(ExecutableKind::Static);
         };
         if segment_type == PT_INTERP {
             let start = u64_at(head, program_header.checked_add(P_OFFSET)?)?;
             let segment = head.get(usize::try_from(start).ok()?..).unwrap_or_default();
             let path = segment.split(|byte| *byte == 0).next().unwrap_or_default();
             let loader = String::from_utf8_lossy(path).into_owned();
-            return Some(FileKind::Dynamic(loader));
+            return Some(ExecutableKind::Dynamic(loader));
         }
     }
-    Some(FileKind::Static)
+    Some(ExecutableKind::Static)
 }
 
 fn bytes_at<const N: usize>(head: &[u8], offset: usize) -> Option<[u8; N]> {
@@ -156,16 +158,16 @@ mod tests {
 
     #[test]
     fn file_kinds_are_distinguished() {
-        assert_eq!(file_kind(b"#!/bin/sh\n"), FileKind::Script);
-        assert_eq!(file_kind(b""), FileKind::Unknown);
-        assert_eq!(file_kind(b"\x7fELF\x02\x01\x01"), FileKind::OtherCpu);
-        assert_eq!(file_kind(b"\x7fELF\x01\x01\x01"), FileKind::OtherCpu);
+        assert_eq!(file_kind(b"#!/bin/sh\n"), ExecutableKind::Script);
+        assert_eq!(file_kind(b""), ExecutableKind::Unknown);
+        assert_eq!(file_kind(b"\x7fELF\x02\x01\x01"), ExecutableKind::OtherCpu);
+        assert_eq!(file_kind(b"\x7fELF\x01\x01\x01"), ExecutableKind::OtherCpu);
         // The test binary is statically linked, like `palisade`; `/bin/true` is not.
         let test_binary = std::env::current_exe().unwrap();
         let head = head_of(test_binary.to_str().unwrap());
-        assert_eq!(file_kind(&head), FileKind::Static);
+        assert_eq!(file_kind(&head), ExecutableKind::Static);
         assert!(
-            matches!(file_kind(&head_of("/bin/true")), FileKind::Dynamic(loader) if loader.starts_with('/'))
+            matches!(file_kind(&head_of("/bin/true")), ExecutableKind::Dynamic(loader) if loader.starts_with('/'))
         );
     }
 

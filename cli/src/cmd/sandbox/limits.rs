@@ -8,7 +8,7 @@ const NAMES: &str =
     "wall, cpu, memory, address_space, tasks, open_files, file_size, stdin, stdout, stderr";
 
 /// The unit of a limit's value.
-enum Unit {
+enum LimitUnit {
     Millis,
     Bytes,
     Count,
@@ -21,25 +21,25 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
         refuse!(ErrorCode::SandboxSpec, "--limit {text}: write NAME=VALUE; names are {NAMES}");
     };
     let (field, unit) = match name {
-        "wall" | "wall_ms" => (&mut limits.wall_ms, Unit::Millis),
-        "cpu" | "cpu_ms" => (&mut limits.cpu_ms, Unit::Millis),
-        "memory" | "memory_bytes" => (&mut limits.memory_bytes, Unit::Bytes),
+        "wall" | "wall_ms" => (&mut limits.wall_ms, LimitUnit::Millis),
+        "cpu" | "cpu_ms" => (&mut limits.cpu_ms, LimitUnit::Millis),
+        "memory" | "memory_bytes" => (&mut limits.memory_bytes, LimitUnit::Bytes),
         "address_space" | "address_space_bytes" => {
-            (limits.address_space_bytes.insert(0), Unit::Bytes)
+            (limits.address_space_bytes.insert(0), LimitUnit::Bytes)
         }
-        "tasks" => (&mut limits.tasks, Unit::Count),
-        "open_files" => (&mut limits.open_files, Unit::Count),
-        "file_size" | "file_bytes" => (&mut limits.file_bytes, Unit::Bytes),
-        "stdin" | "stdin_bytes" => (&mut limits.stdin_bytes, Unit::Bytes),
-        "stdout" | "stdout_bytes" => (&mut limits.stdout_bytes, Unit::Bytes),
-        "stderr" | "stderr_bytes" => (&mut limits.stderr_bytes, Unit::Bytes),
+        "tasks" => (&mut limits.tasks, LimitUnit::Count),
+        "open_files" => (&mut limits.open_files, LimitUnit::Count),
+        "file_size" | "file_bytes" => (&mut limits.file_bytes, LimitUnit::Bytes),
+        "stdin" | "stdin_bytes" => (&mut limits.stdin_bytes, LimitUnit::Bytes),
+        "stdout" | "stdout_bytes" => (&mut limits.stdout_bytes, LimitUnit::Bytes),
+        "stderr" | "stderr_bytes" => (&mut limits.stderr_bytes, LimitUnit::Bytes),
         _ => refuse!(ErrorCode::SandboxSpec, "there is no limit {name:?}; names are {NAMES}"),
     };
     let Some(number) = parse_value(value, &unit) else {
         let example = match unit {
-            Unit::Millis => "2s or 500ms",
-            Unit::Bytes => "64MiB, 8KiB or 4096",
-            Unit::Count => "4",
+            LimitUnit::Millis => "2s or 500ms",
+            LimitUnit::Bytes => "64MiB, 8KiB or 4096",
+            LimitUnit::Count => "4",
         };
         refuse!(ErrorCode::SandboxSpec, "--limit {name}: {value:?} is invalid; write {example}");
     };
@@ -48,16 +48,16 @@ pub(super) fn set(limits: &mut Limits, text: &str) -> Result<()> {
 }
 
 /// Parses a number with an optional suffix; `None` if it is malformed or in another unit.
-fn parse_value(value: &str, unit: &Unit) -> Option<u64> {
+fn parse_value(value: &str, unit: &LimitUnit) -> Option<u64> {
     let suffix_start = value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len());
     let (number, suffix) = value.split_at(suffix_start);
     let number: u64 = number.parse().ok()?;
     let factor = match (unit, suffix) {
-        (_, "") | (Unit::Millis, "ms") | (Unit::Bytes, "B") => 1,
-        (Unit::Millis, "s") => 1000,
-        (Unit::Bytes, "K" | "KiB") => 1 << 10,
-        (Unit::Bytes, "M" | "MiB") => 1 << 20,
-        (Unit::Bytes, "G" | "GiB") => 1 << 30,
+        (_, "") | (LimitUnit::Millis, "ms") | (LimitUnit::Bytes, "B") => 1,
+        (LimitUnit::Millis, "s") => 1000,
+        (LimitUnit::Bytes, "K" | "KiB") => 1 << 10,
+        (LimitUnit::Bytes, "M" | "MiB") => 1 << 20,
+        (LimitUnit::Bytes, "G" | "GiB") => 1 << 30,
         _ => return None,
     };
     number.checked_mul(factor)

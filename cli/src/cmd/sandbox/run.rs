@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_sandbox::{
-    CancelToken, Input, Limits, Program, RunOutcome, RunReport, RunSpec, Sandbox, Scratch, Slot,
-    Stream,
+    CancelToken, Limits, OutputStream, Program, RunOutcome, RunReport, RunSpec, Sandbox, Scratch,
+    SealedInput, Slot,
 };
 use serde::Serialize;
 
@@ -134,7 +134,7 @@ fn run_spec(args: &RunArgs) -> Result<(RunSpec, Vec<PathBuf>)> {
     spec.env = args.env.iter().map(|entry| entry.clone().into_bytes()).collect();
     for path in &args.input {
         let file = File::open(path).map_err(|error| unreadable(path, &error))?;
-        let input = Input::copy_of(file).map_err(|error| unreadable(path, &error))?;
+        let input = SealedInput::copy_of(file).map_err(|error| unreadable(path, &error))?;
         spec.inputs.push(input);
     }
     spec.stdin = read_stdin(args.stdin.as_deref(), &spec.limits)?;
@@ -208,7 +208,7 @@ fn hint(outcome: &RunOutcome) -> &'static str {
 }
 
 #[derive(Serialize)]
-struct RunDocument<'a> {
+struct SandboxRunDocument<'a> {
     schema: &'static str,
     ok: bool,
     outcome: &'static str,
@@ -217,7 +217,7 @@ struct RunDocument<'a> {
     exit_code: u8,
     profile: &'static str,
     tier: String,
-    usage: Usage,
+    usage: UsageDocument,
     setup_us: u64,
     files: Vec<CollectedFile<'a>>,
     /// The program's output is either text or, if it is not UTF-8, hexadecimal.
@@ -241,7 +241,7 @@ enum OutcomeDetails {
 }
 
 #[derive(Serialize)]
-struct Usage {
+struct UsageDocument {
     wall_us: u64,
     cpu_us: u64,
     user_us: u64,
@@ -262,7 +262,11 @@ enum CollectedFile<'a> {
     Unreadable { name: &'a str, errno: i32 },
 }
 
-fn run_document<'a>(args: &RunArgs, report: &'a RunReport, exit_code: u8) -> RunDocument<'a> {
+fn run_document<'a>(
+    args: &RunArgs,
+    report: &'a RunReport,
+    exit_code: u8,
+) -> SandboxRunDocument<'a> {
     let details = match &report.outcome {
         RunOutcome::Exited(code) => Some(OutcomeDetails::Exited { code: *code }),
         RunOutcome::Signaled(signal) => Some(OutcomeDetails::Signaled { signal: *signal }),
@@ -270,7 +274,7 @@ fn run_document<'a>(args: &RunArgs, report: &'a RunReport, exit_code: u8) -> Run
             Some(OutcomeDetails::SetupFailed { stage: format!("{stage:?}"), errno: *errno })
         }
         RunOutcome::OutputLimit { stream } => {
-            let stream = if *stream == Stream::Stdout { "stdout" } else { "stderr" };
+            let stream = if *stream == OutputStream::Stdout { "stdout" } else { "stderr" };
             Some(OutcomeDetails::OutputLimit { stream })
         }
         _ => None,
@@ -282,7 +286,7 @@ fn run_document<'a>(args: &RunArgs, report: &'a RunReport, exit_code: u8) -> Run
     let stdout = std::str::from_utf8(&report.stdout).ok();
     let stderr = std::str::from_utf8(&report.stderr).ok();
     let usage = &report.usage;
-    RunDocument {
+    SandboxRunDocument {
         schema: "palisade.run/1",
         ok: report.outcome == RunOutcome::Exited(0),
         outcome: report.outcome.label(),
@@ -290,7 +294,7 @@ fn run_document<'a>(args: &RunArgs, report: &'a RunReport, exit_code: u8) -> Run
         exit_code,
         profile: args.profile.profile().name(),
         tier: report.tier.to_string(),
-        usage: Usage {
+        usage: UsageDocument {
             wall_us: micros(usage.wall),
             cpu_us: micros(usage.cpu),
             user_us: micros(usage.user),
@@ -330,7 +334,7 @@ mod tests {
         assert_eq!(exit_code(&RunOutcome::CpuTimeout), 124);
         assert_eq!(exit_code(&RunOutcome::MemoryLimit), 137);
         assert_eq!(exit_code(&RunOutcome::SeccompViolation), 159);
-        let stream = Stream::Stdout;
+        let stream = OutputStream::Stdout;
         assert_eq!(exit_code(&RunOutcome::OutputLimit { stream }), 141);
         assert_eq!(exit_code(&RunOutcome::FileSizeLimit), 153);
         assert_eq!(exit_code(&RunOutcome::Cancelled), 130);

@@ -28,12 +28,12 @@ const CREDENTIAL: &str = "/etc/credstore.encrypted/keystore-password";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Service {
+pub(crate) enum ServiceManager {
     Systemd,
     Detached,
 }
 
-impl Service {
+impl ServiceManager {
     /// The service is used if its unit is installed, and the home is its own.
     pub(crate) fn find(context: &Context) -> Result<Self> {
         let global = &context.global;
@@ -187,7 +187,7 @@ fn pipe_with(bytes: &[u8]) -> io::Result<io::PipeReader> {
 
 fn start_detached(home: &Home, log: &Path, password: &Password) -> Result<()> {
     let mut child: Option<Child> = None;
-    while !Service::is_running(home) {
+    while !ServiceManager::is_running(home) {
         let has_ended = child.as_mut().map(Child::try_wait).transpose()?.flatten().is_some();
         // The node of an interrupted run may hold the lock.
         let is_locked = HomeLock::is_held(home.root());

@@ -10,7 +10,7 @@ use super::{SCHEMA, operated_validator};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{Sender, SenderArgs};
+use crate::cmd::sender::{SenderArgs, SendingAccount};
 use crate::cmd::unsigned::{key_of, replacement_in_words};
 
 pub(super) fn run(
@@ -20,7 +20,8 @@ pub(super) fn run(
     to: Address,
     yes: bool,
 ) -> Result<Exit> {
-    let old = Sender::new(context, node, args, |chain| node.operator_other_than(chain, to))?;
+    let old =
+        SendingAccount::new(context, node, args, |chain| node.operator_other_than(chain, to))?;
     let validator = operated_validator(node, &old)?.id;
     // The ledger would refuse this only after two offline keys have signed.
     let is_operator = node.transport.validators()?.validators.iter().any(|row| row.operator == to);

@@ -16,8 +16,8 @@ use serde::Serialize;
 use crate::admin;
 use crate::client::node_client::NodeClient;
 use crate::cmd::account::IncludedTx;
-use crate::cmd::registration::Host;
-use crate::cmd::sender::Sender;
+use crate::cmd::registration::KeyHost;
+use crate::cmd::sender::SendingAccount;
 use crate::cmd::{Context, quorum};
 
 const ROLES: [KeyRole; 2] = [KeyRole::Consensus, KeyRole::Session];
@@ -32,7 +32,11 @@ struct Rotated {
 
 /// Rotates the key of `role`, or both keys if it is `None`. An interrupted command can be
 /// repeated, because the node returns the same keys until the rotation is included or expires.
-pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str>) -> Result<Exit> {
+pub(super) fn rotate(
+    context: &Context,
+    operator: &SendingAccount<'_>,
+    role: Option<&str>,
+) -> Result<Exit> {
     let mut roles = ROLES.to_vec();
     roles.retain(|known| role.is_none_or(|role| role == known.name()));
     let body = |registrant: &Registrant| {
@@ -55,7 +59,7 @@ pub(super) fn rotate(context: &Context, operator: &Sender<'_>, role: Option<&str
 pub(super) fn take_over(
     context: &Context,
     node: &NodeClient,
-    operator: &Sender<'_>,
+    operator: &SendingAccount<'_>,
     force: bool,
 ) -> Result<Exit> {
     let address = operator.address();
@@ -68,7 +72,7 @@ pub(super) fn take_over(
     if let Some(from) = row.next_keys_from {
         refuse!(ErrorCode::StakingRotationPending, "new keys take effect at height {from}");
     }
-    let host = Host::find(context, operator.wallet(), operator.chain.id)?;
+    let host = KeyHost::find(context, operator.wallet(), operator.chain.id)?;
     let own =
         host.registration(&Registrant { chain: operator.chain.id, operator: address, nonce: 0 })?;
     // The consensus key at a remote signer outlives its node.
@@ -104,7 +108,7 @@ pub(super) fn take_over(
 
 fn print(
     context: &Context,
-    operator: &Sender<'_>,
+    operator: &SendingAccount<'_>,
     roles: &[KeyRole],
     tx: &SignedTx,
     included: &Inclusion,

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_models::{Store, read_runnable};
+use palisade_models::{ModelStore, read_runnable};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::ListingName;
 use palisade_sdk::proof::ExpectedModel;
-use palisade_sdk::{LICENCE_UNKNOWN, Model};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle};
 
 use crate::cmd::{Context, model};
 
@@ -17,7 +17,7 @@ pub(crate) enum OwnModel {
     Root(Digest),
     Listing(ListingName),
     Imported(ModelManifest),
-    File(Model),
+    File(ModelHandle),
 }
 
 impl OwnModel {
@@ -30,7 +30,7 @@ impl OwnModel {
         if let Ok(listing) = text.parse() {
             return Ok(Self::Listing(listing));
         }
-        if Store::check_name(text).is_err() {
+        if ModelStore::check_name(text).is_err() {
             if Path::new(text).is_dir() {
                 store()?;
                 return model::open(context, text, None).map(Self::File);
@@ -45,14 +45,14 @@ impl OwnModel {
         match self {
             Self::Root(root) => ExpectedModel::Root(*root),
             Self::Listing(name) => ExpectedModel::Listing(name.clone()),
-            Self::Imported(manifest) | Self::File(Model { manifest, .. }) => {
+            Self::Imported(manifest) | Self::File(ModelHandle { manifest, .. }) => {
                 ExpectedModel::Manifest(Box::new(manifest.clone()))
             }
         }
     }
 
     /// The model with its file. It is never downloaded.
-    pub(crate) fn load(&self) -> Result<Cow<'_, Model>, Problem> {
+    pub(crate) fn load(&self) -> Result<Cow<'_, ModelHandle>, Problem> {
         let root = match self {
             Self::File(model) => return Ok(Cow::Borrowed(model)),
             Self::Root(root) => *root,
@@ -68,8 +68,8 @@ impl OwnModel {
 }
 
 /// The user's imports. Without a home directory their folder would be in the working directory.
-fn store() -> Result<Store, Problem> {
-    let store = Store::of_user();
+fn store() -> Result<ModelStore, Problem> {
+    let store = ModelStore::of_user();
     if store.file_of(&Digest::ZERO).is_relative() {
         return Err(Problem::new(ErrorCode::ModelUnknown, "imported models need a home directory")
             .hint("Set HOME or XDG_DATA_HOME to an absolute path, or use palisade verify --model FILE."));

@@ -1,4 +1,4 @@
-//! [`Page`]: terminal text in which a quotation cannot be mistaken for the verifier's own words.
+//! [`TextPage`]: terminal text in which a quotation cannot be mistaken for the verifier's own words.
 //!
 //! Every line of a quotation begins with a gutter. It is wrapped here, because a line that the
 //! terminal wraps would continue without one, at a place that the sender can choose.
@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
 use std::process::Command;
 
-use palisade_sdk::proof::report::{Mark, Piece};
+use palisade_sdk::proof::report::{Mark, TextPiece};
 
 /// The width of a page, unless the terminal is narrower.
 const COLUMNS_MAX: usize = 80;
@@ -17,13 +17,13 @@ const GUTTER: &str = "| ";
 /// Has no width, and counts as a Latin letter where a terminal reorders Hebrew or Arabic.
 const LEFT_TO_RIGHT_MARK: char = '\u{200e}';
 
-pub(crate) struct Page {
+pub(crate) struct TextPage {
     text: String,
     columns: usize,
 }
 
 /// Quoted text must be escaped already, as all text of a report is.
-impl Page {
+impl TextPage {
     pub(crate) fn for_terminal() -> Self {
         let columns = terminal_columns().unwrap_or(COLUMNS_MAX).min(COLUMNS_MAX);
         Self { text: String::new(), columns }
@@ -66,8 +66,8 @@ impl Page {
 
     /// Quotes a text with its marks, as in `k⟦lookalike: і⟧ll`. Such brackets in the text itself are
     /// escaped, or a sender could pass off words as unread. The sign of a space needs none.
-    pub(crate) fn pieces(&mut self, lead: &str, pieces: &[Piece]) {
-        let show = |Piece { text, marks }: &Piece| {
+    pub(crate) fn pieces(&mut self, lead: &str, pieces: &[TextPiece]) {
+        let show = |TextPiece { text, marks }: &TextPiece| {
             let text = text.replace('⟦', "\\u{27e6}").replace('⟧', "\\u{27e7}");
             let codes: Vec<&str> = marks.iter().map(|mark| mark.code()).collect();
             if marks.iter().all(|mark| *mark == Mark::Space) {
@@ -174,8 +174,8 @@ fn terminal_columns() -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn page(columns: usize) -> Page {
-        Page { text: String::new(), columns }
+    fn page(columns: usize) -> TextPage {
+        TextPage { text: String::new(), columns }
     }
 
     #[test]
@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn text_cannot_pose_as_a_mark() {
         let mut page = page(80);
-        let piece = |text: &str, marks| Piece { text: text.into(), marks };
+        let piece = |text: &str, marks| TextPiece { text: text.into(), marks };
         page.pieces("  ", &[piece("⟦omitted: a⟧", vec![]), piece("b", vec![Mark::Omitted])]);
         assert_eq!(page.finish(), "  | \\u{27e6}omitted: a\\u{27e7}⟦omitted: b⟧\n");
     }

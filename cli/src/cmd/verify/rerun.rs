@@ -13,8 +13,8 @@ use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MA
 use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;
-use palisade_sdk::Model;
-use palisade_sdk::proof::report::Content;
+use palisade_sdk::ModelHandle;
+use palisade_sdk::proof::report::ProofContent;
 use palisade_sdk::proof::{Proof, Report, Verdict, escape};
 use serde::{Serialize, Serializer};
 
@@ -26,7 +26,7 @@ pub(super) const REPRODUCED: &str =
 
 pub(super) enum Rerun {
     /// Has what was reproduced, unless a proven report shows that already.
-    Reproduced(Option<Box<Content>>),
+    Reproduced(Option<Box<ProofContent>>),
     NotReproduced(NotReproduced),
 }
 
@@ -47,8 +47,8 @@ pub(crate) enum NotReproduced {
 pub(super) fn run(
     context: &Context,
     proof: &Proof,
-    model: &Model,
-    mut content: Content,
+    model: &ModelHandle,
+    mut content: ProofContent,
     report: &Report,
 ) -> Rerun {
     let engine = LocalEngine::new(context.output);
@@ -73,7 +73,7 @@ pub(crate) fn compare(
     context: &Context,
     engine: &LocalEngine,
     proof: &Proof,
-    model: &Model,
+    model: &ModelHandle,
 ) -> Result<(), NotReproduced> {
     let (request, claimed) =
         proof.request().zip(proof.response()).ok_or(NotReproduced::Withheld)?;
@@ -182,11 +182,11 @@ impl fmt::Display for NotReproduced {
 impl Serialize for Rerun {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
-        struct Json<'a> {
+        struct RerunDocument<'a> {
             verdict: &'static str,
             headline: String,
             #[serde(flatten)]
-            reproduced: Option<&'a Content>,
+            reproduced: Option<&'a ProofContent>,
         }
         let (verdict, headline, reproduced) = match self {
             Self::Reproduced(shown) => ("reproduced", REPRODUCED.to_owned(), shown.as_deref()),
@@ -195,7 +195,7 @@ impl Serialize for Rerun {
             }
             Self::NotReproduced(cause) => ("undecided", cause.headline(), None),
         };
-        Json { verdict, headline, reproduced }.serialize(to)
+        RerunDocument { verdict, headline, reproduced }.serialize(to)
     }
 }
 

@@ -5,18 +5,23 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    Cell, ClaimedOrigin, Content, Decision, Integer, Limits, Model, Piece, Proven, Row, ShownTensor,
+    ClaimedOrigin, Integer, ProofContent, Proven, ReportedCell, ReportedDecision, ReportedLimits,
+    ReportedModel, ShownRow, ShownTensor, TextPiece,
 };
 use palisade_sdk::proof::{Failure, Report};
 use palisade_terminal::Text;
 
-use super::page::{Page, padded};
+use super::page::{TextPage, padded};
 use super::rerun::{REPRODUCED, Rerun};
-use super::{Findings, verdict_style};
+use super::{VerifyFindings, verdict_style};
 
 const LEGEND: &str = "Text after | is quoted from the file.";
 
-pub(super) fn describe(mut page: Page, findings: &Findings, sources: &[CheckpointSource]) -> Text {
+pub(super) fn describe(
+    mut page: TextPage,
+    findings: &VerifyFindings,
+    sources: &[CheckpointSource],
+) -> Text {
     if let (Report::Proven(proven), None) = (&findings.report, findings.not_reproduced()) {
         reference(&mut page, &proven.content);
     }
@@ -76,14 +81,14 @@ pub(super) fn next_step(failure: &Failure) -> String {
 }
 
 /// The sender's reference, on a line above the headline.
-fn reference(page: &mut Page, content: &Content) {
+fn reference(page: &mut TextPage, content: &ProofContent) {
     if !content.reference.is_empty() {
         page.pieces("Case ", &content.reference);
     }
 }
 
 /// The answer that completes the headline, and what led to it if it is a decision.
-fn quote(page: &mut Page, content: &Content) {
+fn quote(page: &mut TextPage, content: &ProofContent) {
     if !content.quote.is_empty() {
         page.pieces("  ", &content.quote);
     }
@@ -93,7 +98,7 @@ fn quote(page: &mut Page, content: &Content) {
 }
 
 /// Each name and value has a line of its own, so that none can pose as another.
-fn grounds(page: &mut Page, decision: &Decision) {
+fn grounds(page: &mut TextPage, decision: &ReportedDecision) {
     if let Some(label) = &decision.label {
         page.pieces("The score for ", label);
         page.paragraph("  ", &decision.explanation);
@@ -115,7 +120,7 @@ fn grounds(page: &mut Page, decision: &Decision) {
     }
 }
 
-fn cell(page: &mut Page, lead: &str, cell: &Cell) {
+fn cell(page: &mut TextPage, lead: &str, cell: &ReportedCell) {
     if cell.is_missing() {
         page.line(&format!("{lead}(missing)"));
     } else {
@@ -124,14 +129,14 @@ fn cell(page: &mut Page, lead: &str, cell: &Cell) {
 }
 
 /// Who listed the model, who ran it, and where the checkpoints came from.
-fn provenance(page: &mut Page, proven: &Proven) {
+fn provenance(page: &mut TextPage, proven: &Proven) {
     for sentence in &proven.provenance {
         page.paragraph("", sentence);
     }
 }
 
 /// The result of a comparison, and what the marks in the texts mean.
-fn notices(page: &mut Page, content: &Content) {
+fn notices(page: &mut TextPage, content: &ProofContent) {
     if let Some(comparison) = content.comparison {
         page.paragraph("Compared: ", comparison.text());
     }
@@ -140,7 +145,7 @@ fn notices(page: &mut Page, content: &Content) {
     }
 }
 
-fn content(page: &mut Page, content: &Content) {
+fn content(page: &mut TextPage, content: &ProofContent) {
     for warning in &content.warnings {
         page.paragraph("Warning: ", warning.text());
     }
@@ -153,14 +158,14 @@ fn content(page: &mut Page, content: &Content) {
     model(page, &content.model);
 }
 
-fn section(page: &mut Page, heading: &str, rows: &[Row]) {
+fn section(page: &mut TextPage, heading: &str, rows: &[ShownRow]) {
     if !rows.is_empty() {
         page.heading(heading);
     }
     let mut previous = None;
     for row in rows {
         if let Some(column) = &row.column {
-            let name = Piece { text: format!("{column}: "), marks: Vec::new() };
+            let name = TextPiece { text: format!("{column}: "), marks: Vec::new() };
             page.pieces(&format!("  {:<14}", row.label), &[&[name], &row.text[..]].concat());
             continue;
         }
@@ -180,7 +185,7 @@ fn section(page: &mut Page, heading: &str, rows: &[Row]) {
     }
 }
 
-fn tensor(page: &mut Page, ShownTensor { dtype, shape, count, values }: &ShownTensor) {
+fn tensor(page: &mut TextPage, ShownTensor { dtype, shape, count, values }: &ShownTensor) {
     let shape: Vec<String> = shape.iter().map(ToString::to_string).collect();
     page.field("  type", format!("{dtype} [{}]", shape.join(", ")));
     let shown = values.iter().map(|value| match value.as_str() {
@@ -196,7 +201,7 @@ fn tensor(page: &mut Page, ShownTensor { dtype, shape, count, values }: &ShownTe
     }
 }
 
-fn model(page: &mut Page, model: &Model) {
+fn model(page: &mut TextPage, model: &ReportedModel) {
     page.heading(match &model.listing {
         Some(listing) if listing.confirmed => "Model, confirmed by its listing",
         _ if model.confirmed => "Model, confirmed by your --model",
@@ -219,7 +224,7 @@ fn model(page: &mut Page, model: &Model) {
     }
 }
 
-fn origin(page: &mut Page, origin: &ClaimedOrigin) {
+fn origin(page: &mut TextPage, origin: &ClaimedOrigin) {
     page.quoted_field("repository", &origin.repository);
     page.quoted_field("precision", &origin.precision);
     page.field("to check", "this command must print the model's root:");
@@ -227,7 +232,7 @@ fn origin(page: &mut Page, origin: &ClaimedOrigin) {
     page.line(&format!("    {}", origin.command.replace(" --", " \\\n      --")));
 }
 
-fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
+fn job(page: &mut TextPage, Proven { job, request, .. }: &Proven) {
     page.heading("Job");
     page.field("id", &job.id);
     if let Some(request) = request {
@@ -235,7 +240,7 @@ fn job(page: &mut Page, Proven { job, request, .. }: &Proven) {
             "requests",
             format!("{}; this one has the index {}", request.count, request.index),
         );
-        if let Some(Limits { fuel, memory_bytes, response_bytes }) = &request.limits {
+        if let Some(ReportedLimits { fuel, memory_bytes, response_bytes }) = &request.limits {
             let bytes =
                 format!("{response_bytes} bytes of response, {memory_bytes} bytes of memory");
             page.field("its limits", format!("{fuel} fuel, {bytes}"));
@@ -283,7 +288,7 @@ fn with_name(id: &str, member: Option<&str>) -> String {
     member.map_or_else(|| id.to_owned(), |member| format!("{id} ({member})"))
 }
 
-fn chain(page: &mut Page, proven: &Proven, sources: &[CheckpointSource]) {
+fn chain(page: &mut TextPage, proven: &Proven, sources: &[CheckpointSource]) {
     page.heading("Chain");
     page.field("id", &proven.chain.id);
     page.quoted_field("name", &proven.chain.name);

@@ -16,16 +16,16 @@ use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::require_private;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::generation::{CHAT_TOKENS, add_date};
 use crate::inference::reserve_inputs;
 use crate::json::TextOr;
 use crate::memory::Reservation;
 use crate::metadata::Metadata;
-use crate::payer::{Call, Sent, TENSOR_COPIES, Terms};
-use crate::receipt::{Finished, Receipt};
+use crate::payer::{Call, SentJob, TENSOR_COPIES, Terms};
+use crate::receipt::{FinishedRequest, Receipt};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
@@ -52,7 +52,7 @@ struct JobQuery {
     /// `submit` returns once a node has the job, `result` waits for a submitted job, and `run` does
     /// both. `check` only validates the request, and costs nothing.
     #[param(inline)]
-    step: Step,
+    step: JobAction,
     /// The most to pay in upal for the model's fee, the priority fee and all attempts. Transaction fees
     /// and the model's deposit do not count.
     max_price: Option<u64>,
@@ -62,7 +62,8 @@ struct JobQuery {
 
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-enum Step {
+#[schema(as = Step)]
+enum JobAction {
     Check,
     Submit,
     Result,
@@ -156,7 +157,7 @@ pub(crate) async fn submit_or_run(
     let JobQuery { step, max_price, priority_fee } = http.query()?;
     let (line, elements) = body.split_at(Request::json_len(&body));
     if line.len() > json::BYTES_MAX {
-        return Err(Refusal::too_large(json::BYTES_MAX));
+        return Err(HttpRefusal::too_large(json::BYTES_MAX));
     }
     http.reserve(json::decoded_bytes_max(line, None)?).await?;
     reserve_inputs(http, elements.len(), 0).await?;
@@ -170,7 +171,7 @@ pub(crate) async fn submit_or_run(
 
     let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
     let fields = if is_list { Fields { name: &name, ..FIELDS } } else { FIELDS };
-    if matches!(step, Step::Check) {
+    if matches!(step, JobAction::Check) {
         gateway.checks.check_all(&served, &requests, fields).await?;
         return Ok(HttpResponse::json(&serde_json::Map::new()));
     }
@@ -184,9 +185,9 @@ pub(crate) async fn submit_or_run(
         }
     }
     let (all, cost) = match step {
-        Step::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
-        Step::Result => call.collect(requests).await?,
-        Step::Check | Step::Run => call.prove(requests).await?,
+        JobAction::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
+        JobAction::Result => call.collect(requests).await?,
+        JobAction::Check | JobAction::Run => call.prove(requests).await?,
     };
     if is_list {
         return Ok(answers(all, cost.0, fields));
@@ -196,21 +197,21 @@ pub(crate) async fn submit_or_run(
 }
 
 impl JobRequest<'_> {
-    fn read(mut self, served: &Served, elements: &[u8]) -> Result<Vec<Request>> {
+    fn read(mut self, served: &ServedModel, elements: &[u8]) -> Result<Vec<Request>> {
         let Some(list) = self.requests.take() else {
             return Ok(vec![self.read_one(served, elements)?]);
         };
         let has_more = self.text.is_some() || self.request.is_some() || self.reference.is_some();
         if list.is_empty() || has_more || !elements.is_empty() {
             let why = "must not be empty, and replaces text, request and reference";
-            return Err(Refusal::invalid("requests", why));
+            return Err(HttpRefusal::invalid("requests", why));
         }
         let read = |(at, json): (usize, &RawValue)| {
             let param = || format!("inputs[{}]", self.offset as usize + at);
             // The first is faster, and the second explains its errors.
             match serde_json::from_str(json.get()).or_else(|_| json::decode_at(&param(), json))? {
                 Request { body: RequestBody::Tensors { .. }, .. } => {
-                    Err(Refusal::invalid(&param(), "tensors need a job of their own"))
+                    Err(HttpRefusal::invalid(&param(), "tensors need a job of their own"))
                 }
                 request => Ok(request),
             }
@@ -218,7 +219,7 @@ impl JobRequest<'_> {
         list.into_iter().enumerate().map(read).collect()
     }
 
-    fn read_one(self, served: &Served, mut elements: &[u8]) -> Result<Request> {
+    fn read_one(self, served: &ServedModel, mut elements: &[u8]) -> Result<Request> {
         let mut request = match (self.text, self.request) {
             (Some(text), None) => {
                 let of_text = |card| Request::of_text(card, &text, CHAT_TOKENS);
@@ -227,12 +228,12 @@ impl JobRequest<'_> {
                     .card
                     .as_ref()
                     .and_then(of_text)
-                    .ok_or_else(|| Refusal::invalid("text", why))?
+                    .ok_or_else(|| HttpRefusal::invalid("text", why))?
             }
             (None, Some(request)) => json::decode_at("request", request)?,
-            _ => return Err(Refusal::invalid("text", "give either this or request")),
+            _ => return Err(HttpRefusal::invalid("text", "give either this or request")),
         };
-        let wrong = || Refusal::invalid("body", "must end with the elements of its tensors");
+        let wrong = || HttpRefusal::invalid("body", "must end with the elements of its tensors");
         if let RequestBody::Tensors { tensors, outputs } = &mut request.body {
             let arrays = tensors.drain(..).map(|tensor| {
                 let length = tensor.dtype.elements_len(&tensor.dims, elements)?;
@@ -267,7 +268,7 @@ pub(crate) async fn fetch_result(
 ) -> Result<HttpResponse> {
     require_private(gateway, "fetch the results of other requests", "palisade job watch JOB")?;
     let wrong =
-        || Refusal::invalid("job", "must have 64 hexadecimal digits, and may end in -INDEX");
+        || HttpRefusal::invalid("job", "must have 64 hexadecimal digits, and may end in -INDEX");
     let id = RequestId::parse(&body.job).ok_or_else(wrong)?;
     let gateway = gateway.clone();
     let memory = http.memory().clone();
@@ -278,16 +279,16 @@ fn download_result(gateway: &Gateway, memory: &Reservation, id: RequestId) -> Re
     let client = gateway.payer.client();
     let job = wait_for_end(client, &id.job)?;
     if !job.has_outputs() {
-        return Err(Finished::of(job.proof().clone()).refusal_of_failed(&job));
+        return Err(FinishedRequest::of(job.proof().clone()).refusal_of_failed(&job));
     }
     let output_bytes = job.statement().run.map_or(0, |run| run.output_bytes as usize);
     memory.add_blocking(TENSOR_COPIES * output_bytes)?;
     let result = client.result(&job, gateway.payer.wallet())?;
     let Some(found) = result.answers().nth(id.index as usize) else {
         let why = format!("the index must be below {}", result.answers().len());
-        return Err(Refusal::invalid("job", why));
+        return Err(HttpRefusal::invalid("job", why));
     };
-    let finished = Finished::of(found.proof_without_request()?);
+    let finished = FinishedRequest::of(found.proof_without_request()?);
     finished.answer(0, FIELDS)?;
     Ok(answer(&finished))
 }
@@ -306,10 +307,10 @@ fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
     }
 }
 
-fn submitted(sent: &Sent, max_price: Option<Amount>) -> HttpResponse {
+fn submitted(sent: &SentJob, max_price: Option<Amount>) -> HttpResponse {
     let (id, new) = match sent {
-        Sent::New(job) => (job.id, Some(job)),
-        Sent::Earlier(id) => (*id, None),
+        SentJob::New(job) => (job.id, Some(job)),
+        SentJob::Earlier(id) => (*id, None),
     };
     let model_fee_max = new.map_or(Amount::ZERO, |job| job.model_fee_max());
     let body = JobSubmitted {
@@ -322,7 +323,7 @@ fn submitted(sent: &Sent, max_price: Option<Amount>) -> HttpResponse {
     HttpResponse::json(&body).with_status(202).of_job(id)
 }
 
-fn answer(finished: &Finished) -> HttpResponse {
+fn answer(finished: &FinishedRequest) -> HttpResponse {
     let proof = &finished.proof;
     let id = RequestId::of(proof);
     let response = proof.response().unwrap_or_default().to_vec();
@@ -337,7 +338,7 @@ fn answer(finished: &Finished) -> HttpResponse {
     HttpResponse::new("application/octet-stream", body).of_requests([id])
 }
 
-fn answers(all: Vec<Finished>, cost: u64, fields: Fields<'_>) -> HttpResponse {
+fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResponse {
     let ids = all.iter().map(|it| RequestId::of(&it.proof));
     let ids = Vec::from_iter(ids);
     let mut jobs = Vec::new();

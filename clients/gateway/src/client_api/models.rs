@@ -8,15 +8,15 @@ use palisade_protocol::manifest::{DimSpec, InputSpec};
 use palisade_protocol::names::ListingName;
 use palisade_protocol::units::Amount;
 use palisade_requests::Card;
-use palisade_sdk::{Model, PushOrder, Registration};
+use palisade_sdk::{ModelHandle, PushOrder, Registration};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::require_private;
 use crate::Gateway;
 use crate::blocking::{on_cpu, on_nodes};
-use crate::catalog::Served;
-use crate::error::{Code, Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::inference::datatype::name_of;
 use crate::options::Mode;
 use crate::request::HttpRequest;
@@ -103,7 +103,7 @@ pub(crate) async fn open_model(
             let gateway = gateway.clone();
             on_cpu(move || open_file(&gateway, Path::new(&path))).await??
         }
-        _ => return Err(Refusal::invalid("name", "give either this or path")),
+        _ => return Err(HttpRefusal::invalid("name", "give either this or path")),
     };
     let manifest = &served.model.manifest;
     Ok(HttpResponse::json(&OpenedModel {
@@ -155,7 +155,7 @@ pub(crate) async fn remove_model(
     body: RemovalRequest,
 ) -> Result<HttpResponse> {
     require_private(gateway, "remove models", "palisade model remove NAME")?;
-    let wrong = |_| Refusal::invalid("root", "must have 64 hexadecimal digits");
+    let wrong = |_| HttpRefusal::invalid("root", "must have 64 hexadecimal digits");
     let root = body.root.parse().map_err(wrong)?;
     let gateway = gateway.clone();
     let remove = move || gateway.payer.client().remove_model(gateway.payer.wallet(), root);
@@ -163,16 +163,16 @@ pub(crate) async fn remove_model(
     Ok(HttpResponse::json(&RemovalResponse { height: inclusion.height.0 }))
 }
 
-async fn open_named(gateway: &Arc<Gateway>, name: &str) -> Result<Arc<Served>> {
+async fn open_named(gateway: &Arc<Gateway>, name: &str) -> Result<Arc<ServedModel>> {
     match (gateway.catalog.get(name).await, name.parse(), gateway.mode) {
-        (Err(refusal), Ok(root), Mode::Private) if refusal.code == Code::ModelNotFound => {
+        (Err(refusal), Ok(root), Mode::Private) if refusal.code == RefusalCode::ModelNotFound => {
             let transport = gateway.payer.client().transport().clone();
-            match on_nodes(move || Model::registered(&transport, &root)).await? {
+            match on_nodes(move || ModelHandle::registered(&transport, &root)).await? {
                 Err(problem) if problem.code == ErrorCode::ModelUnknown => {
                     let text = format!("no node knows a model with the root {root}");
-                    Err(Refusal {
+                    Err(HttpRefusal {
                         hint: Some(problem.hint),
-                        ..Refusal::new(Code::ModelNotFound, text)
+                        ..HttpRefusal::new(RefusalCode::ModelNotFound, text)
                     })
                 }
                 model => Ok(gateway.catalog.add(model?)),
@@ -183,9 +183,9 @@ async fn open_named(gateway: &Arc<Gateway>, name: &str) -> Result<Arc<Served>> {
 }
 
 /// The file is hashed each time, because it may have changed. The engine checks each model once.
-fn open_file(gateway: &Gateway, path: &Path) -> Result<Arc<Served>> {
+fn open_file(gateway: &Gateway, path: &Path) -> Result<Arc<ServedModel>> {
     require_private(gateway, "read files", "palisade model import FILE")?;
-    let model = Model::read(path)?;
+    let model = ModelHandle::read(path)?;
     if gateway.catalog.added(&model.root()).is_none() {
         gateway.trials.check(&model)?;
     }

@@ -10,13 +10,13 @@ use palisade_requests::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Prediction, Text, classification, classifier, predictions};
+use super::{Prediction, TextInput, classification, classifier, predictions};
 use crate::Gateway;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
 use crate::metadata::Metadata;
-use crate::payer::Answer;
+use crate::payer::CallAnswer;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
@@ -150,7 +150,7 @@ pub(crate) async fn pipeline(
 async fn classify(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
-    served: &Arc<Served>,
+    served: &Arc<ServedModel>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
     let texts = body.inputs.texts();
@@ -174,7 +174,7 @@ async fn classify(
 async fn find_entities(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
-    served: &Arc<Served>,
+    served: &Arc<ServedModel>,
     body: PipelineRequest,
 ) -> Result<HttpResponse> {
     let card = served.card_for(&[Task::TokenClassification])?;
@@ -184,7 +184,7 @@ async fn find_entities(
     let texts = body.inputs.texts();
     let truncate = parameters.truncate(card)?;
     if texts.iter().any(|(_, pair)| pair.is_some()) {
-        return Err(Refusal::invalid("inputs", "this model takes strings, not pairs"));
+        return Err(HttpRefusal::invalid("inputs", "this model takes strings, not pairs"));
     }
     let aggregation = parameters.aggregation_strategy.unwrap_or_default();
     let request = |(text, _)| RequestBody::TokenClassification { text, aggregation, truncate };
@@ -194,9 +194,9 @@ async fn find_entities(
     let ignored = parameters.ignore_labels.unwrap_or_else(|| ["O".to_owned()].into());
     let mut ids = Vec::new();
     let mut lists = Vec::new();
-    for Answer { id, response } in answers {
+    for CallAnswer { id, response } in answers {
         let Response::TokenClassification { entities, .. } = response else {
-            return Err(Refusal::unexpected(id));
+            return Err(HttpRefusal::unexpected(id));
         };
         let wanted = entities.into_iter().filter(|entity| !ignored.contains(&entity.label));
         lists.push(wanted.map(|entity| FoundEntity::new(entity, aggregation, id)).collect());
@@ -217,12 +217,12 @@ fn inputs(metadata: Metadata, store: Option<bool>) -> Texts {
 fn refuse<T>(card: &Card, name: &str, value: Option<&T>) -> Result<()> {
     value.map_or(Ok(()), |_| {
         let why = format!("does not apply to a model for {}; omit it", card.task);
-        Err(Refusal::unsupported(&format!("parameters.{name}"), why))
+        Err(HttpRefusal::unsupported(&format!("parameters.{name}"), why))
     })
 }
 
 impl PipelineInputs {
-    fn texts(&self) -> Vec<Text> {
+    fn texts(&self) -> Vec<TextInput> {
         let items = match self {
             Self::Many(items) => items.as_slice(),
             Self::One(item) => std::slice::from_ref(item),
@@ -242,7 +242,7 @@ impl PipelineParameters {
             (true, tokens) => truncate_to(card, param, tokens.unwrap_or(-1), Side::Right).map(Some),
             (false, None) => Ok(None),
             (false, Some(_)) => {
-                Err(Refusal::invalid(param, format!("omit it, or set {TRUNCATION}")))
+                Err(HttpRefusal::invalid(param, format!("omit it, or set {TRUNCATION}")))
             }
         }
     }

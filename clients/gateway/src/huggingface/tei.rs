@@ -9,10 +9,10 @@ use palisade_requests::{Activation, Side, Task, Truncate};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Prediction, Text, classification, classifier, predictions};
+use super::{Prediction, TextInput, classification, classifier, predictions};
 use crate::Gateway;
-use crate::catalog::Served;
-use crate::error::{Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, Result};
 use crate::metadata::Metadata;
 use crate::ranking::RankingCall;
 use crate::request::HttpRequest;
@@ -187,21 +187,21 @@ async fn model(
     http: &HttpRequest,
     in_body: Option<String>,
     task: Task,
-) -> Result<Arc<Served>> {
+) -> Result<Arc<ServedModel>> {
     match (http.path("model"), in_body) {
         ("", name) => gateway.catalog.get_or_only(name.as_deref(), task).await,
         (name, Some(other)) if name != other => {
-            Err(Refusal::invalid("model", "differs from the model in the path; omit it"))
+            Err(HttpRefusal::invalid("model", "differs from the model in the path; omit it"))
         }
         (name, _) => gateway.catalog.get(name).await,
     }
 }
 
-fn text_of(row: &[String]) -> Result<Text> {
+fn text_of(row: &[String]) -> Result<TextInput> {
     match row {
         [text] => Ok((text.clone(), None)),
         [first, second] => Ok((first.clone(), Some(second.clone()))),
-        _ => Err(Refusal::invalid(
+        _ => Err(HttpRefusal::invalid(
             "inputs",
             r#"an array of strings is one text or one pair; send several texts as [["a"], ["b"]]"#,
         )),

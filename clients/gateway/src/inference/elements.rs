@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 /// Encodes an element or nested arrays of them, in row-major order; `None` if one does not fit the type.
 pub(super) fn encode(dtype: Dtype, data: &RawValue) -> Option<Vec<u8>> {
-    let mut encoder = Encoder { dtype, out: Vec::new() };
+    let mut encoder = ElementEncoder { dtype, out: Vec::new() };
     data.deserialize_any(&mut encoder).ok().map(|()| encoder.out)
 }
 
@@ -24,18 +24,18 @@ pub(super) fn encoded_bytes_max(dtype: Dtype, data: &RawValue) -> usize {
     if dtype == Dtype::String { data.get().len() + 2 * count } else { size_of::<u64>() * count }
 }
 
-struct Encoder {
+struct ElementEncoder {
     dtype: Dtype,
     out: Vec<u8>,
 }
 
-impl Encoder {
+impl ElementEncoder {
     fn push<E: Error>(&mut self, value: impl Into<Value>) -> Result<(), E> {
         append(self.dtype, &value.into(), &mut self.out).ok_or_else(|| E::custom("wrong type"))
     }
 }
 
-impl<'de> DeserializeSeed<'de> for &mut Encoder {
+impl<'de> DeserializeSeed<'de> for &mut ElementEncoder {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -43,7 +43,7 @@ impl<'de> DeserializeSeed<'de> for &mut Encoder {
     }
 }
 
-impl<'de> Visitor<'de> for &mut Encoder {
+impl<'de> Visitor<'de> for &mut ElementEncoder {
     type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {

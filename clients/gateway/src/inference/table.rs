@@ -5,8 +5,8 @@ use palisade_requests::{Column, ColumnKind, Json, Policy, REASONS_MAX, Response,
 use palisade_sdk::npy::Array;
 
 use super::elements::Elements;
-use crate::error::{Refusal, Result};
-use crate::payer::Answer;
+use crate::error::{HttpRefusal, Result};
+use crate::payer::CallAnswer;
 use crate::request::HttpRequest;
 use crate::tables::{check_count, named};
 
@@ -38,12 +38,12 @@ pub(super) async fn rows(
             let why = format!(
                 "each column needs one input of the shape [{count}], or all {width} need one matrix"
             );
-            return Err(Refusal::invalid(&format!("inputs[{at}]"), why));
+            return Err(HttpRefusal::invalid(&format!("inputs[{at}]"), why));
         }
         let Some(column) = table.columns.iter().find(|column| column.name == name) else {
             let why =
                 format!("the column \"{name:.80}\" is unknown; GET /v2/models/NAME lists all");
-            return Err(Refusal::invalid(&format!("inputs[{at}]"), why));
+            return Err(HttpRefusal::invalid(&format!("inputs[{at}]"), why));
         };
         for (row, value) in rows.iter_mut().zip(values(&array)) {
             row.insert(name.clone(), cell((column, &value)));
@@ -116,9 +116,9 @@ pub(super) fn outputs(table: &Table, policy: Option<&Policy>, rows: u64) -> Vec<
 }
 
 /// Adds the elements of one row to an output.
-pub(super) fn append(output: &mut Tensor, table: &Table, answer: &Answer) -> Result<()> {
+pub(super) fn append(output: &mut Tensor, table: &Table, answer: &CallAnswer) -> Result<()> {
     let Response::Table { decision, reasons, labels, value } = &answer.response else {
-        return Err(Refusal::unexpected(answer.id));
+        return Err(HttpRefusal::unexpected(answer.id));
     };
     let string = |text: &str| {
         let length = u32::try_from(text.len()).unwrap_or(u32::MAX);

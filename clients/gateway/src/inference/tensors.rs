@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::datatype::{Datatype, name_of};
 use super::elements::{self, Elements};
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -55,16 +55,23 @@ impl RequestInput<'_> {
         let param = format!("inputs[{at}].data");
         let elements = match (parameters.binary_data_size, data) {
             (Some(size), None) => {
-                let short = || Refusal::invalid(&param, "the body ends before binary_data_size");
+                let short =
+                    || HttpRefusal::invalid(&param, "the body ends before binary_data_size");
                 binary.split_off(..size).ok_or_else(short)?.to_vec()
             }
             (None, Some(data)) => elements::encode(dtype, data).ok_or_else(|| {
-                Refusal::invalid(&param, format!("has an element that is not {}", name_of(dtype)))
+                HttpRefusal::invalid(
+                    &param,
+                    format!("has an element that is not {}", name_of(dtype)),
+                )
             })?,
-            _ => return Err(Refusal::invalid(&param, "give either this or binary_data_size")),
+            _ => return Err(HttpRefusal::invalid(&param, "give either this or binary_data_size")),
         };
         if dtype.elements_len(&dims, &elements) != Some(elements.len()) {
-            return Err(Refusal::invalid(&param, "does not have as many elements as the shape"));
+            return Err(HttpRefusal::invalid(
+                &param,
+                "does not have as many elements as the shape",
+            ));
         }
         let is_valid = match dtype {
             Dtype::Bool => elements.iter().all(|byte| *byte <= 1),
@@ -72,7 +79,7 @@ impl RequestInput<'_> {
             _ => true,
         };
         if !is_valid {
-            return Err(Refusal::invalid(&param, "BOOL is 0 or 1, and BYTES are UTF-8"));
+            return Err(HttpRefusal::invalid(&param, "BOOL is 0 or 1, and BYTES are UTF-8"));
         }
         Ok((Some(name), Array { dtype, dims, elements }))
     }

@@ -1,4 +1,4 @@
-//! [`Decoder`]: `serde_json`, except that a struct does not see members that are null.
+//! [`JsonDecoder`]: `serde_json`, except that a struct does not see members that are null.
 //!
 //! Stock clients send null for parameters that are not set, including ones that the gateway does not know.
 //! Nulls cannot be removed from the whole body, because they have a meaning in a schema.
@@ -10,15 +10,15 @@ use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::value::RawValue;
 use serde_json::{Error, Result};
 
-pub(super) struct Decoder<'de>(pub(super) &'de RawValue);
+pub(super) struct JsonDecoder<'de>(pub(super) &'de RawValue);
 
-impl Decoder<'_> {
+impl JsonDecoder<'_> {
     fn is_null(&self) -> bool {
         self.0.get() == "null"
     }
 }
 
-impl<'de> Deserializer<'de> for Decoder<'de> {
+impl<'de> Deserializer<'de> for JsonDecoder<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -74,7 +74,7 @@ impl<'de> Deserializer<'de> for Decoder<'de> {
     }
 }
 
-impl<'de> IntoDeserializer<'de, Error> for Decoder<'de> {
+impl<'de> IntoDeserializer<'de, Error> for JsonDecoder<'de> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {

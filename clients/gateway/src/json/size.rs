@@ -1,7 +1,7 @@
 //! Bounds what a JSON text takes once it is decoded, without decoding it. Its length says little: `{},`
 //! has three bytes, and becomes a struct of hundreds.
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 
 /// The most JSON in a request.
 pub(crate) const BYTES_MAX: usize = 16 << 20;
@@ -44,14 +44,14 @@ pub(crate) fn decoded_bytes_max(json: &[u8], streamed: Option<&str>) -> Result<u
         }
         if depth > DEPTH_MAX {
             let text = format!("the body must be nested at most {DEPTH_MAX} levels deep");
-            return Err(Refusal::new(Code::InvalidJson, text));
+            return Err(HttpRefusal::new(RefusalCode::InvalidJson, text));
         }
         if values >= VALUES_MAX || containers > CONTAINERS_MAX {
             let text = format!(
                 "the body may have {VALUES_MAX} JSON values, and {CONTAINERS_MAX} objects and \
                  arrays; split it into several requests"
             );
-            return Err(Refusal::new(Code::RequestTooLarge, text));
+            return Err(HttpRefusal::new(RefusalCode::RequestTooLarge, text));
         }
     }
     Ok(values * VALUE_BYTES + containers * CONTAINER_BYTES + text_bytes * TEXT_COPIES)
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn values_count_except_in_strings_and_streamed_members() {
-        let too_large = Some(Code::RequestTooLarge);
+        let too_large = Some(RefusalCode::RequestTooLarge);
         for (frame, expected) in [
             (r#"{"a": [*]}"#, too_large),
             (r#"{"a": "\"*"}"#, None),
@@ -84,7 +84,7 @@ mod tests {
             (r#"[{"data": 1}, *]"#, too_large),
             (r#"["data", *]"#, too_large),
             (r#"]"*\"#, None),
-            (&"[".repeat(DEPTH_MAX + 1), Some(Code::InvalidJson)),
+            (&"[".repeat(DEPTH_MAX + 1), Some(RefusalCode::InvalidJson)),
         ] {
             for many in ["1,".repeat(VALUES_MAX), "{},".repeat(CONTAINERS_MAX)] {
                 let found = decoded_bytes_max(frame.replace('*', &many).as_bytes(), Some("data"));

@@ -15,8 +15,8 @@ use super::logprobs::{self, TokenLogprob};
 use super::parameters::{CHAT_NAMES, ReasoningEffort, generation_request};
 use super::tools::{self, Tool, ToolCall, ToolCallDelta, ToolChoice};
 use crate::Gateway;
-use crate::error::{Refusal, Result};
-use crate::generation::{Generator, Settings};
+use crate::error::{HttpRefusal, Result};
+use crate::generation::{GenerationSettings, Generator};
 use crate::json::neutral;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
@@ -115,11 +115,11 @@ pub(crate) async fn chat(
     mut body: ChatRequest,
 ) -> Result<HttpResponse> {
     if body.top_logprobs > 0 && !body.logprobs {
-        return Err(Refusal::invalid("top_logprobs", "needs `logprobs: true`"));
+        return Err(HttpRefusal::invalid("top_logprobs", "needs `logprobs: true`"));
     }
     neutral("modalities", body.modalities.take(), vec!["text".to_owned()])?;
     neutral("verbosity", body.verbosity.as_deref(), "medium")?;
-    let settings = Settings {
+    let settings = GenerationSettings {
         logprobs: body
             .logprobs
             .then_some(Logprobs { alternatives: body.top_logprobs, prompt: false }),

@@ -10,14 +10,15 @@ use super::envelope::{Envelope, FinishReason};
 use super::logprobs::{CompletionLogprobs, text_of};
 use super::parameters::{CHAT_NAMES, generation_request};
 use crate::Gateway;
-use crate::error::{Refusal, Result};
-use crate::generation::{Generator, Names, Reply};
+use crate::error::{HttpRefusal, Result};
+use crate::generation::{GeneratedReply, Generator, ParameterNames};
 use crate::json::neutral;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
 const PROMPTS_MAX: usize = 256;
-const NAMES: Names = Names { prompt: "prompt", alternatives: "logprobs", ..CHAT_NAMES };
+const NAMES: ParameterNames =
+    ParameterNames { prompt: "prompt", alternatives: "logprobs", ..CHAT_NAMES };
 
 generation_request! {
     struct CompletionRequest {
@@ -72,7 +73,7 @@ pub(crate) async fn completions(
         && body.echo
     {
         let why = format!("would return a text that violates {param}; omit one of them");
-        return Err(Refusal::unsupported("echo", why));
+        return Err(HttpRefusal::unsupported("echo", why));
     }
     let prompts = body.prompt.read()?;
     // The text of token ids, or of a truncated prompt, is known only from its scored tokens.
@@ -84,7 +85,7 @@ pub(crate) async fn completions(
     let model = Generator::open(gateway, http, &body.model, NAMES).await?;
     let answers = model.generate(prompts.clone(), &settings).await?;
 
-    let choice = |(index, (prompt, answer)): (usize, (Prompt, &Reply))| {
+    let choice = |(index, (prompt, answer)): (usize, (Prompt, &GeneratedReply))| {
         let Generated { text, input, logprobs: scored, .. } = &answer.generated;
         let prompt = match prompt {
             Prompt::Text(text) if !input.truncated => text,
@@ -124,7 +125,10 @@ impl Prompts {
 
 fn batch<T>(items: Vec<T>, prompt: fn(T) -> Prompt) -> Result<Vec<Prompt>> {
     if !(1..=PROMPTS_MAX).contains(&items.len()) {
-        return Err(Refusal::invalid("prompt", format!("must have 1 to {PROMPTS_MAX} prompts")));
+        return Err(HttpRefusal::invalid(
+            "prompt",
+            format!("must have 1 to {PROMPTS_MAX} prompts"),
+        ));
     }
     Ok(items.into_iter().map(prompt).collect())
 }

@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::Gateway;
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::json::{OneOrMany, TextOr, decode_at};
 use crate::metadata::Metadata;
 use crate::request::HttpRequest;
@@ -131,7 +131,7 @@ fn read_texts(input: &RawValue) -> Result<Vec<String>> {
     if first_item.starts_with(|one: char| one.is_ascii_digit()) {
         let why = "token ids are those of another tokenizer; send text. In LangChain, set \
                    check_embedding_ctx_length=False";
-        return Err(Refusal::unsupported("input", why));
+        return Err(HttpRefusal::unsupported("input", why));
     }
     Ok(decode_at::<OneOrMany<String>>("input", input)?.0)
 }
@@ -143,8 +143,10 @@ fn kept_dimensions(card: &Card, wanted: Option<usize>) -> Result<Option<usize>> 
         (Some(count), Some(all)) if (1..=all).contains(&count) => {
             Ok(wanted.filter(|_| count < all))
         }
-        (_, Some(all)) => Err(Refusal::invalid("dimensions", format!("must be from 1 to {all}"))),
-        (_, None) => Err(Refusal::unsupported(
+        (_, Some(all)) => {
+            Err(HttpRefusal::invalid("dimensions", format!("must be from 1 to {all}")))
+        }
+        (_, None) => Err(HttpRefusal::unsupported(
             "dimensions",
             "the model does not declare them; omit the field",
         )),

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::generation::{Generator, Reply};
+use crate::generation::{GeneratedReply, Generator};
 use crate::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]
@@ -53,7 +53,7 @@ impl<C: Serialize> Envelope<C> {
         object: &'static str,
         model: &Generator<'_>,
         name: String,
-        answers: &[Reply],
+        answers: &[GeneratedReply],
         choices: Vec<C>,
     ) -> Self {
         let prompt_tokens =

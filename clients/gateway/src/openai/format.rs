@@ -4,10 +4,10 @@ use palisade_requests::{Format, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 
 /// A constraint with the parameter that it comes from.
-type Stated = (&'static str, Format);
+type StatedConstraint = (&'static str, Format);
 
 #[derive(Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -59,7 +59,7 @@ pub(super) fn constraint(
     format: ResponseFormat,
     structured: StructuredOutputs,
     guided: StructuredOutputs,
-) -> Result<Option<Stated>> {
+) -> Result<Option<StatedConstraint>> {
     let json_object = (structured.json_object == Some(true)).then_some(Format::JsonObject);
     let forms = [
         ("response_format", format.constraint()?),
@@ -73,7 +73,7 @@ pub(super) fn constraint(
     ];
     let mut stated = forms.into_iter().filter_map(|(param, constraint)| Some((param, constraint?)));
     match (stated.next(), stated.next()) {
-        (Some((first, _)), Some((second, _))) => Err(Refusal::invalid(
+        (Some((first, _)), Some((second, _))) => Err(HttpRefusal::invalid(
             second,
             format!("cannot be combined with {first}; omit one of them"),
         )),
@@ -89,10 +89,10 @@ fn parse_schema(param: &str, text: &str) -> Result<Json> {
     const BYTES_MAX: usize = 16 << 10;
     if text.len() > BYTES_MAX {
         let why = format!("as a string it can have {BYTES_MAX} bytes; send it as an object");
-        return Err(Refusal::invalid(param, why));
+        return Err(HttpRefusal::invalid(param, why));
     }
     serde_json::from_str(text)
-        .map_err(|error| Refusal::invalid(param, format!("must be a JSON schema: {error}")))
+        .map_err(|error| HttpRefusal::invalid(param, format!("must be a JSON schema: {error}")))
 }
 
 impl ResponseFormat {
@@ -111,7 +111,7 @@ impl ResponseFormatType {
             (Self::JsonSchema, Some(schema)) => Ok(Some(Format::JsonSchema(schema))),
             _ => {
                 let why = "is required with the type json_schema, and not allowed with other types";
-                Err(Refusal::invalid(param, why))
+                Err(HttpRefusal::invalid(param, why))
             }
         }
     }

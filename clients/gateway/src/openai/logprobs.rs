@@ -1,7 +1,7 @@
 //! OpenAI's two forms of log-probabilities. All values are from before temperature and constraint.
 
 use indexmap::IndexMap;
-use palisade_requests::{Generated, ScoredToken, Token};
+use palisade_requests::{Generated, ScoredToken, TokenWithLogprob};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -36,7 +36,7 @@ pub(super) struct CompletionLogprobs {
 
 /// `None` if the request has not asked for them.
 pub(super) fn of_message(generated: &Generated) -> Option<Vec<TokenLogprob>> {
-    let describe = |token: &Token| TopLogprob {
+    let describe = |token: &TokenWithLogprob| TopLogprob {
         token: name(token),
         logprob: token.logprob.unwrap_or_default(),
         bytes: bytes(token).to_vec(),
@@ -54,12 +54,12 @@ pub(super) fn text_of(tokens: &[ScoredToken]) -> String {
     String::from_utf8_lossy(&all).into_owned()
 }
 
-fn bytes(token: &Token) -> &[u8] {
+fn bytes(token: &TokenWithLogprob) -> &[u8] {
     token.bytes.as_deref().unwrap_or(token.text.as_bytes())
 }
 
 /// A token as OpenAI writes it: its text, or `bytes:\xe2\x80` if it has part of a character.
-fn name(token: &Token) -> String {
+fn name(token: &TokenWithLogprob) -> String {
     match &token.bytes {
         Some(bytes) => format!("bytes:{}", bytes.escape_ascii()),
         None => token.text.clone(),

@@ -7,7 +7,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::Gateway;
-use crate::catalog::Entry;
+use crate::catalog::ModelAlias;
 use crate::error::Result;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
@@ -65,7 +65,7 @@ pub(crate) async fn model(gateway: &Arc<Gateway>, http: &HttpRequest) -> Result<
     Ok(HttpResponse::json(&describe(gateway, model).await))
 }
 
-async fn describe(gateway: &Arc<Gateway>, model: Entry) -> ModelObject {
+async fn describe(gateway: &Arc<Gateway>, model: ModelAlias) -> ModelObject {
     let manifest = gateway.catalog.manifest_of(&model).await.ok();
     let card = manifest.as_ref().and_then(|manifest| Card::from_bytes(&manifest.card));
     ModelObject {

@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
-use crate::generation::{Names, Truncation};
+use crate::error::{HttpRefusal, Result};
+use crate::generation::{ParameterNames, Truncation};
 
-pub(super) const CHAT_NAMES: Names = Names {
+pub(super) const CHAT_NAMES: ParameterNames = ParameterNames {
     prompt: "messages",
     max_tokens: "max_tokens",
     alternatives: "top_logprobs",
@@ -94,7 +94,7 @@ macro_rules! generation_request {
 
         impl $name {
             /// Moves the shared parameters out of the request.
-            fn take_settings(&mut self) -> crate::error::Result<crate::generation::Settings> {
+            fn take_settings(&mut self) -> crate::error::Result<crate::generation::GenerationSettings> {
                 use std::mem::take;
 
                 use super::{format, parameters};
@@ -114,7 +114,7 @@ macro_rules! generation_request {
                     json_object: None,
                 };
                 let structured = take(&mut self.structured_outputs);
-                Ok(crate::generation::Settings {
+                Ok(crate::generation::GenerationSettings {
                     max_tokens: parameters::max_tokens(self.max_tokens, self.max_completion_tokens)?,
                     temperature: self.temperature,
                     top_p: self.top_p,
@@ -136,14 +136,18 @@ pub(super) use generation_request;
 
 pub(super) fn max_tokens(old: Option<u32>, new: Option<u32>) -> Result<Option<u32>> {
     if old.zip(new).is_some_and(|(old, new)| old != new) {
-        return Err(Refusal::invalid("max_tokens", "differs from max_completion_tokens; omit it"));
+        return Err(HttpRefusal::invalid(
+            "max_tokens",
+            "differs from max_completion_tokens; omit it",
+        ));
     }
     Ok(old.or(new))
 }
 
 pub(super) fn top_k(count: Option<i64>) -> Result<u32> {
-    u32::try_from(count.filter(|count| *count != -1).unwrap_or(0))
-        .map_err(|_| Refusal::invalid("top_k", "must be a number of tokens, or 0 or -1 for all"))
+    u32::try_from(count.filter(|count| *count != -1).unwrap_or(0)).map_err(|_| {
+        HttpRefusal::invalid("top_k", "must be a number of tokens, or 0 or -1 for all")
+    })
 }
 
 pub(super) fn truncation(count: Option<i64>) -> Result<Option<Truncation>> {
@@ -151,7 +155,7 @@ pub(super) fn truncation(count: Option<i64>) -> Result<Option<Truncation>> {
         None => Ok(None),
         Some(-1) => Ok(Some(Truncation::ToFit)),
         Some(count @ 1..) => Ok(Some(Truncation::Last(count.try_into().unwrap_or(u32::MAX)))),
-        Some(_) => Err(Refusal::invalid(
+        Some(_) => Err(HttpRefusal::invalid(
             "truncate_prompt_tokens",
             "must be at least 1, or -1 to keep what fits",
         )),

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use palisade_requests::Chat;
 
 use self::events::ResponseEvent;
-use self::output::{Outcome, ResponseObject};
+use self::output::{ResponseObject, ResponseOutcome};
 use self::parameters::ResponsesRequest;
 use crate::Gateway;
 use crate::error::Result;
-use crate::generation::{Generator, Names};
+use crate::generation::{Generator, ParameterNames};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
-const NAMES: Names = Names {
+const NAMES: ParameterNames = ParameterNames {
     prompt: "input",
     max_tokens: "max_output_tokens",
     alternatives: "top_logprobs",
@@ -51,7 +51,7 @@ pub(crate) async fn responses(
         Generator::open(gateway, http, &body.model, NAMES).await?.chat(chat, &settings).await?;
 
     let job = reply.id.job;
-    let outcome = Outcome::of(&reply);
+    let outcome = ResponseOutcome::of(&reply);
     body.store = Some(gateway.payer.stores(body.store));
     let is_stream = body.stream;
     let object = ResponseObject::new(job, body, outcome);

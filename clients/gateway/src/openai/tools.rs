@@ -6,8 +6,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
-use crate::generation::Reply;
+use crate::error::{HttpRefusal, Result};
+use crate::generation::GeneratedReply;
 use crate::json::{TextOr, decoded_bytes_max};
 use crate::request::HttpRequest;
 
@@ -124,7 +124,7 @@ pub(crate) fn read(
     choice: Option<ToolChoice>,
     parallel: Option<bool>,
 ) -> Result<Option<Tools>> {
-    let invalid = |why| Err(Refusal::invalid("tool_choice", why));
+    let invalid = |why| Err(HttpRefusal::invalid("tool_choice", why));
     let choice = match choice.unwrap_or_else(|| ToolChoice::mode("auto")).0 {
         TextOr::Text(mode) => match (mode.as_str(), tools.len()) {
             ("none", _) | ("auto", 0) => return Ok(None),
@@ -143,7 +143,7 @@ pub(crate) fn read(
 }
 
 /// The ids follow from the job, so an application can recognise a call that a retry returns again.
-pub(crate) fn calls_of(reply: &Reply) -> Vec<ToolCall> {
+pub(crate) fn calls_of(reply: &GeneratedReply) -> Vec<ToolCall> {
     let calls = reply.generated.tool_calls.iter().cloned().enumerate().map(|(index, call)| {
         let hash = sha256(format!("{} call {index}", reply.id).as_bytes()).0;
         let id =
@@ -168,6 +168,6 @@ pub(crate) fn earlier_call(
 ) -> Result<requests::ToolCall> {
     match serde_json::from_str(if arguments.is_empty() { "{}" } else { arguments }) {
         Ok(arguments @ Json::Object(_)) => Ok(requests::ToolCall { id, name, arguments }),
-        _ => Err(Refusal::invalid(param, "`arguments` must be a string with a JSON object")),
+        _ => Err(HttpRefusal::invalid(param, "`arguments` must be a string with a JSON object")),
     }
 }

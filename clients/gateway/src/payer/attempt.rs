@@ -15,76 +15,77 @@ use palisade_records::CallEnd;
 use tokio::sync::OwnedMutexGuard;
 
 use super::delivery::Delivery;
-use super::identity::Identity;
-use super::origin::Origin;
+use super::identity::RetryIdentity;
+use super::origin::CallOrigin;
 use super::stored_calls::StoredCalls;
-use crate::error::Refusal;
+use crate::error::HttpRefusal;
 use crate::lock;
-use crate::timing::Timing;
+use crate::timing::OrderTiming;
 
-/// The lines of attempts that wait or run, by their name.
+/// The locks of the attempts that wait or run, by their name.
 #[derive(Default)]
-pub(super) struct Turns(Mutex<BTreeMap<Digest, Weak<Line>>>);
+pub(super) struct CallLocks(Mutex<BTreeMap<Digest, Weak<CallLock>>>);
 
-struct Line {
-    turns: Arc<Turns>,
+struct CallLock {
+    call_locks: Arc<CallLocks>,
     name: Digest,
     mutex: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Keeps other attempts with the same name waiting, until it is dropped.
-pub(super) struct Turn {
+pub(super) struct CallGuard {
     _guard: OwnedMutexGuard<()>,
-    _line: Arc<Line>,
+    _lock: Arc<CallLock>,
 }
 
 /// An HTTP request whose turn it is.
 pub(crate) struct Attempt {
-    pub(super) identity: Identity,
+    pub(super) identity: RetryIdentity,
     pub(super) arrived: TimeMs,
-    pub(super) turn: Arc<Turn>,
+    pub(super) guard: Arc<CallGuard>,
     calls: Arc<StoredCalls>,
     /// Set once the handler has begun a call.
-    origin: Mutex<Option<Origin>>,
+    origin: Mutex<Option<CallOrigin>>,
     stays_open: AtomicBool,
-    timing: Mutex<Option<Timing>>,
+    timing: Mutex<Option<OrderTiming>>,
 }
 
-impl Turns {
-    async fn wait(self: &Arc<Self>, name: Digest) -> Turn {
-        let line = self.line(name);
-        Turn { _guard: line.mutex.clone().lock_owned().await, _line: line }
+impl CallLocks {
+    async fn wait(self: &Arc<Self>, name: Digest) -> CallGuard {
+        let call_lock = self.lock_for(name);
+        CallGuard { _guard: call_lock.mutex.clone().lock_owned().await, _lock: call_lock }
     }
 
-    fn line(self: &Arc<Self>, name: Digest) -> Arc<Line> {
-        let mut lines = lock(&self.0);
-        lines.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let line = Arc::new(Line { turns: self.clone(), name, mutex: Arc::default() });
-            lines.insert(name, Arc::downgrade(&line));
-            line
+    fn lock_for(self: &Arc<Self>, name: Digest) -> Arc<CallLock> {
+        let mut by_name = lock(&self.0);
+        by_name.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let call_lock =
+                Arc::new(CallLock { call_locks: self.clone(), name, mutex: Arc::default() });
+            by_name.insert(name, Arc::downgrade(&call_lock));
+            call_lock
         })
     }
 }
 
-impl Drop for Line {
+impl Drop for CallLock {
     fn drop(&mut self) {
-        let mut lines = lock(&self.turns.0);
+        let mut by_name = lock(&self.call_locks.0);
         // A new attempt may have taken the name already.
-        if lines.get(&self.name).is_some_and(|line| line.strong_count() == 0) {
-            lines.remove(&self.name);
+        if by_name.get(&self.name).is_some_and(|call_lock| call_lock.strong_count() == 0) {
+            by_name.remove(&self.name);
         }
     }
 }
 
 impl Attempt {
     pub(super) async fn wait(
-        turns: &Arc<Turns>,
+        call_locks: &Arc<CallLocks>,
         calls: Arc<StoredCalls>,
-        identity: Identity,
+        identity: RetryIdentity,
     ) -> Self {
         let arrived = wall();
         Self {
-            turn: Arc::new(turns.wait(identity.name).await),
+            guard: Arc::new(call_locks.wait(identity.name).await),
             identity,
             arrived,
             calls,
@@ -95,7 +96,7 @@ impl Attempt {
     }
 
     /// Says which call ends with this attempt.
-    pub(super) fn set_origin(&self, origin: Origin) {
+    pub(super) fn set_origin(&self, origin: CallOrigin) {
         *lock(&self.origin) = Some(origin);
     }
 
@@ -105,16 +106,16 @@ impl Attempt {
     }
 
     /// The orders of a call run at once, so the caller has waited for the one that ends last.
-    pub(super) fn set_timing(&self, timing: Option<Timing>) {
+    pub(super) fn set_timing(&self, timing: Option<OrderTiming>) {
         *lock(&self.timing) = timing;
     }
 
-    pub(crate) fn timing(&self) -> Option<Timing> {
+    pub(crate) fn timing(&self) -> Option<OrderTiming> {
         lock(&self.timing).clone()
     }
 
     /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.
-    pub(crate) fn finish(self, refusal: Option<&Refusal>) -> Delivery {
+    pub(crate) fn finish(self, refusal: Option<&HttpRefusal>) -> Delivery {
         let origin = lock(&self.origin).filter(|_| !self.stays_open.load(Ordering::Relaxed));
         let Some(origin) = origin else { return Delivery::default() };
         let calls = self.calls;
@@ -136,13 +137,13 @@ mod tests {
 
     #[test]
     fn equal_names_take_turns_and_one_that_gives_up_leaves_nothing() {
-        let turns = Arc::new(Turns::default());
-        let try_turn = |name| turns.wait(Digest([name; 32])).now_or_never();
+        let call_locks = Arc::new(CallLocks::default());
+        let try_turn = |name| call_locks.wait(Digest([name; 32])).now_or_never();
         let first = try_turn(1).unwrap();
         assert!(try_turn(1).is_none());
         assert!(try_turn(2).is_some());
         drop(first);
         assert!(try_turn(1).is_some());
-        assert!(lock(&turns.0).is_empty());
+        assert!(lock(&call_locks.0).is_empty());
     }
 }

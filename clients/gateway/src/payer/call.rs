@@ -16,31 +16,33 @@ use palisade_clock::Deadline;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{self as records, CallEnd, Claim, JobState, Storage};
+use palisade_records::{self as records, CallEnd, Claim, JobState, Persistence};
 use palisade_requests::{Request, RequestError, Response, Task};
 use palisade_sdk::SubmittedJob;
 use tokio::sync::oneshot;
 
-use super::earlier::{Progress, still_open};
-use super::order::{Order, OrderOutcome, Paid, Remedy, Setback, Share, Terms, quote_all};
-use super::origin::{Arrival, History, Origin, Salt};
+use super::earlier::{CallProgress, still_open};
+use super::order::{
+    CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms, quote_all,
+};
+use super::origin::{Arrival, CallHistory, CallOrigin, Salt};
 use super::output_memory::OutputMemory;
-use super::queue::Size;
+use super::queue::BatchSize;
 use super::{run_order, run_quoted, task_ended};
-use crate::catalog::Served;
-use crate::error::{Code, Refusal, Result};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::faults::Fault;
 use crate::fields::Fields;
 use crate::metadata::with_header_reference;
-use crate::metrics::Counted;
-use crate::receipt::Finished;
+use crate::metrics::GaugeGuard;
+use crate::receipt::FinishedRequest;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::{Gateway, blocking};
 
 /// The most jobs of one call that run at once.
 const CALL_JOBS_MAX: usize = 8;
-/// How often a call reads the database again after a [`Setback`], before its caller gets that.
+/// How often a call reads the database again after a [`OrderFailure`], before its caller gets that.
 const REREADS_MAX: usize = 8;
 /// How long a retry waits for a job that another attempt has left open. Such a job can stay open for ever.
 const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
@@ -51,22 +53,22 @@ const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct Call<'a> {
     pub(super) gateway: &'a Arc<Gateway>,
     http: &'a HttpRequest,
-    served: &'a Arc<Served>,
+    served: &'a Arc<ServedModel>,
     fields: Fields<'a>,
     terms: Terms,
-    origin: Origin,
-    history: History,
+    origin: CallOrigin,
+    history: CallHistory,
 }
 
 /// A verified response, which is not an error.
-pub(crate) struct Answer {
+pub(crate) struct CallAnswer {
     pub(crate) id: RequestId,
     pub(crate) response: Response,
 }
 
 /// What a call may do about requests that have no answer yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Payment {
+enum PaymentMode {
     /// It may share a job with other calls.
     Shared,
     /// It has jobs of its own.
@@ -77,13 +79,13 @@ enum Payment {
 
 /// The checked requests of a call, and the memory for their responses.
 #[derive(Clone)]
-pub(super) struct Work {
+pub(super) struct CheckedRequests {
     requests: Arc<Vec<Request>>,
     memory: Arc<OutputMemory>,
 }
 
 /// The job that [`Call::send`] has paid for, or has found.
-pub(crate) enum Sent {
+pub(crate) enum SentJob {
     New(Box<SubmittedJob>),
     Earlier(JobId),
 }
@@ -93,7 +95,7 @@ impl<'a> Call<'a> {
     pub(crate) async fn begin(
         gateway: &'a Arc<Gateway>,
         http: &'a HttpRequest,
-        served: &'a Arc<Served>,
+        served: &'a Arc<ServedModel>,
         store: Option<bool>,
         fields: Fields<'a>,
     ) -> Result<Self> {
@@ -105,15 +107,16 @@ impl<'a> Call<'a> {
             salt: random()?,
             created: palisade_clock::wall(),
         };
-        let storage = if gateway.payer.stores(store) { Storage::Stored } else { Storage::Unstored };
+        let storage =
+            if gateway.payer.stores(store) { Persistence::Stored } else { Persistence::Unstored };
         let mut call = Self {
             gateway,
             http,
             served,
             fields,
             terms: Terms::default(),
-            origin: Origin { call: record, storage },
-            history: History::default(),
+            origin: CallOrigin { call: record, storage },
+            history: CallHistory::default(),
         };
         call.reread().await?;
         Ok(call)
@@ -130,40 +133,46 @@ impl<'a> Call<'a> {
 
     /// Returns an answer for each request, in the same order. It pays only for requests that no earlier attempt
     /// has put into a job.
-    pub(crate) async fn run(&self, requests: &[Request]) -> Result<Vec<Answer>> {
+    pub(crate) async fn run(&self, requests: &[Request]) -> Result<Vec<CallAnswer>> {
         let requests = with_header_reference(self.http, requests).await?.into_owned();
         let work = self.prepare(requests, |_| true).await?;
-        let paid = self.clone().complete(&work, Payment::Shared).await?;
-        let read = |(at, finished): (usize, Finished)| {
+        let paid = self.clone().complete(&work, PaymentMode::Shared).await?;
+        let read = |(at, finished): (usize, FinishedRequest)| {
             let response = finished.answer(at, self.fields)?;
-            Ok(Answer { id: RequestId::of(&finished.proof), response })
+            Ok(CallAnswer { id: RequestId::of(&finished.proof), response })
         };
         paid.finished.into_iter().enumerate().map(read).collect()
     }
 
     /// As [`Self::run`], for a caller that gets the proofs and the cost of all attempts, and therefore jobs of
     /// its own. A response may be an error.
-    pub(crate) async fn prove(self, requests: Vec<Request>) -> Result<(Vec<Finished>, Amount)> {
+    pub(crate) async fn prove(
+        self,
+        requests: Vec<Request>,
+    ) -> Result<(Vec<FinishedRequest>, Amount)> {
         let work = self.prepare(requests, |_| true).await?;
-        let paid = self.complete(&work, Payment::Alone).await?;
+        let paid = self.complete(&work, PaymentMode::Alone).await?;
         Ok((paid.finished, paid.cost))
     }
 
     /// As [`Self::prove`], after [`Self::send`].
-    pub(crate) async fn collect(self, requests: Vec<Request>) -> Result<(Vec<Finished>, Amount)> {
+    pub(crate) async fn collect(
+        self,
+        requests: Vec<Request>,
+    ) -> Result<(Vec<FinishedRequest>, Amount)> {
         if self.history.claims.is_empty() {
             let text =
                 "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
-            return Err(Refusal::new(Code::AnswerNotStored, text));
+            return Err(HttpRefusal::new(RefusalCode::AnswerNotStored, text));
         }
         let work = self.prepare(requests, |_| true).await?;
-        let paid = self.complete(&work, Payment::Collect).await?;
+        let paid = self.complete(&work, PaymentMode::Collect).await?;
         Ok((paid.finished, paid.cost))
     }
 
     /// Pays for the first order, and returns once a node has its job. The order goes on, and a later attempt at
     /// the same call gets the results.
-    pub(crate) async fn send(self, requests: Vec<Request>) -> Result<Sent> {
+    pub(crate) async fn send(self, requests: Vec<Request>) -> Result<SentJob> {
         let attempt = self.http.attempt();
         attempt.leave_open();
         let work = self.prepare(requests, |fault| !fault.concerns_result()).await?;
@@ -171,7 +180,7 @@ impl<'a> Call<'a> {
             |claim: &&Claim| claim.requests.start == 0 && claim.state != JobState::Rejected;
         if let Some(claim) = self.history.claims.iter().rfind(may_run) {
             self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
-            return Ok(Sent::Earlier(claim.job));
+            return Ok(SentJob::Earlier(claim.job));
         }
         let mut orders = self.orders_of_all(&work).await?;
         let is_only_order = orders.len() == 1;
@@ -180,30 +189,34 @@ impl<'a> Call<'a> {
         order.on_submitted = Some(sender);
         let gateway = self.gateway.clone();
         let origin = self.origin;
-        let turn = attempt.turn.clone();
+        let guard = attempt.guard.clone();
         let running = tokio::spawn(async move {
             let result = run_order(&gateway, order).await.result;
             // The SDK has tried all that it could, so the next attempt must not raise any limit again.
             if result.is_ok() && is_only_order && origin.call.is_idempotent {
                 gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::wall()));
             }
-            drop(turn);
+            drop(guard);
             result.err()
         });
         match submitted.await {
-            Ok(job) => Ok(Sent::New(Box::new(job))),
+            Ok(job) => Ok(SentJob::New(Box::new(job))),
             Err(error) => match running.await.map_err(task_ended)? {
-                Some(setback) => Err(setback.refusal),
+                Some(failure) => Err(failure.refusal),
                 None => Err(task_ended(error)),
             },
         }
     }
 
     /// Also fails if a test has asked for a fault that `applies` to this call.
-    async fn prepare(&self, requests: Vec<Request>, applies: fn(&Fault) -> bool) -> Result<Work> {
+    async fn prepare(
+        &self,
+        requests: Vec<Request>,
+        applies: fn(&Fault) -> bool,
+    ) -> Result<CheckedRequests> {
         self.gateway.checks.check_all(self.served, &requests, self.fields).await?;
         let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), &requests).await?;
-        let work = Work { requests: Arc::new(requests), memory: Arc::new(memory) };
+        let work = CheckedRequests { requests: Arc::new(requests), memory: Arc::new(memory) };
         let fault = *self.http.fault.get_or_init(|| self.gateway.faults.take(applies));
         if let Some(fault) = fault.filter(|_| !work.requests.is_empty()) {
             Box::pin(self.inject(fault, &work)).await?;
@@ -223,32 +236,36 @@ impl<'a> Call<'a> {
     }
 
     /// Gets a response for each request: from earlier attempts where it can, and otherwise from new jobs.
-    async fn complete(mut self, work: &Work, mut payment: Payment) -> Result<Paid> {
+    async fn complete(
+        mut self,
+        work: &CheckedRequests,
+        mut payment: PaymentMode,
+    ) -> Result<PaidResponses> {
         let mut rereads = 0;
         loop {
             Box::pin(self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT)).await?;
             let count = work.requests.len();
             let read =
-                Progress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
+                CallProgress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
             let progress = Box::pin(read).await?;
             if rereads == 0 {
                 self.gateway.metrics.joined.inc_by(progress.costs.len() as u64);
             }
-            let setback = match self.pay_for_rest(work, progress, payment).await {
+            let failure = match self.pay_for_rest(work, progress, payment).await {
                 Ok(paid) => return Ok(paid),
-                Err(setback) => setback,
+                Err(failure) => failure,
             };
-            if setback.remedy == Remedy::None || rereads == REREADS_MAX {
-                return Err(setback.refusal);
+            if failure.remedy == Remedy::None || rereads == REREADS_MAX {
+                return Err(failure.refusal);
             }
             rereads += 1;
             self.reread().await?;
             // The last tries are alone, so that a call never fails because of the claims of others.
-            let is_unlucky = payment == Payment::Shared && rereads > REREADS_MAX / 2;
-            if setback.remedy == Remedy::RunAlone || is_unlucky {
-                payment = Payment::Alone;
+            let is_unlucky = payment == PaymentMode::Shared && rereads > REREADS_MAX / 2;
+            if failure.remedy == Remedy::RunAlone || is_unlucky {
+                payment = PaymentMode::Alone;
             }
-            if setback.remedy == Remedy::Reread && rereads > 1 {
+            if failure.remedy == Remedy::Reread && rereads > 1 {
                 // A new job can replace a rejected one only by taking its nonce, and that has failed. The first
                 // refusal may have been about another call in a shared job.
                 Box::pin(self.wait_for_jobs(JobState::Rejected, REJECTED_JOB_WAIT)).await?;
@@ -267,7 +284,7 @@ impl<'a> Call<'a> {
             if deadline.passed() {
                 return Err(still_open(job));
             }
-            let _waiting = Counted::new(&self.gateway.metrics.waiting);
+            let _waiting = GaugeGuard::new(&self.gateway.metrics.waiting);
             self.gateway.payer.recoveries.advance(self.gateway, job).await?;
             self.reread().await?;
         }
@@ -275,13 +292,13 @@ impl<'a> Call<'a> {
 
     async fn pay_for_rest(
         &self,
-        work: &Work,
-        mut progress: Progress,
-        payment: Payment,
-    ) -> Result<Paid, Setback> {
+        work: &CheckedRequests,
+        mut progress: CallProgress,
+        payment: PaymentMode,
+    ) -> Result<PaidResponses, OrderFailure> {
         // A call that has ended is answered in the same way again, which must cost nothing.
         let has_ended = self.history.end.is_some();
-        if (has_ended || payment == Payment::Collect)
+        if (has_ended || payment == PaymentMode::Collect)
             && let Some(refusal) = progress.failure(self.gateway).await?
         {
             return Err(refusal.into());
@@ -297,13 +314,13 @@ impl<'a> Call<'a> {
             if has_ended {
                 let text = "this request has ended, and replaying it would need a new job; send it \
                             with a new Idempotency-Key to pay for that";
-                return Err(Refusal::new(Code::AnswerNotStored, text).into());
+                return Err(HttpRefusal::new(RefusalCode::AnswerNotStored, text).into());
             }
             let paid = self.pay(work, &progress, positions.clone(), payment).await;
-            let paid = paid.map_err(|mut setback| {
+            let paid = paid.map_err(|mut failure| {
                 let earlier = progress.costs.keys().next().map(|job| RequestId::from(*job));
-                setback.refusal.id = setback.refusal.id.or(earlier);
-                setback
+                failure.refusal.id = failure.refusal.id.or(earlier);
+                failure
             })?;
             cost = cost.saturating_add(paid.cost);
             for (at, mut finished) in positions.into_iter().zip(paid.finished) {
@@ -311,27 +328,27 @@ impl<'a> Call<'a> {
                 progress.finished[at] = Some(finished);
             }
         }
-        Ok(Paid { finished: progress.finished.into_iter().flatten().collect(), cost })
+        Ok(PaidResponses { finished: progress.finished.into_iter().flatten().collect(), cost })
     }
 
     /// Returns the responses to the requests at these positions.
     async fn pay(
         &self,
-        work: &Work,
-        progress: &Progress,
+        work: &CheckedRequests,
+        progress: &CallProgress,
         positions: Vec<usize>,
-        payment: Payment,
-    ) -> Result<Paid, Setback> {
+        payment: PaymentMode,
+    ) -> Result<PaidResponses, OrderFailure> {
         let payer = &self.gateway.payer;
         let share = self.share(work, positions, progress.costs.keys().copied().collect());
         let params = payer.params().await?;
         // The input of a shared job is in the database while it runs.
-        let may_share = payment == Payment::Shared
-            && self.origin.storage == Storage::Stored
+        let may_share = payment == PaymentMode::Shared
+            && self.origin.storage == Persistence::Stored
             && self.terms.fuel_limit.is_none()
             && progress.finished.iter().all(Option::is_none);
         if let Some(card) = self.served.card.as_ref().filter(|_| may_share)
-            && let Some(size) = Size::if_small(card, &work.requests, &params)
+            && let Some(size) = BatchSize::if_small(card, &work.requests, &params)
         {
             let outcome = payer.queues.run(self.gateway, self.served, share, size).await;
             return self.note_timing(outcome);
@@ -351,7 +368,7 @@ impl<'a> Call<'a> {
     }
 
     /// The fuel limit of a job for only this request, if its response says what it needs.
-    fn fuel_for(&self, finished: &Finished) -> Option<Fuel> {
+    fn fuel_for(&self, finished: &FinishedRequest) -> Option<Fuel> {
         let RequestError::FuelExhausted { needed } = finished.exceeded_limit()? else {
             return None;
         };
@@ -360,7 +377,7 @@ impl<'a> Call<'a> {
     }
 
     /// Runs a few orders at a time. After a failure no further one begins, and those that run are waited for.
-    async fn run_all(&self, mut orders: Vec<Order>) -> Result<Paid, Setback> {
+    async fn run_all(&self, mut orders: Vec<Order>) -> Result<PaidResponses, OrderFailure> {
         if orders.len() == 1 {
             return self.note_timing(run_order(self.gateway, orders.remove(0)).await);
         }
@@ -377,7 +394,7 @@ impl<'a> Call<'a> {
                 running.extend(waiting.next().map(start));
             }
         }
-        let mut all = Paid { finished: Vec::new(), cost: Amount::ZERO };
+        let mut all = PaidResponses { finished: Vec::new(), cost: Amount::ZERO };
         for result in results.into_values() {
             let paid = result?;
             all.finished.extend(paid.finished);
@@ -386,23 +403,33 @@ impl<'a> Call<'a> {
         Ok(all)
     }
 
-    fn note_timing(&self, outcome: OrderOutcome) -> Result<Paid, Setback> {
+    fn note_timing(&self, outcome: OrderOutcome) -> Result<PaidResponses, OrderFailure> {
         self.http.attempt().set_timing(outcome.timing);
         outcome.result
     }
 
-    fn share(&self, work: &Work, positions: Vec<usize>, ended_jobs: Vec<JobId>) -> Share {
-        Share { origin: self.origin, requests: work.requests.clone(), positions, ended_jobs }
+    fn share(
+        &self,
+        work: &CheckedRequests,
+        positions: Vec<usize>,
+        ended_jobs: Vec<JobId>,
+    ) -> CallShare {
+        CallShare { origin: self.origin, requests: work.requests.clone(), positions, ended_jobs }
     }
 
     /// The orders of a call that has no responses yet.
-    pub(super) async fn orders_of_all(&self, work: &Work) -> Result<Vec<Order>> {
+    pub(super) async fn orders_of_all(&self, work: &CheckedRequests) -> Result<Vec<Order>> {
         let share = self.share(work, (0..work.requests.len()).collect(), Vec::new());
         self.orders(work, share, self.terms).await
     }
 
     /// Divides requests into orders that each fit one job.
-    async fn orders(&self, work: &Work, share: Share, terms: Terms) -> Result<Vec<Order>> {
+    async fn orders(
+        &self,
+        work: &CheckedRequests,
+        share: CallShare,
+        terms: Terms,
+    ) -> Result<Vec<Order>> {
         // The requests of a job run in turn, and generating takes long.
         let lengths = if share.positions.len() == 1 || self.served.task() == Task::Generation {
             vec![1; share.positions.len()]
@@ -414,7 +441,7 @@ impl<'a> Call<'a> {
                 let requests = share.selected();
                 let parts = gateway.payer.client.split(&served.model, &requests);
                 let parts = parts.map_err(|problem| gateway.payer.explain(problem))?;
-                Ok::<_, Refusal>(parts.iter().map(|part| part.len()).collect())
+                Ok::<_, HttpRefusal>(parts.iter().map(|part| part.len()).collect())
             };
             blocking::on_nodes(split).await??
         };
@@ -434,14 +461,14 @@ impl<'a> Call<'a> {
     }
 
     /// Runs the call for a fault that comes after the payment, and returns its first response.
-    pub(super) async fn run_for_fault(&self, work: &Work) -> Result<Finished> {
-        Ok(self.clone().complete(work, Payment::Alone).await?.finished.swap_remove(0))
+    pub(super) async fn run_for_fault(&self, work: &CheckedRequests) -> Result<FinishedRequest> {
+        Ok(self.clone().complete(work, PaymentMode::Alone).await?.finished.swap_remove(0))
     }
 
     /// The same call under a key that no retry has.
     pub(super) fn detached(&self) -> Result<Self> {
         let call = records::Call { key: random()?, is_idempotent: false, ..self.origin.call };
-        let origin = Origin { call, ..self.origin };
-        Ok(Self { origin, history: History::default(), ..self.clone() })
+        let origin = CallOrigin { call, ..self.origin };
+        Ok(Self { origin, history: CallHistory::default(), ..self.clone() })
     }
 }

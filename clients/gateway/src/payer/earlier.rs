@@ -1,4 +1,4 @@
-//! [`Progress`]: what the earlier attempts at a call have achieved, at this replica or at another.
+//! [`CallProgress`]: what the earlier attempts at a call have achieved, at this replica or at another.
 //!
 //! The database has a *claim* for each request that was put into a job. A request needs a further job only if all
 //! its claims are proven to have no answer. An open job is finished with the bytes that were signed for it.
@@ -11,13 +11,13 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
-use palisade_records::{Claim, JobState, RecordId, Storage};
+use palisade_records::{Claim, JobState, Persistence, RecordId};
 use tokio::sync::OnceCell;
 
-use super::origin::{History, Origin};
+use super::origin::{CallHistory, CallOrigin};
 use super::output_memory::OutputMemory;
-use crate::error::{Refusal, Result};
-use crate::receipt::Finished;
+use crate::error::{HttpRefusal, Result};
+use crate::receipt::FinishedRequest;
 use crate::request_id::RequestId;
 use crate::{Gateway, blocking, lock};
 
@@ -25,9 +25,9 @@ use crate::{Gateway, blocking, lock};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The state of the requests of a call whose jobs have all ended, or were rejected.
-pub(super) struct Progress {
+pub(super) struct CallProgress {
     /// For each request, its last response.
-    pub(super) finished: Vec<Option<Finished>>,
+    pub(super) finished: Vec<Option<FinishedRequest>>,
     /// The jobs that have an output or have failed, with their costs.
     pub(super) costs: BTreeMap<JobId, Amount>,
     /// For each request, its last job if that has failed.
@@ -36,11 +36,11 @@ pub(super) struct Progress {
     pub(super) spent: Vec<Amount>,
 }
 
-/// The looks at open jobs that are under way. The retries of all calls in a job share one.
+/// The checks of open jobs that are under way. The retries of all calls in a job share one.
 #[derive(Default)]
 pub(super) struct Recoveries(Mutex<BTreeMap<JobId, Weak<OnceCell<Result<()>>>>>);
 
-impl Progress {
+impl CallProgress {
     fn none(requests: usize) -> Self {
         Self {
             finished: vec![None; requests],
@@ -53,8 +53,8 @@ impl Progress {
     /// Reads the responses of a call with this many requests.
     pub(super) async fn read(
         gateway: &Arc<Gateway>,
-        origin: &Origin,
-        history: &History,
+        origin: &CallOrigin,
+        history: &CallHistory,
         requests: usize,
         memory: &Arc<OutputMemory>,
     ) -> Result<Self> {
@@ -66,8 +66,8 @@ impl Progress {
                 continue;
             }
             progress.costs.insert(claim.job, claim.cost);
-            let places = claim.requests.clone().zip(claim.first_index..);
-            for (at, index) in places.take_while(|(at, _)| *at < requests) {
+            let indices = claim.requests.clone().zip(claim.first_index..);
+            for (at, index) in indices.take_while(|(at, _)| *at < requests) {
                 let spent = progress.spent[at];
                 progress.spent[at] = spent.saturating_add(claim.cost);
                 progress.failures[at] = (claim.state == JobState::Failed).then(|| claim.clone());
@@ -77,11 +77,12 @@ impl Progress {
             }
         }
         let ids = answered.values().map(|(id, ..)| *id).collect();
-        let proofs = Source::of(origin, history).proofs(gateway, ids, memory.clone()).await?;
+        let proofs = ProofSource::of(origin, history).proofs(gateway, ids, memory.clone()).await?;
         for ((at, (_, fee, earlier_cost)), proof) in answered.into_iter().zip(proofs) {
             let proof = proof.filter(|proof| proof.response().is_some());
             let proof = proof.ok_or_else(|| origin.answer_gone())?;
-            progress.finished[at] = Some(Finished { fee, earlier_cost, ..Finished::of(proof) });
+            progress.finished[at] =
+                Some(FinishedRequest { fee, earlier_cost, ..FinishedRequest::of(proof) });
         }
         Ok(progress)
     }
@@ -91,7 +92,7 @@ impl Progress {
     }
 
     /// The error of the first request whose last job has failed.
-    pub(super) async fn failure(&self, gateway: &Arc<Gateway>) -> Result<Option<Refusal>> {
+    pub(super) async fn failure(&self, gateway: &Arc<Gateway>) -> Result<Option<HttpRefusal>> {
         let failed = |(at, claim): (usize, &Option<Claim>)| Some((at, claim.clone()?));
         let Some((at, claim)) = self.failures.iter().enumerate().find_map(failed) else {
             return Ok(None);
@@ -105,7 +106,8 @@ impl Progress {
             // The stored proof also names the model.
             let proof =
                 payer.database.failed_job(&claim.job)?.unwrap_or_else(|| job.proof().clone());
-            let finished = Finished { fee: claim.fee, earlier_cost, ..Finished::of(proof) };
+            let finished =
+                FinishedRequest { fee: claim.fee, earlier_cost, ..FinishedRequest::of(proof) };
             Ok(Some(finished.refusal_of_failed(&job)))
         })
         .await?
@@ -114,19 +116,19 @@ impl Progress {
 
 /// Where the responses of a call are found.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum ProofSource {
     Database,
     Memory,
     /// Nodes keep outputs for a while, so an answer that was not stored survives a restart.
     MemoryOrNodes,
 }
 
-impl Source {
-    const fn of(origin: &Origin, history: &History) -> Self {
+impl ProofSource {
+    const fn of(origin: &CallOrigin, history: &CallHistory) -> Self {
         match (origin.storage, history.end) {
-            (Storage::Stored, _) => Self::Database,
-            (Storage::Unstored, Some(_)) if origin.call.is_idempotent => Self::Memory,
-            (Storage::Unstored, _) => Self::MemoryOrNodes,
+            (Persistence::Stored, _) => Self::Database,
+            (Persistence::Unstored, Some(_)) if origin.call.is_idempotent => Self::Memory,
+            (Persistence::Unstored, _) => Self::MemoryOrNodes,
         }
     }
 
@@ -186,12 +188,12 @@ fn download(
 impl Recoveries {
     /// Closes a job if it has ended. Otherwise it makes sure that a node has it, and waits for a moment.
     pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<()> {
-        let look = {
-            let mut looks = lock(&self.0);
-            looks.retain(|_, look| look.upgrade().is_some_and(|look| !look.initialized()));
-            let look: Arc<_> = looks.get(&job).and_then(Weak::upgrade).unwrap_or_default();
-            looks.insert(job, Arc::downgrade(&look));
-            look
+        let check = {
+            let mut checks = lock(&self.0);
+            checks.retain(|_, check| check.upgrade().is_some_and(|check| !check.initialized()));
+            let check: Arc<_> = checks.get(&job).and_then(Weak::upgrade).unwrap_or_default();
+            checks.insert(job, Arc::downgrade(&check));
+            check
         };
         let advance = || async {
             let gateway = gateway.clone();
@@ -200,7 +202,7 @@ impl Recoveries {
             }
             Ok(())
         };
-        look.get_or_init(advance).await.clone()
+        check.get_or_init(advance).await.clone()
     }
 }
 
@@ -216,8 +218,8 @@ fn recover(gateway: &Gateway, job: JobId) -> Result<bool> {
     Ok(is_closed)
 }
 
-pub(super) fn still_open(job: JobId) -> Refusal {
+pub(super) fn still_open(job: JobId) -> HttpRefusal {
     let text =
         format!("job {job} has this request, and has not ended; send the same request again");
-    Refusal::from(Problem::new(ErrorCode::JobInDoubt, text)).of_job(job)
+    HttpRefusal::from(Problem::new(ErrorCode::JobInDoubt, text)).of_job(job)
 }

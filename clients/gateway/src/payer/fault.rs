@@ -6,22 +6,23 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::units::Amount;
 use palisade_sdk::Quote;
 
-use super::call::{Call, Work};
+use super::call::{Call, CheckedRequests};
 use super::meter::{check_daily_limit, check_request_limit};
 use crate::blocking;
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::faults::Fault;
-use crate::receipt::{Finished, Receipt};
+use crate::receipt::{FinishedRequest, Receipt};
 
 const CAUSE: &str = "a test has injected this failure";
 
 impl Call<'_> {
     /// Fails a call with a fault, and pays for it if the real failure would come after the payment. Faults of the
     /// connection are left to the server, and return `Ok`.
-    pub(super) async fn inject(&self, fault: Fault, work: &Work) -> Result<()> {
+    pub(super) async fn inject(&self, fault: Fault, work: &CheckedRequests) -> Result<()> {
         let payer = &self.gateway.payer;
         let of_sdk = |code| payer.explain(Problem::new(code, CAUSE));
-        let paid = |code, finished: Finished| of_sdk(code).of_job(finished.proof.statement().job);
+        let paid =
+            |code, finished: FinishedRequest| of_sdk(code).of_job(finished.proof.statement().job);
         match fault {
             Fault::NoFunds => Err(of_sdk(ErrorCode::TxInsufficientBalance)),
             Fault::DailyLimit => {
@@ -32,7 +33,7 @@ impl Call<'_> {
                 check_request_limit(self.quote(work, None).await?.price, Amount::ZERO)
             }
             Fault::PriceLimit => self.quote(work, Some(Amount::ZERO)).await.map(drop),
-            Fault::Busy => Err(Refusal::busy(CAUSE)),
+            Fault::Busy => Err(HttpRefusal::busy(CAUSE)),
             Fault::QueueFull => Err(of_sdk(ErrorCode::JobQueueFull)),
             Fault::Unavailable => Err(of_sdk(ErrorCode::ApiUnreachable)),
             Fault::Expired => {
@@ -50,7 +51,7 @@ impl Call<'_> {
     }
 
     /// The terms of the call's first job.
-    async fn quote(&self, work: &Work, max_price: Option<Amount>) -> Result<Quote> {
+    async fn quote(&self, work: &CheckedRequests, max_price: Option<Amount>) -> Result<Quote> {
         let mut order = self.orders_of_all(work).await?.swap_remove(0);
         order.terms.max_price = max_price.or(order.terms.max_price);
         let gateway = self.gateway.clone();
@@ -59,7 +60,7 @@ impl Call<'_> {
 }
 
 /// Reports a job as failed. The proof file in its receipt still shows how it has really ended.
-fn as_failed(finished: Finished, reason: FailureReason) -> Refusal {
+fn as_failed(finished: FinishedRequest, reason: FailureReason) -> HttpRefusal {
     let job = finished.proof.statement().job;
     let receipt = Receipt {
         status: JobStatus::Failed,
@@ -67,6 +68,6 @@ fn as_failed(finished: Finished, reason: FailureReason) -> Refusal {
         has_responses: false,
         ..finished.receipt()
     };
-    let refusal = Refusal::of_outcome(job, reason.name(), Amount(receipt.cost));
-    Refusal { receipt: Some(Box::new(receipt)), ..refusal }
+    let refusal = HttpRefusal::of_outcome(job, reason.name(), Amount(receipt.cost));
+    HttpRefusal { receipt: Some(Box::new(receipt)), ..refusal }
 }

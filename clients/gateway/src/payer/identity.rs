@@ -1,11 +1,11 @@
-//! [`Identity`]: recognises an HTTP request as a retry of an earlier one.
+//! [`RetryIdentity`]: recognises an HTTP request as a retry of an earlier one.
 
 use palisade_http::header::{HeaderMap, HeaderValue};
 use palisade_protocol::digest::{ChainId, Digest, sha256};
 
 use crate::metadata::REFERENCE_HEADER;
 
-pub(crate) struct Identity {
+pub(crate) struct RetryIdentity {
     /// The same for all attempts at a call: the hash of its `Idempotency-Key`, or else its content.
     pub(super) name: Digest,
     pub(super) has_idempotency_key: bool,
@@ -20,7 +20,7 @@ fn hash_all<const N: usize>(parts: [&[u8]; N]) -> Digest {
     sha256(parts.map(|part| sha256(part).0).as_flattened())
 }
 
-impl Identity {
+impl RetryIdentity {
     pub(crate) fn of(path: &str, headers: &HeaderMap, body: &[u8]) -> Self {
         let header = |name| headers.get(name).map_or(&[][..], HeaderValue::as_bytes);
         let content = hash_all([

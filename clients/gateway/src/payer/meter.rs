@@ -11,7 +11,7 @@ use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::units::Amount;
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::lock;
 use crate::metrics::Metrics;
 use crate::timing::OrderClock;
@@ -19,7 +19,7 @@ use crate::timing::OrderClock;
 const MODEL_FEE_NOTE: &str = "; the model's fee counts too, unless palisade model push has paid it";
 
 /// What the orders of one call may lock together.
-pub(super) struct Budget {
+pub(super) struct CallBudget {
     limit: Amount,
     /// The quoted prices of their first jobs, and all that they have signed beyond those.
     total: Mutex<Amount>,
@@ -28,12 +28,12 @@ pub(super) struct Budget {
 /// The journal of one order.
 pub(super) struct Meter {
     journal: Arc<dyn Journal>,
-    budget: Arc<Budget>,
+    budget: Arc<CallBudget>,
     metrics: Metrics,
-    state: Mutex<State>,
+    state: Mutex<MeterState>,
 }
 
-struct State {
+struct MeterState {
     /// What is left of the order's quoted price, which the budget has counted already.
     quoted: Amount,
     /// The chain includes one transaction for each nonce, so only the dearest counts.
@@ -41,7 +41,7 @@ struct State {
     committed: BTreeSet<TxId>,
     last_job: Option<JobId>,
     /// Why the budget has refused a payment. The SDK can only pass on a `Problem`.
-    refusal: Option<Refusal>,
+    refusal: Option<HttpRefusal>,
     clock: OrderClock,
 }
 
@@ -50,7 +50,7 @@ struct MeteredLock<'a> {
     meter: &'a Meter,
 }
 
-impl Budget {
+impl CallBudget {
     pub(super) fn new(quoted: Amount, limit: Amount) -> Result<Self> {
         check_request_limit(quoted, limit)?;
         Ok(Self { limit, total: Mutex::new(quoted) })
@@ -70,7 +70,7 @@ pub(super) fn check_request_limit(total: Amount, limit: Amount) -> Result<()> {
     }
     let [total, limit] = [total, limit].map(|amount| format_pal(amount.0));
     let text = format!("this request would lock {total}, and --request-limit is {limit}");
-    Err(Refusal::new(Code::RequestLimit, text))
+    Err(HttpRefusal::new(RefusalCode::RequestLimit, text))
 }
 
 /// Refuses an amount that exceeds what is `free` of the daily `limit`.
@@ -83,14 +83,14 @@ pub(super) fn check_daily_limit(amount: Amount, free: Amount, limit: Amount) -> 
         "this request would lock {amount}, and {free} of the --daily-limit of {limit} is neither \
          spent nor locked"
     );
-    Err(Refusal::new(Code::DailyLimit, text))
+    Err(HttpRefusal::new(RefusalCode::DailyLimit, text))
 }
 
-pub(super) fn with_model_fee_note(refusal: Refusal) -> Refusal {
-    Refusal { message: refusal.message + MODEL_FEE_NOTE, ..refusal }
+pub(super) fn with_model_fee_note(refusal: HttpRefusal) -> HttpRefusal {
+    HttpRefusal { message: refusal.message + MODEL_FEE_NOTE, ..refusal }
 }
 
-impl State {
+impl MeterState {
     fn new(quoted: Amount) -> Self {
         Self {
             quoted,
@@ -102,7 +102,7 @@ impl State {
         }
     }
 
-    fn count(&mut self, budget: &Budget, nonce: u64, cost_max: Amount) -> Result<()> {
+    fn count(&mut self, budget: &CallBudget, nonce: u64, cost_max: Amount) -> Result<()> {
         let before = self.by_nonce.get(&nonce).copied().unwrap_or_default();
         let added = cost_max.saturating_sub(before);
         budget.add(added.saturating_sub(self.quoted))?;
@@ -115,11 +115,11 @@ impl State {
 impl Meter {
     pub(super) fn new(
         journal: Arc<dyn Journal>,
-        budget: Arc<Budget>,
+        budget: Arc<CallBudget>,
         quoted: Amount,
         metrics: Metrics,
     ) -> Self {
-        Self { journal, budget, metrics, state: Mutex::new(State::new(quoted)) }
+        Self { journal, budget, metrics, state: Mutex::new(MeterState::new(quoted)) }
     }
 
     /// The last job that was committed. A node may have it.
@@ -127,7 +127,7 @@ impl Meter {
         lock(&self.state).last_job
     }
 
-    pub(super) fn take_refusal(&self) -> Option<Refusal> {
+    pub(super) fn take_refusal(&self) -> Option<HttpRefusal> {
         lock(&self.state).refusal.take()
     }
 
@@ -213,12 +213,15 @@ mod tests {
 
     #[test]
     fn a_nonce_counts_once_and_further_attempts_count_beyond_the_quote() {
-        let budget = Budget::new(Amount(50), Amount(70)).unwrap();
-        let mut order = State::new(Amount(50));
+        let budget = CallBudget::new(Amount(50), Amount(70)).unwrap();
+        let mut order = MeterState::new(Amount(50));
         for cost_max in [40, 60, 30] {
             order.count(&budget, 5, Amount(cost_max)).unwrap();
         }
-        assert_eq!(order.count(&budget, 6, Amount(11)).unwrap_err().code, Code::RequestLimit);
+        assert_eq!(
+            order.count(&budget, 6, Amount(11)).unwrap_err().code,
+            RefusalCode::RequestLimit
+        );
         order.count(&budget, 6, Amount(10)).unwrap();
     }
 }

@@ -12,20 +12,20 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{Part, Storage};
+use palisade_records::{CallPart, Persistence};
 use palisade_requests::Request;
 use palisade_sdk::{
     JobOrder, OpenOrder, OrderResult, PriorityFee, ProvenJob, Quote, SubmittedJob, TrialRun,
 };
 use tokio::sync::oneshot;
 
-use super::meter::{Budget, Meter, check_daily_limit, with_model_fee_note};
-use super::origin::Origin;
+use super::meter::{CallBudget, Meter, check_daily_limit, with_model_fee_note};
+use super::origin::CallOrigin;
 use super::output_memory::OutputMemory;
-use crate::catalog::Served;
-use crate::error::{Code, Refusal, Result};
-use crate::receipt::Finished;
-use crate::timing::{OrderClock, Timing};
+use crate::catalog::ServedModel;
+use crate::error::{HttpRefusal, RefusalCode, Result};
+use crate::receipt::FinishedRequest;
+use crate::timing::{OrderClock, OrderTiming};
 use crate::{Gateway, lock};
 
 /// An upper bound on the bytes of a job's transaction.
@@ -43,8 +43,8 @@ pub(crate) struct Terms {
 
 /// The requests that one call has in an order.
 #[derive(Clone)]
-pub(super) struct Share {
-    pub(super) origin: Origin,
+pub(super) struct CallShare {
+    pub(super) origin: CallOrigin,
     /// All requests of the call.
     pub(super) requests: Arc<Vec<Request>>,
     /// Those that are in the order, ascending.
@@ -54,9 +54,9 @@ pub(super) struct Share {
 }
 
 pub(super) struct Order {
-    pub(super) served: Arc<Served>,
-    /// At least one. All agree on [`Origin::storage`].
-    pub(super) shares: Vec<Share>,
+    pub(super) served: Arc<ServedModel>,
+    /// At least one. All agree on [`CallOrigin::storage`].
+    pub(super) shares: Vec<CallShare>,
     pub(super) terms: Terms,
     /// `None` for calls from a queue, whose responses have a known size.
     pub(super) memory: Option<Arc<OutputMemory>>,
@@ -68,25 +68,25 @@ pub(super) struct Order {
 pub(super) struct QuotedOrder {
     order: Order,
     price: Amount,
-    budget: Arc<Budget>,
+    budget: Arc<CallBudget>,
 }
 
 pub(super) struct OrderOutcome {
-    pub(super) result: Result<Paid, Setback>,
-    pub(super) timing: Option<Timing>,
+    pub(super) result: Result<PaidResponses, OrderFailure>,
+    pub(super) timing: Option<OrderTiming>,
 }
 
 /// The responses to an order, which may be errors. They are in the database.
-pub(super) struct Paid {
-    pub(super) finished: Vec<Finished>,
+pub(super) struct PaidResponses {
+    pub(super) finished: Vec<FinishedRequest>,
     /// Of all its jobs, with their fees.
     pub(super) cost: Amount,
 }
 
 /// Why an order has no responses.
 #[derive(Clone)]
-pub(super) struct Setback {
-    pub(super) refusal: Refusal,
+pub(super) struct OrderFailure {
+    pub(super) refusal: HttpRefusal,
     pub(super) remedy: Remedy,
 }
 
@@ -101,27 +101,28 @@ pub(super) enum Remedy {
 }
 
 /// A job of an order that has ended.
-struct EndedJob {
+struct JobCost {
     id: JobId,
     fee: Amount,
     /// With the fee.
     cost: Amount,
 }
 
-impl From<Refusal> for Setback {
-    fn from(refusal: Refusal) -> Self {
-        let is_claimed = matches!(refusal.code, Code::Sdk { code: ErrorCode::RecordsClaimed, .. });
+impl From<HttpRefusal> for OrderFailure {
+    fn from(refusal: HttpRefusal) -> Self {
+        let is_claimed =
+            matches!(refusal.code, RefusalCode::Sdk { code: ErrorCode::RecordsClaimed, .. });
         Self { refusal, remedy: if is_claimed { Remedy::Reread } else { Remedy::None } }
     }
 }
 
-impl From<Refusal> for OrderOutcome {
-    fn from(refusal: Refusal) -> Self {
+impl From<HttpRefusal> for OrderOutcome {
+    fn from(refusal: HttpRefusal) -> Self {
         Self { result: Err(refusal.into()), timing: None }
     }
 }
 
-impl Share {
+impl CallShare {
     /// Its requests, which are copied only if they are not consecutive.
     pub(super) fn selected(&self) -> Cow<'_, [Request]> {
         match (self.positions.first(), self.positions.last()) {
@@ -133,8 +134,8 @@ impl Share {
     }
 
     /// One for each run of consecutive requests.
-    fn parts(&self) -> impl Iterator<Item = Part> {
-        self.positions.chunk_by(|at, next| at + 1 == *next).map(|run| Part {
+    fn parts(&self) -> impl Iterator<Item = CallPart> {
+        self.positions.chunk_by(|at, next| at + 1 == *next).map(|run| CallPart {
             call: self.origin.call,
             requests: run[0]..run[0] + run.len(),
             known_jobs: self.ended_jobs.clone(),
@@ -163,7 +164,7 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
     if model_fee > Amount::ZERO && !payer.client.genesis().is_local() {
         payer.database.require_retention()?;
     }
-    let budget = Arc::new(Budget::new(total, payer.limits.request)?);
+    let budget = Arc::new(CallBudget::new(total, payer.limits.request)?);
     // The database checks each payment by itself, which is enough if there is only one.
     if priced.len() > 1 || model_fee > Amount::ZERO {
         let limit = payer.limits.daily;
@@ -184,7 +185,7 @@ impl Order {
         payer.client.quote_for(payer.account(), &order).map_err(|problem| payer.explain(problem))
     }
 
-    fn storage(&self) -> Storage {
+    fn storage(&self) -> Persistence {
         self.shares[0].origin.storage
     }
 
@@ -213,15 +214,15 @@ impl QuotedOrder {
         let Self { mut order, price, budget } = self;
         let payer = &gateway.payer;
         let genesis = payer.client.genesis();
-        let parts = order.shares.iter().flat_map(Share::parts).collect();
+        let parts = order.shares.iter().flat_map(CallShare::parts).collect();
         let journal =
             payer.database.journal_for(genesis, parts, order.storage(), payer.limits.daily);
         let meter = Arc::new(Meter::new(journal, budget, price, payer.metrics.clone()));
         let on_submitted = order.on_submitted.take();
         let running = RunningOrder { gateway, order: &order, meter: &meter };
-        let result = running.run(on_submitted).map_err(|mut setback| {
-            setback.refusal.id = setback.refusal.id.or(meter.last_job().map(Into::into));
-            setback
+        let result = running.run(on_submitted).map_err(|mut failure| {
+            failure.refusal.id = failure.refusal.id.or(meter.last_job().map(Into::into));
+            failure
         });
         payer.measure_spending();
         OrderOutcome { result, timing: meter.with_clock(OrderClock::stop) }
@@ -235,7 +236,10 @@ struct RunningOrder<'a> {
 }
 
 impl RunningOrder<'_> {
-    fn run(&self, on_submitted: Option<oneshot::Sender<SubmittedJob>>) -> Result<Paid, Setback> {
+    fn run(
+        &self,
+        on_submitted: Option<oneshot::Sender<SubmittedJob>>,
+    ) -> Result<PaidResponses, OrderFailure> {
         let payer = &self.gateway.payer;
         let client = payer.client.with_journal(self.meter.clone());
         let requests = self.order.requests();
@@ -248,8 +252,8 @@ impl RunningOrder<'_> {
             (Ok((result, jobs)), _) => Ok(self.conclude(&result, &jobs)?),
             // The job is still open in the database, and another node may tell the truth about it.
             (Err(refusal), Some(node)) if refusal.should_try_next_node() => {
-                node.leave();
-                Err(Setback { refusal, remedy: Remedy::Reread })
+                node.fail_over();
+                Err(OrderFailure { refusal, remedy: Remedy::Reread })
             }
             (Err(refusal), _) => Err(refusal.into()),
         }
@@ -259,7 +263,7 @@ impl RunningOrder<'_> {
         &self,
         open: &mut OpenOrder<'_>,
         on_submitted: Option<oneshot::Sender<SubmittedJob>>,
-    ) -> Result<(OrderResult, Vec<EndedJob>)> {
+    ) -> Result<(OrderResult, Vec<JobCost>)> {
         let explain = |problem| self.explain(problem);
         if let Some(sender) = on_submitted {
             if !open.job().is_accepted {
@@ -274,7 +278,7 @@ impl RunningOrder<'_> {
             let fee = open.job().tx.fee;
             let cost = end.cost().saturating_add(fee);
             log_finished(&end, cost);
-            jobs.push(EndedJob { id: end.job(), fee, cost });
+            jobs.push(JobCost { id: end.job(), fee, cost });
             if let (Some(memory), Some(run)) = (&self.order.memory, end.statement().run) {
                 memory.reserve(run.output_bytes as usize)?;
             }
@@ -284,7 +288,7 @@ impl RunningOrder<'_> {
         }
     }
 
-    fn conclude(&self, result: &OrderResult, jobs: &[EndedJob]) -> Result<Paid> {
+    fn conclude(&self, result: &OrderResult, jobs: &[JobCost]) -> Result<PaidResponses> {
         let payer = &self.gateway.payer;
         let last = result.last_job();
         let model_price = ModelPrice {
@@ -294,7 +298,7 @@ impl RunningOrder<'_> {
         let with_costs = |proof: Proof| {
             let earlier = jobs.iter().take_while(|job| job.id != proof.statement().job).count();
             let fee = jobs.get(earlier).map_or(Amount::ZERO, |job| job.fee);
-            Finished { proof, fee, earlier_cost: cost_of(&jobs[..earlier]), model_price }
+            FinishedRequest { proof, fee, earlier_cost: cost_of(&jobs[..earlier]), model_price }
         };
         if !last.has_outputs() {
             return Err(with_costs(last.proof().clone()).refusal_of_failed(last));
@@ -302,21 +306,21 @@ impl RunningOrder<'_> {
         payer.metrics.count_responses(result);
         let finished = result.answers().map(|answer| Ok(with_costs(answer.proof()?)));
         let finished = finished.collect::<Result<Vec<_>>>()?;
-        if self.order.storage() == Storage::Unstored {
+        if self.order.storage() == Persistence::Unstored {
             let mut unstored = lock(&payer.unstored);
             for one in &finished {
                 unstored.add(&one.proof);
             }
         }
-        Ok(Paid { finished, cost: cost_of(jobs) })
+        Ok(PaidResponses { finished, cost: cost_of(jobs) })
     }
 
-    fn explain(&self, problem: Problem) -> Refusal {
+    fn explain(&self, problem: Problem) -> HttpRefusal {
         self.meter.take_refusal().unwrap_or_else(|| self.gateway.payer.explain(problem))
     }
 }
 
-fn cost_of(jobs: &[EndedJob]) -> Amount {
+fn cost_of(jobs: &[JobCost]) -> Amount {
     jobs.iter().map(|job| job.cost).fold(Amount::ZERO, Amount::saturating_add)
 }
 

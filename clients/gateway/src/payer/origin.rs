@@ -1,13 +1,13 @@
-//! [`Origin`]: decides whether an attempt continues the call that the database has under its key, or begins a
+//! [`CallOrigin`]: decides whether an attempt continues the call that the database has under its key, or begins a
 //! new one. See ADR 99.
 
 use std::time::Duration;
 
 use palisade_protocol::digest::sha256;
 use palisade_protocol::units::TimeMs;
-use palisade_records::{self as records, CallEnd, Claim, Storage, StoredCall};
+use palisade_records::{self as records, CallEnd, Claim, Persistence, StoredCall};
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::timing::in_ms;
 
 /// The random bytes and the time from which the requests of a call are built. Retries reuse them, so that
@@ -21,14 +21,14 @@ pub(crate) struct Salt {
 
 /// The values that the first attempt at a call chose, and that its retries reuse.
 #[derive(Clone, Copy)]
-pub(super) struct Origin {
+pub(super) struct CallOrigin {
     pub(super) call: records::Call,
-    pub(super) storage: Storage,
+    pub(super) storage: Persistence,
 }
 
 /// What the earlier attempts at a call have left in the database. It is empty for a new call.
 #[derive(Clone, Default)]
-pub(super) struct History {
+pub(super) struct CallHistory {
     pub(super) end: Option<CallEnd>,
     /// The oldest is first.
     pub(super) claims: Vec<Claim>,
@@ -48,7 +48,7 @@ impl Salt {
     }
 }
 
-impl Origin {
+impl CallOrigin {
     pub(super) const fn salt(&self) -> Salt {
         Salt { random: self.call.salt, unix_seconds: self.call.created.0 / 1_000 }
     }
@@ -62,32 +62,32 @@ impl Origin {
         stored: Option<StoredCall>,
         arrival: Arrival,
         retry_window: Duration,
-    ) -> Result<History> {
+    ) -> Result<CallHistory> {
         let (call, end, claims) = match stored {
             Some(StoredCall::Known { call, end, claims }) => (call, end, claims),
             Some(StoredCall::Erased) if self.call.is_idempotent => return Err(self.answer_gone()),
-            Some(StoredCall::Erased) | None => return Ok(History::default()),
+            Some(StoredCall::Erased) | None => return Ok(CallHistory::default()),
         };
         if call.fingerprint != self.call.fingerprint {
             let text = "this Idempotency-Key was used with another route, body or model; send a new \
                         key for each new request";
-            return Err(Refusal::new(Code::IdempotencyKeyReused, text));
+            return Err(HttpRefusal::new(RefusalCode::IdempotencyKeyReused, text));
         }
         if call.is_idempotent || call == self.call || arrival.is_retry(end, retry_window) {
             self.call = call;
             self.storage = claims.first().map_or(self.storage, |claim| claim.storage);
-            return Ok(History { end, claims });
+            return Ok(CallHistory { end, claims });
         }
-        Ok(History::default())
+        Ok(CallHistory::default())
     }
 
-    pub(super) fn answer_gone(&self) -> Refusal {
+    pub(super) fn answer_gone(&self) -> HttpRefusal {
         let (code, why) = match self.storage {
-            Storage::Stored => (Code::Erased, "was erased or has expired"),
-            Storage::Unstored => (Code::AnswerNotStored, "was not stored"),
+            Persistence::Stored => (RefusalCode::Erased, "was erased or has expired"),
+            Persistence::Unstored => (RefusalCode::AnswerNotStored, "was not stored"),
         };
         let advice = "send it with a new Idempotency-Key to pay for a new job";
-        Refusal::new(code, format!("the answer to this request {why}; {advice}"))
+        HttpRefusal::new(code, format!("the answer to this request {why}; {advice}"))
     }
 }
 
@@ -126,9 +126,13 @@ mod tests {
     }
 
     /// Whether an attempt that is like `call`, but has its own salt, joins what is stored.
-    fn joins(call: records::Call, stored: StoredCall, arrival: Arrival) -> Result<bool, Code> {
+    fn joins(
+        call: records::Call,
+        stored: StoredCall,
+        arrival: Arrival,
+    ) -> Result<bool, RefusalCode> {
         let own = records::Call { salt: [3; 32], ..call };
-        let mut origin = Origin { call: own, storage: Storage::Stored };
+        let mut origin = CallOrigin { call: own, storage: Persistence::Stored };
         origin.join(Some(stored), arrival, WINDOW).map_err(|refusal| refusal.code)?;
         Ok(origin.call == call)
     }
@@ -156,7 +160,7 @@ mod tests {
             assert_eq!(joins(KEYED, known(KEYED, end), late), Ok(true));
         }
         let other = records::Call { fingerprint: [4; 32], ..KEYED };
-        assert_eq!(joins(KEYED, known(other, None), late), Err(Code::IdempotencyKeyReused));
-        assert_eq!(joins(KEYED, StoredCall::Erased, late), Err(Code::Erased));
+        assert_eq!(joins(KEYED, known(other, None), late), Err(RefusalCode::IdempotencyKeyReused));
+        assert_eq!(joins(KEYED, StoredCall::Erased, late), Err(RefusalCode::Erased));
     }
 }

@@ -1,6 +1,6 @@
 //! [`Queues`]: puts concurrent calls for the same model into one job.
 //!
-//! Each model has a task that sends whatever has queued, as soon as that is [worth a job](Load::is_worth_a_job),
+//! Each model has a task that sends whatever has queued, as soon as that is [worth a job](QueueLoad::is_worth_a_job),
 //! fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs are running, and a node has the previous one. So a lone call starts
 //! at once, and under load a few jobs of similar size replace many small ones.
 
@@ -16,11 +16,11 @@ use palisade_requests::{Card, Request, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::sleep;
 
-use super::order::{Order, OrderOutcome, Paid, Remedy, Setback, Share, Terms};
+use super::order::{CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms};
 use super::{run_order, task_ended};
-use crate::catalog::Served;
-use crate::error::Refusal;
-use crate::receipt::Finished;
+use crate::catalog::ServedModel;
+use crate::error::HttpRefusal;
+use crate::receipt::FinishedRequest;
 use crate::request_id::RequestId;
 use crate::{Gateway, lock};
 
@@ -37,48 +37,48 @@ const REQUESTS_MAX: usize = 256;
 const INPUT_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<Digest, mpsc::UnboundedSender<(QueuedCall, Size)>>>);
+pub(super) struct Queues(Mutex<BTreeMap<Digest, mpsc::UnboundedSender<(QueuedCall, BatchSize)>>>);
 
 struct QueuedCall {
-    served: Arc<Served>,
-    share: Share,
+    served: Arc<ServedModel>,
+    share: CallShare,
     reply: oneshot::Sender<OrderOutcome>,
 }
 
 /// The right to start a job of a model.
-struct Slot {
+struct JobPermit {
     /// Held until the job has ended.
     running: RunningJob,
     /// Held until a node has the job. The next job would only wait for the wallet's lock meanwhile, so it waits
-    /// in the queue, where it still grows. Otherwise the first calls of a burst would each take a slot. A full job
+    /// in the queue, where it still grows. Otherwise the first calls of a burst would each take a permit. A full job
     /// does not wait for it.
     submitting: Option<OwnedSemaphorePermit>,
 }
 
 /// What is running for one model.
 #[derive(Clone, Copy, Default)]
-struct Load {
+struct QueueLoad {
     jobs: usize,
     requests: usize,
 }
 
-/// Is part of a model's [`Load`] until it is dropped.
+/// Is part of a model's [`QueueLoad`] until it is dropped.
 struct RunningJob {
-    load: watch::Sender<Load>,
+    load: watch::Sender<QueueLoad>,
     requests: usize,
 }
 
-impl Load {
+impl QueueLoad {
     /// The callers of a job return in a burst. If its first took a job of its own, the others would have to wait
     /// and join the next burst, until one job had them all. Validators and gateway would then take turns, instead
     /// of working at the same time.
-    fn is_worth_a_job(self, queued: Size) -> bool {
+    fn is_worth_a_job(self, queued: BatchSize) -> bool {
         queued.requests * 100 >= self.requests * JOB_SHARE_PERCENT
     }
 }
 
 impl RunningJob {
-    fn new(load: &watch::Sender<Load>, size: Size) -> Self {
+    fn new(load: &watch::Sender<QueueLoad>, size: BatchSize) -> Self {
         load.send_modify(|load| {
             load.jobs += 1;
             load.requests += size.requests;
@@ -98,7 +98,7 @@ impl Drop for RunningJob {
 
 /// What requests take of a job.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Size {
+pub(super) struct BatchSize {
     requests: usize,
     input_bytes: usize,
     fuel: Fuel,
@@ -106,7 +106,7 @@ pub(super) struct Size {
     fuel_max: Fuel,
 }
 
-impl Size {
+impl BatchSize {
     /// `None` unless these requests may share a job, and two such calls would fit into one.
     pub(super) fn if_small(card: &Card, requests: &[Request], params: &Params) -> Option<Self> {
         // The fuel of tensors is not known beforehand, and the others would wait for a generated text.
@@ -147,16 +147,16 @@ impl Queues {
     pub(super) async fn run(
         &self,
         gateway: &Arc<Gateway>,
-        served: &Arc<Served>,
-        share: Share,
-        size: Size,
+        served: &Arc<ServedModel>,
+        share: CallShare,
+        size: BatchSize,
     ) -> OrderOutcome {
         let (reply, outcome) = oneshot::channel();
         let start_task = || {
             let (sender, receiver) = mpsc::unbounded_channel();
             let gateway = gateway.clone();
-            tokio::spawn(form_jobs(receiver, move |calls, slot| {
-                tokio::spawn(run_job(gateway.clone(), calls, slot));
+            tokio::spawn(batch_calls(receiver, move |calls, permit| {
+                tokio::spawn(run_job(gateway.clone(), calls, permit));
             }));
             sender
         };
@@ -169,14 +169,14 @@ impl Queues {
 }
 
 /// The task of one model. `send` starts a job.
-async fn form_jobs<T>(
-    mut queue: mpsc::UnboundedReceiver<(T, Size)>,
-    mut send: impl FnMut(Vec<T>, Slot),
+async fn batch_calls<T>(
+    mut queue: mpsc::UnboundedReceiver<(T, BatchSize)>,
+    mut send: impl FnMut(Vec<T>, JobPermit),
 ) {
-    let load = watch::Sender::new(Load::default());
+    let load = watch::Sender::new(QueueLoad::default());
     let submitting = Arc::new(Semaphore::new(1));
     let mut calls = Vec::new();
-    let mut total = Size::default();
+    let mut total = BatchSize::default();
     let mut gathering_end = pin!(sleep(GATHERING_TIME_MAX));
     loop {
         let may_start = async {
@@ -194,8 +194,8 @@ async fn form_jobs<T>(
             next = queue.recv() => {
                 let Some((call, size)) = next else { return };
                 total = total.plus(size).unwrap_or_else(|| {
-                    let slot = Slot { running: RunningJob::new(&load, total), submitting: None };
-                    send(std::mem::take(&mut calls), slot);
+                    let permit = JobPermit { running: RunningJob::new(&load, total), submitting: None };
+                    send(std::mem::take(&mut calls), permit);
                     size
                 });
                 if calls.is_empty() {
@@ -204,15 +204,15 @@ async fn form_jobs<T>(
                 calls.push(call);
             }
             submitting = may_start, if !calls.is_empty() => {
-                let slot = Slot { running: RunningJob::new(&load, total), submitting };
-                send(std::mem::take(&mut calls), slot);
-                total = Size::default();
+                let permit = JobPermit { running: RunningJob::new(&load, total), submitting };
+                send(std::mem::take(&mut calls), permit);
+                total = BatchSize::default();
             }
         }
     }
 }
 
-async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Slot) {
+async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermit) {
     let Some(served) = calls.first().map(|call| call.served.clone()) else { return };
     gateway.metrics.calls_queued.sub(calls.len().try_into().unwrap_or(i64::MAX));
     let (shares, mut replies): (Vec<_>, Vec<_>) = calls
@@ -225,7 +225,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Slot) {
     let (sender, submitted) = oneshot::channel();
     let on_submitted = Some(sender);
     let order = Order { served, shares, terms: Terms::default(), memory: None, on_submitted };
-    let Slot { running, submitting } = slot;
+    let JobPermit { running, submitting } = permit;
     let let_next_submit = async move {
         drop(submitted.await);
         drop(submitting);
@@ -244,7 +244,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Slot) {
                 gateway.metrics.gathered.inc();
                 share_of_answers(finished.take(count).collect())
             }
-            Err(setback) => Err(share_of_setback(setback, first)),
+            Err(failure) => Err(share_of_failure(failure, first)),
         };
         drop(reply.send(OrderOutcome { result, timing: outcome.timing.clone() }));
         first += count;
@@ -252,18 +252,18 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, slot: Slot) {
 }
 
 /// A request that has exceeded its part of the job's limits may fit a job of its own.
-fn share_of_answers(finished: Vec<Finished>) -> Result<Paid, Setback> {
+fn share_of_answers(finished: Vec<FinishedRequest>) -> Result<PaidResponses, OrderFailure> {
     if finished.iter().all(|one| one.exceeded_limit().is_none()) {
-        return Ok(Paid { finished, cost: Amount::ZERO });
+        return Ok(PaidResponses { finished, cost: Amount::ZERO });
     }
-    let refusal = Refusal::busy("this request needs more than its part of a shared job");
-    Err(Setback { refusal, remedy: Remedy::RunAlone })
+    let refusal = HttpRefusal::busy("this request needs more than its part of a shared job");
+    Err(OrderFailure { refusal, remedy: Remedy::RunAlone })
 }
 
-/// The setback of a shared job, for the call whose requests begin at this index.
-fn share_of_setback(setback: &Setback, first: usize) -> Setback {
+/// The failure of a shared job, for the call whose requests begin at this index.
+fn share_of_failure(failure: &OrderFailure, first: usize) -> OrderFailure {
     let index = u32::try_from(first).unwrap_or(u32::MAX);
-    let mut own = setback.clone();
+    let mut own = failure.clone();
     own.refusal.id = own.refusal.id.map(|id| RequestId { index, ..id });
     // Any call may have spoilt the job, and a limit that is too low for all may be enough for some.
     if own.remedy == Remedy::None && !own.refusal.is_temporary() {
@@ -280,22 +280,23 @@ mod tests {
     use super::*;
 
     /// Twenty such calls fill a job.
-    const SIZE: Size = Size { requests: 1, input_bytes: 1, fuel: Fuel(1), fuel_max: Fuel(20) };
+    const SIZE: BatchSize =
+        BatchSize { requests: 1, input_bytes: 1, fuel: Fuel(1), fuel_max: Fuel(20) };
     /// How long a test watches a queue that must not send anything.
     const QUIET_TIME: Duration = GATHERING_TIME_MAX.saturating_mul(3);
 
-    struct Queue {
-        calls: mpsc::UnboundedSender<((), Size)>,
-        jobs: mpsc::UnboundedReceiver<(usize, Slot)>,
+    struct TestQueue {
+        calls: mpsc::UnboundedSender<((), BatchSize)>,
+        jobs: mpsc::UnboundedReceiver<(usize, JobPermit)>,
         _task: JoinHandle<()>,
     }
 
-    impl Queue {
+    impl TestQueue {
         fn new() -> Self {
             let (calls, queued) = mpsc::unbounded_channel();
             let (started, jobs) = mpsc::unbounded_channel();
-            let send = move |calls: Vec<()>, slot| drop(started.send((calls.len(), slot)));
-            Self { calls, jobs, _task: tokio::spawn(form_jobs(queued, send)) }
+            let send = move |calls: Vec<()>, permit| drop(started.send((calls.len(), permit)));
+            Self { calls, jobs, _task: tokio::spawn(batch_calls(queued, send)) }
         }
 
         fn add(&self, count: usize) {
@@ -305,10 +306,10 @@ mod tests {
         }
 
         /// Waits for the next job, which must have this many calls.
-        async fn expect(&mut self, count: usize) -> Slot {
-            let (calls, slot) = self.jobs.recv().await.unwrap();
+        async fn expect(&mut self, count: usize) -> JobPermit {
+            let (calls, permit) = self.jobs.recv().await.unwrap();
             assert_eq!(calls, count);
-            slot
+            permit
         }
 
         async fn expect_none(&mut self) {
@@ -321,15 +322,15 @@ mod tests {
         for (running, queued, is_worth) in
             [(0, 1, true), (2, 1, true), (3, 1, false), (700, 279, false), (700, 280, true)]
         {
-            let load = Load { jobs: 0, requests: running };
-            let size = Size { requests: queued, ..SIZE };
+            let load = QueueLoad { jobs: 0, requests: running };
+            let size = BatchSize { requests: queued, ..SIZE };
             assert_eq!(load.is_worth_a_job(size), is_worth, "{queued} beside {running}");
         }
     }
 
     #[tokio::test]
     async fn a_lone_call_does_not_wait_for_the_end_of_a_large_job() {
-        let mut queue = Queue::new();
+        let mut queue = TestQueue::new();
         queue.add(19);
         let _large = queue.expect(19).await.running;
         queue.add(1);
@@ -338,7 +339,7 @@ mod tests {
 
     #[tokio::test]
     async fn calls_wait_until_a_node_has_the_previous_job() {
-        let mut queue = Queue::new();
+        let mut queue = TestQueue::new();
         queue.add(1);
         let first = queue.expect(1).await;
         queue.add(1);
@@ -350,7 +351,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_full_job_starts_while_all_slots_are_taken() {
-        let mut queue = Queue::new();
+        let mut queue = TestQueue::new();
         let mut running = Vec::new();
         while running.len() < JOBS_IN_FLIGHT_MAX {
             queue.add(1);

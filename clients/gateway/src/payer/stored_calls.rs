@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::TimeMs;
-use palisade_records::{CallEnd, Database, EndedCall, Storage, StoredCall};
+use palisade_records::{CallEnd, Database, EndedCall, Persistence, StoredCall};
 use tokio::sync::{Notify, oneshot};
 
-use super::origin::Origin;
+use super::origin::CallOrigin;
 use super::{task_ended, unstored};
 use crate::error::Result;
 use crate::timing::in_ms;
@@ -69,12 +69,12 @@ impl StoredCalls {
     }
 
     /// Only the first end of a call counts, so retries do not renew its window. This does not block.
-    pub(super) fn end(&self, origin: &Origin, end: CallEnd) {
+    pub(super) fn end(&self, origin: &CallOrigin, end: CallEnd) {
         let (CallEnd::Delivered(at) | CallEnd::Failed(at)) = end;
         // Salt and fingerprint would confirm a guess at the text, so they go when no retry needs them.
         let needed_for = match (origin.call.is_idempotent, origin.storage) {
-            (true, Storage::Stored) => None,
-            (true, Storage::Unstored) => Some(self.retry_window.max(unstored::AGE_MAX)),
+            (true, Persistence::Stored) => None,
+            (true, Persistence::Unstored) => Some(self.retry_window.max(unstored::AGE_MAX)),
             (false, _) => Some(self.retry_window.max(ENDED_AGE_MIN)),
         };
         let wipe_at = needed_for.map(|time| at.saturating_add(TimeMs(in_ms(time))));

@@ -12,17 +12,17 @@ const BYTES_MAX: usize = 64 << 20;
 /// An upper bound on the memory of a proof, without its request and its response.
 const PROOF_BYTES: usize = 4 << 10;
 
-pub(super) type UnstoredProofs = Recent<RequestId, Proof>;
+pub(super) type UnstoredProofs = RecentMap<RequestId, Proof>;
 
 /// A map that drops its oldest entries when it is full.
-pub(super) struct Recent<K, V> {
+pub(super) struct RecentMap<K, V> {
     values: BTreeMap<K, V>,
     /// The oldest is first.
-    entries: VecDeque<Entry<K>>,
+    entries: VecDeque<RecentEntry<K>>,
     bytes: usize,
 }
 
-struct Entry<K> {
+struct RecentEntry<K> {
     key: K,
     bytes: usize,
     added: Instant,
@@ -36,7 +36,7 @@ impl UnstoredProofs {
     }
 }
 
-impl<K: Ord + Copy, V> Recent<K, V> {
+impl<K: Ord + Copy, V> RecentMap<K, V> {
     pub(super) const fn new() -> Self {
         Self { values: BTreeMap::new(), entries: VecDeque::new(), bytes: 0 }
     }
@@ -51,7 +51,7 @@ impl<K: Ord + Copy, V> Recent<K, V> {
         }
         self.bytes += bytes;
         self.values.insert(key, value());
-        self.entries.push_back(Entry { key, bytes, added: now });
+        self.entries.push_back(RecentEntry { key, bytes, added: now });
     }
 
     pub(super) fn get(&self, key: &K) -> Option<&V> {
@@ -89,8 +89,8 @@ mod tests {
     fn the_oldest_entries_leave_when_memory_or_time_runs_out() {
         let start = palisade_clock::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let keys = |recent: &Recent<char, char>| recent.values.keys().collect::<String>();
-        let mut recent = Recent::new();
+        let keys = |recent: &RecentMap<char, char>| recent.values.keys().collect::<String>();
+        let mut recent = RecentMap::new();
         for (seconds, key) in (0..).zip("dcbba".chars()) {
             recent.insert(key, || key, BYTES_MAX / 3, at(seconds));
         }

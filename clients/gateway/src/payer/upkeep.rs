@@ -10,7 +10,7 @@ use palisade_api::amount::format_pal;
 use palisade_protocol::units::Amount;
 
 use super::Payer;
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::options::Mode;
 use crate::{Gateway, blocking, lock};
 
@@ -31,7 +31,7 @@ struct Duty {
 const DUTIES: [Duty; 3] = [
     Duty { name: "follow the chain", interval: CHAIN_INTERVAL, run: Payer::follow_chain },
     Duty { name: "finish open jobs", interval: RECOVERY_INTERVAL, run: Payer::recover_jobs },
-    Duty { name: "tend the database", interval: DATABASE_INTERVAL, run: Payer::tend_database },
+    Duty { name: "tend the database", interval: DATABASE_INTERVAL, run: Payer::maintain_database },
 ];
 
 impl Duty {
@@ -72,7 +72,7 @@ impl Payer {
 
     /// Checks that a request could succeed. This blocks. Anybody may see the error, so it names no host or file.
     pub(crate) fn check_ready(&self) -> Result<()> {
-        let not_ready = |why: String| Refusal::new(Code::NotReady, why);
+        let not_ready = |why: String| HttpRefusal::new(RefusalCode::NotReady, why);
         let of_database = |problem: Problem| {
             not_ready(format!("the database takes no writes: {}", problem.code.as_str()))
         };
@@ -107,7 +107,7 @@ impl Payer {
         self.database.spent_today(&self.client.genesis().chain_id, &self.account())
     }
 
-    /// If this fails, so does [`Self::tend_database`], which logs it.
+    /// If this fails, so does [`Self::maintain_database`], which logs it.
     pub(super) fn measure_spending(&self) {
         if let Ok(spent) = self.spent_today() {
             self.metrics.spent.set(gauge(spent.0));
@@ -142,7 +142,7 @@ impl Payer {
         self.database.recover_jobs(&self.client, &self.wallet, ABANDONED_AGE).map(drop)
     }
 
-    fn tend_database(&self) -> Result<(), Problem> {
+    fn maintain_database(&self) -> Result<(), Problem> {
         lock(&self.unstored).remove_expired(palisade_clock::now());
         self.measure_spending();
         let writable = self.check_database();

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::totals::day_of;
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::proofs::{self, ExportFormat, RecordFilter};
 use crate::request::{HttpRequest, decode_form};
 use crate::response::HttpResponse;
@@ -41,7 +41,7 @@ pub(crate) async fn register_download(
 ) -> Result<HttpResponse> {
     let form: DownloadForm = decode_form(&body)?;
     let filter = form.filter.map(|text| json::decode::<RecordFilter>(text.as_bytes())).transpose();
-    let filter = filter.map_err(|refusal| Refusal::invalid("filter", refusal.message))?;
+    let filter = filter.map_err(|refusal| HttpRefusal::invalid("filter", refusal.message))?;
     let filter = filter.unwrap_or_default().resolve(gateway)?;
     let disposition = format!("attachment; filename=\"{}\"", file_name(&filter, form.format));
     let response = proofs::export(gateway, http, &filter, form.format).await?;

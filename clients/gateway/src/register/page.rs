@@ -3,9 +3,9 @@
 //! All links are relative, so that a proxy can put the gateway under a prefix.
 
 use palisade_http::header::{ACCEPT, AUTHORIZATION};
-use palisade_http::{Method, Request};
+use palisade_http::{Method, RequestHead};
 
-use crate::error::{Code, Refusal};
+use crate::error::{HttpRefusal, RefusalCode};
 use crate::response::HttpResponse;
 
 /// Where a gateway serves the register.
@@ -27,7 +27,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 
 /// The answer to a request for a file of the register; `None` for any other request. `path` has no
 /// repeated or trailing slashes.
-pub(crate) fn respond(http: &Request, path: &str) -> Option<HttpResponse> {
+pub(crate) fn respond(http: &RequestHead, path: &str) -> Option<HttpResponse> {
     if !matches!(http.method, Method::GET | Method::HEAD) {
         return None;
     }
@@ -48,18 +48,18 @@ pub(crate) fn respond(http: &Request, path: &str) -> Option<HttpResponse> {
 }
 
 /// Whether a person has opened this address, or sent a form to it. No browser adds a token by itself.
-pub(crate) fn is_navigation(http: &Request) -> bool {
+pub(crate) fn is_navigation(http: &RequestHead) -> bool {
     let accepted = http.headers.get(ACCEPT).map(|value| value.as_bytes()).unwrap_or_default();
     accepted.starts_with(b"text/html") && !http.headers.contains_key(AUTHORIZATION)
 }
 
 /// A refusal for a person. It does not have the message, which may quote the request.
-pub(crate) fn refuse(http: &Request, refusal: &Refusal) -> HttpResponse {
+pub(crate) fn refuse(http: &RequestHead, refusal: &HttpRefusal) -> HttpResponse {
     let link = link_from(http.uri.path());
     let reason = match refusal.code {
-        Code::InvalidApiKey => "You are not signed in, or your token was revoked.",
-        Code::WrongRole => "Your token does not allow this.",
-        Code::CrossSite => "Another site has sent you here. Nothing was done.",
+        RefusalCode::InvalidApiKey => "You are not signed in, or your token was revoked.",
+        RefusalCode::WrongRole => "Your token does not allow this.",
+        RefusalCode::CrossSite => "Another site has sent you here. Nothing was done.",
         _ if refusal.is_temporary() => "The records cannot be read at the moment. Try again later.",
         _ => "The gateway could not do this.",
     };
@@ -70,7 +70,7 @@ pub(crate) fn refuse(http: &Request, refusal: &Refusal) -> HttpResponse {
         refusal.code.name()
     );
     let mut response = file(HTML, &text).with_status(refusal.status());
-    if refusal.code == Code::InvalidApiKey {
+    if refusal.code == RefusalCode::InvalidApiKey {
         response = response.with_header("www-authenticate", "Bearer");
         // After a form, the reader must learn that the download has failed.
         if http.method == Method::GET {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use palisade_api::Problem;
 use palisade_clock::timestamp::rfc3339;
 use palisade_proof::Proof;
-use palisade_records::access_log::Action;
-use palisade_records::{Database, Record, RecordId, csv, response_of};
+use palisade_records::access_log::AccessAction;
+use palisade_records::{Database, DecisionRecord, RecordId, csv, response_of};
 use palisade_requests::Response;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -87,7 +87,7 @@ pub(crate) async fn register_search(
         let has_more = records.len() > limit;
         records.truncate(limit);
         let ids: Vec<RecordId> = records.iter().map(|record| record.id).collect();
-        database.log_access(&actor, Action::List, &ids)?;
+        database.log_access(&actor, AccessAction::List, &ids)?;
         let data = rows(&database, records)?;
         let last_id = ids.last().map(RecordId::to_string);
         Ok(HttpResponse::json(&RegisterRows { data, has_more, last_id, open_jobs }))
@@ -101,7 +101,7 @@ fn count_open_jobs(database: &Database, reference: Option<&str>) -> Result<usize
 }
 
 /// Reads only the proofs of decisions and errors. Those of other answers add nothing, and may be large.
-fn rows(database: &Database, records: Vec<Record>) -> Result<Vec<RegisterRow>, Problem> {
+fn rows(database: &Database, records: Vec<DecisionRecord>) -> Result<Vec<RegisterRow>, Problem> {
     let mut rows = Vec::with_capacity(records.len());
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
@@ -134,7 +134,7 @@ fn complete(
 }
 
 impl RegisterRow {
-    fn new(record: Record) -> Self {
+    fn new(record: DecisionRecord) -> Self {
         Self {
             id: record.id.to_string(),
             time: rfc3339(record.time.0 / 1_000),

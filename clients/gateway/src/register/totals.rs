@@ -6,7 +6,7 @@ use std::sync::Arc;
 use palisade_api::Problem;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::units::TimeMs;
-use palisade_records::access_log::Action;
+use palisade_records::access_log::AccessAction;
 use palisade_records::{Counts, NamedModel, RankedDecision, RecordId, Totals};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -111,7 +111,7 @@ pub(crate) async fn register_totals(
         if is_one_case {
             let records = database.find(&filter, None, PAGE_MAX)?;
             let ids: Vec<RecordId> = records.iter().map(|record| record.id).collect();
-            database.log_access(&actor, Action::List, &ids)?;
+            database.log_access(&actor, AccessAction::List, &ids)?;
         }
         Ok(totals)
     };

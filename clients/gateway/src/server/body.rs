@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use palisade_http::RequestBody;
+use palisade_http::IncomingBody;
 
-use crate::error::{Code, Refusal, Result};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::memory::Reservation;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -12,14 +12,14 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const UNRESERVED_BYTES: usize = 16 << 10;
 
 pub(super) async fn read(
-    mut body: RequestBody,
+    mut body: IncomingBody,
     bytes_max: usize,
     memory: &Reservation,
 ) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let expected = body.remaining().unwrap_or(bytes_max);
     if expected > bytes_max {
-        return Err(Refusal::too_large(bytes_max));
+        return Err(HttpRefusal::too_large(bytes_max));
     }
     read_beyond(&mut body, UNRESERVED_BYTES, &mut bytes).await?;
     if bytes.len() > UNRESERVED_BYTES {
@@ -29,21 +29,23 @@ pub(super) async fn read(
         read_beyond(&mut body, bytes_max, &mut bytes).await?;
     }
     memory.set(bytes.len());
-    if bytes.len() > bytes_max { Err(Refusal::too_large(bytes_max)) } else { Ok(bytes) }
+    if bytes.len() > bytes_max { Err(HttpRefusal::too_large(bytes_max)) } else { Ok(bytes) }
 }
 
 /// Reads until the body ends, or `bytes` is longer than `length`.
-async fn read_beyond(body: &mut RequestBody, length: usize, bytes: &mut Vec<u8>) -> Result<()> {
+async fn read_beyond(body: &mut IncomingBody, length: usize, bytes: &mut Vec<u8>) -> Result<()> {
     let read = async {
         while bytes.len() <= length {
             match body.next_piece().await {
                 Ok(Some(piece)) => bytes.extend_from_slice(&piece),
                 Ok(None) => break,
-                Err(error) => return Err(Refusal::new(Code::InvalidBody, error)),
+                Err(error) => return Err(HttpRefusal::new(RefusalCode::InvalidBody, error)),
             }
         }
         Ok(())
     };
     let read = tokio::time::timeout(BODY_TIMEOUT, read).await;
-    read.map_err(|_| Refusal::new(Code::Timeout, "the body has not arrived within a minute"))?
+    read.map_err(|_| {
+        HttpRefusal::new(RefusalCode::Timeout, "the body has not arrived within a minute")
+    })?
 }

@@ -9,27 +9,27 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use palisade_api::Problem;
-use palisade_http::RequestBody;
+use palisade_http::IncomingBody;
 use palisade_http::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderValue};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::body;
-use super::router::{self, Target};
+use super::router::{self, RouteMatch};
 use crate::Gateway;
-use crate::access::{Access, Caller};
-use crate::error::{Code, Refusal, Result};
+use crate::access::{AccessControl, Caller};
+use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::faults::Fault;
-use crate::health::{self, Readiness};
+use crate::health::{self, ReadinessProbe};
 use crate::memory::{Memory, Reservation};
 use crate::metrics::OpenRequest;
-use crate::payer::{Delivery, Identity};
+use crate::payer::{Delivery, RetryIdentity};
 use crate::protocol::Protocol;
 use crate::register::page;
 use crate::request::{HttpRequest, decode_form};
 use crate::response::HttpResponse;
-use crate::routes::{self, Handler, Route, Run};
+use crate::routes::{self, Handler, HandlerFn, Route};
 use crate::timing::SERVER_TIMING;
 
 /// The most requests that are handled at once, including those whose callers have left.
@@ -37,12 +37,12 @@ const REQUESTS_MAX: usize = 1_536;
 /// A larger body may take long to decode, so it is not handled on the threads that serve connections.
 const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
-pub(super) struct Shared {
+pub(super) struct RequestDispatcher {
     gateway: Arc<Gateway>,
     routes: Vec<Route>,
-    access: Arc<Access>,
+    access: Arc<AccessControl>,
     request_permits: Arc<Semaphore>,
-    readiness: Readiness,
+    readiness: ReadinessProbe,
     /// Runs the handlers of large requests.
     bulk: Handle,
     pub(super) memory: Memory,
@@ -50,7 +50,7 @@ pub(super) struct Shared {
 
 /// What a handler leaves for the time in which its response is sent.
 #[derive(Default)]
-struct Unsent {
+struct PendingDelivery {
     delivery: Delivery,
     memory: Option<Arc<Reservation>>,
     server_timing: Option<String>,
@@ -73,10 +73,10 @@ struct FormToken {
 
 /// Any site can make a browser submit a form. It cannot know the reader's token, but with one of its own
 /// it could put records on the reader's disk, and the reader's address into the access log.
-fn refuse_other_sites(http: &palisade_http::Request) -> Result<()> {
+fn refuse_other_sites(http: &palisade_http::RequestHead) -> Result<()> {
     if http.headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin") {
-        return Err(Refusal::new(
-            Code::CrossSite,
+        return Err(HttpRefusal::new(
+            RefusalCode::CrossSite,
             "only the gateway's own page may send this form",
         ));
     }
@@ -85,14 +85,14 @@ fn refuse_other_sites(http: &palisade_http::Request) -> Result<()> {
 
 /// Logs a refusal if it concerns the operator, and puts it in the form of a protocol, or of a page.
 fn refuse(
-    http: &palisade_http::Request,
-    refusal: Refusal,
+    http: &palisade_http::RequestHead,
+    refusal: HttpRefusal,
     protocol: Protocol,
     routes: &[&Route],
 ) -> HttpResponse {
-    let Refusal { code, id, .. } = refusal;
+    let HttpRefusal { code, id, .. } = refusal;
     // Callers without a valid token must not fill the log.
-    let is_anonymous = matches!(code, Code::NotReady | Code::TokensUnavailable);
+    let is_anonymous = matches!(code, RefusalCode::NotReady | RefusalCode::TokensUnavailable);
     if (refusal.status() >= 500 || id.is_some()) && !is_anonymous {
         let status = refusal.status();
         let id = id.map(|id| id.to_string());
@@ -102,7 +102,9 @@ fn refuse(
     }
     match code {
         _ if page::is_navigation(http) => page::refuse(http, &refusal),
-        Code::MethodNotAllowed => protocol.refuse(refusal).with_header("allow", methods(routes)),
+        RefusalCode::MethodNotAllowed => {
+            protocol.refuse(refusal).with_header("allow", methods(routes))
+        }
         _ => protocol.refuse(refusal),
     }
 }
@@ -111,10 +113,10 @@ fn methods(routes: &[&Route]) -> String {
     routes.iter().flat_map(|route| route.methods()).collect::<Vec<_>>().join(", ")
 }
 
-impl Shared {
+impl RequestDispatcher {
     pub(super) fn new(
         gateway: Arc<Gateway>,
-        access: Arc<Access>,
+        access: Arc<AccessControl>,
         bulk: Handle,
     ) -> Result<Self, Problem> {
         Ok(Self {
@@ -122,7 +124,7 @@ impl Shared {
             routes: routes::all(),
             access,
             request_permits: Arc::new(Semaphore::new(REQUESTS_MAX)),
-            readiness: Readiness::new()?,
+            readiness: ReadinessProbe::new()?,
             bulk,
             memory: Memory::default(),
         })
@@ -130,8 +132,8 @@ impl Shared {
 
     pub(super) async fn handle(
         self: Arc<Self>,
-        http: palisade_http::Request,
-        body: RequestBody,
+        http: palisade_http::RequestHead,
+        body: IncomingBody,
     ) -> palisade_http::Response {
         let started = palisade_clock::now();
         let target = router::find(&self.routes, http.uri.path());
@@ -140,7 +142,7 @@ impl Shared {
             None if target.path.starts_with("/v2/") => ("none", Protocol::Inference),
             None => ("none", Protocol::OpenAi),
         };
-        let mut unsent = Unsent::default();
+        let mut unsent = PendingDelivery::default();
         let open = OpenRequest::new(&self.gateway.metrics, name, started);
         let answer = self.answer(&http, body, &target, &mut unsent).await;
         match unsent.fault {
@@ -182,10 +184,10 @@ impl Shared {
 
     async fn answer(
         &self,
-        http: &palisade_http::Request,
-        body: RequestBody,
-        target: &Target<'_>,
-        unsent: &mut Unsent,
+        http: &palisade_http::RequestHead,
+        body: IncomingBody,
+        target: &RouteMatch<'_>,
+        unsent: &mut PendingDelivery,
     ) -> Result<HttpResponse> {
         let routes = &target.routes;
         if let Some(file) = page::respond(http, &target.path) {
@@ -218,31 +220,37 @@ impl Shared {
             }
             None if routes.is_empty() => {
                 let text = format!("no route {:.100}; GET /openapi.json lists all", target.path);
-                Err(Refusal::new(Code::UnknownUrl, text))
+                Err(HttpRefusal::new(RefusalCode::UnknownUrl, text))
             }
-            None => {
-                Err(Refusal::new(Code::MethodNotAllowed, format!("use {} here", methods(routes))))
-            }
+            None => Err(HttpRefusal::new(
+                RefusalCode::MethodNotAllowed,
+                format!("use {} here", methods(routes)),
+            )),
         }
     }
 
-    fn authenticate(&self, http: &palisade_http::Request, header: &[u8]) -> Result<Caller> {
+    fn authenticate(&self, http: &palisade_http::RequestHead, header: &[u8]) -> Result<Caller> {
         let address = http.peer.address.map(|address| address.ip().to_canonical());
         let caller = self.access.authenticate(header, address)?;
         if !http.connection.authenticate() {
-            return Err(Refusal::busy("the gateway's limit on open files allows no more requests"));
+            return Err(HttpRefusal::busy(
+                "the gateway's limit on open files allows no more requests",
+            ));
         }
         Ok(caller)
     }
 
     async fn read_body(
         &self,
-        http: &palisade_http::Request,
-        body: RequestBody,
+        http: &palisade_http::RequestHead,
+        body: IncomingBody,
         bytes_max: usize,
     ) -> Result<ReadBody> {
         if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
-            return Err(Refusal::unsupported("Content-Encoding", "compression is not supported"));
+            return Err(HttpRefusal::unsupported(
+                "Content-Encoding",
+                "compression is not supported",
+            ));
         }
         let memory = Arc::new(self.memory.reservation());
         self.measure_memory();
@@ -253,18 +261,18 @@ impl Shared {
 
     async fn run(
         &self,
-        (http, caller): (&palisade_http::Request, Caller),
+        (http, caller): (&palisade_http::RequestHead, Caller),
         ReadBody { bytes: body, memory, arrived }: ReadBody,
-        (target, route): (&Target<'_>, &Route),
-        unsent: &mut Unsent,
-        handler: Arc<Run>,
+        (target, route): (&RouteMatch<'_>, &Route),
+        unsent: &mut PendingDelivery,
+        handler: Arc<HandlerFn>,
     ) -> Result<HttpResponse> {
         let gateway = self.gateway.clone();
         let permit = self.request_permits.clone().try_acquire_owned();
         let permit =
-            permit.map_err(|_| Refusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
+            permit.map_err(|_| HttpRefusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
         let attempt = if route.may_pay() {
-            let identity = Identity::of(&target.path, &http.headers, &body);
+            let identity = RetryIdentity::of(&target.path, &http.headers, &body);
             Some(gateway.payer.attempt(identity.within_test(gateway.faults.test_id())).await)
         } else {
             None
@@ -281,10 +289,10 @@ impl Shared {
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
             let delivery = request.finish(result.as_ref().err());
-            (result, Unsent { delivery, memory: Some(memory), server_timing, fault })
+            (result, PendingDelivery { delivery, memory: Some(memory), server_timing, fault })
         };
         let handled = if is_small { tokio::spawn(task) } else { self.bulk.spawn(task) };
-        let (result, left) = handled.await.map_err(|_| Refusal::panicked())?;
+        let (result, left) = handled.await.map_err(|_| HttpRefusal::panicked())?;
         *unsent = left;
         result
     }

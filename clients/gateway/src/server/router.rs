@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use crate::routes::Route;
 
 /// What a path leads to.
-pub(super) struct Target<'a> {
+pub(super) struct RouteMatch<'a> {
     /// The path without repeated or trailing slashes.
     pub(super) path: String,
     /// The routes of the first pattern that matches, one for each method.
@@ -16,13 +16,13 @@ pub(super) struct Target<'a> {
     pub(super) parameters: Vec<(&'static str, String)>,
 }
 
-pub(super) fn find<'a>(all: &'a [Route], path: &str) -> Target<'a> {
+pub(super) fn find<'a>(all: &'a [Route], path: &str) -> RouteMatch<'a> {
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     let found =
         all.iter().find_map(|route| Some((route.pattern, capture(route.pattern, &segments)?)));
     let (pattern, parameters) = found.unwrap_or_default();
     let routes = all.iter().filter(|route| route.pattern == pattern).collect();
-    Target { path: format!("/{}", segments.join("/")), routes, parameters }
+    RouteMatch { path: format!("/{}", segments.join("/")), routes, parameters }
 }
 
 /// The parameters of a pattern; `None` if the segments of a path do not match it.

@@ -14,7 +14,7 @@ use safetensors::tensor::Metadata;
 
 use super::config::Config;
 use super::json::{self, SETTINGS_MEMORY_MAX};
-use super::{Source, other_ways};
+use super::{ImportSource, other_ways};
 
 const WEIGHTS: &str = "model.safetensors";
 const INDEX: &str = "model.safetensors.index.json";
@@ -29,13 +29,13 @@ const BAND_ELEMENTS: usize = 1 << 24;
 
 /// Tensors by their names without the prefix of the base model.
 pub(super) struct Checkpoint {
-    tensors: BTreeMap<String, Tensor>,
+    tensors: BTreeMap<String, StoredTensor>,
     unexplained: BTreeSet<String>,
 }
 
 /// The place of a tensor in a file.
 #[derive(Clone, Debug)]
-pub(super) struct Tensor {
+pub(super) struct StoredTensor {
     /// As the file has it.
     name: String,
     file: ModelFile,
@@ -46,13 +46,13 @@ pub(super) struct Tensor {
 
 impl Checkpoint {
     /// Whether a folder of the source has one. `folder` is empty or ends with a slash.
-    pub(super) fn exists(source: &Source, folder: &str) -> bool {
+    pub(super) fn exists(source: &ImportSource, folder: &str) -> bool {
         [WEIGHTS, INDEX].iter().any(|file| source.has(&format!("{folder}{file}")))
     }
 
     /// Reads the headers. `prefix`, such as `bert.`, is what a model with a head puts before the names
     /// of its base model.
-    pub(super) fn open(source: &Source, folder: &str, prefix: &str) -> Result<Self> {
+    pub(super) fn open(source: &ImportSource, folder: &str, prefix: &str) -> Result<Self> {
         let mut tensors = BTreeMap::new();
         let mut header_bytes_left =
             if folder.is_empty() { HEADER_BYTES_MAX } else { MODULE_HEADER_BYTES_MAX };
@@ -77,12 +77,12 @@ impl Checkpoint {
     }
 
     /// A tensor of floating-point numbers, which must have this shape.
-    pub(super) fn take(&mut self, name: &str, shape: &[usize]) -> Result<Tensor> {
+    pub(super) fn take(&mut self, name: &str, shape: &[usize]) -> Result<StoredTensor> {
         let Some(tensor) = self.tensors.get(name) else {
             return Err(damaged(format!("the weights lack the tensor {name}")));
         };
         self.unexplained.remove(name);
-        let Tensor { name, dtype, shape: found, .. } = tensor;
+        let StoredTensor { name, dtype, shape: found, .. } = tensor;
         if !matches!(dtype, Dtype::F32 | Dtype::F16 | Dtype::BF16) {
             let text = format!("the tensor {name} has the type {dtype}, not F32, F16 or BF16");
             return Err(damaged(text).hint("Import the model that this one was converted from."));
@@ -114,7 +114,7 @@ impl Checkpoint {
 }
 
 /// The files of a checkpoint. As in `transformers`, a single file is preferred to an index.
-fn shards(source: &Source, folder: &str) -> Result<BTreeSet<String>> {
+fn shards(source: &ImportSource, folder: &str) -> Result<BTreeSet<String>> {
     let single = format!("{folder}{WEIGHTS}");
     let index = format!("{folder}{INDEX}");
     if source.has(&single) {
@@ -123,8 +123,10 @@ fn shards(source: &Source, folder: &str) -> Result<BTreeSet<String>> {
     if !source.has(&index) {
         return Err(other_ways::no_safetensors(source, folder, ""));
     }
-    let places: BTreeMap<String, String> = Config::read(source, &index)?.require("weight_map")?;
-    let files: BTreeSet<String> = places.values().map(|file| format!("{folder}{file}")).collect();
+    let weight_map: BTreeMap<String, String> =
+        Config::read(source, &index)?.require("weight_map")?;
+    let files: BTreeSet<String> =
+        weight_map.values().map(|file| format!("{folder}{file}")).collect();
     if files.len() > SHARDS_MAX {
         return Err(damaged(format!("{index} names more than {SHARDS_MAX} files")));
     }
@@ -139,7 +141,7 @@ fn shards(source: &Source, folder: &str) -> Result<BTreeSet<String>> {
     }
 }
 
-fn read_header(file: &ModelFile, bytes_left: &mut u64) -> std::io::Result<Vec<Tensor>> {
+fn read_header(file: &ModelFile, bytes_left: &mut u64) -> std::io::Result<Vec<StoredTensor>> {
     let invalid = std::io::Error::other::<String>;
     let size = file.len();
     let length = file.read_at(0, 8)?.try_into().map_or(u64::MAX, u64::from_le_bytes);
@@ -155,7 +157,7 @@ fn read_header(file: &ModelFile, bytes_left: &mut u64) -> std::io::Result<Vec<Te
     if size != expected {
         return Err(invalid(format!("it has {size} bytes, but its header describes {expected}")));
     }
-    let tensors = metadata.tensors().into_iter().map(|(name, info)| Tensor {
+    let tensors = metadata.tensors().into_iter().map(|(name, info)| StoredTensor {
         name,
         file: file.clone(),
         offset: start + info.data_offsets.0 as u64,
@@ -165,7 +167,7 @@ fn read_header(file: &ModelFile, bytes_left: &mut u64) -> std::io::Result<Vec<Te
     Ok(tensors.collect())
 }
 
-impl Tensor {
+impl StoredTensor {
     pub(super) fn shape(&self) -> &[usize] {
         &self.shape
     }

@@ -8,7 +8,7 @@ use palisade_sdk::Result;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::Source;
+use super::ImportSource;
 
 /// The largest length or count. The product of two cannot overflow.
 const SIZE_MAX: usize = 1 << 24;
@@ -28,7 +28,7 @@ impl Config {
     }
 
     /// A missing file has no settings.
-    pub(super) fn read(source: &Source, file: &str) -> Result<Self> {
+    pub(super) fn read(source: &ImportSource, file: &str) -> Result<Self> {
         Ok(Self::new(file, source.json(file)?))
     }
 

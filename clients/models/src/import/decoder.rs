@@ -21,8 +21,8 @@ use palisade_sdk::Result;
 
 use self::architecture::{Activation, Architecture};
 use self::quantize::Quantized;
-use super::Built;
-use super::checkpoint::{Checkpoint, Tensor};
+use super::BuiltGraph;
+use super::checkpoint::{Checkpoint, StoredTensor};
 use super::config::Config;
 use super::embedding::HIDDEN_STATES;
 use super::generation::{self, CACHE, Cache, Decoder, values};
@@ -42,27 +42,28 @@ pub(super) fn build(
     checkpoint: &mut Checkpoint,
     task: Task,
     precision: Precision,
-) -> Result<Built> {
+) -> Result<BuiltGraph> {
     let architecture = &Architecture::read(config)?;
     let tokens_max = u32::try_from(architecture.context()).unwrap_or(u32::MAX);
     // Old checkpoints store the frequencies of RoPE, which `transformers` does not read either.
     checkpoint.ignore(|name| name.ends_with("rotary_emb.inv_freq"));
-    let writer = Writer { architecture, checkpoint, precision, builder: Builder::default() };
+    let writer =
+        DecoderBuilder { architecture, checkpoint, precision, builder: Builder::default() };
     let (model, fuel) = match task {
         Task::Generation => (writer.generator()?, fuel::of_generation(architecture, precision)),
         _ => (writer.embedder()?, fuel::of_embedding(architecture, precision)),
     };
-    Ok(Built { model, tokens_max, fuel })
+    Ok(BuiltGraph { model, tokens_max, fuel })
 }
 
 /// A matrix `[vocabulary, width]`, which can serve as embeddings and as the output matrix.
-enum Table {
+enum EmbeddingTable {
     Floats(String),
     Quantized(Quantized),
 }
 
 /// The inputs of `GroupQueryAttention` that say where the tokens are.
-struct Positions {
+struct PositionInputs {
     /// i32 `[1]`: the position of the last token.
     last: String,
     /// i32 `[1]`: the number of tokens, including those in the cache.
@@ -71,14 +72,14 @@ struct Positions {
     angles: Vec<[String; 2]>,
 }
 
-struct Writer<'a> {
+struct DecoderBuilder<'a> {
     architecture: &'a Architecture,
     checkpoint: &'a mut Checkpoint,
     precision: Precision,
     builder: Builder,
 }
 
-impl Writer<'_> {
+impl DecoderBuilder<'_> {
     fn generator(mut self) -> Result<ModelProto> {
         let suffix = |at: usize| format!("{}.{}", at / 2, ["key", "value"][at % 2]);
         let cache = |at| Cache {
@@ -124,17 +125,17 @@ impl Writer<'_> {
     }
 
     /// From the numbers of tokens before [`ports::INPUT_IDS`] and up to their end, both i64 `[1]`.
-    fn positions(&mut self, before: &str, total: &str) -> Positions {
+    fn positions(&mut self, before: &str, total: &str) -> PositionInputs {
         let builder = &mut self.builder;
         let angles = self.architecture.ropes().map(|rope| rope.tables(builder, [before, total]));
         let angles = angles.collect();
         let one = builder.scalar(1);
         let last = builder.apply("Sub", &[total, &one]);
-        Positions { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles }
+        PositionInputs { last: builder.cast(&last, I32), total: builder.cast(total, I32), angles }
     }
 
     /// A checkpoint may store tied weights under either name.
-    fn embeddings(&mut self) -> Result<Tensor> {
+    fn embeddings(&mut self) -> Result<StoredTensor> {
         let Architecture { vocabulary, width, ties_embeddings, .. } = *self.architecture;
         let has = |name| self.checkpoint.has(name);
         let is_renamed = ties_embeddings && !has(EMBEDDINGS) && has(OUTPUT_MATRIX);
@@ -143,7 +144,7 @@ impl Writer<'_> {
     }
 
     /// `None` if it is tied to the embeddings. As in `transformers`, one that differs is never tied.
-    fn output_matrix(&mut self, embeddings: &Tensor) -> Result<Option<Tensor>> {
+    fn output_matrix(&mut self, embeddings: &StoredTensor) -> Result<Option<StoredTensor>> {
         if self.architecture.ties_embeddings && !self.checkpoint.has(OUTPUT_MATRIX) {
             return Ok(None);
         }
@@ -164,20 +165,29 @@ impl Writer<'_> {
         }
     }
 
-    fn table(&mut self, matrix: Tensor) -> Table {
+    fn table(&mut self, matrix: StoredTensor) -> EmbeddingTable {
         match self.bits() {
-            Some(bits) => Table::Quantized(Quantized::new(&mut self.builder, matrix, bits)),
-            None => Table::Floats(self.builder.tensor(&matrix)),
+            Some(bits) => {
+                EmbeddingTable::Quantized(Quantized::new(&mut self.builder, matrix, bits))
+            }
+            None => EmbeddingTable::Floats(self.builder.tensor(&matrix)),
         }
     }
 
     /// From [`ports::INPUT_IDS`] to `[1, tokens, width]`. `caches` has the keys and the values of each
     /// layer, or is empty.
-    fn layers(&mut self, table: &Table, positions: &Positions, caches: &[Cache]) -> Result<String> {
+    fn layers(
+        &mut self,
+        table: &EmbeddingTable,
+        positions: &PositionInputs,
+        caches: &[Cache],
+    ) -> Result<String> {
         let Architecture { family, width, .. } = *self.architecture;
         let mut state = match table {
-            Table::Floats(table) => self.builder.apply("Gather", &[table, ports::INPUT_IDS]),
-            Table::Quantized(table) => table.gather(&mut self.builder, ports::INPUT_IDS),
+            EmbeddingTable::Floats(table) => {
+                self.builder.apply("Gather", &[table, ports::INPUT_IDS])
+            }
+            EmbeddingTable::Quantized(table) => table.gather(&mut self.builder, ports::INPUT_IDS),
         };
         if family.is_gemma {
             let scale = self.builder.float((width as f32).sqrt());
@@ -208,7 +218,7 @@ impl Writer<'_> {
         &mut self,
         input: &str,
         layer: usize,
-        positions: &Positions,
+        positions: &PositionInputs,
         cache: Option<&[Cache; 2]>,
     ) -> Result<String> {
         let Architecture { family, width, heads, key_value_heads, head_size, .. } =
@@ -234,7 +244,7 @@ impl Writer<'_> {
         ];
         attributes.extend(window.map(|window| int("local_window_size", window as i64)));
         attributes.extend(self.architecture.attention_cap.map(|cap| float("softcap", cap)));
-        let Positions { last, total, angles } = positions;
+        let PositionInputs { last, total, angles } = positions;
         let [cosines, sines] = window.and(angles.get(1)).unwrap_or(&angles[0]);
         let past = [0, 1].map(|at| cache.map_or("", |cache| &cache[at].past));
         let present = [0, 1].map(|at| {
@@ -309,7 +319,7 @@ impl Writer<'_> {
         Ok(self.builder.apply("Add", &[&product, &bias]))
     }
 
-    fn product(&mut self, input: &str, matrix: Tensor) -> String {
+    fn product(&mut self, input: &str, matrix: StoredTensor) -> String {
         if let Some(bits) = self.bits() {
             return Quantized::new(&mut self.builder, matrix, bits)
                 .multiply(&mut self.builder, input);
@@ -329,14 +339,14 @@ impl Writer<'_> {
         Ok(self.builder.apply_with("SimplifiedLayerNormalization", &[input, &scale], &attributes))
     }
 
-    fn logits(&mut self, matrix: &Table) -> String {
+    fn logits(&mut self, matrix: &EmbeddingTable) -> String {
         let builder = &mut self.builder;
         let rows = builder.apply_with("Flatten", &[values::SCORED], &[int("axis", -1)]);
         let logits = match matrix {
-            Table::Floats(matrix) => {
+            EmbeddingTable::Floats(matrix) => {
                 builder.apply_with("Gemm", &[&rows, matrix], &[int("transB", 1)])
             }
-            Table::Quantized(matrix) => matrix.multiply(builder, &rows),
+            EmbeddingTable::Quantized(matrix) => matrix.multiply(builder, &rows),
         };
         let Some(cap) = self.architecture.logit_cap else { return logits };
         let cap = builder.float(cap);

@@ -9,7 +9,7 @@ use palisade_sdk::Result;
 
 use super::graph::{Builder, F32, ModelProto, Port, dim, int, int_list};
 use super::layers::{FUNCTION, LINE, Layers, OUTPUT, Per};
-use super::modules::{Dense, Pipeline, Step};
+use super::modules::{Dense, Pipeline, PipelineStep};
 
 /// Names of the output with a vector for each token: `[rows, tokens, dimensions]`.
 pub(super) const HIDDEN_STATES: [&str; 2] = ["last_hidden_state", "token_embeddings"];
@@ -69,8 +69,8 @@ pub(super) fn append(
     layers.charge(Per::Row, &[parts.len(), 16 * LINE]);
     for step in pipeline.steps {
         vector = match step {
-            Step::Normalize => layers.builder.apply("LpNormalization", &[&vector]),
-            Step::Dense(dense) => {
+            PipelineStep::Normalize => layers.builder.apply("LpNormalization", &[&vector]),
+            PipelineStep::Dense(dense) => {
                 let [inputs, outputs] = dense.widths;
                 if let Some(given) = width.replace(outputs).filter(|given| *given != inputs) {
                     refuse!(
@@ -80,7 +80,7 @@ pub(super) fn append(
                 }
                 apply_dense(&mut layers, dense, &vector)?
             }
-            Step::Truncate(kept) => {
+            PipelineStep::Truncate(kept) => {
                 width = width.map(|width| width.min(kept));
                 let [start, end, axis] = [0, dim(kept), 1].map(|one| layers.builder.ints(&[one]));
                 layers.builder.apply("Slice", &[&vector, &start, &end, &axis])

@@ -12,12 +12,12 @@ mod tests;
 use palisade_requests::{Activation, Head, Task, ports};
 use palisade_sdk::Result;
 
-use self::family::{Family, Positions};
-use super::Built;
+use self::family::{EncoderFamily, PositionNumbering};
+use super::BuiltGraph;
 use super::checkpoint::Checkpoint;
 use super::config::Config;
 use super::embedding::HIDDEN_STATES;
-use super::graph::{Attribute, Builder, F32, I32, I64, Port, dim, float, int, string};
+use super::graph::{AttributeProto, Builder, F32, I32, I64, Port, dim, float, int, string};
 use super::layers::{ELEMENT, FUNCTION, LINE, Layers, OUTPUT, Per, WEIGHT};
 
 const EPSILON: f32 = 1e-12;
@@ -40,7 +40,7 @@ const DISTANCE_RANGES: [i64; 16] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 12, 16, 23, 32, 4
 
 /// The prefix of the encoder's tensors; `None` if this builder does not know the family.
 pub(super) fn prefix(model_type: &str) -> Option<&'static str> {
-    Family::of(model_type).map(|family| family.prefix)
+    EncoderFamily::of(model_type).map(|family| family.prefix)
 }
 
 /// Inputs are [`ports::INPUT_IDS`], [`ports::ATTENTION_MASK`] and, if the model has several token
@@ -51,9 +51,10 @@ pub(super) fn build(
     weights: &mut Checkpoint,
     task: Task,
     head: Option<&Head>,
-) -> Result<Built> {
-    let family = Family::of(config.model_type()).ok_or_else(|| config.refuse("model_type"))?;
-    let settings = Settings::read(family, config)?;
+) -> Result<BuiltGraph> {
+    let family =
+        EncoderFamily::of(config.model_type()).ok_or_else(|| config.refuse("model_type"))?;
+    let settings = EncoderSettings::read(family, config)?;
     weights.ignore(|name| UNUSED.iter().any(|start| name.starts_with(start)));
     let layers = Layers::new(Builder::default());
     let mut encoder = Encoder { family, settings: &settings, weights, layers };
@@ -72,11 +73,11 @@ pub(super) fn build(
     let (builder, fuel) = encoder.layers.finish();
     let model = builder.into_model(family.model_type, inputs, outputs);
     let tokens_max = settings.positions - settings.padding_token.map_or(0, |token| token + 1);
-    Ok(Built { model, tokens_max: tokens_max.try_into().unwrap_or(u32::MAX), fuel })
+    Ok(BuiltGraph { model, tokens_max: tokens_max.try_into().unwrap_or(u32::MAX), fuel })
 }
 
 /// All that `config.json` says about the computation.
-struct Settings {
+struct EncoderSettings {
     vocabulary: usize,
     positions: usize,
     /// `Some` if the numbering of positions depends on it.
@@ -88,11 +89,11 @@ struct Settings {
     layers: usize,
     epsilon: f32,
     /// An operator and its attributes.
-    activation: (&'static str, Vec<Attribute>),
+    activation: (&'static str, Vec<AttributeProto>),
 }
 
-impl Settings {
-    fn read(family: &Family, config: &Config) -> Result<Self> {
+impl EncoderSettings {
+    fn read(family: &EncoderFamily, config: &Config) -> Result<Self> {
         for flag in ["is_decoder", "is_causal", "add_cross_attention", "is_encoder_decoder"] {
             config.only(flag, false)?;
         }
@@ -101,9 +102,9 @@ impl Settings {
         let keys = &family.keys;
         let positions = config.size_or("max_position_embeddings", 512)?;
         let padding_token = match family.positions {
-            Positions::FromZero => None,
-            Positions::AfterPadding => Some(config.get("pad_token_id")?.unwrap_or(1)),
-            Positions::AfterPaddingAndRelative => {
+            PositionNumbering::FromZero => None,
+            PositionNumbering::AfterPadding => Some(config.get("pad_token_id")?.unwrap_or(1)),
+            PositionNumbering::AfterPaddingAndRelative => {
                 config.only("relative_attention_num_buckets", 2 * DISTANCE_RANGES.len())?;
                 Some(1)
             }
@@ -151,8 +152,8 @@ impl Settings {
 }
 
 struct Encoder<'a> {
-    family: &'a Family,
-    settings: &'a Settings,
+    family: &'a EncoderFamily,
+    settings: &'a EncoderSettings,
     weights: &'a mut Checkpoint,
     layers: Layers,
 }
@@ -162,8 +163,8 @@ impl Encoder<'_> {
     fn hidden_states(&mut self) -> Result<String> {
         let mask = self.layers.builder.cast(ports::ATTENTION_MASK, I32);
         let bias = match self.family.positions {
-            Positions::AfterPaddingAndRelative => self.distance_bias()?,
-            Positions::FromZero | Positions::AfterPadding => String::new(),
+            PositionNumbering::AfterPaddingAndRelative => self.distance_bias()?,
+            PositionNumbering::FromZero | PositionNumbering::AfterPadding => String::new(),
         };
         let embedded = self.embed()?;
         (0..self.settings.layers)
@@ -171,7 +172,8 @@ impl Encoder<'_> {
     }
 
     fn embed(&mut self) -> Result<String> {
-        let Settings { vocabulary, positions, token_types, padding_token, .. } = *self.settings;
+        let EncoderSettings { vocabulary, positions, token_types, padding_token, .. } =
+            *self.settings;
         let mut sum = self.look_up("word", vocabulary, ports::INPUT_IDS)?;
         if token_types > 0 {
             let types = match token_types {
@@ -228,7 +230,7 @@ impl Encoder<'_> {
     }
 
     fn layer(&mut self, number: usize, input: &str, masks: [&str; 2]) -> Result<String> {
-        let Settings { width, inner_width, heads, .. } = *self.settings;
+        let EncoderSettings { width, inner_width, heads, .. } = *self.settings;
         let names = &self.family.layer;
         let module = |name: &str| format!("{}.{number}.{name}", names.list);
         let [query, key, value] =
@@ -276,7 +278,7 @@ impl Encoder<'_> {
     }
 
     fn add_and_norm(&mut self, module: &str, summands: [&str; 2]) -> Result<String> {
-        let Settings { width, epsilon, .. } = *self.settings;
+        let EncoderSettings { width, epsilon, .. } = *self.settings;
         self.layers.add_and_norm(self.weights, module, summands, width, epsilon)
     }
 }
@@ -290,7 +292,7 @@ fn number_from_zero(builder: &mut Builder) -> String {
     builder.apply("Range", &[&zero, &length, &one])
 }
 
-/// i64 `[rows, length]`; see [`Positions::AfterPadding`].
+/// i64 `[rows, length]`; see [`PositionNumbering::AfterPadding`].
 fn number_after_padding(builder: &mut Builder, padding_token: usize) -> String {
     let padding = builder.scalar(dim(padding_token));
     let axis = builder.scalar(1);

@@ -6,24 +6,28 @@ mod tests;
 use palisade_api::{ErrorCode, Problem};
 use palisade_onnx_format::{decode_structure, proto};
 use palisade_requests::{Activation, Head, Task, ports};
-use palisade_sdk::{ModelFile, Progress, Result};
+use palisade_sdk::{ModelFile, ProgressCallback, Result};
 
 use super::config::Config;
 use super::embedding::{self, HIDDEN_STATES, Hidden};
-use super::graph::{F32, Graph, ModelProto, Port, dim, int};
+use super::graph::{F32, GraphProto, ModelProto, Port, dim, int};
 use super::modules::{self, Modules, POOLED};
 use super::{
-    Draft, ImportOptions, Made, Source, SourceFile, Text, count, generation, head, hub, other_ways,
-    policy, text, tokenizer, unsupported,
+    Draft, DraftKind, ImportOptions, ImportSource, SourceFile, Tokenization, count, generation,
+    head, hub, other_ways, policy, text, tokenizer, unsupported,
 };
-use crate::Engine;
+use crate::ImportEngine;
 
 /// Where exporters and repositories put the main ONNX file.
 pub(super) const USUAL_FILES: [&str; 2] = ["onnx/model.onnx", "model.onnx"];
 const INPUTS: [&str; 3] = [ports::INPUT_IDS, ports::ATTENTION_MASK, ports::TOKEN_TYPE_IDS];
 
 /// The ONNX file that the user wants, or else the usual or the only one.
-pub(super) fn choose(source: &Source, config: &Config, options: &ImportOptions) -> Result<String> {
+pub(super) fn choose(
+    source: &ImportSource,
+    config: &Config,
+    options: &ImportOptions,
+) -> Result<String> {
     let all = source.onnx_files();
     let chosen = match (options.file.as_deref(), &all[..]) {
         (_, []) => return Err(other_ways::nothing_to_import(source, config)),
@@ -45,11 +49,11 @@ pub(super) fn choose(source: &Source, config: &Config, options: &ImportOptions) 
 /// `None` if the file is imported as it is. The engine must have checked it.
 pub(super) fn draft(
     file: &ModelFile,
-    source: &Source,
+    source: &ImportSource,
     config: &Config,
     options: &ImportOptions,
-    engine: &dyn Engine,
-    progress: &Progress,
+    engine: &dyn ImportEngine,
+    progress: &ProgressCallback,
 ) -> Result<Option<Draft>> {
     let pools = options.pooling.is_some() || options.pooling_from.is_some();
     let chosen = match options.task {
@@ -73,11 +77,11 @@ pub(super) fn draft(
     let modules = Modules::read(original.as_ref().unwrap_or(source))?;
     let head = head::read(config, &modules, task)?;
     policy::check(options, task, head.as_ref())?;
-    let mut files = Text::read_files(source, task, &modules, options)?;
+    let mut files = Tokenization::read_files(source, task, &modules, options)?;
     if let Some(original) = &original {
         files.settings.default_prompt = text::default_prompt(original)?;
     }
-    let text = Text::inspect(files, engine)?;
+    let text = Tokenization::inspect(files, engine)?;
     let tokens_max = if task == Task::Generation {
         generation::wrap(&mut model, source, config.raw(), &operators_of(file)?)?
     } else {
@@ -101,13 +105,13 @@ pub(super) fn draft(
         };
         original.files_read().into_iter().map(qualify)
     });
-    let made = Made::FromExport { other_files: other_files.collect() };
+    let made = DraftKind::FromExport { other_files: other_files.collect() };
     Ok(Some(Draft { model, task, text, tokens_max, head, made }))
 }
 
 /// Recognises a model of text by the names that exporters give its tensors. Many kinds of models
 /// give logits, so a classifier is recognised by its class.
-fn task_of(graph: &Graph, config: &Config) -> Result<Option<Task>> {
+fn task_of(graph: &GraphProto, config: &Config) -> Result<Option<Task>> {
     let takes = |start| graph.input.iter().any(|input| input.name.starts_with(start));
     let embeds = graph.output.iter().any(|output| HIDDEN_STATES.contains(&output.name.as_str()));
     let gives_logits = graph.output.iter().any(|output| output.name == ports::LOGITS);
@@ -121,7 +125,7 @@ fn task_of(graph: &Graph, config: &Config) -> Result<Option<Task>> {
     Ok(of_class.or(embeds.then_some(Task::Embedding)))
 }
 
-fn check_inputs(graph: &Graph) -> Result<()> {
+fn check_inputs(graph: &GraphProto) -> Result<()> {
     match graph.input.iter().find(|port| !INPUTS.contains(&port.name.as_str())) {
         Some(other) => Err(unsupported(format!("text does not give the input {:?}", other.name))),
         None => Ok(()),
@@ -171,17 +175,17 @@ fn classify(model: &mut ModelProto, task: Task, head: &Head) -> Result<()> {
 
 /// The source that has the modules of sentence-transformers, if this one lacks them.
 fn original_of(
-    source: &Source,
+    source: &ImportSource,
     config: &Config,
     options: &ImportOptions,
-    progress: &Progress,
-) -> Result<Option<Source>> {
+    progress: &ProgressCallback,
+) -> Result<Option<ImportSource>> {
     let exported = config.raw()["_name_or_path"].as_str().filter(|name| hub::is_repository(name));
     match (&options.pooling_from, exported) {
-        (Some(other), _) => Source::open(other, None, progress).map(Some),
+        (Some(other), _) => ImportSource::open(other, None, progress).map(Some),
         (None, Some(name)) if options.pooling.is_none() && !source.has(modules::LIST) => {
             progress(&format!("taking the pooling from {name}, of which this is an export"));
-            let original = Source::public(name, progress);
+            let original = ImportSource::public(name, progress);
             original.map(Some).map_err(|error| unknown_pooling(&format!(", and {}", error.detail)))
         }
         _ => Ok(None),
@@ -199,7 +203,7 @@ fn embed(
     model: &mut ModelProto,
     config: &Config,
     modules: &Modules,
-    text: &Text,
+    text: &Tokenization,
     options: &ImportOptions,
 ) -> Result<()> {
     let graph = &model.graph;
@@ -228,7 +232,8 @@ fn embed(
 fn operators_of(file: &ModelFile) -> Result<Vec<String>> {
     let structure = decode_structure(file.reader(), u64::MAX).map_err(unsupported)?;
     let model = structure.map_err(unsupported)?.model;
-    let mut lists: Vec<&[proto::Node]> = model.functions.iter().map(|one| &one.node[..]).collect();
+    let mut lists: Vec<&[proto::NodeProto]> =
+        model.functions.iter().map(|one| &one.node[..]).collect();
     lists.extend(model.graph.iter().map(|graph| &graph.node[..]));
     let mut operators = Vec::new();
     while let Some(nodes) = lists.pop() {

@@ -7,12 +7,14 @@ use std::sync::Arc;
 use palisade_protocol::digest::sha256;
 use palisade_requests::{Dtype, Request, Response, Tensor};
 use palisade_sdk::npy::Array;
-use palisade_sdk::{Model, Progress, Result};
+use palisade_sdk::{ModelHandle, ProgressCallback, Result};
 use safetensors::tensor::TensorView;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{Engine as _, ImportOptions, InProcess, Source, Store, engine, import};
+use crate::{
+    ImportEngine as _, ImportOptions, ImportSource, InProcess, ModelStore, engine, import,
+};
 
 /// The message of every test that pins what a recipe produces.
 pub(crate) const FROZEN: &str = "recipe 1 is frozen, because proofs name the roots that it gives. \
@@ -51,17 +53,18 @@ impl Fixture {
         fs::remove_file(self.0.path().join(file)).unwrap();
     }
 
-    pub(crate) fn source(&self) -> Source {
-        Source::open(self.0.path().to_str().unwrap(), None, &quiet()).unwrap()
+    pub(crate) fn source(&self) -> ImportSource {
+        ImportSource::open(self.0.path().to_str().unwrap(), None, &quiet()).unwrap()
     }
 
-    pub(crate) fn import(&self, options: &ImportOptions) -> Result<Model> {
+    pub(crate) fn import(&self, options: &ImportOptions) -> Result<ModelHandle> {
         let store = tempfile::tempdir().unwrap();
-        Ok(import(&self.source(), options, &Store::at(store.path()), &InProcess, &quiet())?.model)
+        Ok(import(&self.source(), options, &ModelStore::at(store.path()), &InProcess, &quiet())?
+            .model)
     }
 }
 
-pub(crate) fn quiet() -> Progress {
+pub(crate) fn quiet() -> ProgressCallback {
     Arc::new(|_| ())
 }
 
@@ -87,12 +90,15 @@ pub(crate) fn safetensors_of(tensors: &[(String, Vec<usize>)]) -> Vec<u8> {
 }
 
 /// Answers a request as validators do, and returns the fuel of its job too.
-pub(crate) fn ask(model: &Model, request: impl Into<Request>) -> Result<(Response, u64)> {
+pub(crate) fn ask(model: &ModelHandle, request: impl Into<Request>) -> Result<(Response, u64)> {
     engine::answer(&*InProcess.load(model)?, &model.manifest, request.into())
 }
 
 /// All outputs for these tensors, and the fuel.
-pub(crate) fn run(model: &Model, inputs: &[(&str, Array)]) -> (BTreeMap<String, Tensor>, u64) {
+pub(crate) fn run(
+    model: &ModelHandle,
+    inputs: &[(&str, Array)],
+) -> (BTreeMap<String, Tensor>, u64) {
     let arrays = inputs.iter().map(|(name, array)| (Some((*name).to_owned()), array.clone()));
     let (response, fuel) = ask(model, model.tensors(arrays.collect()).unwrap()).unwrap();
     (response.tensors().iter().map(|output| (output.name.clone(), output.clone())).collect(), fuel)

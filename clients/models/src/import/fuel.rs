@@ -21,22 +21,22 @@ use crate::engine::{LoadedModel, answer, inspect};
 const MARGIN_PERCENT: i128 = 15;
 
 /// The numbers of generated tokens, which an encoder ignores, and of input tokens.
-type Size = [u16; 2];
-/// Positions in a [`Size`].
+type SampleSize = [u16; 2];
+/// Positions in a [`SampleSize`].
 const COUNT: usize = 0;
 const LENGTH: usize = 1;
 const FACTORS: [Factor; 2] = [Factor::Generated, Factor::Input];
 
 /// One coefficient, and how it is measured.
-struct Unknown {
-    /// What it multiplies: a sum of products, each of a factor and some members of a [`Size`].
+struct FuelCoefficient {
+    /// What it multiplies: a sum of products, each of a factor and some members of a [`SampleSize`].
     products: &'static [(i128, &'static [usize])],
     /// Weighted sums of runs. The one that gives the largest coefficient counts.
-    differences: Vec<Vec<(i128, Size)>>,
+    differences: Vec<Vec<(i128, SampleSize)>>,
 }
 
-impl Unknown {
-    fn at(&self, size: Size) -> i128 {
+impl FuelCoefficient {
+    fn at(&self, size: SampleSize) -> i128 {
         let product =
             |axes: &[usize]| axes.iter().map(|at| i128::from(size[*at])).product::<i128>();
         self.products.iter().map(|(factor, axes)| factor * product(axes)).sum()
@@ -70,7 +70,7 @@ pub(super) fn measure(
         Ok(setup.into_iter().fold(fuel, u64::saturating_sub))
     };
     let unknowns = unknowns(card.task, card.tokens_max);
-    let mut runs: BTreeMap<Size, i128> = sizes(&unknowns).map(|size| (size, 0)).collect();
+    let mut runs: BTreeMap<SampleSize, i128> = sizes(&unknowns).map(|size| (size, 0)).collect();
     for (size, used) in &mut runs {
         let request = match card.task {
             Task::Generation => generation_of(*size).into(),
@@ -114,12 +114,12 @@ fn terms_of_scoring([one, three]: [u64; 2]) -> [FuelTerm; 2] {
     ]
 }
 
-fn unknowns(task: Task, tokens_max: u32) -> Vec<Unknown> {
+fn unknowns(task: Task, tokens_max: u32) -> Vec<FuelCoefficient> {
     let unit = u16::try_from(tokens_max / 5).unwrap_or(u16::MAX).clamp(1, 32);
     let [short, middle, long] = [unit, 2 * unit, 4 * unit];
     let curvature = vec![(1, [1, long]), (-3, [1, middle]), (2, [1, short])];
     let slope = |from, to| vec![(1, to), (-1, from)];
-    let unknown = |products, differences| Unknown { products, differences };
+    let unknown = |products, differences| FuelCoefficient { products, differences };
     let mut unknowns = vec![
         unknown(&[(1, &[LENGTH, LENGTH])], vec![curvature]),
         unknown(&[(1, &[LENGTH])], vec![slope([1, short], [1, long])]),
@@ -138,12 +138,12 @@ fn unknowns(task: Task, tokens_max: u32) -> Vec<Unknown> {
     unknowns
 }
 
-fn sizes(unknowns: &[Unknown]) -> impl Iterator<Item = Size> {
+fn sizes(unknowns: &[FuelCoefficient]) -> impl Iterator<Item = SampleSize> {
     unknowns.iter().flat_map(|unknown| &unknown.differences).flatten().map(|(_, size)| *size)
 }
 
 /// `unexplained` begins as the fuel of each run.
-fn fit(unknowns: &[Unknown], mut unexplained: BTreeMap<Size, i128>) -> Vec<FuelTerm> {
+fn fit(unknowns: &[FuelCoefficient], mut unexplained: BTreeMap<SampleSize, i128>) -> Vec<FuelTerm> {
     let mut terms = Vec::new();
     for unknown in unknowns {
         let quotients = unknown.differences.iter().map(|runs| {
@@ -163,7 +163,7 @@ fn fit(unknowns: &[Unknown], mut unexplained: BTreeMap<Size, i128>) -> Vec<FuelT
     terms
 }
 
-fn generation_of([count, length]: Size) -> Generation {
+fn generation_of([count, length]: SampleSize) -> Generation {
     Generation::new(Prompt::Tokens(vec![0; length.into()]), count.into())
 }
 

@@ -14,7 +14,7 @@ use palisade_requests::ports;
 pub(super) use self::export::{CACHE, wrap};
 pub(super) use self::settings::ignored_settings;
 use self::values::{READ_AFTER, READ_BEFORE, SCORED};
-use super::graph::{Builder, F32, Graph, I64, Node, Port, int, subgraph};
+use super::graph::{Builder, F32, GraphProto, I64, NodeProto, Port, int, subgraph};
 
 /// i64 `[1]`: how many of the piece's last tokens need logits.
 const SCORED_TOKENS: &str = "scored_tokens";
@@ -43,10 +43,10 @@ pub(super) struct Cache {
 /// The nodes of a decoder. They may read the [`values`].
 pub(super) struct Decoder {
     /// Reads a piece, and gives `hidden`, `[1, tokens, width]`, and the present caches.
-    pub(super) body: Vec<Node>,
+    pub(super) body: Vec<NodeProto>,
     pub(super) hidden: String,
     /// Turns [`SCORED`] into `logits`, `[.., positions, vocabulary]`.
-    pub(super) head: Vec<Node>,
+    pub(super) head: Vec<NodeProto>,
     pub(super) logits: String,
     pub(super) caches: Vec<Cache>,
 }
@@ -86,11 +86,11 @@ pub(super) fn step(builder: &mut Builder, decoder: Decoder) -> (Vec<Port>, Vec<P
 }
 
 /// A subgraph of the nodes that `make` adds. Its output is the value that `make` returns, in f32.
-fn branch(builder: &mut Builder, make: impl FnOnce(&mut Builder) -> String) -> Graph {
+fn branch(builder: &mut Builder, make: impl FnOnce(&mut Builder) -> String) -> GraphProto {
     let outer = builder.take_nodes();
     let value = make(builder);
     let output = vec![Port::shapeless(&builder.cast(&value, F32), F32)];
     let node = builder.take_nodes();
     builder.extend(outer);
-    Graph { node, name: "branch".to_owned(), output, ..Graph::default() }
+    GraphProto { node, name: "branch".to_owned(), output, ..GraphProto::default() }
 }

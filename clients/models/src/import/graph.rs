@@ -27,7 +27,7 @@ const OPERATOR_SETS: [(&str, i64); 2] = [("", 21), ("com.microsoft", 1)];
 
 pub(super) struct ModelProto {
     header: Header,
-    pub(super) graph: Graph,
+    pub(super) graph: GraphProto,
     /// Further initializers of the main graph, whichever that is when the model is written.
     weights: Vec<Weight>,
 }
@@ -52,9 +52,9 @@ struct OperatorSet {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Graph {
+pub(super) struct GraphProto {
     #[prost(message, repeated, tag = "1")]
-    pub(super) node: Vec<Node>,
+    pub(super) node: Vec<NodeProto>,
     #[prost(string, tag = "2")]
     pub(super) name: String,
     #[prost(bytes = "bytes", repeated, tag = "5")]
@@ -68,7 +68,7 @@ pub(super) struct Graph {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Node {
+pub(super) struct NodeProto {
     #[prost(string, repeated, tag = "1")]
     pub(super) input: Vec<String>,
     #[prost(string, repeated, tag = "2")]
@@ -86,7 +86,7 @@ pub(super) struct Node {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Attribute {
+pub(super) struct AttributeProto {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(float, optional, tag = "2")]
@@ -96,7 +96,7 @@ pub(super) struct Attribute {
     #[prost(string, optional, tag = "4")]
     string: Option<String>,
     #[prost(message, optional, tag = "6")]
-    graph: Option<Graph>,
+    graph: Option<GraphProto>,
     #[prost(int64, repeated, packed = "false", tag = "8")]
     ints: Vec<i64>,
     #[prost(int32, tag = "20")]
@@ -104,7 +104,7 @@ pub(super) struct Attribute {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Tensor {
+struct TensorProto {
     #[prost(int64, repeated, packed = "false", tag = "1")]
     dims: Vec<i64>,
     #[prost(int32, tag = "2")]
@@ -135,11 +135,11 @@ struct TensorType {
     #[prost(int32, tag = "1")]
     element: i32,
     #[prost(message, optional, tag = "2")]
-    shape: Option<Shape>,
+    shape: Option<ShapeProto>,
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Shape {
+struct ShapeProto {
     #[prost(message, repeated, tag = "1")]
     dim: Vec<Dim>,
 }
@@ -173,10 +173,11 @@ impl ModelProto {
     }
 }
 
-impl Node {
+impl NodeProto {
     pub(super) fn remove_attribute(&mut self, name: &str) {
-        self.attribute
-            .retain(|bytes| !Attribute::decode(bytes.clone()).is_ok_and(|one| one.name == name));
+        self.attribute.retain(|bytes| {
+            !AttributeProto::decode(bytes.clone()).is_ok_and(|one| one.name == name)
+        });
     }
 }
 
@@ -185,7 +186,7 @@ impl Port {
     pub(super) fn new(name: &str, element: i32, dims: &[Option<i64>]) -> Self {
         let dim = dims.iter().map(|length| Dim { length: *length, name: None }).collect();
         let mut port = Self::shapeless(name, element);
-        port.value.tensor.shape = Some(Shape { dim });
+        port.value.tensor.shape = Some(ShapeProto { dim });
         port
     }
 
@@ -210,20 +211,40 @@ impl Port {
     }
 }
 
-pub(super) fn int(name: &str, value: impl Into<i64>) -> Attribute {
-    Attribute { name: name.to_owned(), int: Some(value.into()), kind: 2, ..Attribute::default() }
+pub(super) fn int(name: &str, value: impl Into<i64>) -> AttributeProto {
+    AttributeProto {
+        name: name.to_owned(),
+        int: Some(value.into()),
+        kind: 2,
+        ..AttributeProto::default()
+    }
 }
 
-pub(super) fn float(name: &str, value: f32) -> Attribute {
-    Attribute { name: name.to_owned(), float: Some(value), kind: 1, ..Attribute::default() }
+pub(super) fn float(name: &str, value: f32) -> AttributeProto {
+    AttributeProto {
+        name: name.to_owned(),
+        float: Some(value),
+        kind: 1,
+        ..AttributeProto::default()
+    }
 }
 
-pub(super) fn string(name: &str, value: &str) -> Attribute {
-    Attribute { name: name.to_owned(), string: Some(value.into()), kind: 3, ..Attribute::default() }
+pub(super) fn string(name: &str, value: &str) -> AttributeProto {
+    AttributeProto {
+        name: name.to_owned(),
+        string: Some(value.into()),
+        kind: 3,
+        ..AttributeProto::default()
+    }
 }
 
-pub(super) fn int_list(name: &str, values: &[i64]) -> Attribute {
-    Attribute { name: name.to_owned(), ints: values.to_vec(), kind: 7, ..Attribute::default() }
+pub(super) fn int_list(name: &str, values: &[i64]) -> AttributeProto {
+    AttributeProto {
+        name: name.to_owned(),
+        ints: values.to_vec(),
+        kind: 7,
+        ..AttributeProto::default()
+    }
 }
 
 /// A length as ONNX writes it.
@@ -231,14 +252,19 @@ pub(super) fn dim(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }
 
-pub(super) fn subgraph(name: &str, graph: Graph) -> Attribute {
-    Attribute { name: name.to_owned(), graph: Some(graph), kind: 5, ..Attribute::default() }
+pub(super) fn subgraph(name: &str, graph: GraphProto) -> AttributeProto {
+    AttributeProto {
+        name: name.to_owned(),
+        graph: Some(graph),
+        kind: 5,
+        ..AttributeProto::default()
+    }
 }
 
 /// Makes nodes and constants, and names their values.
 #[derive(Default)]
 pub(super) struct Builder {
-    nodes: Vec<Node>,
+    nodes: Vec<NodeProto>,
     /// They belong into the main graph, where all subgraphs can read them.
     pub(super) constants: Vec<Bytes>,
     weights: Vec<Weight>,
@@ -257,11 +283,11 @@ impl Builder {
     }
 
     /// Takes the nodes that were made since the last call.
-    pub(super) fn take_nodes(&mut self) -> Vec<Node> {
+    pub(super) fn take_nodes(&mut self) -> Vec<NodeProto> {
         std::mem::take(&mut self.nodes)
     }
 
-    pub(super) fn extend(&mut self, nodes: Vec<Node>) {
+    pub(super) fn extend(&mut self, nodes: Vec<NodeProto>) {
         self.nodes.extend(nodes);
     }
 
@@ -271,17 +297,17 @@ impl Builder {
         operator: &str,
         inputs: &[&str],
         outputs: &[&str],
-        attributes: &[Attribute],
+        attributes: &[AttributeProto],
     ) {
         let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let (domain, operator) = operator.rsplit_once('.').unwrap_or(("", operator));
-        self.nodes.push(Node {
+        self.nodes.push(NodeProto {
             input: owned(inputs),
             output: owned(outputs),
             op_type: operator.to_owned(),
             attribute: attributes.iter().map(|one| one.encode_to_vec().into()).collect(),
             domain: domain.to_owned(),
-            ..Node::default()
+            ..NodeProto::default()
         });
     }
 
@@ -290,7 +316,7 @@ impl Builder {
         &mut self,
         operator: &str,
         inputs: &[&str],
-        attributes: &[Attribute],
+        attributes: &[AttributeProto],
     ) -> String {
         let output = self.fresh_name();
         self.node(operator, inputs, &[&output], attributes);
@@ -319,7 +345,7 @@ impl Builder {
     /// A constant with little-endian elements.
     pub(super) fn constant(&mut self, data_type: i32, dims: &[i64], raw_data: Vec<u8>) -> String {
         let name = self.fresh_name();
-        let tensor = Tensor { dims: dims.to_vec(), data_type, name: name.clone(), raw_data };
+        let tensor = TensorProto { dims: dims.to_vec(), data_type, name: name.clone(), raw_data };
         self.constants.push(tensor.encode_to_vec().into());
         name
     }
@@ -351,13 +377,13 @@ impl Builder {
     }
 
     /// A tensor of a checkpoint, in f32.
-    pub(super) fn tensor(&mut self, tensor: &checkpoint::Tensor) -> String {
+    pub(super) fn tensor(&mut self, tensor: &checkpoint::StoredTensor) -> String {
         let source = tensor.clone();
         self.weight(F32, tensor.shape(), move |sink| source.for_each_rows(|rows| sink.floats(rows)))
     }
 
     /// A matrix of a checkpoint in f32, with PyTorch's `[outputs, inputs]` as `[inputs, outputs]`.
-    pub(super) fn transposed(&mut self, matrix: &checkpoint::Tensor) -> String {
+    pub(super) fn transposed(&mut self, matrix: &checkpoint::StoredTensor) -> String {
         let dims: Vec<usize> = matrix.shape().iter().rev().copied().collect();
         let source = matrix.clone();
         self.weight(F32, &dims, move |sink| source.for_each_columns(|columns| sink.floats(columns)))
@@ -369,7 +395,7 @@ impl Builder {
         let opset_import = OPERATOR_SETS.map(set).into();
         let mut model = ModelProto {
             header: Header { ir_version: IR_VERSION, opset_import, functions: Vec::new() },
-            graph: Graph { name: name.to_owned(), input, output, ..Graph::default() },
+            graph: GraphProto { name: name.to_owned(), input, output, ..GraphProto::default() },
             weights: Vec::new(),
         };
         model.append(self);

@@ -66,14 +66,14 @@ fn labels(config: &Config) -> Result<Vec<String>> {
 /// As `CrossEncoder` of sentence-transformers chooses it, whose versions save it in three places.
 fn reranker_activation(config: &Config, general: &Config) -> Result<Activation> {
     let section = config.section("sentence_transformers");
-    let places = [Some(general), section.as_ref()].into_iter().flatten();
-    let places = places.map(|place| (place, "activation_fn"));
-    for (place, key) in places.chain([(config, "sbert_ce_default_activation_function")]) {
-        match operator_of(place, key)? {
+    let sections = [Some(general), section.as_ref()].into_iter().flatten();
+    let sections = sections.map(|section| (section, "activation_fn"));
+    for (section, key) in sections.chain([(config, "sbert_ce_default_activation_function")]) {
+        match operator_of(section, key)? {
             None => {}
             Some("Identity") => return Ok(Activation::Identity),
             Some("Sigmoid") => break,
-            Some(_) => return Err(place.refuse(key)),
+            Some(_) => return Err(section.refuse(key)),
         }
     }
     Ok(Activation::Sigmoid)

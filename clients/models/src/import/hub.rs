@@ -25,7 +25,7 @@ use ureq::http::StatusCode;
 pub(super) use self::client::Hub;
 use self::client::{gated, header};
 use super::source::HashedFile;
-use crate::Store;
+use crate::ModelStore;
 use crate::store::failed;
 
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
@@ -43,7 +43,7 @@ const ABBREVIATION_DIGITS_MIN: usize = 5;
 pub(super) struct Repository {
     pub(super) name: String,
     pub(super) commit: String,
-    pub(super) files: BTreeMap<String, Listed>,
+    pub(super) files: BTreeMap<String, TreeEntry>,
     hub: Hub,
 }
 
@@ -54,7 +54,7 @@ struct Revision {
 
 /// A file or folder in the tree of a commit.
 #[derive(Deserialize)]
-pub(super) struct Listed {
+pub(super) struct TreeEntry {
     #[serde(rename = "type")]
     kind: String,
     path: String,
@@ -71,7 +71,7 @@ struct LargeFile {
     oid: String,
 }
 
-impl Listed {
+impl TreeEntry {
     /// `None` if the hub masks the hash, as it does in a gated repository.
     fn hash(&self) -> Option<&str> {
         let (hash, digits) = match &self.lfs {
@@ -102,7 +102,7 @@ impl Listed {
 
 /// Whether a text has the form `OWNER/NAME`.
 pub(super) fn is_repository(text: &str) -> bool {
-    text.contains('/') && Store::is_well_formed(text)
+    text.contains('/') && ModelStore::is_well_formed(text)
 }
 
 fn is_hexadecimal(text: &str) -> bool {
@@ -126,7 +126,7 @@ impl Repository {
         let mut files = BTreeMap::new();
         let mut query = "recursive=true".to_owned();
         for _ in 0..PAGES_MAX {
-            let (mut page, next) = hub.page::<Vec<Listed>>(&format!("{tree}?{query}"))?;
+            let (mut page, next) = hub.page::<Vec<TreeEntry>>(&format!("{tree}?{query}"))?;
             page.retain(|listed| listed.kind == "file" && Folder::admits(&listed.path));
             files.extend(page.into_iter().map(|listed| (listed.path.clone(), listed)));
             match next {
@@ -140,7 +140,7 @@ impl Repository {
     }
 
     /// Opens a file in the cache, after downloading it if it is missing or has other contents.
-    pub(super) fn fetch(&self, listed: &Listed, bytes_max: u64) -> Result<HashedFile> {
+    pub(super) fn fetch(&self, listed: &TreeEntry, bytes_max: u64) -> Result<HashedFile> {
         HashedFile::check_length(&listed.path, listed.size, bytes_max)?;
         let hash = listed.hash().ok_or_else(|| gated(&self.name))?;
         let cache = &self.hub.cache;
@@ -171,7 +171,7 @@ impl Repository {
     }
 
     /// Completes the file at `partial` and verifies it. It is removed if its contents are wrong.
-    fn download(&self, listed: &Listed, partial: &Path, task: &Task) -> Result<HashedFile> {
+    fn download(&self, listed: &TreeEntry, partial: &Path, task: &Task) -> Result<HashedFile> {
         let storage = |error| failed(partial, &error);
         let file = open_to_append(partial)?;
         let length = || file.metadata().map(|file| file.len()).map_err(storage);
@@ -201,7 +201,7 @@ impl Repository {
     }
 
     /// Requests the bytes that `file` lacks, and appends them.
-    fn append(&self, listed: &Listed, mut file: &File, task: &Task) -> Result<()> {
+    fn append(&self, listed: &TreeEntry, mut file: &File, task: &Task) -> Result<()> {
         let name = &listed.path;
         let storage = |error| failed(&self.hub.cache, &error);
         let path =

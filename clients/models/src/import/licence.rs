@@ -4,10 +4,10 @@
 use palisade_protocol::manifest::LABEL_BYTES_MAX;
 use palisade_sdk::{LICENCE_UNKNOWN, Result};
 
-use super::Source;
+use super::ImportSource;
 
 /// Hugging Face's identifier, which for most licences is that of SPDX in lower case.
-pub(super) fn read(source: &Source) -> Result<String> {
+pub(super) fn read(source: &ImportSource) -> Result<String> {
     let page = source.read("README.md")?.unwrap_or_default();
     Ok(stated(&String::from_utf8_lossy(&page)).unwrap_or(LICENCE_UNKNOWN).to_owned())
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::checkpoint::Checkpoint;
 use super::config::Config;
-use super::{Pooling, Source};
+use super::{ImportSource, Pooling};
 
 pub(super) const LIST: &str = "modules.json";
 const MODULES_MAX: usize = 16;
@@ -26,7 +26,7 @@ const MODES: [(Pooling, &str, &str); 6] = [
 
 /// The files of sentence-transformers in a source, which may have none.
 pub(super) struct Modules<'a> {
-    source: &'a Source,
+    source: &'a ImportSource,
     list: Vec<Module>,
     pub(super) general: Config,
     pub(super) lowercase: bool,
@@ -46,10 +46,10 @@ pub(super) struct Pipeline {
     pub(super) poolings: Vec<Pooling>,
     /// Whether the tokens of a prompt are pooled too.
     pub(super) includes_prompt: bool,
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<PipelineStep>,
 }
 
-pub(super) enum Step {
+pub(super) enum PipelineStep {
     Dense(Dense),
     Normalize,
     /// Keeps this many dimensions.
@@ -73,7 +73,7 @@ impl Module {
 }
 
 impl<'a> Modules<'a> {
-    pub(super) fn read(source: &'a Source) -> Result<Self> {
+    pub(super) fn read(source: &'a ImportSource) -> Result<Self> {
         let files = ["bert", "roberta", "distilbert", "xlm-roberta"]
             .map(|family| format!("sentence_{family}_config.json"));
         let file = files.iter().find(|file| source.has(file)).unwrap_or(&files[0]);
@@ -104,7 +104,7 @@ impl<'a> Modules<'a> {
     /// The pipeline for the user's choice, which is normalised, or else that of the source.
     pub(super) fn pipeline(&self, chosen: Option<Pooling>) -> Result<Option<Pipeline>> {
         if let Some(pooling) = chosen {
-            return Ok(Some(Pipeline { steps: vec![Step::Normalize], ..pooling.into() }));
+            return Ok(Some(Pipeline { steps: vec![PipelineStep::Normalize], ..pooling.into() }));
         }
         let (pooling, rest) = match &self.list[..] {
             [] => return Ok(None),
@@ -117,9 +117,10 @@ impl<'a> Modules<'a> {
             _ => return Err(self.unsupported()),
         };
         let rest = rest.iter().filter(|module| module.kind() != "Dropout");
-        let mut steps = rest.map(|module| self.step(module)).collect::<Result<Vec<Step>>>()?;
+        let mut steps =
+            rest.map(|module| self.step(module)).collect::<Result<Vec<PipelineStep>>>()?;
         if self.general.section("truncate_dim").is_some() {
-            steps.push(Step::Truncate(self.general.size("truncate_dim")?));
+            steps.push(PipelineStep::Truncate(self.general.size("truncate_dim")?));
         }
         let includes_prompt = self.includes_prompt()?;
         Ok(Some(Pipeline { poolings: poolings(&pooling)?, includes_prompt, steps }))
@@ -130,15 +131,15 @@ impl<'a> Modules<'a> {
         Ok(self.config_of(pooling)?.get("include_prompt")?.unwrap_or(true))
     }
 
-    fn step(&self, module: &Module) -> Result<Step> {
+    fn step(&self, module: &Module) -> Result<PipelineStep> {
         let config = self.config_of(module)?;
         config.only("module_input_name", POOLED)?;
         config.only("module_output_name", POOLED)?;
         match module.kind() {
-            "Normalize" => Ok(Step::Normalize),
+            "Normalize" => Ok(PipelineStep::Normalize),
             "Dense" => {
                 config.only("use_residual", false)?;
-                Ok(Step::Dense(Dense {
+                Ok(PipelineStep::Dense(Dense {
                     widths: [config.size("in_features")?, config.size("out_features")?],
                     has_bias: config.get("bias")?.unwrap_or(true),
                     activation: operator_of(&config, "activation_function")?.unwrap_or("Tanh"),

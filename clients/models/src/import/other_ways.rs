@@ -7,7 +7,7 @@ use palisade_api::{ErrorCode, Problem};
 use super::checkpoint::Checkpoint;
 use super::config::Config;
 use super::export::USUAL_FILES;
-use super::{Source, decoder, modules, recipe};
+use super::{ImportSource, decoder, modules, recipe};
 
 /// The end of the name of a class of `transformers`, and Optimum's name for its task.
 const TASKS: [(&str, &str); 7] = [
@@ -21,7 +21,7 @@ const TASKS: [(&str, &str); 7] = [
 ];
 
 /// Names the way through ONNX, unless the problem has a hint of its own.
-pub(super) fn add_hint(problem: Problem, source: &Source, config: &Config) -> Problem {
+pub(super) fn add_hint(problem: Problem, source: &ImportSource, config: &Config) -> Problem {
     if problem.hint != ErrorCode::ModelRefused.info().hint {
         return problem;
     }
@@ -32,7 +32,7 @@ pub(super) fn add_hint(problem: Problem, source: &Source, config: &Config) -> Pr
 }
 
 /// The error for a source without an ONNX file, whose safetensors are missing or of no use.
-pub(super) fn nothing_to_import(source: &Source, config: &Config) -> Problem {
+pub(super) fn nothing_to_import(source: &ImportSource, config: &Config) -> Problem {
     let unknown = |text| Problem::new(ErrorCode::ModelUnknown, text);
     if config.model_type().is_empty() {
         unknown(format!("{source} has no ONNX file, and no config.json with a model_type")).hint(
@@ -50,7 +50,7 @@ pub(super) fn nothing_to_import(source: &Source, config: &Config) -> Problem {
 }
 
 /// The error for weights in another format, such as PyTorch's pickles.
-pub(super) fn no_safetensors(source: &Source, folder: &str, head: &str) -> Problem {
+pub(super) fn no_safetensors(source: &ImportSource, folder: &str, head: &str) -> Problem {
     let (packages, program) = if source.has(modules::LIST) {
         let save = "s.SentenceTransformer(sys.argv[1]).save(\"converted\")";
         ("sentence-transformers", format!("import sys, sentence_transformers as s; {save}"))
@@ -71,7 +71,7 @@ fn task_of(config: &Config) -> Option<(&'static str, &'static str)> {
     TASKS.into_iter().find(|(head, _)| config.architecture().ends_with(head))
 }
 
-fn export(source: &Source, config: &Config) -> String {
+fn export(source: &ImportSource, config: &Config) -> String {
     if recipe::has_own_code(config) {
         return "The model needs the Python code of its repository. If you trust that, export the model \
                 with it as docs/reference/models.md describes, and import the ONNX file."
@@ -104,7 +104,7 @@ fn export(source: &Source, config: &Config) -> String {
     format!("{export} && palisade model import exported --name {name}{pooling}")
 }
 
-fn argument(source: &Source) -> String {
+fn argument(source: &ImportSource) -> String {
     quoted(&source.repository().map_or_else(|| source.to_string(), str::to_owned))
 }
 

@@ -4,7 +4,7 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_requests::{Head, Policy, Task};
 use palisade_sdk::Result;
 
-use super::{ImportOptions, Source};
+use super::{ImportOptions, ImportSource};
 
 /// The room that the longest repository and the other options leave in an origin.
 const IN_ORIGIN_BYTES_MAX: usize = 160;
@@ -33,7 +33,7 @@ pub(super) fn check(options: &ImportOptions, task: Task, head: Option<&Head>) ->
 }
 
 /// The origin of a model from a repository repeats its policy.
-pub(super) fn check_fits_origin(options: &ImportOptions, source: &Source) -> Result<()> {
+pub(super) fn check_fits_origin(options: &ImportOptions, source: &ImportSource) -> Result<()> {
     let bytes = options.policy.as_ref().map(Policy::to_string).unwrap_or_default().len();
     if source.repository().is_some() && bytes > IN_ORIGIN_BYTES_MAX {
         let text = format!("--policy has {bytes} bytes, and the limit is {IN_ORIGIN_BYTES_MAX}");

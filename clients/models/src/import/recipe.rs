@@ -1,13 +1,13 @@
 //! Builds a text model from `config.json` and safetensors.
 //!
-//! The root of such a model follows from its [`Origin`], so an auditor can derive it again.
+//! The root of such a model follows from its [`ModelOrigin`], so an auditor can derive it again.
 //! Recipe 1 is frozen: whatever changes a root needs a new [`RECIPE`], and the earlier ones must
 //! stay selectable.
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_protocol::manifest::Origin;
+use palisade_protocol::manifest::ModelOrigin;
 use palisade_requests::Task;
-use palisade_sdk::{Progress, Result};
+use palisade_sdk::{ProgressCallback, Result};
 use serde_json::Value;
 
 use super::checkpoint::Checkpoint;
@@ -15,10 +15,10 @@ use super::config::Config;
 use super::embedding::{self, HIDDEN_STATES, Hidden};
 use super::modules::Modules;
 use super::{
-    Built, Draft, ImportOptions, Made, Pooling, Precision, Source, Text, count, decoder, encoder,
-    head, policy,
+    BuiltGraph, Draft, DraftKind, ImportOptions, ImportSource, Pooling, Precision, Tokenization,
+    count, decoder, encoder, head, policy,
 };
-use crate::Engine;
+use crate::ImportEngine;
 
 /// The newest version of the rules by which safetensors become a model.
 pub const RECIPE: u32 = 1;
@@ -28,7 +28,11 @@ pub(super) fn knows_family(config: &Config) -> bool {
 }
 
 /// Whether the source is imported from its safetensors.
-pub(super) fn applies(source: &Source, config: &Config, options: &ImportOptions) -> Result<bool> {
+pub(super) fn applies(
+    source: &ImportSource,
+    config: &Config,
+    options: &ImportOptions,
+) -> Result<bool> {
     if let Some(recipe) = options.recipe.filter(|recipe| *recipe != RECIPE) {
         let text = format!("this release has no recipe {recipe}");
         return Err(Problem::new(ErrorCode::Usage, text)
@@ -42,11 +46,11 @@ pub(super) fn applies(source: &Source, config: &Config, options: &ImportOptions)
 
 /// Which files are read does not depend on whether the user names the task, as the root covers the list.
 pub(super) fn draft(
-    source: &Source,
+    source: &ImportSource,
     config: &Config,
     options: &ImportOptions,
-    engine: &dyn Engine,
-    progress: &Progress,
+    engine: &dyn ImportEngine,
+    progress: &ProgressCallback,
 ) -> Result<Draft> {
     refuse_other_implementations(config)?;
     let modules = Modules::read(source)?;
@@ -74,10 +78,11 @@ pub(super) fn draft(
     } else {
         None
     };
-    let text = Text::inspect(Text::read_files(source, task, &modules, options)?, engine)?;
+    let text =
+        Tokenization::inspect(Tokenization::read_files(source, task, &modules, options)?, engine)?;
 
     let mut weights = Checkpoint::open(source, "", prefix.unwrap_or("model."))?;
-    let Built { mut model, tokens_max, mut fuel } = match prefix {
+    let BuiltGraph { mut model, tokens_max, mut fuel } = match prefix {
         Some(_) => encoder::build(config, &mut weights, task, head.as_ref())?,
         None => decoder::build(config, &mut weights, task, precision)?,
     };
@@ -99,24 +104,24 @@ pub(super) fn draft(
         }
         wanted => wanted.or(advised).map_or(tokens_max, |wanted| wanted.min(tokens_max)),
     };
-    let made = Made::ByRecipe { precision, fuel };
+    let made = DraftKind::ByRecipe { precision, fuel };
     Ok(Draft { model, task, text, tokens_max, head, made })
 }
 
 /// `None` for a local folder.
 pub(super) fn origin(
-    source: &Source,
+    source: &ImportSource,
     task: Task,
     precision: Precision,
     options: &ImportOptions,
-) -> Option<Origin> {
+) -> Option<ModelOrigin> {
     let flags = [
         options.pooling.map(|pooling| format!("--pooling {}", pooling.name())),
         options.tokens_max.map(|tokens| format!("--tokens-max {tokens}")),
         options.no_chat_template.then(|| "--no-chat-template".to_owned()),
         options.policy.as_ref().map(|policy| format!("--policy {policy}")),
     ];
-    Some(Origin {
+    Some(ModelOrigin {
         repository: source.repository()?.to_owned(),
         commit: source.commit()?.to_owned(),
         task: task.to_string(),

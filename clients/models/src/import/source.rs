@@ -1,4 +1,4 @@
-//! [`Source`]: the files of a model, in a folder or on Hugging Face.
+//! [`ImportSource`]: the files of a model, in a folder or on Hugging Face.
 //!
 //! An import opens files only through this type. What it reads becomes public, so it reads nothing
 //! outside the source (see [`Folder`]), and records every file with its hash.
@@ -15,7 +15,7 @@ use palisade_model_files::folder::{Folder, FolderError, Links, open_named};
 use palisade_model_files::{FileKind, ModelFile};
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::MODEL_BYTES_MAX;
-use palisade_sdk::{Progress, Result};
+use palisade_sdk::{ProgressCallback, Result};
 use palisade_terminal::Task;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -32,8 +32,8 @@ const WEIGHT_FILE_BYTES_MAX: u64 = 8 * MODEL_BYTES_MAX;
 const BLOCK_BYTES: usize = 1 << 20;
 
 /// Where a model comes from.
-pub struct Source {
-    place: Place,
+pub struct ImportSource {
+    place: SourceLocation,
     /// Relative paths, separated by slashes.
     files: BTreeSet<String>,
     /// They stay open, so a file that is replaced later is still the one that was hashed.
@@ -49,17 +49,17 @@ pub struct SourceFile {
     pub sha256: Digest,
 }
 
-enum Place {
+enum SourceLocation {
     Folder(PathBuf),
     /// An ONNX file, with only its external data of the other files in its folder.
     File(PathBuf),
     Hub(Repository),
 }
 
-impl Source {
+impl ImportSource {
     /// Opens an existing folder or ONNX file, or else the repository `OWNER/NAME` on Hugging Face.
     /// A branch or tag as `revision` is resolved to a commit once; the default is `main`.
-    pub fn open(text: &str, revision: Option<&str>, progress: &Progress) -> Result<Self> {
+    pub fn open(text: &str, revision: Option<&str>, progress: &ProgressCallback) -> Result<Self> {
         let path = Path::new(text);
         let refused = |code, why: &str| {
             Err(Problem::new(code, format!("{text} {why}")).hint("palisade model import --help"))
@@ -67,10 +67,10 @@ impl Source {
         if path.exists() && revision.is_some() {
             refused(ErrorCode::Usage, "is on this machine, and so has no --revision")
         } else if path.is_dir() {
-            Ok(Self::new(Place::Folder(path.to_owned()), files_of(path)))
+            Ok(Self::new(SourceLocation::Folder(path.to_owned()), files_of(path)))
         } else if let Some(name) = path.file_name().filter(|_| path.exists()) {
             let files = [name.to_string_lossy().into_owned()].into();
-            Ok(Self::new(Place::File(path.to_owned()), files))
+            Ok(Self::new(SourceLocation::File(path.to_owned()), files))
         } else if hub::is_repository(text) && !text.ends_with(".onnx") {
             let hub = Hub::from_environment()?;
             let revision = revision.unwrap_or(MAIN);
@@ -85,17 +85,17 @@ impl Source {
 
     /// Opens a repository that a file names, and not the user. It must not be one of the user's private
     /// repositories, so no token is sent.
-    pub(super) fn public(name: &str, progress: &Progress) -> Result<Self> {
+    pub(super) fn public(name: &str, progress: &ProgressCallback) -> Result<Self> {
         Ok(Self::of(Repository::open(Hub::from_environment()?.anonymous(), name, MAIN)?, progress))
     }
 
-    pub(super) fn of(repository: Repository, progress: &Progress) -> Self {
+    pub(super) fn of(repository: Repository, progress: &ProgressCallback) -> Self {
         progress(&format!("{} is at commit {}", repository.name, repository.commit));
         let files = repository.files.keys().cloned().collect();
-        Self::new(Place::Hub(repository), files)
+        Self::new(SourceLocation::Hub(repository), files)
     }
 
-    fn new(place: Place, files: BTreeSet<String>) -> Self {
+    fn new(place: SourceLocation, files: BTreeSet<String>) -> Self {
         Self { place, files, opened: RefCell::default() }
     }
 
@@ -103,9 +103,9 @@ impl Source {
     #[must_use]
     pub fn default_name(&self) -> String {
         let name = match &self.place {
-            Place::Hub(repository) => return repository.name.clone(),
-            Place::File(path) => path.file_stem().map(ToOwned::to_owned),
-            Place::Folder(path) => {
+            SourceLocation::Hub(repository) => return repository.name.clone(),
+            SourceLocation::File(path) => path.file_stem().map(ToOwned::to_owned),
+            SourceLocation::Folder(path) => {
                 path.canonicalize().ok().and_then(|path| path.file_name().map(ToOwned::to_owned))
             }
         };
@@ -116,7 +116,7 @@ impl Source {
     #[must_use]
     pub fn commit(&self) -> Option<&str> {
         match &self.place {
-            Place::Hub(repository) => Some(&repository.commit),
+            SourceLocation::Hub(repository) => Some(&repository.commit),
             _ => None,
         }
     }
@@ -125,7 +125,7 @@ impl Source {
     #[must_use]
     pub fn repository(&self) -> Option<&str> {
         match &self.place {
-            Place::Hub(repository) => Some(&repository.name),
+            SourceLocation::Hub(repository) => Some(&repository.name),
             _ => None,
         }
     }
@@ -163,10 +163,10 @@ impl Source {
             model,
             |data| {
                 self.open_file(&format!("{folder}{data}"), Links::None, MODEL_BYTES_MAX)
-                    .map_err(Failed)
+                    .map_err(InlineError)
             },
         );
-        inlined.map_err(|Failed(problem)| problem)
+        inlined.map_err(|InlineError(problem)| problem)
     }
 
     /// A tokenizer, template or configuration; `None` if the source has no such file.
@@ -204,10 +204,14 @@ impl Source {
             HashedFile::new(file, name, |_| ()).map_err(failed)
         };
         let hashed = match &self.place {
-            Place::Folder(path) => hash(Folder::new(path).map_err(failed)?.open(name, links)),
-            Place::File(path) if self.has(name) => hash(open_named(path)),
-            Place::File(path) => hash(Folder::around(path).map_err(failed)?.open(name, links)),
-            Place::Hub(repository) => match repository.files.get(name) {
+            SourceLocation::Folder(path) => {
+                hash(Folder::new(path).map_err(failed)?.open(name, links))
+            }
+            SourceLocation::File(path) if self.has(name) => hash(open_named(path)),
+            SourceLocation::File(path) => {
+                hash(Folder::around(path).map_err(failed)?.open(name, links))
+            }
+            SourceLocation::Hub(repository) => match repository.files.get(name) {
                 Some(listed) => repository.fetch(listed, bytes_max),
                 None => Err(failed(io::Error::other("the commit has no such file"))),
             },
@@ -246,15 +250,16 @@ impl Source {
 
     /// A file that the user has named counts whatever its extension.
     pub(super) fn onnx_files(&self) -> Vec<&str> {
-        let is_onnx = |file: &&str| file.ends_with(".onnx") || matches!(self.place, Place::File(_));
+        let is_onnx =
+            |file: &&str| file.ends_with(".onnx") || matches!(self.place, SourceLocation::File(_));
         self.names().filter(is_onnx).collect()
     }
 }
 
 /// Lets [`inline_external_data`] return the problems of a source beside its own errors.
-struct Failed(Problem);
+struct InlineError(Problem);
 
-impl<E: Into<ExternalDataError>> From<E> for Failed {
+impl<E: Into<ExternalDataError>> From<E> for InlineError {
     fn from(error: E) -> Self {
         let error = error.into();
         let problem = Problem::new(ErrorCode::ModelRefused, printable(&error.to_string()));
@@ -293,17 +298,19 @@ impl HashedFile {
     }
 }
 
-impl fmt::Debug for Source {
+impl fmt::Debug for ImportSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Source({self})")
+        write!(f, "ImportSource({self})")
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for ImportSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.place {
-            Place::Folder(path) | Place::File(path) => path.display().fmt(f),
-            Place::Hub(repository) => write!(f, "{}@{:.12}", repository.name, repository.commit),
+            SourceLocation::Folder(path) | SourceLocation::File(path) => path.display().fmt(f),
+            SourceLocation::Hub(repository) => {
+                write!(f, "{}@{:.12}", repository.name, repository.commit)
+            }
         }
     }
 }
@@ -346,8 +353,8 @@ mod tests {
         symlink("..", folder.join("1_Pooling")).unwrap();
         symlink("nowhere", folder.join("modules.json")).unwrap();
         File::create(folder.join("vocab.txt")).unwrap().set_len(TEXT_FILE_BYTES_MAX + 1).unwrap();
-        let quiet: Progress = Arc::new(|_| ());
-        let source = Source::open(folder.to_str().unwrap(), None, &quiet).unwrap();
+        let quiet: ProgressCallback = Arc::new(|_| ());
+        let source = ImportSource::open(folder.to_str().unwrap(), None, &quiet).unwrap();
 
         for name in ["chat_template.jinja", "1_Pooling/config.json", "../config.json", "/dev/null"]
         {

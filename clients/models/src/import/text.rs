@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use super::json::VOCABULARY_MEMORY_MAX;
 use super::tokenizer::special_tokens;
-use super::{Source, unsupported};
+use super::{ImportSource, unsupported};
 
 const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
 const TOKEN_MAP: &str = "special_tokens_map.json";
@@ -47,7 +47,11 @@ struct AddedToken {
 }
 
 /// All settings but `lowercase`, which belongs to the modules of sentence-transformers.
-pub(super) fn settings(source: &Source, task: Task, tokenizer: &[u8]) -> Result<TextSettings> {
+pub(super) fn settings(
+    source: &ImportSource,
+    task: Task,
+    tokenizer: &[u8],
+) -> Result<TextSettings> {
     if task != Task::Generation {
         return Ok(TextSettings {
             default_prompt: default_prompt(source)?,
@@ -68,7 +72,7 @@ pub(super) fn settings(source: &Source, task: Task, tokenizer: &[u8]) -> Result<
 }
 
 /// What sentence-transformers puts before a text if its caller names no prompt.
-pub(super) fn default_prompt(source: &Source) -> Result<String> {
+pub(super) fn default_prompt(source: &ImportSource) -> Result<String> {
     let file: Prompts = source.parse("config_sentence_transformers.json")?.unwrap_or_default();
     let Some(name) = file.default_prompt_name else {
         return Ok(String::new());
@@ -81,11 +85,11 @@ pub(super) fn default_prompt(source: &Source) -> Result<String> {
 
 /// Every token that some file names as the end of an answer, in ascending order. Fine-tuned models often
 /// name theirs in only one of the files.
-pub(super) fn end_tokens(source: &Source, tokenizer: &[u8]) -> Result<Vec<u32>> {
+pub(super) fn end_tokens(source: &ImportSource, tokenizer: &[u8]) -> Result<Vec<u32>> {
     ends_among(source, &token_ids(tokenizer)?)
 }
 
-fn ends_among(source: &Source, tokens: &BTreeMap<String, u32>) -> Result<Vec<u32>> {
+fn ends_among(source: &ImportSource, tokens: &BTreeMap<String, u32>) -> Result<Vec<u32>> {
     let mut ids = BTreeSet::new();
     let mut names = BTreeSet::new();
     for file in ["generation_config.json", "config.json", "genai_config.json"] {
@@ -103,7 +107,7 @@ fn ends_among(source: &Source, tokens: &BTreeMap<String, u32>) -> Result<Vec<u32
     Ok(ids.into_iter().collect())
 }
 
-fn chat_template(source: &Source, config: &Value) -> Result<Option<String>> {
+fn chat_template(source: &ImportSource, config: &Value) -> Result<Option<String>> {
     let template = if let Some(file) = source.read("chat_template.jinja")? {
         Some(String::from_utf8(file).map_err(|_| unsupported("chat_template.jinja is not UTF-8"))?)
     } else {

@@ -1,7 +1,7 @@
 //! Takes a source's `tokenizer.json` unchanged, or writes one if it has none.
 //!
 //! Older repositories have only `vocab.txt`, or `vocab.json` and `merges.txt`. The steps around such a
-//! vocabulary come from the tokenizer's [`Class`] and its [`Settings`], as in `transformers` 5.
+//! vocabulary come from the tokenizer's [`TokenizerClass`] and its [`TokenizerConfig`], as in `transformers` 5.
 //!
 //! The result is part of a model's root, so its bytes must not change within a recipe.
 
@@ -17,9 +17,9 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_sdk::Result;
 use serde_json::{Value, json};
 
-use self::class::Class;
-use self::settings::{AddedToken, Settings};
-use super::Source;
+use self::class::TokenizerClass;
+use self::settings::{AddedToken, TokenizerConfig};
+use super::ImportSource;
 use super::json::SETTINGS_MEMORY_MAX;
 
 const FILE: &str = "tokenizer.json";
@@ -27,7 +27,7 @@ const FILE: &str = "tokenizer.json";
 const LINES_MAX: usize = 1 << 19;
 
 /// Whether the source has the files of a tokenizer.
-pub(crate) fn exists(source: &Source) -> bool {
+pub(crate) fn exists(source: &ImportSource) -> bool {
     [FILE, "vocab.txt", "merges.txt"].into_iter().any(|name| source.has(name))
 }
 
@@ -35,16 +35,16 @@ pub(crate) fn exists(source: &Source) -> bool {
 ///
 /// # Errors
 /// `model.refused` if its files are missing or malformed, or its class is not supported.
-pub(crate) fn read(source: &Source) -> Result<Vec<u8>> {
-    let settings = Settings::read(source)?;
-    let class = Class::of(&settings)?;
+pub(crate) fn read(source: &ImportSource) -> Result<Vec<u8>> {
+    let settings = TokenizerConfig::read(source)?;
+    let class = TokenizerClass::of(&settings)?;
     if let Some(published) = source.read(FILE)? {
         return Ok(published);
     }
     let class = class.ok_or_else(|| needs_file(source, &settings))?;
     let (mut model, ids) = read_vocabulary(source, class, &settings)?;
     model["vocab"] = json!(ids);
-    let mut tokens = Tokens { next_id: ids.len(), ids, added: BTreeMap::new() };
+    let mut tokens = TokenTable { next_id: ids.len(), ids, added: BTreeMap::new() };
     tokens.add_all(&settings, class);
     let named = |role: &str| tokens.added.get(settings.token(role, class)?);
     let post_processor = class
@@ -63,22 +63,22 @@ pub(crate) fn read(source: &Source) -> Result<Vec<u8>> {
 
 /// `special_tokens_map` of `transformers`: `bos_token` and the like. `exists` says whether a text is a token.
 pub(crate) fn special_tokens(
-    source: &Source,
+    source: &ImportSource,
     exists: impl Fn(&str) -> bool,
 ) -> Result<BTreeMap<String, String>> {
-    let settings = Settings::read(source)?;
-    let named = settings.named_tokens(Class::of(&settings)?, exists).into_iter();
+    let settings = TokenizerConfig::read(source)?;
+    let named = settings.named_tokens(TokenizerClass::of(&settings)?, exists).into_iter();
     Ok(named.map(|(role, token)| (role.to_owned(), token.content)).collect())
 }
 
 /// The member `model` of a tokenizer, and its `vocab`, from the files that came before `tokenizer.json`.
 fn read_vocabulary(
-    source: &Source,
-    class: Class,
-    settings: &Settings,
+    source: &ImportSource,
+    class: TokenizerClass,
+    settings: &TokenizerConfig,
 ) -> Result<(Value, BTreeMap<String, usize>)> {
     match class {
-        Class::Bert | Class::Mpnet => {
+        TokenizerClass::Bert | TokenizerClass::Mpnet => {
             let text = text(source, "vocab.txt")?;
             let ids =
                 BTreeMap::from_iter(lines(&text)?.map(|line| line.trim_end().to_owned()).zip(0..));
@@ -90,7 +90,7 @@ fn read_vocabulary(
             });
             Ok((model, ids))
         }
-        Class::Roberta | Class::Gpt2 | Class::Qwen2 => {
+        TokenizerClass::Roberta | TokenizerClass::Gpt2 | TokenizerClass::Qwen2 => {
             let ids =
                 super::json::parse(text(source, "vocab.json")?.as_bytes(), SETTINGS_MEMORY_MAX)
                     .map_err(|error| refused(format!("vocab.json: {error}")))?;
@@ -100,16 +100,16 @@ fn read_vocabulary(
             let merges = merges.ok_or_else(|| refused("a line of merges.txt is not a pair"))?;
             Ok((json!({"type": "BPE", "merges": merges}), ids))
         }
-        Class::Llama | Class::Gemma => Err(needs_file(source, settings)),
+        TokenizerClass::Llama | TokenizerClass::Gemma => Err(needs_file(source, settings)),
     }
 }
 
-fn needs_file(source: &Source, settings: &Settings) -> Problem {
+fn needs_file(source: &ImportSource, settings: &TokenizerConfig) -> Problem {
     let class = settings.tokenizer_class.as_deref().unwrap_or("this model");
     refused(format!("{source} has no {FILE}, which {class} needs"))
 }
 
-fn text(source: &Source, name: &str) -> Result<String> {
+fn text(source: &ImportSource, name: &str) -> Result<String> {
     let missing = || refused(format!("{source} has no {FILE} and no {name}"));
     String::from_utf8(source.read(name)?.ok_or_else(missing)?)
         .map_err(|_| refused(format!("{name} is not UTF-8")))
@@ -123,15 +123,15 @@ fn lines(text: &str) -> Result<std::str::Lines<'_>> {
 }
 
 /// A vocabulary, and the added tokens, which are found in a text before it is split.
-struct Tokens {
+struct TokenTable {
     ids: BTreeMap<String, usize>,
     next_id: usize,
     added: BTreeMap<String, AddedToken>,
 }
 
-impl Tokens {
+impl TokenTable {
     /// Follows `TokenizersBackend.__init__`.
-    fn add_all(&mut self, settings: &Settings, class: Class) {
+    fn add_all(&mut self, settings: &TokenizerConfig, class: TokenizerClass) {
         for token in settings.added_tokens() {
             self.add(token);
         }

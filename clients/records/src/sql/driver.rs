@@ -5,7 +5,7 @@ use sqlx::postgres::{PgConnection, PgRow};
 use sqlx::sqlite::{SqliteConnection, SqliteRow};
 use sqlx::{AssertSqlSafe, Connection as _, Row as _, TypeInfo as _, ValueRef as _};
 
-use super::{Row, Value};
+use super::{SqlRow, SqlValue};
 
 pub(super) enum Driver {
     Sqlite(SqliteConnection),
@@ -14,7 +14,7 @@ pub(super) enum Driver {
 
 /// What to do with the text of a statement.
 #[derive(Clone, Copy)]
-pub(super) enum Operation {
+pub(super) enum StatementKind {
     Execute,
     Query,
     /// Runs several statements without parameters.
@@ -22,29 +22,29 @@ pub(super) enum Operation {
 }
 
 #[derive(Default)]
-pub(super) struct Outcome {
-    pub(super) rows: Vec<Row>,
+pub(super) struct StatementResult {
+    pub(super) rows: Vec<SqlRow>,
     pub(super) changed: u64,
 }
 
 /// The body of [`Driver::run`], which has other types for each database.
 macro_rules! run {
     ($connection:expr, $operation:expr, $text:expr, $values:expr, $read_row:expr) => {{
-        let mut outcome = Outcome::default();
+        let mut outcome = StatementResult::default();
         let text = AssertSqlSafe($text);
-        if let Operation::Script = $operation {
+        if let StatementKind::Script = $operation {
             sqlx::raw_sql(text).execute($connection).await?;
             return Ok(outcome);
         }
         let mut query = sqlx::query(text);
         for value in $values {
             query = match value {
-                Value::Integer(number) => query.bind(*number),
-                Value::Text(text) => query.bind(text.as_deref()),
-                Value::Bytes(bytes) => query.bind(bytes.as_deref()),
+                SqlValue::Integer(number) => query.bind(*number),
+                SqlValue::Text(text) => query.bind(text.as_deref()),
+                SqlValue::Bytes(bytes) => query.bind(bytes.as_deref()),
             };
         }
-        if let Operation::Query = $operation {
+        if let StatementKind::Query = $operation {
             let rows = query.fetch_all($connection).await?;
             outcome.rows = rows.iter().map($read_row).collect::<sqlx::Result<_>>()?;
         } else {
@@ -57,10 +57,10 @@ macro_rules! run {
 impl Driver {
     pub(super) async fn run(
         &mut self,
-        operation: Operation,
+        operation: StatementKind,
         text: &str,
-        values: &[Value],
-    ) -> sqlx::Result<Outcome> {
+        values: &[SqlValue],
+    ) -> sqlx::Result<StatementResult> {
         match self {
             Self::Sqlite(connection) => run!(connection, operation, text, values, sqlite_row),
             Self::Postgres(connection) => {
@@ -90,27 +90,27 @@ fn number_placeholders(text: &str) -> String {
     numbered
 }
 
-fn sqlite_row(row: &SqliteRow) -> sqlx::Result<Row> {
+fn sqlite_row(row: &SqliteRow) -> sqlx::Result<SqlRow> {
     let read = |column| {
         Ok(match row.try_get_raw(column)?.type_info().name() {
-            "TEXT" => Value::Text(row.try_get(column)?),
-            "BLOB" => Value::Bytes(row.try_get(column)?),
-            _ => Value::Integer(row.try_get(column)?),
+            "TEXT" => SqlValue::Text(row.try_get(column)?),
+            "BLOB" => SqlValue::Bytes(row.try_get(column)?),
+            _ => SqlValue::Integer(row.try_get(column)?),
         })
     };
-    (0..row.len()).map(read).collect::<sqlx::Result<_>>().map(Row)
+    (0..row.len()).map(read).collect::<sqlx::Result<_>>().map(SqlRow)
 }
 
-fn postgres_row(row: &PgRow) -> sqlx::Result<Row> {
+fn postgres_row(row: &PgRow) -> sqlx::Result<SqlRow> {
     let read = |column| {
         Ok(match row.try_get_raw(column)?.type_info().name() {
-            "TEXT" => Value::Text(row.try_get_unchecked(column)?),
-            "BYTEA" => Value::Bytes(row.try_get_unchecked(column)?),
+            "TEXT" => SqlValue::Text(row.try_get_unchecked(column)?),
+            "BYTEA" => SqlValue::Bytes(row.try_get_unchecked(column)?),
             // This reads an integer of any width.
-            _ => Value::Integer(row.try_get_unchecked(column)?),
+            _ => SqlValue::Integer(row.try_get_unchecked(column)?),
         })
     };
-    (0..row.len()).map(read).collect::<sqlx::Result<_>>().map(Row)
+    (0..row.len()).map(read).collect::<sqlx::Result<_>>().map(SqlRow)
 }
 
 /// Says whether an error means damage, a full disk, or that the database may work again later.

@@ -7,21 +7,21 @@ use crate::{Result, damaged};
 
 /// A parameter or a column. `None` is NULL, which has a type because PostgreSQL asks for one.
 #[derive(Clone)]
-pub(crate) enum Value {
+pub(crate) enum SqlValue {
     Integer(Option<i64>),
     Text(Option<String>),
     Bytes(Option<Vec<u8>>),
 }
 
 /// A row of a result.
-pub(crate) struct Row(pub(super) Vec<Value>);
+pub(crate) struct SqlRow(pub(super) Vec<SqlValue>);
 
 /// A type that a column can be read as.
 pub(crate) trait FromValue: Sized {
-    fn from_value(value: &Value) -> Option<Self>;
+    fn from_value(value: &SqlValue) -> Option<Self>;
 }
 
-impl Row {
+impl SqlRow {
     /// Reads a column, counted from 0.
     ///
     /// # Errors
@@ -35,13 +35,13 @@ impl Row {
 /// Converts a type, and an `Option` of it, into a parameter.
 macro_rules! parameter {
     ($variant:ident: $($type:ty => $convert:expr),+ $(,)?) => {$(
-        impl From<Option<$type>> for Value {
+        impl From<Option<$type>> for SqlValue {
             fn from(value: Option<$type>) -> Self {
                 Self::$variant(value.map($convert))
             }
         }
 
-        impl From<$type> for Value {
+        impl From<$type> for SqlValue {
             fn from(value: $type) -> Self {
                 Some(value).into()
             }
@@ -74,12 +74,12 @@ parameter! { Bytes:
     Address => |address| address.0.to_vec(),
 }
 
-/// Reads a column from the content of a [`Value`] that is not NULL.
+/// Reads a column from the content of a [`SqlValue`] that is not NULL.
 macro_rules! column {
     ($variant:ident($content:ident): $($type:ty => $convert:expr),+ $(,)?) => {$(
         impl FromValue for $type {
-            fn from_value(value: &Value) -> Option<Self> {
-                let Value::$variant(Some($content)) = value else { return None };
+            fn from_value(value: &SqlValue) -> Option<Self> {
+                let SqlValue::$variant(Some($content)) = value else { return None };
                 $convert
             }
         }
@@ -110,16 +110,16 @@ fn array<const N: usize>(bytes: &[u8]) -> Option<[u8; N]> {
 }
 
 impl<const N: usize> FromValue for [u8; N] {
-    fn from_value(value: &Value) -> Option<Self> {
-        let Value::Bytes(Some(bytes)) = value else { return None };
+    fn from_value(value: &SqlValue) -> Option<Self> {
+        let SqlValue::Bytes(Some(bytes)) = value else { return None };
         array(bytes)
     }
 }
 
 impl<T: FromValue> FromValue for Option<T> {
-    fn from_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &SqlValue) -> Option<Self> {
         match value {
-            Value::Integer(None) | Value::Text(None) | Value::Bytes(None) => Some(None),
+            SqlValue::Integer(None) | SqlValue::Text(None) | SqlValue::Bytes(None) => Some(None),
             _ => T::from_value(value).map(Some),
         }
     }

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use palisade_api::ErrorCode;
-use palisade_records::tokens::Role;
+use palisade_records::tokens::TokenRole;
 use palisade_records::{Database, Filter, Location, Migration};
 
 use crate::erasure::{GONE, decide_mixed};
@@ -88,7 +88,7 @@ fn processes_that_start_together_create_one_database(backend: &mut Backend) {
     std::thread::scope(|scope| {
         for (number, database) in handles.iter().enumerate() {
             let name = format!("token-{number}");
-            scope.spawn(move || database.create_token(&name, Role::Read, &officer()).unwrap());
+            scope.spawn(move || database.create_token(&name, TokenRole::Read, &officer()).unwrap());
         }
     });
     assert_eq!(backend.open().tokens().unwrap().len(), handles.len());

@@ -5,7 +5,7 @@
 use palisade_api::ErrorCode;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::TimeMs;
-use palisade_records::access_log::Action;
+use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Filter, RecordId, RecordState, Retention};
 use palisade_sdk::Request;
 
@@ -63,7 +63,7 @@ fn an_erasure_leaves_a_proof_with_neither_half(backend: &mut Backend) {
     assert_eq!(found(&database, &with_decision("declined")), []);
     assert_eq!(database.proof(ids[0]).unwrap().unwrap().1, proofs[0]);
 
-    let entries = logged(&database, Action::Erase);
+    let entries = logged(&database, AccessAction::Erase);
     assert_eq!(entries.len(), 1);
     assert_eq!(entries[0].actor, officer());
     assert_eq!(entries[0].records, [ids[1]]);
@@ -88,7 +88,7 @@ fn an_erasure_among_thousands_leaves_no_byte(backend: &mut Backend) {
     assert!(!backend.holds(GONE));
     assert_eq!(database.count(&Filter::default()).unwrap(), 2_680);
     assert_eq!(
-        logged(&database, Action::Erase).iter().map(|entry| entry.count).sum::<u64>(),
+        logged(&database, AccessAction::Erase).iter().map(|entry| entry.count).sum::<u64>(),
         erased
     );
     let exported = database.export(&Filter::default()).flat_map(Result::unwrap);

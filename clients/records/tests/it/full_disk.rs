@@ -8,8 +8,8 @@ use std::process::Command;
 
 use palisade_api::ErrorCode;
 use palisade_records::Filter;
-use palisade_records::access_log::Action;
-use palisade_records::tokens::Role;
+use palisade_records::access_log::AccessAction;
+use palisade_records::tokens::TokenRole;
 
 use crate::erasure::{GONE, STAYS, decide_mixed, marked};
 use crate::harness::{Backend, case, code, logged, officer, with_decision};
@@ -42,7 +42,7 @@ fn erase_on(disk: &Path) {
     let lender = Lender::start();
     let backend = Backend::Sqlite(tempfile::tempdir_in(disk).unwrap());
     let running = backend.open();
-    running.create_token("leaked", Role::Read, &officer()).unwrap();
+    running.create_token("leaked", TokenRole::Read, &officer()).unwrap();
     for job in 0..10 {
         decide_mixed(&lender, &running, job * 300..(job + 1) * 300);
     }
@@ -64,7 +64,7 @@ fn erase_on(disk: &Path) {
         backend.open()
     };
     let record = command().find(&case(&format!("{GONE}6")), None, 1).unwrap().remove(0);
-    command().log_access(&officer(), Action::Read, &[record.id]).unwrap();
+    command().log_access(&officer(), AccessAction::Read, &[record.id]).unwrap();
     assert!(command().proof(record.id).unwrap().unwrap().1.request().is_some());
     command().revoke_token("leaked", &officer()).unwrap();
     assert!(backend.holds(GONE));
@@ -72,7 +72,7 @@ fn erase_on(disk: &Path) {
     assert_eq!(database.erase(&with_decision("declined"), &officer()).unwrap(), 998);
     assert!(!backend.holds(GONE));
     assert_eq!(
-        logged(&database, Action::Erase).iter().map(|entry| entry.count).sum::<u64>(),
+        logged(&database, AccessAction::Erase).iter().map(|entry| entry.count).sum::<u64>(),
         1_000
     );
 

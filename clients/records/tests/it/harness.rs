@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use palisade_api::ErrorCode;
-use palisade_records::access_log::{Action, Actor, Entry};
-use palisade_records::{Database, Filter, Location, Record, RecordId, Result};
+use palisade_records::access_log::{AccessAction, AccessEntry, Principal};
+use palisade_records::{Database, DecisionRecord, Filter, Location, RecordId, Result};
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 use tempfile::TempDir;
@@ -134,8 +134,8 @@ fn contains(bytes: &[u8], needle: &[u8]) -> bool {
     bytes.windows(needle.len()).any(|window| window[0] == needle[0] && window == needle)
 }
 
-pub(crate) fn officer() -> Actor {
-    Actor { name: "olivia".to_owned(), address: Some([192, 0, 2, 7].into()) }
+pub(crate) fn officer() -> Principal {
+    Principal { name: "olivia".to_owned(), address: Some([192, 0, 2, 7].into()) }
 }
 
 pub(crate) fn case(reference: &str) -> Filter {
@@ -146,7 +146,7 @@ pub(crate) fn with_decision(band: &str) -> Filter {
     Filter { decision: Some(band.to_owned()), ..Filter::default() }
 }
 
-pub(crate) fn records(database: &Database, filter: &Filter) -> Vec<Record> {
+pub(crate) fn records(database: &Database, filter: &Filter) -> Vec<DecisionRecord> {
     database.find(filter, None, LIST_MAX).unwrap()
 }
 
@@ -155,7 +155,7 @@ pub(crate) fn found(database: &Database, filter: &Filter) -> Vec<RecordId> {
 }
 
 /// The entries of the access log with this action.
-pub(crate) fn logged(database: &Database, action: Action) -> Vec<Entry> {
+pub(crate) fn logged(database: &Database, action: AccessAction) -> Vec<AccessEntry> {
     let entries = database.access_log(None, LIST_MAX).unwrap();
     entries.into_iter().filter(|entry| entry.action == action).collect()
 }

@@ -15,8 +15,8 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_records::{
-    Call, CallEnd, Claim, Database, EndedCall, Filter, JobState, Part, RecordId, RecordState,
-    Result, Retention, Storage, StoredCall,
+    Call, CallEnd, CallPart, Claim, Database, EndedCall, Filter, JobState, Persistence, RecordId,
+    RecordState, Result, Retention, StoredCall,
 };
 use palisade_sdk::{
     AccountLock, Change, JobEnding, JobOrder, Journal, NewJob, NewPayment, SignedTx, StoredTx,
@@ -79,12 +79,12 @@ fn call(key: u8, salt: u8) -> Call {
     }
 }
 
-fn part(call: Call, requests: Range<usize>) -> Part {
-    Part { call, requests, known_jobs: Vec::new() }
+fn part(call: Call, requests: Range<usize>) -> CallPart {
+    CallPart { call, requests, known_jobs: Vec::new() }
 }
 
-fn serving(database: &Database, parts: &[Part]) -> Arc<dyn Journal> {
-    database.journal_for(&genesis(), parts.to_vec(), Storage::Stored, Amount::MAX)
+fn serving(database: &Database, parts: &[CallPart]) -> Arc<dyn Journal> {
+    database.journal_for(&genesis(), parts.to_vec(), Persistence::Stored, Amount::MAX)
 }
 
 fn lookup(database: &Database, call: Call) -> Option<StoredCall> {
@@ -134,7 +134,7 @@ fn replicas_never_choose_the_same_nonce_or_exceed_the_limit(backend: &mut Backen
     const AFFORDABLE: u64 = 25;
     let limit = Amount(AFFORDABLE * COST.0);
     let replica = |database: Database| {
-        let journal = database.journal_for(&genesis(), Vec::new(), Storage::Stored, limit);
+        let journal = database.journal_for(&genesis(), Vec::new(), Persistence::Stored, limit);
         let mut paid = 0;
         loop {
             let mut held = lock(&journal);
@@ -160,7 +160,7 @@ fn replicas_never_choose_the_same_nonce_or_exceed_the_limit(backend: &mut Backen
 
 fn a_nonce_counts_once_and_only_proof_frees_it(backend: &mut Backend) {
     let database = backend.open();
-    let journal = database.journal_for(&genesis(), Vec::new(), Storage::Stored, COST);
+    let journal = database.journal_for(&genesis(), Vec::new(), Persistence::Stored, COST);
     pay(&journal, 0, 1, &[0]).unwrap();
     pay(&journal, 0, 2, &[0]).unwrap();
     assert_eq!(code(pay(&journal, 1, 3, &[0])), Some(ErrorCode::RecordsDailyLimit));
@@ -197,13 +197,13 @@ fn a_request_is_claimed_by_one_job(backend: &mut Backend) {
     // The rest of the call, a further attempt of the order, and a sender who has seen both attempts.
     pay(&serving(&replica, &[part(own, 3..4)]), 1, 2, &[0]).unwrap();
     pay(&first, 2, 3, &[1, 3]).unwrap();
-    let knowing = |known_jobs| serving(&replica, &[Part { known_jobs, ..part(own, 0..1) }]);
+    let knowing = |known_jobs| serving(&replica, &[CallPart { known_jobs, ..part(own, 0..1) }]);
     assert_eq!(code(pay(&knowing(vec![job(1)]), 3, 4, &[0])), refused);
     pay(&knowing(vec![job(1), job(3)]), 3, 4, &[0]).unwrap();
-    let places = claims(&replica, own).into_iter().map(|it| (it.job, it.requests, it.first_index));
+    let claimed = claims(&replica, own).into_iter().map(|it| (it.job, it.requests, it.first_index));
     let expected = [(1, 0..3, 1), (2, 3..4, 0), (3, 0..1, 0), (3, 2..3, 1), (4, 0..1, 0)];
     assert_eq!(
-        Vec::from_iter(places),
+        Vec::from_iter(claimed),
         expected.map(|(number, at, index)| (job(number), at, index))
     );
 }
@@ -252,7 +252,7 @@ fn a_retry_is_answered_from_the_records_until_they_are_erased(backend: &mut Back
     assert_eq!(lookup(&database, keyed), Some(StoredCall::Erased));
     assert_eq!(lookup(&database, keyless), None);
     assert_eq!(claims(&database, bystander).len(), 1);
-    let again = Part { known_jobs: vec![claim.job], ..part(keyed, 0..2) };
+    let again = CallPart { known_jobs: vec![claim.job], ..part(keyed, 0..2) };
     assert_eq!(
         code(pay(&serving(&database, &[again]), 9, 9, &[0])),
         Some(ErrorCode::RecordsClaimed)
@@ -265,7 +265,7 @@ fn an_erasure_takes_every_attempt_at_a_request(backend: &mut Backend) {
     let requests = [application("1", GONE)];
     let order = JobOrder::new(&lender.models[0], &requests);
     let attempt = |known_jobs| {
-        let journal = serving(&database, &[Part { known_jobs, ..part(call(1, 1), 0..1) }]);
+        let journal = serving(&database, &[CallPart { known_jobs, ..part(call(1, 1), 0..1) }]);
         ids(&lender.client(journal).run(&lender.wallet, &order).unwrap())[0]
     };
     let last = attempt(vec![attempt(Vec::new()).job]);
@@ -279,7 +279,7 @@ fn an_unstored_order_writes_no_text_and_its_call_is_forgotten(backend: &mut Back
     let database = backend.open();
     let own = call(1, 1);
     let journal =
-        database.journal_for(&genesis(), vec![part(own, 0..1)], Storage::Unstored, Amount::MAX);
+        database.journal_for(&genesis(), vec![part(own, 0..1)], Persistence::Unstored, Amount::MAX);
     let client = lender.client(journal);
     let requests = [application(GONE, GONE)];
     let open = client.submit(&lender.wallet, &JobOrder::new(&lender.models[0], &requests)).unwrap();

@@ -11,9 +11,10 @@ use palisade_records::{Database, RecordId, Result};
 use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, StoredTx};
 use palisade_sdk::{
-    Client, JobOrder, Model, Options, OrderResult, PushOrder, Request, Response, Transport, Wallet,
+    Client, JobOrder, ModelHandle, OrderResult, PushOrder, Request, Response, Transport,
+    TransportOptions, Wallet,
 };
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::{genesis, register_models};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_model};
 use serde_json::json;
@@ -31,7 +32,7 @@ pub(crate) struct Lender {
     pub(crate) chain: SharedChain,
     pub(crate) node: FakeNode,
     /// Two registered classifiers with different roots.
-    pub(crate) models: [Model; 2],
+    pub(crate) models: [ModelHandle; 2],
     /// It pays for [`Self::decide`].
     pub(crate) wallet: Wallet,
     state: TempDir,
@@ -39,7 +40,7 @@ pub(crate) struct Lender {
 
 impl Lender {
     pub(crate) fn start() -> Self {
-        let mut chain = Chain::new(genesis());
+        let mut chain = FakeChain::new(genesis());
         register_models(&mut chain, &genesis());
         chain.respond = respond;
         let chain = SharedChain::new(chain);
@@ -60,7 +61,7 @@ impl Lender {
 
     /// A client without a database, as a new process would create it.
     pub(crate) fn plain_client(&self) -> Client {
-        let transport = Transport::new(&[&self.node.url], Options::default()).unwrap();
+        let transport = Transport::new(&[&self.node.url], TransportOptions::default()).unwrap();
         Client::new(transport, genesis()).with_state_dir(self.state.path())
     }
 
@@ -77,7 +78,7 @@ impl Lender {
     pub(crate) fn run(
         &self,
         database: &Database,
-        model: &Model,
+        model: &ModelHandle,
         requests: &[Request],
     ) -> Result<OrderResult> {
         self.client(database.journal(&genesis())).run(&self.wallet, &JobOrder::new(model, requests))
@@ -156,7 +157,7 @@ pub(crate) fn application(reference: &str, text: &str) -> Request {
     Request { body, reference: Some(reference.to_owned()) }
 }
 
-fn classifier(example: &str) -> Model {
+fn classifier(example: &str) -> ModelHandle {
     let card = json!({
         "task": "classification", "tokens_max": 100_000, "vocabulary_size": 9, "end_tokens": [],
         "fuel": {"setup": REQUEST_FUEL, "terms": []}, "sources": {},

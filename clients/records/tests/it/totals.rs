@@ -1,7 +1,9 @@
 //! Goal: the register's totals and its pages agree with the oldest-first search, for every filter.
 
 use palisade_protocol::units::TimeMs;
-use palisade_records::{Counts, Database, Filter, Overview, Record, RecordId, RecordState, Totals};
+use palisade_records::{
+    Counts, Database, DecisionRecord, Filter, Overview, RecordId, RecordState, Totals,
+};
 
 use crate::harness::{Backend, case, found, officer, records, with_decision};
 use crate::lender::{DAY_MS, Lender, RISKY, TRAP, application};
@@ -49,7 +51,7 @@ fn filters(database: &Database, first: TimeMs) -> Vec<Filter> {
     ]
 }
 
-fn count<'a>(records: impl Iterator<Item = &'a Record>) -> Counts {
+fn count<'a>(records: impl Iterator<Item = &'a DecisionRecord>) -> Counts {
     let mut counts = Counts::default();
     for record in records {
         match &record.decision {

@@ -16,12 +16,12 @@ use palisade_requests::{RequestError, Response};
 
 use super::batch::{Batch, Needs};
 use super::fuel::limit_max;
-use super::{Answer, JobOrder, OrderResult, ProvenJob, Quote, in_doubt};
+use super::{JobOrder, OrderResult, ProvenJob, Quote, VerifiedAnswer, in_doubt};
 use crate::members::check_listing;
 use crate::payments::{Payment, is_not_admitted};
-use crate::registry::{Purpose, PushCost, PushRequest};
+use crate::registry::{PushCost, PushPurpose, PushRequest};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Input, JobEnding, Result, Wallet};
+use crate::{Client, JobEnding, JobInput, Result, Wallet};
 
 /// What an order has spent before its current job.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,9 +54,9 @@ impl Attempts {
     }
 
     /// The terms on which the model may be pushed for a job with this price.
-    pub(super) fn push_for(&self, order: &JobOrder<'_>, price: Amount) -> Purpose {
+    pub(super) fn push_for(&self, order: &JobOrder<'_>, price: Amount) -> PushPurpose {
         let fee_max = self.budget(order).map(|budget| budget.saturating_sub(price));
-        Purpose::Job { price, fee_max }
+        PushPurpose::Job { price, fee_max }
     }
 }
 
@@ -141,7 +141,7 @@ impl<'a> OrderState<'a> {
             }
             if deadline.is_some() {
                 // This node calls the model ready and refuses the job all the same.
-                client.transport.leave();
+                client.transport.fail_over();
                 std::thread::sleep(POLL_INTERVAL);
             }
             if self.attempts.push.is_none() {
@@ -181,7 +181,7 @@ impl<'a> OrderState<'a> {
 
     /// Downloads the responses of the current job, closes it in the journal, counts its cost, and learns
     /// from it.
-    pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<Input>) -> Result<()> {
+    pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<JobInput>) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
         check_listing(self.order.model, job.statement())?;
         let download = || self.client.result(&job, self.wallet)?.with_requests(input);
@@ -271,7 +271,7 @@ impl<'a> OrderState<'a> {
         {
             return Some(problem);
         }
-        let mut responses = result.answers().map(Answer::response);
+        let mut responses = result.answers().map(VerifiedAnswer::response);
         let is_too_large = self.batch.card.is_none()
             && responses
                 .any(|it| matches!(it, Response::Error(RequestError::ResponseTooLarge { .. })));

@@ -18,7 +18,7 @@ use palisade_requests::{Card, Request, RequestError, Response, Task};
 
 use super::JobOrder;
 use super::fuel::{GROWTH, limit_max};
-use crate::{Client, Input, Model, Result};
+use crate::{Client, JobInput, ModelHandle, Result};
 
 /// The estimated fuel at which [`Client::split`] begins another job: about eight seconds. A job's base
 /// price is negligible by then, and separate jobs can run at the same time.
@@ -43,7 +43,7 @@ pub(super) type Needs = BTreeMap<usize, Need>;
 /// The requests of one job.
 #[derive(Debug)]
 pub(super) struct Batch<'a> {
-    pub(super) model: &'a Model,
+    pub(super) model: &'a ModelHandle,
     /// The position of each request in its order.
     pub(super) positions: Vec<usize>,
     pub(super) requests: Cow<'a, [Request]>,
@@ -59,10 +59,10 @@ impl Client {
     /// depend only on the requests, the model and the chain's parameters.
     ///
     /// # Errors
-    /// As [`Model::check_requests`] and [`Self::params`].
+    /// As [`ModelHandle::check_requests`] and [`Self::params`].
     pub fn split<'r>(
         &self,
-        model: &Model,
+        model: &ModelHandle,
         mut requests: &'r [Request],
     ) -> Result<Vec<&'r [Request]>> {
         model.check_requests(requests)?;
@@ -227,8 +227,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    pub(super) fn input(&self, secret: &JobSecret, job: JobLimits) -> Result<Input> {
-        Input::with_limits(secret, &self.requests, self.limits(job), self.input_bytes)
+    pub(super) fn input(&self, secret: &JobSecret, job: JobLimits) -> Result<JobInput> {
+        JobInput::with_limits(secret, &self.requests, self.limits(job), self.input_bytes)
     }
 
     /// Updates `needs` with the responses of this batch's job.
@@ -272,7 +272,7 @@ fn count_fitting<'r>(
     fitting.count()
 }
 
-fn text_card(model: &Model, requests: &[Request]) -> Option<Card> {
+fn text_card(model: &ModelHandle, requests: &[Request]) -> Option<Card> {
     model.card().filter(|_| requests.iter().all(|request| request.body.task() != Task::Tensors))
 }
 

@@ -26,7 +26,7 @@ use palisade_requests::{Card, Request, RequestBody, Response};
 
 use super::batch::Batch;
 use super::{JobOrder, JobResult};
-use crate::{Model, Result, lock};
+use crate::{ModelHandle, Result, lock};
 
 /// The most models whose fuel is remembered, and the most shapes of each. The oldest is dropped first.
 const MODELS_MAX: usize = 64;
@@ -45,7 +45,7 @@ pub trait TrialRun: Sync {
     ///
     /// # Errors
     /// If a request would have no answer. The job is then not submitted.
-    fn fuel(&self, model: &Model, requests: &[Request], params: &Params) -> Result<Fuel>;
+    fn fuel(&self, model: &ModelHandle, requests: &[Request], params: &Params) -> Result<Fuel>;
 }
 
 impl fmt::Debug for dyn TrialRun + '_ {
@@ -68,10 +68,10 @@ type ModelKey = (Digest, Vec<String>);
 
 /// What a client has learnt about the fuel of its models.
 #[derive(Debug, Default)]
-pub(super) struct FuelPolicy(Mutex<VecDeque<(ModelKey, History)>>);
+pub(super) struct FuelPolicy(Mutex<VecDeque<(ModelKey, FuelHistory)>>);
 
 #[derive(Debug, Default)]
-struct History {
+struct FuelHistory {
     used: VecDeque<(Shapes, Fuel)>,
     /// By how much recent texts have exceeded their estimated tokens.
     extra_tokens_percent: u64,
@@ -79,7 +79,7 @@ struct History {
 
 /// The largest limit with which a job is short, and the largest of all.
 #[derive(Clone, Copy, Debug)]
-struct Bounds {
+struct FuelBounds {
     short: Fuel,
     max: Fuel,
 }
@@ -96,7 +96,7 @@ impl FuelPolicy {
         if let Some(given) = order.fuel_limit {
             return known(given.rounded_up());
         }
-        let bounds = Bounds::of(batch, params);
+        let bounds = FuelBounds::of(batch, params);
         let exhausted = batch.exhausted();
         match (&batch.card, exhausted) {
             (_, None) if batch.is_resubmission => known(bounds.fit(batch.fuel())),
@@ -108,7 +108,7 @@ impl FuelPolicy {
 
     /// A job stays short if that is likely to suffice. A miss is cheap, because validators count the
     /// tokens before they run the model.
-    fn limit_of_texts(&self, batch: &Batch<'_>, card: &Card, bounds: Bounds) -> Fuel {
+    fn limit_of_texts(&self, batch: &Batch<'_>, card: &Card, bounds: FuelBounds) -> Fuel {
         let fuel_at = |percent: u64| {
             let scale = |tokens: u32| {
                 u32::try_from((u64::from(tokens) * percent).div_ceil(100))
@@ -134,7 +134,7 @@ impl FuelPolicy {
         params: &Params,
     ) -> Result<FuelLimit> {
         let known = |fuel| Ok(FuelLimit { fuel, is_guess: false });
-        let bounds = Bounds::of(batch, params);
+        let bounds = FuelBounds::of(batch, params);
         let shapes = shapes_of(batch);
         let exhausted = batch.exhausted();
         if let Some(trial) = trial {
@@ -173,7 +173,7 @@ impl FuelPolicy {
         }
     }
 
-    fn with<T>(&self, batch: &Batch<'_>, action: impl FnOnce(&mut History) -> T) -> T {
+    fn with<T>(&self, batch: &Batch<'_>, action: impl FnOnce(&mut FuelHistory) -> T) -> T {
         let outputs = match batch.requests.first().map(|request| &request.body) {
             Some(RequestBody::Tensors { outputs, .. }) => outputs.clone(),
             _ => Vec::new(),
@@ -182,14 +182,14 @@ impl FuelPolicy {
         let mut models = lock(&self.0);
         let position = models.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
             models.truncate(MODELS_MAX - 1);
-            models.push_front((key, History::default()));
+            models.push_front((key, FuelHistory::default()));
             0
         });
         action(&mut models[position].1)
     }
 }
 
-impl History {
+impl FuelHistory {
     /// Notes that a text had this part of its estimated tokens. The effect of one odd text fades, so that it
     /// cannot make all later jobs reserve too much.
     fn record_tokens(&mut self, percent: u64) {
@@ -212,7 +212,7 @@ impl History {
         }
     }
 
-    fn estimate(&self, shapes: &Shapes, bounds: Bounds) -> FuelLimit {
+    fn estimate(&self, shapes: &Shapes, bounds: FuelBounds) -> FuelLimit {
         let same = self.fuel_of(shapes).map(|fuel| FuelLimit { fuel, is_guess: false });
         match same.or_else(|| self.nearest(elements(shapes))) {
             Some(found) => FuelLimit { fuel: bounds.with_margin(found.fuel), ..found },
@@ -242,7 +242,7 @@ impl History {
     }
 }
 
-impl Bounds {
+impl FuelBounds {
     fn of(batch: &Batch<'_>, params: &Params) -> Self {
         let short = params.short_fuel_max(batch.input_bytes);
         Self { short: short.unwrap_or(params.short_work_max), max: limit_max(params) }
@@ -311,9 +311,9 @@ mod tests {
     fn limits_match_the_vectors() {
         let Vectors { short, max, first, next } =
             serde_json::from_str(include_str!("../../tests/data/fuel_limits.json")).unwrap();
-        let bounds = Bounds { short: Fuel(short), max: Fuel(max) };
+        let bounds = FuelBounds { short: Fuel(short), max: Fuel(max) };
         for First { case, known, shapes, limit, is_guess } in first {
-            let mut history = History::default();
+            let mut history = FuelHistory::default();
             known.into_iter().for_each(|(shapes, fuel)| history.record(shapes, Fuel(fuel)));
             let expected = FuelLimit { fuel: Fuel(limit), is_guess };
             assert_eq!(history.estimate(&shapes, bounds), expected, "{case}");
@@ -327,9 +327,9 @@ mod tests {
     #[test]
     fn texts_of_all_lengths_reserve_less_than_twice_their_fuel_in_any_order() {
         let needed = |tokens: u64| 3_000_000 + 1_200_000 * tokens + 700 * tokens * tokens;
-        let bounds = Bounds { short: Fuel(499_000_000), max: Fuel(60_000_000_000) };
+        let bounds = FuelBounds { short: Fuel(499_000_000), max: Fuel(60_000_000_000) };
         for (start, stride) in [(0, 1), (508, 508), (200, 191)] {
-            let mut history = History::default();
+            let mut history = FuelHistory::default();
             let mut guesses = 0;
             for tokens in (0..509).map(|step| 4 + (start + step * stride) % 509) {
                 let shapes = vec![vec![1, tokens]; 3];

@@ -27,24 +27,24 @@ const MISSES_MAX: u32 = 3;
 
 /// The waiters and the event streams of a client: one stream for each account, read by a thread.
 #[derive(Debug, Default)]
-pub(crate) struct Notices(Mutex<Tables>);
+pub(crate) struct Notices(Mutex<NoticeTables>);
 
 #[derive(Debug, Default)]
-struct Tables {
+struct NoticeTables {
     /// By job and serial number.
-    waiters: BTreeMap<(JobId, u64), Waiter>,
-    streams: BTreeMap<Address, Stream>,
+    waiters: BTreeMap<(JobId, u64), NoticeWaiter>,
+    streams: BTreeMap<Address, NoticeStream>,
     last_serial: u64,
 }
 
 #[derive(Debug)]
-struct Waiter {
+struct NoticeWaiter {
     is_noticed: Arc<AtomicBool>,
     wake: Sender<()>,
 }
 
 #[derive(Debug)]
-struct Stream {
+struct NoticeStream {
     /// Identifies the thread that reads it. A thread that finds another number here ends.
     serial: u64,
     /// Pinned to the node that is read.
@@ -85,7 +85,7 @@ impl Notices {
         let is_noticed = Arc::new(AtomicBool::new(false));
         tables
             .waiters
-            .insert(key, Waiter { is_noticed: Arc::clone(&is_noticed), wake: wake.clone() });
+            .insert(key, NoticeWaiter { is_noticed: Arc::clone(&is_noticed), wake: wake.clone() });
         Subscription { notices: Arc::clone(self), key, is_noticed }
     }
 
@@ -112,7 +112,7 @@ impl Notices {
 
     /// Records whether the stream has announced a job that is proven to be decided, and changes to
     /// the next node if it keeps failing to.
-    pub(super) fn rate(self: &Arc<Self>, account: Address, was_announced: bool) {
+    pub(super) fn record_announcement(self: &Arc<Self>, account: Address, was_announced: bool) {
         let mut tables = lock(&self.0);
         let Some(stream) = tables.streams.get_mut(&account).filter(|stream| !stream.has_failed)
         else {
@@ -120,7 +120,7 @@ impl Notices {
         };
         stream.misses = if was_announced { 0 } else { stream.misses + 1 };
         if stream.misses >= MISSES_MAX {
-            let node = stream.node.following(1);
+            let node = stream.node.node_after(1);
             let height = stream.height;
             self.open(&mut tables, node, account, height);
         }
@@ -128,7 +128,7 @@ impl Notices {
 
     fn open(
         self: &Arc<Self>,
-        tables: &mut Tables,
+        tables: &mut NoticeTables,
         node: Transport,
         account: Address,
         height: Height,
@@ -136,23 +136,23 @@ impl Notices {
         tables.last_serial += 1;
         let serial = tables.last_serial;
         let unused_at = Deadline::after(UNUSED_MAX);
-        let reader = Reader { notices: Arc::downgrade(self), account, serial };
+        let reader = StreamReader { notices: Arc::downgrade(self), account, serial };
         let first = node.clone();
         let thread = std::thread::Builder::new().name("palisade-events".to_owned());
         let has_failed = thread.spawn(move || reader.run(first, height)).is_err();
-        let stream = Stream { serial, node, has_failed, misses: 0, height, unused_at };
+        let stream = NoticeStream { serial, node, has_failed, misses: 0, height, unused_at };
         tables.streams.insert(account, stream);
     }
 }
 
 /// The thread that reads a stream. It does not keep the client alive.
-struct Reader {
+struct StreamReader {
     notices: Weak<Notices>,
     account: Address,
     serial: u64,
 }
 
-impl Reader {
+impl StreamReader {
     /// Reads from one node after the other, until the stream is no longer needed.
     fn run(&self, mut node: Transport, mut after: Height) -> Option<()> {
         loop {
@@ -164,7 +164,7 @@ impl Reader {
                     self.update(event.as_ref().and_then(decided_job), |_| ())?;
                 }
             }
-            node = node.following(1);
+            node = node.node_after(1);
             self.update(None, |stream| {
                 stream.has_failed = true;
                 stream.node = node.clone();
@@ -176,7 +176,7 @@ impl Reader {
     }
 
     /// Wakes the waiters of a job and changes the stream's row; `None` if this thread is to end.
-    fn update(&self, decided: Option<JobId>, change: impl FnOnce(&mut Stream)) -> Option<()> {
+    fn update(&self, decided: Option<JobId>, change: impl FnOnce(&mut NoticeStream)) -> Option<()> {
         let notices = self.notices.upgrade()?;
         let mut tables = lock(&notices.0);
         let stream = tables.streams.get_mut(&self.account)?;

@@ -19,7 +19,7 @@ use super::attempts::{Attempts, OrderState, is_underpriced};
 use super::pending::{JobEnd, NotRun, PendingJob};
 use super::{JobOrder, OrderResult, Quote, in_doubt};
 use crate::payments::{Payment, TxOutcome, expired, is_not_admitted, require_applied};
-use crate::{Client, Inclusion, Input, JobEnding, ProvenJob, Result, SignedTx, Wallet};
+use crate::{Client, Inclusion, JobEnding, JobInput, ProvenJob, Result, SignedTx, Wallet};
 
 /// How often an order is signed again after its transaction has expired. Once covers a process that was
 /// paused. If it happens again, nodes do not pass the transaction on, and the caller should know.
@@ -32,7 +32,7 @@ pub struct SubmittedJob {
     pub id: JobId,
     pub tx: SignedTx,
     /// The input with this job's secret. With it and the model, anybody can run the job again.
-    pub input: Arc<Input>,
+    pub input: Arc<JobInput>,
     /// The terms that the client has chosen.
     pub quote: Quote,
     /// The position of each of its requests in the order.

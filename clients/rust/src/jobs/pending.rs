@@ -167,7 +167,7 @@ impl<'a> PendingJob<'a> {
         };
         match (&end, self.account) {
             (Some(JobEnd::Proven(_)), Some(account)) => {
-                client.notices.rate(account, has_notice || self.has_notice());
+                client.notices.record_announcement(account, has_notice || self.has_notice());
                 if let Some(payment) = &self.payment {
                     client.drop_rivals(&payment.tx, || true);
                 }
@@ -228,7 +228,7 @@ impl<'a> PendingJob<'a> {
             return Err(problem);
         }
         self.is_included = self.payment.is_none();
-        node.leave();
+        node.fail_over();
         Ok(None)
     }
 
@@ -238,14 +238,14 @@ impl<'a> PendingJob<'a> {
         if others == 0 || !self.second_opinion_at.passed() {
             return None;
         }
-        let other = node.following(1 + self.second_opinions % others).impatient();
+        let other = node.node_after(1 + self.second_opinions % others).with_short_timeout();
         self.second_opinions += 1;
         self.second_opinion_at = Self::next_opinion(client);
         match (other.job(&self.id.to_string()), &self.payment) {
             (Ok(job), _) if job.status.is_finished() => self.proven_at(client, &other).ok(),
             (Err(problem), Some(payment)) if problem.code == ErrorCode::JobUnknown => {
                 if client.send_to(&other, payment).is_err() {
-                    // Only the transaction's fate can tell which of the two nodes is wrong.
+                    // Only the transaction's outcome can tell which of the two nodes is wrong.
                     self.is_included = false;
                     other.select();
                 }
@@ -291,7 +291,7 @@ impl<'a> PendingJob<'a> {
         if is_over || !may_recover {
             return Err(problem);
         }
-        node.leave();
+        node.fail_over();
         Ok(None)
     }
 }

@@ -13,8 +13,8 @@ use super::attempts::OrderState;
 use super::batch::Batch;
 use super::fuel::FuelPolicy;
 use super::quote::{Prices, spec_of};
-use crate::payments::{Payment, Slot};
-use crate::{Client, Input, Model, NewJob, Result, SignedTx, Transport, Wallet};
+use crate::payments::{NonceSlot, Payment};
+use crate::{Client, JobInput, ModelHandle, NewJob, Result, SignedTx, Transport, Wallet};
 
 /// What a client remembers from one job to the next.
 #[derive(Debug, Default)]
@@ -27,9 +27,9 @@ pub(crate) struct Preparations {
 #[derive(Clone, Debug)]
 pub(crate) struct JobFiles<'a> {
     pub(super) wallet: &'a Wallet,
-    pub(super) model: &'a Model,
+    pub(super) model: &'a ModelHandle,
     /// With the secret of this job.
-    pub(crate) input: Arc<Input>,
+    pub(crate) input: Arc<JobInput>,
     batch: Arc<Batch<'a>>,
     /// `None` if this is the first job of its order.
     first_job: Option<JobId>,
@@ -58,7 +58,7 @@ pub(super) struct PreparedJob<'a> {
 
 impl<'a> PreparedJob<'a> {
     /// Signs the job, unless it repeats a rejected one.
-    pub(super) fn sign(&self, client: &Client, slot: Slot<'_>) -> (JobId, Payment<'a>) {
+    pub(super) fn sign(&self, client: &Client, slot: NonceSlot<'_>) -> (JobId, Payment<'a>) {
         let chain = &client.genesis.chain_id;
         let wallet = self.files.wallet;
         let (spec, payment) = self.rejected_before(slot).unwrap_or_else(|| {
@@ -77,7 +77,7 @@ impl<'a> PreparedJob<'a> {
     /// The first rejected job that differs from this one only in secret, price, priority fee, expiry
     /// and a fuel limit that the client has chosen. If it has the slot's nonce, at most one of the two
     /// is included, so a new one may correct those.
-    fn rejected_before(&self, slot: Slot<'_>) -> Option<(JobSpec, Payment<'a>)> {
+    fn rejected_before(&self, slot: NonceSlot<'_>) -> Option<(JobSpec, Payment<'a>)> {
         let own = &self.spec;
         let equal = slot.rejected.iter().filter_map(|earlier| {
             let secret = earlier.secret?;
@@ -97,7 +97,7 @@ impl<'a> PreparedJob<'a> {
     }
 
     /// The input of a payment that [`Self::sign`] has made.
-    pub(super) fn input_of(&self, payment: &Payment<'a>) -> Arc<Input> {
+    pub(super) fn input_of(&self, payment: &Payment<'a>) -> Arc<JobInput> {
         Arc::clone(&payment.files.as_ref().unwrap_or(&self.files).input)
     }
 }

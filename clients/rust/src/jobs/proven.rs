@@ -12,7 +12,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
 use palisade_protocol::manifest::ModelManifest;
-use palisade_protocol::statement::{Run, Statement};
+use palisade_protocol::statement::{AttestedRun, Statement};
 use palisade_protocol::units::Amount;
 
 use super::attempts::Attempts;
@@ -210,7 +210,7 @@ impl ProvenJob {
     /// then has the refunds of the settlement.
     pub(super) fn check_report(&self, job: &Job) -> Result<()> {
         let proven = self.statement();
-        let run = job.answer.map(|answer| Run {
+        let run = job.answer.map(|answer| AttestedRun {
             result_root: answer.result_root,
             output_bytes: answer.output_bytes,
             fuel: answer.fuel,

@@ -90,7 +90,7 @@ impl Client {
     /// # Errors
     /// `job.price_limit` or `model.price_too_high` if it exceeds the order's `max_price`,
     /// `model.not_registered` or `model.no_deposit` if the model would have to be pushed and lacks its file,
-    /// and the errors of its trial run and of [`Model::check_requests`](crate::Model::check_requests).
+    /// and the errors of its trial run and of [`ModelHandle::check_requests`](crate::ModelHandle::check_requests).
     pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
         self.quote_next(None, order, &Batch::first(order)?, &Attempts::default())
     }

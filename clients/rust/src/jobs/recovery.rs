@@ -7,8 +7,8 @@ use palisade_protocol::digest::TxId;
 
 use super::in_doubt;
 use crate::payments::{Payment, ProvenState};
-use crate::transport::most_telling;
-use crate::{Client, Input, JobEnding, OpenJob, ProvenJob, Result, SignedTx, Wallet};
+use crate::transport::most_informative;
+use crate::{Client, JobEnding, JobInput, OpenJob, ProvenJob, Result, SignedTx, Wallet};
 
 impl Client {
     /// Takes an open job of the journal one step further, and returns whether it is closed now. A job that
@@ -29,10 +29,10 @@ impl Client {
         if wallet.address() != account {
             refuse!(ErrorCode::AuthRole, "only its client {account} can finish job {id}");
         }
-        let input = || job.input.clone().map(|bundle| Arc::new(Input::from_bundle(bundle)));
+        let input = || job.input.clone().map(|bundle| Arc::new(JobInput::from_bundle(bundle)));
         let no_statement = match self.ask_each(|node| self.proven_at(node, &id)) {
             Ok(proven) => return self.close_ended(wallet, &proven, input()).map(|()| true),
-            Err(errors) => most_telling(errors.into_iter().map(|(_, problem)| problem)),
+            Err(errors) => most_informative(errors.into_iter().map(|(_, problem)| problem)),
         };
         if self.is_running_everywhere(job) {
             return Ok(false);
@@ -58,7 +58,7 @@ impl Client {
         &self,
         wallet: &Wallet,
         proven: &ProvenJob,
-        input: Option<Arc<Input>>,
+        input: Option<Arc<JobInput>>,
     ) -> Result<()> {
         let id = proven.job();
         let proven = self.with_found_model(proven)?;
@@ -68,7 +68,7 @@ impl Client {
         let grant = self.output_grant(id, wallet);
         let result = self.ask_each(|node| proven.with_output(node.job_output(&id, &grant)?));
         let mut result = result.map_err(|errors| {
-            in_doubt(&id, most_telling(errors.into_iter().map(|(_, problem)| problem)))
+            in_doubt(&id, most_informative(errors.into_iter().map(|(_, problem)| problem)))
         })?;
         if let Some(input) = input {
             result = result.with_requests(input)?;
@@ -87,7 +87,7 @@ impl Client {
     fn is_running_everywhere(&self, job: &OpenJob) -> bool {
         let mut is_running = false;
         for node in self.transport.each_node() {
-            match node.impatient().job(&job.id.to_string()) {
+            match node.with_short_timeout().job(&job.id.to_string()) {
                 Ok(report) if !report.status.is_finished() => is_running = true,
                 Err(problem) if problem.code == ErrorCode::ApiUnreachable => {}
                 _ => return false,
@@ -107,7 +107,7 @@ impl Client {
 
     /// Sends a job to each node, because any one of them may withhold it. A refusal changes nothing: the
     /// job stays open until blocks prove that it has expired or lost its nonce.
-    fn resend(&self, wallet: &Wallet, tx: SignedTx, input: Option<Arc<Input>>) {
+    fn resend(&self, wallet: &Wallet, tx: SignedTx, input: Option<Arc<JobInput>>) {
         let small_input = input.clone().filter(|input| input.is_small());
         let large_input = input.filter(|input| !input.is_small());
         let payment = Payment::of(SignedTx { input: small_input, ..tx });

@@ -12,7 +12,7 @@ use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Amount;
 use palisade_requests::{RequestError, Response};
 
-use crate::{Input, ProvenJob, Result};
+use crate::{JobInput, ProvenJob, Result};
 
 /// The output of a [`ProvenJob`]. Clones share it.
 #[derive(Clone)]
@@ -21,12 +21,12 @@ pub struct JobResult {
     proofs: JobProofs,
     blob: Arc<Vec<u8>>,
     pub(super) responses: Arc<[Response]>,
-    input: Option<Arc<Input>>,
+    input: Option<Arc<JobInput>>,
 }
 
 /// The verified response to one request.
 #[derive(Clone, Copy, Debug)]
-pub struct Answer<'a> {
+pub struct VerifiedAnswer<'a> {
     result: &'a JobResult,
     index: u32,
 }
@@ -37,7 +37,7 @@ pub struct OrderResult {
     pub(super) last: ProvenJob,
     results: Vec<JobResult>,
     /// For the position of a request: the last of `results` that has it, and its index there.
-    places: BTreeMap<usize, (usize, u32)>,
+    locations: BTreeMap<usize, (usize, u32)>,
     /// Why requests that did not fit got no further job.
     pub(super) obstacle: Option<Problem>,
 }
@@ -70,7 +70,7 @@ impl JobResult {
     ///
     /// # Errors
     /// `proof.false` unless it is the job's input, and the output has the hashes of exactly its requests.
-    pub fn with_requests(self, input: impl Into<Arc<Input>>) -> Result<Self> {
+    pub fn with_requests(self, input: impl Into<Arc<JobInput>>) -> Result<Self> {
         let input = input.into();
         let proofs = self.proofs.with_requests(&input.bundle).map_err(|failure| {
             let text =
@@ -81,8 +81,8 @@ impl JobResult {
     }
 
     /// One for each request of the job.
-    pub fn answers(&self) -> impl ExactSizeIterator<Item = Answer<'_>> {
-        (0..self.proofs.count()).map(|index| Answer { result: self, index })
+    pub fn answers(&self) -> impl ExactSizeIterator<Item = VerifiedAnswer<'_>> {
+        (0..self.proofs.count()).map(|index| VerifiedAnswer { result: self, index })
     }
 
     /// Fails with `request.failed` if any response is an error.
@@ -98,7 +98,7 @@ impl JobResult {
 
     /// The input with the job's secret. It is known for the jobs of an [`OrderResult`].
     #[must_use]
-    pub fn input(&self) -> Option<&Input> {
+    pub fn input(&self) -> Option<&JobInput> {
         self.input.as_deref()
     }
 
@@ -121,7 +121,7 @@ impl JobResult {
     }
 }
 
-impl<'a> Answer<'a> {
+impl<'a> VerifiedAnswer<'a> {
     /// The response, which may be an error. The model's author controls its texts and names: escape them
     /// before printing, and do not use them as paths.
     #[must_use]
@@ -207,27 +207,29 @@ impl<'a> Answer<'a> {
 
 impl OrderResult {
     pub(super) const fn new(last: ProvenJob) -> Self {
-        Self { last, results: Vec::new(), places: BTreeMap::new(), obstacle: None }
+        Self { last, results: Vec::new(), locations: BTreeMap::new(), obstacle: None }
     }
 
     /// Adds the output of a job whose requests have these positions in the order.
     pub(super) fn push(&mut self, result: JobResult, positions: &[usize]) {
-        let places = (0..).map(|index| (self.results.len(), index));
-        self.places.extend(positions.iter().copied().zip(places));
+        let locations = (0..).map(|index| (self.results.len(), index));
+        self.locations.extend(positions.iter().copied().zip(locations));
         self.results.push(result);
     }
 
     /// The answer to each request, in the order of the requests. Empty if no job produced an
     /// output.
-    pub fn answers(&self) -> impl ExactSizeIterator<Item = Answer<'_>> {
-        self.places.values().map(|&(job, index)| Answer { result: &self.results[job], index })
+    pub fn answers(&self) -> impl ExactSizeIterator<Item = VerifiedAnswer<'_>> {
+        self.locations
+            .values()
+            .map(|&(job, index)| VerifiedAnswer { result: &self.results[job], index })
     }
 
     /// The answer to the first request, for an order that has only one.
     ///
     /// # Errors
     /// As [`Self::require_answers`].
-    pub fn answer(&self) -> Result<Answer<'_>> {
+    pub fn answer(&self) -> Result<VerifiedAnswer<'_>> {
         self.require_answers()?;
         self.answers()
             .next()
@@ -246,7 +248,8 @@ impl OrderResult {
     /// unknown how a resubmission has ended, the error is that of the resubmission, such as `job.in_doubt`.
     pub fn require_answers(&self) -> Result<()> {
         self.require_outputs()?;
-        let require = |answer: Answer<'_>| answer.require_at_cost(self.total_cost()).map(drop);
+        let require =
+            |answer: VerifiedAnswer<'_>| answer.require_at_cost(self.total_cost()).map(drop);
         self.answers().try_for_each(require).map_err(|problem| self.explain(problem))
     }
 

@@ -15,13 +15,13 @@ type AccountKey = (ChainId, Address);
 /// of a rejected payment. It stores neither jobs nor answers.
 #[derive(Debug, Default)]
 pub struct MemoryJournal {
-    accounts: Mutex<BTreeMap<AccountKey, Account>>,
+    accounts: Mutex<BTreeMap<AccountKey, StoredAccount>>,
     locked: Mutex<BTreeSet<AccountKey>>,
     unlocked: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct Account {
+struct StoredAccount {
     revision: u64,
     txs: BTreeMap<TxId, StoredTx>,
 }
@@ -52,7 +52,7 @@ impl Journal for MemoryJournal {
 }
 
 impl MemoryLock<'_> {
-    fn with_account<T>(&self, action: impl FnOnce(&mut Account) -> T) -> T {
+    fn with_account<T>(&self, action: impl FnOnce(&mut StoredAccount) -> T) -> T {
         action(lock(&self.journal.accounts).entry(self.key).or_default())
     }
 }

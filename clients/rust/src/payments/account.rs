@@ -34,7 +34,7 @@ impl Client {
 
     /// The account under the newest header, up to which the client catches up.
     pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
-        let (header, nonce) = self.newest(self.state_proof_age_max(), |node| {
+        let (header, nonce) = self.ask_newest(self.state_proof_age_max(), |node| {
             let proof = node.account_proof(account)?;
             let root = &proof.light_block.header.state_root;
             let record = proof.record.as_deref();

@@ -90,7 +90,7 @@ impl Follower {
                 return Err(Problem::new(ErrorCode::TxInDoubt, claim.detail).hint(hint));
             }
             _ if is_unconfirmed => {
-                node.leave();
+                node.fail_over();
                 let text = format!("no other node confirms {url}'s claim that nothing was paid");
                 Problem::new(ErrorCode::ApiTimeout, text)
             }
@@ -109,7 +109,7 @@ impl Follower {
                 self.turn.take_if(|(whose, _)| whose != url);
                 let turn = || (url.to_owned(), Deadline::after(node.timeouts().retry / TURNS));
                 if self.turn.get_or_insert_with(turn).1.passed() {
-                    node.leave();
+                    node.fail_over();
                 }
                 node.timeout_error()
             }
@@ -121,7 +121,7 @@ impl Follower {
                 return Err(error);
             }
             Err(error) => {
-                node.leave();
+                node.fail_over();
                 error
             }
         };

@@ -32,7 +32,7 @@ pub(crate) struct Payment<'a> {
 
 /// What the next payment of an account is made from.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Slot<'a> {
+pub(crate) struct NonceSlot<'a> {
     pub(crate) nonce: u64,
     pub(crate) height: Height,
     /// A retry of one of these must reuse its transaction, so that it is not charged twice.
@@ -41,7 +41,7 @@ pub(crate) struct Slot<'a> {
 
 /// A payment that was sent and not rejected.
 #[derive(Debug)]
-pub(crate) struct Sent<'a> {
+pub(crate) struct SentPayment<'a> {
     pub(crate) payment: Payment<'a>,
     /// Whether a node has confirmed that it has the transaction.
     pub(crate) is_accepted: bool,
@@ -90,23 +90,23 @@ impl Client {
     pub(crate) fn send<'a>(
         &self,
         wallet: &Wallet,
-        sign: impl FnOnce(Slot<'_>) -> Result<Payment<'a>>,
-    ) -> Result<Sent<'a>> {
+        sign: impl FnOnce(NonceSlot<'_>) -> Result<Payment<'a>>,
+    ) -> Result<SentPayment<'a>> {
         let (sent, view, nonce) = self.reserve_nonce(&wallet.address())?;
-        let payment = sign(Slot { nonce, height: view.height, rejected: sent.rejected() })?;
+        let payment = sign(NonceSlot { nonce, height: view.height, rejected: sent.rejected() })?;
         if sent.is_rejected(&payment.tx.id) {
             self.transport.progress("retrying a rejected payment with its original transaction");
         }
         self.transport.progress(&format!("transaction {}", payment.tx.id));
         let mut sent = self.commit(sent, &payment)?;
 
-        // If its nonce is used, only the blocks can tell the fate of an earlier transaction.
+        // If its nonce is used, only the blocks can tell the outcome of an earlier transaction.
         let is_accepted =
             payment.tx.nonce >= view.nonce && self.offer_or_reject(&mut sent, &payment)?;
         if !is_accepted {
             self.accounts.forget_view(&wallet.address());
         }
-        Ok(Sent { payment, is_accepted })
+        Ok(SentPayment { payment, is_accepted })
     }
 
     /// Commits a payment, and returns the lock of its account.
@@ -190,7 +190,7 @@ impl Client {
             Ok(()) => Ok(true),
             Err(error) if after_send_error(&error) == SendError::Refused => Err(error),
             Err(_) => {
-                node.leave();
+                node.fail_over();
                 Ok(false)
             }
         };
@@ -262,7 +262,7 @@ impl Client {
                 None => {}
             }
             drop(sent);
-            node.leave();
+            node.fail_over();
             std::thread::sleep(POLL_INTERVAL);
         }
     }

@@ -10,7 +10,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
-use crate::Input;
+use crate::JobInput;
 
 /// Number of blocks in which a transaction can be included, before it is scaled to the block interval.
 /// [`SignedTx::valid_from`] relies on all clients of a user having the same number, because they
@@ -29,7 +29,7 @@ pub struct SignedTx {
     /// Canonical encoding of the `Signed<Tx>`.
     pub bytes: Vec<u8>,
     /// The small input that is sent with the transaction of a job.
-    pub(crate) input: Option<Arc<Input>>,
+    pub(crate) input: Option<Arc<JobInput>>,
 }
 
 impl SignedTx {

@@ -70,7 +70,7 @@ impl KnownNodes {
 
     /// Makes the next node the current one, if the node at `position` still is. So several threads
     /// that see the same node fail move on by one node, not by one each.
-    pub(super) fn leave(&self, position: usize) {
+    pub(super) fn fail_over(&self, position: usize) {
         let next = (position + 1) % self.urls.len();
         let _was_current = self
             .current
@@ -109,8 +109,8 @@ mod tests {
             let current = known.current();
             assert_eq!(known.url(current), expected);
             // Two threads see it fail.
-            known.leave(current);
-            known.leave(current);
+            known.fail_over(current);
+            known.fail_over(current);
         }
         for wrong in ["", "a:8645", "http://a,b"] {
             assert_eq!(nodes(wrong).unwrap_err().code, ErrorCode::ApiAddress, "{wrong}");

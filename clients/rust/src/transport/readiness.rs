@@ -58,7 +58,7 @@ impl Transport {
     /// not answer reports nothing.
     pub fn check_not_stalled(&self) -> Result<()> {
         let Ok(Status { sync: SyncStatus::Stalled { reason, .. }, .. }) =
-            self.clone().impatient().status()
+            self.clone().with_short_timeout().status()
         else {
             return Ok(());
         };
@@ -120,7 +120,7 @@ impl Transport {
                 Err(problem) => errors.push(problem),
             }
         }
-        Err(most_telling(errors))
+        Err(most_informative(errors))
     }
 
     /// As [`Self::on_any_node`]. If the nodes are still starting, this waits and asks once more.
@@ -150,7 +150,7 @@ impl Transport {
             }
             task.get_or_insert_with(|| Task::new("waiting for a node")).detail(error.to_string());
             if readiness.is_err() {
-                node.leave();
+                node.fail_over();
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -164,7 +164,7 @@ impl Transport {
 }
 
 /// Chooses among the errors of several nodes: a false answer, else any answer, else the first error.
-pub(crate) fn most_telling(errors: impl IntoIterator<Item = Problem>) -> Problem {
+pub(crate) fn most_informative(errors: impl IntoIterator<Item = Problem>) -> Problem {
     let first = errors.into_iter().min_by_key(|problem| match problem.code {
         ErrorCode::ProofFalse => 0,
         _ if problem.exit_code == Exit::CheckFailed.code() => 1,

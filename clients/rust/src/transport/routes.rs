@@ -27,7 +27,7 @@ use palisade_api::history::StateProof;
 use palisade_api::id_prefix::IdRange;
 use palisade_api::jobs::{Job, JobEvents, JobList, JobPrice, JobStatus, PriceRequest};
 use palisade_api::members::{Listing, MemberList};
-use palisade_api::models::{ManifestResult, Model, ModelDetails};
+use palisade_api::models::{ManifestResult, ModelDetails, ModelInfo};
 use palisade_api::network::{Network, PeerList};
 use palisade_api::phases::Phases;
 use palisade_api::registry::{Registry, RegistryEntry};
@@ -55,7 +55,7 @@ use serde::de::DeserializeOwned;
 
 use super::response::{faulty_node, parse_json};
 use super::{BINARY, JSON, Transport};
-use crate::{Input, Result};
+use crate::{JobInput, Result};
 
 /// Maximum number of pages of a list that are read, so that a node cannot make a list endless.
 const PAGES_MAX: usize = 10_000;
@@ -344,7 +344,7 @@ impl Transport {
     }
 
     /// `POST /v1/jobs`: as [`Self::send_tx`], for the transaction of a job with its small input.
-    pub(crate) fn send_job(&self, id: &TxId, tx: &[u8], input: &Input) -> Result<TransactionId> {
+    pub(crate) fn send_job(&self, id: &TxId, tx: &[u8], input: &JobInput) -> Result<TransactionId> {
         let tx = tx.to_vec();
         let manifest = encode(&input.manifest);
         let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.bundle.clone() })
@@ -422,7 +422,7 @@ impl Transport {
     }
 
     /// `GET /v1/models`: all pages.
-    pub fn models(&self) -> Result<Vec<Model>> {
+    pub fn models(&self) -> Result<Vec<ModelInfo>> {
         let mut query = "?limit=100".to_owned();
         let mut models = Vec::new();
         for _ in 0..PAGES_MAX {

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::time::Duration;
 
-use palisade_sdk::{ErrorCode, Options, Problem, Timeouts, Transport};
+use palisade_sdk::{ErrorCode, Problem, Timeouts, Transport, TransportOptions};
 
 const HEAD: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
 
@@ -23,7 +23,9 @@ fn ask(start: &'static str, piece: String, timeout: Duration) -> Problem {
         }
     });
     let timeouts = Timeouts { answer: timeout, ..Timeouts::default() };
-    let transport = Transport::new(&[&url], Options { timeouts, ..Options::default() }).unwrap();
+    let transport =
+        Transport::new(&[&url], TransportOptions { timeouts, ..TransportOptions::default() })
+            .unwrap();
     transport.tx(&"0".repeat(64)).unwrap_err()
 }
 

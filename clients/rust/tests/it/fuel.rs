@@ -8,16 +8,16 @@ use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_sdk::{Client, JobOrder, Model, Request, Result, TrialRun};
+use palisade_sdk::{Client, JobOrder, ModelHandle, Request, Result, TrialRun};
 use palisade_sdk_fixtures::example::genesis;
 
 use crate::jobs::with_order;
 use crate::paying_once::{commit_rejected, reject_next};
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 /// Runs a test with a default order, on a chain where every job needs this fuel.
-fn needing(fuel: u64, test: impl FnOnce(&Net, &Client, JobOrder<'_>)) {
-    let net = Net::start();
+fn needing(fuel: u64, test: impl FnOnce(&TwoNodes, &Client, JobOrder<'_>)) {
+    let net = TwoNodes::start();
     net.chain.lock().fuel = Fuel(fuel);
     let client = net.client(&[&net.nodes[0]]);
     with_order(|order| test(&net, &client, JobOrder::new(order.model, order.requests)));
@@ -28,7 +28,7 @@ pub(crate) fn short() -> u64 {
 }
 
 /// The fuel limits of the jobs that were paid for.
-pub(crate) fn limits(net: &Net) -> Vec<u64> {
+pub(crate) fn limits(net: &TwoNodes) -> Vec<u64> {
     let limit = |tx: &Vec<u8>| match Signed::<Tx>::from_bytes(tx).unwrap().message.body {
         TxBody::SubmitJob(job) => Some(job.spec.fuel_limit.0),
         _ => None,
@@ -97,7 +97,7 @@ fn a_retry_is_recognised_although_its_client_would_choose_another_limit() {
 struct CountedTrial(AtomicU64);
 
 impl TrialRun for CountedTrial {
-    fn fuel(&self, _: &Model, _: &[Request], _: &Params) -> Result<Fuel> {
+    fn fuel(&self, _: &ModelHandle, _: &[Request], _: &Params) -> Result<Fuel> {
         self.0.fetch_add(1, Ordering::Relaxed);
         Ok(Fuel(19_999_999))
     }

@@ -17,8 +17,8 @@ use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
 use serde_json::json;
 
-use crate::journal::Ending;
-use crate::payments::{Net, wallet};
+use crate::journal::StoredEnding;
+use crate::payments::{TwoNodes, wallet};
 
 pub(crate) fn with_order<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     let model = example_model("demo/echo");
@@ -48,7 +48,7 @@ fn run_in_parallel(client: &Client, count: usize) -> Vec<Result<OrderResult, Err
 
 #[test]
 fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let submit = |name: &str| {
         with_order(|order| {
@@ -66,7 +66,7 @@ fn outputs_are_chosen_and_an_unknown_one_costs_nothing() {
 
 /// A client that believes that a block takes a minute. So within a test it never checks a job for
 /// which it expects a notice, and never asks again for a nonce that it knows.
-fn patient_client(net: &Net) -> Client {
+fn patient_client(net: &TwoNodes) -> Client {
     let mut genesis: Genesis = genesis();
     genesis.params.block_interval_ms.0 = 60_000;
     net.nodes[0].edit("palisade.params/1", |it| it["params"]["block_interval_ms"] = json!(60_000));
@@ -76,7 +76,7 @@ fn patient_client(net: &Net) -> Client {
 
 #[test]
 fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = patient_client(&net);
     let node = &net.nodes[0];
     let first = run(&client);
@@ -99,7 +99,7 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
 #[test]
 fn many_jobs_share_the_nonce_the_registry_entry_and_the_stream() {
     const JOBS: usize = 40;
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = patient_client(&net);
     run(&client);
     net.nodes[0].state().requests.clear();
@@ -113,7 +113,7 @@ fn many_jobs_share_the_nonce_the_registry_entry_and_the_stream() {
 
 #[test]
 fn many_jobs_are_paid_once_each_although_their_node_stops() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     assert!(run_in_parallel(&net.client(&[first, second]), 8).iter().all(Result::is_ok));
@@ -122,7 +122,7 @@ fn many_jobs_are_paid_once_each_although_their_node_stops() {
 
 #[test]
 fn a_rejected_job_leaves_its_nonce_to_the_next_order() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     let ends = run_in_parallel(&net.client(&[&net.nodes[0]]), 6);
     let errors: Vec<_> = ends.into_iter().filter_map(Result::err).collect();
@@ -143,7 +143,7 @@ const WAYS_TO_PAY: [Pay; 2] = [
 #[test]
 fn a_job_is_priced_anew_if_its_cached_price_is_too_low() {
     for pay in WAYS_TO_PAY {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         let client = net.client(&[node]);
         let cached = with_order(|order| client.quote(&order)).unwrap().price;
@@ -163,7 +163,7 @@ fn a_job_is_priced_anew_if_its_cached_price_is_too_low() {
 #[test]
 fn a_job_is_priced_anew_only_once() {
     for pay in WAYS_TO_PAY {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         node.state().refusal_of_jobs = Some(ErrorCode::JobPriceTooLow);
         assert_eq!(pay(&net.client(&[node])), Err(ErrorCode::JobPriceTooLow));
@@ -174,12 +174,12 @@ fn a_job_is_priced_anew_only_once() {
 #[test]
 fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
     for pay in WAYS_TO_PAY {
-        let net = Net::start();
+        let net = TwoNodes::start();
         net.nodes[0].state().conflicting_tx = Some(crate::payments::conflicting_tx());
         assert_eq!(pay(&net.client(&[&net.nodes[0]])), Ok(()));
         assert_eq!(net.included().len(), 2);
         let jobs = &net.journal.state().jobs;
-        assert!(matches!(jobs[0].ending, Some(Ending::Void(Some(_)))));
+        assert!(matches!(jobs[0].ending, Some(StoredEnding::Void(Some(_)))));
         assert_eq!(jobs[1].first_job, jobs[0].open.id);
     }
 }
@@ -187,7 +187,7 @@ fn a_job_is_signed_again_after_proof_that_its_nonce_is_used() {
 #[test]
 fn a_silent_or_refused_stream_only_delays_a_result() {
     for fault in [StreamFault::Silent, StreamFault::Refused] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         net.nodes[0].state().stream_fault = Some(fault);
         run(&net.client(&[&net.nodes[0]]));
     }
@@ -195,7 +195,7 @@ fn a_silent_or_refused_stream_only_delays_a_result() {
 
 #[test]
 fn the_stream_of_another_node_replaces_a_silent_one() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stream_fault = Some(StreamFault::Silent);
     let client = net.client(&[first, second]);
@@ -206,7 +206,7 @@ fn the_stream_of_another_node_replaces_a_silent_one() {
 /// The first node never passes the job on, and announces that it has ended.
 #[test]
 fn a_false_notice_is_no_result() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().withholds = true;
     first.state().stream_fault = Some(StreamFault::AnnouncesPending);
@@ -218,7 +218,7 @@ fn a_false_notice_is_no_result() {
 
 #[test]
 fn a_node_cannot_report_for_ever_that_a_job_runs() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.edit("palisade.job/1", |job| job["status"] = json!("running"));
     let job = agreed().job();
@@ -231,7 +231,7 @@ fn outputs_come_from_the_first_node_that_has_the_right_ones() {
     for lie in
         [problem(ErrorCode::BlobMissing), (200, output(&palisade_protocol::digest::JobId::ZERO))]
     {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let [first, second] = &net.nodes;
         first.replace("/output", lie.0, &lie.1);
         let client = net.client(&[first, second]);
@@ -248,7 +248,7 @@ fn outputs_come_from_the_first_node_that_has_the_right_ones() {
 fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
     let params = genesis().params;
     for (claimed, seats) in [("1", 2), ("999000000", params.validators_max)] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         net.nodes[0].edit("palisade.job-price/1", move |price| price["max_price"] = json!(claimed));
         let price = with_order(|order| net.client(&[&net.nodes[0]]).quote(&order)).unwrap().price;
         let honest = run(&net.client(&[&net.nodes[1]]));
@@ -261,7 +261,7 @@ fn the_price_of_a_node_is_kept_within_what_the_genesis_allows() {
 
 #[test]
 fn the_input_of_a_running_job_is_sent_again_after_a_node_has_failed() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     let asked = AtomicUsize::new(0);
     node.state().stream_fault = Some(StreamFault::Refused);

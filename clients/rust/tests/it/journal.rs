@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::jobs::{run, with_order};
 use crate::paying_once::{commit_rejected, reject_next};
-use crate::payments::{Net, PAYEE, conflicting_tx, wallet};
+use crate::payments::{PAYEE, TwoNodes, conflicting_tx, wallet};
 
 /// More blocks than a transaction is valid for.
 pub(crate) const BEYOND_EXPIRY_BLOCKS: u64 = 1_010;
@@ -47,13 +47,13 @@ pub(crate) struct StoredJob {
     pub(crate) open: OpenJob,
     pub(crate) first_job: JobId,
     pub(crate) positions: Vec<usize>,
-    pub(crate) ending: Option<Ending>,
+    pub(crate) ending: Option<StoredEnding>,
     tx: TxId,
     cost_max: Amount,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum StoredEnding {
     Answered(Vec<Proof>),
     Failed,
     Void(Option<TxId>),
@@ -79,7 +79,7 @@ impl TestJournal {
         self.state.lock().unwrap()
     }
 
-    pub(crate) fn endings(&self) -> Vec<Option<Ending>> {
+    pub(crate) fn endings(&self) -> Vec<Option<StoredEnding>> {
         self.state().jobs.iter().map(|job| job.ending.clone()).collect()
     }
 
@@ -89,7 +89,7 @@ impl TestJournal {
 
     fn first_proof(&self) -> Proof {
         match &self.endings()[0] {
-            Some(Ending::Answered(proofs)) => proofs[0].clone(),
+            Some(StoredEnding::Answered(proofs)) => proofs[0].clone(),
             other => panic!("{other:?}"),
         }
     }
@@ -119,10 +119,12 @@ impl Journal for TestJournal {
                 let shared = result.proven().proof().job_part();
                 let parts = result.answers().map(|it| it.known_proof().unwrap().request_part());
                 let files = parts.map(|part| part + &shared);
-                Ending::Answered(files.map(|file| Proof::parse(file.as_bytes()).unwrap()).collect())
+                StoredEnding::Answered(
+                    files.map(|file| Proof::parse(file.as_bytes()).unwrap()).collect(),
+                )
             }
-            JobEnding::Failed(_) => Ending::Failed,
-            JobEnding::Void { replaced_by } => Ending::Void(replaced_by),
+            JobEnding::Failed(_) => StoredEnding::Failed,
+            JobEnding::Void { replaced_by } => StoredEnding::Void(replaced_by),
         });
         Ok(())
     }
@@ -177,7 +179,7 @@ fn has_got_a_transaction(node: &FakeNode) -> bool {
 }
 
 /// Leaves a job in the journal that no node has seen, as a process does that is killed after its commit.
-fn unsent_job(net: &Net) -> OpenJob {
+fn unsent_job(net: &TwoNodes) -> OpenJob {
     net.journal.state().loses_answers = true;
     net.journal.state().is_down_after_commit = true;
     let ran = with_order(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order));
@@ -196,7 +198,7 @@ fn recover(client: &Client, job: &OpenJob) -> Result<bool, ErrorCode> {
 
 #[test]
 fn a_job_costs_two_writes_and_its_stored_parts_make_its_proof() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let first = run(&client);
     // The first transaction is pruned now, which must not take a further write.
@@ -213,7 +215,7 @@ fn a_job_costs_two_writes_and_its_stored_parts_make_its_proof() {
 #[test]
 fn a_payment_that_cannot_be_committed_is_not_sent_and_leaves_its_nonce() {
     for code in [ErrorCode::RecordsFull, ErrorCode::RecordsDailyLimit] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let client = net.client(&[&net.nodes[0]]);
         net.journal.state().before_commit = Some(Box::new(move |_| Err(Problem::new(code, "no"))));
         assert_eq!(net.pay(&client).unwrap_err().code, code);
@@ -227,7 +229,7 @@ fn a_payment_that_cannot_be_committed_is_not_sent_and_leaves_its_nonce() {
 
 #[test]
 fn a_commit_whose_answer_is_lost_is_sent_once() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     net.journal.state().loses_answers = true;
     run(&net.client(&[&net.nodes[0]]));
     assert_eq!(net.included(), [net.journal.first_job().tx]);
@@ -235,7 +237,7 @@ fn a_commit_whose_answer_is_lost_is_sent_once() {
 
 #[test]
 fn a_damaged_transaction_does_not_free_its_nonce() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let damaged =
         StoredTx { id: TxId::ZERO, nonce: 0, bytes: vec![1], is_rejected: false, secret: None };
@@ -247,7 +249,7 @@ fn a_damaged_transaction_does_not_free_its_nonce() {
 
 #[test]
 fn no_answer_is_returned_before_it_is_stored() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     net.journal.state().is_down_after_commit = true;
     let ran = with_order(|order| client.run(&wallet(), &order));
@@ -259,7 +261,7 @@ fn no_answer_is_returned_before_it_is_stored() {
 
 #[test]
 fn a_job_that_was_never_sent_is_recovered_with_the_same_bytes_despite_a_withholding_node() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let job = unsent_job(&net);
     let [liar, honest] = &net.nodes;
     liar.state().withholds = true;
@@ -274,7 +276,7 @@ fn a_job_that_was_never_sent_is_recovered_with_the_same_bytes_despite_a_withhold
 
 #[test]
 fn a_job_is_recovered_without_its_input() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     with_order(|order| drop(client.submit(&wallet(), &order).unwrap()));
     assert_eq!(recover(&client, &OpenJob { input: None, ..net.journal.first_job() }), Ok(true));
@@ -284,7 +286,7 @@ fn a_job_is_recovered_without_its_input() {
 
 #[test]
 fn a_job_without_an_output_is_closed_as_failed() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     net.chain.lock().fuel = Fuel(u64::MAX);
     with_order(|order: JobOrder<'_>| {
@@ -292,27 +294,29 @@ fn a_job_without_an_output_is_closed_as_failed() {
         assert_eq!(client.run(&wallet(), &order).unwrap_err().code, ErrorCode::JobFailed);
     });
     assert_eq!(recover(&client, &net.journal.first_job()), Ok(true));
-    assert_eq!(net.journal.endings(), vec![Some(Ending::Failed); 2]);
+    assert_eq!(net.journal.endings(), vec![Some(StoredEnding::Failed); 2]);
 }
 
 #[test]
 fn a_job_is_void_once_blocks_prove_its_expiry_or_another_use_of_its_nonce() {
     for (txs, idle_blocks) in [(vec![], BEYOND_EXPIRY_BLOCKS), (vec![conflicting_tx()], 2)] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let job = unsent_job(&net);
         let is_replaced = !txs.is_empty();
         net.chain.lock().append(txs);
         net.chain.lock().idle(idle_blocks);
         assert_eq!(recover(&net.client(&[&net.nodes[0]]), &job), Ok(true));
         let ending = net.journal.endings().remove(0);
-        assert!(matches!(ending, Some(Ending::Void(other)) if other.is_some() == is_replaced));
+        assert!(
+            matches!(ending, Some(StoredEnding::Void(other)) if other.is_some() == is_replaced)
+        );
         assert!(!has_got_a_transaction(&net.nodes[0]));
     }
 }
 
 #[test]
 fn the_word_of_one_node_does_not_make_a_job_void() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [liar, honest] = &net.nodes;
     with_order(|order| drop(net.client(&[honest]).submit(&wallet(), &order).unwrap()));
     net.chain.lock().idle(BEYOND_EXPIRY_BLOCKS);
@@ -328,7 +332,7 @@ fn the_word_of_one_node_does_not_make_a_job_void() {
 
 #[test]
 fn a_job_is_void_if_two_nodes_say_that_the_ledger_has_refused_it() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     for node in &net.nodes {
         node.lie("/v1/jobs/", |path, answer| {
             if path.ends_with("/estimate") { answer } else { problem(ErrorCode::JobUnknown) }
@@ -342,12 +346,12 @@ fn a_job_is_void_if_two_nodes_say_that_the_ledger_has_refused_it() {
         assert_eq!(ran.unwrap_err().code, ErrorCode::TxInsufficientBalance);
     });
     assert_eq!(recover(&client, &net.journal.first_job()), Ok(true));
-    assert_eq!(net.journal.endings(), vec![Some(Ending::Void(None)); 2]);
+    assert_eq!(net.journal.endings(), vec![Some(StoredEnding::Void(None)); 2]);
 }
 
 #[test]
 fn a_running_job_stays_open() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     let client = net.client(&[node]);
     with_order(|order| drop(client.submit(&wallet(), &order).unwrap()));
@@ -359,7 +363,7 @@ fn a_running_job_stays_open() {
 
 #[test]
 fn recovery_does_not_send_a_rejected_job_but_records_it_if_it_has_run() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [liar, honest] = &net.nodes;
     reject_next(liar);
     with_order(|order| net.client(&[liar]).run(&wallet(), &order)).unwrap_err();
@@ -377,18 +381,18 @@ fn recovery_does_not_send_a_rejected_job_but_records_it_if_it_has_run() {
 
 #[test]
 fn a_rejected_job_is_void_once_the_next_payment_has_its_nonce() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     reject_next(&net.nodes[0]);
     with_order(|order| client.run(&wallet(), &order)).unwrap_err();
     let (tx, _) = client.transfer(&wallet(), PAYEE, Amount(2)).unwrap();
-    assert_eq!(net.journal.endings(), [Some(Ending::Void(Some(tx.id)))]);
+    assert_eq!(net.journal.endings(), [Some(StoredEnding::Void(Some(tx.id)))]);
 }
 
 #[test]
 fn an_order_whose_transaction_has_expired_is_signed_again_once() {
     for (expiries, error) in [(1, None), (2, Some(ErrorCode::TxExpired))] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         let client = net.client(&[node]);
         node.state().jobs_to_drop = expiries;
@@ -404,7 +408,7 @@ fn an_order_whose_transaction_has_expired_is_signed_again_once() {
         assert_eq!(ran.err().map(|problem| problem.code), error);
         let endings = net.journal.endings();
         assert_eq!(endings.len(), 2);
-        assert_eq!(endings[..expiries], vec![Some(Ending::Void(None)); expiries]);
+        assert_eq!(endings[..expiries], vec![Some(StoredEnding::Void(None)); expiries]);
         assert_eq!(net.included().len(), 2 - expiries);
     }
 }

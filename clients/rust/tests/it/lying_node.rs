@@ -7,14 +7,14 @@ use palisade_protocol::digest::{JobId, TxId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Client, JobResult, Model, Transport, Wallet};
+use palisade_sdk::{Client, JobResult, ModelHandle, Transport, Wallet};
 use palisade_sdk_fixtures::chain::output;
 use palisade_sdk_fixtures::example::{self, GENESIS, agreed, contested};
 use palisade_sdk_fixtures::fake_node::{FakeNode, example_model, json_response, problem};
 use serde_json::json;
 
 use crate::jobs::with_order;
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 /// Waits for the example job `agreed` and fetches its outputs.
 fn result(client: &Client) -> Result<JobResult, Problem> {
@@ -31,7 +31,7 @@ fn assert_refused<T>(
     code: ErrorCode,
     reason: &str,
 ) {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     assert_eq!(action(&net.client(&[node])).err(), None, "with an honest node");
     lie(node);
@@ -42,7 +42,7 @@ fn assert_refused<T>(
 
 #[test]
 fn an_honest_node_yields_the_proven_result() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let result = result(&net.client(&[&net.nodes[0]])).unwrap();
     assert_eq!(result.blob(), output(&agreed().job()));
     assert_eq!(result.statement(), agreed().statement());
@@ -55,7 +55,7 @@ fn an_honest_node_yields_the_proven_result() {
 
 #[test]
 fn a_true_statement_of_another_job_is_refused() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     net.nodes[0].pass_off_another_job();
     let client = net.client(&[&net.nodes[0]]);
     let problem = with_order(|order| client.run(&wallet(), &order)).unwrap_err();
@@ -78,7 +78,7 @@ fn outputs_other_than_the_proven_ones_are_refused() {
 
 #[test]
 fn an_altered_statement_is_refused_even_if_its_header_is_known() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let job = agreed().job();
     client.proven_job(&job).unwrap();
@@ -105,7 +105,7 @@ fn a_statement_with_a_forged_certificate_is_refused() {
 
 #[test]
 fn the_jobs_of_one_block_share_one_verified_light_block() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let jobs = [(); 2].map(|()| example::submit(&mut net.chain.lock()));
     net.chain.lock().run_jobs(false);
     let client = net.client(&[&net.nodes[0]]);
@@ -117,7 +117,7 @@ fn the_jobs_of_one_block_share_one_verified_light_block() {
 
 #[test]
 fn a_statement_of_another_chain_is_refused() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let text = String::from_utf8_lossy(GENESIS).replace("palisade-local-demo", "palisade-local-2");
     let transport = Transport::new(&[&net.nodes[0].url], Default::default()).unwrap();
     let client = Client::new(transport, Genesis::parse(text.as_bytes()).unwrap());
@@ -212,7 +212,7 @@ fn another_model_is_refused_for_a_root() {
     let echo = example_model("demo/echo");
     let digits = example_model("digits/digits");
     let root = echo.root();
-    let by_root = |client: &Client| Model::download(client.transport(), &root);
+    let by_root = |client: &Client| ModelHandle::download(client.transport(), &root);
     let (_, other) =
         json_response(200, &palisade_api::models::ModelDetails::from(&digits.manifest));
     let lie = |node: &FakeNode| node.replace("/v1/models/", 200, &other);
@@ -224,7 +224,7 @@ fn another_model_is_refused_for_a_root() {
 
 #[test]
 fn parameters_other_than_those_of_the_genesis_need_a_proof() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     node.edit("palisade.params/1", |it| it["params"]["seat_base"] = json!(900_000));
     let ran = with_order(|order| net.impatient_client(&[node]).run(&wallet(), &order));

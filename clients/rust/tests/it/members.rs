@@ -14,14 +14,14 @@ use palisade_protocol::names::ListingName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ListModel, TxBody};
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Client, JobOrder, Model, OrderResult, PushOrder, Wallet};
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk::{Client, JobOrder, ModelHandle, OrderResult, PushOrder, Wallet};
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::{self, register_models};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_file, example_model};
 use serde_json::json;
 
 use crate::jobs::with_order;
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 const ECHO: &str = "audit.example/echo";
 /// Another member's listing of the same model.
@@ -67,26 +67,26 @@ fn auditor() -> Wallet {
     Wallet::dev("client-0").unwrap()
 }
 
-fn run_digits(client: &Client, model: &Model) -> palisade_sdk::Result<OrderResult> {
+fn run_digits(client: &Client, model: &ModelHandle) -> palisade_sdk::Result<OrderResult> {
     let image = model.read_request(example_file("digits/samples/digit-07.npy")).unwrap();
     client.run(&wallet(), &JobOrder::new(model, &[image]))
 }
 
 /// Has audit.example push a model and list it.
-fn publish(client: &Client, model: &Model, listing: &str) {
+fn publish(client: &Client, model: &ModelHandle, listing: &str) {
     client.push_model(&auditor(), model, PushOrder::default()).unwrap();
     client.wait_until_ready(&auditor(), model).unwrap();
     let body = TxBody::ListModel(ListModel { name: name(listing), model: model.root() });
     client.transact(&auditor(), |_| Ok(body.clone())).unwrap();
 }
 
-fn start() -> Net {
-    let mut chain = Chain::new(genesis());
+fn start() -> TwoNodes {
+    let mut chain = FakeChain::new(genesis());
     register_models(&mut chain, &genesis());
-    Net::on(SharedChain::new(chain))
+    TwoNodes::on(SharedChain::new(chain))
 }
 
-fn client(net: &Net, nodes: &[&FakeNode]) -> Client {
+fn client(net: &TwoNodes, nodes: &[&FakeNode]) -> Client {
     Client::new(net.client(nodes).transport().clone(), genesis())
         .with_state_dir(net.state_dir())
         .with_journal(net.journal.clone())
@@ -96,7 +96,7 @@ fn name(text: &str) -> ListingName {
     text.parse().unwrap()
 }
 
-fn run(client: &Client, model: &Model) -> palisade_sdk::Result<OrderResult> {
+fn run(client: &Client, model: &ModelHandle) -> palisade_sdk::Result<OrderResult> {
     with_order(|order| client.run(&wallet(), &JobOrder { model, ..order }))
 }
 
@@ -108,7 +108,7 @@ fn listing_of(result: &OrderResult) -> Option<String> {
 fn each_job_has_the_listing_of_its_own_order() {
     let net = start();
     let client = client(&net, &[&net.nodes[0]]);
-    let listed = |text| Model::listed(client.transport(), &name(text)).unwrap();
+    let listed = |text| ModelHandle::listed(client.transport(), &name(text)).unwrap();
     let models = [listed(ECHO), listed(ALIAS), example_model("demo/echo")];
     let expected = [Some(ECHO), Some(ALIAS), None];
     assert!(models[0].file.is_empty());
@@ -123,7 +123,7 @@ fn each_job_has_the_listing_of_its_own_order() {
         ("audit.example/other", ErrorCode::ListingUnknown),
         (OF_EXPELLED_MEMBER, ErrorCode::ListingSuspended),
     ] {
-        assert_eq!(Model::listed(client.transport(), &name(text)).unwrap_err().code, code);
+        assert_eq!(ModelHandle::listed(client.transport(), &name(text)).unwrap_err().code, code);
     }
 }
 
@@ -154,7 +154,7 @@ fn a_false_root_gives_no_answer_and_costs_nothing() {
             .edit("palisade.listings/1", move |list| list["listings"][0]["model"] = json!(root));
         net.nodes[0].edit("palisade.registry_entry/1", move |entry| entry["state"] = json!(state));
         let client = client(&net, &[&net.nodes[0]]);
-        let model = Model::listed(client.transport(), &name(ECHO)).unwrap();
+        let model = ModelHandle::listed(client.transport(), &name(ECHO)).unwrap();
         assert_eq!(run_digits(&client, &model).unwrap_err().code, code);
         let pushed = client.push_model(&wallet(), &model, PushOrder::default());
         assert_eq!(pushed.unwrap_err().code, ErrorCode::Usage);
@@ -166,7 +166,7 @@ fn a_false_root_gives_no_answer_and_costs_nothing() {
 fn a_suspended_listing_still_names_its_root() {
     let net = start();
     let client = client(&net, &[&net.nodes[0]]);
-    let root_of = |listing| Model::root_bound_to(client.transport(), &name(listing));
+    let root_of = |listing| ModelHandle::root_bound_to(client.transport(), &name(listing));
     assert_eq!(root_of(OF_EXPELLED_MEMBER).unwrap(), example_model("demo/echo").root());
     assert_eq!(root_of("gone.example/other").unwrap_err().code, ErrorCode::ListingUnknown);
 }
@@ -176,8 +176,8 @@ fn a_job_by_root_needs_an_own_deposit_and_so_the_file() {
     let net = start();
     let client = client(&net, &[&net.nodes[0]]);
     let model = example_model("digits/digits");
-    let without_file = Model::registered(client.transport(), &model.root()).unwrap();
-    let changed = Model { file: vec![0; 9].into(), ..model.clone() };
+    let without_file = ModelHandle::registered(client.transport(), &model.root()).unwrap();
+    let changed = ModelHandle { file: vec![0; 9].into(), ..model.clone() };
     for (model, code) in
         [(&without_file, ErrorCode::ModelNoDeposit), (&changed, ErrorCode::FileUnreadable)]
     {
@@ -239,7 +239,7 @@ fn a_job_by_listing_never_pushes_and_works_again_once_that_is_published_again() 
     for client in [&client, &self::client(&net, &[&net.nodes[0]])] {
         assert_eq!(run_digits(client, &listed).unwrap_err().code, ErrorCode::ListingWithdrawn);
     }
-    let opened = Model::listed(client.transport(), &name(DIGITS));
+    let opened = ModelHandle::listed(client.transport(), &name(DIGITS));
     assert_eq!(opened.unwrap_err().code, ErrorCode::ListingWithdrawn);
 
     publish(&lister, &file, DIGITS);
@@ -275,7 +275,7 @@ fn a_non_member_sends_nothing_and_one_node_cannot_lock_a_member_out() {
     let net = start();
     let rich = Wallet::dev("faucet").unwrap();
     let honest = client(&net, &[&net.nodes[0]]);
-    let model = &Model::from_file(example_model("demo/echo").file, "new", "MIT").unwrap();
+    let model = &ModelHandle::from_file(example_model("demo/echo").file, "new", "MIT").unwrap();
     let ran = with_order(|order| honest.run(&rich, &JobOrder { model, ..order })).unwrap_err();
     let pushed = honest.push_model(&rich, model, PushOrder::default()).unwrap_err();
     for refused in [ran, pushed] {

@@ -9,13 +9,13 @@ use palisade_sdk_fixtures::fake_node::{FakeNode, json_response, problem};
 use serde_json::json;
 
 use crate::jobs::{run, with_order};
-use crate::payments::{Net, PAYEE, wallet};
+use crate::payments::{PAYEE, TwoNodes, wallet};
 
 pub(crate) fn reject_next(node: &FakeNode) {
     node.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
 }
 
-pub(crate) fn commit_rejected(net: &Net) {
+pub(crate) fn commit_rejected(net: &TwoNodes) {
     let kept = net.nodes[0].state().rejected.clone();
     let mut chain = net.chain.lock();
     chain.append(kept);
@@ -34,7 +34,7 @@ fn name_next_nonce(node: &FakeNode, nonce: u64) {
 fn a_payee_that_names_a_higher_nonce_and_keeps_the_rejected_transfer_is_paid_once() {
     // It waits for the retry, commits at once, or the retry comes after the transaction's expiry.
     for blocks_since_commit in [None, Some(0), Some(1_010)] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let [payee, honest] = &net.nodes;
         name_next_nonce(payee, 1);
         reject_next(payee);
@@ -54,7 +54,7 @@ fn a_payee_that_names_a_higher_nonce_and_keeps_the_rejected_transfer_is_paid_onc
 #[test]
 fn a_rejected_job_that_has_run_is_not_paid_again() {
     for commits_during_retry in [false, true] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         reject_next(node);
         with_order(|order| net.client(&[node]).run(&wallet(), &order)).unwrap_err();
@@ -71,13 +71,13 @@ fn a_rejected_job_that_has_run_is_not_paid_again() {
 
 #[test]
 fn an_honest_rejection_does_not_block_another_payment() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     net.nodes.iter().for_each(reject_next);
     let client = net.client(&[first, second]);
     assert_eq!(net.pay(&client).unwrap_err().code, ErrorCode::TxInsufficientBalance);
     assert_eq!(client.transfer(&wallet(), PAYEE, Amount(2)).unwrap().0.nonce, 0);
-    // That has proven the fate of the first, so its block is not needed again.
+    // That has proven the outcome of the first, so its block is not needed again.
     first.state().requests.clear();
     assert_eq!(net.pay(&client).unwrap().nonce, 1);
     let blocks = first.state().requests.iter().filter(|line| line.contains("/v1/blocks/")).count();
@@ -86,7 +86,7 @@ fn an_honest_rejection_does_not_block_another_payment() {
 
 #[test]
 fn a_failure_that_only_one_node_reports_is_in_doubt() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().failure_code = Some(ErrorCode::TxInsufficientBalance);
     assert_eq!(net.pay(&net.client(&[first])).unwrap_err().code, ErrorCode::TxInDoubt);
@@ -95,7 +95,7 @@ fn a_failure_that_only_one_node_reports_is_in_doubt() {
 
 #[test]
 fn a_claim_of_expiry_does_not_renew_a_recorded_job() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     node.lie("/statement", |_, _| problem(ErrorCode::TxExpired));
     let client = net.client(&[node]);
@@ -107,11 +107,11 @@ fn a_claim_of_expiry_does_not_renew_a_recorded_job() {
 }
 
 /// Each lie meets a transfer and a job, of a new client that asks the liar first.
-fn assert_is_passed_over(lie: impl Fn(&Net, &FakeNode)) {
-    let payments: [fn(&Net, &Client); 2] =
+fn assert_is_passed_over(lie: impl Fn(&TwoNodes, &FakeNode)) {
+    let payments: [fn(&TwoNodes, &Client); 2] =
         [|net, client| drop(net.pay(client).unwrap()), |_, client| drop(run(client))];
     for pay in payments {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let liar = FakeNode::start(&net.chain);
         lie(&net, &liar);
         pay(&net, &net.client(&[&liar, &net.nodes[0], &net.nodes[1]]));
@@ -165,13 +165,13 @@ fn one_node_of_three_that_invents_an_inclusion_does_not_stop_a_client() {
 
 #[test]
 fn a_recorded_job_that_was_rejected_gets_another_fee_only_with_the_same_nonce() {
-    let keep: fn(&Net) = |_| {};
-    let commit_during_retry: fn(&Net) = |net| {
+    let keep: fn(&TwoNodes) = |_| {};
+    let commit_during_retry: fn(&TwoNodes) = |net| {
         let mut node = net.nodes[0].state();
         node.conflicting_tx = node.rejected.first().cloned();
     };
     for (with_rejected, fee) in [(keep, 700), (commit_rejected, 0), (commit_during_retry, 0)] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         let client = net.client(&[node]);
         let job = with_order(|order| {

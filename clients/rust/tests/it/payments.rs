@@ -11,7 +11,7 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::Address;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::{Amount, Height};
-use palisade_sdk::{Client, Options, SignedTx, Timeouts, Transport, Wallet};
+use palisade_sdk::{Client, SignedTx, Timeouts, Transport, TransportOptions, Wallet};
 use palisade_sdk_fixtures::example::{agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
@@ -20,14 +20,14 @@ use crate::journal::{TestJournal, unavailable};
 pub(crate) const PAYEE: Address = Address([7; 20]);
 
 /// A chain with two nodes that share their blocks, but not their mempools.
-pub(crate) struct Net {
+pub(crate) struct TwoNodes {
     dir: tempfile::TempDir,
     pub(crate) journal: Arc<TestJournal>,
     pub(crate) chain: SharedChain,
     pub(crate) nodes: [FakeNode; 2],
 }
 
-impl Net {
+impl TwoNodes {
     pub(crate) fn start() -> Self {
         Self::on(SharedChain::default())
     }
@@ -54,7 +54,9 @@ impl Net {
 
     pub(crate) fn client_with(&self, nodes: &[&FakeNode], timeouts: Timeouts) -> Client {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
-        let transport = Transport::new(&urls, Options { timeouts, ..Options::default() }).unwrap();
+        let transport =
+            Transport::new(&urls, TransportOptions { timeouts, ..TransportOptions::default() })
+                .unwrap();
         Client::new(transport, genesis())
             .with_state_dir(self.state_dir())
             .with_journal(self.journal.clone())
@@ -93,7 +95,7 @@ fn tx_id_in_hint(problem: &Problem) -> &str {
 #[test]
 fn equal_payments_at_the_same_time_are_all_made() {
     const COMMANDS: usize = 10;
-    let net = &Net::start();
+    let net = &TwoNodes::start();
     let txs = std::thread::scope(|scope| {
         let nodes = net.nodes.iter().cycle().take(COMMANDS);
         let pay = |node| scope.spawn(move || net.pay(&net.client(&[node])).unwrap());
@@ -109,7 +111,7 @@ fn equal_payments_at_the_same_time_are_all_made() {
 
 #[test]
 fn a_transaction_that_one_node_keeps_pending_goes_to_the_next() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().withholds = true;
     let timeouts = Timeouts { retry: Duration::from_secs(60), ..Timeouts::default() };
@@ -119,7 +121,7 @@ fn a_transaction_that_one_node_keeps_pending_goes_to_the_next() {
 
 #[test]
 fn client_fails_over_if_a_node_stops_after_the_send() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     let tx = net.pay(&net.client(&[first, second])).unwrap();
@@ -131,7 +133,7 @@ fn client_fails_over_if_a_node_stops_after_the_send() {
 #[test]
 fn an_error_page_of_a_proxy_is_not_a_rejection() {
     for status in [200, 502, 504] {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let node = &net.nodes[0];
         node.state().proxy_status = Some(status);
         let tx = net.pay(&net.client(&[node])).unwrap();
@@ -141,7 +143,7 @@ fn an_error_page_of_a_proxy_is_not_a_rejection() {
 
 #[test]
 fn waiting_for_an_id_prefix_reports_the_outcome() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&net.nodes.each_ref());
     let id = net.pay(&client).unwrap().id.to_string();
     let wait = || client.resume(&id[..8]);
@@ -154,7 +156,7 @@ fn waiting_for_an_id_prefix_reports_the_outcome() {
 
 #[test]
 fn a_payment_in_doubt_is_resumed_by_its_id() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     let problem = net.pay(&net.impatient_client(&[first])).unwrap_err();
@@ -184,7 +186,7 @@ fn a_payment_in_doubt_is_resumed_by_its_id() {
 
 #[test]
 fn a_later_payment_does_not_compete_with_one_in_doubt() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     net.pay(&net.impatient_client(&[first])).unwrap_err();
@@ -195,7 +197,7 @@ fn a_later_payment_does_not_compete_with_one_in_doubt() {
 
 #[test]
 fn nonces_come_from_ready_nodes_only() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     net.pay(&net.client(&[second])).unwrap();
     // The first node knows no block yet, so it would report a used nonce as free.
@@ -213,7 +215,7 @@ pub(crate) fn conflicting_tx() -> Vec<u8> {
 
 #[test]
 fn a_signed_transaction_that_a_node_has_dropped_is_sent_again() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     let client = net.client(&[node]);
     let signed = conflicting_tx();
@@ -230,7 +232,7 @@ fn a_signed_transaction_that_a_node_has_dropped_is_sent_again() {
 
 #[test]
 fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let conflicting_tx = conflicting_tx();
     net.nodes[0].state().conflicting_tx = Some(conflicting_tx.clone());
@@ -241,7 +243,7 @@ fn a_payment_is_signed_again_after_proof_that_its_nonce_is_used() {
 
 #[test]
 fn without_proof_a_payment_is_not_signed_again() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let timeouts = Timeouts { retry: Duration::from_secs(1), ..Timeouts::default() };
     let client = net.client_with(&[&net.nodes[0]], timeouts);
     let conflicting_tx = conflicting_tx();
@@ -268,7 +270,7 @@ fn claim_expiry(node: &FakeNode) {
 /// and is believed only with a proof.
 #[test]
 fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     node.state().stops_after_send = true;
     let problem = net.pay(&net.impatient_client(&[node])).unwrap_err();
@@ -287,7 +289,7 @@ fn search_for_a_used_nonce_stops_when_the_transaction_expires() {
 
 #[test]
 fn a_node_that_swaps_the_block_of_a_payment_does_not_prove_its_expiry() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [liar, honest] = &net.nodes;
     let (tx, inclusion) = net.client(&[honest]).transfer(&wallet(), PAYEE, Amount(5)).unwrap();
     net.chain.lock().idle(1_010);
@@ -307,7 +309,7 @@ fn a_node_that_swaps_the_block_of_a_payment_does_not_prove_its_expiry() {
 
 #[test]
 fn another_node_is_asked_for_deleted_blocks() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [pruned, archive] = &net.nodes;
     let conflicting_tx = conflicting_tx();
     pruned.state().conflicting_tx = Some(conflicting_tx.clone());
@@ -320,7 +322,7 @@ fn another_node_is_asked_for_deleted_blocks() {
 /// Each time, the client also asks the second node, which includes the payment.
 #[test]
 fn one_node_alone_cannot_make_a_payment_fail() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     let problem = net.pay(&net.impatient_client(&[first])).unwrap_err();
@@ -343,7 +345,7 @@ fn one_node_alone_cannot_make_a_payment_fail() {
 /// The client must not report the rejection, so it keeps trying until the payment is included.
 #[test]
 fn a_rejection_is_not_final_if_another_response_is_lost() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     second.state().stops_after_send = true;
@@ -355,7 +357,7 @@ fn a_rejection_is_not_final_if_another_response_is_lost() {
 /// accepted this single rejection, the user would pay again.
 #[test]
 fn two_nodes_must_refuse_an_earlier_payment() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     first.state().stops_after_send = true;
     net.pay(&net.impatient_client(&[first])).unwrap_err();
@@ -368,7 +370,7 @@ fn two_nodes_must_refuse_an_earlier_payment() {
 
 #[test]
 fn a_rejection_names_the_transaction_and_frees_its_nonce() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     let problem = net.pay(&client).unwrap_err();
@@ -382,7 +384,7 @@ fn a_rejection_names_the_transaction_and_frees_its_nonce() {
 /// If a rejected payment cannot be marked as such in the journal, the next command resends it.
 #[test]
 fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     net.nodes[0].state().rejection_code = Some(ErrorCode::TxInsufficientBalance);
     net.journal.state().before_commit =
@@ -394,7 +396,7 @@ fn a_rejected_payment_that_stays_in_the_record_is_in_doubt() {
 /// node or at another one.
 #[test]
 fn an_answer_counts_only_if_its_node_is_ready() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let [first, second] = &net.nodes;
     let id = agreed().job();
     let get_job =
@@ -411,7 +413,7 @@ fn an_answer_counts_only_if_its_node_is_ready() {
 
 #[test]
 fn many_threads_stay_within_the_connections_that_a_node_allows() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     // The node is slow, so that the requests overlap.
     node.lie("/v1/status", |_, answer| {

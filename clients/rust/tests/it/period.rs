@@ -13,17 +13,17 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::proof::audit::Period;
-use palisade_sdk::{Options, Timeouts, Transport};
+use palisade_sdk::{Timeouts, Transport, TransportOptions};
 use palisade_sdk_fixtures::example;
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
-use crate::payments::Net;
+use crate::payments::TwoNodes;
 
 const ROUTE: &str = "/v1/history/statements";
 
 /// A chain with a period of three jobs, which two others precede.
 struct Month {
-    net: Net,
+    net: TwoNodes,
     period: Period,
     jobs: Vec<JobId>,
 }
@@ -41,7 +41,7 @@ impl Month {
         }
         let period = Period { start, end: Some(chain.clock) };
         chain.idle(5);
-        Self { net: Net::on(SharedChain::new(chain)), period, jobs }
+        Self { net: TwoNodes::on(SharedChain::new(chain)), period, jobs }
     }
 
     /// The jobs that the caller has got, and the error.
@@ -142,10 +142,10 @@ fn a_frozen_node_is_named_and_not_asked_for_a_page() {
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen_url = format!("http://{}", frozen.local_addr().unwrap());
     let (sender, messages) = mpsc::channel();
-    let options = Options {
+    let options = TransportOptions {
         timeouts: Timeouts { health: Duration::from_millis(100), ..Timeouts::default() },
         progress: Some(Arc::new(move |text| sender.send(text.to_owned()).unwrap())),
-        ..Options::default()
+        ..TransportOptions::default()
     };
     let transport = Transport::new(&[&frozen_url, &month.net.nodes[0].url], options).unwrap();
     let trusted = month.net.chain.lock().checkpoint();

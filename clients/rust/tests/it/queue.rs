@@ -8,15 +8,15 @@ use palisade_sdk_fixtures::fake_node::FakeNode;
 use serde_json::json;
 
 use crate::jobs::with_order;
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 fn suggest(node: &FakeNode, fee: &'static str) {
     node.edit("palisade.job-price/1", move |price| price["priority_fee"] = json!(fee));
 }
 
 /// A node whose queue is full. It first accepts and drops this many jobs.
-fn full_queue(dropped: usize) -> Net {
-    let net = Net::start();
+fn full_queue(dropped: usize) -> TwoNodes {
+    let net = TwoNodes::start();
     net.nodes[0].state().refusal_of_jobs = Some(ErrorCode::JobQueueFull);
     net.nodes[0].state().jobs_to_drop = dropped;
     net
@@ -47,7 +47,7 @@ fn a_single_job_is_told_the_fee_and_can_be_repeated_with_it() {
 
 #[test]
 fn a_suggested_fee_is_capped_by_the_limit_or_else_by_the_price() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     suggest(&net.nodes[0], "900000000");
     let client = net.client(&[&net.nodes[0]]);
     with_order(|order| {

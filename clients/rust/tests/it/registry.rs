@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
-use palisade_sdk::{JobOrder, Model, PriorityFee, PushOrder, Timeouts};
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk::{JobOrder, ModelHandle, PriorityFee, PushOrder, Timeouts};
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::genesis;
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, example_model};
 use serde_json::{Value, json};
 
 use crate::jobs::{run, with_order};
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 fn with_new_model<T>(action: impl FnOnce(JobOrder<'_>) -> T) -> T {
     with_order(|order| {
-        let model = Model::from_file(order.model.file.clone(), "new", "MIT").unwrap();
+        let model = ModelHandle::from_file(order.model.file.clone(), "new", "MIT").unwrap();
         action(JobOrder { model: &model, ..order })
     })
 }
@@ -32,7 +32,7 @@ fn claim(entry: &mut Value, state: &str) {
     entry["state"] = json!(state);
 }
 
-fn balance(net: &Net) -> Amount {
+fn balance(net: &TwoNodes) -> Amount {
     net.chain.lock().state.balance(&wallet().address())
 }
 
@@ -42,7 +42,7 @@ fn claim_crowded(entry: &mut Value) {
 
 #[test]
 fn parallel_first_jobs_push_once_and_report_all_that_they_paid() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let before = balance(&net);
     let reported: u64 = std::thread::scope(|scope| {
         let run = || with_new_model(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order));
@@ -58,7 +58,7 @@ fn parallel_first_jobs_push_once_and_report_all_that_they_paid() {
 
 #[test]
 fn no_fee_is_paid_for_a_job_that_cannot_follow() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     with_new_model(|order| {
         let quote = client.quote(&order).unwrap();
@@ -84,7 +84,7 @@ fn no_fee_is_paid_for_a_job_that_cannot_follow() {
 
 #[test]
 fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     edit_entries(&net.nodes[0], |entry| entry["loadable_bytes_max"] = json!(1));
     with_new_model(|order| {
         let refused = net.client(&[&net.nodes[0]]).run(&wallet(), &order).unwrap_err();
@@ -96,7 +96,7 @@ fn a_model_that_validators_cannot_load_is_refused_unless_another_node_disagrees(
 
 #[test]
 fn a_price_of_a_few_pal_needs_no_consent() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let taken = genesis().params.registry_bytes_max / 10 * 8;
     edit_entries(&net.nodes[0], move |entry| entry["registry_bytes"] = json!(taken));
     with_new_model(|order| net.client(&[&net.nodes[0]]).run(&wallet(), &order)).unwrap();
@@ -104,7 +104,7 @@ fn a_price_of_a_few_pal_needs_no_consent() {
 
 #[test]
 fn the_price_in_a_crowded_registry_needs_consent() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     edit_entries(&net.nodes[0], claim_crowded);
     let client = net.client(&[&net.nodes[0]]);
     with_new_model(|order| {
@@ -118,7 +118,7 @@ fn the_price_in_a_crowded_registry_needs_consent() {
 
 #[test]
 fn a_full_registry_names_the_command_that_frees_space() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let all = genesis().params.registry_bytes_max;
     edit_entries(&net.nodes[0], move |entry| entry["registry_bytes"] = json!(all));
     let client = net.client(&[&net.nodes[0]]);
@@ -129,7 +129,7 @@ fn a_full_registry_names_the_command_that_frees_space() {
 
 #[test]
 fn a_job_uses_the_deposit_of_others_and_a_push_makes_one_that_a_removal_returns() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     assert_eq!(run(&client).proven().model_deposit(), Amount::ZERO);
     assert_eq!(net.included().len(), 1);
@@ -152,11 +152,11 @@ fn a_dropped_model_is_pushed_again_by_a_client_that_has_its_file() {
     const IDLE_SECONDS: u64 = 20;
     let mut genesis = genesis();
     genesis.params.model_idle_ms = TimeMs(IDLE_SECONDS * 1_000);
-    let net = Net::on(SharedChain::new(Chain::new(genesis)));
+    let net = TwoNodes::on(SharedChain::new(FakeChain::new(genesis)));
     let client = net.client(&[&net.nodes[0]]);
     let first = run(&client);
     let root = first.statement().model_root;
-    let without_file = &Model::registered(client.transport(), &root).unwrap();
+    let without_file = &ModelHandle::registered(client.transport(), &root).unwrap();
     let other = net.client(&[&net.nodes[0]]);
     let run_without_file =
         || with_order(|order| other.run(&wallet(), &JobOrder { model: without_file, ..order }));
@@ -182,7 +182,7 @@ fn one_node_of_three_that_lies_about_a_model_neither_stops_a_job_nor_raises_its_
         claim_crowded,
     ];
     let check = |lie: fn(&mut Value)| {
-        let net = Net::start();
+        let net = TwoNodes::start();
         let liar = FakeNode::start(&net.chain);
         edit_entries(&liar, lie);
         let timeouts = Timeouts { retry: Duration::from_secs(60), ..Timeouts::default() };
@@ -199,7 +199,7 @@ fn one_node_of_three_that_lies_about_a_model_neither_stops_a_job_nor_raises_its_
 
 #[test]
 fn a_node_that_hides_a_deposit_costs_only_the_fee_of_a_transaction() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     let push =
         |order: JobOrder<'_>| client.push_model(&wallet(), order.model, PushOrder::default());
@@ -212,7 +212,7 @@ fn a_node_that_hides_a_deposit_costs_only_the_fee_of_a_transaction() {
 
 /// The node reports the model as unregistered if the last payment that was committed is a job, and otherwise
 /// as ready.
-fn deny_the_model_of_each_job(net: &Net) {
+fn deny_the_model_of_each_job(net: &TwoNodes) {
     let is_denied = Arc::new(AtomicBool::new(false));
     let is_job = Arc::clone(&is_denied);
     net.journal.state().before_commit = Some(Box::new(move |change| {
@@ -230,7 +230,7 @@ fn deny_the_model_of_each_job(net: &Net) {
 /// The node says that the model is not registered whenever the client has a job to send.
 #[test]
 fn an_order_pushes_once_however_often_its_job_is_refused() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     node.state().refusal_of_jobs = Some(ErrorCode::ModelNotRegistered);
     deny_the_model_of_each_job(&net);
@@ -244,7 +244,7 @@ fn an_order_pushes_once_however_often_its_job_is_refused() {
 /// The node refuses the job for its model, and commits it as soon as the client pushes that.
 #[test]
 fn a_job_that_was_falsely_refused_for_its_model_is_not_signed_again() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let node = &net.nodes[0];
     node.state().refusal_of_jobs = Some(ErrorCode::ModelNotRegistered);
     deny_the_model_of_each_job(&net);

@@ -7,16 +7,16 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::job_files::{RequestLimits, decode_input};
 use palisade_protocol::units::Fuel;
 use palisade_sdk::requests::{Activation, Card, InputUsage, Label, RequestBody, RequestError};
-use palisade_sdk::{Client, JobOrder, Model, OrderResult, PushOrder, Request, Response};
+use palisade_sdk::{Client, JobOrder, ModelHandle, OrderResult, PushOrder, Request, Response};
 use palisade_sdk_fixtures::example::{self, genesis};
 use palisade_sdk_fixtures::fake_node::{example_model, problem};
 use serde_json::json;
 
 use crate::fuel::{limits, short};
 use crate::jobs::with_order;
-use crate::journal::Ending;
+use crate::journal::StoredEnding;
 use crate::paying_once::{commit_rejected, reject_next};
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 /// Has twice the tokens that a client estimates.
 const DENSE: &str = "dense";
@@ -67,19 +67,19 @@ fn classify(request: &Request, limits: RequestLimits) -> Response {
 }
 
 /// Runs a test with an order for these texts. Its model is registered, and has no file.
-fn asking(texts: &[&str], test: impl FnOnce(&Net, &Client, JobOrder<'_>)) {
-    let net = Net::start();
+fn asking(texts: &[&str], test: impl FnOnce(&TwoNodes, &Client, JobOrder<'_>)) {
+    let net = TwoNodes::start();
     net.chain.lock().respond = classify;
     let client = net.client(&[&net.nodes[0]]);
     let model = example_model("demo/echo").with_card(card().to_bytes()).unwrap();
     client.push_model(&wallet(), &model, PushOrder::default()).unwrap();
-    let model = Model { file: Vec::new().into(), ..model };
+    let model = ModelHandle { file: Vec::new().into(), ..model };
     let requests: Vec<_> = texts.iter().copied().map(request).collect();
     test(&net, &client, JobOrder::new(&model, &requests));
 }
 
 /// The texts of each job that the wallet has paid for.
-fn paid(net: &Net) -> Vec<Vec<String>> {
+fn paid(net: &TwoNodes) -> Vec<Vec<String>> {
     let chain = net.chain.lock();
     let mut jobs: Vec<_> = chain
         .jobs
@@ -245,7 +245,9 @@ fn each_job_of_an_order_is_stored_with_the_positions_of_its_requests() {
         let positions: Vec<_> = jobs.iter().map(|job| &job.positions[..]).collect();
         assert_eq!(positions, [&[0, 1, 2, 3][..], &[1, 3]]);
         for job in jobs {
-            let Some(Ending::Answered(proofs)) = &job.ending else { panic!("{:?}", job.ending) };
+            let Some(StoredEnding::Answered(proofs)) = &job.ending else {
+                panic!("{:?}", job.ending)
+            };
             let stored = proofs.iter().map(|proof| proof.request().unwrap().bytes.to_vec());
             assert!(stored.eq(job.positions.iter().map(|at| order.requests[*at].to_bytes())));
             assert_eq!(job.first_job, first);
@@ -263,7 +265,7 @@ fn a_resubmission_that_the_journal_refuses_is_an_error_that_keeps_the_paid_answe
         let end = open.wait_for_end(|_| {}).unwrap();
         let refused = open.finish(&end).unwrap_err();
         assert_eq!(refused.code, ErrorCode::RecordsDailyLimit);
-        assert!(matches!(net.journal.endings()[..], [Some(Ending::Answered(_))]));
+        assert!(matches!(net.journal.endings()[..], [Some(StoredEnding::Answered(_))]));
         assert_eq!(labels(&open.abandon(refused).unwrap()), ["first", "error", "third", "error"]);
     });
 }
@@ -282,7 +284,7 @@ fn a_rejected_job_is_recognised_although_its_limits_were_learnt() {
 
 #[test]
 fn an_attested_output_for_other_requests_is_refused() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     with_order(|order| {
         let order = order.with_fuel_limit(Fuel(1_000_000));
@@ -345,7 +347,7 @@ fn a_long_list_is_split_into_jobs_that_need_no_resubmission() {
 
 #[test]
 fn outputs_that_no_job_can_return_are_listed_and_not_resubmitted() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     net.chain.lock().respond =
         |_, _| Response::Error(RequestError::ResponseTooLarge { bytes: 16 << 20 });
     let result = with_order(|order| {

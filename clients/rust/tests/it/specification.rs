@@ -17,7 +17,7 @@ use palisade_protocol::statement::JobLimits;
 use palisade_protocol::tensor::Dtype;
 use palisade_protocol::tx::{CancelJob, RegisterModel, SubmitJob, Transfer, Tx, TxBody, TxKind};
 use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
-use palisade_sdk::{Input, Model};
+use palisade_sdk::{JobInput, ModelHandle};
 
 const PAGE: &str = include_str!("../../../../docs/reference/transactions.md");
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
@@ -31,12 +31,12 @@ fn computed_vectors() -> Vec<(&'static str, String)> {
     let key = SecretKey::from_bytes(&[1; 32]).unwrap();
     let chain = ChainId::of_genesis(b"palisade-local");
     let client = key.public().address();
-    let model = Model::from_file(ECHO.to_vec(), "echo", "NOASSERTION").unwrap();
+    let model = ModelHandle::from_file(ECHO.to_vec(), "echo", "NOASSERTION").unwrap();
     let elements = [1f32, 2.0].map(f32::to_le_bytes).concat();
     let array = Array { dtype: Dtype::F32, dims: vec![2], elements };
     let request = model.tensors(vec![(None, array)]).unwrap().into();
     let limits = JobLimits { fuel: Fuel(1_000_000), output_bytes: 16 << 20, memory_bytes: 2 << 30 };
-    let input = Input::new(&JobSecret([7; 32]), &[request], limits).unwrap();
+    let input = JobInput::new(&JobSecret([7; 32]), &[request], limits).unwrap();
     let spec = JobSpec {
         model: model.manifest.reference(),
         engine: ENGINE_ONNX,

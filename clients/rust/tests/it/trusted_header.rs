@@ -8,22 +8,22 @@ use palisade_api::ErrorCode;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::{Client, Transport};
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::{self, agreed, genesis};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain};
 
 use crate::jobs::run;
-use crate::payments::Net;
+use crate::payments::TwoNodes;
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn rotated(times: u32) -> Net {
-    let net = Net::start();
+fn rotated(times: u32) -> TwoNodes {
+    let net = TwoNodes::start();
     (0..times).for_each(|_| net.chain.lock().rotate_keys());
     net
 }
 
-fn cache_file(net: &Net) -> PathBuf {
+fn cache_file(net: &TwoNodes) -> PathBuf {
     net.state_dir().join(format!("trusted/{}-genesis", genesis().chain_id))
 }
 
@@ -44,7 +44,7 @@ fn a_new_client_follows_twelve_rotations_and_proofs_stay_small() {
 
 #[test]
 fn a_rotation_during_the_wait_does_not_cost_the_result() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
     client.catch_up().unwrap();
     let mut chain = net.chain.lock();
@@ -59,7 +59,7 @@ fn a_rotation_during_the_wait_does_not_cost_the_result() {
 
 #[test]
 fn the_last_block_of_a_validator_set_does_not_make_a_client_ask_for_a_checkpoint() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.impatient_client(&[&net.nodes[0]]);
     let old = client.catch_up().unwrap();
     net.chain.lock().begin_rotation();
@@ -85,7 +85,10 @@ fn retired_keys_prove_nothing_to_a_client_that_has_caught_up() {
         fork.run_jobs(false);
         let block = fork.blocks[example::chain().blocks.len()].clone();
         let forger = FakeNode::start(&SharedChain::new(fork));
-        Net::start().client(&[&forger]).proven_job(&job).expect("the genesis alone is deceived");
+        TwoNodes::start()
+            .client(&[&forger])
+            .proven_job(&job)
+            .expect("the genesis alone is deceived");
 
         let client = || net.impatient_client(&[&forger, honest]);
         assert_eq!(client().proven_job(&job).unwrap_err().code, ErrorCode::ProofFalse);
@@ -100,7 +103,7 @@ fn retired_keys_prove_nothing_to_a_client_that_has_caught_up() {
 
 #[test]
 fn a_certificate_alone_does_not_show_that_a_block_is_committed() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let client = net.impatient_client(&[&net.nodes[0]]);
     let newest = net.chain.lock().blocks.last().unwrap().clone();
     assert_eq!(client.check_certified(&newest).unwrap_err().code, ErrorCode::HistoryUnknown);
@@ -138,8 +141,8 @@ fn a_pruned_node_gets_no_payment_until_the_client_can_verify_its_results() {
 fn a_header_older_than_the_unbonding_period_proves_nothing() {
     let now = palisade_clock::wall();
     let mut genesis = Genesis { time_ms: TimeMs(now.0 - 2 * HOUR_MS), ..genesis() };
-    let net = Net::start();
-    let mut chain = Chain::new(genesis.clone());
+    let net = TwoNodes::start();
+    let mut chain = FakeChain::new(genesis.clone());
     let old = chain.checkpoint();
     chain.clock = now;
     (0..120).for_each(|_| chain.append(Vec::new()));
@@ -192,8 +195,8 @@ fn the_cache_moves_only_forward_and_is_rebuilt_if_damaged() {
 fn a_slower_process_does_not_overwrite_a_newer_header() {
     // These headers are recent, so a client does not read the file again before it moves on.
     let time_ms = TimeMs(palisade_clock::wall().0 + HOUR_MS);
-    let net = Net::start();
-    let chain = Chain::new(Genesis { time_ms, ..genesis() });
+    let net = TwoNodes::start();
+    let chain = FakeChain::new(Genesis { time_ms, ..genesis() });
     let behind = FakeNode::start(&SharedChain::new(chain.clone()));
     *net.chain.lock() = chain;
     let slow = net.client(&[&behind]);
@@ -236,7 +239,7 @@ fn checkpoints_are_derived_without_trusting_the_node() {
 
 #[test]
 fn a_cache_that_cannot_be_written_does_not_cost_a_result() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     std::fs::write(net.state_dir().join("trusted"), "").unwrap();
     run(&net.client(&[&net.nodes[0]]));
     assert_eq!(net.included().len(), 1);

@@ -7,22 +7,22 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::sha256;
 use palisade_protocol::manifest::CHUNK_BYTES;
-use palisade_sdk::{Model, PushOrder};
-use palisade_sdk_fixtures::fake_node::{FakeNode, Response, example_model};
+use palisade_sdk::{ModelHandle, PushOrder};
+use palisade_sdk_fixtures::fake_node::{FakeNode, FakeResponse, example_model};
 use serde_json::json;
 
-use crate::payments::{Net, wallet};
+use crate::payments::{TwoNodes, wallet};
 
 const CHUNKS: usize = 33;
 
-fn large_model() -> Model {
-    let Model { mut manifest, .. } = example_model("demo/echo");
+fn large_model() -> ModelHandle {
+    let ModelHandle { mut manifest, .. } = example_model("demo/echo");
     manifest.file.size = (CHUNKS * CHUNK_BYTES) as u64;
     manifest.file.chunks = vec![sha256(&vec![0; CHUNK_BYTES]); CHUNKS];
-    Model { manifest, file: vec![0; CHUNKS * CHUNK_BYTES].into(), listing: None }
+    ModelHandle { manifest, file: vec![0; CHUNKS * CHUNK_BYTES].into(), listing: None }
 }
 
-fn error(code: ErrorCode) -> Response {
+fn error(code: ErrorCode) -> FakeResponse {
     let problem = Problem::new(code, "test");
     (problem.status, serde_json::to_vec(&problem).unwrap())
 }
@@ -49,14 +49,14 @@ fn take_chunks(node: &FakeNode, missing: fn(usize) -> usize) -> Arc<AtomicUsize>
     stored
 }
 
-fn push(net: &Net, model: &Model) -> Result<(), ErrorCode> {
+fn push(net: &TwoNodes, model: &ModelHandle) -> Result<(), ErrorCode> {
     let pushed = net.client(&[&net.nodes[0]]).push_model(&wallet(), model, PushOrder::default());
     pushed.map(drop).map_err(|problem| problem.code)
 }
 
 #[test]
 fn an_upload_resumes_and_waits_for_the_assembly() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let stored = take_chunks(&net.nodes[0], |stored| CHUNKS - stored);
     let offers = AtomicUsize::new(0);
     net.nodes[0].lie("manifests?model=", move |_, response| match offers.fetch_add(1, SeqCst) {
@@ -70,25 +70,25 @@ fn an_upload_resumes_and_waits_for_the_assembly() {
 
 #[test]
 fn a_node_that_keeps_asking_for_chunks_is_given_up() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     take_chunks(&net.nodes[0], |_| 1);
     assert_eq!(push(&net, &large_model()), Err(ErrorCode::BlobMissing));
 }
 
 #[test]
 fn a_file_that_has_changed_is_not_published() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     take_chunks(&net.nodes[0], |_| 1);
-    let changed = Model { file: vec![1; CHUNKS * CHUNK_BYTES].into(), ..large_model() };
+    let changed = ModelHandle { file: vec![1; CHUNKS * CHUNK_BYTES].into(), ..large_model() };
     assert_eq!(push(&net, &changed), Err(ErrorCode::FileUnreadable));
     assert!(!net.nodes[0].state().requests.iter().any(|request| request.starts_with("put")));
 }
 
 #[test]
 fn no_fee_is_paid_without_the_file_or_without_space_for_it() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     take_chunks(&net.nodes[0], |_| 1);
-    let absent = Model { file: Vec::new().into(), ..large_model() };
+    let absent = ModelHandle { file: Vec::new().into(), ..large_model() };
     assert_eq!(push(&net, &absent), Err(ErrorCode::BlobMissing));
     net.nodes[0].lie("manifests", |_, _| error(ErrorCode::BlobNoSpace));
     assert_eq!(push(&net, &large_model()), Err(ErrorCode::BlobNoSpace));

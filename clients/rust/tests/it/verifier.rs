@@ -10,12 +10,12 @@ use palisade_protocol::history::Checkpoint;
 use palisade_protocol::tiles::Tile;
 use palisade_sdk::proof::{Proof, Report, note};
 use palisade_sdk::{CheckpointSource, Mirror, Verifier};
-use palisade_sdk_fixtures::chain::Chain;
+use palisade_sdk_fixtures::chain::FakeChain;
 use palisade_sdk_fixtures::example::{self, agreed, contested};
 use palisade_sdk_fixtures::fake_node::{FakeNode, SharedChain, problem};
 
 use crate::jobs::run;
-use crate::payments::Net;
+use crate::payments::TwoNodes;
 
 fn verifier(checkpoints: &[&str], histories: &[&str]) -> Verifier {
     Verifier {
@@ -33,7 +33,7 @@ fn verdict(verifier: &Verifier, proof: &Proof) -> &'static str {
 }
 
 /// A fork of the example chain with a job that never happened.
-fn forgery() -> (Chain, Proof) {
+fn forgery() -> (FakeChain, Proof) {
     let mut fork = example::chain();
     fork.idle(20);
     let job = example::submit(&mut fork);
@@ -44,7 +44,7 @@ fn forgery() -> (Chain, Proof) {
 
 #[test]
 fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     net.chain.lock().rotate_keys();
     let node = &net.nodes[0];
     let old = agreed();
@@ -66,7 +66,7 @@ fn no_order_of_files_changes_a_verdict_or_the_paying_client() {
 
 #[test]
 fn a_bad_path_is_undecided_and_the_next_source_is_asked() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let forger = FakeNode::start(&SharedChain::new(forgery().0));
     net.chain.lock().rotate_keys();
     let newest = net.chain.lock().blocks[20].header.history.to_string();
@@ -83,7 +83,7 @@ fn a_bad_path_is_undecided_and_the_next_source_is_asked() {
 
 #[test]
 fn every_trusted_url_must_answer_and_include_the_job() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let (fork, forged) = forgery();
     let honest = &net.nodes[0];
     let forger = FakeNode::start(&SharedChain::new(fork));
@@ -98,7 +98,7 @@ fn every_trusted_url_must_answer_and_include_the_job() {
 
 #[test]
 fn a_trusted_url_that_is_a_few_blocks_behind_is_asked_again() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let is_behind = AtomicBool::new(true);
     let early = agreed().proof().checkpoint().to_string();
     net.nodes[0].lie("/checkpoint", move |_, response| {
@@ -147,7 +147,7 @@ fn the_address_of_the_verifier_page_stands_for_its_server() {
         assert_eq!(address.parse::<CheckpointSource>().unwrap().to_string(), server);
     }
 
-    let net = Net::start();
+    let net = TwoNodes::start();
     // The proof then needs a path, which the same address must supply.
     net.chain.lock().idle(3);
     let node = &net.nodes[0];
@@ -163,7 +163,7 @@ fn the_address_of_the_verifier_page_stands_for_its_server() {
 
 #[test]
 fn a_site_in_a_folder_named_verify_is_not_taken_for_the_page_of_a_node() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let of_site = Checkpoint { size: 1, ..net.chain.lock().checkpoint() };
     net.nodes[0].replace("/verify/v1", 404, b"");
     net.nodes[0].replace("/verify/checkpoint", 200, of_site.to_string().as_bytes());
@@ -173,7 +173,7 @@ fn a_site_in_a_folder_named_verify_is_not_taken_for_the_page_of_a_node() {
 
 #[test]
 fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let url = &net.nodes[0].url;
     let line = net.chain.lock().checkpoint();
     for head in [format!("302 .\r\nLocation: {url}/v1/history/checkpoint"), "200 .".to_owned()] {
@@ -193,7 +193,7 @@ fn a_redirect_or_an_endless_response_is_not_a_checkpoint() {
 
 #[test]
 fn a_mirror_publishes_only_what_extends_the_past_and_has_its_tiles() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let dir = tempfile::tempdir().unwrap();
     let client = net.client(&[&net.nodes[0]]);
     let folder = dir.path().join("site");
@@ -227,7 +227,7 @@ fn a_mirror_publishes_only_what_extends_the_past_and_has_its_tiles() {
 
 #[test]
 fn a_mirror_is_verified_incremental_and_enough_to_prove_a_job() {
-    let net = Net::start();
+    let net = TwoNodes::start();
     let dir = tempfile::tempdir().unwrap();
     let [liar, honest] = &net.nodes;
     let line = |checkpoint: Checkpoint| Ok(checkpoint.to_string());

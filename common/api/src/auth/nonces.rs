@@ -26,16 +26,16 @@ const CLEANUP_SECONDS: u64 = 5;
 
 /// The creation time of a signature, and a hash of its nonce. A collision can only refuse a request
 /// of the same key in the same second.
-type Entry = (u64, [u8; 8]);
+type UsedNonce = (u64, [u8; 8]);
 
-fn entry_of(params: &SignatureParams) -> Entry {
+fn entry_of(params: &SignatureParams) -> UsedNonce {
     let hash = sha256(params.nonce.as_bytes());
     (params.created, hash.as_bytes().first_chunk().copied().unwrap_or_default())
 }
 
 #[derive(Debug, Default)]
 struct NoncesOfKey {
-    used: BTreeSet<Entry>,
+    used: BTreeSet<UsedNonce>,
     /// Nonces of signatures that were created before this time may have been forgotten.
     complete_from: u64,
 }

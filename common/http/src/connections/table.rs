@@ -1,7 +1,7 @@
 //! Table of the open connections of a listener, and the policy that chooses which one to close.
 //!
 //! Connections are grouped by *network*: the client's IPv4 address or IPv6 /64 prefix. When
-//! connections, event streams or a memory [`Budget`] run out, the table evicts an idle or stalled
+//! connections, event streams or a memory [`MemoryBudget`] run out, the table evicts an idle or stalled
 //! connection, or else a connection of the network that uses the most.
 //!
 //! The table does no I/O: the parent module passes the time and closes the sockets.
@@ -52,13 +52,13 @@ pub(crate) enum Activity {
 
 /// Memory for one kind of long bodies, which the connections of a listener share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Budget {
+pub struct MemoryBudget {
     /// What it holds, in the plural, such as `unread responses`.
     pub name: &'static str,
     pub bytes: usize,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// The error of a request that has got no memory from this budget.
     pub fn exhausted(self) -> Problem {
         Problem::new(ErrorCode::ApiOverloaded, format!("too many {}", self.name))
@@ -76,7 +76,7 @@ pub fn network_of(peer: IpAddr) -> IpAddr {
 
 /// The state of one connection.
 #[derive(Clone, Debug)]
-struct Row {
+struct TrackedConnection {
     network: IpAddr,
     activity: Activity,
     /// Last progress: a change of activity, or a further part received or sent.
@@ -87,7 +87,7 @@ struct Row {
     is_stream: bool,
     is_authenticated: bool,
     /// The bytes that the current request has of a budget.
-    reserved: Option<(Budget, usize)>,
+    reserved: Option<(MemoryBudget, usize)>,
     /// The connection is being closed and no longer counts.
     closing: bool,
 }
@@ -96,12 +96,12 @@ struct Row {
 pub(super) struct ConnectionTable {
     /// Maximum number of connections.
     capacity: usize,
-    rows: BTreeMap<u64, Row>,
+    rows: BTreeMap<u64, TrackedConnection>,
     /// The id of the most recently registered connection.
     last_id: u64,
 }
 
-impl Row {
+impl TrackedConnection {
     /// Whether the connection may be closed for another one.
     fn is_evictable(&self, now: Instant) -> bool {
         let idle = now.saturating_duration_since(self.last_progress);
@@ -145,7 +145,7 @@ impl ConnectionTable {
     }
 
     /// The connections that are not being closed.
-    fn live(&self) -> impl Iterator<Item = (&u64, &Row)> {
+    fn live(&self) -> impl Iterator<Item = (&u64, &TrackedConnection)> {
         self.rows.iter().filter(|(_, row)| !row.closing)
     }
 
@@ -182,7 +182,8 @@ impl ConnectionTable {
             // Evict only from the same or a larger network: on a busy machine, the connections of
             // honest clients look idle until their request is read.
             let sizes = self.network_sizes(|_| true);
-            let has_more = |row: &Row| sizes.get(&row.network).is_some_and(|n| *n > own_count);
+            let has_more =
+                |row: &TrackedConnection| sizes.get(&row.network).is_some_and(|n| *n > own_count);
             let largest = sizes.values().copied().max().unwrap_or(0);
             let found = self.find_evictable(now, |row| {
                 (row.network == network || has_more(row)) && !row.is_spared(&sizes, largest, now)
@@ -229,7 +230,7 @@ impl ConnectionTable {
             self.mark_closing(other);
         }
         self.last_id += 1;
-        let row = Row {
+        let row = TrackedConnection {
             network,
             activity: Activity::Opening,
             last_progress: now,
@@ -244,7 +245,11 @@ impl ConnectionTable {
     }
 
     /// As [`Self::find_in_largest_network`], but only idle or stalled connections are candidates.
-    fn find_evictable(&self, now: Instant, is_candidate: impl Fn(&Row) -> bool) -> Option<u64> {
+    fn find_evictable(
+        &self,
+        now: Instant,
+        is_candidate: impl Fn(&TrackedConnection) -> bool,
+    ) -> Option<u64> {
         let found =
             self.find_in_largest_network(now, |row| is_candidate(row) && row.is_evictable(now));
         found.map(|(_, id)| id)
@@ -262,7 +267,10 @@ impl ConnectionTable {
     }
 
     /// Number of candidates of each network.
-    fn network_sizes(&self, is_candidate: impl Fn(&Row) -> bool) -> BTreeMap<IpAddr, usize> {
+    fn network_sizes(
+        &self,
+        is_candidate: impl Fn(&TrackedConnection) -> bool,
+    ) -> BTreeMap<IpAddr, usize> {
         let mut sizes = BTreeMap::new();
         for (_, row) in self.live().filter(|(_, row)| is_candidate(row)) {
             *sizes.entry(row.network).or_default() += 1;
@@ -275,7 +283,7 @@ impl ConnectionTable {
     fn find_in_largest_network(
         &self,
         now: Instant,
-        is_candidate: impl Fn(&Row) -> bool,
+        is_candidate: impl Fn(&TrackedConnection) -> bool,
     ) -> Option<(usize, u64)> {
         let sizes = self.network_sizes(&is_candidate);
         let candidates = self.live().filter(|(_, row)| is_candidate(row));
@@ -328,7 +336,7 @@ impl ConnectionTable {
     pub(super) fn reserve(
         &mut self,
         id: u64,
-        budget: Budget,
+        budget: MemoryBudget,
         bytes: usize,
         now: Instant,
     ) -> Option<Vec<u64>> {
@@ -338,7 +346,9 @@ impl ConnectionTable {
         }
         row.reserved = None;
         let network = row.network;
-        let held = |row: &Row| row.reserved.filter(|(of, _)| *of == budget).map(|(_, bytes)| bytes);
+        let held = |row: &TrackedConnection| {
+            row.reserved.filter(|(of, _)| *of == budget).map(|(_, bytes)| bytes)
+        };
         let mut holders: Vec<_> =
             self.live().filter_map(|(id, row)| Some((*id, row, held(row)?))).collect();
         let mut needed = bytes + holders.iter().map(|(_, _, bytes)| bytes).sum::<usize>();
@@ -349,7 +359,7 @@ impl ConnectionTable {
             // A flood delays every transfer, and must not get the memory of those that it delays.
             let connections = self.network_sizes(|_| true);
             let own_connections = self.count(network);
-            let is_stalled = |row: &Row| {
+            let is_stalled = |row: &TrackedConnection| {
                 row.is_evictable(now) && !row.is_spared(&connections, own_connections, now)
             };
             holders.sort_by_cached_key(|(_, row, _)| {
@@ -385,7 +395,7 @@ impl ConnectionTable {
         self.mark_all(|row| row.is_stalled(age, now))
     }
 
-    fn mark_all(&mut self, must_close: impl Fn(&Row) -> bool) -> Vec<u64> {
+    fn mark_all(&mut self, must_close: impl Fn(&TrackedConnection) -> bool) -> Vec<u64> {
         let ids: Vec<u64> =
             self.live().filter(|(_, row)| must_close(row)).map(|(id, _)| *id).collect();
         for id in &ids {
@@ -403,7 +413,7 @@ impl ConnectionTable {
     /// the id of the connection to close.
     pub(super) fn open_stream(&mut self, id: u64, now: Instant) -> Result<Option<u64>, Problem> {
         let sizes = self.network_sizes(|row| row.is_stream);
-        let size_of = |row: &Row| sizes.get(&row.network).copied().unwrap_or(0);
+        let size_of = |row: &TrackedConnection| sizes.get(&row.network).copied().unwrap_or(0);
         let own_count = self.rows.get(&id).map_or(0, size_of);
         if own_count >= STREAMS_PER_NETWORK {
             let text = format!("{own_count} event streams are open already, and no more allowed");

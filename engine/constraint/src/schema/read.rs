@@ -7,8 +7,8 @@ use palisade_requests::Json;
 
 use super::format;
 use super::number::{Range, is_exact, safe_minimum};
-use super::rules::{Kind, Rules, Schema, refusal};
-use crate::budget::{Budget, at_most};
+use super::rules::{JsonKind, Rules, Schema, refusal};
+use crate::budget::{ConstraintBudget, at_most};
 use crate::error::{ConstraintError, Result};
 use crate::pattern::Pattern;
 
@@ -65,16 +65,16 @@ impl Draft {
     }
 }
 
-pub(super) fn read<'a>(root: &'a Json, budget: &Budget) -> Result<Schema<'a>> {
+pub(super) fn read<'a>(root: &'a Json, budget: &ConstraintBudget) -> Result<Schema<'a>> {
     let draft = root.get("$schema").and_then(Draft::of).unwrap_or(Draft::Of2020);
-    let mut reader = Reader { root, draft, budget, ancestors: Vec::new() };
+    let mut reader = SchemaReader { root, draft, budget, ancestors: Vec::new() };
     reader.schema(root, "#", &Keyword { name: "schema", value: root, parent: root, pointer: "#" })
 }
 
-struct Reader<'a, 'b> {
+struct SchemaReader<'a, 'b> {
     root: &'a Json,
     draft: Draft,
-    budget: &'b Budget,
+    budget: &'b ConstraintBudget,
     /// The schemas that are being read, from the root on.
     ancestors: Vec<&'a Json>,
 }
@@ -87,7 +87,7 @@ struct Keyword<'a, 'p> {
     pointer: &'p str,
 }
 
-impl<'a> Reader<'a, '_> {
+impl<'a> SchemaReader<'a, '_> {
     fn schema(&mut self, json: &'a Json, pointer: &str, within: &Keyword) -> Result<Schema<'a>> {
         self.budget.allocate(512 + 2 * pointer.len())?;
         let entries = match json {
@@ -340,21 +340,21 @@ impl<'a> Keyword<'a, '_> {
         Ok(sign * if is_exclusive { minimum.next_up() } else { minimum })
     }
 
-    fn kinds(&self) -> Result<Vec<Kind>> {
+    fn kinds(&self) -> Result<Vec<JsonKind>> {
         let names = self.value.as_array().unwrap_or(std::slice::from_ref(self.value));
-        if names.len() > Kind::ALL.len() {
+        if names.len() > JsonKind::ALL.len() {
             return Err(self.refuse("must not repeat a type"));
         }
         let mut kinds = Vec::new();
         for name in names {
             kinds.extend_from_slice(match name.as_str() {
-                Some("null") => &[Kind::Null],
-                Some("boolean") => &[Kind::Boolean],
-                Some("integer") => &[Kind::Integer],
-                Some("number") => &[Kind::Integer, Kind::Fraction],
-                Some("string") => &[Kind::String],
-                Some("array") => &[Kind::Array],
-                Some("object") => &[Kind::Object],
+                Some("null") => &[JsonKind::Null],
+                Some("boolean") => &[JsonKind::Boolean],
+                Some("integer") => &[JsonKind::Integer],
+                Some("number") => &[JsonKind::Integer, JsonKind::Fraction],
+                Some("string") => &[JsonKind::String],
+                Some("array") => &[JsonKind::Array],
+                Some("object") => &[JsonKind::Object],
                 _ => {
                     return Err(self.refuse(
                         "must be null, boolean, integer, number, string, array or object",
@@ -365,7 +365,7 @@ impl<'a> Keyword<'a, '_> {
         Ok(kinds)
     }
 
-    fn values(&self, values: &[Json], budget: &Budget) -> Result<Schema<'a>> {
+    fn values(&self, values: &[Json], budget: &ConstraintBudget) -> Result<Schema<'a>> {
         budget.allocate(512 + self.pointer.len() + 48 * self.value.to_string().len())?;
         let values: Option<_> = values.iter().map(normalized).collect();
         if values.is_none() {

@@ -6,14 +6,14 @@ use indexmap::{IndexMap, IndexSet};
 use palisade_requests::Json;
 
 use super::number::Range;
-use crate::budget::Budget;
+use crate::budget::ConstraintBudget;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::Count;
 use crate::pattern::Pattern;
 
 /// Every JSON value is of exactly one kind. The type `number` is `Integer` and `Fraction`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum JsonKind {
     Null,
     Boolean,
     Integer,
@@ -23,7 +23,7 @@ pub(super) enum Kind {
     Object,
 }
 
-impl Kind {
+impl JsonKind {
     pub(super) const ALL: [Self; 7] = [
         Self::Null,
         Self::Boolean,
@@ -61,7 +61,7 @@ pub(super) struct Rules<'a> {
     pub(super) pointer: Rc<str>,
     /// A recursive reference was not followed further, so there are unknown rules besides these.
     pub(super) is_incomplete: bool,
-    pub(super) kinds: Option<Vec<Kind>>,
+    pub(super) kinds: Option<Vec<JsonKind>>,
     /// Those of `enum` or `const`. Whole numbers are integers here, so that `==` is JSON's equality.
     pub(super) values: Option<Rc<[Json]>>,
     pub(super) range: Range,
@@ -106,7 +106,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    pub(super) fn union(schemas: &[Self], budget: &Budget) -> Result<Self> {
+    pub(super) fn union(schemas: &[Self], budget: &ConstraintBudget) -> Result<Self> {
         let mut all = Vec::new();
         for schema in schemas {
             for rules in schema.alternatives().iter() {
@@ -117,7 +117,7 @@ impl<'a> Schema<'a> {
         Ok(Self::AnyOf(all.into()))
     }
 
-    pub(super) fn and(&self, other: &Self, budget: &Budget) -> Result<Self> {
+    pub(super) fn and(&self, other: &Self, budget: &ConstraintBudget) -> Result<Self> {
         match (self, other) {
             (Self::Any, only) | (only, Self::Any) => Ok(only.clone()),
             (Self::AnyOf(left), Self::AnyOf(right)) => {
@@ -130,22 +130,22 @@ impl<'a> Schema<'a> {
     }
 
     /// `false` only if no value can satisfy both.
-    pub(super) fn may_overlap(&self, other: &Self, budget: &Budget) -> Result<bool> {
+    pub(super) fn may_overlap(&self, other: &Self, budget: &ConstraintBudget) -> Result<bool> {
         budget.work(64)?;
         self.and(other, budget)?.may_have_value(budget)
     }
 
-    fn may_have_value(&self, budget: &Budget) -> Result<bool> {
+    fn may_have_value(&self, budget: &ConstraintBudget) -> Result<bool> {
         for rules in self.alternatives().iter() {
             budget.work(rules.bytes() + rules.values.as_ref().map_or(0, |all| 8 * all.len()))?;
             let mut has_object = true;
             for name in &rules.required {
                 has_object &= rules.property(name).may_have_value(budget)?;
             }
-            let is_possible = |kind| rules.allows(kind) && (kind != Kind::Object || has_object);
+            let is_possible = |kind| rules.allows(kind) && (kind != JsonKind::Object || has_object);
             let has_value = match &rules.values {
-                Some(values) => values.iter().map(Kind::of).any(is_possible),
-                None => Kind::ALL.into_iter().any(is_possible),
+                Some(values) => values.iter().map(JsonKind::of).any(is_possible),
+                None => JsonKind::ALL.into_iter().any(is_possible),
             };
             if has_value {
                 return Ok(true);
@@ -156,22 +156,22 @@ impl<'a> Schema<'a> {
 }
 
 impl<'a> Rules<'a> {
-    pub(super) fn allows(&self, kind: Kind) -> bool {
+    pub(super) fn allows(&self, kind: JsonKind) -> bool {
         self.kinds.as_ref().is_none_or(|kinds| kinds.contains(&kind))
     }
 
     /// Whether there is a rule that applies only to this kind of value.
-    pub(super) fn describes(&self, kind: Kind) -> bool {
+    pub(super) fn describes(&self, kind: JsonKind) -> bool {
         match kind {
-            Kind::Null | Kind::Boolean => false,
-            Kind::Integer | Kind::Fraction => self.range != Range::default(),
-            Kind::String => self.length != Count::ANY || !self.patterns.is_empty(),
-            Kind::Array => {
+            JsonKind::Null | JsonKind::Boolean => false,
+            JsonKind::Integer | JsonKind::Fraction => self.range != Range::default(),
+            JsonKind::String => self.length != Count::ANY || !self.patterns.is_empty(),
+            JsonKind::Array => {
                 self.item_count != Count::ANY
                     || !self.prefix_items.is_empty()
                     || !self.items.is_any()
             }
-            Kind::Object => {
+            JsonKind::Object => {
                 self.is_record()
                     || self.property_count != Count::ANY
                     || !(self.additional.is_any() && self.names.is_any())
@@ -202,13 +202,14 @@ impl<'a> Rules<'a> {
             + names.map(|name| 96 + name.len()).sum::<usize>()
     }
 
-    fn and(&self, other: &Self, budget: &Budget) -> Result<Self> {
+    fn and(&self, other: &Self, budget: &ConstraintBudget) -> Result<Self> {
         budget.allocate(self.bytes() + other.bytes())?;
         let names: IndexSet<_> = self.declared().chain(other.declared()).collect();
         let property = |name| Ok((name, self.property(name).and(other.property(name), budget)?));
         let properties = names.into_iter().map(property).collect::<Result<_>>()?;
         let prefix = 0..self.prefix_items.len().max(other.prefix_items.len());
-        let kinds = Kind::ALL.into_iter().filter(|kind| self.allows(*kind) && other.allows(*kind));
+        let kinds =
+            JsonKind::ALL.into_iter().filter(|kind| self.allows(*kind) && other.allows(*kind));
         Ok(Self {
             pointer: Rc::clone(if other.pointer.is_empty() {
                 &self.pointer
@@ -239,7 +240,7 @@ impl<'a> Rules<'a> {
     }
 }
 
-fn common_values(left: &[Json], right: &[Json], budget: &Budget) -> Result<Rc<[Json]>> {
+fn common_values(left: &[Json], right: &[Json], budget: &ConstraintBudget) -> Result<Rc<[Json]>> {
     let mut common = Vec::new();
     for value in left {
         let length = value.to_string().len();

@@ -1,5 +1,5 @@
 use crate::testing::{all_texts, check_table, matcher, schema};
-use crate::{Budget, Constraint, ConstraintError};
+use crate::{Constraint, ConstraintBudget, ConstraintError};
 
 #[test]
 fn objects_have_their_properties_once_and_in_order() {
@@ -223,7 +223,7 @@ fn every_visit_of_a_definition_pays_for_the_text_that_it_reads() {
         let source = format!(
             r#"{{"anyOf": [{{"type": "null"}}, {{"allOf": [false, {references}]}}], "$defs": {{"d": {definition}}}}}"#
         );
-        let budget = Budget::default();
+        let budget = ConstraintBudget::default();
         schema(&source).compile(&budget).unwrap();
         budget.fuel_used()
     };
@@ -264,7 +264,7 @@ fn hostile_constraints_reach_a_limit() {
         (regex(&"a".repeat(30_000)), "steps to compile"),
         (regex(&"a".repeat(200_000)), "bytes of JSON"),
     ] {
-        let error = constraint.compile(&Budget::default()).unwrap_err();
+        let error = constraint.compile(&ConstraintBudget::default()).unwrap_err();
         assert!(
             matches!(error, ConstraintError::TooLarge { unit, .. } if unit == expected),
             "{expected}: {error}"

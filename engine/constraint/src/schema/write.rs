@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use palisade_requests::Json;
 
-use super::rules::{Kind, Rules, Schema, refusal};
+use super::rules::{JsonKind, Rules, Schema, refusal};
 use crate::dfa::Dfa;
 use crate::error::Result;
 use crate::nfa::{Count, Nfa, NodeId};
@@ -38,8 +38,8 @@ impl Level {
 
     fn listed(self, nfa: &mut Nfa, rules: &Rules, values: &[Json], next: NodeId) -> Result<NodeId> {
         nfa.budget.work(8 * values.len())?;
-        nfa.any_of(Kind::ALL.into_iter().filter(|kind| rules.allows(*kind)), |nfa, kind| {
-            let values = values.iter().filter(|value| Kind::of(value) == kind);
+        nfa.any_of(JsonKind::ALL.into_iter().filter(|kind| rules.allows(*kind)), |nfa, kind| {
+            let values = values.iter().filter(|value| JsonKind::of(value) == kind);
             let texts: Vec<_> = values.map(Json::to_string).collect();
             if rules.describes(kind)
                 && let Some(text) =
@@ -54,38 +54,38 @@ impl Level {
     }
 
     fn unlisted(mut self, nfa: &mut Nfa, rules: &Rules, next: NodeId) -> Result<NodeId> {
-        let mut kinds = Kind::ALL.to_vec();
+        let mut kinds = JsonKind::ALL.to_vec();
         if rules.kinds.is_some() {
             kinds.retain(|kind| rules.allows(*kind));
         } else if kinds.iter().any(|kind| rules.describes(*kind)) {
             // Whoever lists `properties` and forgets `type` wants an object.
             kinds.retain(|kind| rules.describes(*kind));
         } else if self.free_depth == 0 {
-            kinds.retain(|kind| !matches!(kind, Kind::Array | Kind::Object));
+            kinds.retain(|kind| !matches!(kind, JsonKind::Array | JsonKind::Object));
         } else {
             self.free_depth -= 1;
         }
-        if kinds.contains(&Kind::Fraction) {
-            kinds.retain(|kind| *kind != Kind::Integer);
+        if kinds.contains(&JsonKind::Fraction) {
+            kinds.retain(|kind| *kind != JsonKind::Integer);
         }
         nfa.any_of(kinds, |nfa, kind| self.of_kind(nfa, rules, kind, next))
     }
 
-    fn of_kind(self, nfa: &mut Nfa, rules: &Rules, kind: Kind, next: NodeId) -> Result<NodeId> {
+    fn of_kind(self, nfa: &mut Nfa, rules: &Rules, kind: JsonKind, next: NodeId) -> Result<NodeId> {
         match kind {
-            Kind::Null => nfa.option("null", next),
-            Kind::Boolean => nfa.any_of(["true", "false"], |nfa, word| nfa.option(word, next)),
-            Kind::Integer | Kind::Fraction if !rules.range.is_writable() => {
+            JsonKind::Null => nfa.option("null", next),
+            JsonKind::Boolean => nfa.any_of(["true", "false"], |nfa, word| nfa.option(word, next)),
+            JsonKind::Integer | JsonKind::Fraction if !rules.range.is_writable() => {
                 let reason =
                     "and `maximum` leave no number of 19 digits and 15 decimals; widen them";
                 Err(refusal("minimum", &rules.pointer, reason))
             }
-            Kind::Integer => rules.range.write_integer(nfa, next),
-            Kind::Fraction => rules.range.write_number(nfa, next),
-            Kind::String => string(nfa, rules, next),
-            Kind::Array => self.array(nfa, rules, next),
-            Kind::Object if rules.is_record() => self.record(nfa, rules, next),
-            Kind::Object => self.map(nfa, rules, next),
+            JsonKind::Integer => rules.range.write_integer(nfa, next),
+            JsonKind::Fraction => rules.range.write_number(nfa, next),
+            JsonKind::String => string(nfa, rules, next),
+            JsonKind::Array => self.array(nfa, rules, next),
+            JsonKind::Object if rules.is_record() => self.record(nfa, rules, next),
+            JsonKind::Object => self.map(nfa, rules, next),
         }
     }
 
@@ -155,7 +155,7 @@ impl Level {
     }
 
     fn key(self, nfa: &mut Nfa, rules: &Rules, next: NodeId) -> Result<NodeId> {
-        let string = Schema::of(Rules { kinds: Some(vec![Kind::String]), ..Rules::default() });
+        let string = Schema::of(Rules { kinds: Some(vec![JsonKind::String]), ..Rules::default() });
         self.value(nfa, &string.and(&rules.names, nfa.budget)?, next)
     }
 

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use palisade_protocol::job::DeclineReason;
 
 #[derive(Clone, Copy, Debug)]
-struct Request<T> {
+struct MemoryRequest<T> {
     task: T,
     needed_bytes: u64,
     is_last_try: bool,
@@ -31,9 +31,9 @@ struct Request<T> {
 #[derive(Debug)]
 pub(super) struct Reservations<T> {
     shares: u64,
-    waiting: VecDeque<Request<T>>,
+    waiting: VecDeque<MemoryRequest<T>>,
     /// The running tasks and their bytes.
-    granted: Vec<(Request<T>, u64)>,
+    granted: Vec<(MemoryRequest<T>, u64)>,
 }
 
 impl<T: Copy + Eq> Reservations<T> {
@@ -42,7 +42,7 @@ impl<T: Copy + Eq> Reservations<T> {
     }
 
     pub(super) fn request(&mut self, task: T, needed_bytes: u64) {
-        self.waiting.push_back(Request { task, needed_bytes, is_last_try: false });
+        self.waiting.push_back(MemoryRequest { task, needed_bytes, is_last_try: false });
     }
 
     /// The next task that may start, and its bytes.
@@ -67,7 +67,7 @@ impl<T: Copy + Eq> Reservations<T> {
             Some(DeclineReason::MemoryLimit | DeclineReason::Crashed | DeclineReason::Unavailable)
         );
         let is_repeated = may_lack_memory && !request.is_last_try && bytes < request.needed_bytes;
-        self.waiting.extend(is_repeated.then_some(Request { is_last_try: true, ..request }));
+        self.waiting.extend(is_repeated.then_some(MemoryRequest { is_last_try: true, ..request }));
         is_repeated
     }
 
@@ -101,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    fn asking(needs: &[u64]) -> Reservations<usize> {
+    fn with_requests(needs: &[u64]) -> Reservations<usize> {
         let mut memory = Reservations::new(3);
         needs.iter().enumerate().for_each(|(task, bytes)| memory.request(task, *bytes));
         memory
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn jobs_that_ask_for_more_than_there_is_share_it() {
-        let mut memory = asking(&[4_000; 4]);
+        let mut memory = with_requests(&[4_000; 4]);
         assert_eq!(grants(&mut memory, 900), [(0, 300), (1, 300), (2, 300)]);
         assert!(memory.is_exhausted(900));
         assert!(!memory.ended(0, None));
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_job_that_exceeds_its_share_runs_alone_once() {
-        let mut memory = asking(&[4_000; 2]);
+        let mut memory = with_requests(&[4_000; 2]);
         grants(&mut memory, 900);
         assert!(memory.ended(0, Some(Unavailable)));
         memory.request(2, 10);
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_job_is_not_repeated_if_more_memory_would_not_help() {
-        let mut memory = asking(&[300, 4_000, 4_000, 4_000]);
+        let mut memory = with_requests(&[300, 4_000, 4_000, 4_000]);
         grants(&mut memory, 900);
         assert_eq!([memory.cancel(2), memory.cancel(3)], [false, true]);
         for (task, reason) in [MemoryLimit, CpuLimit, Unavailable].into_iter().enumerate() {

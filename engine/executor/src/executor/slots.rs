@@ -19,7 +19,7 @@ use palisade_sandbox::{CancelToken, SharedFile};
 
 use crate::capacity::Allowance;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
-use crate::seat::{Attempt, ModelKey, RunOrder};
+use crate::seat::{ModelKey, RunAttempt, RunOrder};
 use crate::workflow::EXTRA_SANDBOXES;
 
 /// Maximum time to wait for the slot threads at shutdown. A slot gives its launcher one second to end.
@@ -52,24 +52,24 @@ pub enum TaskEnd {
     Run { job: JobId, end: Box<RunEnd> },
 }
 
-type Report = Arc<dyn Fn(TaskEnd) + Send + Sync>;
+type ReportFn = Arc<dyn Fn(TaskEnd) + Send + Sync>;
 
-enum Task {
+enum SlotTask {
     Load { model: ModelKey, free_bytes: u64 },
-    Run { order: Box<RunOrder>, attempt: Attempt, allowance: Allowance, model: SharedFile },
+    Run { order: Box<RunOrder>, attempt: RunAttempt, allowance: Allowance, model: SharedFile },
 }
 
 /// Starts and stops tasks on the slot threads.
 pub(super) struct Slots {
     /// Set to `None` at shutdown: the threads end when this sender is dropped.
-    tasks: Option<SyncSender<(Task, CancelToken)>>,
+    tasks: Option<SyncSender<(SlotTask, CancelToken)>>,
     /// Closed when the last thread has ended. Never receives a value.
     ended: Receiver<()>,
     /// The token and the number of threads of each run.
     running: HashMap<JobId, (CancelToken, u16)>,
     /// Cancels all loads at shutdown. Until then a load goes on, because other jobs may follow.
     loads: CancelToken,
-    report: Report,
+    report: ReportFn,
 }
 
 impl Slots {
@@ -78,7 +78,7 @@ impl Slots {
     pub(super) fn start(
         engine: &Arc<dyn Engine>,
         files: &Arc<dyn SlotFiles>,
-        report: Report,
+        report: ReportFn,
     ) -> std::io::Result<Self> {
         let threads =
             if engine.slots() == 0 { 0 } else { engine.slots() + usize::from(EXTRA_SANDBOXES) };
@@ -102,7 +102,7 @@ impl Slots {
     }
 
     pub(super) fn start_load(&self, model: ModelKey, free_bytes: u64) {
-        if !self.queue(Task::Load { model, free_bytes }, self.loads.clone()) {
+        if !self.queue(SlotTask::Load { model, free_bytes }, self.loads.clone()) {
             let end = Err(DeclineReason::Unavailable);
             (self.report)(TaskEnd::Load { model, end });
         }
@@ -111,13 +111,13 @@ impl Slots {
     pub(super) fn start_run(
         &mut self,
         order: Box<RunOrder>,
-        attempt: Attempt,
+        attempt: RunAttempt,
         allowance: Allowance,
         model: Option<SharedFile>,
     ) {
         let job = order.job;
         if let (Some(model), Ok(cancel)) = (model, CancelToken::new())
-            && self.queue(Task::Run { order, attempt, allowance, model }, cancel.clone())
+            && self.queue(SlotTask::Run { order, attempt, allowance, model }, cancel.clone())
         {
             self.running.insert(job, (cancel, allowance.threads));
         } else {
@@ -126,7 +126,7 @@ impl Slots {
         }
     }
 
-    fn queue(&self, task: Task, cancel: CancelToken) -> bool {
+    fn queue(&self, task: SlotTask, cancel: CancelToken) -> bool {
         self.tasks.as_ref().is_some_and(|tasks| tasks.try_send((task, cancel)).is_ok())
     }
 
@@ -167,8 +167,8 @@ impl Drop for Slots {
 struct SlotThread {
     engine: Arc<dyn Engine>,
     files: Arc<dyn SlotFiles>,
-    report: Report,
-    queue: Arc<Mutex<Receiver<(Task, CancelToken)>>>,
+    report: ReportFn,
+    queue: Arc<Mutex<Receiver<(SlotTask, CancelToken)>>>,
     index: u32,
     /// Dropped when the thread ends, after its slot.
     _alive: SyncSender<()>,
@@ -183,13 +183,13 @@ impl SlotThread {
                 return;
             };
             (self.report)(match task {
-                Task::Load { model, free_bytes } => {
+                SlotTask::Load { model, free_bytes } => {
                     let end = self
                         .with_slot(&mut slot, |slot| self.load(slot, model, free_bytes, &cancel));
                     let end = end.unwrap_or(Err(DeclineReason::Unavailable));
                     TaskEnd::Load { model, end }
                 }
-                Task::Run { order, attempt, allowance, model } => {
+                SlotTask::Run { order, attempt, allowance, model } => {
                     let job = order.job;
                     let end = self
                         .with_slot(&mut slot, |slot| {
@@ -256,7 +256,7 @@ impl SlotThread {
         &self,
         slot: &mut dyn RunSlot,
         order: RunOrder,
-        attempt: Attempt,
+        attempt: RunAttempt,
         allowance: Allowance,
         loaded_model: SharedFile,
         cancel: &CancelToken,

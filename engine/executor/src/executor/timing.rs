@@ -6,7 +6,7 @@ use std::time::Duration;
 use palisade_clock::Stopwatch;
 use palisade_protocol::digest::JobId;
 
-use super::Task;
+use super::TaskId;
 use crate::seat::{ModelKey, RunOrder, RunTimes};
 
 #[derive(Default)]
@@ -29,12 +29,12 @@ impl Timing {
         self.jobs.insert(order.job, TimedJob { model, queued, load: Duration::ZERO, run: None });
     }
 
-    pub(super) fn started(&mut self, task: Task) {
+    pub(super) fn started(&mut self, task: TaskId) {
         match task {
-            Task::Load(model) => {
+            TaskId::Load(model) => {
                 self.loads.entry(model).or_insert_with(Stopwatch::start);
             }
-            Task::Run(job) => {
+            TaskId::Run(job) => {
                 self.jobs.entry(job).and_modify(|job| job.run = Some(Stopwatch::start()));
             }
         }

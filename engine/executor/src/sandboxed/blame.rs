@@ -68,7 +68,7 @@ pub(super) fn excuse_lack_of_memory(
 #[cfg(test)]
 mod tests {
     use DeclineReason::{CpuLimit, Crashed, MemoryLimit, OutOfTime, SandboxViolation, Unavailable};
-    use palisade_sandbox::{SetupStage, Stream, Tier, Usage};
+    use palisade_sandbox::{OutputStream, ResourceUsage, SetupStage, Tier};
 
     use super::*;
 
@@ -78,7 +78,7 @@ mod tests {
         let wall = Duration::from_secs(60);
         RunReport {
             outcome,
-            usage: Usage { cpu, wall, ..Usage::default() },
+            usage: ResourceUsage { cpu, wall, ..ResourceUsage::default() },
             stdout: Vec::new(),
             stderr: Vec::new(),
             files: Vec::new(),
@@ -97,7 +97,7 @@ mod tests {
             (RunOutcome::Exited(101), Crashed),
             (RunOutcome::Signaled(6), Crashed),
             (RunOutcome::Signaled(11), Crashed),
-            (RunOutcome::OutputLimit { stream: Stream::Stdout }, SandboxViolation),
+            (RunOutcome::OutputLimit { stream: OutputStream::Stdout }, SandboxViolation),
             (RunOutcome::PidsLimit, SandboxViolation),
             (RunOutcome::FileSizeLimit, SandboxViolation),
             (RunOutcome::SeccompViolation, SandboxViolation),

@@ -64,7 +64,7 @@ impl Drop for RunningTask {
 }
 
 impl SharedStatus {
-    /// Call this only after [`Self::checked`], so that the first check always counts.
+    /// Call this only after [`Self::wait_for_first_check`], so that the first check always counts.
     pub(super) fn begin_task(self: &Arc<Self>) -> RunningTask {
         self.tasks.begun.fetch_add(1, Ordering::SeqCst);
         RunningTask(self.clone())
@@ -79,7 +79,7 @@ impl SharedStatus {
     }
 
     /// Blocks until the first check has ended.
-    pub(super) fn checked(&self) -> EngineStatus {
+    pub(super) fn wait_for_first_check(&self) -> EngineStatus {
         drop(self.ended.wait_while(self.lock(), |last| last.results.is_none()));
         self.get()
     }
@@ -226,7 +226,7 @@ mod tests {
         let (check, results) = start();
         assert_eq!(check.status.get(), EngineStatus::Unchecked);
         results.send(found(OTHER)).unwrap();
-        let status = check.status.checked();
+        let status = check.status.wait_for_first_check();
         assert_eq!(status.decline_reason(), Some(DeclineReason::NotConforming));
         for part in [&OTHER.to_string(), &EXPECTED.to_string(), "functions/Exp-3"] {
             assert!(status.to_string().contains(part), "{status}");
@@ -245,7 +245,7 @@ mod tests {
         };
         let killed = || Err(VectorsFailed::Sandbox("killed".to_owned()));
         results.send(found(EXPECTED)).unwrap();
-        check.status.checked();
+        check.status.wait_for_first_check();
         let task = check.status.begin_task();
         // The thread has judged the first failure by the time that it takes the second.
         end_check(killed());
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn an_injected_fault_can_falsify_the_digest() {
         let check = ConformanceCheck::start(EXPECTED, |_| found(EXPECTED)).unwrap();
-        assert_eq!(check.status.checked(), EngineStatus::Conforming);
+        assert_eq!(check.status.wait_for_first_check(), EngineStatus::Conforming);
         check.repeat(Some(Box::new(|_| OTHER)));
         let falsified = next_status(&check, &EngineStatus::Conforming);
         assert!(matches!(falsified, EngineStatus::NotConforming(_)));
@@ -285,7 +285,10 @@ mod tests {
     fn an_engine_conforms_only_while_the_chain_requires_its_digest() {
         let (check, results) = start();
         results.send(found(OTHER)).unwrap();
-        assert_eq!(check.status.checked().decline_reason(), Some(DeclineReason::NotConforming));
+        assert_eq!(
+            check.status.wait_for_first_check().decline_reason(),
+            Some(DeclineReason::NotConforming)
+        );
         check.status.require(OTHER);
         assert_eq!(check.status.get(), EngineStatus::Conforming);
     }

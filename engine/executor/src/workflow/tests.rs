@@ -6,7 +6,7 @@ use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::Lane::{self, Long, Short};
 
 use super::{Input, Intent, Scheduler};
-use crate::seat::Attempt::{self, Full, Trial};
+use crate::seat::RunAttempt::{self, Full, Trial};
 use crate::seat::fixtures::{job, order};
 use crate::seat::{ModelKey, RunOrder};
 
@@ -47,7 +47,7 @@ fn timed_out(number: u16) -> Input {
     Input::RunEnded { job: job(number), end: Err(CpuLimit) }
 }
 
-fn start(number: u16, model: u8, attempt: Attempt) -> Intent {
+fn start(number: u16, model: u8, attempt: RunAttempt) -> Intent {
     Intent::Start(with_model(order(number, Long, number.into()), model), attempt)
 }
 
@@ -348,5 +348,5 @@ fn a_preloaded_model_needs_no_load_and_pushes_no_other_out() {
     assert_eq!(scheduler.step(Input::LoadEnded { model: usage.model, end: Ok(200 * MIB) }), []);
     let other = crate::ModelUse { model: ModelKey { engine: 9, ..usage.model }, ..usage };
     assert_eq!(scheduler.step(Input::Preload(other)), []);
-    assert_eq!(scheduler.step(Input::Run(first.clone())), [Intent::Start(first, Attempt::Full)]);
+    assert_eq!(scheduler.step(Input::Run(first.clone())), [Intent::Start(first, RunAttempt::Full)]);
 }

@@ -27,14 +27,14 @@ const PANICKED: u8 = 2;
 
 /// The outcome of a case, the fuel that it used, and a hash of its samples.
 pub(crate) struct CaseResult {
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: CaseOutcome,
     pub(crate) fuel: u64,
     pub(crate) samples: u64,
     /// The time of the run, without loading.
     pub(crate) nanoseconds: u64,
 }
 
-pub(crate) enum Outcome {
+pub(crate) enum CaseOutcome {
     /// The outputs of the run, packed as `unpack` reads them.
     Completed(Vec<u8>),
     /// The model failed to load or to run.
@@ -89,7 +89,7 @@ pub(crate) fn run_case(
         Ok(model) => model,
         Err(error) => {
             return Ok(CaseResult {
-                outcome: Outcome::Failed(error),
+                outcome: CaseOutcome::Failed(error),
                 fuel: 0,
                 samples: 0,
                 nanoseconds: 0,
@@ -106,9 +106,9 @@ pub(crate) fn run_case(
     let outcome = match outputs {
         Ok(outputs) => {
             let names = model.outputs().iter().map(|output| output.name.as_str());
-            Outcome::Completed(pack(names.zip(&outputs))?)
+            CaseOutcome::Completed(pack(names.zip(&outputs))?)
         }
-        Err(error) => Outcome::Failed(error),
+        Err(error) => CaseOutcome::Failed(error),
     };
     let fuel = budget.fuel_used();
     Ok(CaseResult { outcome, fuel, samples: samples.finish(), nanoseconds })
@@ -137,8 +137,8 @@ pub(crate) fn serve(threads: usize, fuel: u64, freed: Freed) -> io::Result<()> {
                 let CaseResult { outcome, fuel, samples, nanoseconds } = result?;
                 let numbers = [fuel, samples, nanoseconds];
                 match outcome {
-                    Outcome::Completed(packed) => (COMPLETED, numbers, packed),
-                    Outcome::Failed(error) => {
+                    CaseOutcome::Completed(packed) => (COMPLETED, numbers, packed),
+                    CaseOutcome::Failed(error) => {
                         (FAILED, numbers, format!("{:?}: {error}", error.kind).into_bytes())
                     }
                 }

@@ -16,7 +16,7 @@ mod repeat;
 use std::error::Error;
 use std::process::ExitCode;
 
-use cases::{FUEL, Freed, Outcome, budget, run_case};
+use cases::{CaseOutcome, FUEL, Freed, budget, run_case};
 
 /// Exit code if the model fails to load or run.
 const MODEL_FAILED: u8 = 3;
@@ -35,8 +35,8 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
             let model = std::fs::read(model)?;
             let inputs = std::fs::read(inputs)?;
             match run_case(model, &inputs, budget(1, FUEL), Freed::ByTheRun)?.outcome {
-                Outcome::Completed(packed) => std::fs::write(outputs, packed)?,
-                Outcome::Failed(error) => {
+                CaseOutcome::Completed(packed) => std::fs::write(outputs, packed)?,
+                CaseOutcome::Failed(error) => {
                     eprintln!("{:?}: {error}", error.kind);
                     return Ok(ExitCode::from(MODEL_FAILED));
                 }

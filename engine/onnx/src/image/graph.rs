@@ -5,9 +5,9 @@ use std::io;
 use super::{ImageReader, ImageWriter, Stored, damaged, stored};
 use crate::attributes::{AttributeValue, Attributes};
 use crate::error::Result;
-use crate::graph::{Graph, Node, Subgraph, ValueSource};
+use crate::graph::{Graph, GraphNode, Subgraph, ValueSource};
 use crate::ops::{number_of, numbered};
-use crate::{Data, Dim, Dtype, Model, Sequence, Tensor, ValueInfo};
+use crate::{Dim, Dtype, Model, Sequence, Tensor, TensorData, ValueInfo};
 
 stored!(Model { graph, bytes, inputs, outputs });
 stored!(Graph { nodes, constants, inputs, slots, outputs });
@@ -26,7 +26,7 @@ stored!(AttributeValue {
     7: Graph
 });
 
-impl Stored for Node {
+impl Stored for GraphNode {
     fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
         image.write(&number_of(self.operator))?;
         image.write(&self.attributes.iter().count())?;
@@ -113,7 +113,7 @@ impl Stored for Tensor {
 
 macro_rules! stored_data {
     ($($number:ident)+) => {
-        impl Stored for Data {
+        impl Stored for TensorData {
             fn write(&self, image: &mut ImageWriter<'_>) -> io::Result<()> {
                 image.write(&self.dtype())?;
                 match self {

@@ -103,7 +103,8 @@ impl QueryTile<'_> {
 
         columns.fill([0.0; W]);
         let weights = |keys: &Range<usize>| &scores[keys.start - any.start..keys.end - any.start];
-        let [before, after] = [any.start..all.start, all.end..any.end];
+        let before = any.start..all.start;
+        let after = all.end..any.end;
         self.add_visible_values(weights(&before), before.start, &queries, columns);
         let blocks = weights(&all).chunks(VALUES_PER_BLOCK);
         for (first, weights) in all.step_by(VALUES_PER_BLOCK).zip(blocks) {

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use super::instructions::{Instructions, prefetch, vectorised_with, widest_with};
-use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, split_panels};
+use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, split_panels};
 use super::threads::{share_pieces, threads_for};
 use super::{Matrix, product};
 use crate::Buffer;
@@ -167,7 +167,7 @@ impl BlockPanels {
     }
 
     /// The product of one row and two panels, with vectors of up to 256 bits.
-    fn sums_of_pair(&self, left: &[f32], first: usize) -> [Row; 2] {
+    fn sums_of_pair(&self, left: &[f32], first: usize) -> [PanelRow; 2] {
         #[cfg(target_arch = "x86_64")]
         if self.zeros.is_none() {
             let panels = [self.panel(first), self.panel(first + 1)];
@@ -188,7 +188,7 @@ impl BlockPanels {
         &self,
         left: &[f32],
         first: usize,
-    ) -> [Row; P] {
+    ) -> [PanelRow; P] {
         let panels: [Panel<'_>; P] = std::array::from_fn(|at| self.panel(first + at));
         let per_word = 32 / BITS;
         let mut sums = [[0.0; PANEL_WIDTH]; P];
@@ -196,8 +196,8 @@ impl BlockPanels {
         let scales_ahead = P * self.shape.blocks();
         let mut word = 0;
         for (block, left) in left.chunks(self.shape.block).enumerate() {
-            let scales: [&Row; P] = std::array::from_fn(|at| &panels[at].scales[block]);
-            let zeros: [&Row; P] = std::array::from_fn(|at| &panels[at].zeros[block]);
+            let scales: [&PanelRow; P] = std::array::from_fn(|at| &panels[at].scales[block]);
+            let zeros: [&PanelRow; P] = std::array::from_fn(|at| &panels[at].zeros[block]);
             // The next call reads the next panels, which are too short for the processor's own prefetching.
             scales.iter().for_each(|scales| prefetch(*scales, scales_ahead));
             for factors in left.chunks(per_word) {
@@ -221,7 +221,7 @@ impl BlockPanels {
         &self,
         panel: usize,
         first: usize,
-        rows: &mut [Row],
+        rows: &mut [PanelRow],
     ) {
         let panel = self.panel(panel);
         let per_word = 32 / BITS;
@@ -251,9 +251,9 @@ impl BlockPanels {
 
 pub(super) struct Panel<'a> {
     pub(super) words: &'a [Words],
-    pub(super) scales: &'a [Row],
+    pub(super) scales: &'a [PanelRow],
     /// Not read if the matrix has no zero points.
-    zeros: &'a [Row],
+    zeros: &'a [PanelRow],
 }
 
 /// The weights of a panel at the `nth` step of these words.
@@ -261,9 +261,9 @@ pub(super) struct Panel<'a> {
 fn weights<const BITS: usize, const ZEROS: bool>(
     words: &Words,
     nth: usize,
-    zeros: &Row,
-    scales: &Row,
-) -> Row {
+    zeros: &PanelRow,
+    scales: &PanelRow,
+) -> PanelRow {
     std::array::from_fn(|at| {
         let highest = words[at] << ((32 - BITS - nth * BITS) % 32);
         let centred = match ZEROS {
@@ -292,8 +292,8 @@ impl Columns for BlockPanels {
         &'s self,
         panels: Range<usize>,
         rows: Range<usize>,
-        scratch: &'s mut [Row],
-    ) -> [&'s [Row]; PACKED_PANELS_MAX] {
+        scratch: &'s mut [PanelRow],
+    ) -> [&'s [PanelRow]; PACKED_PANELS_MAX] {
         // A block of steps of a product begins at a word.
         debug_assert!(rows.start.is_multiple_of(16));
         let steps = rows.len();

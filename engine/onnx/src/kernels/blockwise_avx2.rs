@@ -15,11 +15,15 @@ use zerocopy::transmute;
 
 use super::blockwise::{BlockShape, Panel};
 use super::instructions::{Instructions, prefetch};
-use super::packed::Row;
+use super::packed::PanelRow;
 
 /// The product of `left` and two panels without zero points. `None` if this loop cannot compute it: for
 /// other widths, a partial block, or a scale that is too small to be divided exactly.
-pub(super) fn sums(shape: BlockShape, left: &[f32], panels: &[Panel<'_>; 2]) -> Option<[Row; 2]> {
+pub(super) fn sums(
+    shape: BlockShape,
+    left: &[f32],
+    panels: &[Panel<'_>; 2],
+) -> Option<[PanelRow; 2]> {
     if !Instructions::Avx2.is_available() || !left.len().is_multiple_of(shape.block) {
         return None;
     }
@@ -39,7 +43,7 @@ fn sums_of<const N: usize>(
     block: usize,
     left: &[f32],
     [a, b]: &[Panel<'_>; 2],
-) -> Option<[Row; 2]> {
+) -> Option<[PanelRow; 2]> {
     let power = (1_u32 << (32 - 32 / N)) as f32;
     let words_ahead = 2 * a.words.len();
     let scales_ahead = 2 * a.scales.len();

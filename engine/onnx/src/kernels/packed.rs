@@ -19,7 +19,7 @@ pub(super) const STRIP_HEIGHT: usize = 6;
 pub(super) const PACKED_PANELS_MAX: usize = 16;
 
 /// One row of a panel.
-pub(super) type Row = [f32; PANEL_WIDTH];
+pub(super) type PanelRow = [f32; PANEL_WIDTH];
 
 /// Rows aligned to cache lines: reading an unaligned row touches two lines.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl AlignedRows {
         Self { buffer, first }
     }
 
-    pub(super) fn get_mut(&mut self) -> &mut [Row] {
+    pub(super) fn get_mut(&mut self) -> &mut [PanelRow] {
         self.buffer[self.first..].as_chunks_mut().0
     }
 }
@@ -181,8 +181,8 @@ pub(super) trait Columns: Sync {
         &'s self,
         panels: Range<usize>,
         rows: Range<usize>,
-        scratch: &'s mut [Row],
-    ) -> [&'s [Row]; PACKED_PANELS_MAX];
+        scratch: &'s mut [PanelRow],
+    ) -> [&'s [PanelRow]; PACKED_PANELS_MAX];
 }
 
 /// Splits `scratch` into panels of `rows` rows, skipping the spare row after each.
@@ -223,7 +223,7 @@ impl Panels {
     }
 
     #[inline(always)]
-    fn packed_rows(&self) -> &[Row] {
+    fn packed_rows(&self) -> &[PanelRow] {
         let count = self.columns.div_ceil(PANEL_WIDTH) * (self.steps + 1);
         &self.data[self.first..].as_chunks().0[..count]
     }
@@ -260,8 +260,8 @@ impl Columns for Panels {
         &'s self,
         panels: Range<usize>,
         rows: Range<usize>,
-        _: &'s mut [Row],
-    ) -> [&'s [Row]; PACKED_PANELS_MAX] {
+        _: &'s mut [PanelRow],
+    ) -> [&'s [PanelRow]; PACKED_PANELS_MAX] {
         let data = self.packed_rows();
         std::array::from_fn(|at| match panels.start + at {
             panel if panel < panels.end => &data[panel * (self.steps + 1)..][rows.clone()],
@@ -278,8 +278,8 @@ impl Columns for Matrix<'_, f32> {
         &'s self,
         panels: Range<usize>,
         rows: Range<usize>,
-        scratch: &'s mut [Row],
-    ) -> [&'s [Row]; PACKED_PANELS_MAX] {
+        scratch: &'s mut [PanelRow],
+    ) -> [&'s [PanelRow]; PACKED_PANELS_MAX] {
         let steps = rows.len();
         if steps == 0 {
             return [&[]; PACKED_PANELS_MAX];
@@ -325,7 +325,7 @@ fn pack_strided_panel(
     column_stride: usize,
     row_stride: usize,
     columns: usize,
-    rows: &mut [Row],
+    rows: &mut [PanelRow],
 ) {
     // Padding columns repeat the last column; their results are discarded.
     let sources: [&[f32]; PANEL_WIDTH] =

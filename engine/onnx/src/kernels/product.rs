@@ -13,9 +13,9 @@
 use std::ops::Range;
 
 use super::packed::{
-    AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Panels, Row, STRIP_HEIGHT, Strips,
+    AlignedRows, Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, Panels, STRIP_HEIGHT, Strips,
 };
-use super::threads::{Part, fill_in_parallel};
+use super::threads::{OutputPart, fill_in_parallel};
 use super::tile::{Prefetch, Tile, leftover_panels_per_tile, panels_per_tile};
 use super::{Instructions, Matrix, Windows, vectorised};
 
@@ -110,7 +110,7 @@ impl<C: Columns> Product<'_, C> {
 
     /// Computes one thread's part. The loops run over blocks of steps, then blocks of strips, then
     /// groups of panels.
-    fn write_part(&self, mut part: Part<'_>, instructions: Instructions) {
+    fn write_part(&self, mut part: OutputPart<'_>, instructions: Instructions) {
         let panels = part.rows.first().map_or(0, |row| row.len().div_ceil(PANEL_WIDTH));
         let strips = part.rows.len().div_ceil(STRIP_HEIGHT);
         let steps_max = if C::IS_PACKED { PACKED_STEPS_PER_BLOCK } else { STEPS_PER_BLOCK };
@@ -152,7 +152,7 @@ impl<C: Columns> Product<'_, C> {
         &self,
         steps: &Range<usize>,
         strip: usize,
-        panels: &[&[Row]],
+        panels: &[&[PanelRow]],
         rows: &mut [&mut [f32]],
         column: usize,
         instructions: Instructions,

@@ -24,7 +24,7 @@ pub(crate) fn threads_for(multiplications: usize, threads: usize) -> usize {
 }
 
 /// A range of an output's rows, or a range of columns in all rows.
-pub(super) struct Part<'o> {
+pub(super) struct OutputPart<'o> {
     /// Index of the strip of the left operand at which the part's rows begin.
     pub(super) first_strip: usize,
     /// Index of the panel of the right operand at which the part's columns begin.
@@ -32,7 +32,7 @@ pub(super) struct Part<'o> {
     pub(super) rows: Vec<&'o mut [f32]>,
 }
 
-impl Part<'_> {
+impl OutputPart<'_> {
     /// Splits the whole output for `threads` threads: by rows if there are more strips than panels,
     /// else by columns.
     fn split(self, threads: usize) -> Vec<Self> {
@@ -44,7 +44,7 @@ impl Part<'_> {
             let per_part = strips.div_ceil(threads);
             let mut rows = self.rows.into_iter().peekable();
             while rows.peek().is_some() {
-                split.push(Part {
+                split.push(OutputPart {
                     first_strip: per_part * split.len(),
                     first_panel: 0,
                     rows: rows.by_ref().take(per_part * STRIP_HEIGHT).collect(),
@@ -58,7 +58,7 @@ impl Part<'_> {
         for first_panel in (0..panels).step_by(per_part) {
             let first_strip = 0;
             let rows = Vec::with_capacity(self.rows.len());
-            split.push(Part { first_strip, first_panel, rows });
+            split.push(OutputPart { first_strip, first_panel, rows });
         }
         for row in self.rows {
             let pieces = row.chunks_mut(per_part * PANEL_WIDTH);
@@ -75,9 +75,9 @@ pub(super) fn fill_in_parallel(
     columns: usize,
     multiplications: usize,
     threads: usize,
-    fill: impl Fn(Part<'_>) + Sync,
+    fill: impl Fn(OutputPart<'_>) + Sync,
 ) {
-    let whole = Part {
+    let whole = OutputPart {
         first_strip: 0,
         first_panel: 0,
         rows: out.chunks_exact_mut(columns.max(1)).collect(),

@@ -3,7 +3,7 @@
 //! four panels (16 columns each of the right operand). A step is one index of the inner dimension.
 
 use super::instructions::{Instructions, prefetch, vectorised_with, widest_with};
-use super::packed::{PANEL_WIDTH, Row, STRIP_HEIGHT};
+use super::packed::{PANEL_WIDTH, PanelRow, STRIP_HEIGHT};
 
 /// The number of panels in a tile if the left operand has `rows` rows. A tile needs enough sums to
 /// hide the latency of an addition, but all of them must fit in the registers.
@@ -38,7 +38,7 @@ pub(super) struct Tile<'a, 'o> {
     /// Rows of the strip, including padding; `left` has the shape `[steps, height]`.
     pub(super) height: usize,
     pub(super) left: &'a [f32],
-    pub(super) right: &'a [&'a [Row]],
+    pub(super) right: &'a [&'a [PanelRow]],
     /// The output rows of the strip, without padding.
     pub(super) rows: &'a mut [&'o mut [f32]],
     /// First output column of the tile.
@@ -97,7 +97,7 @@ impl Tile<'_, '_> {
                 copy::<P>(&row[self.column..], sums.as_flattened_mut(), width);
             }
         }
-        let mut right: [&[Row]; P] = [&[]; P];
+        let mut right: [&[PanelRow]; P] = [&[]; P];
         right.copy_from_slice(&self.right[..P]);
         let mut sums = add_products(self.left.as_chunks::<R>().0, right, sums, self.prefetch);
         if let Some(bias) = self.bias {
@@ -126,10 +126,10 @@ fn copy<const P: usize>(from: &[f32], to: &mut [f32], width: usize) {
 #[inline(always)]
 fn add_products<const R: usize, const P: usize>(
     left: &[[f32; R]],
-    right: [&[Row]; P],
-    mut sums: [[Row; P]; R],
+    right: [&[PanelRow]; P],
+    mut sums: [[PanelRow; P]; R],
     ahead: Prefetch,
-) -> [[Row; P]; R] {
+) -> [[PanelRow; P]; R] {
     let right = right.map(|panel| &panel[..left.len()]);
     for (step, factors) in left.iter().enumerate() {
         // Overflow checks would add branches to this loop.

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, Row, split_panels};
+use super::packed::{Columns, PACKED_PANELS_MAX, PANEL_WIDTH, PanelRow, split_panels};
 use super::{MatrixElement, vectorised};
 
 /// Padding that an input needs at its end, in elements: [`slide`] reads whole vectors past the last window.
@@ -67,7 +67,7 @@ impl<T> Windows<'_, T> {
                     }
                 }
             }
-            next = next + count;
+            next += count;
             rest = following;
         }
     }
@@ -83,7 +83,7 @@ impl<T> Windows<'_, T> {
             runs[count] = (column, self.lines[line] + offset);
             count += 1;
             column += self.width - offset;
-            line = line + 1;
+            line += 1;
             offset = 0;
         }
         (runs, count)
@@ -98,8 +98,8 @@ impl Columns for Windows<'_, f32> {
         &'s self,
         panels: Range<usize>,
         rows: Range<usize>,
-        scratch: &'s mut [Row],
-    ) -> [&'s [Row]; PACKED_PANELS_MAX] {
+        scratch: &'s mut [PanelRow],
+    ) -> [&'s [PanelRow]; PACKED_PANELS_MAX] {
         let taps = &self.taps[rows];
         self.pack(
             panels,

@@ -8,7 +8,7 @@ use crate::proto;
 /// The body of the function under construction: its nodes in execution order.
 #[derive(Default)]
 pub(super) struct Expansion {
-    nodes: Vec<proto::Node>,
+    nodes: Vec<proto::NodeProto>,
 }
 
 impl Expansion {
@@ -19,9 +19,9 @@ impl Expansion {
         operator: &str,
         inputs: &str,
         outputs: &str,
-        attributes: &[proto::Attribute],
+        attributes: &[proto::AttributeProto],
     ) {
-        self.nodes.push(proto::Node {
+        self.nodes.push(proto::NodeProto {
             op_type: operator.to_owned(),
             input: names(inputs),
             output: names(outputs),
@@ -36,7 +36,7 @@ impl Expansion {
         operator: &str,
         inputs: &str,
         outputs: &str,
-        attributes: &[proto::Attribute],
+        attributes: &[proto::AttributeProto],
     ) {
         self.add(operator, inputs, outputs, attributes);
         if let Some(node) = self.nodes.last_mut() {
@@ -60,16 +60,18 @@ impl Expansion {
     /// outputs by position. An input that `node` omits is also omitted wherever the body names it.
     pub(super) fn replacing(
         self,
-        node: &proto::Node,
+        node: &proto::NodeProto,
         inputs: &str,
         outputs: &str,
-    ) -> proto::Function {
+    ) -> proto::FunctionProto {
         // Inlining rejects a node with an attribute that the function does not declare.
         let attributes = node.attribute.iter();
         let imports = [("", OPSETS.1), ("com.microsoft", MICROSOFT_OPSETS.1)];
-        let imports = imports
-            .map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
-        proto::Function {
+        let imports = imports.map(|(domain, version)| proto::OperatorSetIdProto {
+            domain: domain.to_owned(),
+            version,
+        });
+        proto::FunctionProto {
             input: names(inputs),
             output: names(outputs),
             attribute: attributes.map(|attribute| attribute.name.clone()).collect(),
@@ -88,29 +90,29 @@ fn names(names: &str) -> Vec<String> {
 }
 
 /// Whether a node has the optional input at this position.
-pub(super) fn has_input(node: &proto::Node, at: usize) -> bool {
+pub(super) fn has_input(node: &proto::NodeProto, at: usize) -> bool {
     node.input.get(at).is_some_and(|name| !name.is_empty())
 }
 
 /// Whether a node names the output at this position.
-pub(super) fn has_output(node: &proto::Node, at: usize) -> bool {
+pub(super) fn has_output(node: &proto::NodeProto, at: usize) -> bool {
     node.output.get(at).is_some_and(|name| !name.is_empty())
 }
 
-pub(super) fn int(name: &str, i: i64) -> proto::Attribute {
-    proto::Attribute { name: name.to_owned(), i, ..Default::default() }
+pub(super) fn int(name: &str, i: i64) -> proto::AttributeProto {
+    proto::AttributeProto { name: name.to_owned(), i, ..Default::default() }
 }
 
-fn ints(name: &str, ints: &[i64]) -> proto::Attribute {
-    proto::Attribute { name: name.to_owned(), ints: ints.to_vec(), ..Default::default() }
+fn ints(name: &str, ints: &[i64]) -> proto::AttributeProto {
+    proto::AttributeProto { name: name.to_owned(), ints: ints.to_vec(), ..Default::default() }
 }
 
-pub(super) fn float(name: &str, f: f32) -> proto::Attribute {
-    proto::Attribute { name: name.to_owned(), f, ..Default::default() }
+pub(super) fn float(name: &str, f: f32) -> proto::AttributeProto {
+    proto::AttributeProto { name: name.to_owned(), f, ..Default::default() }
 }
 
-pub(super) fn text(name: &str, text: &str) -> proto::Attribute {
-    proto::Attribute {
+pub(super) fn text(name: &str, text: &str) -> proto::AttributeProto {
+    proto::AttributeProto {
         name: name.to_owned(),
         s: text.as_bytes().to_vec().into(),
         ..Default::default()

@@ -91,7 +91,7 @@ pub(super) const OPERATORS: &[Operator] = &[
 const ACTIVATION: AttributeSpec = attribute("activation", Kind::String);
 
 /// `Gelu(x + bias)`, where the bias is optional.
-fn gelu(node: &proto::Node, approximate: &str) -> proto::Function {
+fn gelu(node: &proto::NodeProto, approximate: &str) -> proto::FunctionProto {
     let mut body = Expansion::default();
     let mut last_value = "x";
     if has_input(node, 1) {
@@ -103,7 +103,7 @@ fn gelu(node: &proto::Node, approximate: &str) -> proto::Function {
 }
 
 /// `x · sigmoid(alpha · x)`.
-fn quick_gelu(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn quick_gelu(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto> {
     let mut body = Expansion::default();
     let alpha = float("alpha", attributes.float("alpha").unwrap_or(1.702));
     body.add("Swish", "x", "y", &[alpha]);
@@ -112,7 +112,10 @@ fn quick_gelu(node: &proto::Node, attributes: &Attributes) -> Result<proto::Func
 
 /// Normalises `x + skip + bias`, where the bias is optional. The sum is an output, too. `scale` and
 /// `shift` are onnxruntime's inputs `gamma` and `beta`.
-fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn skip_normalization(
+    node: &proto::NodeProto,
+    attributes: &Attributes,
+) -> Result<proto::FunctionProto> {
     if has_output(node, 1) || has_output(node, 2) {
         return Err(unsupported("the mean or inv_std_var output"));
     }
@@ -134,7 +137,7 @@ fn skip_normalization(node: &proto::Node, attributes: &Attributes) -> Result<pro
 }
 
 /// Returns the node's `epsilon` attribute, or onnxruntime's default for it.
-fn epsilon(attributes: &Attributes) -> proto::Attribute {
+fn epsilon(attributes: &Attributes) -> proto::AttributeProto {
     float("epsilon", attributes.float("epsilon").unwrap_or(1e-12))
 }
 
@@ -144,7 +147,7 @@ fn epsilon(attributes: &Attributes) -> proto::Attribute {
 ///
 /// The optional inputs are 1 `segments`, 4 `segment_vectors`, 7 `mask` and, unless the tables are
 /// quantised, 8 `positions`, which defaults to 0, 1, 2 and so on.
-fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn embedding(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto> {
     let quantised = node.op_type == "QEmbedLayerNormalization";
     // With quantised tables, gather first, so that only the selected rows are dequantised.
     let gathered_name = |name: &str| match quantised {
@@ -207,7 +210,7 @@ fn embedding(node: &proto::Node, attributes: &Attributes) -> Result<proto::Funct
 }
 
 /// `alpha · A · B`, where `transA` and `transB` transpose the last two axes of an operand.
-fn fused_matmul(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn fused_matmul(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto> {
     let is_set = |name: &str| attributes.int(name).is_some_and(|flag| flag != 0);
     let mut body = Expansion::default();
     let mut operand = |flag: &str, name: &str, transposed: &str| {
@@ -228,11 +231,11 @@ fn fused_matmul(node: &proto::Node, attributes: &Attributes) -> Result<proto::Fu
 
 /// `activation(Gemm(a, b, c))` or `activation(Conv(x, w, b) + z)`, where `z` is optional.
 fn with_activation(
-    node: &proto::Node,
+    node: &proto::NodeProto,
     attributes: &Attributes,
     operator: &str,
     inputs: &str,
-) -> Result<proto::Function> {
+) -> Result<proto::FunctionProto> {
     let mut body = Expansion::default();
     let forwarded: Vec<_> = node
         .attribute
@@ -282,7 +285,7 @@ fn with_activation(
 ///
 /// Among the names of inputs, `scores` is onnxruntime's `attention_bias`, which is added to the attention scores.
 /// `QAttention` has no such input; the name after its last input makes `scores` count as omitted.
-fn attention(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn attention(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto> {
     let mut body = Expansion::default();
     let mut last_value = "product";
     let (names, past_position) = if node.op_type == "QAttention" {

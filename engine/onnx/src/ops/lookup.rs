@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use crate::convert::Number;
 use crate::error::{Result, unsupported_type};
 use crate::tensor::by_type;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// A map from elements to their index in a list. Duplicates map to the last index; all NaNs are equal.
 pub(super) struct Lookup {
@@ -21,7 +21,7 @@ impl Lookup {
     pub(super) fn new(list: &Tensor) -> Result<Self> {
         let mut numbers = HashMap::new();
         let mut texts = HashMap::new();
-        if let Data::String(list) = list.data() {
+        if let TensorData::String(list) = list.data() {
             texts = list.iter().cloned().zip(0..).collect();
         } else {
             by_type!(list.data(), [F32 F64 I16 I32 I64], list => {
@@ -42,7 +42,7 @@ impl Lookup {
         if elements.dtype() != self.dtype {
             return Err(unsupported_type(elements.dtype()));
         }
-        if let Data::String(elements) = elements.data() {
+        if let TensorData::String(elements) = elements.data() {
             let indices = elements.iter().map(|text| self.texts.get(text).copied());
             return Ok(indices.collect());
         }

@@ -23,7 +23,7 @@ use crate::call::Call;
 use crate::dtype::Types;
 use crate::error::{Result, trap};
 use crate::kernels::Matrix;
-use crate::operator::{AttributeSpec, Claim, Kind, Operator, Prepared, attribute, operator};
+use crate::operator::{AttributeSpec, Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 use gates::Activation;
@@ -162,7 +162,7 @@ fn run_layer<T: StateElement>(
 /// `constants`. Weights that cannot be packed now are left to `pack_remaining`.
 fn pack_constants(
     constants: &mut [Option<Tensor>],
-    claim: Claim<'_>,
+    claim: ReserveFn<'_>,
     cell: Cell,
     pack: Pack<f32>,
 ) -> Prepared {

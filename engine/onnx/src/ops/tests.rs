@@ -2,7 +2,7 @@
 //! overflow, and a loop over one would never end. Inputs that list axes, lengths or indices may
 //! also be arbitrarily long.
 
-use crate::testing::{Case, graph, model, node, tensor};
+use crate::testing::{TestNode, graph, model, node, tensor};
 use crate::{Dtype, Tensor, proto};
 
 const HUGE: usize = 1 << 62;
@@ -114,9 +114,9 @@ fn rnn_accepts_an_input_size_of_zero() {
 
 #[test]
 fn models_with_empty_weights_can_be_loaded() {
-    let loads = |case: Case, inputs: &str, dtype: Dtype, dims: &[i64]| {
+    let loads = |case: TestNode, inputs: &str, dtype: Dtype, dims: &[i64]| {
         let mut graph = graph("x r", vec![case.wired(inputs, "y")], "y");
-        graph.initializer.push(proto::Tensor {
+        graph.initializer.push(proto::TensorProto {
             name: "w".to_owned(),
             dims: dims.to_vec(),
             data_type: i32::try_from(dtype.code()).unwrap(),

@@ -7,9 +7,9 @@ use prost::bytes::Bytes;
 use crate::proto;
 
 /// A node whose attributes are added by the caller.
-pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> proto::Node {
+pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> proto::NodeProto {
     let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    proto::Node {
+    proto::NodeProto {
         op_type: operator.to_owned(),
         input: owned(inputs),
         output: owned(outputs),
@@ -18,15 +18,15 @@ pub(crate) fn node(operator: &str, inputs: &[&str], outputs: &[&str]) -> proto::
 }
 
 /// An input or output of float32 elements without a declared shape.
-pub(crate) fn value_info(name: &str) -> proto::ValueInfo {
+pub(crate) fn value_info(name: &str) -> proto::ValueInfoProto {
     let tensor_type = Some(proto::TensorType { elem_type: 1, shape: None });
-    proto::ValueInfo { name: name.to_owned(), r#type: Some(proto::ValueType { tensor_type }) }
+    proto::ValueInfoProto { name: name.to_owned(), r#type: Some(proto::TypeProto { tensor_type }) }
 }
 
 /// A constant of float32 elements in `raw_data`.
-pub(crate) fn constant(name: &str, dims: &[i64], elements: &[f32]) -> proto::Tensor {
+pub(crate) fn constant(name: &str, dims: &[i64], elements: &[f32]) -> proto::TensorProto {
     let bytes = elements.iter().flat_map(|element| element.to_le_bytes());
-    proto::Tensor {
+    proto::TensorProto {
         name: name.to_owned(),
         dims: dims.to_vec(),
         data_type: 1,
@@ -36,8 +36,8 @@ pub(crate) fn constant(name: &str, dims: &[i64], elements: &[f32]) -> proto::Ten
 }
 
 /// `y = Relu(x + c)`.
-pub(crate) fn graph() -> proto::Graph {
-    proto::Graph {
+pub(crate) fn graph() -> proto::GraphProto {
+    proto::GraphProto {
         node: vec![node("Add", &["x", "c"], &["sum"]), node("Relu", &["sum"], &["y"])],
         initializer: vec![constant("c", &[2, 1], &[1.0, -1.0])],
         input: vec![value_info("x")],
@@ -47,20 +47,20 @@ pub(crate) fn graph() -> proto::Graph {
 }
 
 /// A model with this graph, in operator set 17.
-pub(crate) fn model(graph: proto::Graph) -> proto::Model {
+pub(crate) fn model(graph: proto::GraphProto) -> proto::ModelProto {
     let domain = String::new();
     let version = 17;
-    proto::Model {
+    proto::ModelProto {
         ir_version: 8,
         graph: Some(graph),
-        opset_import: vec![proto::OperatorSet { domain, version }],
+        opset_import: vec![proto::OperatorSetIdProto { domain, version }],
         functions: Vec::new(),
         metadata_props: Vec::new(),
     }
 }
 
 /// Loads a model that must be rejected, and returns the kind of error.
-pub(crate) fn load_error(model: &proto::Model) -> ErrorKind {
+pub(crate) fn load_error(model: &proto::ModelProto) -> ErrorKind {
     load_error_of_bytes(model.encode_to_vec())
 }
 

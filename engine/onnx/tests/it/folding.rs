@@ -9,7 +9,7 @@ use crate::proto;
 
 /// Loads `graph` with this much fuel for folding, and runs it on `[1, 2]`. Returns the output and
 /// the fuel that the run used.
-fn run(graph: &proto::Graph, folding_fuel: u64) -> Result<(Tensor, u64), ErrorKind> {
+fn run(graph: &proto::GraphProto, folding_fuel: u64) -> Result<(Tensor, u64), ErrorKind> {
     let limits = Limits { folding_fuel, ..Limits::default() };
     let model = Model::load(model(graph.clone()).encode_to_vec(), &limits).unwrap();
     let input = Tensor::new([1, 2], vec![1.0_f32, 2.0]).unwrap();
@@ -56,24 +56,25 @@ fn constant_nodes_that_fail_do_so_at_run_time() {
 
 #[test]
 fn random_nodes_in_a_loop_are_not_folded() {
-    let attribute = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
+    let attribute =
+        |name: &str| proto::AttributeProto { name: name.to_owned(), ..Default::default() };
     let mut draw = node("RandomUniform", &[], &["drawn"]);
-    draw.attribute.push(proto::Attribute { ints: vec![2], ..attribute("shape") });
-    let body = proto::Graph {
+    draw.attribute.push(proto::AttributeProto { ints: vec![2], ..attribute("shape") });
+    let body = proto::GraphProto {
         node: vec![draw],
         input: vec![value_info("iteration"), value_info("going")],
         output: vec![value_info("going"), value_info("drawn")],
         ..Default::default()
     };
     let mut repeat = node("Loop", &["times", ""], &["all"]);
-    repeat.attribute.push(proto::Attribute { g: Some(body), ..attribute("body") });
-    let times = proto::Tensor {
+    repeat.attribute.push(proto::AttributeProto { g: Some(body), ..attribute("body") });
+    let times = proto::TensorProto {
         name: "times".to_owned(),
         data_type: 7,
         raw_data: 2_i64.to_le_bytes().to_vec().into(),
         ..Default::default()
     };
-    let graph = proto::Graph {
+    let graph = proto::GraphProto {
         node: vec![repeat],
         initializer: vec![times],
         output: vec![value_info("all")],

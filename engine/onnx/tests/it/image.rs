@@ -15,7 +15,7 @@ fn bytes_of(model: Model) -> Vec<u8> {
     bytes
 }
 
-fn image_of(graph: proto::Graph) -> &'static [u8] {
+fn image_of(graph: proto::GraphProto) -> &'static [u8] {
     let model = Model::load(model(graph).encode_to_vec(), &Limits::default()).unwrap();
     Image::leak(&bytes_of(model))
 }
@@ -44,7 +44,7 @@ fn an_image_changes_nothing_about_a_run() {
 #[test]
 fn opening_an_image_copies_no_weights() {
     let weights = vec![0.5; 512 * 512];
-    let graph = proto::Graph {
+    let graph = proto::GraphProto {
         node: vec![node("MatMul", &["x", "packed"], &["p"]), node("Add", &["p", "plain"], &["y"])],
         initializer: ["packed", "plain"].map(|name| constant(name, &[512, 512], &weights)).into(),
         ..graph()
@@ -58,16 +58,16 @@ fn opening_an_image_copies_no_weights() {
 
 /// A model whose `TreeEnsembleRegressor` has `count` trees. In each, two branches lead to one leaf.
 fn forest(count: i64) -> Model {
-    let named = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
-    let ints = |name: &str, tree: &[i64]| proto::Attribute {
+    let named = |name: &str| proto::AttributeProto { name: name.to_owned(), ..Default::default() };
+    let ints = |name: &str, tree: &[i64]| proto::AttributeProto {
         ints: (0..count).flat_map(|_| tree.iter().copied()).collect(),
         ..named(name)
     };
-    let floats = |name: &str, tree: &[f32]| proto::Attribute {
+    let floats = |name: &str, tree: &[f32]| proto::AttributeProto {
         floats: (0..count).flat_map(|_| tree.iter().copied()).collect(),
         ..named(name)
     };
-    let tree_ids = |name: &str, entries: usize| proto::Attribute {
+    let tree_ids = |name: &str, entries: usize| proto::AttributeProto {
         ints: (0..count).flat_map(|id| vec![id; entries]).collect(),
         ..named(name)
     };
@@ -78,7 +78,7 @@ fn forest(count: i64) -> Model {
         tree_ids("nodes_treeids", 4),
         ints("nodes_nodeids", &[0, 1, 2, 3]),
         ints("nodes_featureids", &[0; 4]),
-        proto::Attribute { strings: modes.map(Into::into).collect(), ..named("nodes_modes") },
+        proto::AttributeProto { strings: modes.map(Into::into).collect(), ..named("nodes_modes") },
         floats("nodes_values", &[1.0, 2.0, 0.0, 0.0]),
         ints("nodes_truenodeids", &[2, 2, 0, 0]),
         ints("nodes_falsenodeids", &[1, 3, 0, 0]),
@@ -86,11 +86,12 @@ fn forest(count: i64) -> Model {
         ints("target_nodeids", &[2, 3]),
         ints("target_ids", &[0, 0]),
         floats("target_weights", &[1.0, -1.0]),
-        proto::Attribute { i: 1, ..named("n_targets") },
+        proto::AttributeProto { i: 1, ..named("n_targets") },
     ];
-    let mut file = model(proto::Graph { node: vec![trees], ..graph() });
+    let mut file = model(proto::GraphProto { node: vec![trees], ..graph() });
     file.opset_import.retain(|opset| opset.domain != "ai.onnx.ml");
-    file.opset_import.push(proto::OperatorSet { domain: "ai.onnx.ml".to_owned(), version: 3 });
+    file.opset_import
+        .push(proto::OperatorSetIdProto { domain: "ai.onnx.ml".to_owned(), version: 3 });
     Model::load(file.encode_to_vec(), &Limits::default()).unwrap()
 }
 
@@ -113,9 +114,9 @@ fn opening_an_image_builds_no_trees() {
 
 #[test]
 fn a_constant_that_many_subgraphs_capture_is_stored_once() {
-    let branch = |name: &str| proto::Attribute {
+    let branch = |name: &str| proto::AttributeProto {
         name: name.to_owned(),
-        g: Some(proto::Graph { output: vec![value_info("c")], ..Default::default() }),
+        g: Some(proto::GraphProto { output: vec![value_info("c")], ..Default::default() }),
         ..Default::default()
     };
     let mut graph = graph();

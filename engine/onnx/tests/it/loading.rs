@@ -14,44 +14,50 @@ const MIB: usize = 1 << 20;
 /// Bytes in a row of the table.
 const WIDTH: i64 = 1_024;
 
-fn raw(name: &str, dims: &[i64], data_type: i32, bytes: Vec<u8>) -> proto::Tensor {
-    proto::Tensor { data_type, raw_data: bytes.into(), ..constant(name, dims, &[]) }
+fn raw(name: &str, dims: &[i64], data_type: i32, bytes: Vec<u8>) -> proto::TensorProto {
+    proto::TensorProto { data_type, raw_data: bytes.into(), ..constant(name, dims, &[]) }
 }
 
 /// Gathers the rows `ids` of the table `gathered`, and multiplies them by the table `w` inside an `If`. If the
 /// names differ, there are two equal tables.
-fn embedding_and_head(rows: i64, bits: i64, gathered: &str) -> proto::Graph {
+fn embedding_and_head(rows: i64, bits: i64, gathered: &str) -> proto::GraphProto {
     let steps = WIDTH * 8 / bits;
     let count = usize::try_from(rows).unwrap();
-    let named = |name: &str| proto::Attribute { name: name.to_owned(), ..Default::default() };
-    let value = |name: &str| proto::ValueInfo { name: name.to_owned(), r#type: None };
-    let quantized = |node: proto::Node, more: &[(&str, i64)]| {
+    let named = |name: &str| proto::AttributeProto { name: name.to_owned(), ..Default::default() };
+    let value = |name: &str| proto::ValueInfoProto { name: name.to_owned(), r#type: None };
+    let quantized = |node: proto::NodeProto, more: &[(&str, i64)]| {
         let ints = [&[("bits", bits), ("block_size", steps)], more].concat();
-        let attribute = ints.into_iter().map(|(name, i)| proto::Attribute { i, ..named(name) });
-        proto::Node { domain: "com.microsoft".to_owned(), attribute: attribute.collect(), ..node }
+        let attribute =
+            ints.into_iter().map(|(name, i)| proto::AttributeProto { i, ..named(name) });
+        proto::NodeProto {
+            domain: "com.microsoft".to_owned(),
+            attribute: attribute.collect(),
+            ..node
+        }
     };
     let head =
         quantized(node("MatMulNBits", &["rows", "w", "s"], &["p"]), &[("K", steps), ("N", rows)]);
-    let branch = proto::Graph { node: vec![head], output: vec![value("p")], ..Default::default() };
+    let branch =
+        proto::GraphProto { node: vec![head], output: vec![value("p")], ..Default::default() };
     let branches = ["then_branch", "else_branch"]
-        .map(|name| proto::Attribute { g: Some(branch.clone()), ..named(name) });
+        .map(|name| proto::AttributeProto { g: Some(branch.clone()), ..named(name) });
     let length = count * usize::try_from(WIDTH).unwrap();
     let mut numbers = Vec::from_iter(0..251_u8).repeat(length / 251 + 1);
     numbers.truncate(length);
     let table = raw("w", &[rows, 1, WIDTH], 2, numbers);
-    let copy =
-        (gathered != "w").then(|| proto::Tensor { name: gathered.to_owned(), ..table.clone() });
+    let copy = (gathered != "w")
+        .then(|| proto::TensorProto { name: gathered.to_owned(), ..table.clone() });
     let constants = [
         table,
         constant("s", &[rows, 1], &vec![0.5; count]),
         raw("shape", &[2], 7, [rows, WIDTH].map(i64::to_le_bytes).concat()),
         raw("yes", &[], 9, vec![1]),
     ];
-    proto::Graph {
+    proto::GraphProto {
         node: vec![
             node("Reshape", &[gathered, "shape"], &["flat"]),
             quantized(node("GatherBlockQuantized", &["flat", "ids", "s"], &["rows"]), &[]),
-            proto::Node { attribute: branches.into(), ..node("If", &["yes"], &["y"]) },
+            proto::NodeProto { attribute: branches.into(), ..node("If", &["yes"], &["y"]) },
         ],
         initializer: constants.into_iter().chain(copy).collect(),
         input: vec![value("ids")],
@@ -60,9 +66,11 @@ fn embedding_and_head(rows: i64, bits: i64, gathered: &str) -> proto::Graph {
     }
 }
 
-fn file(graph: proto::Graph) -> Vec<u8> {
+fn file(graph: proto::GraphProto) -> Vec<u8> {
     let mut model = model(graph);
-    model.opset_import.push(proto::OperatorSet { domain: "com.microsoft".to_owned(), version: 1 });
+    model
+        .opset_import
+        .push(proto::OperatorSetIdProto { domain: "com.microsoft".to_owned(), version: 1 });
     model.encode_to_vec()
 }
 

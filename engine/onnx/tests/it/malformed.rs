@@ -13,16 +13,16 @@ use crate::proto;
 
 /// Applies `change` to the valid graph `y = Relu(x + c)`, and asserts that loading fails with
 /// `kind`.
-fn assert_rejected(name: &str, kind: ErrorKind, change: impl FnOnce(&mut proto::Graph)) {
+fn assert_rejected(name: &str, kind: ErrorKind, change: impl FnOnce(&mut proto::GraphProto)) {
     let mut graph = graph();
     change(&mut graph);
     assert_eq!(load_error(&model(graph)), kind, "{name}");
 }
 
 /// An attribute without a value. `type` is an `AttributeType`: 1 is float, 2 int and 4 tensor.
-fn attribute(name: &str, r#type: i32) -> proto::Attribute {
+fn attribute(name: &str, r#type: i32) -> proto::AttributeProto {
     let name = name.to_owned();
-    proto::Attribute { name, r#type, ..Default::default() }
+    proto::AttributeProto { name, r#type, ..Default::default() }
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn duplicate_undefined_and_cyclic_names_are_rejected() {
 
 #[test]
 fn malformed_constants_are_rejected() {
-    let assert_rejected = |name, kind, change: fn(&mut proto::Tensor)| {
+    let assert_rejected = |name, kind, change: fn(&mut proto::TensorProto)| {
         assert_rejected(name, kind, |graph| change(&mut graph.initializer[0]));
     };
     // The constant `c` has two f32 elements. Data type 7 is int64, and 8 is string.
@@ -92,7 +92,7 @@ fn malformed_constants_are_rejected() {
 
 #[test]
 fn unsupported_and_malformed_nodes_are_rejected() {
-    let assert_rejected = |name, kind, change: fn(&mut proto::Node)| {
+    let assert_rejected = |name, kind, change: fn(&mut proto::NodeProto)| {
         assert_rejected(name, kind, |graph| change(&mut graph.node[1]));
     };
     assert_rejected("an unknown operator", UnsupportedOperator, |node| {
@@ -121,8 +121,8 @@ fn unsupported_and_malformed_nodes_are_rejected() {
     });
 }
 
-fn constant_node(attribute: Vec<proto::Attribute>) -> proto::Node {
-    proto::Node { attribute, ..node("Constant", &[], &["y"]) }
+fn constant_node(attribute: Vec<proto::AttributeProto>) -> proto::NodeProto {
+    proto::NodeProto { attribute, ..node("Constant", &[], &["y"]) }
 }
 
 #[test]
@@ -133,25 +133,25 @@ fn files_need_a_graph_and_a_supported_operator_set() {
     file.opset_import.clear();
     assert_eq!(load_error(&file), BadModel);
     for version in [i64::MIN, 0, 6, 30, i64::MAX] {
-        file.opset_import = vec![proto::OperatorSet { domain: "ai.onnx".into(), version }];
+        file.opset_import = vec![proto::OperatorSetIdProto { domain: "ai.onnx".into(), version }];
         assert_eq!(load_error(&file), UnsupportedOperator, "{version}");
     }
 }
 
 /// A model with the functions `f0`, `f1` and so on. Each calls the next one `uses` times, and the
 /// last one calls `f0`.
-fn recursive_functions(functions: usize, uses: usize) -> proto::Model {
+fn recursive_functions(functions: usize, uses: usize) -> proto::ModelProto {
     let mut graph = graph();
     let call = |to: usize, from: &str, into: &str| {
         let function = node(&format!("f{to}"), &[from], &[into]);
-        proto::Node { domain: "own".into(), ..function }
+        proto::NodeProto { domain: "own".into(), ..function }
     };
     graph.node[1] = call(0, "sum", "y");
     let mut file = model(graph);
     for at in 0..functions {
         let name = |step: usize| format!("v{step}");
         let nodes = (0..uses).map(|step| call((at + 1) % functions, &name(step), &name(step + 1)));
-        file.functions.push(proto::Function {
+        file.functions.push(proto::FunctionProto {
             name: format!("f{at}"),
             domain: "own".into(),
             input: vec![name(0)],
@@ -178,14 +178,14 @@ fn inlined_constants_count_towards_the_memory_limit() {
     let mut file = recursive_functions(1, 1);
     let t = Some(constant("", &[1 << 20], &vec![0.0; 1 << 20]));
     let value = attribute("value", 4);
-    file.functions[0].node = vec![constant_node(vec![proto::Attribute { t, ..value }])];
+    file.functions[0].node = vec![constant_node(vec![proto::AttributeProto { t, ..value }])];
     file.functions[0].output = vec!["y".to_owned()];
     let graph = file.graph.as_mut().unwrap();
     let first = graph.node[1].clone();
     // 100 more calls of a function with a 4 MiB constant exceed the limit of 64 MiB.
     for at in 0..100 {
         let output = vec![format!("z{at}")];
-        graph.node.push(proto::Node { output, ..first.clone() });
+        graph.node.push(proto::NodeProto { output, ..first.clone() });
     }
     let limits = Limits { memory: 64 << 20, ..Limits::default() };
     let error = Model::load(file.encode_to_vec(), &limits).unwrap_err();

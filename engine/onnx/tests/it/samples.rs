@@ -8,12 +8,12 @@ use crate::proto;
 
 const FUEL: u64 = 1 << 40;
 
-fn untyped(name: &str) -> proto::ValueInfo {
-    proto::ValueInfo { name: name.to_owned(), r#type: None }
+fn untyped(name: &str) -> proto::ValueInfoProto {
+    proto::ValueInfoProto { name: name.to_owned(), r#type: None }
 }
 
-fn graph(nodes: Vec<proto::Node>, inputs: &[&str], outputs: &[&str]) -> proto::Graph {
-    proto::Graph {
+fn graph(nodes: Vec<proto::NodeProto>, inputs: &[&str], outputs: &[&str]) -> proto::GraphProto {
+    proto::GraphProto {
         node: nodes,
         input: inputs.iter().copied().map(untyped).collect(),
         output: outputs.iter().copied().map(untyped).collect(),
@@ -21,7 +21,7 @@ fn graph(nodes: Vec<proto::Node>, inputs: &[&str], outputs: &[&str]) -> proto::G
     }
 }
 
-fn load(graph: proto::Graph) -> Model {
+fn load(graph: proto::GraphProto) -> Model {
     Model::load(model(graph).encode_to_vec(), &Limits::default()).unwrap()
 }
 
@@ -97,7 +97,7 @@ fn constants_sequences_and_unnamed_outputs_have_no_samples() {
         node("SequenceConstruct", &["second"], &["y"]),
     ];
     let initializer = vec![constant("c", &[2], &[1.0, 2.0])];
-    let model = load(proto::Graph { initializer, ..graph(nodes, &[], &["y"]) });
+    let model = load(proto::GraphProto { initializer, ..graph(nodes, &[], &["y"]) });
     assert_eq!(samples_of(&model, Vec::new()), 2_f32.to_le_bytes());
 }
 
@@ -105,8 +105,9 @@ fn constants_sequences_and_unnamed_outputs_have_no_samples() {
 fn doubling() -> Model {
     let double = vec![node("Add", &["value", "value"], &["doubled"])];
     let g = Some(graph(double, &["count", "go", "value"], &["go", "doubled"]));
-    let body = proto::Attribute { name: "body".to_owned(), g, ..Default::default() };
-    let repeat = proto::Node { attribute: vec![body], ..node("Loop", &["times", "", "x"], &["y"]) };
+    let body = proto::AttributeProto { name: "body".to_owned(), g, ..Default::default() };
+    let repeat =
+        proto::NodeProto { attribute: vec![body], ..node("Loop", &["times", "", "x"], &["y"]) };
     load(graph(vec![repeat], &["times", "x"], &["y"]))
 }
 

@@ -42,54 +42,54 @@ fn list(values: &[i64]) -> Tensor {
     Tensor::new([values.len()], values.to_vec()).unwrap()
 }
 
-fn ml_node(operator: &str) -> proto::Node {
-    proto::Node { domain: "ai.onnx.ml".to_owned(), ..node(operator, &["x"], &["y"]) }
+fn ml_node(operator: &str) -> proto::NodeProto {
+    proto::NodeProto { domain: "ai.onnx.ml".to_owned(), ..node(operator, &["x"], &["y"]) }
 }
 
 /// Adds an attribute to a node; `set` gives it its value.
 fn with_attribute(
-    mut node: proto::Node,
+    mut node: proto::NodeProto,
     name: &str,
-    set: impl FnOnce(&mut proto::Attribute),
-) -> proto::Node {
-    let mut attribute = proto::Attribute { name: name.to_owned(), ..Default::default() };
+    set: impl FnOnce(&mut proto::AttributeProto),
+) -> proto::NodeProto {
+    let mut attribute = proto::AttributeProto { name: name.to_owned(), ..Default::default() };
     set(&mut attribute);
     node.attribute.push(attribute);
     node
 }
 
-fn with_int(node: proto::Node, name: &str, value: i64) -> proto::Node {
+fn with_int(node: proto::NodeProto, name: &str, value: i64) -> proto::NodeProto {
     with_attribute(node, name, |attribute| attribute.i = value)
 }
 
-fn with_ints(node: proto::Node, name: &str, values: &[i64]) -> proto::Node {
+fn with_ints(node: proto::NodeProto, name: &str, values: &[i64]) -> proto::NodeProto {
     with_attribute(node, name, |attribute| attribute.ints = values.to_vec())
 }
 
-fn with_text(node: proto::Node, name: &str, text: &'static str) -> proto::Node {
+fn with_text(node: proto::NodeProto, name: &str, text: &'static str) -> proto::NodeProto {
     with_attribute(node, name, |attribute| attribute.s = text.into())
 }
 
 /// Runs a node, and asserts that the peak of its allocations is covered by the budget's count.
 fn run_counted(
-    node: proto::Node,
+    node: proto::NodeProto,
     opset: i64,
     inputs: Vec<Tensor>,
 ) -> Result<Vec<Tensor>, ModelError> {
     let operator = node.op_type.clone();
     let values = |names: &[String]| {
         let names = names.iter().filter(|name| !name.is_empty()).cloned();
-        names.map(|name| proto::ValueInfo { name, r#type: None }).collect()
+        names.map(|name| proto::ValueInfoProto { name, r#type: None }).collect()
     };
-    let mut file = model(proto::Graph {
+    let mut file = model(proto::GraphProto {
         input: values(&node.input),
         output: values(&node.output),
         node: vec![node],
         ..Default::default()
     });
     let opsets = [("", opset), ("ai.onnx.ml", 3), ("com.microsoft", 1)];
-    let opsets =
-        opsets.map(|(domain, version)| proto::OperatorSet { domain: domain.to_owned(), version });
+    let opsets = opsets
+        .map(|(domain, version)| proto::OperatorSetIdProto { domain: domain.to_owned(), version });
     file.opset_import = opsets.into();
     let model = Model::load(file.encode_to_vec(), &Limits::default()).unwrap();
     let mut budget = Budget::new(1 << 34, 1 << 30);
@@ -101,11 +101,11 @@ fn run_counted(
 }
 
 /// As [`run_counted`], for a node that must succeed.
-fn assert_counted(node: proto::Node, inputs: Vec<Tensor>) {
+fn assert_counted(node: proto::NodeProto, inputs: Vec<Tensor>) {
     run_counted(node, OPSET, inputs).unwrap();
 }
 
 /// As [`run_counted`], for a node that must fail. Returns the kind of error.
-fn counted_failure(node: proto::Node, opset: i64, inputs: Vec<Tensor>) -> ErrorKind {
+fn counted_failure(node: proto::NodeProto, opset: i64, inputs: Vec<Tensor>) -> ErrorKind {
     run_counted(node, opset, inputs).unwrap_err().kind
 }

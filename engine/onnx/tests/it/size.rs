@@ -90,7 +90,7 @@ fn deeply_nested_messages_are_rejected() {
 /// would take 64 MiB.
 #[test]
 fn weights_are_packed_only_within_the_memory_limit() {
-    let graph = proto::Graph {
+    let graph = proto::GraphProto {
         node: vec![node("RNN", &["x", "w", "r"], &["y"])],
         initializer: vec![
             constant("w", &[1, 1, 1 << 20], &vec![0.5; 1 << 20]),

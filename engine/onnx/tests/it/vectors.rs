@@ -7,7 +7,7 @@
 
 use std::path::Path;
 
-use palisade_onnx::{Budget, Data, Limits, Model, Tensor};
+use palisade_onnx::{Budget, Limits, Model, Tensor, TensorData};
 use palisade_onnx_fixtures::unpack::{read_u32, unpack};
 
 fn read_part<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
@@ -21,7 +21,7 @@ fn read_part<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
 /// types must be equal.
 fn assert_close(name: &str, found: &Tensor, expected: &Tensor) {
     assert_eq!(found.dims(), expected.dims(), "{name}");
-    let (Data::F32(left), Data::F32(right)) = (found.data(), expected.data()) else {
+    let (TensorData::F32(left), TensorData::F32(right)) = (found.data(), expected.data()) else {
         assert_eq!(found.data(), expected.data(), "{name}");
         return;
     };

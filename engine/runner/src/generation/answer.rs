@@ -1,4 +1,4 @@
-//! [`Answer`]: what the model has written so far, and which tokens may follow.
+//! [`AnswerWriter`]: what the model has written so far, and which tokens may follow.
 //!
 //! ```text
 //! <think> reasoning </think> \n\n text and tool calls
@@ -9,12 +9,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use palisade_constraint::{Automaton, State};
+use palisade_constraint::{Automaton, AutomatonState};
 use palisade_requests::cost::{FORMAT_BYTE_FUEL, FORMAT_TOKEN_FUEL};
 use palisade_requests::{End, RequestError};
 use palisade_text::Vocabulary;
 
-use crate::context::{Context, TextModel};
+use crate::context::{RequestContext, TextModel};
 
 pub(super) const THINKING_OPEN: &str = "<think>";
 pub(super) const THINKING_CLOSE: &str = "</think>";
@@ -47,14 +47,14 @@ enum Phase {
     Thinking(usize),
     /// The model may write this white space before its text.
     Padding(&'static [u8]),
-    Text(State),
+    Text(AutomatonState),
 }
 
 impl Phase {
-    fn state(self) -> Option<State> {
+    fn state(self) -> Option<AutomatonState> {
         match self {
             Self::Thinking(_) => None,
-            Self::Padding(_) => Some(State::default()),
+            Self::Padding(_) => Some(AutomatonState::default()),
             Self::Text(state) => Some(state),
         }
     }
@@ -62,19 +62,19 @@ impl Phase {
 
 pub(super) struct Written {
     pub(super) id: u32,
-    /// Its position in [`Answer::bytes`].
+    /// Its position in [`AnswerWriter::bytes`].
     pub(super) start: usize,
     /// Only computed if there is a constraint.
     pub(super) logprob: f32,
 }
 
-pub(super) struct Answer<'a> {
+pub(super) struct AnswerWriter<'a> {
     pub(super) automaton: Option<&'a Automaton>,
     pub(super) tokens: Vec<Written>,
     /// Those of all tokens, up to the end token or stop text. A control token has those of its name.
     pub(super) bytes: Vec<u8>,
     /// The state of the automaton before each byte.
-    states: Vec<State>,
+    states: Vec<AutomatonState>,
     /// Where the text begins, after reasoning and padding.
     pub(super) text_start: usize,
     /// Whether the tokenizer puts a space before the first word, which is not part of the text.
@@ -87,7 +87,7 @@ pub(super) struct Answer<'a> {
     stop: &'a [String],
 }
 
-impl<'a> Answer<'a> {
+impl<'a> AnswerWriter<'a> {
     pub(super) fn new(
         model: TextModel<'a>,
         automaton: Option<&'a Automaton>,
@@ -97,7 +97,8 @@ impl<'a> Answer<'a> {
         let vocabulary = model.text.vocabulary();
         // Choices such as " Yes" and " No" mean the tokenizer's own space, not a second one.
         let needs_space = automaton.is_some_and(|automaton| {
-            let can_begin = |byte: &u8| automaton.after_byte(State::default(), *byte).is_some();
+            let can_begin =
+                |byte: &u8| automaton.after_byte(AutomatonState::default(), *byte).is_some();
             (0..=u8::MAX).filter(can_begin).eq(*b" ")
         });
         let has_first_space =
@@ -123,7 +124,11 @@ impl<'a> Answer<'a> {
     }
 
     /// Whether the constraint allows this token next.
-    pub(super) fn allows(&self, context: &mut Context<'_>, id: u32) -> Result<bool, RequestError> {
+    pub(super) fn allows(
+        &self,
+        context: &mut RequestContext<'_>,
+        id: u32,
+    ) -> Result<bool, RequestError> {
         let Some(automaton) = self.automaton else { return Ok(true) };
         let state = self.phase.state();
         let mut read = 0;
@@ -153,7 +158,7 @@ impl<'a> Answer<'a> {
     /// Appends a token that is allowed, and says whether it ends the answer.
     pub(super) fn push(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         id: u32,
         logprob: f32,
     ) -> Result<Option<End>, RequestError> {
@@ -236,12 +241,12 @@ impl<'a> Answer<'a> {
             (Phase::Thinking(_), _) => Phase::Padding(b"\n\n"),
             (Phase::Padding([first, rest @ ..]), _) if *first == byte => Phase::Padding(rest),
             (_, Some(automaton)) => Phase::Text(automaton.after_byte(phase.state()?, byte)?),
-            (_, None) => Phase::Text(State::default()),
+            (_, None) => Phase::Text(AutomatonState::default()),
         })
     }
 
     /// `None` while the model is free.
-    fn constraint(&self) -> Option<(&'a Automaton, State)> {
+    fn constraint(&self) -> Option<(&'a Automaton, AutomatonState)> {
         self.automaton.zip(self.phase.state())
     }
 
@@ -250,7 +255,7 @@ impl<'a> Answer<'a> {
     }
 
     /// The state of the automaton before the byte at this position.
-    pub(super) fn state_at(&self, position: usize) -> State {
+    pub(super) fn state_at(&self, position: usize) -> AutomatonState {
         self.states.get(position).copied().or(self.phase.state()).unwrap_or_default()
     }
 

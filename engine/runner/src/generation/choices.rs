@@ -16,9 +16,9 @@ use palisade_requests::{Choice, End, Format, RequestError, ToolChoice};
 
 use super::logits::narrow;
 use super::scalars::Scalars;
-use super::tools::Call;
-use super::{Run, count, spelling, within_budget};
-use crate::context::{Context, Failure};
+use super::tools::CallRanges;
+use super::{Generator, count, spelling, within_budget};
+use crate::context::{RequestContext, RequestFailure};
 
 /// Scoring ends when the values that are only scored in part have at most this share of the probability.
 const TOLERANCE: f64 = 0.005;
@@ -26,7 +26,7 @@ const TOLERANCE: f64 = 0.005;
 const VALUE_FUEL: u64 = 300;
 
 /// A choice without its probabilities, and the position of its value in the bytes of the answer.
-struct Place {
+struct ChoiceSite {
     choice: Choice,
     kind: ValueKind,
     range: Range<usize>,
@@ -34,20 +34,20 @@ struct Place {
 
 /// The values of an answer that the model was not free to write.
 #[derive(Default)]
-struct Places {
-    listed: Vec<Place>,
+struct ChoiceSites {
+    listed: Vec<ChoiceSite>,
     /// Pointers to those whose alternatives cannot be listed.
     restricted: Vec<String>,
 }
 
 /// An allowed value, of whose tokens the first `scored` have the log-probability `logprob`.
-struct Value {
+struct AllowedValue {
     tokens: Vec<u32>,
     scored: usize,
     logprob: f64,
 }
 
-impl Value {
+impl AllowedValue {
     fn prefix(&self) -> &[u32] {
         &self.tokens[..self.scored]
     }
@@ -68,51 +68,52 @@ struct Confidence {
 /// The tokens of the values so far. The items of a list all allow the same ones.
 type Spellings = BTreeMap<Vec<u8>, Vec<u32>>;
 
-impl Run<'_> {
+impl Generator<'_> {
     /// The members `choices` and `restricted` of a response. `text` is that of the answer, and contains
     /// `calls`.
     pub(super) fn choices(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: &str,
-        calls: &[Call],
+        calls: &[CallRanges],
         end: &End,
-    ) -> Result<(Vec<Choice>, Vec<String>), Failure> {
-        let Places { listed: mut places, restricted } = self.places(context, text, calls, end)?;
+    ) -> Result<(Vec<Choice>, Vec<String>), RequestFailure> {
+        let ChoiceSites { listed: mut sites, restricted } =
+            self.sites(context, text, calls, end)?;
         let max_tokens = self.generation.max_tokens.min(self.model.card.tokens_max) as usize;
         let mut steps_left = CHOICE_STEPS as usize + max_tokens - self.answer.tokens.len();
-        let mut places_left = places.iter().filter(|place| place.choice.allowed.len() > 1).count();
+        let mut sites_left = sites.iter().filter(|site| site.choice.allowed.len() > 1).count();
         let spellings = &mut Spellings::new();
         // From the last to the first, because going back discards the later part of the cache.
-        for place in places.iter_mut().rev() {
-            let share = steps_left.div_ceil(places_left.max(1)).min(CHOICE_STEPS as usize);
+        for site in sites.iter_mut().rev() {
+            let share = steps_left.div_ceil(sites_left.max(1)).min(CHOICE_STEPS as usize);
             let mut unused = share;
-            let confidence = self.weigh(context, place, spellings, &mut unused)?;
-            place.choice.probability = narrow(confidence.among_allowed);
-            place.choice.at_least = confidence.is_lower_bound;
-            place.choice.unconstrained_probability = narrow(confidence.among_all);
+            let confidence = self.estimate_confidence(context, site, spellings, &mut unused)?;
+            site.choice.probability = narrow(confidence.among_allowed);
+            site.choice.at_least = confidence.is_lower_bound;
+            site.choice.unconstrained_probability = narrow(confidence.among_all);
             steps_left -= share - unused;
-            places_left -= usize::from(place.choice.allowed.len() > 1);
+            sites_left -= usize::from(site.choice.allowed.len() > 1);
         }
-        Ok((places.into_iter().map(|place| place.choice).collect(), restricted))
+        Ok((sites.into_iter().map(|site| site.choice).collect(), restricted))
     }
 
-    fn places(
+    fn sites(
         &self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: &str,
-        calls: &[Call],
+        calls: &[CallRanges],
         end: &End,
-    ) -> Result<Places, Failure> {
-        let mut places = Places::default();
+    ) -> Result<ChoiceSites, RequestFailure> {
+        let mut sites = ChoiceSites::default();
         let mut documents = Vec::new();
         let mut add = |kind, range: Range<usize>, member: &dyn Fn() -> String| {
             // A cut-off `1` may have been the beginning of `10`.
             let is_closed = kind == ValueKind::Scalar && text.ends_with(['"', ']', '}']);
             if *end == End::Complete || range.end < text.len() || is_closed {
-                self.add_place(context, &mut places, kind, range, member)?;
+                self.add_site(context, &mut sites, kind, range, member)?;
             }
-            Ok::<_, Failure>(())
+            Ok::<_, RequestFailure>(())
         };
         let must_call = self.generation.tools().is_some_and(|one| one.choice != ToolChoice::Auto);
         match &self.generation.format {
@@ -123,7 +124,7 @@ impl Run<'_> {
             Some(Format::JsonSchema(_)) => documents.push((String::new(), 0..text.len())),
             Some(Format::JsonObject) | None => {}
         }
-        for (index, Call { name, arguments }) in calls.iter().enumerate() {
+        for (index, CallRanges { name, arguments }) in calls.iter().enumerate() {
             // Otherwise the model could also have written any text.
             if must_call || self.generation.format.is_some() {
                 add(ValueKind::Name, name.clone(), &|| format!("/tool_calls/{index}/name"))?;
@@ -139,19 +140,19 @@ impl Run<'_> {
                 add(ValueKind::Scalar, range, &|| format!("{root}{}", scalars.pointer()))?;
             }
         }
-        places.listed.sort_by_key(|place| place.range.start);
-        Ok(places)
+        sites.listed.sort_by_key(|site| site.range.start);
+        Ok(sites)
     }
 
     /// Adds the value at this range of the text, unless the model was free there.
-    fn add_place(
+    fn add_site(
         &self,
-        context: &mut Context<'_>,
-        places: &mut Places,
+        context: &mut RequestContext<'_>,
+        sites: &mut ChoiceSites,
         kind: ValueKind,
         range: Range<usize>,
         member: &dyn Fn() -> String,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), RequestFailure> {
         let answer = &self.answer;
         let range = answer.text_start + range.start..answer.text_start + range.end;
         let Some((automaton, value)) = answer.automaton.zip(answer.bytes.get(range.clone())) else {
@@ -171,7 +172,7 @@ impl Run<'_> {
         context.charge(ENTRY_FUEL + LABEL_BYTE_FUEL * member.len() as u64)?;
         context.reserve(256 + 2 * member.len() as u64)?;
         let Some((allowed, chosen)) = listed else {
-            places.restricted.push(member);
+            sites.restricted.push(member);
             return Ok(());
         };
         let chosen = count(chosen);
@@ -185,21 +186,21 @@ impl Run<'_> {
             at_least: false,
             unconstrained_probability,
         };
-        places.listed.push(Place { choice, kind, range });
+        sites.listed.push(ChoiceSite { choice, kind, range });
         Ok(())
     }
 
-    fn weigh(
+    fn estimate_confidence(
         &mut self,
-        context: &mut Context<'_>,
-        place: &Place,
+        context: &mut RequestContext<'_>,
+        site: &ChoiceSite,
         spellings: &mut Spellings,
         steps_left: &mut usize,
-    ) -> Result<Confidence, Failure> {
-        let (tokens, texts) = self.continuations(place);
+    ) -> Result<Confidence, RequestFailure> {
+        let (tokens, texts) = self.continuations(site);
         let written = self.answer.tokens[tokens.clone()].iter();
         let as_written = libm::exp(written.map(|token| f64::from(token.logprob)).sum());
-        if place.choice.allowed.len() == 1 {
+        if site.choice.allowed.len() == 1 {
             return Ok(Confidence {
                 among_allowed: 1.0,
                 among_all: as_written,
@@ -208,7 +209,7 @@ impl Run<'_> {
         }
         let values = texts.map(|text| self.spell(context, text, spellings));
         let mut values = values.collect::<Result<Vec<_>, _>>()?;
-        let chosen = place.choice.chosen as usize;
+        let chosen = site.choice.chosen as usize;
         let mut next = Some(chosen);
         while let Some(current) = next
             && self.score_token(context, tokens.start, &mut values, current, steps_left)?
@@ -240,7 +241,7 @@ impl Run<'_> {
     /// would replace them. Closing quotes are left out, because their tokens also hold what follows.
     fn continuations<'a>(
         &self,
-        Place { choice, kind, range }: &'a Place,
+        ChoiceSite { choice, kind, range }: &'a ChoiceSite,
     ) -> (Range<usize>, impl Iterator<Item = Vec<u8>> + use<'a>) {
         let is_string = |value: &String| *kind == ValueKind::Scalar && value.starts_with('"');
         let closing = move |value: &String| usize::from(is_string(value) && value != r#""""#);
@@ -263,13 +264,13 @@ impl Run<'_> {
 
     fn spell(
         &self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         text: Vec<u8>,
         spellings: &mut Spellings,
-    ) -> Result<Value, Failure> {
+    ) -> Result<AllowedValue, RequestFailure> {
         context.charge(VALUE_FUEL + text.len() as u64)?;
         if let Some(tokens) = spellings.get(&text) {
-            return Ok(Value { tokens: tokens.clone(), scored: 0, logprob: 0.0 });
+            return Ok(AllowedValue { tokens: tokens.clone(), scored: 0, logprob: 0.0 });
         }
         context.reserve(256 + 16 * text.len() as u64)?;
         let tokens = match &text[..] {
@@ -280,22 +281,22 @@ impl Run<'_> {
         let tokens = tokens.ok_or_else(|| {
             let remark =
                 format!("the model has no tokens for {:.100}", String::from_utf8_lossy(&text));
-            Failure::new(RequestError::FormatRefused, remark)
+            RequestFailure::new(RequestError::FormatRefused, remark)
         })?;
         spellings.insert(text, tokens.clone());
-        Ok(Value { tokens, scored: 0, logprob: 0.0 })
+        Ok(AllowedValue { tokens, scored: 0, logprob: 0.0 })
     }
 
     /// Scores the next token of one value, and of all that have the same tokens before it. They begin
     /// at the answer's token `first`. Returns whether there were enough steps and context for that.
     fn score_token(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         first: usize,
-        values: &mut [Value],
+        values: &mut [AllowedValue],
         current: usize,
         steps_left: &mut usize,
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool, RequestFailure> {
         context.charge(values.iter().map(|value| VALUE_FUEL + 4 * value.scored as u64).sum())?;
         let prefix = values[current].prefix().to_vec();
         let alike = values.iter_mut().filter(|value| value.prefix() == prefix);
@@ -329,12 +330,12 @@ impl Run<'_> {
 
 /// The value whose next token matters most, or `None` if the result is exact enough. It stays with
 /// `current` while that matters, because changing to another takes more steps.
-fn next_to_score(values: &[Value], chosen: usize, current: usize) -> Option<usize> {
+fn next_to_score(values: &[AllowedValue], chosen: usize, current: usize) -> Option<usize> {
     if values[chosen].next().is_some() {
         return Some(chosen);
     }
     let open = || values.iter().enumerate().filter(|(_, value)| value.next().is_some());
-    let (best, &Value { logprob: unit, .. }) =
+    let (best, &AllowedValue { logprob: unit, .. }) =
         open().max_by(|(_, left), (_, right)| left.logprob.total_cmp(&right.logprob))?;
     let negligible = TOLERANCE * mass(values, unit);
     let stays = values[current].next().is_some() && mass([&values[current]], unit) > negligible;
@@ -347,7 +348,7 @@ fn next_to_score(values: &[Value], chosen: usize, current: usize) -> Option<usiz
 
 /// The probability that the model writes the scored tokens of any of these values. It is divided by
 /// `exp(unit)`, so that very unlikely values can be compared too.
-fn mass<'a>(values: impl IntoIterator<Item = &'a Value>, unit: f64) -> f64 {
+fn mass<'a>(values: impl IntoIterator<Item = &'a AllowedValue>, unit: f64) -> f64 {
     let mut values = Vec::from_iter(values);
     values.sort_by_key(|value| value.prefix());
     values.dedup_by(|longer, shorter| longer.prefix().starts_with(shorter.prefix()));

@@ -14,7 +14,7 @@ use palisade_requests::{RequestError, ports};
 
 use super::count;
 use super::logits::Logits;
-use crate::context::{Context, Failure};
+use crate::context::{RequestContext, RequestFailure};
 
 /// The number of inputs before the caches.
 const FIRST_CACHE: usize = 3;
@@ -35,7 +35,7 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    pub(super) fn new(context: &mut Context<'_>) -> Result<Self, Failure> {
+    pub(super) fn new(context: &mut RequestContext<'_>) -> Result<Self, RequestFailure> {
         let inputs = context.graph.inputs();
         let outputs = context.graph.outputs();
         context.charge(TENSOR_FUEL * inputs.len() as u64)?;
@@ -52,11 +52,11 @@ impl Decoder {
     /// Reads a piece, and passes on the logits after each of its last `rows` tokens.
     pub(super) fn read(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         piece: &[u32],
         rows: usize,
-        mut each: impl FnMut(&mut Context<'_>, Logits) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
+        mut each: impl FnMut(&mut RequestContext<'_>, Logits) -> Result<(), RequestFailure>,
+    ) -> Result<(), RequestFailure> {
         context.charge(TENSOR_FUEL * (FIRST_CACHE + self.caches.len()) as u64)?;
         let number = |number| Tensor::new([1], vec![i64::from(count(number))]);
         let ids = Tensor::new([1, piece.len()], piece.iter().copied().map(i64::from).collect())?;
@@ -79,7 +79,11 @@ impl Decoder {
     }
 
     /// Reads one token, and returns the logits after it.
-    pub(super) fn step(&mut self, context: &mut Context<'_>, id: u32) -> Result<Logits, Failure> {
+    pub(super) fn step(
+        &mut self,
+        context: &mut RequestContext<'_>,
+        id: u32,
+    ) -> Result<Logits, RequestFailure> {
         let mut found = None;
         self.read(context, &[id], 1, |_, logits| {
             found = Some(logits);
@@ -92,10 +96,10 @@ impl Decoder {
     /// that it has read, which counts as a step. `None` if all that takes more than `steps_left`.
     pub(super) fn seek(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         tokens: &[u32],
         steps_left: &mut usize,
-    ) -> Result<Option<Logits>, Failure> {
+    ) -> Result<Option<Logits>, RequestFailure> {
         context.charge(tokens.len() as u64)?;
         let equal = self.tokens.iter().zip(tokens).take_while(|(read, wanted)| read == wanted);
         let kept = equal.count().min(tokens.len() - 1);
@@ -109,7 +113,11 @@ impl Decoder {
         tokens[kept..].iter().try_fold(None, |_, id| self.step(context, *id).map(Some))
     }
 
-    fn truncate(&mut self, context: &mut Context<'_>, tokens: usize) -> Result<(), Failure> {
+    fn truncate(
+        &mut self,
+        context: &mut RequestContext<'_>,
+        tokens: usize,
+    ) -> Result<(), RequestFailure> {
         self.tokens.truncate(tokens);
         for cache in std::mem::take(&mut self.caches) {
             let heads = cache.dims().get(1).map_or(0, |heads| cache.len().min(*heads)) as u64;
@@ -149,6 +157,6 @@ fn truncated<T: Element + Copy>(cache: Tensor, tokens: usize) -> Result<Tensor, 
     Tensor::new([1, heads, tokens, size], elements)
 }
 
-pub(super) fn bad_output(remark: &str) -> Failure {
-    Failure::new(RequestError::BadOutput, remark)
+pub(super) fn bad_output(remark: &str) -> RequestFailure {
+    RequestFailure::new(RequestError::BadOutput, remark)
 }

@@ -10,10 +10,10 @@ use palisade_requests::cost::{COMPARISON_FUEL, LOGIT_FUEL, PROBABILITY_FUEL};
 use palisade_requests::{Logprobs, RequestError, Sampling, ScoredToken};
 use palisade_text::Vocabulary;
 
-use super::answer::Answer;
+use super::answer::AnswerWriter;
 use super::decoder::bad_output;
 use super::spelling;
-use crate::context::{Context, Failure};
+use crate::context::{RequestContext, RequestFailure};
 
 /// OpenAI's value for an impossible token, because JSON has no infinity.
 const LOGPROB_MIN: f32 = -9999.0;
@@ -32,7 +32,10 @@ pub(super) struct Logits {
 }
 
 impl Logits {
-    pub(super) fn new(context: &mut Context<'_>, values: &[f32]) -> Result<Self, Failure> {
+    pub(super) fn new(
+        context: &mut RequestContext<'_>,
+        values: &[f32],
+    ) -> Result<Self, RequestFailure> {
         context.charge(LOGIT_FUEL * values.len() as u64)?;
         let largest = largest(candidates(values));
         if !largest.1.is_finite() || values.iter().any(|value| value.is_nan()) {
@@ -42,7 +45,11 @@ impl Logits {
     }
 
     /// The most likely token that may continue the answer.
-    pub(super) fn best(&self, context: &mut Context<'_>, answer: &Answer) -> Result<u32, Failure> {
+    pub(super) fn best(
+        &self,
+        context: &mut RequestContext<'_>,
+        answer: &AnswerWriter,
+    ) -> Result<u32, RequestFailure> {
         if answer.allows(context, self.largest.0)? {
             return Ok(self.largest.0);
         }
@@ -53,11 +60,11 @@ impl Logits {
     /// sampling (Holtzman et al., 2020).
     pub(super) fn sample(
         &self,
-        context: &mut Context<'_>,
-        answer: &Answer,
+        context: &mut RequestContext<'_>,
+        answer: &AnswerWriter,
         Sampling { temperature, top_k, top_p, seed }: Sampling,
         step: u32,
-    ) -> Result<u32, Failure> {
+    ) -> Result<u32, RequestFailure> {
         let mut candidates = self.allowed(context, answer)?;
         if top_k > 0 || top_p < 1.0 {
             keep_largest(context, &mut candidates, if top_k > 0 { top_k } else { u32::MAX })?;
@@ -80,7 +87,11 @@ impl Logits {
     }
 
     /// The natural logarithm of a token's probability, before sampling and format apply.
-    pub(super) fn logprob(&mut self, context: &mut Context<'_>, id: u32) -> Result<f32, Failure> {
+    pub(super) fn logprob(
+        &mut self,
+        context: &mut RequestContext<'_>,
+        id: u32,
+    ) -> Result<f32, RequestFailure> {
         if self.log_total.is_none() {
             context.charge(PROBABILITY_FUEL * self.values.len() as u64)?;
         }
@@ -95,11 +106,11 @@ impl Logits {
     /// A token at this position, without its offset.
     pub(super) fn score(
         &mut self,
-        context: &mut Context<'_>,
+        context: &mut RequestContext<'_>,
         vocabulary: Vocabulary<'_>,
         id: u32,
         wanted: Logprobs,
-    ) -> Result<ScoredToken, Failure> {
+    ) -> Result<ScoredToken, RequestFailure> {
         let mut top = match wanted.alternatives {
             0 | 1 => vec![self.largest],
             _ => candidates(&self.values).collect(),
@@ -116,9 +127,9 @@ impl Logits {
     /// The possible tokens that may continue the answer. There is at least one.
     fn allowed(
         &self,
-        context: &mut Context<'_>,
-        answer: &Answer,
-    ) -> Result<Vec<Candidate>, Failure> {
+        context: &mut RequestContext<'_>,
+        answer: &AnswerWriter,
+    ) -> Result<Vec<Candidate>, RequestFailure> {
         context.charge(LOGIT_FUEL * self.values.len() as u64)?;
         let mut allowed = Vec::with_capacity(self.values.len());
         for (id, logit) in candidates(&self.values) {
@@ -128,7 +139,7 @@ impl Logits {
         }
         if allowed.is_empty() {
             let remark = "the model has no token with which the answer could continue";
-            return Err(Failure::new(RequestError::FormatRefused, remark));
+            return Err(RequestFailure::new(RequestError::FormatRefused, remark));
         }
         Ok(allowed)
     }
@@ -145,10 +156,10 @@ fn largest(candidates: impl IntoIterator<Item = Candidate>) -> Candidate {
 
 /// Keeps the `count` largest, in order. No two compare equal, so the sorting algorithm does not matter.
 fn keep_largest(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     candidates: &mut Vec<Candidate>,
     count: u32,
-) -> Result<(), Failure> {
+) -> Result<(), RequestFailure> {
     let kept = candidates.len().min(count as usize);
     let comparisons = 3 * candidates.len() + kept * kept.max(1).ilog2() as usize;
     context.charge(COMPARISON_FUEL * comparisons as u64)?;

@@ -1,27 +1,32 @@
 //! Converts between single tokens and their text.
 
 use palisade_requests::cost::{ENTRY_FUEL, LABEL_BYTE_FUEL};
-use palisade_requests::{RequestError, ScoredToken, Token};
-use palisade_text::{Limit, Member, Vocabulary};
+use palisade_requests::{RequestError, ScoredToken, TokenWithLogprob};
+use palisade_text::{RequestText, TokenLimit, Vocabulary};
 
 use super::count;
-use crate::context::{Context, Failure, TextModel};
+use crate::context::{RequestContext, RequestFailure, TextModel};
 
 /// For one binary search in the vocabulary.
 const SEARCH_FUEL: u64 = 1_000;
 
 /// A token of the response.
 pub(super) fn token(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     vocabulary: Vocabulary<'_>,
     id: u32,
     logprob: Option<f32>,
-) -> Result<Token, Failure> {
+) -> Result<TokenWithLogprob, RequestFailure> {
     let bytes = vocabulary.bytes(id);
     context.charge(ENTRY_FUEL + LABEL_BYTE_FUEL * bytes.len() as u64)?;
     context.reserve(256 + 16 * bytes.len() as u64)?;
     let text = String::from_utf8_lossy(bytes).into_owned();
-    Ok(Token { id, bytes: (text.as_bytes() != bytes).then(|| bytes.to_vec()), text, logprob })
+    Ok(TokenWithLogprob {
+        id,
+        bytes: (text.as_bytes() != bytes).then(|| bytes.to_vec()),
+        text,
+        logprob,
+    })
 }
 
 /// The tokens one after another, including the names of control tokens.
@@ -49,16 +54,17 @@ pub(super) fn set_offsets(vocabulary: Vocabulary<'_>, tokens: &mut [ScoredToken]
 
 /// The tokens that the model has learned for these bytes in the middle of a text, or else any that spell them.
 pub(super) fn usual_tokens(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     model: TextModel<'_>,
     bytes: &[u8],
-) -> Result<Option<Vec<u32>>, Failure> {
+) -> Result<Option<Vec<u32>>, RequestFailure> {
     let vocabulary = model.text.vocabulary();
-    let limit = Limit { tokens_max: model.card.tokens_max, truncate: None, second_tokens: None };
+    let limit =
+        TokenLimit { tokens_max: model.card.tokens_max, truncate: None, second_tokens: None };
     // Some tokenizers put a space before the first word of a text, but not before that of a line.
     for before in ["", "\n"] {
         let text = format!("{before}{}", String::from_utf8_lossy(bytes));
-        let member = Member { pointer: "/format", text: &text };
+        let member = RequestText { pointer: "/format", text: &text };
         let mut ids = match context.metered(|meter| model.text.encode(member, None, limit, meter)) {
             Ok(row) => row.ids,
             Err(error @ (RequestError::FuelExhausted { .. } | RequestError::MemoryExceeded)) => {
@@ -81,10 +87,10 @@ pub(super) fn usual_tokens(
 
 /// Spells bytes by always taking the longest token that fits. `None` if that does not get to their end.
 pub(super) fn longest_tokens(
-    context: &mut Context<'_>,
+    context: &mut RequestContext<'_>,
     vocabulary: Vocabulary<'_>,
     mut bytes: &[u8],
-) -> Result<Option<Vec<u32>>, Failure> {
+) -> Result<Option<Vec<u32>>, RequestFailure> {
     let mut ids = Vec::new();
     while !bytes.is_empty() {
         let mut longest = None;

@@ -20,13 +20,13 @@ use serde_json::value::RawValue;
 const LLAMA_CALL_TOKEN: &str = "<|python_tag|>";
 
 /// The positions of a call's parts in the text of an answer.
-pub(super) struct Call {
+pub(super) struct CallRanges {
     pub(super) name: Range<usize>,
     pub(super) arguments: Range<usize>,
 }
 
 /// A function's name and its arguments.
-type Parts<'a> = (&'a str, &'a str);
+type NameAndArguments<'a> = (&'a str, &'a str);
 
 /// With any other member it is no call, because the response would not show that member.
 #[derive(Deserialize)]
@@ -97,7 +97,7 @@ fn after_or_instead_of_text(calls: Constraint, syntax: &CallSyntax) -> Constrain
 ///
 /// From the first call that is malformed or names an unknown function, all is text. Otherwise a string
 /// in the arguments of a call that was cut off could pass for another call.
-pub(super) fn split(syntax: &CallSyntax, tools: &Tools, text: &str) -> (String, Vec<Call>) {
+pub(super) fn split(syntax: &CallSyntax, tools: &Tools, text: &str) -> (String, Vec<CallRanges>) {
     let mut around = Vec::new();
     let mut calls = Vec::new();
     let mut rest = text.strip_prefix(LLAMA_CALL_TOKEN).unwrap_or(text);
@@ -117,7 +117,7 @@ pub(super) fn split(syntax: &CallSyntax, tools: &Tools, text: &str) -> (String, 
         let start = part.as_ptr().addr() - text.as_ptr().addr();
         start..start + part.len()
     };
-    let call = |(name, arguments)| Call { name: range(name), arguments: range(arguments) };
+    let call = |(name, arguments)| CallRanges { name: range(name), arguments: range(arguments) };
     (around.join("\n"), calls.into_iter().map(call).collect())
 }
 
@@ -126,7 +126,7 @@ fn group<'a>(
     syntax: &CallSyntax,
     tools: &Tools,
     text: &'a str,
-) -> Option<(Vec<Parts<'a>>, &'a str)> {
+) -> Option<(Vec<NameAndArguments<'a>>, &'a str)> {
     let call_after = |literal: &str, text| {
         call(syntax, skip(literal, text)?)
             .filter(|((name, _), _)| tools.functions.iter().any(|known| known.name == *name))
@@ -142,7 +142,7 @@ fn group<'a>(
     Some((calls, if rest.trim_ascii().is_empty() { "" } else { skip(&syntax.end, rest)? }))
 }
 
-fn call<'a>(syntax: &CallSyntax, text: &'a str) -> Option<(Parts<'a>, &'a str)> {
+fn call<'a>(syntax: &CallSyntax, text: &'a str) -> Option<(NameAndArguments<'a>, &'a str)> {
     if syntax.before_name.is_empty() {
         let text = text.trim_ascii_start();
         let (name, rest) = text.split_at(text.bytes().position(|byte| !is_name_byte(byte))?);

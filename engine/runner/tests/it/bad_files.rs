@@ -8,12 +8,12 @@ use palisade_runner::RefusalReason::{
 use palisade_runner::RunnerReport;
 
 use crate::onnx::{
-    Bytes, DOUBLE, Dim, FLOAT, Graph, INT64, floats, graph_attribute, int_attribute, ints, node,
-    tensor, value_info, x_to_y_graph,
+    Bytes, DOUBLE, Dim, EncodedGraph, FLOAT, INT64, floats, graph_attribute, int_attribute, ints,
+    node, tensor, value_info, x_to_y_graph,
 };
 use crate::support::{error, floats as array, manifest_of, refusal, run_as};
 
-fn relu() -> Graph {
+fn relu() -> EncodedGraph {
     x_to_y_graph(vec![node("Relu", &["x"], &["y"])], vec![])
 }
 
@@ -22,7 +22,7 @@ fn run_file(file: &[u8]) -> RunnerReport {
     run_as(&manifest_of(&relu().file()), file, array(&[4], &[1.0, -1.0, f32::NAN, 0.0]))
 }
 
-fn assert_refused(name: &str, graph: &Graph, expected: RefusalReason) {
+fn assert_refused(name: &str, graph: &EncodedGraph, expected: RefusalReason) {
     assert_eq!(refusal(&run_file(&graph.file())), Ok(expected), "{name}");
 }
 
@@ -151,7 +151,7 @@ fn eight_gigabyte_tensors_exceed_the_memory_limit() {
 /// The report's remark names the node and the reason, for errors at load time and at run time.
 #[test]
 fn remarks_name_the_node() {
-    let assert_remark = |graph: &Graph, words: &str| {
+    let assert_remark = |graph: &EncodedGraph, words: &str| {
         let remark = run_file(&graph.file()).remark;
         assert!(remark.contains(words), "{remark} lacks {words}");
     };

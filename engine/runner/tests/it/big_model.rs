@@ -1,6 +1,6 @@
 //! Tests that a model with 64 MiB of weights runs in less than 512 MiB of memory.
 
-use crate::onnx::{Dim, FLOAT, Graph, node, tensor, value_info};
+use crate::onnx::{Dim, EncodedGraph, FLOAT, node, tensor, value_info};
 use crate::support::{as_floats, floats, outputs, run};
 
 /// The peak resident memory of this process.
@@ -15,7 +15,7 @@ fn large_weights_run_within_the_memory_of_a_job() {
     let side = 4_096_i64;
     let raw: Vec<u8> =
         std::iter::repeat_n(0.5_f32.to_le_bytes(), 4_096 * 4_096).flatten().collect();
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: vec![node("MatMul", &["x", "w"], &["y"])],
         weights: vec![tensor("w", FLOAT, &[side, side], &raw)],
         inputs: vec![value_info("x", FLOAT, &[Dim::Is(1), Dim::Is(side)])],

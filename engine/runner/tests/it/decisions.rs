@@ -6,7 +6,7 @@ use palisade_requests::{Card, Request, RequestBody, RequestError, Response, Row,
 use palisade_runner::RefusalReason;
 use palisade_runner::conformance::deciding_model;
 
-use crate::support::{Job, error, fuel, refusal, response};
+use crate::support::{TestJob, error, fuel, refusal, response};
 
 const APPROVED: &str = r#"{"age":18,"home":"own","known":true}"#;
 const REFERRED: &str = r#"{"age":41.0000001,"home":"rent","known":true}"#;
@@ -16,16 +16,16 @@ fn request(row: &str) -> Request {
     serde_json::from_str::<Row>(row).unwrap().into()
 }
 
-fn job_of(rows: &[&str]) -> Job {
+fn job_of(rows: &[&str]) -> TestJob {
     let requests: Vec<Request> = rows.iter().map(|row| request(row)).collect();
-    Job::new(deciding_model(Task::Table).unwrap(), &requests)
+    TestJob::new(deciding_model(Task::Table).unwrap(), &requests)
 }
 
-fn card_of(job: &Job) -> Card {
+fn card_of(job: &TestJob) -> Card {
     Card::from_bytes(&job.model.card).unwrap()
 }
 
-fn with_card(mut job: Job, change: impl FnOnce(&mut Card)) -> Job {
+fn with_card(mut job: TestJob, change: impl FnOnce(&mut Card)) -> TestJob {
     let mut card = card_of(&job);
     change(&mut card);
     job.model.card = card.to_bytes();
@@ -33,14 +33,14 @@ fn with_card(mut job: Job, change: impl FnOnce(&mut Card)) -> Job {
 }
 
 /// The band and the columns of the reasons.
-fn outcome(job: &Job) -> (String, Option<Vec<String>>) {
+fn outcome(job: &TestJob) -> (String, Option<Vec<String>>) {
     let Response::Table { decision, reasons, .. } = response(&job.run()) else { panic!() };
     let columns = reasons.map(|reasons| reasons.into_iter().map(|it| it.column).collect());
     (decision.unwrap().band, columns)
 }
 
 /// What the chain shows of a job.
-fn fuel_and_size(job: &Job) -> (u64, usize) {
+fn fuel_and_size(job: &TestJob) -> (u64, usize) {
     let report = job.run();
     (fuel(&report), report.result.blob().len())
 }
@@ -88,7 +88,7 @@ fn rows_with_opposite_decisions_use_the_same_fuel_and_give_outputs_of_one_length
 fn a_reference_with_many_escapes_does_not_use_up_the_padding() {
     let [approved, referred] = [APPROVED, REFERRED].map(|row| {
         let request = Request { reference: Some("\"".repeat(200)), ..request(row) };
-        fuel_and_size(&Job::new(deciding_model(Task::Table).unwrap(), &[request]))
+        fuel_and_size(&TestJob::new(deciding_model(Task::Table).unwrap(), &[request]))
     });
     assert_eq!(approved, referred);
 }
@@ -135,7 +135,7 @@ fn a_card_with_a_wrong_policy_or_baseline_is_refused() {
 #[test]
 fn a_text_is_decided_by_the_score_of_its_label_and_its_job_does_not_show_how() {
     let text = RequestBody::Classification { text: "a text".into(), pair: None, truncate: None };
-    let job = Job::new(deciding_model(Task::Classification).unwrap(), &vec![text.into(); 100]);
+    let job = TestJob::new(deciding_model(Task::Classification).unwrap(), &vec![text.into(); 100]);
     let Response::Classification { decision, labels, .. } = response(&job.run()) else { panic!() };
     let score = labels.iter().find(|one| one.label == "b").unwrap().score;
     assert_eq!(decision.unwrap().score.to_bits(), score.to_bits());

@@ -12,7 +12,7 @@ use palisade_runner::{
     ENGINE_ONNX, ENGINE_PROBE, LoadRequest, RunnerReport, RunnerResult, RunnerTask, Trial,
 };
 
-use crate::support::{Job, declined, floats, manifest_of, outputs};
+use crate::support::{TestJob, declined, floats, manifest_of, outputs};
 
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
 
@@ -76,7 +76,9 @@ fn a_damaged_or_unreadable_copy_gives_no_verdict() {
 
 #[test]
 fn a_trial_gives_the_result_and_the_fuel_of_a_runner() {
-    for job in [Job::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]), crate::text::classify("a text")] {
+    for job in
+        [TestJob::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]), crate::text::classify("a text")]
+    {
         let trial = Trial::load(job.model.clone(), &job.file[..]).unwrap();
         let bundle = job.bundle();
         let report = trial.perform(&RunnerTask::Run(Box::new(job.task(&bundle))), &bundle);
@@ -97,7 +99,7 @@ fn a_model_that_was_loaded_before_gives_the_same_report() {
 
 /// The files of a valid task that runs the echo model.
 fn echo_files() -> RunnerFiles {
-    let job = Job::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]);
+    let job = TestJob::of(ECHO, &[floats(&[2], &[1.0, 2.0])], &[]);
     let bytes = job.bundle();
     let task = encode(&RunnerTask::Run(Box::new(job.task(&bytes))));
     RunnerFiles { task: file(&task), model: Some(loaded(ECHO)), bundle: Some(file(&bytes)) }

@@ -4,14 +4,14 @@
 use palisade_protocol::units::Fuel;
 use palisade_requests::{
     Card, Chat, ChatFeatures, End, Factor, Format, FuelFormula, FuelTerm, Function, Generated,
-    Generation, Logprobs, Message, Prompt, Request, RequestError, Response, Role, Sampling, Task,
-    ToolChoice, Tools,
+    Generation, Logprobs, Message, MessageRole, Prompt, Request, RequestError, Response, Sampling,
+    Task, ToolChoice, Tools,
 };
 use palisade_text::TextFiles;
 
 use crate::onnx::Dim::{Is, Named};
-use crate::onnx::{FLOAT, Graph, INT64, floats, int_attribute, ints, node, value_info};
-use crate::support::{Job, manifest_of, response};
+use crate::onnx::{EncodedGraph, FLOAT, INT64, floats, int_attribute, ints, node, value_info};
+use crate::support::{TestJob, manifest_of, response};
 
 const END: &str = "<end>";
 const CONTROLS: [&str; 2] = [END, "<|im_end|>"];
@@ -23,7 +23,7 @@ type Edge<'a> = (&'a str, &'a str, f32);
 
 struct Toy {
     files: TextFiles,
-    graph: Graph,
+    graph: EncodedGraph,
     card: Card,
 }
 
@@ -43,7 +43,7 @@ impl Toy {
             table[id(*from) * size + id(*to)] = probability.ln();
         }
         let number = |name| value_info(name, INT64, &[Is(1)]);
-        let graph = Graph {
+        let graph = EncodedGraph {
             nodes: vec![
                 node("Gather", &["table", "ids"], &["rows"]),
                 int_attribute(node("Flatten", &["rows"], &["all"]), "axis", 2),
@@ -108,7 +108,7 @@ impl Toy {
 
     fn respond(&self, request: &Request, fuel: Fuel) -> Response {
         let file = [self.files.to_head(), self.graph.file()].concat();
-        let mut job = Job::new((manifest_of(&file), file), std::slice::from_ref(request));
+        let mut job = TestJob::new((manifest_of(&file), file), std::slice::from_ref(request));
         job.model.card = self.card.to_bytes();
         job.requests[0].0.fuel = fuel;
         response(&job.run())
@@ -116,7 +116,7 @@ impl Toy {
 }
 
 fn chat(change: impl FnOnce(&mut Chat)) -> Generation {
-    let mut chat = Chat::from(vec![Message::new(Role::User, "?")]);
+    let mut chat = Chat::from(vec![Message::new(MessageRole::User, "?")]);
     change(&mut chat);
     Generation::new(Prompt::Chat(chat), 200)
 }
@@ -465,7 +465,7 @@ fn the_empty_arguments_of_a_tool_without_parameters_are_no_choice() {
 
 #[test]
 fn a_graph_that_is_no_decoder_gives_an_error() {
-    let changes: [fn(&mut Graph); 7] = [
+    let changes: [fn(&mut EncodedGraph); 7] = [
         |graph| drop(graph.inputs.remove(1)),
         |graph| graph.inputs.push(value_info("cache", FLOAT, &[Is(1); 4])),
         |graph| graph.nodes[3] = node("Identity", &["all"], &["logits"]),

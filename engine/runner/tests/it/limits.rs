@@ -13,15 +13,15 @@ use palisade_runner::{RefusalReason, RunnerResult};
 
 use crate::onnx::{Dim, FLOAT, STRING, node, value_info};
 use crate::support::{
-    Job, declined, engine, error, floats, fuel, invalid, outputs, refusal, response, run,
+    TestJob, declined, engine, error, floats, fuel, invalid, outputs, refusal, response, run,
 };
 
 const ECHO: &[u8] = include_bytes!("../../../../examples/demo/echo.onnx");
 const SPIN: &[u8] = include_bytes!("../../../../examples/demo/spin.onnx");
 const SPIN_X: &[u8] = include_bytes!("../../../../examples/demo/spin-x.npy");
 
-pub(crate) fn echo(count: usize) -> Job {
-    Job::of(ECHO, &[floats(&[count as u64], &vec![1.0; count])], &[])
+pub(crate) fn echo(count: usize) -> TestJob {
+    TestJob::of(ECHO, &[floats(&[count as u64], &vec![1.0; count])], &[])
 }
 
 /// The fuel of a job that ends before its first request.
@@ -71,7 +71,7 @@ fn output_limit_is_exact() {
 #[test]
 fn any_of_many_outputs_can_be_requested_and_none_is_left_out_silently() {
     let names: Vec<String> = (0..65).map(|layer| format!("present.{layer}.value")).collect();
-    let graph = crate::onnx::Graph {
+    let graph = crate::onnx::EncodedGraph {
         nodes: names.iter().map(|name| node("Neg", &["x"], &[name])).collect(),
         inputs: vec![value_info("x", FLOAT, &[Dim::Is(2)])],
         outputs: names.iter().map(|name| value_info(name, FLOAT, &[Dim::Is(2)])).collect(),
@@ -82,7 +82,8 @@ fn any_of_many_outputs_can_be_requested_and_none_is_left_out_silently() {
     let report = run(&file, &arrays);
     assert_eq!(error(&report), invalid("/outputs"));
     assert!(report.remark.starts_with("request 0: 65 outputs, at most 64 allowed"));
-    let mut job = Job::of(&file, &arrays, &Vec::from_iter(names[1..].iter().map(String::as_str)));
+    let mut job =
+        TestJob::of(&file, &arrays, &Vec::from_iter(names[1..].iter().map(String::as_str)));
     assert_eq!(outputs(&job.run())[63].name, names[64]);
     job.requests[0].0.response_bytes = 512;
     let remark = job.run().remark;
@@ -91,14 +92,14 @@ fn any_of_many_outputs_can_be_requested_and_none_is_left_out_silently() {
 
 #[test]
 fn outputs_come_in_the_order_of_the_job() {
-    let graph = crate::onnx::Graph {
+    let graph = crate::onnx::EncodedGraph {
         nodes: vec![node("Neg", &["x"], &["p"]), node("Abs", &["x"], &["q"])],
         inputs: vec![value_info("x", FLOAT, &[Dim::Is(2)])],
         outputs: vec![value_info("p", FLOAT, &[Dim::Is(2)]), value_info("q", FLOAT, &[Dim::Is(2)])],
         ..Default::default()
     };
     let file = graph.file();
-    let run_for = |names: &[&str]| Job::of(&file, &[floats(&[2], &[1.0, -2.0])], names).run();
+    let run_for = |names: &[&str]| TestJob::of(&file, &[floats(&[2], &[1.0, -2.0])], names).run();
     let output_names =
         |report| -> Vec<String> { outputs(&report).into_iter().map(|o| o.name).collect() };
     assert_eq!(output_names(run_for(&[])), ["p", "q"]);
@@ -113,7 +114,7 @@ fn outputs_come_in_the_order_of_the_job() {
 #[test]
 fn the_memory_limit_is_checked_before_inputs_are_decoded() {
     let declare = |name: &str| vec![value_info(name, STRING, &[Dim::Is(10_000)])];
-    let graph = crate::onnx::Graph {
+    let graph = crate::onnx::EncodedGraph {
         nodes: vec![node("Identity", &["x"], &["y"])],
         inputs: declare("x"),
         outputs: declare("y"),
@@ -125,7 +126,7 @@ fn the_memory_limit_is_checked_before_inputs_are_decoded() {
         dims: vec![10_000],
         elements: b"\x01\0\0\0\xff".repeat(10_000),
     };
-    let mut job = Job::of(&file, &[strings], &[]);
+    let mut job = TestJob::of(&file, &[strings], &[]);
     // A string takes five bytes in the request, and 57 when it is decoded.
     let json = palisade_requests::Request::json_len(&job.requests[0].1) as u64;
     job.requests[0].0.memory_bytes = 620_000 + 256 * json;

@@ -4,7 +4,7 @@ use palisade_model_files::npy::Array;
 use palisade_protocol::tensor::Dtype;
 
 use crate::onnx::{
-    BOOL, Dim, FLOAT, Graph, INT32, INT64, STRING, UINT8, node, value_info, x_to_y_graph,
+    BOOL, Dim, EncodedGraph, FLOAT, INT32, INT64, STRING, UINT8, node, value_info, x_to_y_graph,
 };
 use crate::support::{as_floats, as_ints, floats, outputs, run};
 
@@ -13,9 +13,9 @@ fn array(dtype: Dtype, dims: &[u64], elements: Vec<u8>) -> Array {
 }
 
 /// A graph with inputs and outputs of the types f32, i32, u8, i64, bool and string.
-fn six_types() -> Graph {
+fn six_types() -> EncodedGraph {
     let batch = Dim::Named("batch");
-    Graph {
+    EncodedGraph {
         nodes: vec![
             node("Neg", &["f"], &["nf"]),
             node("Add", &["i", "i"], &["ii"]),
@@ -42,7 +42,7 @@ fn six_types() -> Graph {
             value_info("shape", INT64, &[Dim::Is(2)]),
             value_info("tt", STRING, &[batch]),
         ],
-        ..Graph::default()
+        ..EncodedGraph::default()
     }
 }
 

@@ -102,14 +102,14 @@ pub(crate) fn graph_attribute(node: Bytes, name: &str, graph: &Bytes) -> Bytes {
 
 /// The encoded parts of a `GraphProto`. `weights` are its initializers.
 #[derive(Clone, Default)]
-pub(crate) struct Graph {
+pub(crate) struct EncodedGraph {
     pub(crate) nodes: Vec<Bytes>,
     pub(crate) weights: Vec<Bytes>,
     pub(crate) inputs: Vec<Bytes>,
     pub(crate) outputs: Vec<Bytes>,
 }
 
-impl Graph {
+impl EncodedGraph {
     pub(crate) fn bytes(&self) -> Bytes {
         let graph =
             Bytes::default().repeated(1, &self.nodes).text(2, "g").repeated(5, &self.weights);
@@ -129,8 +129,8 @@ impl Graph {
 }
 
 /// A graph with one input `x` and one output `y`, both of type `f32[N]`.
-pub(crate) fn x_to_y_graph(nodes: Vec<Bytes>, weights: Vec<Bytes>) -> Graph {
-    Graph {
+pub(crate) fn x_to_y_graph(nodes: Vec<Bytes>, weights: Vec<Bytes>) -> EncodedGraph {
+    EncodedGraph {
         nodes,
         weights,
         inputs: vec![value_info("x", FLOAT, &[Dim::Named("N")])],

@@ -9,19 +9,21 @@ use palisade_requests::{RequestError, Response};
 
 use crate::limits::{echo, opening_fuel};
 use crate::onnx::{ints, node, x_to_y_graph};
-use crate::support::{Job, LIMITS, error, floats, fuel, invalid, manifest_of, outcome, request};
+use crate::support::{
+    LIMITS, TestJob, error, floats, fuel, invalid, manifest_of, outcome, request,
+};
 
 const EXHAUSTED: RequestError = RequestError::FuelExhausted { needed: None };
 
 /// Checks that each response and its fuel are those of a job of its own, and returns the errors.
-pub(crate) fn assert_each_runs_alone(job: &Job) -> Vec<Option<RequestError>> {
+pub(crate) fn assert_each_runs_alone(job: &TestJob) -> Vec<Option<RequestError>> {
     let together = job.run();
     let setup = fuel(&job.run_on(b""));
     let records = decode_output(together.result.blob()).unwrap();
     let mut errors = Vec::new();
     let mut total = setup;
     for (request, record) in job.requests.iter().zip(records) {
-        let alone = Job { requests: vec![request.clone()], ..job.clone() }.run();
+        let alone = TestJob { requests: vec![request.clone()], ..job.clone() }.run();
         assert_eq!(decode_output(alone.result.blob()).unwrap()[0].bytes, record.bytes);
         total += fuel(&alone) - setup;
         errors.push(error(&alone));
@@ -42,7 +44,7 @@ fn a_response_is_the_same_alone_and_among_requests_that_fail() {
     let model = manifest_of(&file);
     let requests = [200, 3, 200, 200, 200, 200, 200, 2]
         .map(|count| request(&model, &[floats(&[count as u64], &vec![0.5; count])], &[]));
-    let mut job = Job::new((model, file), &requests);
+    let mut job = TestJob::new((model, file), &requests);
     job.requests[2].0.fuel = Fuel(20_000);
     job.requests[3].0.memory_bytes = 100;
     job.requests[4].0.response_bytes = RESPONSE_BYTES_MIN;
@@ -85,7 +87,7 @@ fn nothing_runs_unless_the_input_is_valid_and_fits_the_job() {
     valid.requests.push(valid.requests[0].clone());
     valid.limits = RequestLimits::total(valid.requests.iter().map(|(limits, _)| *limits));
     assert_eq!(error(&valid.run()), None);
-    let changes: [fn(&mut Job); 5] = [
+    let changes: [fn(&mut TestJob); 5] = [
         |job| job.limits.fuel.0 -= 1,
         |job| job.limits.output_bytes -= 1,
         |job| job.limits.memory_bytes -= 1,
@@ -123,7 +125,8 @@ fn a_request_that_lacks_fuel_only_because_of_its_job_gets_no_response() {
 #[test]
 fn the_errors_of_requests_without_fuel_are_paid_for_by_their_job() {
     let limits = RequestLimits { fuel: Fuel(0), ..RequestLimits::share_of(LIMITS, REQUESTS_MAX) };
-    let mut job = Job { requests: vec![(limits, Vec::new()); REQUESTS_MAX as usize], ..echo(4) };
+    let mut job =
+        TestJob { requests: vec![(limits, Vec::new()); REQUESTS_MAX as usize], ..echo(4) };
     let report = job.run();
     assert_eq!(report.responses().unwrap(), vec![Response::Error(EXHAUSTED); job.requests.len()]);
     assert_eq!(fuel(&report), opening_fuel(&job.file) + u64::from(REQUESTS_MAX) * REQUEST_FUEL);

@@ -44,14 +44,14 @@ pub(crate) fn request(model: &ModelManifest, arrays: &[Array], outputs: &[&str])
 
 /// The parts of a job, which a test can change before it runs.
 #[derive(Clone)]
-pub(crate) struct Job {
+pub(crate) struct TestJob {
     pub(crate) model: ModelManifest,
     pub(crate) file: Vec<u8>,
     pub(crate) limits: JobLimits,
     pub(crate) requests: Vec<(RequestLimits, Vec<u8>)>,
 }
 
-impl Job {
+impl TestJob {
     /// The limits allow for opening the model.
     pub(crate) fn new((model, file): (ModelManifest, Vec<u8>), requests: &[Request]) -> Self {
         let share = RequestLimits::share_of(LIMITS, u32::try_from(requests.len() + 1).unwrap());
@@ -102,7 +102,7 @@ pub(crate) fn manifest_of(file: &[u8]) -> ModelManifest {
 
 /// Runs a model on arrays in the order of its inputs.
 pub(crate) fn run(file: &[u8], arrays: &[Array]) -> RunnerReport {
-    Job::of(file, arrays, &[]).run()
+    TestJob::of(file, arrays, &[]).run()
 }
 
 /// Runs `file`, which may be malformed, with the inputs and outputs that `model` declares.
@@ -110,7 +110,7 @@ pub(crate) fn run_as(model: &ModelManifest, file: &[u8], array: Array) -> Runner
     let mut model = model.clone();
     model.file = palisade_protocol::manifest::FileDigest::of(file);
     let request = request(&model, &[array], &[]);
-    Job::new((model, file.to_vec()), &[request]).run()
+    TestJob::new((model, file.to_vec()), &[request]).run()
 }
 
 /// The response to the first request.

@@ -11,30 +11,30 @@ use palisade_runner::RefusalReason;
 use palisade_runner::conformance::text_model;
 use palisade_text::TextFiles;
 
-use crate::onnx::{Dim, FLOAT, Graph, INT64, floats, value_info};
+use crate::onnx::{Dim, EncodedGraph, FLOAT, INT64, floats, value_info};
 use crate::requests::assert_each_runs_alone;
 use crate::support::{
-    Job, as_floats, error, fuel, invalid, manifest_of, outputs, refusal, request, response,
+    TestJob, as_floats, error, fuel, invalid, manifest_of, outputs, refusal, request, response,
 };
 
-fn job_of(request: impl Into<Request>) -> Job {
+fn job_of(request: impl Into<Request>) -> TestJob {
     let request: Request = request.into();
-    Job::new(text_model(request.body.task()).unwrap(), &[request])
+    TestJob::new(text_model(request.body.task()).unwrap(), &[request])
 }
 
 fn classification(text: &str, truncate: Option<Truncate>) -> Request {
     RequestBody::Classification { text: text.into(), pair: None, truncate }.into()
 }
 
-pub(crate) fn classify(text: &str) -> Job {
+pub(crate) fn classify(text: &str) -> TestJob {
     job_of(classification(text, None))
 }
 
-fn card_of(job: &Job) -> Card {
+fn card_of(job: &TestJob) -> Card {
     Card::from_bytes(&job.model.card).unwrap()
 }
 
-fn with_card(mut job: Job, change: impl FnOnce(&mut Card)) -> Job {
+fn with_card(mut job: TestJob, change: impl FnOnce(&mut Card)) -> TestJob {
     let mut card = card_of(&job);
     change(&mut card);
     job.model.card = card.to_bytes();
@@ -42,17 +42,17 @@ fn with_card(mut job: Job, change: impl FnOnce(&mut Card)) -> Job {
 }
 
 /// The same request and card, for a graph that returns these numbers as logits and scores.
-fn with_constant(job: Job, dims: &[i64], numbers: &[f32]) -> Job {
-    let graph = Graph {
+fn with_constant(job: TestJob, dims: &[i64], numbers: &[f32]) -> TestJob {
+    let graph = EncodedGraph {
         inputs: vec![value_info("input_ids", INT64, &[Dim::Is(1), Dim::Named("length")])],
         weights: ["logits", "scores"].map(|name| floats(name, dims, numbers)).into(),
         outputs: ["logits", "scores"].map(|name| value_info(name, FLOAT, &[])).into(),
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let file = [TextFiles::of_bytes(&[], &[], None).to_head(), graph.file()].concat();
     let mut model = manifest_of(&file);
     model.card.clone_from(&job.model.card);
-    Job { model, file, ..job }
+    TestJob { model, file, ..job }
 }
 
 /// An output of the graph for the tokens of a text. The response says that the tokenizer was bypassed.
@@ -61,7 +61,7 @@ fn from_ids(task: Task, text: &str, output: &str) -> Vec<f32> {
     let elements = text.bytes().flat_map(|byte| i64::from(byte).to_le_bytes()).collect();
     let ids = Array { dtype: Dtype::I64, dims: vec![1, text.len() as u64], elements };
     let request = request(&model, &[ids], &[output]);
-    let report = Job::new((model, file), &[request]).run();
+    let report = TestJob::new((model, file), &[request]).run();
     assert!(
         matches!(response(&report), Response::Tensors { model_task, .. } if model_task == task)
     );
@@ -108,7 +108,7 @@ fn texts_of_one_job_do_not_affect_each_other() {
         ["same", "", "same", "a longer text", "same"].map(|text| classification(text, None));
     requests[2].body = RequestBody::Embedding { text: "same".into(), truncate: None };
     requests[4].reference = Some("not read by the model".into());
-    let job = Job::new(text_model(Task::Classification).unwrap(), &requests);
+    let job = TestJob::new(text_model(Task::Classification).unwrap(), &requests);
     let wrong_task = Some(RequestError::WrongTask { model_task: Task::Classification });
     assert_eq!(assert_each_runs_alone(&job), [None, invalid("/text"), wrong_task, None, None]);
     let responses = job.run().responses().unwrap();

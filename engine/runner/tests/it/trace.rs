@@ -8,7 +8,7 @@ use palisade_requests::cost::RESPONSE_BYTE_FUEL;
 use palisade_runner::RunRequest;
 
 use crate::onnx::{node, x_to_y_graph};
-use crate::support::{JOB, Job, SECRET, engine, floats, fuel, outputs, response, run};
+use crate::support::{JOB, SECRET, TestJob, engine, floats, fuel, outputs, response, run};
 
 /// `y = |-x|`.
 fn model() -> Vec<u8> {
@@ -16,8 +16,8 @@ fn model() -> Vec<u8> {
         .file()
 }
 
-fn job() -> Job {
-    Job::of(&model(), &[floats(&[2], &[1.0, 2.0])], &[])
+fn job() -> TestJob {
+    TestJob::of(&model(), &[floats(&[2], &[1.0, 2.0])], &[])
 }
 
 fn trace_of(samples: &[f32], output: &[u8]) -> Option<Trace> {

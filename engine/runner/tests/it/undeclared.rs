@@ -6,8 +6,8 @@ use palisade_protocol::manifest::DimSpec;
 use palisade_protocol::tensor::Dtype;
 use palisade_requests::RequestError;
 
-use crate::onnx::{Bytes, Dim, FLOAT, Graph, INT64, int_attribute, node, value_info};
-use crate::support::{Job, as_floats, error, floats, invalid, manifest_of, outputs, run};
+use crate::onnx::{Bytes, Dim, EncodedGraph, FLOAT, INT64, int_attribute, node, value_info};
+use crate::support::{TestJob, as_floats, error, floats, invalid, manifest_of, outputs, run};
 
 /// Declares a value without a type. It stands for any non-tensor value, such as a sequence.
 fn untyped(name: &str) -> Bytes {
@@ -22,12 +22,12 @@ fn shapeless(name: &str) -> Bytes {
 
 #[test]
 fn outputs_have_their_computed_type_and_shape_whatever_is_declared() {
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: vec![node("Relu", &["x"], &["y"]), node("Relu", &["x"], &["z"])],
         inputs: vec![shapeless("x")],
         // `y` is declared with a wrong type and shape, and `z` without a type.
         outputs: vec![value_info("y", INT64, &[Dim::Is(9)]), untyped("z")],
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let manifest = manifest_of(&graph.file());
     assert_eq!(manifest.inputs[0].dims, [DimSpec::Any]);
@@ -44,11 +44,11 @@ fn outputs_have_their_computed_type_and_shape_whatever_is_declared() {
 #[test]
 fn names_of_axes_are_ignored() {
     let n = Dim::Named("N");
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: vec![int_attribute(node("Concat", &["a", "b"], &["y"]), "axis", 0)],
         inputs: vec![value_info("a", FLOAT, &[n]), value_info("b", FLOAT, &[n])],
         outputs: vec![value_info("y", FLOAT, &[n])],
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let inputs = [floats(&[2], &[1.0; 2]), floats(&[3], &[2.0; 3])];
     let tensors = outputs(&run(&graph.file(), &inputs));
@@ -60,11 +60,11 @@ fn names_of_axes_are_ignored() {
 fn more_than_64_outputs_are_refused_and_none_is_dropped() {
     let names: Vec<String> = (0..70).map(|index| format!("y{index}")).collect();
     let nodes = names.iter().map(|name| node("Relu", &["x"], &[name]));
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: nodes.collect(),
         inputs: vec![shapeless("x")],
         outputs: names.iter().map(|name| shapeless(name)).collect(),
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let report = run(&graph.file(), &[floats(&[1], &[1.0])]);
     assert_eq!(error(&report), invalid("/outputs"));
@@ -73,11 +73,11 @@ fn more_than_64_outputs_are_refused_and_none_is_dropped() {
 /// Multi-target classifiers return their probabilities as a sequence of tensors.
 #[test]
 fn a_sequence_output_is_stacked_if_its_tensors_have_the_same_shape() {
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: vec![node("SequenceConstruct", &["a", "b"], &["s"]), node("Relu", &["a"], &["y"])],
         inputs: vec![shapeless("a"), shapeless("b")],
         outputs: vec![untyped("s"), shapeless("y")],
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let file = graph.file();
     let tensors = outputs(&run(&file, &[floats(&[1], &[2.0]), floats(&[1], &[3.0])]));
@@ -87,17 +87,17 @@ fn a_sequence_output_is_stacked_if_its_tensors_have_the_same_shape() {
     let refused = run(&file, &uneven);
     assert_eq!(error(&refused), Some(RequestError::BadOutput));
     // The other output can still be asked for.
-    let tensors = outputs(&Job::of(&file, &uneven, &["y"]).run());
+    let tensors = outputs(&TestJob::of(&file, &uneven, &["y"]).run());
     assert_eq!(as_floats(&tensors[0]), [2.0]);
 }
 
 #[test]
 fn a_sequence_input_is_refused() {
-    let graph = Graph {
+    let graph = EncodedGraph {
         nodes: vec![node("SequenceLength", &["s"], &["n"])],
         inputs: vec![untyped("s")],
         outputs: vec![shapeless("n")],
-        ..Graph::default()
+        ..EncodedGraph::default()
     };
     let refused = create_manifest(&graph.file().into(), "test", "", FREE_AXIS_MAX);
     assert_eq!(refused, Err(DescribeError::Untyped("s".to_owned())));

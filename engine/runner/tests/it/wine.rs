@@ -3,7 +3,7 @@
 use palisade_model_files::npy::read;
 use palisade_requests::{Card, Json, Request, RequestBody, RequestError, Response, Task};
 
-use crate::support::{Job, error, manifest_of, run};
+use crate::support::{TestJob, error, manifest_of, run};
 
 const MODEL: &[u8] = include_bytes!("../../../../examples/wine/wine.onnx");
 const SAMPLES: &[u8] = include_bytes!("../../../../examples/wine/samples.npy");
@@ -23,7 +23,7 @@ fn samples() -> Vec<Request> {
 }
 
 fn responses(requests: &[Request]) -> Vec<Response> {
-    Job::new((manifest_of(MODEL), MODEL.to_vec()), requests).run().responses().unwrap()
+    TestJob::new((manifest_of(MODEL), MODEL.to_vec()), requests).run().responses().unwrap()
 }
 
 #[test]

@@ -4,7 +4,7 @@ use minijinja::machinery::ast::BinOpKind;
 
 use super::render::Renderer;
 use super::value::{Arguments, Value, Values};
-use crate::meter::{Result, Stop};
+use crate::meter::{Result, TextError};
 use crate::origin::{Chars, DERIVED, OWN};
 
 pub(crate) const FILTERS: &str = "capitalize count d default dictsort first float format indent int items \
@@ -70,7 +70,7 @@ impl<'a> Renderer<'a> {
                 }
                 Value::list(kept)
             }
-            _ if arguments.bind([]).is_err() => Err(Stop::Failed),
+            _ if arguments.bind([]).is_err() => Err(TextError::Failed),
             "string" | "safe" => value.to_text(meter).map(Value::Text),
             "title" => self.capitalize_words(&value.to_text(meter)?, |one| {
                 one.is_whitespace() || "-({[<".contains(one)
@@ -82,7 +82,7 @@ impl<'a> Renderer<'a> {
             "last" => Ok(value.items(meter)?.values.last().cloned().unwrap_or(Value::Undefined)),
             "reverse" => self.slice(value, [&Value::None; 2], -1),
             "int" | "float" => self.number(name, value),
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 
@@ -113,7 +113,7 @@ impl<'a> Renderer<'a> {
             ("eq" | "equalto" | "==", [other]) => self.equals(value, other)?,
             ("ne" | "!=", [other]) => !self.equals(value, other)?,
             ("in", [other]) => self.operate(BinOpKind::In, value, other)?.is_true(),
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         })
     }
 
@@ -181,7 +181,7 @@ impl<'a> Renderer<'a> {
             let rest = Arguments::new(self.meter, rest)?;
             // This would be a recursion that nothing counts.
             if name == "map" {
-                return Err(Stop::Failed);
+                return Err(TextError::Failed);
             }
             items.iter().try_for_each(|item| out.push(self.filter(&name, item, &rest)?))?;
         } else {
@@ -201,7 +201,7 @@ impl<'a> Renderer<'a> {
         arguments: &[Value<'a>],
     ) -> Result<Value<'a>> {
         let (path, test) = match name.ends_with("attr") {
-            true => arguments.split_first().ok_or(Stop::Failed)?,
+            true => arguments.split_first().ok_or(TextError::Failed)?,
             false => (&Value::None, arguments),
         };
         let mut out = Values::new(self.meter);

@@ -2,7 +2,7 @@
 
 use super::render::Renderer;
 use super::value::{Arguments, Items, Value, Values};
-use crate::meter::{Result, Stop};
+use crate::meter::{Result, TextError};
 use crate::origin::{Char, Chars, DERIVED, OWN, plain};
 
 /// In Python, the four separators of ASCII are white space too.
@@ -38,11 +38,11 @@ impl<'a> Renderer<'a> {
                 return self
                     .position(&items.values, 1, wanted)?
                     .map(Value::count)
-                    .ok_or(Stop::Failed);
+                    .ok_or(TextError::Failed);
             }
             // Templates cannot change lists or dictionaries.
             (Value::List(_) | Value::Map(_), "copy", []) => return Ok(value.clone()),
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         }
         Value::list(values)
     }
@@ -61,7 +61,7 @@ impl<'a> Renderer<'a> {
                 let [mark, cuts] = arguments.bind(["sep", "maxsplit"])?;
                 return self.split(name, text, &mark, cuts.integer_or(-1)?);
             }
-            _ if !arguments.named.is_empty() => return Err(Stop::Failed),
+            _ if !arguments.named.is_empty() => return Err(TextError::Failed),
             ("strip" | "lstrip" | "rstrip", _) => {
                 out.append(self.strip(name, text, &arguments.bind([""])?[0])?)?
             }
@@ -84,7 +84,11 @@ impl<'a> Renderer<'a> {
             }
             ("find" | "index", [Value::Text(part)]) => {
                 let missing = (name == "find").then_some(Value::Integer(-1, OWN));
-                return self.search(text, part)?.map(Value::count).or(missing).ok_or(Stop::Failed);
+                return self
+                    .search(text, part)?
+                    .map(Value::count)
+                    .or(missing)
+                    .ok_or(TextError::Failed);
             }
             ("count", [part @ Value::Text(_)]) => {
                 return Ok(Value::count(self.split("split", text, part, -1)?.length()? - 1));
@@ -107,7 +111,7 @@ impl<'a> Renderer<'a> {
                 return self
                     .capitalize_words(text, |one| !one.is_lowercase() && !one.is_uppercase());
             }
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         }
         Value::text(out)
     }
@@ -170,13 +174,13 @@ impl<'a> Renderer<'a> {
                     }
                     (text.iter().position(is_space), 1)
                 }
-                _ => return Err(Stop::Failed),
+                _ => return Err(TextError::Failed),
             };
             let found = found.filter(|_| cuts != 0);
             parts.push(Value::copy_of(self.meter, &text[..found.unwrap_or(text.len())])?)?;
             let Some(at) = found else { return Value::list(parts) };
             text = &text[at + length..];
-            cuts = cuts - 1;
+            cuts -= 1;
         }
     }
 
@@ -190,7 +194,7 @@ impl<'a> Renderer<'a> {
         out: &mut Chars<'_>,
     ) -> Result<()> {
         if old.is_empty() {
-            return Err(Stop::Failed);
+            return Err(TextError::Failed);
         }
         while count != 0
             && let Some(at) = self.search(text, old)?
@@ -205,7 +209,7 @@ impl<'a> Renderer<'a> {
                 })?;
             }
             text = &text[at + old.len()..];
-            count = count - 1;
+            count -= 1;
         }
         out.append(text)
     }
@@ -224,9 +228,9 @@ impl<'a> Renderer<'a> {
             if one.value != open {
                 out.push(one)?;
             } else if text.next().is_some_and(|next| next.value == close) {
-                values.next().ok_or(Stop::Failed)?.print(&mut out)?;
+                values.next().ok_or(TextError::Failed)?.print(&mut out)?;
             } else {
-                return Err(Stop::Failed);
+                return Err(TextError::Failed);
             }
         }
         Value::text(out)

@@ -6,7 +6,7 @@ use minijinja::machinery::ast::BinOpKind;
 
 use super::render::Renderer;
 use super::value::{Items, Value, Values};
-use crate::meter::{Buffer, Result, Stop};
+use crate::meter::{Buffer, Result, TextError};
 use crate::origin::{Char, Chars, DERIVED, OWN, Origin, plain};
 
 impl<'a> Renderer<'a> {
@@ -49,7 +49,7 @@ impl<'a> Renderer<'a> {
             _ => {
                 let result = arithmetic(operator, left.integer()?, right.integer()?);
                 let origin = self.use_number(left).min(self.use_number(right));
-                Value::Integer(result.ok_or(Stop::Failed)?, origin)
+                Value::Integer(result.ok_or(TextError::Failed)?, origin)
             }
         })
     }
@@ -109,7 +109,7 @@ impl<'a> Renderer<'a> {
 
     pub(super) fn compare(&mut self, left: &Value<'a>, right: &Value<'a>) -> Result<Ordering> {
         let (Value::Text(left), Value::Text(right)) = (left, right) else {
-            return self.compare_numbers(left, right).ok_or(Stop::Failed);
+            return self.compare_numbers(left, right).ok_or(TextError::Failed);
         };
         self.meter.charge(10 * left.len().min(right.len()))?;
         Ok(left.iter().map(|one| one.value).cmp(right.iter().map(|one| one.value)))
@@ -206,7 +206,7 @@ impl<'a> Renderer<'a> {
                 ("last", length) => Some(Value::Bool(at + 1 == length)),
                 ("previtem", _) => items.values.get(at.wrapping_sub(1)).cloned(),
                 ("nextitem", _) => items.values.get(at + 1).cloned(),
-                _ => return Err(Stop::Failed),
+                _ => return Err(TextError::Failed),
             },
             _ => return self.item(value, &Value::own(self.meter, name)?),
         };
@@ -220,7 +220,7 @@ impl<'a> Renderer<'a> {
             usize::try_from(index).ok().filter(|index| *index < length)
         };
         let found = match value {
-            Value::Undefined => return Err(Stop::Failed),
+            Value::Undefined => return Err(TextError::Failed),
             Value::Namespace(_) | Value::Loop(..) => {
                 return self.attribute(value, &self.name(key)?);
             }
@@ -250,7 +250,7 @@ impl<'a> Renderer<'a> {
             Value::Tuple(items) => {
                 Items::new(slice(&items.values, bounds, step)?).map(Value::Tuple)
             }
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 }
@@ -290,7 +290,7 @@ fn slice<'a, T: Clone, const BYTES: usize>(
 ) -> Result<Buffer<'a, T, BYTES>> {
     let length = items.len() as i128;
     let (first, end) = match step {
-        0 => return Err(Stop::Failed),
+        0 => return Err(TextError::Failed),
         1.. => (0, length),
         _ => (length - 1, -1),
     };
@@ -303,7 +303,7 @@ fn slice<'a, T: Clone, const BYTES: usize>(
     let stop = resolve(stop, end)?;
     let mut out = Buffer::new(items.meter);
     while if step > 0 { at < stop } else { at > stop } {
-        out.push(items[usize::try_from(at).map_err(|_| Stop::Failed)?].clone())?;
+        out.push(items[usize::try_from(at).map_err(|_| TextError::Failed)?].clone())?;
         at += step;
     }
     Ok(out)

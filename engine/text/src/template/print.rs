@@ -6,7 +6,7 @@ use unicode_categories::UnicodeCategories as _;
 
 use super::render::Renderer;
 use super::value::{Arguments, Value};
-use crate::meter::{Meter, Result, Stop};
+use crate::meter::{Meter, Result, TextError};
 use crate::origin::{Char, Chars, OWN};
 use crate::row::invalid;
 
@@ -44,7 +44,7 @@ impl<'a> Value<'a> {
             Self::List(items) => (items, "[", "]"),
             Self::Tuple(items) => (items, "(", if items.values.len() == 1 { ",)" } else { ")" }),
             Self::Map(items) => (items, "{", "}"),
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         };
         out.write(open, OWN)?;
         for (at, item) in items.values.iter().enumerate() {
@@ -216,7 +216,7 @@ impl<'a> Renderer<'a> {
                 continue;
             }
             let width = if format.next_if(|flag| flag.value == '-').is_some() { 1 } else { 2 };
-            let field = match format.next().ok_or(Stop::Failed)?.value {
+            let field = match format.next().ok_or(TextError::Failed)?.value {
                 'Y' => date.year().to_string(),
                 'y' => format!("{:0width$}", date.year() % 100),
                 'm' => format!("{:0width$}", u8::from(date.month())),
@@ -228,7 +228,7 @@ impl<'a> Renderer<'a> {
                 'H' | 'M' | 'S' => "0".repeat(width),
                 'z' | 'Z' => String::new(),
                 '%' => "%".to_owned(),
-                _ => return Err(Stop::Failed),
+                _ => return Err(TextError::Failed),
             };
             out.write(&field, origin)?;
         }

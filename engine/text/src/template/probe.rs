@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 
 use palisade_requests::{
-    Chat, ChatFeatures, Function, Json, Message, RequestError, Role, ToolCall, ToolChoice, Tools,
+    Chat, ChatFeatures, Function, Json, Message, MessageRole, RequestError, ToolCall, ToolChoice,
+    Tools,
 };
 
-use super::{ChatSettings, Ending, Failure, Template, prepare};
-use crate::image::Table;
+use super::{ChatSettings, Ending, LocatedError, Template, prepare};
+use crate::image::ImageTable;
 use crate::origin::plain;
 use crate::{CallSyntax, Meter};
 
@@ -40,16 +41,22 @@ impl ChatSettings {
         let (describes_tools_as, call_syntax) = if prober.handles_tools() {
             (None, prober.call_syntax())
         } else {
-            let chat = vec![Message::new(Role::System, TEXT), Message::new(Role::User, QUESTION)];
+            let chat = vec![
+                Message::new(MessageRole::System, TEXT),
+                Message::new(MessageRole::User, QUESTION),
+            ];
             let has_system = prober.prompt(chat.into()).is_ok_and(|text| text.contains(TEXT));
-            (Some(if has_system { Role::System } else { Role::User }), Some(CallSyntax::hermes()))
+            (
+                Some(if has_system { MessageRole::System } else { MessageRole::User }),
+                Some(CallSyntax::hermes()),
+            )
         };
         let features = ChatFeatures {
             thinks: literals.contains("<think>") || literals.contains("</think>"),
             calls_tools: call_syntax.is_some(),
             reads_date: source.contains("strftime_now"),
         };
-        let source = Table::write_bytes(image, source.as_bytes());
+        let source = ImageTable::write_bytes(image, source.as_bytes());
         let settings =
             Self { source, describes_tools_as, call_syntax, features, ..prober.settings };
         // The runner opens and closes a thought, even if the template has only one of the two tags.
@@ -64,22 +71,22 @@ struct Prober<'a> {
 }
 
 impl Prober<'_> {
-    fn render(&self, chat: Chat, ending: Ending) -> Result<String, Failure> {
+    fn render(&self, chat: Chat, ending: Ending) -> Result<String, LocatedError> {
         let chat = Chat { date: Some("2000-01-01".to_owned()), ..chat };
         let meter = Meter::new(FUEL, MEMORY_BYTES);
         let (_, prompt) = self.template.render(&self.settings, &chat, ending, &meter)?;
         Ok(plain(&prompt))
     }
 
-    fn prompt(&self, chat: Chat) -> Result<String, Failure> {
+    fn prompt(&self, chat: Chat) -> Result<String, LocatedError> {
         self.render(chat, Ending::GenerationPrompt)
     }
 
     /// A template may reject some simple conversations on purpose, but may not fail on any.
     fn check_samples(&self) -> Result<String, String> {
-        let system = (Role::System, "Be brief");
-        let user = (Role::User, QUESTION);
-        let assistant = (Role::Assistant, "Paris");
+        let system = (MessageRole::System, "Be brief");
+        let user = (MessageRole::User, QUESTION);
+        let assistant = (MessageRole::Assistant, "Paris");
         let mut written = String::new();
         let mut rejection = None;
         for turns in [
@@ -91,10 +98,10 @@ impl Prober<'_> {
             let messages = turns.iter().map(|&(role, text)| Message::new(role, text));
             match self.prompt(Vec::from_iter(messages).into()) {
                 Ok(text) => written.extend([&text, "\n"]),
-                Err(Failure { error: RequestError::ChatRefused { message }, .. }) => {
+                Err(LocatedError { error: RequestError::ChatRefused { message }, .. }) => {
                     rejection.get_or_insert(message);
                 }
-                Err(Failure { error: RequestError::TemplateFailed, offset }) => {
+                Err(LocatedError { error: RequestError::TemplateFailed, offset }) => {
                     let place = offset.and_then(|at| self.template.source.get(at as usize..));
                     let place = place.unwrap_or("a statement");
                     return Err(format!("it fails, or is not supported, at {place:.60}"));
@@ -154,7 +161,7 @@ impl Prober<'_> {
 
     /// What the template writes for calls where it would otherwise write the assistant's text.
     fn write_calls(&self, count: usize) -> Option<String> {
-        let [plain, called] = [Message::new(Role::Assistant, TEXT), calls(count)]
+        let [plain, called] = [Message::new(MessageRole::Assistant, TEXT), calls(count)]
             .map(|answer| self.render(probe([answer]), Ending::Nothing).ok());
         let (before, after) = plain.as_ref()?.split_once(TEXT)?;
         let written = called.as_ref()?.strip_prefix(before.trim_end())?;
@@ -169,7 +176,7 @@ impl Prober<'_> {
 fn round_trip() -> Chat {
     probe([
         calls(1),
-        Message { tool_call_id: Some(ID.to_owned()), ..Message::new(Role::Tool, TEXT) },
+        Message { tool_call_id: Some(ID.to_owned()), ..Message::new(MessageRole::Tool, TEXT) },
     ])
 }
 
@@ -181,13 +188,13 @@ fn probe(later: impl IntoIterator<Item = Message>) -> Chat {
         strict: false,
     };
     let tools = Tools { functions: vec![function], choice: ToolChoice::Auto, parallel: true };
-    let messages = [Message::new(Role::User, QUESTION)].into_iter().chain(later).collect();
+    let messages = [Message::new(MessageRole::User, QUESTION)].into_iter().chain(later).collect();
     Chat { messages, tools: Some(tools), ..Chat::default() }
 }
 
 fn calls(count: usize) -> Message {
     let call = ToolCall { id: ID.to_owned(), name: NAME.to_owned(), arguments: parse(ARGUMENTS) };
-    Message { tool_calls: vec![call; count], ..Message::new(Role::Assistant, "") }
+    Message { tool_calls: vec![call; count], ..Message::new(MessageRole::Assistant, "") }
 }
 
 fn parse(constant: &str) -> Json {

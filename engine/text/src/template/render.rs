@@ -7,7 +7,7 @@ use minijinja::value::ValueKind;
 use palisade_requests::RequestError;
 
 use super::value::{Arguments, Bindings, Items, Value, Values, name_fuel};
-use crate::meter::{Buffer, Meter, Result, Stop};
+use crate::meter::{Buffer, Meter, Result, TextError};
 use crate::origin::{Chars, OWN, Origin, Sources, plain};
 
 pub(super) const FUNCTIONS: [&str; 5] =
@@ -83,14 +83,14 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    pub(super) fn refuse(&mut self, error: RequestError) -> Stop {
+    pub(super) fn refuse(&mut self, error: RequestError) -> TextError {
         self.refusal = Some(error);
-        Stop::Failed
+        TextError::Failed
     }
 
     fn enter(&mut self) -> Result<()> {
         self.depth += 1;
-        if self.depth > DEPTH_MAX { Err(Stop::Failed) } else { self.meter.charge(NODE_FUEL) }
+        if self.depth > DEPTH_MAX { Err(TextError::Failed) } else { self.meter.charge(NODE_FUEL) }
     }
 
     fn scoped<T>(&mut self, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
@@ -149,14 +149,18 @@ impl<'a> Renderer<'a> {
             Stmt::Macro(body) if self.scope.is_none() => {
                 self.globals.set(0, body.name, Value::Macro(body))?
             }
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         }
         Ok(Flow::Next)
     }
 
     fn capture(&mut self, body: &'a [Stmt<'a>]) -> Result<Value<'a>> {
         let mut text = Chars::new(self.meter);
-        if self.run(body, &mut text)? == Flow::Next { Value::text(text) } else { Err(Stop::Failed) }
+        if self.run(body, &mut text)? == Flow::Next {
+            Value::text(text)
+        } else {
+            Err(TextError::Failed)
+        }
     }
 
     fn run_loop(&mut self, body: &'a ForLoop<'a>, out: &mut Chars<'a>) -> Result<Flow> {
@@ -198,7 +202,7 @@ impl<'a> Renderer<'a> {
             (Expr::Var(variable), None) => self.globals.set(0, variable.id, value)?,
             (Expr::GetAttr(member), _) => {
                 let Value::Namespace(at) = self.evaluate(&member.expr)? else {
-                    return Err(Stop::Failed);
+                    return Err(TextError::Failed);
                 };
                 self.namespaces[at].set(0, member.name, value)?;
             }
@@ -209,7 +213,7 @@ impl<'a> Renderer<'a> {
                     self.assign(target, item.clone())?;
                 }
             }
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         }
         self.depth -= 1;
         Ok(())
@@ -319,7 +323,7 @@ impl<'a> Renderer<'a> {
             }
             _ => value.clone().try_into().map(|number| Value::Float(number, OWN)),
         };
-        number.map_err(|_| Stop::Failed)
+        number.map_err(|_| TextError::Failed)
     }
 
     /// `a < b <= c`.
@@ -357,7 +361,7 @@ impl<'a> Renderer<'a> {
                 CallArg::KwargSplat(value) => {
                     arguments.named.push((SPLAT, self.evaluate(value)?))?
                 }
-                CallArg::PosSplat(_) => return Err(Stop::Failed),
+                CallArg::PosSplat(_) => return Err(TextError::Failed),
             }
         }
         Ok(arguments)
@@ -374,7 +378,7 @@ impl<'a> Renderer<'a> {
                 self.scoped(|this| this.call_macro(body, &arguments))
             }
             (Value::Function(name), arguments) => self.function(name, arguments),
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 
@@ -414,7 +418,7 @@ impl<'a> Renderer<'a> {
                                 self.insert(&mut values, pair.clone())?;
                             }
                         }
-                        (SPLAT, _) => return Err(Stop::Failed),
+                        (SPLAT, _) => return Err(TextError::Failed),
                         _ => self
                             .insert(&mut values, [Value::own(self.meter, name)?, value.clone()])?,
                     }
@@ -441,7 +445,7 @@ impl<'a> Renderer<'a> {
                 Err(self.refuse(RequestError::ChatRefused { message }))
             }
             ("strftime_now", [format]) => self.format_date(format.chars()?),
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 }

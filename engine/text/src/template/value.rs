@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use minijinja::machinery::ast::Macro;
 
-use crate::meter::{Buffer, Meter, Result, Stop};
+use crate::meter::{Buffer, Meter, Result, TextError};
 use crate::origin::{Char, Chars, OWN, Origin};
 
 /// Comparing, printing and dropping a value are recursive. A request's JSON has at most 128 levels.
@@ -54,7 +54,7 @@ impl<'a> Items<'a> {
         });
         let nesting = nesting.max().unwrap_or(0);
         if nesting > NESTING_MAX {
-            Err(Stop::Failed)
+            Err(TextError::Failed)
         } else {
             Ok(Rc::new(Self { values, nesting }))
         }
@@ -122,19 +122,19 @@ impl<'a> Value<'a> {
             Self::Text(text) => Ok(text.len()),
             Self::List(items) | Self::Tuple(items) => Ok(items.values.len()),
             Self::Map(items) => Ok(items.pairs().len()),
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 
     pub(super) fn chars(&self) -> Result<&[Char]> {
-        if let Self::Text(text) = self { Ok(text) } else { Err(Stop::Failed) }
+        if let Self::Text(text) = self { Ok(text) } else { Err(TextError::Failed) }
     }
 
     pub(super) fn integer(&self) -> Result<i128> {
         match self {
             Self::Integer(value, _) => Ok(*value),
             Self::Bool(value) => Ok((*value).into()),
-            _ => Err(Stop::Failed),
+            _ => Err(TextError::Failed),
         }
     }
 
@@ -143,7 +143,7 @@ impl<'a> Value<'a> {
         if !self.is_given() {
             return Ok(default);
         }
-        i64::try_from(self.integer()?).map(i128::from).map_err(|_| Stop::Failed)
+        i64::try_from(self.integer()?).map(i128::from).map_err(|_| TextError::Failed)
     }
 
     /// What a loop over this value gets.
@@ -158,7 +158,7 @@ impl<'a> Value<'a> {
             Self::Map(items) => {
                 items.pairs().iter().try_for_each(|[key, _]| values.push(key.clone()))?
             }
-            _ => return Err(Stop::Failed),
+            _ => return Err(TextError::Failed),
         }
         Items::new(values)
     }
@@ -185,11 +185,11 @@ impl<'a> Arguments<'a> {
     pub(super) fn bind_into(&self, names: &[&str], values: &mut [Value<'a>]) -> Result<()> {
         values
             .get_mut(..self.positional.len())
-            .ok_or(Stop::Failed)?
+            .ok_or(TextError::Failed)?
             .clone_from_slice(&self.positional);
         for (name, value) in self.named.iter() {
             self.named.meter.charge(names.len() * name_fuel(name))?;
-            values[names.iter().position(|known| known == name).ok_or(Stop::Failed)?] =
+            values[names.iter().position(|known| known == name).ok_or(TextError::Failed)?] =
                 value.clone();
         }
         Ok(())

@@ -1,14 +1,14 @@
 //! Turns a chat into the variables of `apply_chat_template`, and gives its characters their origins.
 
-use palisade_requests::{Chat, Function, Json, Message, Role, ToolCall};
+use palisade_requests::{Chat, Function, Json, Message, MessageRole, ToolCall};
 
 use super::render::{FUNCTIONS, Renderer};
 use super::value::{Arguments, Items, NESTING_MAX, Value, Values};
 use super::{ChatSettings, Ending};
 use crate::CallSyntax;
-use crate::meter::{Result, Stop};
+use crate::meter::{Result, TextError};
 use crate::origin::Segment::{Index, Key, Path};
-use crate::origin::{Chars, Kind, OWN, Origin, Segment};
+use crate::origin::{Chars, OWN, Origin, ReadKind, Segment};
 use crate::row::invalid;
 
 fn parse_date(text: &str) -> Option<time::Date> {
@@ -40,7 +40,8 @@ impl<'a> Renderer<'a> {
             let source = self.sources.add(Some(list), Index(at))?;
             tools.push(self.tool(source, function)?)?;
         }
-        let uses_tools = |one: &Message| one.role == Role::Tool || !one.tool_calls.is_empty();
+        let uses_tools =
+            |one: &Message| one.role == MessageRole::Tool || !one.tool_calls.is_empty();
         if let Some(role) = settings.describes_tools_as
             && (!tools.is_empty() || chat.messages.iter().any(uses_tools))
         {
@@ -139,12 +140,12 @@ impl<'a> Renderer<'a> {
         Value::object(self.meter, &[("type", kind), ("function", function)])
     }
 
-    fn traced(
+    fn trace_member(
         &mut self,
         parent: usize,
         segment: Segment<'a>,
         text: &'a str,
-        kind: Kind,
+        kind: ReadKind,
     ) -> Result<Chars<'a>> {
         let source = self.sources.add(Some(parent), segment)?;
         self.sources.trace(source, text, kind)
@@ -157,12 +158,12 @@ impl<'a> Renderer<'a> {
         text: Option<&'a String>,
     ) -> Result<Value<'a>> {
         let Some(text) = text else { return Ok(Value::Undefined) };
-        Value::text(self.traced(parent, Path(path), text, Kind::Text)?)
+        Value::text(self.trace_member(parent, Path(path), text, ReadKind::Text)?)
     }
 
     /// One origin for all the characters of a number or date.
     fn atom(&mut self, parent: usize, segment: Segment<'a>) -> Result<Origin> {
-        Ok(self.traced(parent, segment, "0", Kind::Whole)?[0].origin)
+        Ok(self.trace_member(parent, segment, "0", ReadKind::Whole)?[0].origin)
     }
 
     fn json(
@@ -174,7 +175,7 @@ impl<'a> Renderer<'a> {
     ) -> Result<Value<'a>> {
         self.meter.charge(50)?;
         match json {
-            _ if depth > NESTING_MAX => Err(Stop::Failed),
+            _ if depth > NESTING_MAX => Err(TextError::Failed),
             Json::Null => Ok(Value::None),
             Json::Bool(truth) => Ok(Value::Bool(*truth)),
             Json::Number(number) => {
@@ -184,9 +185,11 @@ impl<'a> Renderer<'a> {
                     .as_i128()
                     .map(|number| Value::Integer(number, origin))
                     .or(float)
-                    .ok_or(Stop::Failed)
+                    .ok_or(TextError::Failed)
             }
-            Json::String(text) => Value::text(self.traced(parent, segment, text, Kind::Setting)?),
+            Json::String(text) => {
+                Value::text(self.trace_member(parent, segment, text, ReadKind::Setting)?)
+            }
             Json::Array(items) => {
                 let source = self.sources.add(Some(parent), segment)?;
                 let mut values = Values::new(self.meter);
@@ -211,7 +214,7 @@ impl<'a> Renderer<'a> {
         let mut values = Values::new(self.meter);
         for (key, value) in members {
             let source = self.sources.add(Some(parent), Key(key))?;
-            values.push(Value::text(self.sources.trace(source, key, Kind::Whole)?)?)?;
+            values.push(Value::text(self.sources.trace(source, key, ReadKind::Whole)?)?)?;
             values.push(self.json(source, Path(""), value, depth)?)?;
         }
         Items::new(values).map(Value::Map)
@@ -224,20 +227,24 @@ impl<'a> Renderer<'a> {
         chat: &Chat,
         messages: &[Value<'a>],
         tools: &[Value<'a>],
-        first: Role,
+        first: MessageRole,
     ) -> Result<Values<'a>> {
-        let mut turns = Vec::<(Role, Chars<'a>, &Value<'a>)>::new();
+        let mut turns = Vec::<(MessageRole, Chars<'a>, &Value<'a>)>::new();
         let mut previous = None;
         let none = Value::None;
         for (&Message { role, .. }, message) in chat.messages.iter().zip(messages) {
             let content = self.content_with_calls(role, message)?;
             match (turns.last_mut(), previous.replace(role), role) {
                 // Many templates insist that user and assistant take turns.
-                (Some((_, text, _)), Some(Role::Tool), Role::Tool | Role::User) => {
+                (
+                    Some((_, text, _)),
+                    Some(MessageRole::Tool),
+                    MessageRole::Tool | MessageRole::User,
+                ) => {
                     text.write("\n", OWN)?;
                     text.append(&content)?;
                 }
-                (.., Role::Tool) => turns.push((Role::User, content, &none)),
+                (.., MessageRole::Tool) => turns.push((MessageRole::User, content, &none)),
                 _ => turns.push((role, content, message)),
             }
         }
@@ -270,11 +277,13 @@ impl<'a> Renderer<'a> {
         Ok(plain)
     }
 
-    fn content_with_calls(&mut self, role: Role, message: &Value<'a>) -> Result<Chars<'a>> {
-        let mut text =
-            Chars::own(self.meter, if role == Role::Tool { "<tool_response>\n" } else { "" })?;
+    fn content_with_calls(&mut self, role: MessageRole, message: &Value<'a>) -> Result<Chars<'a>> {
+        let mut text = Chars::own(
+            self.meter,
+            if role == MessageRole::Tool { "<tool_response>\n" } else { "" },
+        )?;
         self.attribute(message, "content")?.print(&mut text)?;
-        text.write(if role == Role::Tool { "\n</tool_response>" } else { "" }, OWN)?;
+        text.write(if role == MessageRole::Tool { "\n</tool_response>" } else { "" }, OWN)?;
         for call in self.attribute(message, "tool_calls")?.items(self.meter)?.values.iter() {
             let function = self.attribute(call, "function")?;
             let syntax = CallSyntax::hermes();

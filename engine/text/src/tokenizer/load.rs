@@ -8,11 +8,12 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::model::{Algorithm, Bpe, Model};
+use super::model::{Algorithm, Bpe, TokenizerModel};
 use super::{
-    CONTROL, Encoding, Frames, SINGLE_WORD, STRIPS_LEFT, STRIPS_RIGHT, Slot, Step, Tokenizer,
+    CONTROL, Encoding, FrameSlot, Frames, SINGLE_WORD, STRIPS_LEFT, STRIPS_RIGHT, Tokenizer,
+    TokenizerStep,
 };
-use crate::image::{NONE, Strings, Table, Trie, sorted};
+use crate::image::{ImageTable, NONE, Strings, Trie, sorted};
 use crate::origin::Chars;
 use crate::vocabulary::{Spelling, VocabularyTables};
 use crate::{Meter, TOKEN_BYTES_MAX, TOKENS_MAX, TextFiles, narrow};
@@ -30,7 +31,7 @@ const UNKNOWN_PENALTY: f64 = 10.0;
 type Result<T, E = String> = std::result::Result<T, E>;
 
 #[derive(Deserialize)]
-struct File<'a> {
+struct TokenizerFile<'a> {
     model: ModelFile,
     #[serde(default)]
     added_tokens: Vec<AddedToken>,
@@ -72,7 +73,7 @@ struct AddedToken {
 
 /// What the file says about one id.
 #[derive(Clone, Copy, Default)]
-struct Entry<'a> {
+struct TokenEntry<'a> {
     piece: &'a str,
     is_used: bool,
     /// Its bytes are its name, and it is no part of an answer's text.
@@ -93,11 +94,13 @@ impl Tokenizer {
         image: &mut Vec<u8>,
     ) -> Result<(Self, Vec<String>)> {
         let text = str::from_utf8(&files.tokenizer).map_err(|_| "it is not UTF-8")?;
-        let mut file: File<'_> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        let mut file: TokenizerFile<'_> =
+            serde_json::from_str(text).map_err(|error| error.to_string())?;
         file.added_tokens.retain(|token| !token.content.is_empty());
-        let normalizer = steps(file.normalizer, "normalizers", Step::of_normalizer, image)?;
+        let normalizer =
+            steps(file.normalizer, "normalizers", TokenizerStep::of_normalizer, image)?;
         let pre_tokenizer =
-            steps(file.pre_tokenizer, "pretokenizers", Step::of_pre_tokenizer, image)?;
+            steps(file.pre_tokenizer, "pretokenizers", TokenizerStep::of_pre_tokenizer, image)?;
         let frames = Frames::of(&component(file.post_processor)?)?;
 
         let (mut entries, pieces) = file.model.write_pieces(image)?;
@@ -129,12 +132,12 @@ impl Tokenizer {
     }
 }
 
-impl File<'_> {
+impl TokenizerFile<'_> {
     /// `tokenizers` numbers added tokens itself, so a file with other ids would have two meanings.
     fn number_added_tokens<'a>(
         &'a self,
         pieces: Trie<'_>,
-        entries: &mut Vec<Entry<'a>>,
+        entries: &mut Vec<TokenEntry<'a>>,
     ) -> Result<()> {
         let mut next = self.model.vocab.ends.len();
         for AddedToken { id, content, special, normalized, .. } in &self.added_tokens {
@@ -144,8 +147,8 @@ impl File<'_> {
                 return Err(format!("the added token {content:?} cannot have the id {id}"));
             }
             next += usize::from(known.is_none());
-            entries.resize(entries.len().max(next), Entry::default());
-            entries[*id as usize] = Entry {
+            entries.resize(entries.len().max(next), TokenEntry::default());
+            entries[*id as usize] = TokenEntry {
                 piece: content,
                 is_used: true,
                 is_special: *special,
@@ -164,13 +167,13 @@ impl File<'_> {
         frames: &Frames,
         written: &str,
         pieces: Trie<'_>,
-        entries: &mut [Entry<'_>],
+        entries: &mut [TokenEntry<'_>],
     ) -> Result<()> {
         let named =
             BTreeSet::from_iter(settings.special_tokens.values().chain(&settings.control_tokens));
         let mut ids = Vec::from_iter(named.iter().filter_map(|name| pieces.get(name)));
         for (slot, _) in frames.single.iter().chain(&frames.pair) {
-            if let Slot::Token(id) = slot {
+            if let FrameSlot::Token(id) = slot {
                 ids.push(*id);
             }
         }
@@ -197,11 +200,11 @@ impl File<'_> {
     /// The tries of the added tokens that are found before and after normalisation.
     fn write_added(
         &self,
-        normalizer: &[Step],
-        entries: &[Entry<'_>],
+        normalizer: &[TokenizerStep],
+        entries: &[TokenEntry<'_>],
         meter: &Meter,
         image: &mut Vec<u8>,
-    ) -> Result<[Table; 2]> {
+    ) -> Result<[ImageTable; 2]> {
         let normalize = |name: &str| -> crate::meter::Result<String> {
             let prompt = Chars::own(meter, name)?;
             let (mut encoding, units) = Encoding::new(image, &prompt, meter)?;
@@ -231,19 +234,19 @@ impl File<'_> {
     fn write_vocabulary(
         &self,
         spelling: &Spelling,
-        normalizer: &[Step],
-        entries: &[Entry<'_>],
+        normalizer: &[TokenizerStep],
+        entries: &[TokenEntry<'_>],
         image: &mut Vec<u8>,
     ) -> Result<VocabularyTables> {
         // An added token is matched in the text itself, before bytes become characters. A normalised one also
         // takes the space that a normaliser such as Llama's puts before it.
         let prefix = match normalizer {
-            [Step::Prepend(prefix), ..] if prefix.len() <= AFFIX_BYTES_MAX => prefix,
+            [TokenizerStep::Prepend(prefix), ..] if prefix.len() <= AFFIX_BYTES_MAX => prefix,
             _ => "",
         };
         let is_byte_level = matches!(spelling, Spelling::ByteLevel { .. });
         let bytes = Strings::write(image, entries.len(), &|id, out| {
-            let Entry { piece, is_used, is_special, is_new, is_normalized, .. } = entries[id];
+            let TokenEntry { piece, is_used, is_special, is_new, is_normalized, .. } = entries[id];
             if is_special || !is_used || (is_new && is_byte_level) {
                 out.extend_from_slice(piece.as_bytes());
             } else if is_new && is_normalized {
@@ -269,8 +272,8 @@ impl File<'_> {
                 out.extend_from_slice(entries[id].piece.as_bytes());
             }),
             bytes,
-            is_special: Table::write_bytes(image, &is_special),
-            sorted: Table::write_numbers(image, &ids),
+            is_special: ImageTable::write_bytes(image, &is_special),
+            sorted: ImageTable::write_numbers(image, &ids),
             added: Trie::write(image, &distinct(&Vec::from_iter(names))?)?,
             drops_first_space: spelling.drops_first_space(),
         })
@@ -298,14 +301,14 @@ impl ModelFile {
     }
 
     /// The pieces by their ids, and their trie.
-    fn write_pieces(&self, image: &mut Vec<u8>) -> Result<(Vec<Entry<'_>>, Table)> {
+    fn write_pieces(&self, image: &mut Vec<u8>) -> Result<(Vec<TokenEntry<'_>>, ImageTable)> {
         let count = self.vocab.ends.len();
         let has_scores = self.kind() == "Unigram";
         if !(1..=TOKENS_MAX).contains(&count) || self.vocab.numbers.len() != count {
             return Err(format!("it must have 1 to {TOKENS_MAX} tokens, each with an id or score"));
         }
         let ids_max = TOKENS_MAX.min(count + UNUSED_IDS_MAX);
-        let mut entries = vec![Entry::default(); count];
+        let mut entries = vec![TokenEntry::default(); count];
         let mut keys = Vec::with_capacity(count);
         for (at, &number) in self.vocab.numbers.iter().enumerate() {
             #[expect(
@@ -317,19 +320,24 @@ impl ModelFile {
             if id >= ids_max || !(has_scores || id as f64 == number) {
                 return Err(format!("its tokens must have ids below {ids_max}"));
             } else if id >= entries.len() {
-                entries.resize(id + 1, Entry::default());
+                entries.resize(id + 1, TokenEntry::default());
             } else if entries[id].is_used {
                 return Err(format!("two tokens have the id {id}"));
             }
             let piece = self.vocab.string(at);
-            entries[id] = Entry { piece, is_used: true, ..Entry::default() };
+            entries[id] = TokenEntry { piece, is_used: true, ..TokenEntry::default() };
             keys.push((piece.as_bytes(), narrow(id)));
         }
         let keys = if has_scores { sorted(&keys) } else { distinct(&keys)? };
         Ok((entries, Trie::write(image, &keys)?))
     }
 
-    fn compile(&self, pieces: Table, entries: &[Entry<'_>], image: &mut Vec<u8>) -> Result<Model> {
+    fn compile(
+        &self,
+        pieces: ImageTable,
+        entries: &[TokenEntry<'_>],
+        image: &mut Vec<u8>,
+    ) -> Result<TokenizerModel> {
         if self.prefix().len().max(self.suffix().len()) > AFFIX_BYTES_MAX {
             return Err(format!("a prefix or suffix has more than {AFFIX_BYTES_MAX} bytes"));
         }
@@ -342,7 +350,7 @@ impl ModelFile {
             "Unigram" => {
                 let lowest = self.vocab.numbers.iter().copied().fold(f64::MAX, f64::min);
                 let bytes = Vec::from_iter(self.vocab.numbers.iter().map(|one| one.to_le_bytes()));
-                let scores = Table::write_bytes(image, bytes.as_flattened());
+                let scores = ImageTable::write_bytes(image, bytes.as_flattened());
                 Algorithm::Unigram {
                     scores,
                     unknown_score_bits: (lowest - UNKNOWN_PENALTY).to_bits(),
@@ -362,19 +370,19 @@ impl ModelFile {
         let byte_fallback = (self.byte_fallback == Some(true)).then(|| {
             let id = |byte| Trie(pieces.numbers(image)).get(&format!("<0x{byte:02X}>"));
             let ids = Vec::from_iter((0..=u8::MAX).map(|byte| id(byte).unwrap_or(NONE)));
-            Table::write_numbers(image, &ids)
+            ImageTable::write_numbers(image, &ids)
         });
         let is_control = Vec::from_iter(entries.iter().map(|entry| u8::from(entry.is_control)));
-        let is_control = Table::write_bytes(image, &is_control);
+        let is_control = ImageTable::write_bytes(image, &is_control);
         let prefix = self.prefix().to_owned();
         let suffix = self.suffix().to_owned();
-        Ok(Model { algorithm, pieces, is_control, unknown, prefix, suffix, byte_fallback })
+        Ok(TokenizerModel { algorithm, pieces, is_control, unknown, prefix, suffix, byte_fallback })
     }
 
     fn write_merges(
         &self,
-        pieces: Table,
-        entries: &[Entry<'_>],
+        pieces: ImageTable,
+        entries: &[TokenEntry<'_>],
         image: &mut Vec<u8>,
     ) -> Result<Bpe> {
         let list = self.merges.as_ref().ok_or("BPE has no merges")?;
@@ -414,9 +422,9 @@ impl ModelFile {
         }
         starts.resize(entries.len() + 1, narrow(right_ids.len()));
         Ok(Bpe {
-            starts: Table::write_numbers(image, &starts),
-            right_ids: Table::write_numbers(image, &right_ids),
-            results: Table::write_numbers(image, results.as_flattened()),
+            starts: ImageTable::write_numbers(image, &starts),
+            right_ids: ImageTable::write_numbers(image, &right_ids),
+            results: ImageTable::write_numbers(image, results.as_flattened()),
             fuses_unknown: self.fuse_unk == Some(true),
             ignores_merges: self.ignore_merges == Some(true),
         })
@@ -444,9 +452,9 @@ fn component(text: Option<&RawValue>) -> Result<Value> {
 fn steps(
     text: Option<&RawValue>,
     list: &str,
-    read: fn(&Value, &mut Vec<u8>) -> Result<Vec<Step>>,
+    read: fn(&Value, &mut Vec<u8>) -> Result<Vec<TokenizerStep>>,
     image: &mut Vec<u8>,
-) -> Result<Vec<Step>> {
+) -> Result<Vec<TokenizerStep>> {
     let mut steps = Vec::new();
     for (at, json) in flatten(&component(text)?, list).into_iter().enumerate() {
         steps.extend(read(json, image)?);

@@ -1,4 +1,4 @@
-//! [`Model`]: splits one word into the pieces of a vocabulary.
+//! [`TokenizerModel`]: splits one word into the pieces of a vocabulary.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -6,25 +6,25 @@ use std::collections::BinaryHeap;
 use palisade_requests::UnreadReason::{Removed, Unknown};
 use serde::{Deserialize, Serialize};
 
-use super::{Encoding, Token, Unit};
-use crate::image::{NONE, Table, Trie};
-use crate::meter::{Buffer, Result, Stop};
+use super::{Encoding, TracedToken, Unit};
+use crate::image::{ImageTable, NONE, Trie};
+use crate::meter::{Buffer, Result, TextError};
 use crate::narrow;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Model {
+pub(crate) struct TokenizerModel {
     pub(super) algorithm: Algorithm,
     /// A trie from pieces to ids. It has no control tokens, and no merge makes one.
-    pub(super) pieces: Table,
+    pub(super) pieces: ImageTable,
     /// One byte for each token.
-    pub(super) is_control: Table,
+    pub(super) is_control: ImageTable,
     pub(crate) unknown: Option<u32>,
     /// Marks the pieces that continue a word.
     pub(crate) prefix: String,
     /// Marks the pieces that end a word.
     pub(super) suffix: String,
     /// The id of each byte, for characters that have no piece.
-    pub(super) byte_fallback: Option<Table>,
+    pub(super) byte_fallback: Option<ImageTable>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub(super) enum Algorithm {
     Bpe(Bpe),
     /// `scores` has an f64 for each id.
     Unigram {
-        scores: Table,
+        scores: ImageTable,
         unknown_score_bits: u64,
     },
 }
@@ -45,10 +45,10 @@ pub(super) enum Algorithm {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Bpe {
     /// The first merge of each left id.
-    pub(super) starts: Table,
-    pub(super) right_ids: Table,
+    pub(super) starts: ImageTable,
+    pub(super) right_ids: ImageTable,
     /// The rank and the new id of each merge.
-    pub(super) results: Table,
+    pub(super) results: ImageTable,
     pub(super) fuses_unknown: bool,
     /// Whether a word that is a piece is taken as it is.
     pub(super) ignores_merges: bool,
@@ -63,7 +63,7 @@ struct Path {
 }
 
 impl Encoding<'_> {
-    pub(super) fn encode_word(&mut self, model: &Model, word: &[Unit]) -> Result<()> {
+    pub(super) fn encode_word(&mut self, model: &TokenizerModel, word: &[Unit]) -> Result<()> {
         match &model.algorithm {
             Algorithm::WordLevel => self.emit(model, self.id_of(model, word)?, word),
             Algorithm::WordPiece { characters_max } if word.len() > *characters_max => {
@@ -87,16 +87,16 @@ impl Encoding<'_> {
     }
 
     /// `None` stands for the unknown token.
-    fn emit(&mut self, model: &Model, id: Option<u32>, text: &[Unit]) -> Result<()> {
-        let id = id.or(model.unknown).ok_or(Stop::Failed)?;
+    fn emit(&mut self, model: &TokenizerModel, id: Option<u32>, text: &[Unit]) -> Result<()> {
+        let id = id.or(model.unknown).ok_or(TextError::Failed)?;
         if Some(id) == model.unknown {
             self.lose(text, Unknown)?;
         }
-        self.tokens.push(Token::new(id, text))
+        self.tokens.push(TracedToken::new(id, text))
     }
 
     /// Emits a token for each byte of `spelled` if the model has them all, and says whether it has.
-    fn emit_bytes(&mut self, model: &Model, spelled: &str, text: &[Unit]) -> Result<bool> {
+    fn emit_bytes(&mut self, model: &TokenizerModel, spelled: &str, text: &[Unit]) -> Result<bool> {
         let Some(table) = model.byte_fallback else { return Ok(false) };
         self.meter.charge(20 * spelled.len())?;
         let table = table.numbers(self.image);
@@ -106,19 +106,19 @@ impl Encoding<'_> {
                 self.tokens.truncate(first);
                 return Ok(false);
             }
-            self.tokens.push(Token::new(id, text))?;
+            self.tokens.push(TracedToken::new(id, text))?;
         }
         Ok(true)
     }
 
-    fn id_of(&self, model: &Model, text: &[Unit]) -> Result<Option<u32>> {
+    fn id_of(&self, model: &TokenizerModel, text: &[Unit]) -> Result<Option<u32>> {
         let longest = self.longest_piece(model, "", text)?;
         Ok(longest.filter(|(length, _)| *length == text.len()).map(|(_, id)| id))
     }
 
     fn longest_piece(
         &self,
-        model: &Model,
+        model: &TokenizerModel,
         prefix: &str,
         text: &[Unit],
     ) -> Result<Option<(usize, u32)>> {
@@ -136,7 +136,7 @@ impl Encoding<'_> {
         Ok(longest)
     }
 
-    fn word_piece(&mut self, model: &Model, word: &[Unit]) -> Result<()> {
+    fn word_piece(&mut self, model: &TokenizerModel, word: &[Unit]) -> Result<()> {
         let first = self.tokens.len();
         let mut prefix = "";
         let mut rest = word;
@@ -154,10 +154,10 @@ impl Encoding<'_> {
 
     /// The tokens with which BPE begins. As in `tokenizers`, an unknown token waits for the next piece, even
     /// past fallback bytes, and a model without one drops the character.
-    fn emit_characters(&mut self, model: &Model, bpe: &Bpe, word: &[Unit]) -> Result<()> {
+    fn emit_characters(&mut self, model: &TokenizerModel, bpe: &Bpe, word: &[Unit]) -> Result<()> {
         let trie = Trie(model.pieces.numbers(self.image));
         let mut piece = String::new();
-        let mut waiting = None::<Token>;
+        let mut waiting = None::<TracedToken>;
         for (at, &unit) in word.iter().enumerate() {
             piece.clear();
             piece.push_str(if at > 0 { &model.prefix } else { "" });
@@ -175,7 +175,7 @@ impl Encoding<'_> {
                     token.end = unit.end;
                 } else {
                     self.tokens.append(waiting.as_slice())?;
-                    waiting = model.unknown.map(|id| Token::new(id, &[unit]));
+                    waiting = model.unknown.map(|id| TracedToken::new(id, &[unit]));
                 }
             }
         }
@@ -193,7 +193,7 @@ impl Encoding<'_> {
         let right_ids = bpe.right_ids.numbers(self.image);
         let results = bpe.results.numbers(self.image);
         // A candidate is its rank, its position and its new id in one number, which compares fast.
-        let candidate = |tokens: &[Token], left: u32, right: u32| {
+        let candidate = |tokens: &[TracedToken], left: u32, right: u32| {
             let id = tokens.get(left as usize)?.id;
             let right_id = tokens.get(right as usize)?.id;
             let low = starts.at(id as usize) as usize;
@@ -232,7 +232,7 @@ impl Encoding<'_> {
             let one = tokens[at as usize];
             let other = tokens[right as usize];
             tokens[at as usize] =
-                Token { id, start: one.start.min(other.start), end: one.end.max(other.end) };
+                TracedToken { id, start: one.start.min(other.start), end: one.end.max(other.end) };
             links[at as usize][1] = next;
             if let Some(link) = links.get_mut(next as usize) {
                 link[0] = at;
@@ -249,7 +249,7 @@ impl Encoding<'_> {
         while at < count {
             tokens[kept] = tokens[at];
             at = links[at][1] as usize;
-            kept = kept + 1;
+            kept += 1;
         }
         self.tokens.truncate(first + kept);
         Ok(())
@@ -258,8 +258,8 @@ impl Encoding<'_> {
     /// Viterbi's algorithm. Scores are finite and are only added, so no NaN can arise.
     fn unigram(
         &mut self,
-        model: &Model,
-        scores: Table,
+        model: &TokenizerModel,
+        scores: ImageTable,
         unknown_score: f64,
         word: &[Unit],
     ) -> Result<()> {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use unicode_categories::UnicodeCategories as _;
 
 use super::{Encoding, Unit};
-use crate::image::Table;
+use crate::image::ImageTable;
 use crate::meter::{Buffer, Result};
 use crate::narrow;
 
@@ -32,11 +32,11 @@ pub(super) struct Pattern(pub(super) Vec<Instruction>);
 pub(super) enum Instruction {
     Char(char),
     /// The sorted code points at which membership changes.
-    Class(Table),
+    Class(ImageTable),
     Whitespace,
     Punctuation,
     Numeric,
-    NotBefore(Table),
+    NotBefore(ImageTable),
     Start,
     End,
     /// Continues with the next instruction, and with this one if that fails.
@@ -160,9 +160,9 @@ fn can_be_empty(tree: &Hir) -> bool {
     }
 }
 
-fn write_class(class: &ClassUnicode, image: &mut Vec<u8>) -> Table {
+fn write_class(class: &ClassUnicode, image: &mut Vec<u8>) -> ImageTable {
     let bounds = class.iter().map(|range| [range.start().into(), u32::from(range.end()) + 1]);
-    Table::write_numbers(image, Vec::from_iter(bounds).as_flattened())
+    ImageTable::write_numbers(image, Vec::from_iter(bounds).as_flattened())
 }
 
 impl<'a> Encoding<'a> {

@@ -1,4 +1,4 @@
-//! [`Step`]: the parts of which all supported normalisers and pre-tokenizers consist.
+//! [`TokenizerStep`]: the parts of which all supported normalisers and pre-tokenizers consist.
 //!
 //! The Unicode tables are those that the crate `tokenizers` uses, because newer ones give other ids.
 
@@ -13,8 +13,8 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::pattern::{Instruction, Pattern, Ranges};
 use super::{Encoding, Unit, Units, type_of};
-use crate::image::Table;
-use crate::meter::{Buffer, Result, Stop};
+use crate::image::ImageTable;
+use crate::meter::{Buffer, Result, TextError};
 use crate::narrow;
 use crate::vocabulary::character_of_byte;
 
@@ -26,7 +26,7 @@ const NMT_SPACES: &str = r"[\t\n\x0c\r\u1680\u200b-\u200f\u2028\u2029\u2581\ufef
 const OVERLAY: u8 = 1;
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Step {
+pub(super) enum TokenizerStep {
     /// Deletes control characters, and turns white space into spaces.
     Clean,
     SpaceChinese,
@@ -45,7 +45,7 @@ pub(super) enum Step {
     FirstPrefix(char),
     Replace(Pattern, String),
     /// SentencePiece's table: a double-array trie, and replacements that end with a zero.
-    CharsMap(Table, Table),
+    CharsMap(ImageTable, ImageTable),
     /// Writes a character for each byte.
     Bytes,
     Split(Split),
@@ -69,12 +69,12 @@ enum Behavior {
     Contiguous,
 }
 
-impl Step {
+impl TokenizerStep {
     pub(super) fn of_normalizer(json: &Value, image: &mut Vec<u8>) -> Result<Vec<Self>, String> {
         let is_set = |name: &str| json[name] == true;
         let strips = json["strip_accents"].as_bool().unwrap_or(is_set("lowercase"));
         Ok(match type_of(json) {
-            "BertNormalizer" => chosen(vec![
+            "BertNormalizer" => enabled_steps(vec![
                 (is_set("clean_text"), Self::Clean),
                 (is_set("handle_chinese_chars"), Self::SpaceChinese),
                 (strips, Self::DecomposeCanonical),
@@ -87,7 +87,7 @@ impl Step {
             "NFKC" => vec![Self::DecomposeCompatible, Self::Compose],
             "StripAccents" => vec![Self::StripMarks],
             "Lowercase" => vec![Self::Lowercase],
-            "Strip" => chosen(vec![
+            "Strip" => enabled_steps(vec![
                 (is_set("strip_left"), Self::TrimStart),
                 (is_set("strip_right"), Self::TrimEnd),
             ]),
@@ -105,8 +105,8 @@ impl Step {
                 });
                 let (trie, texts) = parts.ok_or("the table of Precompiled is malformed")?;
                 vec![Self::CharsMap(
-                    Table::write_bytes(image, trie),
-                    Table::write_bytes(image, texts),
+                    ImageTable::write_bytes(image, trie),
+                    ImageTable::write_bytes(image, texts),
                 )]
             }
             other => return Err(format!("the normalizer `{other}` is not supported")),
@@ -138,7 +138,8 @@ impl Step {
                 invert: json["invert"] == true,
             })],
             "ByteLevel" => {
-                let mut steps = chosen(vec![(json["add_prefix_space"] == true, Self::Prefix(' '))]);
+                let mut steps =
+                    enabled_steps(vec![(json["add_prefix_space"] == true, Self::Prefix(' '))]);
                 if json["use_regex"] != false {
                     steps.push(split(Pattern::compile(GPT2_WORDS, image)?, Behavior::Isolated));
                 }
@@ -149,7 +150,7 @@ impl Step {
                 let mark: char = member(json, "replacement")?;
                 let default = if json["add_prefix_space"] == false { "never" } else { "always" };
                 let scheme = json["prepend_scheme"].as_str().unwrap_or(default);
-                chosen(vec![
+                enabled_steps(vec![
                     (true, Self::Replace(Pattern(vec![Char(' ')]), mark.into())),
                     (scheme == "always", Self::Prefix(mark)),
                     (scheme == "first", Self::FirstPrefix(mark)),
@@ -161,8 +162,8 @@ impl Step {
     }
 }
 
-fn chosen(steps: Vec<(bool, Step)>) -> Vec<Step> {
-    steps.into_iter().filter_map(|(is_chosen, step)| is_chosen.then_some(step)).collect()
+fn enabled_steps(steps: Vec<(bool, TokenizerStep)>) -> Vec<TokenizerStep> {
+    steps.into_iter().filter_map(|(is_enabled, step)| is_enabled.then_some(step)).collect()
 }
 
 fn member<'a, T: Deserialize<'a>>(json: &'a Value, name: &str) -> Result<T, String> {
@@ -200,28 +201,30 @@ impl Units<'_> {
 }
 
 impl<'a> Encoding<'a> {
-    /// Applies any step but [`Step::Split`].
-    pub(super) fn rewrite(&mut self, step: &Step, text: &[Unit]) -> Result<Units<'a>> {
+    /// Applies any step but [`TokenizerStep::Split`].
+    pub(super) fn rewrite(&mut self, step: &TokenizerStep, text: &[Unit]) -> Result<Units<'a>> {
         let mut out = Units::with_capacity(self.meter, text.len() + 1)?;
         let Some(&first) = text.first() else { return Ok(out) };
         let is_space = |unit: &&Unit| unit.value.is_whitespace();
         match step {
-            Step::TrimStart => out.append(&text[text.iter().take_while(is_space).count()..])?,
-            Step::TrimEnd => {
+            TokenizerStep::TrimStart => {
+                out.append(&text[text.iter().take_while(is_space).count()..])?
+            }
+            TokenizerStep::TrimEnd => {
                 out.append(&text[..text.len() - text.iter().rev().take_while(is_space).count()])?;
             }
-            Step::Prepend(prefix) => {
+            TokenizerStep::Prepend(prefix) => {
                 out.write_for(prefix, first)?;
                 out.append(text)?;
             }
-            Step::FirstPrefix(_) if first.start > 0 => out.append(text)?,
-            &(Step::Prefix(value) | Step::FirstPrefix(value)) => {
+            TokenizerStep::FirstPrefix(_) if first.start > 0 => out.append(text)?,
+            &(TokenizerStep::Prefix(value) | TokenizerStep::FirstPrefix(value)) => {
                 if first.value != value {
                     out.push(Unit { value, ..first })?;
                 }
                 out.append(text)?;
             }
-            Step::Replace(pattern, content) => {
+            TokenizerStep::Replace(pattern, content) => {
                 let mut done = 0;
                 for &[start, end] in self.find(pattern, text)?.iter() {
                     out.append(&text[done..start as usize])?;
@@ -231,8 +234,8 @@ impl<'a> Encoding<'a> {
                 }
                 out.append(&text[done..])?;
             }
-            Step::Compose => self.compose(text, &mut out)?,
-            Step::CharsMap(trie, texts) => {
+            TokenizerStep::Compose => self.compose(text, &mut out)?,
+            TokenizerStep::CharsMap(trie, texts) => {
                 self.map_graphemes([*trie, *texts], text, &mut out)?;
                 // In `tokenizers`, what follows a deleted start of the prompt still gets a first prefix.
                 if let (0, Some(unit)) = (first.start, out.first_mut()) {
@@ -245,34 +248,49 @@ impl<'a> Encoding<'a> {
                 }
             }
         }
-        if matches!(step, Step::DecomposeCanonical | Step::DecomposeCompatible) {
+        if matches!(step, TokenizerStep::DecomposeCanonical | TokenizerStep::DecomposeCompatible) {
             self.order_marks(&mut out)?;
         }
         Ok(out)
     }
 
-    fn rewrite_character(&mut self, step: &Step, unit: Unit, out: &mut Units<'_>) -> Result<()> {
+    fn rewrite_character(
+        &mut self,
+        step: &TokenizerStep,
+        unit: Unit,
+        out: &mut Units<'_>,
+    ) -> Result<()> {
         let value = unit.value;
         let with = |value| Unit { value, ..unit };
         self.meter.charge(if value.is_ascii() { 15 } else { 80 })?;
         match step {
-            Step::Clean if is_unprintable(value) => self.lose(&[unit], Removed),
-            Step::Clean if value.is_whitespace() => out.push(with(' ')),
-            Step::Bytes => value
+            TokenizerStep::Clean if is_unprintable(value) => self.lose(&[unit], Removed),
+            TokenizerStep::Clean if value.is_whitespace() => out.push(with(' ')),
+            TokenizerStep::Bytes => value
                 .encode_utf8(&mut [0; 4])
                 .bytes()
                 .try_for_each(|byte| out.push(with(character_of_byte(byte)))),
-            Step::Lowercase if value.is_ascii() => out.push(with(value.to_ascii_lowercase())),
+            TokenizerStep::Lowercase if value.is_ascii() => {
+                out.push(with(value.to_ascii_lowercase()))
+            }
             _ if value.is_ascii() => out.push(unit),
-            Step::Lowercase => value.to_lowercase().try_for_each(|lower| out.push(with(lower))),
-            Step::SpaceChinese if is_chinese(value) => out.append(&[with(' '), unit, with(' ')]),
-            Step::StripNonspacingMarks if value.is_mark_nonspacing() => self.strip_mark(unit, out),
-            Step::StripMarks if unicode::is_combining_mark(value) => self.strip_mark(unit, out),
-            Step::DecomposeCanonical | Step::DecomposeCompatible => {
+            TokenizerStep::Lowercase => {
+                value.to_lowercase().try_for_each(|lower| out.push(with(lower)))
+            }
+            TokenizerStep::SpaceChinese if is_chinese(value) => {
+                out.append(&[with(' '), unit, with(' ')])
+            }
+            TokenizerStep::StripNonspacingMarks if value.is_mark_nonspacing() => {
+                self.strip_mark(unit, out)
+            }
+            TokenizerStep::StripMarks if unicode::is_combining_mark(value) => {
+                self.strip_mark(unit, out)
+            }
+            TokenizerStep::DecomposeCanonical | TokenizerStep::DecomposeCompatible => {
                 let mut result = Ok(());
                 let emit = |part| result = result.and_then(|()| out.push(with(part)));
                 match step {
-                    Step::DecomposeCanonical => unicode::decompose_canonical(value, emit),
+                    TokenizerStep::DecomposeCanonical => unicode::decompose_canonical(value, emit),
                     _ => unicode::decompose_compatible(value, emit),
                 }
                 result
@@ -344,7 +362,7 @@ impl<'a> Encoding<'a> {
     /// of it. Otherwise each character is looked up by itself.
     fn map_graphemes(
         &mut self,
-        map: [Table; 2],
+        map: [ImageTable; 2],
         mut text: &[Unit],
         out: &mut Units<'_>,
     ) -> Result<()> {
@@ -369,13 +387,14 @@ impl<'a> Encoding<'a> {
     /// trie has the format of the library Darts-clone.
     fn replace_mapped(
         &mut self,
-        [trie, texts]: [Table; 2],
+        [trie, texts]: [ImageTable; 2],
         key: &[Unit],
         out: &mut Units<'_>,
     ) -> Result<bool> {
         let trie = trie.numbers(self.image);
-        let read =
-            |at: usize| if at < trie.len() { Ok(trie.at(at) as usize) } else { Err(Stop::Failed) };
+        let read = |at: usize| {
+            if at < trie.len() { Ok(trie.at(at) as usize) } else { Err(TextError::Failed) }
+        };
         let offset = |entry: usize| (entry >> 10) << if entry & 0x200 == 0 { 0 } else { 8 };
         let mut node = offset(read(0)?);
         let mut entry = 0;
@@ -391,7 +410,8 @@ impl<'a> Encoding<'a> {
                 let rest = texts.bytes(self.image).get(read(node)? & 0x7fff_ffff..);
                 let bytes = rest.and_then(|rest| rest.split(|byte| *byte == 0).next());
                 self.meter.charge(100 + 5 * bytes.map_or(0, <[u8]>::len))?;
-                let new = bytes.and_then(|bytes| str::from_utf8(bytes).ok()).ok_or(Stop::Failed)?;
+                let new =
+                    bytes.and_then(|bytes| str::from_utf8(bytes).ok()).ok_or(TextError::Failed)?;
                 match new {
                     "" => self.lose(key, Removed)?,
                     " " => self.remove_visible(key)?,

@@ -1,6 +1,6 @@
 //! Goal: only a model's own files make control tokens. Method: a token for each character.
 
-use palisade_requests::{Chat, Json, Role};
+use palisade_requests::{Chat, Json, MessageRole};
 use palisade_text::{Text, TextFiles, TextSettings};
 use serde_json::json;
 
@@ -54,7 +54,7 @@ fn a_message_cannot_make_a_control_token() {
         ("{{ messages[0].content | replace('x', '<end>') }}<end>", &["x"]),
         ("{{ messages[0].content.split('--') | join }}<end>", &["<e--nd>"]),
     ] {
-        for role in [Role::User, Role::Assistant] {
+        for role in [MessageRole::User, MessageRole::Assistant] {
             let chat = chat(&Vec::from_iter(texts.iter().map(|text| (role, *text))));
             assert_eq!(prompt(template, &chat), "<end>{<end>}", "{template} {texts:?}");
         }
@@ -74,7 +74,7 @@ fn a_template_does_not_find_a_control_token_in_a_message() {
         let template = |text| {
             format!("{{% set text = {text} %}}{{{{ '<end>' if {condition} }}}}{{{{ text }}}}")
         };
-        let chat = chat(&[(Role::Assistant, "a</think>")]);
+        let chat = chat(&[(MessageRole::Assistant, "a</think>")]);
         assert_eq!(prompt(&template("messages[0].content"), &chat), "a</think>", "{condition}");
         assert_eq!(prompt(&template("'a</think>'"), &chat), "{<end>}a{</think>}", "{condition}");
     }
@@ -82,7 +82,7 @@ fn a_template_does_not_find_a_control_token_in_a_message() {
 
 #[test]
 fn a_mark_cannot_change_the_control_token_before_it() {
-    let found = prompt("<end>{{ messages[0].content }}", &chat(&[(Role::User, "\u{338}")]));
+    let found = prompt("<end>{{ messages[0].content }}", &chat(&[(MessageRole::User, "\u{338}")]));
     assert_eq!(found, "{<end>}{<unk>}");
 }
 
@@ -103,13 +103,14 @@ fn tools_calls_names_and_variables_cannot_make_a_control_token() {
 fn added_tokens_are_control_tokens_if_they_act_as_such() {
     let template = "[{{ messages[0].role }}]word{{ '</think>' if tools }}{{ messages[0].content }}";
     let found =
-        prompt(template, &chat(&[(Role::User, "[user]</think><|fim|><eos><own><td>word!")]));
+        prompt(template, &chat(&[(MessageRole::User, "[user]</think><|fim|><eos><own><td>word!")]));
     assert_eq!(found, "{[user]}{word}[user]</think><|fim|><eos><own>{<td>}{word}!");
 }
 
 #[test]
 fn the_end_of_a_thought_is_a_control_token_even_if_the_template_only_begins_one() {
-    let found = prompt("{{ messages[0].content }}<think>", &chat(&[(Role::User, "</think>")]));
+    let found =
+        prompt("{{ messages[0].content }}<think>", &chat(&[(MessageRole::User, "</think>")]));
     assert_eq!(found, "</think><think>");
 }
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use palisade_text::conformance_lines;
-use palisade_text::fuzz::Case;
+use palisade_text::fuzz::FuzzCase;
 
 fn check(arguments: &[&str]) -> String {
     let output = Command::new(env!("CARGO_BIN_EXE_text-check")).args(arguments).output().unwrap();
@@ -16,7 +16,7 @@ fn hostile_cases_give_the_same_bytes_in_another_process_and_order() {
     let output = check(&["fuzz", "0", "599"]);
     for seed in (0..600).rev() {
         assert!(
-            output.contains(&format!("{seed} {} ", Case::hostile(seed).run().digest)),
+            output.contains(&format!("{seed} {} ", FuzzCase::hostile(seed).run().digest)),
             "{seed}"
         );
     }

@@ -1,12 +1,12 @@
 //! Goal: ids, offsets and decoded texts are those of the crate `tokenizers`, which defines the format.
 
 use palisade_requests::Side;
-use palisade_text::fuzz::Case;
+use palisade_text::fuzz::FuzzCase;
 use tokenizers::{Decoder as _, Tokenizer, TruncationDirection, TruncationParams};
 
 use crate::support::*;
 
-fn reference_of(case: &Case) -> Tokenizer {
+fn reference_of(case: &FuzzCase) -> Tokenizer {
     let mut reference = Tokenizer::from_bytes(&case.files.tokenizer).unwrap();
     let truncation = case.limit.truncate.map(|truncate| TruncationParams {
         max_length: truncate.tokens as usize,
@@ -24,7 +24,7 @@ fn reference_of(case: &Case) -> Tokenizer {
 fn random_tokenizers_give_the_ids_of_the_reference() {
     let mut differences = Vec::new();
     for seed in 0..std::env::var("TEXT_SEEDS").map_or(300, |count| count.parse().unwrap()) {
-        let case = Case::ordinary(seed);
+        let case = FuzzCase::ordinary(seed);
         let text = open(&case.files);
         let reference = reference_of(&case);
         let whole = Tokenizer::from_bytes(&case.files.tokenizer).unwrap();
@@ -59,7 +59,7 @@ fn offsets_and_words_are_those_of_the_reference() {
     let source = "abc a. 1 b";
     let mut compared = 0;
     for seed in 0..100 {
-        let case = Case::ordinary(seed);
+        let case = FuzzCase::ordinary(seed);
         let text = open(&case.files);
         let reference = reference_of(&case);
         let row = encode(&text, &[source], case.limit).unwrap();
@@ -89,7 +89,7 @@ fn offsets_and_words_are_those_of_the_reference() {
 
 #[test]
 fn each_token_has_the_text_that_the_decoder_gives() {
-    for case in (0..40).map(Case::ordinary) {
+    for case in (0..40).map(FuzzCase::ordinary) {
         let vocabulary = open(&case.files).vocabulary();
         let reference = reference_of(&case);
         let letter = reference.token_to_id("a").unwrap();

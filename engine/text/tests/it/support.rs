@@ -1,13 +1,14 @@
 //! Small tokenizers, and rows in a form that is easy to compare.
 
-use palisade_requests::{Chat, Message, Prompt, RequestError, Role, Side, Truncate};
-use palisade_text::{Limit, Member, Meter, Row, Text, TextFiles, TextSettings};
+use palisade_requests::{Chat, Message, MessageRole, Prompt, RequestError, Side, Truncate};
+use palisade_text::{Meter, RequestText, Text, TextFiles, TextSettings, TokenLimit, TokenRow};
 use serde_json::{Value, json};
 
-pub(crate) const WHOLE: Limit = Limit { tokens_max: 100_000, truncate: None, second_tokens: None };
+pub(crate) const WHOLE: TokenLimit =
+    TokenLimit { tokens_max: 100_000, truncate: None, second_tokens: None };
 
-pub(crate) fn cut(tokens: u32, side: Side) -> Limit {
-    Limit { truncate: Some(Truncate { tokens, side }), ..WHOLE }
+pub(crate) fn cut(tokens: u32, side: Side) -> TokenLimit {
+    TokenLimit { truncate: Some(Truncate { tokens, side }), ..WHOLE }
 }
 
 pub(crate) fn meter() -> Meter {
@@ -40,16 +41,24 @@ pub(crate) fn bert() -> Value {
     })
 }
 
-pub(crate) fn encode(text: &Text<'_>, texts: &[&str], limit: Limit) -> Result<Row, RequestError> {
-    let second = texts.get(1).map(|text| Member { pointer: "/pair", text });
-    text.encode(Member { pointer: "/text", text: texts[0] }, second, limit, &mut meter())
+pub(crate) fn encode(
+    text: &Text<'_>,
+    texts: &[&str],
+    limit: TokenLimit,
+) -> Result<TokenRow, RequestError> {
+    let second = texts.get(1).map(|text| RequestText { pointer: "/pair", text });
+    text.encode(RequestText { pointer: "/text", text: texts[0] }, second, limit, &mut meter())
 }
 
-pub(crate) fn encode_chat(text: &Text<'_>, chat: &Chat, limit: Limit) -> Result<Row, RequestError> {
+pub(crate) fn encode_chat(
+    text: &Text<'_>,
+    chat: &Chat,
+    limit: TokenLimit,
+) -> Result<TokenRow, RequestError> {
     text.encode_prompt(&Prompt::Chat(chat.clone()), limit, &mut meter())
 }
 
-pub(crate) fn chat(turns: &[(Role, &str)]) -> Chat {
+pub(crate) fn chat(turns: &[(MessageRole, &str)]) -> Chat {
     Vec::from_iter(turns.iter().map(|&(role, text)| Message::new(role, text))).into()
 }
 
@@ -70,7 +79,7 @@ pub(crate) fn chat_with_tools(text: &str) -> Chat {
 }
 
 /// The text of the tokens, with braces around those of several bytes.
-pub(crate) fn show(text: &Text<'_>, row: &Row) -> String {
+pub(crate) fn show(text: &Text<'_>, row: &TokenRow) -> String {
     let pieces = row.ids.iter().flat_map(|id| match text.vocabulary().bytes(*id) {
         [byte] => vec![*byte],
         bytes => [b"{", bytes, b"}"].concat(),

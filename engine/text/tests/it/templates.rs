@@ -3,7 +3,7 @@
 use palisade_requests::RequestError::{
     self, ChatRefused, FuelExhausted, Invalid, MemoryExceeded, TemplateFailed,
 };
-use palisade_requests::{Chat, ChatFeatures, Json, Role};
+use palisade_requests::{Chat, ChatFeatures, Json, MessageRole};
 use palisade_text::{CallSyntax, STACK_BYTES, TextFiles};
 
 use crate::support::*;
@@ -22,7 +22,11 @@ fn with_promised_stack(test: fn()) {
 fn templates_behave_as_in_transformers() {
     for line in include_str!("../../src/template/cases.jsonl").lines() {
         let (source, expected): (String, String) = serde_json::from_str(line).unwrap();
-        assert_eq!(render(&source, &chat(&[(Role::User, " <é> ")])), Ok(expected), "{source}");
+        assert_eq!(
+            render(&source, &chat(&[(MessageRole::User, " <é> ")])),
+            Ok(expected),
+            "{source}"
+        );
     }
 }
 
@@ -115,7 +119,7 @@ fn a_hostile_template_fails_only_its_request() {
         ] {
             let start = "{% set ns = namespace(a='a') %}{% if messages[0].content == 'b' %}";
             let text = open(&with_template(&[start, &attack, "{% endif %}a"].concat()));
-            let ask = |question| encode_chat(&text, &chat(&[(Role::User, question)]), WHOLE);
+            let ask = |question| encode_chat(&text, &chat(&[(MessageRole::User, question)]), WHOLE);
             assert_eq!(ask("b"), Err(error), "{attack}");
             assert_eq!(ask("a").unwrap().ids, [97]);
         }

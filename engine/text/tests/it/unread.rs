@@ -1,16 +1,16 @@
 //! Goal: a row reports exactly those parts of a request that the model did not get.
 
-use palisade_requests::Role::{Assistant, System, User};
+use palisade_requests::MessageRole::{Assistant, System, User};
 use palisade_requests::Side::{Left, Right};
 use palisade_requests::{Chat, Prompt, RequestError};
-use palisade_text::{Limit, Row};
+use palisade_text::{TokenLimit, TokenRow};
 use serde_json::json;
 
 use crate::support::*;
 
 const TURNS: &str = "{% for m in messages %}<s>{{ m.content | trim }}</s>{% endfor %}";
 
-fn unread(row: Result<Row, RequestError>) -> String {
+fn unread(row: Result<TokenRow, RequestError>) -> String {
     let parts = row.unwrap().usage.unread.into_iter().map(|part| {
         let span = part.span.map(|[start, end]| format!(" {start}-{end}")).unwrap_or_default();
         format!("{}{span} {:?}", part.member.trim_start_matches("/prompt/chat"), part.reason)
@@ -52,7 +52,11 @@ fn what_truncation_removes_is_reported() {
         (&["é ab a "], cut(4, Right), "/text 3-6 Truncated"),
         (&["e\u{301} ab a"], cut(5, Left), "/text 0-2 Truncated"),
         (&["a a a", "b b b"], cut(6, Right), "/text 2-5 Truncated, /pair 4-5 Truncated"),
-        (&["a a a", "b b b"], Limit { second_tokens: Some(1), ..WHOLE }, "/pair 2-5 Truncated"),
+        (
+            &["a a a", "b b b"],
+            TokenLimit { second_tokens: Some(1), ..WHOLE },
+            "/pair 2-5 Truncated",
+        ),
     ] {
         let row = encode(&text, texts, limit);
         assert_eq!(row.as_ref().unwrap().usage.truncated, !expected.is_empty());
@@ -72,7 +76,7 @@ fn what_truncation_removes_is_reported() {
 #[test]
 fn nothing_is_truncated_without_permission() {
     let text = open(&files(&bert()));
-    let error = encode(&text, &["a", "b b"], Limit { tokens_max: 5, ..WHOLE });
+    let error = encode(&text, &["a", "b b"], TokenLimit { tokens_max: 5, ..WHOLE });
     assert_eq!(
         error,
         Err(RequestError::TooLong { member: "/pair".to_owned(), tokens: 6, tokens_max: 5 })

@@ -12,44 +12,44 @@ use palisade_protocol::digest::ValidatorId;
 const FAILURE_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
-enum Link {
+enum DirectLink {
     Working(PeerId),
     Failed { at: Duration },
 }
 
 #[derive(Debug, Default)]
-pub(super) struct DirectLinks(HashMap<ValidatorId, Link>);
+pub(super) struct DirectLinks(HashMap<ValidatorId, DirectLink>);
 
 impl DirectLinks {
     /// Records that a new message of a validator has come from its own node.
     pub(super) fn on_delivery(&mut self, validator: ValidatorId, node: PeerId) {
-        self.0.entry(validator).or_insert(Link::Working(node));
+        self.0.entry(validator).or_insert(DirectLink::Working(node));
     }
 
     /// Records that a message of a validator had to be repaired.
     pub(super) fn on_loss(&mut self, validator: &ValidatorId, now: Duration) {
         if let Some(link) = self.0.get_mut(validator) {
-            *link = Link::Failed { at: now };
+            *link = DirectLink::Failed { at: now };
         }
     }
 
     /// Fails the links to nodes that are not among `connected`, and forgets old failures.
     pub(super) fn update(&mut self, connected: &BTreeSet<PeerId>, now: Duration) {
         self.0.retain(|_, link| match *link {
-            Link::Working(node) => {
+            DirectLink::Working(node) => {
                 if !connected.contains(&node) {
-                    *link = Link::Failed { at: now };
+                    *link = DirectLink::Failed { at: now };
                 }
                 true
             }
-            Link::Failed { at } => now.saturating_sub(at) < FAILURE_PAUSE,
+            DirectLink::Failed { at } => now.saturating_sub(at) < FAILURE_PAUSE,
         });
     }
 
     pub(super) fn working(&self) -> BTreeSet<PeerId> {
-        let node = |link: &Link| match link {
-            Link::Working(node) => Some(*node),
-            Link::Failed { .. } => None,
+        let node = |link: &DirectLink| match link {
+            DirectLink::Working(node) => Some(*node),
+            DirectLink::Failed { .. } => None,
         };
         self.0.values().filter_map(node).collect()
     }

@@ -7,7 +7,7 @@ use palisade_protocol::units::{Height, Round};
 use thiserror::Error;
 use tokio::sync::mpsc;
 
-use crate::config::Passes;
+use crate::config::OwnPasses;
 use crate::identity::pass::PassIssuers;
 use crate::identity::peer_proof::PeerProof;
 use crate::interface::event::OutputReply;
@@ -72,7 +72,7 @@ pub(crate) enum UrgentCommand {
     },
     SetValidators(Vec<ValidatorIdentity>),
     SetPassIssuers(PassIssuers),
-    SetPasses(Passes),
+    SetPasses(OwnPasses),
     SetProofs {
         own: PeerProof,
         sentries: Vec<PeerProof>,

@@ -12,16 +12,16 @@ use palisade_protocol::keys::{PublicKey, SecretKey, Signature};
 use palisade_signer_link::wire::unknown_key;
 use zeroize::Zeroizing;
 
-use super::Keys;
+use super::KeyBackend;
 
-pub(super) struct Files {
+pub(super) struct FileBackend {
     folder: PathBuf,
     password: Zeroizing<Vec<u8>>,
     /// Each decrypted key with its file.
     open: BTreeMap<PublicKey, (SecretKey, PathBuf)>,
 }
 
-impl Files {
+impl FileBackend {
     pub(super) fn new(folder: PathBuf, password: Zeroizing<Vec<u8>>) -> Self {
         Self { folder, password, open: BTreeMap::new() }
     }
@@ -34,7 +34,7 @@ impl Files {
     }
 }
 
-impl Keys for Files {
+impl KeyBackend for FileBackend {
     fn list(&mut self) -> Result<Vec<PublicKey>, Problem> {
         self.open.retain(|_, (_, path)| path.exists());
         for found in file::list(&self.folder)? {

@@ -20,7 +20,7 @@ use palisade_protocol::keys::{PublicKey, Signature};
 use palisade_signer_link::wire::unknown_key;
 use zeroize::Zeroizing;
 
-use super::Keys;
+use super::KeyBackend;
 use crate::config::{TokenConfig, invalid};
 
 const LABEL: &[u8] = b"palisade-consensus";
@@ -28,7 +28,7 @@ const LABEL: &[u8] = b"palisade-consensus";
 const SECP256K1: [u8; 7] = [0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x0a];
 
 #[derive(Clone, Copy)]
-struct Pair {
+struct KeyHandles {
     public: ObjectHandle,
     private: ObjectHandle,
 }
@@ -36,10 +36,10 @@ struct Pair {
 /// A session, and the handles that are valid in it.
 struct Login {
     session: Session,
-    pairs: BTreeMap<PublicKey, Pair>,
+    pairs: BTreeMap<PublicKey, KeyHandles>,
 }
 
-pub(super) struct Token {
+pub(super) struct Pkcs11Token {
     library: Pkcs11,
     label: String,
     pin: RawAuthPin,
@@ -49,7 +49,7 @@ pub(super) struct Token {
     login: Option<Login>,
 }
 
-impl Token {
+impl Pkcs11Token {
     pub(super) fn load(
         home: &Path,
         config: &TokenConfig,
@@ -133,7 +133,7 @@ impl Login {
         for public in find(ObjectClass::PUBLIC_KEY, Attribute::Label(LABEL.to_vec()))? {
             let (id, key) = self.describe(public)?;
             if let [private] = find(ObjectClass::PRIVATE_KEY, id)?[..] {
-                self.pairs.insert(key, Pair { public, private });
+                self.pairs.insert(key, KeyHandles { public, private });
             }
         }
         Ok(())
@@ -149,7 +149,7 @@ impl Login {
         described.ok_or_else(|| failed("a key with Palisade's label is not a secp256k1 key"))
     }
 
-    fn pair(&mut self, key: &PublicKey) -> Result<Pair, Problem> {
+    fn pair(&mut self, key: &PublicKey) -> Result<KeyHandles, Problem> {
         if !self.pairs.contains_key(key) {
             self.find_pairs()?;
         }
@@ -157,7 +157,7 @@ impl Login {
     }
 }
 
-impl Keys for Token {
+impl KeyBackend for Pkcs11Token {
     fn list(&mut self) -> Result<Vec<PublicKey>, Problem> {
         self.with_login(|login| login.find_pairs().map(|()| login.pairs.keys().copied().collect()))
     }
@@ -184,7 +184,7 @@ impl Keys for Token {
 
     fn erase(&mut self, key: &PublicKey) -> Result<(), Problem> {
         self.with_login(|login| {
-            let Pair { public, private } = login.pair(key)?;
+            let KeyHandles { public, private } = login.pair(key)?;
             [private, public]
                 .into_iter()
                 .try_for_each(|it| login.session.destroy_object(it))

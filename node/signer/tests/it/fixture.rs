@@ -14,7 +14,7 @@ use palisade_protocol::signing::Signable;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Vote, VoteKind};
 use palisade_signer_link::tls::TlsKey;
-use palisade_signer_link::{Client, Endpoint};
+use palisade_signer_link::{SignerClient, SignerEndpoint};
 use tempfile::TempDir;
 
 pub(crate) const CHAIN: ChainId = ChainId(Digest([1; 32]));
@@ -32,13 +32,13 @@ fn has_token() -> bool {
     std::env::var_os("PALISADE_SIGNER").is_some()
 }
 
-pub(crate) struct Signer {
+pub(crate) struct SignerProcess {
     home: TempDir,
     pub(crate) address: SocketAddr,
     pub(crate) process: Option<Child>,
 }
 
-impl Signer {
+impl SignerProcess {
     pub(crate) fn started() -> (Self, PublicKey) {
         // With an address of its own, no other test takes the port during a restart.
         let [a, b] = palisade_keystore::format::random().unwrap();
@@ -131,13 +131,14 @@ impl Signer {
         TlsKey::open_or_create(&self.path(name)).unwrap()
     }
 
-    pub(crate) fn client(&self, node: &str) -> Client {
+    pub(crate) fn client(&self, node: &str) -> SignerClient {
         let identity = self.run("identity").unwrap().parse().unwrap();
-        Client::new(Endpoint { address: self.address, identity }, &self.tls_key(node)).unwrap()
+        SignerClient::new(SignerEndpoint { address: self.address, identity }, &self.tls_key(node))
+            .unwrap()
     }
 }
 
-impl Drop for Signer {
+impl Drop for SignerProcess {
     fn drop(&mut self) {
         self.kill();
     }

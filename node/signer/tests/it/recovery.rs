@@ -10,12 +10,12 @@ use palisade_metrics::Registry;
 use palisade_protocol::vote::VoteKind::{Precommit, Prevote};
 use palisade_signer_link::{ConsensusKey, LinkMetrics, RemoteSigner};
 
-use crate::fixture::{BLOCK, CHAIN, Signer, assert_refused, prevote, vote};
+use crate::fixture::{BLOCK, CHAIN, SignerProcess, assert_refused, prevote, vote};
 
 /// tmkms 249. A token would sign with another nonce each time.
 #[test]
 fn a_retry_gets_the_same_bytes_also_after_a_kill() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let mut node = signer.client("first");
     let mut round = || {
         [Prevote, Precommit].map(|kind| node.sign(CHAIN, vote(key, kind, (1, 0), None)).unwrap())
@@ -30,7 +30,7 @@ fn a_retry_gets_the_same_bytes_also_after_a_kill() {
 /// tmkms 116, 352 and 389.
 #[test]
 fn votes_resume_after_the_signer_has_hung() {
-    let (signer, public) = Signer::started();
+    let (signer, public) = SignerProcess::started();
     let metrics = LinkMetrics::new(&Registry::new()).unwrap();
     let remote = RemoteSigner::start(signer.client("first"), CHAIN, metrics).unwrap();
     let key = ConsensusKey::Remote(public, remote.clone());
@@ -49,7 +49,7 @@ fn votes_resume_after_the_signer_has_hung() {
 /// Web3Signer 493.
 #[test]
 fn without_its_sign_state_the_signer_needs_a_floor() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     signer.assert_fails("run", "a signer runs in");
     signer.assert_fails("floor 9", "a signer runs in");
     signer.kill();
@@ -70,7 +70,7 @@ fn without_its_sign_state_the_signer_needs_a_floor() {
 
 #[test]
 fn a_signature_that_cannot_be_stored_is_not_sent() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     fs::remove_dir_all(signer.path("sign-state")).unwrap();
     signer.client("first").sign(CHAIN, prevote(key, 1, None)).unwrap_err();
     assert_eq!(signer.process.take().unwrap().wait().unwrap().code(), Some(76));
@@ -78,7 +78,7 @@ fn a_signature_that_cannot_be_stored_is_not_sent() {
 
 #[test]
 fn a_mistyped_floor_is_reported_and_can_be_lowered_to_the_last_vote() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let mut node = signer.client("first");
     node.sign(CHAIN, prevote(key, 5, None)).unwrap();
     signer.kill();

@@ -9,14 +9,14 @@ use palisade_protocol::signing::Signable;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::VoteKind::{Precommit, Prevote};
 use palisade_protocol::vote::{BodyPlace, Proposal};
-use palisade_signer_link::{Client, Endpoint};
+use palisade_signer_link::{SignerClient, SignerEndpoint};
 
-use crate::fixture::{BLOCK, CHAIN, OTHER_CHAIN, Signer, assert_refused, prevote, vote};
+use crate::fixture::{BLOCK, CHAIN, OTHER_CHAIN, SignerProcess, assert_refused, prevote, vote};
 
 /// tmkms 333, and Horcrux before 3.3.2.
 #[test]
 fn nil_and_a_block_at_one_step_get_one_signature() {
-    let (signer, key) = Signer::started();
+    let (signer, key) = SignerProcess::started();
     let mut one = signer.client("first");
     let mut other = signer.client("first");
     for (height, first, second) in [(1, None, Some(BLOCK)), (2, Some(BLOCK), None)] {
@@ -35,7 +35,7 @@ fn nil_and_a_block_at_one_step_get_one_signature() {
 /// tmkms 369.
 #[test]
 fn the_first_proposal_is_signed_on_a_new_chain_and_on_its_successor() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let height = Height(1);
     let round = Round::ZERO;
     let body = BodyPlace::Inline;
@@ -65,7 +65,7 @@ fn the_first_proposal_is_signed_on_a_new_chain_and_on_its_successor() {
 /// tmkms 323.
 #[test]
 fn a_late_request_is_refused_and_the_connection_stays() {
-    let (signer, key) = Signer::started();
+    let (signer, key) = SignerProcess::started();
     let mut node = signer.client("first");
     node.sign(CHAIN, vote(key, Precommit, (5, 1), None)).unwrap();
     for late in [(5, 1), (5, 0), (4, 7)] {
@@ -77,7 +77,7 @@ fn a_late_request_is_refused_and_the_connection_stays() {
 
 #[test]
 fn a_second_node_is_silent_until_the_next_height() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let mut first = signer.client("first");
     let mut second = signer.client("second");
     first.sign(CHAIN, vote(key, Precommit, (1, 0), Some(BLOCK))).unwrap();
@@ -89,7 +89,7 @@ fn a_second_node_is_silent_until_the_next_height() {
 
 #[test]
 fn hostile_requests_leave_the_watermark_unchanged() {
-    let (signer, key) = Signer::started();
+    let (signer, key) = SignerProcess::started();
     let mut node = signer.client("first");
     let message = prevote(key, 5, None);
     assert_refused(node.sign(OTHER_CHAIN, message), "it serves chain");
@@ -98,7 +98,8 @@ fn hostile_requests_leave_the_watermark_unchanged() {
 
     let address = signer.address;
     let own = signer.tls_key("first");
-    let mut deceived = Client::new(Endpoint { address, identity: own.identity() }, &own).unwrap();
+    let mut deceived =
+        SignerClient::new(SignerEndpoint { address, identity: own.identity() }, &own).unwrap();
     assert_refused(deceived.sign(CHAIN, message), "another identity");
 
     let config = own.client_config(signer.tls_key("identity.key").identity()).unwrap();
@@ -118,7 +119,7 @@ fn a_watermark_that_a_thief_has_moved_leads_to_a_new_home_and_key() {
     let assert_remedy = |text: &str| {
         assert!(text.contains("new signer home and key") && !text.contains("--lower"), "{text}");
     };
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let mut thief = signer.client("first");
     let mut node = signer.client("first");
     for stolen in [(5, Round::MAX.0), (8_000, 0), (9_000, Round::MAX.0)] {
@@ -138,7 +139,7 @@ fn a_watermark_that_a_thief_has_moved_leads_to_a_new_home_and_key() {
 
 #[test]
 fn without_a_chain_only_possession_is_proven() {
-    let (mut signer, key) = Signer::started();
+    let (mut signer, key) = SignerProcess::started();
     let mut node = signer.client("first");
     let proof = Signable::Possession { key, operator: key.address(), nonce: 0 };
     assert_refused(node.sign(OTHER_CHAIN, proof), "it serves chain");
@@ -150,7 +151,7 @@ fn without_a_chain_only_possession_is_proven() {
 
 #[test]
 fn keys_share_the_watermark_and_change_while_the_signer_runs() {
-    let (signer, old) = Signer::started();
+    let (signer, old) = SignerProcess::started();
     let mut node = signer.client("first");
     node.sign(CHAIN, prevote(old, 1, None)).unwrap();
     let new = signer.run("keys new").unwrap().parse().unwrap();

@@ -2,13 +2,13 @@
 
 use std::fs;
 
-use crate::fixture::{CHAIN, MODULE, PIN, Signer, assert_refused, prevote};
+use crate::fixture::{CHAIN, MODULE, PIN, SignerProcess, assert_refused, prevote};
 
 /// Half of a token's signatures have a high S, and about one in 128 has a leading zero.
 #[test]
 #[ignore = "token: needs SoftHSM and a dynamic build"]
 fn a_thousand_signatures_of_the_token_verify() {
-    let (signer, key) = Signer::with_token();
+    let (signer, key) = SignerProcess::with_token();
     let mut node = signer.client("first");
     for height in 1..=1_000 {
         node.sign(CHAIN, prevote(key, height, None)).unwrap();
@@ -20,7 +20,7 @@ fn a_thousand_signatures_of_the_token_verify() {
 #[test]
 #[ignore = "token: needs SoftHSM and a dynamic build"]
 fn the_key_was_never_outside_the_token() {
-    let (signer, _) = Signer::with_token();
+    let (signer, _) = SignerProcess::with_token();
     let list = format!("--module {MODULE} --pin {PIN} --list-objects --type privkey");
     let listed =
         String::from_utf8(signer.command("pkcs11-tool", &list).output().unwrap().stdout).unwrap();
@@ -30,7 +30,7 @@ fn the_key_was_never_outside_the_token() {
 #[test]
 #[ignore = "token: needs SoftHSM and a dynamic build"]
 fn votes_resume_when_the_token_returns() {
-    let (signer, key) = Signer::with_token();
+    let (signer, key) = SignerProcess::with_token();
     let mut node = signer.client("first");
     node.sign(CHAIN, prevote(key, 1, None)).unwrap();
     fs::rename(signer.path("tokens"), signer.path("unplugged")).unwrap();
@@ -43,7 +43,7 @@ fn votes_resume_when_the_token_returns() {
 #[test]
 #[ignore = "token: needs SoftHSM and a dynamic build"]
 fn a_wrong_pin_is_not_tried_again() {
-    let (mut signer, _) = Signer::with_token();
+    let (mut signer, _) = SignerProcess::with_token();
     signer.kill();
     fs::write(signer.path("secret"), "654321").unwrap();
     signer.assert_fails("run", "exit status: 6");

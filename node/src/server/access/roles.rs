@@ -10,7 +10,7 @@ use crate::tls::ClientRole;
 
 /// An authenticated role of a caller. A caller can have several roles, and no role implies another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
+pub(crate) enum CallerRole {
     /// All callers, even without a signature.
     Anyone,
     /// The request is signed by a key that has an account on the chain, usually a wallet.
@@ -27,7 +27,7 @@ pub(crate) enum Role {
     Operator,
 }
 
-impl Role {
+impl CallerRole {
     /// The name in errors.
     pub(crate) const fn name(self) -> &'static str {
         match self {
@@ -40,7 +40,7 @@ impl Role {
     }
 }
 
-impl From<ClientRole> for Role {
+impl From<ClientRole> for CallerRole {
     fn from(role: ClientRole) -> Self {
         match role {
             ClientRole::Auditor => Self::Auditor,
@@ -51,7 +51,7 @@ impl From<ClientRole> for Role {
 
 /// Chains to which a route is restricted, in addition to its roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum ChainScope {
     All,
     /// The route exists only on local (development) chains.
     Local,
@@ -60,25 +60,25 @@ pub(crate) enum Scope {
 /// The authenticated identity of a client. Its IP address is not part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
-    roles: BTreeSet<Role>,
+    roles: BTreeSet<CallerRole>,
     /// The key that signed the request.
     pub(crate) key: Option<PublicKey>,
 }
 
 impl Caller {
-    pub(crate) fn new(roles: impl IntoIterator<Item = Role>, key: Option<PublicKey>) -> Self {
-        let roles = roles.into_iter().chain([Role::Anyone]).collect();
+    pub(crate) fn new(roles: impl IntoIterator<Item = CallerRole>, key: Option<PublicKey>) -> Self {
+        let roles = roles.into_iter().chain([CallerRole::Anyone]).collect();
         Self { roles, key }
     }
 
     /// Whether the caller has one of these roles.
-    pub(crate) fn has_any(&self, roles: &[Role]) -> bool {
+    pub(crate) fn has_any(&self, roles: &[CallerRole]) -> bool {
         roles.iter().any(|role| self.roles.contains(role))
     }
 
     /// Whether the caller may read the private objects of all accounts.
     pub(crate) fn sees_all(&self) -> bool {
-        self.has_any(&[Role::Auditor, Role::Operator])
+        self.has_any(&[CallerRole::Auditor, CallerRole::Operator])
     }
 
     /// The account of the key that signed the request.

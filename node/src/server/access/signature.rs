@@ -9,10 +9,10 @@ use std::sync::{MutexGuard, PoisonError};
 
 use palisade_api::auth::{self, ParsedSignature, SignatureHeaders, UsedNonces};
 use palisade_api::{ErrorCode, Problem};
-use palisade_http::Request;
+use palisade_http::RequestHead;
 use palisade_http::header::HeaderMap;
 
-use super::authorization::{Signing, roles_of};
+use super::authorization::{SignaturePolicy, roles_of};
 use super::roles::Caller;
 use crate::server::api_state::ApiState;
 use crate::server::routes::ListenerKind;
@@ -44,14 +44,14 @@ fn nonces(shared: &ApiState) -> MutexGuard<'_, UsedNonces> {
 /// Parses and checks the signature headers. Returns `None` if the route ignores signatures, or if a
 /// signature is optional and absent.
 pub(crate) fn parse<'a>(
-    signing: Signing,
+    signing: SignaturePolicy,
     headers: &'a HeaderMap,
     shared: &ApiState,
 ) -> Result<Option<RequestSignature<'a>>, Problem> {
     match signing {
-        Signing::Ignored => return Ok(None),
-        Signing::Optional if !headers.contains_key("signature-input") => return Ok(None),
-        Signing::Optional | Signing::Required => {}
+        SignaturePolicy::Ignored => return Ok(None),
+        SignaturePolicy::Optional if !headers.contains_key("signature-input") => return Ok(None),
+        SignaturePolicy::Optional | SignaturePolicy::Required => {}
     }
     let digest = header(headers, "content-digest")?;
     let signature_headers = SignatureHeaders {
@@ -89,7 +89,7 @@ impl RequestSignature<'_> {
     /// role is rejected, even on a route that would accept the request unsigned.
     pub(crate) fn verify(
         &self,
-        request: &Request,
+        request: &RequestHead,
         listener: ListenerKind,
         host: &str,
         shared: &ApiState,

@@ -89,7 +89,7 @@ fn list_txs(
     };
     let query =
         |_| index.account_txs(account, before, limit.saturating_add(1)).map_err(index_problem);
-    let (mut positions, covers) = history.covered(query)?;
+    let (mut positions, covers) = history.query_with_coverage(query)?;
     let first_height = history.first_height();
     positions.retain(|tx| tx.height >= first_height);
     let mut has_more = positions.len() > limit;

@@ -31,7 +31,7 @@ use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::health::sync_state::SyncReport;
 use crate::server::request::ApiRequest;
-use crate::server::response::Reply;
+use crate::server::response::DocumentReply;
 
 /// Blocks for which new keys wait for their transaction by default, scaled to the block interval. Clients sign
 /// for fewer.
@@ -219,21 +219,21 @@ fn parse_peer_id(text: &str) -> Result<PeerId, Problem> {
 pub(crate) fn ban(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
-) -> Result<Reply<BanResult>, Problem> {
+) -> Result<DocumentReply<BanResult>, Problem> {
     let body: BanRequest = request.json()?;
     let peer = parse_peer_id(&body.peer_id)?;
     shared.node.net().ban(peer).map_err(|error| Problem::new(ErrorCode::ApiOverloaded, error))?;
-    Ok(Reply::Accepted(BanResult { schema: BanResultSchema, peer_id: body.peer_id }))
+    Ok(DocumentReply::Accepted(BanResult { schema: BanResultSchema, peer_id: body.peer_id }))
 }
 
 /// `DELETE /v1/admin/bans/{id}`: lifts the ban of a peer.
 pub(crate) fn unban(
     shared: &Arc<ApiState>,
     request: &ApiRequest,
-) -> Result<Reply<BanResult>, Problem> {
+) -> Result<DocumentReply<BanResult>, Problem> {
     let peer = parse_peer_id(request.path_param(0))?;
     shared.node.net().unban(peer).map_err(|error| Problem::new(ErrorCode::ApiOverloaded, error))?;
-    Ok(Reply::Accepted(BanResult { schema: BanResultSchema, peer_id: peer.to_string() }))
+    Ok(DocumentReply::Accepted(BanResult { schema: BanResultSchema, peer_id: peer.to_string() }))
 }
 
 /// `GET /v1/admin/config`: the settings with which the node was started.

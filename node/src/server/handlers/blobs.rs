@@ -12,7 +12,7 @@ use palisade_actors::blob_fetch::may_read_models;
 use palisade_api::models::{MISSING_CHUNKS_MAX, ManifestResult, ManifestResultSchema};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::Digest;
-use palisade_storage::blobs::{BlobError, Receipt, Sender};
+use palisade_storage::blobs::{BlobError, ChunkReceipt, ChunkSender};
 
 use crate::panic::run_blocking;
 use crate::run::upload_quota_bytes;
@@ -41,14 +41,14 @@ fn upload_problem(error: BlobError) -> Problem {
 }
 
 /// The registered model that the upload names, or else the account that signed it. The route requires a signature.
-fn sender(shared: &ApiState, request: &ApiRequest) -> Result<Sender, Problem> {
+fn sender(shared: &ApiState, request: &ApiRequest) -> Result<ChunkSender, Problem> {
     if let Some(root) = request.query.get("model") {
         let malformed = |_| Problem::new(ErrorCode::ApiBadRequest, "?model is not a model root");
         let root: Digest = root.parse().map_err(malformed)?;
-        let sender = shared.snapshot().state.models.get(&root).map(|_| Sender::Peers(root));
+        let sender = shared.snapshot().state.models.get(&root).map(|_| ChunkSender::Peers(root));
         return sender.ok_or_else(|| Problem::new(ErrorCode::ModelNotRegistered, root));
     }
-    let sender = request.caller.account().map(Sender::Client);
+    let sender = request.caller.account().map(ChunkSender::Client);
     sender.ok_or_else(|| Problem::new(ErrorCode::AuthRequired, "the request is not signed"))
 }
 
@@ -62,7 +62,7 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let blobs = shared.node.storage().blobs().clone();
     blobs.set_upload_quota(quota);
     let receipt = run_blocking(move || blobs.upload_chunk(sender, key, &bytes)).await;
-    if receipt.map_err(upload_problem)? == Receipt::Paid
+    if receipt.map_err(upload_problem)? == ChunkReceipt::Paid
         && let Some((client, account)) = request.client.zip(request.caller.account())
     {
         shared.rate_limits.refund(client, account);

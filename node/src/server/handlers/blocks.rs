@@ -20,7 +20,7 @@ use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
-use crate::server::response::Reply;
+use crate::server::response::DocumentReply;
 
 /// Reads a block with its certificate.
 async fn read_block(shared: &Arc<ApiState>, height: Height) -> Result<StoredBlock, Problem> {
@@ -82,31 +82,37 @@ fn find_height(shared: &ApiState, request: &ApiRequest) -> Result<Height, Proble
 pub(crate) async fn show(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<Reply<Block>, Problem> {
+) -> Result<DocumentReply<Block>, Problem> {
     let height = find_height(&shared, &request)?;
     let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(Reply::Bytes(stored.block.to_bytes()));
+        return Ok(DocumentReply::Bytes(stored.block.to_bytes()));
     }
-    Ok(Reply::Ok(describe(&shared, &stored)))
+    Ok(DocumentReply::Ok(describe(&shared, &stored)))
 }
 
 /// `GET /v1/blocks/{height or id}/certificate`: the precommit signatures that committed a block.
 pub(crate) async fn certificate(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<Reply<Certificate>, Problem> {
+) -> Result<DocumentReply<Certificate>, Problem> {
     let height = find_height(&shared, &request)?;
     let stored = read_block(&shared, height).await?;
     if request.wants_bytes {
-        return Ok(Reply::Bytes(palisade_protocol::codec::encode(&stored.certificate)));
+        return Ok(DocumentReply::Bytes(palisade_protocol::codec::encode(&stored.certificate)));
     }
     let CommitCertificate { height, round, block, signatures } = stored.certificate;
     let signatures = signatures
         .iter()
         .map(|entry| CertificateSignature { signer: entry.signer, signature: entry.signature })
         .collect();
-    Ok(Reply::Ok(Certificate { schema: CertificateSchema, height, round, block, signatures }))
+    Ok(DocumentReply::Ok(Certificate {
+        schema: CertificateSchema,
+        height,
+        round,
+        block,
+        signatures,
+    }))
 }
 
 /// `GET /v1/light-blocks/{height or latest}`: a header with its certificate and the next validator set.

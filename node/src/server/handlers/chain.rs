@@ -111,9 +111,9 @@ pub(crate) fn params(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<ChainPara
 }
 
 /// Lends the genesis file to a response. That of a successor is too large to copy for each request.
-struct GenesisFile(Arc<ApiState>);
+struct SharedGenesisBytes(Arc<ApiState>);
 
-impl AsRef<[u8]> for GenesisFile {
+impl AsRef<[u8]> for SharedGenesisBytes {
     fn as_ref(&self) -> &[u8] {
         &self.0.chain.bytes
     }
@@ -121,7 +121,7 @@ impl AsRef<[u8]> for GenesisFile {
 
 /// `GET /v1/genesis`: the genesis file, byte for byte.
 pub(crate) fn genesis(shared: &Arc<ApiState>, _: &ApiRequest) -> ApiResult {
-    Ok(ApiResponse::Shared(Bytes::from_owner(GenesisFile(shared.clone()))))
+    Ok(ApiResponse::Shared(Bytes::from_owner(SharedGenesisBytes(shared.clone()))))
 }
 
 /// `GET /v1/problems/{code}`: title, hint, HTTP status and exit code of an error code.

@@ -60,7 +60,7 @@ pub(crate) struct FrameCache(Mutex<VecDeque<(Height, BlockFrames)>>);
 impl FrameCache {
     /// The frames of a block. Those of an older block than the cached ones are not kept, so a slow
     /// reader displaces nothing.
-    fn of(&self, block: &HeightEvents) -> BlockFrames {
+    fn frames_for(&self, block: &HeightEvents) -> BlockFrames {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, frames)) = cached.iter().find(|(height, _)| *height == block.height) {
             return frames.clone();
@@ -78,14 +78,14 @@ impl FrameCache {
 
 /// The events that a client has requested.
 #[derive(Debug, Default)]
-struct Filter {
+struct EventFilter {
     /// `None` for all domains.
     domains: Option<BTreeSet<Domain>>,
     client: Option<Address>,
 }
 
-impl Filter {
-    fn of(request: &ApiRequest) -> Result<Self, Problem> {
+impl EventFilter {
+    fn from_request(request: &ApiRequest) -> Result<Self, Problem> {
         let bad = |text: String| Problem::new(ErrorCode::ApiBadRequest, text);
         let domain = |name: &str| {
             let known = Domain::ALL.into_iter().find(|domain| domain.name() == name);
@@ -110,7 +110,7 @@ impl Filter {
 fn encode_part(
     blocks: &[HeightEvents],
     next: &mut EventId,
-    filter: &Filter,
+    filter: &EventFilter,
     cache: &FrameCache,
 ) -> String {
     let mut part = String::new();
@@ -126,7 +126,7 @@ fn encode_part(
                 *next = id;
                 return part;
             }
-            part += frames.get_or_insert_with(|| cache.of(block))[at].get_or_init(|| {
+            part += frames.get_or_insert_with(|| cache.frames_for(block))[at].get_or_init(|| {
                 let frame = frame(event.domain().name(), &api_event(id, event));
                 format!("id: {}-{index}\n{frame}", id.height)
             });
@@ -141,7 +141,7 @@ struct EventStream {
     shared: Arc<ApiState>,
     heights: watch::Receiver<Height>,
     connection: ConnectionHandle,
-    filter: Filter,
+    filter: EventFilter,
     /// The first event that was neither sent nor filtered out.
     next: EventId,
 }
@@ -150,7 +150,7 @@ struct EventStream {
 /// header. `?topics` is a comma-separated list of the [`Domain`]s to include, and `?client` keeps
 /// only the events whose [`Event::client`] it is.
 pub(crate) fn stream(shared: &Arc<ApiState>, request: &ApiRequest) -> ApiResult {
-    let filter = Filter::of(request)?;
+    let filter = EventFilter::from_request(request)?;
     let heights = shared.node.feed().watch();
     let newest = shared.snapshot().height.max(*heights.borrow());
     let malformed =
@@ -243,7 +243,7 @@ mod tests {
     fn a_client_gets_only_the_events_of_its_jobs() {
         let blocks = [block(1, 2), block(2, 1)];
         let cache = FrameCache::default();
-        let mut filter = Filter { client: Some(Address([2; 20])), domains: None };
+        let mut filter = EventFilter { client: Some(Address([2; 20])), domains: None };
         let mut next = EventId { index: 2, ..START };
         assert_eq!(ids(&encode_part(&blocks, &mut next, &filter, &cache)), ["1-4", "2-1"]);
         assert_eq!(next, EventId { height: Height(3), index: 0 });
@@ -258,7 +258,7 @@ mod tests {
         let mut next = START;
         let mut parts = Vec::new();
         while next.height == START.height {
-            parts.push(encode_part(&blocks, &mut next, &Filter::default(), &cache));
+            parts.push(encode_part(&blocks, &mut next, &EventFilter::default(), &cache));
         }
         assert!(parts.len() > 1 && parts.iter().all(|part| part.len() < PART_BYTES + 1_000));
         let expected: Vec<String> = (0..1_200).map(|index| format!("1-{index}")).collect();
@@ -270,7 +270,7 @@ mod tests {
         let cache = FrameCache::default();
         let is_shared = |height| {
             let block = block(height, 1);
-            Arc::ptr_eq(&cache.of(&block), &cache.of(&block))
+            Arc::ptr_eq(&cache.frames_for(&block), &cache.frames_for(&block))
         };
         assert!((1..=5).all(is_shared));
         assert_eq!([1, 2, 5].map(is_shared), [false, true, true]);

@@ -21,7 +21,8 @@ use crate::server::request::ApiRequest;
 /// `GET /v1/evidence`: all evidence on the chain.
 pub(crate) fn list(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<EvidenceList, Problem> {
     let history = &shared.history;
-    let (all, covers) = history.covered(|_| history.index().evidence().map_err(index_problem))?;
+    let (all, covers) =
+        history.query_with_coverage(|_| history.index().evidence().map_err(index_problem))?;
     let evidence = all.iter().map(describe).collect();
     Ok(EvidenceList { schema: EvidenceListSchema, evidence, covers })
 }
@@ -78,7 +79,8 @@ pub(crate) async fn raw(
 /// `GET /v1/slashes`: all slashes on the chain.
 pub(crate) fn slashes(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<SlashList, Problem> {
     let history = &shared.history;
-    let (all, covers) = history.covered(|_| history.index().slashes().map_err(index_problem))?;
+    let (all, covers) =
+        history.query_with_coverage(|_| history.index().slashes().map_err(index_problem))?;
     let slashes = all.iter().filter_map(slash_of).collect();
     Ok(SlashList { schema: SlashListSchema, slashes, covers })
 }

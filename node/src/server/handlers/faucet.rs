@@ -15,7 +15,7 @@ use super::accounts::next_nonce;
 use super::txs;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
-use crate::server::response::Reply;
+use crate::server::response::DocumentReply;
 
 const AMOUNT: Amount = Amount::pal(10);
 /// Number of blocks after which the faucet's transaction expires.
@@ -25,7 +25,7 @@ const VALID_BLOCKS: u64 = 100;
 pub(crate) async fn pay(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<Reply<Payment>, Problem> {
+) -> Result<DocumentReply<Payment>, Problem> {
     let body: FaucetRequest = request.json()?;
     let to: Address = body
         .address
@@ -55,5 +55,5 @@ pub(crate) async fn pay(
         ErrorCode::TxInsufficientBalance => Problem::new(ErrorCode::FaucetEmpty, problem.detail),
         _ => problem,
     })?;
-    Ok(Reply::Accepted(Payment { schema: PaymentSchema, id, amount: AMOUNT, to }))
+    Ok(DocumentReply::Accepted(Payment { schema: PaymentSchema, id, amount: AMOUNT, to }))
 }

@@ -100,7 +100,7 @@ pub(crate) fn proposal(
     })
 }
 
-fn describe(id: u64, row: &palisade_ledger::governance::Proposal) -> Proposal {
+fn describe(id: u64, row: &palisade_ledger::governance::GovernanceProposal) -> Proposal {
     let (yes, no, total) = row.tally();
     Proposal {
         id,

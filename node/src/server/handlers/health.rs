@@ -10,13 +10,16 @@ use palisade_api::status::{Liveness, LivenessSchema, Readiness, ReadinessSchema}
 use crate::server::api_state::ApiState;
 use crate::server::health::checks;
 use crate::server::request::ApiRequest;
-use crate::server::response::{ApiResponse, ApiResult, Reply};
+use crate::server::response::{ApiResponse, ApiResult, DocumentReply};
 
 /// Actors that have not answered a ping within this time count as stuck.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /livez`: status 200 if the node has not halted and every actor answers a ping, else 503.
-pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> Result<Reply<Liveness>, Problem> {
+pub(crate) async fn live(
+    shared: Arc<ApiState>,
+    _: ApiRequest,
+) -> Result<DocumentReply<Liveness>, Problem> {
     let failing = if shared.halted.load(Ordering::SeqCst) {
         vec!["halted".to_owned()]
     } else {
@@ -26,19 +29,22 @@ pub(crate) async fn live(shared: Arc<ApiState>, _: ApiRequest) -> Result<Reply<L
         }
     };
     let live = Liveness { schema: LivenessSchema, ok: failing.is_empty(), failing };
-    Ok(if live.ok { Reply::Ok(live) } else { Reply::Unavailable(live) })
+    Ok(if live.ok { DocumentReply::Ok(live) } else { DocumentReply::Unavailable(live) })
 }
 
 /// `GET /readyz`: status 200 if the node is in sync and has a recent block and peers, else 503 with
 /// the failing checks.
-pub(crate) fn ready(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Reply<Readiness>, Problem> {
+pub(crate) fn ready(
+    shared: &Arc<ApiState>,
+    _: &ApiRequest,
+) -> Result<DocumentReply<Readiness>, Problem> {
     let failing = if shared.halted.load(Ordering::SeqCst) {
         vec!["halted".to_owned()]
     } else {
         checks::run_checks(shared, &shared.snapshot()).failed_readiness_checks()
     };
     let ready = Readiness { schema: ReadinessSchema, ok: failing.is_empty(), failing };
-    Ok(if ready.ok { Reply::Ok(ready) } else { Reply::Unavailable(ready) })
+    Ok(if ready.ok { DocumentReply::Ok(ready) } else { DocumentReply::Unavailable(ready) })
 }
 
 /// `GET /metrics`: all metrics in the Prometheus text format. The gauges are refreshed first,

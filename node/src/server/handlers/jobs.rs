@@ -16,7 +16,7 @@ use palisade_api::jobs::{
 use palisade_api::validators::{Availability, AvailabilityState};
 use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::State;
-use palisade_ledger::jobs::{JobHead, Phase, Seat, SeatState};
+use palisade_ledger::jobs::{JobHead, JobPhase, Seat, SeatState};
 use palisade_protocol::attestation::Support;
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::job::JobSpec;
@@ -60,7 +60,7 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<J
         let index = shared.history.index();
         let query =
             |_| index.jobs(after.as_ref(), searched.saturating_add(1)).map_err(index_problem);
-        let (ids, covers) = shared.history.covered(query)?;
+        let (ids, covers) = shared.history.query_with_coverage(query)?;
         let state = &shared.snapshot().state;
         let status = |id: &JobId| {
             let in_state = state.jobs.get(id).map(|head| head.outcome());
@@ -127,7 +127,7 @@ fn past_job(shared: &ApiState, id: &JobId) -> Result<Job, Problem> {
 fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
     let support = match head.answer {
         Some(_) => Support::of(head.attesters().map(|seat| seat.stake)),
-        None => head.leading().map(|(_, support)| support).unwrap_or_default(),
+        None => head.leading_answer().map(|(_, support)| support).unwrap_or_default(),
     };
     let amounts = &head.amounts;
     let (status, reason) = JobStatus::of_outcome(head.outcome());
@@ -171,31 +171,31 @@ fn api_job(state: &State, id: &JobId, head: &JobHead, spec: &JobSpec) -> Job {
 /// Explains why a job has not finished yet.
 fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> {
     let text = match head.phase {
-        Phase::Queued if head.place.lacks_holders => {
+        JobPhase::Queued if head.place.lacks_holders => {
             let set = state.validator_set(state.height().next());
             let members = set.iter().flat_map(|set| set.members());
             return Some(too_few_available(
                 members.map(|member| obstacle(state, &member.id, head)),
             ));
         }
-        Phase::Queued if spec.max_price < state.price_min(spec) => {
+        JobPhase::Queued if spec.max_price < state.price_min(spec) => {
             "the validator set has changed, and the max price may no longer cover the first call"
         }
-        Phase::Queued if head.place.is_next => {
+        JobPhase::Queued if head.place.is_next => {
             "the job starts next, when the validators have the capacity; meanwhile it cannot expire \
              or be cancelled"
         }
-        Phase::Queued => {
+        JobPhase::Queued => {
             "the available validators are busy with other jobs; after the one that starts next, \
              higher priority fees go first"
         }
-        Phase::Running if head.waits_for_capacity => {
+        JobPhase::Running if head.waits_for_capacity => {
             "the job needs further validators, which are busy with other jobs"
         }
-        Phase::Running if head.is_contested => {
+        JobPhase::Running if head.is_contested => {
             "attestations differ, so further validators are called"
         }
-        Phase::Running => "the seats run the model",
+        JobPhase::Running => "the seats run the model",
         _ => return None,
     };
     Some(text.to_owned())
@@ -242,7 +242,7 @@ fn api_seat(state: &State, head: &JobHead, seat: &Seat) -> document::Seat {
         validator: seat.validator,
         moniker: state.validators.get(&seat.validator).map(|row| row.moniker.clone()),
         stake: seat.stake,
-        first_call: head.started() == Some(seat.called),
+        first_call: head.start_height() == Some(seat.called),
         called_height: seat.called,
         deadline: seat.deadline,
         state: seat_state(&seat.state),

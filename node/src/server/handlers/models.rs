@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use palisade_api::models::{Model, ModelDetails, ModelList, ModelListSchema};
+use palisade_api::models::{ModelDetails, ModelInfo, ModelList, ModelListSchema};
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::Digest;
@@ -23,15 +23,15 @@ const SUMMARIES_MAX: usize = 4_096;
 /// A row repeats what its manifest claims. Only the sandbox reads a model's file, so a file that is
 /// no model has a row too, and jobs for it end as `engine_refused`.
 #[derive(Debug, Default)]
-pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, Model>>);
+pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, ModelInfo>>);
 
 impl ModelSummaries {
-    fn get(&self, root: Digest, blobs: &BlobStore) -> Option<Model> {
+    fn get(&self, root: Digest, blobs: &BlobStore) -> Option<ModelInfo> {
         let lock_cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cached) = lock_cache().get(&root) {
             return Some(cached.clone());
         }
-        let summary = Model::from(&manifest(blobs, root)?);
+        let summary = ModelInfo::from(&manifest(blobs, root)?);
         let mut cache = lock_cache();
         if cache.len() >= SUMMARIES_MAX {
             cache.clear();
@@ -64,7 +64,7 @@ pub(crate) async fn list(shared: Arc<ApiState>, request: ApiRequest) -> Result<M
 }
 
 /// The rows of [`list`] for those of `roots` that this node stores.
-pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) -> Vec<Model> {
+pub(super) async fn summaries(shared: Arc<ApiState>, roots: BTreeSet<Digest>) -> Vec<ModelInfo> {
     run_blocking(move || {
         let blobs = shared.node.storage().blobs();
         roots.into_iter().filter_map(|root| shared.models.get(root, blobs)).collect()

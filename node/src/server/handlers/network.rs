@@ -197,7 +197,7 @@ mod tests {
             role: palisade_net::Role::Validator,
             validator: None,
             agent: String::new(),
-            tip: palisade_net::Tip::default(),
+            tip: palisade_net::PeerTip::default(),
             connected_seconds: 0,
             score: 0.0,
             rate_limited: 0,

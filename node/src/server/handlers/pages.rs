@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use maud::Markup;
 use palisade_api::jobs::Job;
-use palisade_api::models::Model;
+use palisade_api::models::ModelInfo;
 use palisade_api::{ErrorCode, Problem};
 
 use super::{
     accounts, blocks, chain, evidence, governance, jobs, members, models, registry, search, txs,
     validators,
 };
-use crate::pages::{self, Asset, Names, Overview, shortened};
+use crate::pages::{self, Asset, DisplayNames, Overview, shortened};
 use crate::server::api_state::ApiState;
 use crate::server::health::checks::run_checks;
 use crate::server::request::ApiRequest;
@@ -40,12 +40,12 @@ fn page(shared: &Arc<ApiState>, request: &ApiRequest, title: &str, body: &Markup
 }
 
 /// The names of all validators.
-fn validator_names(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Names, Problem> {
-    Ok(Names::new(&validators::list(shared, request)?.validators, &[]))
+fn validator_names(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<DisplayNames, Problem> {
+    Ok(DisplayNames::new(&validators::list(shared, request)?.validators, &[]))
 }
 
 /// The models of `jobs`, as far as this node stores them.
-async fn models_of(shared: &Arc<ApiState>, jobs: &[Job]) -> Vec<Model> {
+async fn models_of(shared: &Arc<ApiState>, jobs: &[Job]) -> Vec<ModelInfo> {
     models::summaries(shared.clone(), jobs.iter().map(|job| job.model_root).collect()).await
 }
 
@@ -55,7 +55,7 @@ pub(crate) async fn overview(shared: Arc<ApiState>, request: ApiRequest) -> ApiR
     let blocks = blocks::list(shared.clone(), request.clone()).await?.blocks;
     let validators = validators::list(&shared, &request)?.validators;
     let jobs = jobs::list(shared.clone(), request.clone()).await?.jobs;
-    let names = Names::new(&validators, &models_of(&shared, &jobs).await);
+    let names = DisplayNames::new(&validators, &models_of(&shared, &jobs).await);
     let names = names.with_members(&members::list(&shared, &request)?);
     let body = Overview {
         status: &status,
@@ -138,7 +138,7 @@ pub(crate) async fn verifier(_: Arc<ApiState>, _: ApiRequest) -> ApiResult {
 
 pub(crate) async fn job_list(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let list = jobs::list(shared.clone(), request.clone()).await?;
-    let names = Names::new(&[], &models_of(&shared, &list.jobs).await);
+    let names = DisplayNames::new(&[], &models_of(&shared, &list.jobs).await);
     let names = names.with_members(&members::list(&shared, &request)?);
     page(
         &shared,
@@ -154,7 +154,7 @@ pub(crate) async fn job(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let events = jobs::events(shared.clone(), request.clone()).await;
     let events = events.map(|list| list.events).unwrap_or_default();
     let models = models_of(&shared, std::slice::from_ref(&job)).await;
-    let names = Names::new(&validators::list(&shared, &request)?.validators, &models);
+    let names = DisplayNames::new(&validators::list(&shared, &request)?.validators, &models);
     let names = names.with_members(&members::list(&shared, &request)?);
     let title = format!("Job {}", shortened(&job.id.to_string()));
     page(&shared, &request, &title, &pages::jobs::show(&job, &events, &names))
@@ -176,14 +176,14 @@ pub(crate) async fn model_list(shared: Arc<ApiState>, request: ApiRequest) -> Ap
     let listings = members::listings(&shared, &request)?;
     let listed = listings.listings.iter().map(|listing| listing.model);
     let roots = registry.models.iter().map(|entry| entry.root).chain(listed).collect();
-    let names = Names::new(&[], &models::summaries(shared.clone(), roots).await);
+    let names = DisplayNames::new(&[], &models::summaries(shared.clone(), roots).await);
     page(&shared, &request, "Models", &pages::models::list(&listings, &registry, &list, &names))
 }
 
 pub(crate) async fn model(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let entry = registry::show(&shared, &request)?;
     let stored = models::summaries(shared.clone(), [entry.root].into()).await;
-    let names = Names::new(&validators::list(&shared, &request)?.validators, &stored);
+    let names = DisplayNames::new(&validators::list(&shared, &request)?.validators, &stored);
     let listings = members::listings_of(&shared.snapshot().state, entry.root);
     match models::show(shared.clone(), request.clone()).await {
         Ok(details) => {

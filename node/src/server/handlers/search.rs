@@ -30,7 +30,7 @@ pub(crate) async fn search(
     }
     let text = text.to_owned();
     let found = run_blocking(move || {
-        shared.history.covered(|_| {
+        shared.history.query_with_coverage(|_| {
             let mut found = find_by_name(&shared, &text);
             if let Ok(range) = IdRange::parse(&text, ErrorCode::ApiBadRequest) {
                 found.extend(find_by_id(&shared, &range)?);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use palisade_actors::blob_fetch::InputError;
+use palisade_actors::blob_fetch::SmallInputError;
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::node::{SubmitError, SubmitJobError};
 use palisade_api::delivery::JobSubmission;
@@ -23,7 +23,7 @@ use crate::panic::run_blocking;
 use crate::server::access::authorization::check_member;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
-use crate::server::response::Reply;
+use crate::server::response::DocumentReply;
 
 pub(super) fn decode_tx(body: &[u8]) -> Result<Signed<Tx>, Problem> {
     Signed::<Tx>::from_bytes(body)
@@ -42,7 +42,7 @@ async fn verify_tx(shared: &Arc<ApiState>, signed: Signed<Tx>) -> Result<Verifie
 pub(crate) async fn submit(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<Reply<TransactionId>, Problem> {
+) -> Result<DocumentReply<TransactionId>, Problem> {
     let signed = decode_tx(&request.body)?;
     if let TxBody::SubmitJob(submit) = &signed.message.body {
         check_member(signed.message.signer.address(), &shared)?;
@@ -57,7 +57,7 @@ pub(crate) async fn submit(
 pub(crate) async fn submit_job(
     shared: Arc<ApiState>,
     request: ApiRequest,
-) -> Result<Reply<TransactionId>, Problem> {
+) -> Result<DocumentReply<TransactionId>, Problem> {
     let JobSubmission { tx, manifest, input } = request.json()?;
     let signed = decode_tx(&tx)?;
     let id = signed.tx_id(&shared.chain.id);
@@ -72,14 +72,14 @@ fn job_problem(error: SubmitJobError) -> Problem {
         SubmitJobError::Submit(error) => return submit_problem(error),
         SubmitJobError::NoCapacity => return Problem::new(ErrorCode::ApiOverloaded, error),
         SubmitJobError::NotAJob => (ErrorCode::ApiBadRequest, "Send it with POST /v1/tx."),
-        SubmitJobError::Input(InputError::TooLong(_)) => (
+        SubmitJobError::Input(SmallInputError::TooLong(_)) => (
             ErrorCode::ApiBodyTooLarge,
             "Upload the input with POST /v1/blobs/manifests, then send the job with POST /v1/tx.",
         ),
-        SubmitJobError::Input(InputError::Manifest(_)) => {
+        SubmitJobError::Input(SmallInputError::Manifest(_)) => {
             (ErrorCode::ModelRefused, "Send the canonical encoding of a valid input manifest.")
         }
-        SubmitJobError::Input(InputError::NotOfJob | InputError::Proof) => (
+        SubmitJobError::Input(SmallInputError::NotOfJob | SmallInputError::Proof) => (
             ErrorCode::BlobDigest,
             "Compute `input` and `input_proof` from the bytes that you send.",
         ),
@@ -120,7 +120,7 @@ fn check_input_stored(shared: &ApiState, root: Digest) -> Result<(), Problem> {
 pub(crate) async fn submit_to_mempool(
     shared: &ApiState,
     signed: Signed<Tx>,
-) -> Result<Reply<TransactionId>, Problem> {
+) -> Result<DocumentReply<TransactionId>, Problem> {
     let id = signed.tx_id(&shared.chain.id);
     let account = signed.message.signer.address();
     let result = shared.node.submit(signed).await.map_err(|error| submit_problem(&error))?;
@@ -132,19 +132,19 @@ async fn admission_reply(
     id: TxId,
     account: Address,
     result: AdmissionResult,
-) -> Result<Reply<TransactionId>, Problem> {
+) -> Result<DocumentReply<TransactionId>, Problem> {
     let document = |id| TransactionId { schema: TransactionIdSchema, id };
     match result {
         AdmissionResult::Admitted(id) => {
             shared.rate_limits.credit_account(account);
-            Ok(Reply::Accepted(document(id)))
+            Ok(DocumentReply::Accepted(document(id)))
         }
-        AdmissionResult::Known(id) => Ok(Reply::Ok(document(id))),
+        AdmissionResult::Known(id) => Ok(DocumentReply::Ok(document(id))),
         AdmissionResult::Refused { code, .. }
             if ErrorCode::parse(code) == ErrorCode::TxStaleNonce
                 && find_included(shared, &id).await?.is_some() =>
         {
-            Ok(Reply::Ok(document(id)))
+            Ok(DocumentReply::Ok(document(id)))
         }
         AdmissionResult::Refused { code, detail } => {
             Err(Problem::new(ErrorCode::parse(code), detail))

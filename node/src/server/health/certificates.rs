@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::certificates::{self, Expiry, WARNING_DAYS};
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
-use crate::tls::Certificate;
+use crate::tls::ApiCertificate;
 
 /// Short, because a host that resumes or gets its time late can skip weeks.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -55,7 +55,7 @@ impl ApiState {
     }
 }
 
-fn reload(served: &Certificate) -> Option<String> {
+fn reload(served: &ApiCertificate) -> Option<String> {
     if let Err(problem) = served.reload() {
         return Some(format!("the new certificate api is unusable: {}", problem.detail));
     }

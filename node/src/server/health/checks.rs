@@ -29,7 +29,7 @@ use palisade_api::status::{self, CheckScope};
 use palisade_api::validators::Joining;
 use palisade_executor::{Backend, Capacity, Offer};
 use palisade_ledger::State;
-use palisade_ledger::staking::{Exit, Validator};
+use palisade_ledger::staking::{ExitReason, Validator};
 use palisade_net::PeerInfo;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
@@ -37,10 +37,10 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::blobs::capacity_for_models;
 
-use super::presence::Presence;
+use super::presence::SetPresence;
 use super::sync_state::SyncReport;
 use crate::config::NodeRole;
-use crate::history::Turns;
+use crate::history::ProposerTurns;
 use crate::server::api_state::ApiState;
 use crate::server::handlers::validators::{joining, passed_over_seconds};
 
@@ -74,7 +74,7 @@ pub(crate) struct HostInfo {
 
 /// The result of one check.
 #[derive(Clone, Debug)]
-struct Check {
+struct CheckOutcome {
     name: &'static str,
     scope: CheckScope,
     ok: bool,
@@ -83,7 +83,7 @@ struct Check {
     detail: String,
 }
 
-impl Check {
+impl CheckOutcome {
     /// Whether it keeps the node from voting or from taking seats. A validator that has missed seats still
     /// gets the next ones, and one with a held slash is called after the others. One that has missed turns still
     /// votes and runs jobs, and may have to wait an hour for the block that clears its check.
@@ -96,12 +96,12 @@ impl Check {
 /// Results of all checks at one moment.
 #[derive(Clone, Debug)]
 pub(crate) struct HealthReport {
-    checks: Vec<Check>,
+    checks: Vec<CheckOutcome>,
     /// Whether this node has voted at one of the last [`SIGNING_BLOCKS`] blocks.
     pub(crate) signing: bool,
     pub(crate) sync: SyncReport,
     /// `None` on a seed, and while the node catches up.
-    pub(crate) presence: Option<Presence>,
+    pub(crate) presence: Option<SetPresence>,
     /// Whether the node has a peer, or needs none.
     peers_ok: bool,
     role: NodeRole,
@@ -167,7 +167,7 @@ impl HealthReport {
         ok: bool,
         detail: impl Into<String>,
     ) {
-        self.checks.push(Check { name, scope, ok, code, detail: detail.into() });
+        self.checks.push(CheckOutcome { name, scope, ok, code, detail: detail.into() });
     }
 
     fn add_keys_check(&mut self, shared: &ApiState) {
@@ -228,7 +228,7 @@ impl HealthReport {
 
     fn add_network_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Network;
-        self.presence = Presence::observe(shared, snapshot, &self.sync);
+        self.presence = SetPresence::observe(shared, snapshot, &self.sync);
         let (ok, detail) = match &self.presence {
             Some(presence) => (presence.is_ok(), presence.describe()),
             None => (true, "not known until this node is in sync".to_owned()),
@@ -481,7 +481,7 @@ impl HealthReport {
 
     fn passes(&self, scope: CheckScope) -> bool {
         let mut checks = self.checks.iter().filter(|check| check.scope == scope);
-        self.role == NodeRole::Validator && !checks.any(Check::is_blocking)
+        self.role == NodeRole::Validator && !checks.any(CheckOutcome::is_blocking)
     }
 
     /// Whether this node can earn money: it votes and can take seats.
@@ -507,7 +507,7 @@ impl HealthReport {
     }
 
     /// Whether a check fails because nobody commits blocks, and not because this node is behind or has no peers.
-    fn lacks_only_blocks(&self, check: &Check) -> bool {
+    fn lacks_only_blocks(&self, check: &CheckOutcome) -> bool {
         let is_stalled = check.code == ErrorCode::CheckCommitAge;
         let is_new_chain = check.code == ErrorCode::CheckSync && self.sync.awaits_first_block();
         is_stalled || (is_new_chain && self.peers_ok)
@@ -515,7 +515,7 @@ impl HealthReport {
 
     /// All checks as `/v1/status` lists them.
     pub(crate) fn rows(&self) -> Vec<status::Check> {
-        let row = |check: &Check| status::Check {
+        let row = |check: &CheckOutcome| status::Check {
             check: check.name.to_owned(),
             scope: check.scope,
             ok: check.ok,
@@ -550,7 +550,7 @@ fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
 
 /// The error code and the description for a validator that has left the set because of its membership.
 fn removal(state: &State, validator: &Validator) -> Option<(ErrorCode, String)> {
-    let name = validator.member.as_ref().filter(|_| validator.exit == Some(Exit::Removed))?;
+    let name = validator.member.as_ref().filter(|_| validator.exit == Some(ExitReason::Removed))?;
     Some(match state.members.get(name) {
         None => (ErrorCode::CheckExpelled, format!("{name} is no longer a member")),
         Some(member) if member.account != validator.operator => {
@@ -623,7 +623,7 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
 /// row, and while it keeps missing half of its turns. The offset is that of [`check_clock`], which
 /// cannot tell a clock that is a few seconds ahead from slow rounds. `wait_seconds` is for how much longer the
 /// validator is passed over.
-fn check_turns(turns: Turns, offset_ms: i64, wait_seconds: u64) -> (bool, String) {
+fn check_turns(turns: ProposerTurns, offset_ms: i64, wait_seconds: u64) -> (bool, String) {
     let newest = turns.missed_of_last(3);
     let missed = turns.missed_of_last(20);
     let ok = newest < 3 && (newest == 0 || missed < 10);
@@ -676,7 +676,7 @@ mod tests {
 
     #[test]
     fn a_held_slash_does_not_keep_a_validator_from_its_work() {
-        let failed = |code| Check {
+        let failed = |code| CheckOutcome {
             name: "",
             scope: CheckScope::Seats,
             ok: false,
@@ -729,7 +729,8 @@ mod tests {
     #[test]
     fn a_few_missed_turns_are_tolerated() {
         let is_ok = |oldest_first: &str| {
-            let turns = oldest_first.chars().fold(Turns::default(), |it, c| it.then(c == 'x'));
+            let turns =
+                oldest_first.chars().fold(ProposerTurns::default(), |it, c| it.with_turn(c == 'x'));
             check_turns(turns, 0, 0).0
         };
         for (turns, expected) in [
@@ -747,11 +748,11 @@ mod tests {
 
     #[test]
     fn a_validator_that_is_passed_over_can_earn_and_is_told_when_it_proposes_again() {
-        let turns = Turns::default().then(true).then(true).then(true);
+        let turns = ProposerTurns::default().with_turn(true).with_turn(true).with_turn(true);
         let (ok, detail) = check_turns(turns, -300, 61);
         assert!(!ok);
         assert_eq!(detail, "missed 3 of its last 3 turns while it voted; proposes again in 2 min");
-        let check = Check {
+        let check = CheckOutcome {
             name: "turns",
             scope: CheckScope::Votes,
             ok,

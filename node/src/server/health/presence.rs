@@ -60,7 +60,7 @@ impl Impact {
 
 /// What this node knows of one validator of the set.
 #[derive(Clone, Debug)]
-struct Observation {
+struct ValidatorObservation {
     id: ValidatorId,
     name: String,
     power: u64,
@@ -75,8 +75,8 @@ struct Observation {
 
 /// The validators of the set, as this node sees them at one moment.
 #[derive(Clone, Debug)]
-pub(crate) struct Presence {
-    validators: Vec<Observation>,
+pub(crate) struct SetPresence {
+    validators: Vec<ValidatorObservation>,
     of_silence: Impact,
     of_lost_links: Impact,
 }
@@ -87,7 +87,7 @@ pub(crate) fn validator_name(state: &State, id: &ValidatorId) -> String {
     row.map_or_else(|| id.to_text(), |row| validator_label(row.member.as_ref(), &row.moniker))
 }
 
-impl Presence {
+impl SetPresence {
     /// `None` while this node catches up or is refused, because it then gets no votes.
     pub(super) fn observe(
         shared: &ApiState,
@@ -115,7 +115,7 @@ impl Presence {
             let is_own = own.is_some_and(|own| own.id == member.id);
             let is_linked = !is_own && peers.iter().any(|peer| peer.belongs_to(&member.id));
             linked_validators += usize::from(is_linked);
-            validators.push(Observation {
+            validators.push(ValidatorObservation {
                 id: member.id,
                 name: validator_name(&snapshot.state, &member.id),
                 power: member.power,
@@ -133,7 +133,7 @@ impl Presence {
 
     /// `links` is the number of ways by which this node gets the votes of others.
     fn judge(
-        mut validators: Vec<Observation>,
+        mut validators: Vec<ValidatorObservation>,
         set: &ValidatorSet,
         access: Access,
         links: usize,
@@ -164,7 +164,7 @@ impl Presence {
 
     /// For example "dave.example does not vote; one more loss stops the chain".
     pub(super) fn describe(&self) -> String {
-        let names = |keep: fn(&Observation) -> bool| -> Vec<&str> {
+        let names = |keep: fn(&ValidatorObservation) -> bool| -> Vec<&str> {
             self.validators.iter().filter(|it| keep(it)).map(|it| it.name.as_str()).collect()
         };
         let mut parts = Vec::new();
@@ -207,13 +207,17 @@ impl Presence {
     }
 }
 
-fn impact_of_silence(validators: &[Observation], set: &ValidatorSet, access: Access) -> Impact {
+fn impact_of_silence(
+    validators: &[ValidatorObservation],
+    set: &ValidatorSet,
+    access: Access,
+) -> Impact {
     let voters = || validators.iter().filter(|it| !it.is_silent);
     let voting: u64 = voters().map(|it| it.power).sum();
     let silent = set.total_power() - voting;
     // A voter that the chain needs in any case does not count. Beside one, the smallest bond could page everybody.
     let is_newly_needed =
-        |it: &Observation| !set.depends_on(&it.id) && !set.is_quorum(voting - it.power);
+        |it: &ValidatorObservation| !set.depends_on(&it.id) && !set.is_quorum(voting - it.power);
     if silent == 0 {
         Impact::None
     } else if !set.is_quorum(voting) {
@@ -248,7 +252,7 @@ mod tests {
     /// The view of `a`, with a character for each of the validators `a`, `b` and so on: `s` is silent, `u` is
     /// unreachable, `x` is both, and `W` has ten times the power of the others. Of `n`, no vote was seen. The
     /// last vote of `u` was at height 8, and that of the others at 9.
-    fn presence(access: Access, states: &str) -> Presence {
+    fn presence(access: Access, states: &str) -> SetPresence {
         let mut entries = Vec::new();
         let mut validators = Vec::new();
         for (letter, state) in (b'a'..).zip(states.chars()) {
@@ -256,7 +260,7 @@ mod tests {
             let power = if state == 'W' { 1_000 } else { 100 };
             let consensus_key = SecretKey::from_bytes(&[letter; 32]).unwrap().public();
             entries.push(ValidatorEntry { id, consensus_key, power });
-            validators.push(Observation {
+            validators.push(ValidatorObservation {
                 id,
                 name: char::from(letter).to_string(),
                 power,
@@ -266,7 +270,7 @@ mod tests {
             });
         }
         let links = validators.iter().skip(1).filter(|it| !it.is_unreachable).count();
-        Presence::judge(validators, &ValidatorSet::new(entries), access, links)
+        SetPresence::judge(validators, &ValidatorSet::new(entries), access, links)
     }
 
     #[test]

@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts of the events since the last line.
 #[derive(Debug, Default)]
-struct Activity {
+struct ActivityCounts {
     txs: u64,
     proposed: u64,
     jobs_succeeded: u64,
@@ -26,7 +26,7 @@ struct Activity {
     seat_rewards: Amount,
 }
 
-impl Activity {
+impl ActivityCounts {
     fn count(&mut self, event: &Event, own: Option<ValidatorId>) {
         match JobStatus::of_event(event) {
             Some((JobStatus::Succeeded, _)) => self.jobs_succeeded += 1,
@@ -52,7 +52,7 @@ impl ApiState {
     pub(crate) async fn log_summaries(self: Arc<Self>) {
         let mut counted = self.snapshot().height;
         loop {
-            let mut activity = Activity::default();
+            let mut activity = ActivityCounts::default();
             let first = counted;
             // The feed holds only the last heights, so it is read often.
             for _ in 0..INTERVAL.as_secs() {

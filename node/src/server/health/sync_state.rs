@@ -8,7 +8,7 @@ use std::time::Duration;
 use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::ErrorCode;
 use palisade_api::status::SyncStatus;
-use palisade_net::{Direction, NetworkView, Refusal};
+use palisade_net::{Direction, NetworkView, PassRefusal};
 use palisade_protocol::units::Height;
 
 use super::peer_heights;
@@ -54,7 +54,7 @@ pub(crate) struct SyncReport {
     /// The error for a node without peers: one behind sentries has another remedy.
     pub(super) no_peers_code: ErrorCode,
     /// See [`blocking_refusal`].
-    refusal: Option<Refusal>,
+    refusal: Option<PassRefusal>,
     /// The oldest block of the peers, if they lack the next one that this node needs.
     pruned_below: Option<Height>,
     /// Time since the last block, in milliseconds; `None` before the first.
@@ -216,7 +216,7 @@ impl SyncReport {
 
 /// The reason for which peers refuse this node, if most of them do and no other offers a block. A single
 /// refusal usually comes from a peer that is behind.
-fn blocking_refusal(network: &NetworkView, height: Height) -> Option<Refusal> {
+fn blocking_refusal(network: &NetworkView, height: Height) -> Option<PassRefusal> {
     // Anybody can dial in and claim a high tip, which must not hide the refusal.
     let dialled = network.unrecognised.iter().filter(|peer| peer.direction == Direction::Outbound);
     let mut serving = network.peers.iter().chain(dialled);
@@ -292,7 +292,7 @@ const fn stall_time_ms(block_ms: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use palisade_net::{PeerId, PeerInfo, Role, Tip};
+    use palisade_net::{PeerId, PeerInfo, PeerTip, Role};
 
     use super::*;
 
@@ -373,7 +373,7 @@ mod tests {
                 further_validators: Vec::new(),
                 is_own_sentry: false,
                 agent: String::new(),
-                tip: Tip { height: Height(5_000), ..Tip::default() },
+                tip: PeerTip { height: Height(5_000), ..PeerTip::default() },
                 connected_seconds: 0,
                 score: 0.0,
                 rate_limited: 0,
@@ -382,12 +382,12 @@ mod tests {
             };
             let network = NetworkView {
                 unrecognised: vec![stranger],
-                refusals: vec![(PeerId::random(), Refusal::NoPass)],
+                refusals: vec![(PeerId::random(), PassRefusal::NoPass)],
                 ..NetworkView::default()
             };
             blocking_refusal(&network, Height(7))
         };
-        assert_eq!(refusal_with_stranger(Direction::Inbound), Some(Refusal::NoPass));
+        assert_eq!(refusal_with_stranger(Direction::Inbound), Some(PassRefusal::NoPass));
         assert_eq!(refusal_with_stranger(Direction::Outbound), None);
     }
 }

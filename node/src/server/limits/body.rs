@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::header::{CONTENT_LENGTH, HeaderMap, TRANSFER_ENCODING};
-use palisade_http::{Budget, ConnectionHandle, RequestBody};
+use palisade_http::{ConnectionHandle, IncomingBody, MemoryBudget};
 use tokio::time::{Instant, timeout_at};
 
 use crate::server::access::browser;
@@ -46,8 +46,8 @@ pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize
 /// Reserves `length` bytes of `budget`, and reads a body of that length.
 pub(crate) async fn read(
     length: usize,
-    budget: Budget,
-    body: &mut RequestBody,
+    budget: MemoryBudget,
+    body: &mut IncomingBody,
     connection: Option<&ConnectionHandle>,
 ) -> Result<Vec<u8>, Problem> {
     if length == 0 {

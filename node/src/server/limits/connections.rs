@@ -3,7 +3,7 @@
 //! Each kind of body has its own budget, so that unauthenticated clients cannot starve requests
 //! that need an account or a job.
 
-use palisade_http::{Admission, Budget, CONNECTIONS_PER_NETWORK, Connections, Limits};
+use palisade_http::{Admission, CONNECTIONS_PER_NETWORK, Connections, Limits, MemoryBudget};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::limits::OUTPUT_BYTES_MAX;
 
@@ -14,12 +14,14 @@ use crate::config::Config;
 pub(crate) const PUBLIC_MAX: usize = 384;
 pub(crate) const PRIVATE_MAX: usize = 32;
 
-pub(crate) const UNSIGNED_BODIES: Budget =
-    Budget { name: "unsigned request bodies", bytes: 4 << 20 };
-pub(crate) const SIGNED_BODIES: Budget = Budget { name: "signed request bodies", bytes: 6 << 20 };
-pub(crate) const RESPONSES: Budget = Budget { name: "unread responses", bytes: 12 << 20 };
+pub(crate) const UNSIGNED_BODIES: MemoryBudget =
+    MemoryBudget { name: "unsigned request bodies", bytes: 4 << 20 };
+pub(crate) const SIGNED_BODIES: MemoryBudget =
+    MemoryBudget { name: "signed request bodies", bytes: 6 << 20 };
+pub(crate) const RESPONSES: MemoryBudget =
+    MemoryBudget { name: "unread responses", bytes: 12 << 20 };
 /// For responses with the output of a job.
-pub(crate) const OUTPUTS: Budget = Budget { name: "unread outputs", bytes: 20 << 20 };
+pub(crate) const OUTPUTS: MemoryBudget = MemoryBudget { name: "unread outputs", bytes: 20 << 20 };
 
 const _: () = assert!(OUTPUTS.bytes as u64 > OUTPUT_BYTES_MAX);
 

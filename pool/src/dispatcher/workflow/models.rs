@@ -7,7 +7,7 @@ use palisade_executor::{ModelUse, RunOrder};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, sha256};
 
-use crate::messages::{Catalog, CatalogEntry, MODELS_MAX};
+use crate::messages::{CatalogEntry, MODELS_MAX, ModelCatalog};
 
 /// Time between two rankings, each of which may send the catalog to every worker.
 const RANKING_MS: u64 = 10_000;
@@ -18,16 +18,16 @@ const DECAY_DIVISOR: u64 = 64;
 const IN_USE_MAX: usize = 16;
 
 #[derive(Debug, Default)]
-pub(super) struct Models {
+pub(super) struct CatalogModels {
     /// The length of each model's file.
     stored: BTreeMap<Digest, u64>,
     /// The weight of each model's recent seats, and how the first of them has used it.
     uses: BTreeMap<Digest, (u64, ModelUse)>,
-    catalog: Option<Catalog>,
+    catalog: Option<ModelCatalog>,
     ranked_at: u64,
 }
 
-impl Models {
+impl CatalogModels {
     pub(super) fn set_stored(&mut self, stored: BTreeMap<Digest, u64>) {
         if self.stored != stored || self.catalog.is_none() {
             self.stored = stored;
@@ -50,7 +50,7 @@ impl Models {
     }
 
     /// The catalog, unless it has this version.
-    pub(super) fn catalog_after(&self, version: Digest) -> Option<Catalog> {
+    pub(super) fn catalog_after(&self, version: Digest) -> Option<ModelCatalog> {
         self.catalog.as_ref().filter(|catalog| catalog.version != version).cloned()
     }
 
@@ -76,6 +76,6 @@ impl Models {
         let in_use =
             Vec::from_iter(models.iter().take(IN_USE_MAX).filter_map(usage).map(|it| it.1));
         let version = sha256(&encode(&(&models, &in_use)));
-        self.catalog = Some(Catalog { version, models, in_use });
+        self.catalog = Some(ModelCatalog { version, models, in_use });
     }
 }

@@ -18,9 +18,9 @@ pub(super) const VERDICT_MS: u64 = 30 * 60_000;
 
 /// The outcomes of the last seats with their times, the newest first.
 #[derive(Debug, Default)]
-pub(super) struct Record(VecDeque<(SeatOutcome, u64)>);
+pub(super) struct RecentOutcomes(VecDeque<(SeatOutcome, u64)>);
 
-impl Record {
+impl RecentOutcomes {
     pub(super) fn add(&mut self, outcome: SeatOutcome, now: u64) {
         self.0.push_front((outcome, now));
         self.0.truncate(SEATS_MAX);

@@ -4,26 +4,29 @@ use palisade_executor::SeatOutcome;
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::{Blame, DeclineReason};
 
-use super::results::Progress;
-use super::seat::Claim;
-use super::{Dispatch, Intent, RUNS_MAX, Read, WorkerId};
+use super::results::UploadProgress;
+use super::seat::SeatClaim;
+use super::{Dispatch, Intent, PermittedRead, RUNS_MAX, WorkerId};
 use crate::messages::{
-    Ask, FileId, Heartbeat, MODELS_MAX, Refusal, Reply, ResultPart, SLOTS_MAX, Welcome,
+    Ask, FileId, MODELS_MAX, NodeReply, ResultPart, SLOTS_MAX, Welcome, WorkerHeartbeat,
+    WorkerRefusal,
 };
 
 impl Dispatch {
-    pub(super) fn answer(&mut self, worker: &WorkerId, ask: Ask) -> Result<Intent, Refusal> {
+    pub(super) fn answer(&mut self, worker: &WorkerId, ask: Ask) -> Result<Intent, WorkerRefusal> {
         let reply = match ask {
             Ask::Heartbeat(heartbeat) => self.heartbeat(worker, heartbeat)?,
             Ask::Claim(job) => self.claim(worker, job),
             // The node may have restarted, and will know the worker after its next heartbeat.
-            _ if !self.roster.workers.contains_key(worker) => Reply::Busy,
+            _ if !self.roster.workers.contains_key(worker) => NodeReply::Busy,
             Ask::Read { file, offset, length } => match self.root_of(worker, file)? {
-                Some(root) => return Ok(Intent::Read(Read { file, root, offset, length })),
-                None if matches!(file, FileId::Input(_) | FileId::InputManifest(_)) => {
-                    Reply::Closed
+                Some(root) => {
+                    return Ok(Intent::Read(PermittedRead { file, root, offset, length }));
                 }
-                None => Reply::Missing,
+                None if matches!(file, FileId::Input(_) | FileId::InputManifest(_)) => {
+                    NodeReply::Closed
+                }
+                None => NodeReply::Missing,
             },
             Ask::Finish(part) => self.finish(worker, part)?,
             Ask::Decline { job, reason } => self.decline(worker, job, reason),
@@ -32,15 +35,19 @@ impl Dispatch {
         Ok(Intent::Reply(reply))
     }
 
-    fn heartbeat(&mut self, worker: &WorkerId, heartbeat: Heartbeat) -> Result<Reply, Refusal> {
-        let Some(required) = self.conformance else { return Ok(Reply::Busy) };
+    fn heartbeat(
+        &mut self,
+        worker: &WorkerId,
+        heartbeat: WorkerHeartbeat,
+    ) -> Result<NodeReply, WorkerRefusal> {
+        let Some(required) = self.conformance else { return Ok(NodeReply::Busy) };
         if heartbeat.conformance != Some(required) {
             self.roster.workers.remove(worker);
-            return Err(Refusal::NotConforming { required });
+            return Err(WorkerRefusal::NotConforming { required });
         }
         if heartbeat.slots > SLOTS_MAX || heartbeat.models.as_ref().map_or(0, Vec::len) > MODELS_MAX
         {
-            return Err(Refusal::Malformed);
+            return Err(WorkerRefusal::Malformed);
         }
         // A node that has restarted takes over the runs that its workers have continued.
         if !self.roster.workers.contains_key(worker) {
@@ -52,10 +59,14 @@ impl Dispatch {
         }
         let (seats, stop) = heartbeat.seats.iter().partition(|job| self.holds(worker, **job));
         let catalog = self.models.catalog_after(heartbeat.catalog);
-        let known = self.roster.heard(worker, Heartbeat { seats, ..heartbeat }, self.now)?;
+        let known = self.roster.record_heartbeat(
+            worker,
+            WorkerHeartbeat { seats, ..heartbeat },
+            self.now,
+        )?;
         let wants_models = !known.has_listed_models();
         let is_paused = known.is_paused;
-        Ok(Reply::Welcome(Welcome { stop, wants_models, is_paused, catalog }))
+        Ok(NodeReply::Welcome(Welcome { stop, wants_models, is_paused, catalog }))
     }
 
     fn holds(&self, worker: &WorkerId, job: JobId) -> bool {
@@ -68,62 +79,62 @@ impl Dispatch {
         self.redeliveries = self.redeliveries.saturating_add((!seat.claims.is_empty()).into());
         let worker = worker.clone();
         let had_time = !seat.is_urgent;
-        seat.claims.push(Claim { worker, had_time, has_failed: false });
+        seat.claims.push(SeatClaim { worker, had_time, has_failed: false });
         self.intents.push(Intent::Started(job));
     }
 
     /// The broker has decided who gets the ticket, so an earlier claim is no reason to refuse.
-    fn claim(&mut self, worker: &WorkerId, job: JobId) -> Reply {
-        let Some(seat) = self.seats.get(&job) else { return Reply::Closed };
+    fn claim(&mut self, worker: &WorkerId, job: JobId) -> NodeReply {
+        let Some(seat) = self.seats.get(&job) else { return NodeReply::Closed };
         let order = seat.order.clone();
         if !self.holds(worker, job) {
             let is_free = seat.has_claims_left() && self.roster.runs_of(seat, self.now) < RUNS_MAX;
             if !is_free || !self.roster.can_run(worker, seat) {
-                return Reply::HandBack;
+                return NodeReply::HandBack;
             }
             self.add_claim(worker, job);
         }
         self.roster.hold(worker, job);
-        Reply::Granted { order, input: None }
+        NodeReply::Granted { order, input: None }
     }
 
     /// The root of a file, if the node has it.
-    fn root_of(&self, worker: &WorkerId, file: FileId) -> Result<Option<Digest>, Refusal> {
+    fn root_of(&self, worker: &WorkerId, file: FileId) -> Result<Option<Digest>, WorkerRefusal> {
         match file {
             FileId::Model(root) | FileId::ModelManifest(root) => {
                 Ok(self.models.is_stored(&root).then_some(root))
             }
             FileId::Input(job) | FileId::InputManifest(job) => match self.seats.get(&job) {
-                Some(_) if !self.holds(worker, job) => Err(Refusal::NotHolder),
+                Some(_) if !self.holds(worker, job) => Err(WorkerRefusal::NotHolder),
                 seat => Ok(seat.map(|seat| seat.order.spec.input_root())),
             },
         }
     }
 
-    fn finish(&mut self, worker: &WorkerId, part: ResultPart) -> Result<Reply, Refusal> {
+    fn finish(&mut self, worker: &WorkerId, part: ResultPart) -> Result<NodeReply, WorkerRefusal> {
         let job = part.job;
-        let Some(seat) = self.seats.get(&job) else { return Ok(Reply::Closed) };
+        let Some(seat) = self.seats.get(&job) else { return Ok(NodeReply::Closed) };
         if !self.holds(worker, job) {
-            return Err(Refusal::NotHolder);
+            return Err(WorkerRefusal::NotHolder);
         }
         match self.uploads.add(worker, part, &seat.order.spec, self.now) {
-            Progress::Incomplete(reply) => Ok(reply),
-            Progress::Complete(result) => {
+            UploadProgress::Incomplete(reply) => Ok(reply),
+            UploadProgress::Complete(result) => {
                 self.attribution.note(worker, job, self.now);
-                self.overtake(worker, job);
+                self.record_overtaken(worker, job);
                 self.end(job, Ok(result));
-                Ok(Reply::Closed)
+                Ok(NodeReply::Closed)
             }
-            Progress::Invalid => {
+            UploadProgress::Invalid => {
                 self.fail(worker, job);
-                Err(Refusal::BadResult)
+                Err(WorkerRefusal::BadResult)
             }
         }
     }
 
     /// Records a miss for those who got the seat before its winner. The result shows that the job was not
     /// at fault.
-    fn overtake(&mut self, winner: &WorkerId, job: JobId) {
+    fn record_overtaken(&mut self, winner: &WorkerId, job: JobId) {
         let Some(seat) = self.seats.get_mut(&job) else { return };
         for claim in seat.claims.iter_mut().take_while(|claim| claim.worker != *winner) {
             let was_slow = seat.is_urgent && claim.had_time && !claim.has_failed;
@@ -137,7 +148,7 @@ impl Dispatch {
         }
     }
 
-    fn decline(&mut self, worker: &WorkerId, job: JobId, reason: DeclineReason) -> Reply {
+    fn decline(&mut self, worker: &WorkerId, job: JobId, reason: DeclineReason) -> NodeReply {
         if self.holds(worker, job) {
             // The node has the input, so a worker cannot blame the client for its absence.
             if reason.blame() == Some(Blame::Run) {
@@ -149,27 +160,27 @@ impl Dispatch {
                 self.fail(worker, job);
             }
         }
-        self.fate_of_ticket(job)
+        self.reply_for_ticket(job)
     }
 
-    fn give_back(&mut self, worker: &WorkerId, job: JobId) -> Reply {
+    fn give_back(&mut self, worker: &WorkerId, job: JobId) -> NodeReply {
         if let Some(seat) = self.seats.get_mut(&job) {
             self.trials.failed(&seat.order);
             seat.claims.retain(|claim| claim.worker != *worker || claim.has_failed);
             self.roster.release(worker, job);
-            self.review(job);
+            self.offer_or_decline(job);
         }
-        self.fate_of_ticket(job)
+        self.reply_for_ticket(job)
     }
 
     fn fail(&mut self, worker: &WorkerId, job: JobId) {
         let claims = self.seats.get_mut(&job).into_iter().flat_map(|seat| &mut seat.claims);
         claims.filter(|claim| claim.worker == *worker).for_each(|claim| claim.has_failed = true);
         self.roster.release(worker, job);
-        self.review(job);
+        self.offer_or_decline(job);
     }
 
-    fn fate_of_ticket(&self, job: JobId) -> Reply {
-        if self.seats.contains_key(&job) { Reply::HandBack } else { Reply::Closed }
+    fn reply_for_ticket(&self, job: JobId) -> NodeReply {
+        if self.seats.contains_key(&job) { NodeReply::HandBack } else { NodeReply::Closed }
     }
 }

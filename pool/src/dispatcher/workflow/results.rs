@@ -12,7 +12,7 @@ use palisade_protocol::job_files::root_of_output;
 use palisade_protocol::limits::{FUEL_STEP, OUTPUT_BYTES_MAX};
 
 use super::{WorkerId, count};
-use crate::messages::{Data, LEASE_MS, Reply, ResultPart};
+use crate::messages::{LEASE_MS, NodeReply, PrivateBytes, ResultPart};
 
 /// Memory for all incomplete outputs. Each reserves its whole length, so those that have begun can end.
 const RESERVED_BYTES_MAX: u64 = 8 * OUTPUT_BYTES_MAX;
@@ -20,35 +20,36 @@ const RESERVED_BYTES_MAX: u64 = 8 * OUTPUT_BYTES_MAX;
 const IDLE_MS: u64 = 2 * LEASE_MS;
 
 #[derive(Debug)]
-struct Upload {
+struct ResultUpload {
     size: u64,
-    output: Data,
+    output: PrivateBytes,
     grown_at: u64,
 }
 
 #[derive(Debug)]
-pub(super) enum Progress {
-    Incomplete(Reply),
+pub(super) enum UploadProgress {
+    Incomplete(NodeReply),
     Complete(Box<SeatResult>),
     Invalid,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Uploads(BTreeMap<(JobId, WorkerId), Upload>);
+pub(super) struct ResultUploads(BTreeMap<(JobId, WorkerId), ResultUpload>);
 
-impl Uploads {
+impl ResultUploads {
     pub(super) fn add(
         &mut self,
         worker: &WorkerId,
         part: ResultPart,
         spec: &JobSpec,
         now: u64,
-    ) -> Progress {
-        let ResultPart { job, answer, trace, times, offset, output: Data(chunk) } = part;
+    ) -> UploadProgress {
+        let ResultPart { job, answer, trace, times, offset, output: PrivateBytes(chunk) } = part;
         let key = (job, worker.clone());
         let size = u64::from(answer.output_bytes);
         let begun = self.0.remove(&key);
-        let mut upload = begun.unwrap_or(Upload { size, output: Data(Vec::new()), grown_at: now });
+        let mut upload =
+            begun.unwrap_or(ResultUpload { size, output: PrivateBytes(Vec::new()), grown_at: now });
         let is_possible = size == upload.size
             && size <= spec.params.out_bytes
             && count(chunk.len()) <= size.saturating_sub(offset)
@@ -57,7 +58,7 @@ impl Uploads {
             && answer.fuel.0.is_multiple_of(FUEL_STEP)
             && answer.trace_hash == trace.hash();
         if !is_possible {
-            return Progress::Invalid;
+            return UploadProgress::Invalid;
         }
         if offset == count(upload.output.0.len()) {
             upload.output.0.extend(chunk);
@@ -68,21 +69,21 @@ impl Uploads {
             if self.0.values().map(|it| it.size).fold(size, u64::saturating_add)
                 > RESERVED_BYTES_MAX
             {
-                return Progress::Incomplete(Reply::Busy);
+                return UploadProgress::Incomplete(NodeReply::Busy);
             }
             self.0.insert(key, upload);
-            return Progress::Incomplete(Reply::Continue { offset });
+            return UploadProgress::Incomplete(NodeReply::Continue { offset });
         }
-        let Data(output) = upload.output;
+        let PrivateBytes(output) = upload.output;
         let matches = if answer.outcome.has_output() {
             root_of_output(&output).is_ok_and(|root| root == answer.result_root)
         } else {
             output.is_empty() && answer.failure_code().is_some()
         };
         if matches {
-            Progress::Complete(Box::new(SeatResult { answer, trace, output, times }))
+            UploadProgress::Complete(Box::new(SeatResult { answer, trace, output, times }))
         } else {
-            Progress::Invalid
+            UploadProgress::Invalid
         }
     }
 

@@ -8,10 +8,10 @@ use palisade_executor::{Offer, SLOTS_MIN};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 
-use super::record::Record;
-use super::seat::Seat;
+use super::record::RecentOutcomes;
+use super::seat::OfferedSeat;
 use super::{Intent, WorkerId, count};
-use crate::messages::{Heartbeat, LEASE_MS, Refusal};
+use crate::messages::{LEASE_MS, WorkerHeartbeat, WorkerRefusal};
 
 /// A worker that is silent for this long is forgotten.
 pub(super) const SILENCE_MS: u64 = 10_000;
@@ -24,7 +24,7 @@ const SETTLE_MS: u64 = 2_000;
 pub(super) const PAUSE_MS: u64 = 30_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct KnownWorker {
     heard_at: u64,
     slots: u16,
     memory_bytes: u64,
@@ -33,13 +33,13 @@ pub(super) struct Worker {
     is_warm: bool,
     /// The open seats that it runs.
     seats: BTreeSet<JobId>,
-    pub(super) record: Record,
+    pub(super) record: RecentOutcomes,
     /// When a backup run has last finished before this worker.
     pub(super) overtaken_at: Option<u64>,
     pub(super) is_paused: bool,
 }
 
-impl Worker {
+impl KnownWorker {
     pub(super) const fn has_listed_models(&self) -> bool {
         self.models.is_some()
     }
@@ -63,8 +63,8 @@ impl Worker {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Roster {
-    pub(super) workers: BTreeMap<WorkerId, Worker>,
+pub(super) struct WorkerRoster {
+    pub(super) workers: BTreeMap<WorkerId, KnownWorker>,
     hosts_max: u16,
     /// When a worker that takes seats was last heard.
     served_at: Option<u64>,
@@ -77,22 +77,22 @@ pub(super) struct Roster {
     hosts_agreed_at: u64,
 }
 
-impl Roster {
+impl WorkerRoster {
     pub(super) fn new(hosts_max: u16) -> Self {
         Self { hosts_max, ..Self::default() }
     }
 
     /// Notes the heartbeat of a conforming worker.
-    pub(super) fn heard(
+    pub(super) fn record_heartbeat(
         &mut self,
         id: &WorkerId,
-        heartbeat: Heartbeat,
+        heartbeat: WorkerHeartbeat,
         now: u64,
-    ) -> Result<&Worker, Refusal> {
+    ) -> Result<&KnownWorker, WorkerRefusal> {
         if !self.workers.contains_key(id) {
             let replicas = self.workers.keys().filter(|other| other.name == id.name).count();
             if self.workers.len() >= WORKERS_MAX || replicas >= REPLICAS_MAX {
-                return Err(Refusal::TooManyWorkers);
+                return Err(WorkerRefusal::TooManyWorkers);
             }
         }
         let worker = self.workers.entry(id.clone()).or_default();
@@ -124,14 +124,14 @@ impl Roster {
     }
 
     /// Whether a worker takes seats, has the model of this one, and has not failed it.
-    pub(super) fn can_run(&self, id: &WorkerId, seat: &Seat) -> bool {
+    pub(super) fn can_run(&self, id: &WorkerId, seat: &OfferedSeat) -> bool {
         let worker = self.workers.get(id).filter(|worker| worker.slots > 0 && !worker.is_paused);
         worker.and_then(|it| it.models.as_ref()).is_some_and(|it| it.contains(&seat.model))
             && seat.claim_of(id).is_none_or(|claim| !claim.has_failed)
     }
 
     /// The number of workers that are running a seat.
-    pub(super) fn runs_of(&self, seat: &Seat, now: u64) -> usize {
+    pub(super) fn runs_of(&self, seat: &OfferedSeat, now: u64) -> usize {
         let workers = seat.claims.iter().filter_map(|claim| self.workers.get(&claim.worker));
         workers.filter(|it| it.is_responsive(now) && it.seats.contains(&seat.order.job)).count()
     }
@@ -158,7 +158,7 @@ impl Roster {
         logs
     }
 
-    fn serving(&self) -> impl Iterator<Item = &Worker> {
+    fn serving(&self) -> impl Iterator<Item = &KnownWorker> {
         self.workers.values().filter(|worker| worker.slots > 0 && worker.has_listed_models())
     }
 
@@ -173,7 +173,7 @@ impl Roster {
         self.are_models_outdated = false;
 
         // More hosts shorten deadlines, so only workers that can meet them count.
-        let has_models = |it: &Worker| {
+        let has_models = |it: &KnownWorker| {
             it.models.as_ref().is_some_and(|it| !it.is_empty()) || self.models.is_empty()
         };
         let warm = self.serving().filter(|it| it.is_warm && !it.is_paused && has_models(it));
@@ -190,12 +190,12 @@ impl Roster {
     }
 
     /// Whether no worker has been taking seats for a while.
-    pub(super) fn is_deserted(&self, now: u64) -> bool {
+    pub(super) fn lacks_workers(&self, now: u64) -> bool {
         now.saturating_sub(self.served_at.unwrap_or(0)) >= SILENCE_MS
     }
 
     pub(super) fn host_status(&self, now: u64) -> Option<HostStatus> {
-        if self.is_deserted(now) {
+        if self.lacks_workers(now) {
             return Some(HostStatus::Unavailable(UnavailableReason::NoWorkers));
         }
         self.served_at.map(|_| HostStatus::Available)
@@ -211,7 +211,7 @@ impl Roster {
     }
 
     pub(super) fn statuses(&self, now: u64) -> Vec<WorkerStatus> {
-        let status = |(id, worker): (&WorkerId, &Worker)| WorkerStatus {
+        let status = |(id, worker): (&WorkerId, &KnownWorker)| WorkerStatus {
             name: id.name.clone(),
             instance: format!("{:016x}", id.instance),
             slots: worker.slots,

@@ -4,13 +4,13 @@ use palisade_executor::RunOrder;
 use palisade_protocol::digest::Digest;
 
 use super::{Intent, WorkerId};
-use crate::messages::{Purpose, Ticket};
+use crate::messages::{Ticket, TicketPurpose};
 
 /// A job that kills its worker must not be passed on to the whole pool.
 const CLAIMS_MAX: usize = 3;
 
 #[derive(Clone, Debug)]
-pub(super) struct Claim {
+pub(super) struct SeatClaim {
     pub(super) worker: WorkerId,
     /// Whether the seat was not urgent yet. Otherwise it is not this worker's fault if it is missed.
     pub(super) had_time: bool,
@@ -18,11 +18,11 @@ pub(super) struct Claim {
 }
 
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct OfferedSeat {
     pub(super) order: Box<RunOrder>,
     pub(super) model: Digest,
     /// The oldest first.
-    pub(super) claims: Vec<Claim>,
+    pub(super) claims: Vec<SeatClaim>,
     pub(super) opened_at: u64,
     /// When a worker last ran it or could have.
     pub(super) servable_at: u64,
@@ -33,7 +33,7 @@ pub(super) struct Seat {
     pub(super) backups: u8,
 }
 
-impl Seat {
+impl OfferedSeat {
     pub(super) fn new(order: Box<RunOrder>, now: u64) -> Self {
         Self {
             model: order.spec.model_root(),
@@ -47,11 +47,11 @@ impl Seat {
         }
     }
 
-    pub(super) fn ticket(&self, purpose: Purpose) -> Intent {
+    pub(super) fn ticket(&self, purpose: TicketPurpose) -> Intent {
         Intent::Publish(Ticket { order: self.order.clone(), purpose })
     }
 
-    pub(super) fn claim_of(&self, worker: &WorkerId) -> Option<&Claim> {
+    pub(super) fn claim_of(&self, worker: &WorkerId) -> Option<&SeatClaim> {
         self.claims.iter().find(|claim| claim.worker == *worker)
     }
 

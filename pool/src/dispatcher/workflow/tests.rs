@@ -17,7 +17,7 @@ use palisade_protocol::units::Fuel;
 
 use super::*;
 use crate::fixtures::{job, order, result};
-use crate::messages::{Data, Heartbeat, LEASE_MS, ResultPart, Welcome};
+use crate::messages::{LEASE_MS, PrivateBytes, ResultPart, Welcome, WorkerHeartbeat};
 
 const CONFORMANCE: Digest = Digest([7; 32]);
 const HOSTS_MAX: u16 = 8;
@@ -26,8 +26,8 @@ fn model() -> Digest {
     order(0).spec.model_root()
 }
 
-fn heartbeat() -> Heartbeat {
-    Heartbeat {
+fn heartbeat() -> WorkerHeartbeat {
+    WorkerHeartbeat {
         conformance: Some(CONFORMANCE),
         slots: 2,
         memory_bytes: 4 << 30,
@@ -47,7 +47,7 @@ fn parts(number: u8, bytes: usize) -> Vec<ResultPart> {
         trace,
         times,
         offset,
-        output: Data(chunk.to_vec()),
+        output: PrivateBytes(chunk.to_vec()),
     };
     output.chunks(CHUNK_BYTES).zip((0..).step_by(CHUNK_BYTES)).map(part).collect()
 }
@@ -56,16 +56,16 @@ fn finish(number: u8) -> Ask {
     Ask::Finish(parts(number, 1).remove(0))
 }
 
-struct Pool {
+struct DispatchHarness {
     workflow: Dispatch,
     now: u64,
     /// What each living worker sends before every tick.
-    workers: BTreeMap<u8, Heartbeat>,
+    workers: BTreeMap<u8, WorkerHeartbeat>,
     /// All intents so far.
     log: Vec<Intent>,
 }
 
-impl Pool {
+impl DispatchHarness {
     /// A node that has just connected, and has not heard its workers yet.
     fn starting(workers: u8) -> Self {
         let workers = (0..workers).map(|worker| (worker, heartbeat())).collect();
@@ -95,7 +95,7 @@ impl Pool {
     }
 
     /// A block after which these seats have used half of their time.
-    fn urge(&mut self, numbers: &[u8]) -> Vec<Intent> {
+    fn make_urgent(&mut self, numbers: &[u8]) -> Vec<Intent> {
         let models = [(model(), 1)].into();
         let urgent = numbers.iter().copied().map(job).collect();
         self.step(Input::Require(Requirements { conformance: CONFORMANCE, models, urgent }))
@@ -106,12 +106,12 @@ impl Pool {
     }
 
     /// Checks that a request gets exactly one reply. A read from the disk gives an empty chunk.
-    fn ask(&mut self, worker: u8, ask: Ask) -> Reply {
+    fn ask(&mut self, worker: u8, ask: Ask) -> NodeReply {
         let id = WorkerId { name: format!("w{worker}"), instance: 1 };
         let intents = self.step(Input::Asked(id, Box::new(ask)));
         let mut replies = intents.into_iter().filter_map(|intent| match intent {
             Intent::Reply(reply) => Some(reply),
-            Intent::Read(_) => Some(Reply::Chunk { size: 0, bytes: Data(Vec::new()) }),
+            Intent::Read(_) => Some(NodeReply::Chunk { size: 0, bytes: PrivateBytes(Vec::new()) }),
             _ => None,
         });
         let reply = replies.next().unwrap();
@@ -121,18 +121,19 @@ impl Pool {
 
     fn welcome(&mut self, worker: u8) -> Welcome {
         match self.ask(worker, Ask::Heartbeat(self.workers[&worker].clone())) {
-            Reply::Welcome(welcome) => welcome,
+            NodeReply::Welcome(welcome) => welcome,
             other => panic!("{other:?}"),
         }
     }
 
-    fn worker(&mut self, worker: u8) -> &mut Heartbeat {
+    fn worker(&mut self, worker: u8) -> &mut WorkerHeartbeat {
         self.workers.entry(worker).or_insert_with(heartbeat)
     }
 
     /// Returns whether the claim is granted. The worker then names it in its heartbeats.
     fn claim(&mut self, worker: u8, number: u8) -> bool {
-        let is_granted = matches!(self.ask(worker, Ask::Claim(job(number))), Reply::Granted { .. });
+        let is_granted =
+            matches!(self.ask(worker, Ask::Claim(job(number))), NodeReply::Granted { .. });
         self.worker(worker).seats.extend(is_granted.then_some(job(number)));
         is_granted
     }

@@ -11,19 +11,19 @@ use palisade_executor::workflow::SMALL_BYTES_MAX;
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::params::Lane;
 
-use super::seat::Seat;
+use super::seat::OfferedSeat;
 
 /// An idle worker would have claimed the seat within this time.
 const WAIT_MS: u64 = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct Trials {
+pub(super) struct WorkerTrials {
     untried: VecDeque<(JobId, Address)>,
     /// The trials that were offered since the last tick and have not ended.
     offered: BTreeSet<JobId>,
 }
 
-impl Trials {
+impl WorkerTrials {
     pub(super) fn consider(&mut self, order: &RunOrder) {
         if order.lane != Lane::Short && order.spec.file_bytes() <= SMALL_BYTES_MAX {
             self.untried.push_back((order.job, order.client));
@@ -33,10 +33,10 @@ impl Trials {
     /// The next seat to try, unless `limit` trials are offered already.
     pub(super) fn take_next<'a>(
         &mut self,
-        seats: &'a BTreeMap<JobId, Seat>,
+        seats: &'a BTreeMap<JobId, OfferedSeat>,
         limit: usize,
         now: u64,
-    ) -> Option<&'a Seat> {
+    ) -> Option<&'a OfferedSeat> {
         while self.offered.len() < limit {
             let (job, _) = *self.untried.front()?;
             let seat = seats.get(&job).filter(|seat| seat.claims.is_empty());
@@ -63,7 +63,7 @@ impl Trials {
     }
 
     /// A worker drops a trial that it cannot run, without telling the node.
-    pub(super) fn tick(&mut self, seats: &BTreeMap<JobId, Seat>) {
+    pub(super) fn tick(&mut self, seats: &BTreeMap<JobId, OfferedSeat>) {
         self.offered.clear();
         self.untried.retain(|(job, _)| seats.contains_key(job));
     }

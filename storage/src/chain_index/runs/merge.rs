@@ -10,17 +10,17 @@ use std::collections::BTreeMap;
 
 use palisade_protocol::codec::{decode_canonical, encode};
 
-use super::{DAMAGED, Entry, MERGED_RUNS, Row, Run, Runs, put_rows};
-use crate::kv::{Batch, Flow, Kv, StoreError};
+use super::{DAMAGED, MERGED_RUNS, RunEntry, RunRow, SortedRunId, SortedRuns, put_rows};
+use crate::kv::{Kv, ScanFlow, StoreError, WriteBatch};
 
-impl Runs {
+impl SortedRuns {
     /// Performs one merge step, of about `count` entries, on each level that has more than
     /// `MERGED_RUNS` runs. Exactly `MERGED_RUNS` are not enough, because the newest run may be the
     /// output of an unfinished merge of the level below.
-    pub(super) fn merge<E: Entry>(
+    pub(super) fn merge<E: RunEntry>(
         &mut self,
         kv: &dyn Kv,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
         count: usize,
     ) -> Result<(), StoreError> {
         for level in (0..self.levels.len()).rev() {
@@ -31,19 +31,21 @@ impl Runs {
         Ok(())
     }
 
-    fn merge_level<E: Entry>(
+    fn merge_level<E: RunEntry>(
         &mut self,
         kv: &dyn Kv,
-        batch: &mut Batch,
+        batch: &mut WriteBatch,
         level: usize,
         count: usize,
     ) -> Result<(), StoreError> {
         let source_level = u8::try_from(level).map_err(|_| DAMAGED)?;
-        let mut runs = runs_of(kv, Run::first(E::KIND, source_level), MERGED_RUNS as usize)?;
+        let mut runs =
+            runs_of(kv, SortedRunId::first(E::KIND, source_level), MERGED_RUNS as usize)?;
         let (Some(oldest), Some(newest)) = (runs.first().copied(), runs.last().copied()) else {
             return Err(DAMAGED);
         };
-        let newest_output = runs_of(kv, Run::first(E::KIND, source_level + 1), usize::MAX)?.pop();
+        let newest_output =
+            runs_of(kv, SortedRunId::first(E::KIND, source_level + 1), usize::MAX)?.pop();
         let output = match newest_output.filter(|output| oldest.number <= output.number) {
             // A merge is under way: its remaining sources are the runs up to the number of its output.
             Some(output) => {
@@ -52,7 +54,7 @@ impl Runs {
             }
             None => {
                 self.level_mut(level + 1).runs += 1;
-                Run { level: source_level + 1, ..newest }
+                SortedRunId { level: source_level + 1, ..newest }
             }
         };
         let (mut moved, is_finished) = take_lowest::<E>(kv, batch, &runs, count)?;
@@ -70,7 +72,11 @@ impl Runs {
 }
 
 /// The runs of a level from `from` on in ascending order, at most `limit`.
-fn runs_of(kv: &dyn Kv, mut from: Run, limit: usize) -> Result<Vec<Run>, StoreError> {
+fn runs_of(
+    kv: &dyn Kv,
+    mut from: SortedRunId,
+    limit: usize,
+) -> Result<Vec<SortedRunId>, StoreError> {
     let mut runs = Vec::new();
     while runs.len() < limit
         && let Some(run) = from.find_next(kv)?
@@ -84,10 +90,10 @@ fn runs_of(kv: &dyn Kv, mut from: Run, limit: usize) -> Result<Vec<Run>, StoreEr
 
 /// Removes the entries with the lowest keys from `runs`: at least `count` if there are that many,
 /// and at most one more row per run. Returns the entries, and whether the runs are now empty.
-fn take_lowest<E: Entry>(
+fn take_lowest<E: RunEntry>(
     kv: &dyn Kv,
-    batch: &mut Batch,
-    runs: &[Run],
+    batch: &mut WriteBatch,
+    runs: &[SortedRunId],
     count: usize,
 ) -> Result<(Vec<E>, bool), StoreError> {
     // The next row of each run, ordered by the key of its last entry.
@@ -119,33 +125,33 @@ fn take_lowest<E: Entry>(
         let rest = row.split_off(row.partition_point(|entry| Some(entry.key()) <= through));
         if !row.is_empty() {
             taken.append(&mut row);
-            batch.put(run.key(&encode(&last)), encode(&Row(rest)))?;
+            batch.put(run.key(&encode(&last)), encode(&RunRow(rest)))?;
         }
     }
     Ok((taken, is_empty))
 }
 
 /// The last key of a row, and its entries.
-type KeyedRow<E> = (<E as Entry>::Key, Vec<E>);
+type KeyedRow<E> = (<E as RunEntry>::Key, Vec<E>);
 
 /// Reads the first row of a run whose last key is greater than `after`, or the run's first row if
 /// `after` is `None`.
-fn next_row<E: Entry>(
+fn next_row<E: RunEntry>(
     kv: &dyn Kv,
-    run: Run,
+    run: SortedRunId,
     after: Option<E::Key>,
 ) -> Result<Option<KeyedRow<E>>, StoreError> {
     // Appending a zero byte gives the smallest database key above the row that ends with `after`.
     let first = after.map_or_else(Vec::new, |key| [encode(&key), vec![0]].concat());
     let mut found = None;
     kv.scan_from(&run.key(&[]), &run.key(&first), &mut |_, value| {
-        found = Some(decode_canonical::<Row<E>>(value));
-        Flow::Break(())
+        found = Some(decode_canonical::<RunRow<E>>(value));
+        ScanFlow::Break(())
     })?;
     let Some(row) = found else {
         return Ok(None);
     };
-    let Row(row) = row.map_err(|_| DAMAGED)?;
+    let RunRow(row) = row.map_err(|_| DAMAGED)?;
     let last = row.last().ok_or(DAMAGED)?.key();
     Ok(Some((last, row)))
 }

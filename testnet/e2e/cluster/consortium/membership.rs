@@ -20,12 +20,12 @@ use crate::member_commands::{at, member, succeeds, wait_for_all};
 const NEWCOMER: &str = "eve.example";
 
 /// A running `palisade join`. Dropping it kills the command, and the node that it has started.
-pub(super) struct Newcomer<'a> {
+pub(super) struct JoinProcess<'a> {
     net: &'a Cluster,
     join: Child,
 }
 
-impl<'a> Newcomer<'a> {
+impl<'a> JoinProcess<'a> {
     pub(super) fn start(net: &'a Cluster, invitation: &str) -> Self {
         write_private(&net.cli.path("password"), b"a long enough password").unwrap();
         // No other test listens on an address of this testnet.
@@ -59,7 +59,7 @@ impl<'a> Newcomer<'a> {
     }
 }
 
-impl Drop for Newcomer<'_> {
+impl Drop for JoinProcess<'_> {
     fn drop(&mut self) {
         // Best effort: a panic here would hide the original one.
         drop(self.join.kill());
@@ -83,7 +83,7 @@ fn three_of_four_admit_a_fifth_while_the_founder_is_away() {
     net.testnet("fault", &["kill", "carol"]);
 
     let invited = succeeds(at(&net, "alice", &["invite"])).document;
-    let mut newcomer = Newcomer::start(&net, text(&invited["invitation"]));
+    let mut newcomer = JoinProcess::start(&net, text(&invited["invitation"]));
     let application = newcomer.wait_for_application();
     for node in VOTERS {
         assert!(net.operator_balance(node) < params.self_bond_min.0);

@@ -6,7 +6,7 @@
 //! members `bank.example` (`client-0`, with the wallets `client-2` and `client-3`) and `audit.example`
 //! (`client-1`).
 
-mod door;
+mod access_control;
 mod membership;
 mod models;
 mod results;

@@ -8,7 +8,7 @@ use palisade_fixtures::paths::example;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::TimeMs;
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use serde_json::Value;
 
 use super::{manifest, rules, start, wait_for_success, wait_until_all_vote};
@@ -38,7 +38,7 @@ fn run(net: &Cluster, account: &str, model: &str, input: &str) -> CommandOutput 
 }
 
 fn root_of(model: &str) -> Digest {
-    Model::read(example(model)).unwrap().root()
+    ModelHandle::read(example(model)).unwrap().root()
 }
 
 fn wait_until_dropped(net: &Cluster, client: &Client, root: &Digest) {

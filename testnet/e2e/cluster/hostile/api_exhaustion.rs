@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use palisade_fixtures::cli::number;
 use palisade_fixtures::client::{Client, JobFiles};
-use palisade_fixtures::flood::{Flooder, GROWTH_MIB_MAX, fill_listener};
+use palisade_fixtures::flood::{FloodConnection, GROWTH_MIB_MAX, fill_listener};
 use palisade_fixtures::http::{connect_from, http_exchange};
 use palisade_fixtures::memory::MemoryPeak;
-use palisade_fixtures::signing::{Signing, node_id_in};
+use palisade_fixtures::signing::{SignedParts, node_id_in};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::keys::SecretKey;
@@ -32,7 +32,7 @@ const STEP_PAUSE: Duration = Duration::from_millis(50);
 const WITNESS: &str = "127.4.20.1";
 
 /// What every connection of an attack does.
-struct Attack {
+struct ConnectionAttack {
     name: &'static str,
     /// The text of a connection. Those of several are used in turn.
     texts: Vec<Vec<u8>>,
@@ -45,10 +45,10 @@ fn node_id(api: &str) -> String {
 }
 
 /// The head of a signed request.
-fn signed(client: &Client, key: &SecretKey, signing: &Signing, body: &[u8]) -> String {
+fn signed(client: &Client, key: &SecretKey, signing: &SignedParts, body: &[u8]) -> String {
     let headers = signing.headers(key, &client.chain, body);
     let headers = headers.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
-    let Signing { method, target, host, .. } = signing;
+    let SignedParts { method, target, host, .. } = signing;
     format!(
         "{method} {target} HTTP/1.1\r\nHost: {host}\r\n{headers}\
          Content-Type: application/octet-stream\r\nContent-Length: {}\r\n\r\n",
@@ -76,21 +76,21 @@ fn request_for_long_output(net: &HonestNet, client: &Client) -> String {
     request
 }
 
-fn attacks(net: &HonestNet) -> Vec<Attack> {
+fn attacks(net: &HonestNet) -> Vec<ConnectionAttack> {
     let api = net.api("alice");
     let client = Client::new(&net.cluster, "client-1");
     let output = request_for_long_output(net, &client);
     let request =
         |path: &str, more: &str| format!("GET {path} HTTP/1.1\r\nHost: {api}\r\n{more}\r\n");
     let pipelined = |request: String| request.repeat((1 << 20) / request.len()).into_bytes();
-    let attack = |name, texts, read| Attack { name, texts, read };
+    let attack = |name, texts, read| ConnectionAttack { name, texts, read };
     let many_headers: String = (0..46).map(|n| format!("X-{n}: {}\r\n", "a".repeat(120))).collect();
     let large_head = request(&format!("/v1/blocks?x={}", "a".repeat(1_900)), &many_headers);
     let unfinished = |head: String, bytes: usize| (head + &"0".repeat(bytes - 1)).into_bytes();
     let node = node_id(&api);
     let uploads = (0..416).map(|_| {
-        let signing = Signing::for_node(&node, "POST", &api, "/v1/jobs");
-        let signing = Signing { expires: signing.created + 60, ..signing };
+        let signing = SignedParts::for_node(&node, "POST", &api, "/v1/jobs");
+        let signing = SignedParts { expires: signing.created + 60, ..signing };
         unfinished(signed(&client, &client.key, &signing, &vec![0; 190_000]), 190_000)
     });
     let mut uploads: Vec<_> = uploads.collect();
@@ -115,14 +115,18 @@ fn attacks(net: &HonestNet) -> Vec<Attack> {
 }
 
 /// Runs an attack while the witness measures the attacked node and another one.
-fn response_times_during(net: &HonestNet, attack: &Attack, subnet: &str) -> ResponseTimes {
+fn response_times_during(
+    net: &HonestNet,
+    attack: &ConnectionAttack,
+    subnet: &str,
+) -> ResponseTimes {
     let apis = ["alice", "bob"].map(|name| net.api(name));
     let flooders = fill_listener(subnet, &apis[0]).zip(attack.texts.iter().cycle());
     let flooders = flooders.map(|(stream, text)| {
         stream.set_nonblocking(true).unwrap();
-        Flooder::new(stream, text)
+        FloodConnection::new(stream, text)
     });
-    let mut flooders: Vec<Flooder<'_, TcpStream>> = flooders.collect();
+    let mut flooders: Vec<FloodConnection<'_, TcpStream>> = flooders.collect();
     std::thread::scope(|scope| {
         // The sender is dropped when the witness has finished or panicked.
         let (_is_measuring, ended) = channel::<()>();
@@ -143,7 +147,7 @@ fn response_times_during(net: &HonestNet, attack: &Attack, subnet: &str) -> Resp
 }
 
 /// Returns the response times during each attack.
-fn memory_is_bounded(net: &HonestNet, attacks: &[Attack]) -> Vec<ResponseTimes> {
+fn memory_is_bounded(net: &HonestNet, attacks: &[ConnectionAttack]) -> Vec<ResponseTimes> {
     let endpoints = net.cluster.testnet("endpoints", &[]);
     let memory = MemoryPeak::watch(number(&endpoints["nodes"][0]["pid"]));
     let mut all_times = Vec::new();
@@ -181,8 +185,8 @@ fn funded_keys(net: &HonestNet, payer: &Client) -> Vec<SecretKey> {
 fn a_flood_of_nonces_refuses_nobody_else(api: &str, honest: &Client, keys: &[SecretKey]) {
     let node = node_id(api);
     let request = |key: &SecretKey, age: u64| {
-        let signing = Signing::for_node(&node, "GET", api, "/v1/problems/usage");
-        signed(honest, key, &Signing { created: signing.created - age, ..signing }, b"")
+        let signing = SignedParts::for_node(&node, "GET", api, "/v1/problems/usage");
+        signed(honest, key, &SignedParts { created: signing.created - age, ..signing }, b"")
     };
     let send = |request: &str| http_exchange(connect_from(WITNESS, api), request.as_bytes());
     let flood = |(number, key): (usize, &SecretKey)| {
@@ -212,7 +216,7 @@ fn a_signed_request_is_accepted_by_one_node(net: &HonestNet, client: &Client) {
     let send =
         |api: &str, request: &str| http_exchange(connect_from(WITNESS, api), request.as_bytes());
     let sign = |id_of: &str, host: &str| {
-        let signing = Signing::for_node(&node_id(id_of), "GET", host, "/v1/problems/usage");
+        let signing = SignedParts::for_node(&node_id(id_of), "GET", host, "/v1/problems/usage");
         signed(client, &client.key, &signing, b"")
     };
     let for_alice = sign(&alice, &format!("127.0.0.1:{}", port(&bob)));

@@ -2,7 +2,7 @@
 
 use libp2p::StreamProtocol;
 use palisade_net::Topic;
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello};
 use palisade_net_fixtures::support::block_on;
 
 use super::honest::HonestNet;
@@ -13,14 +13,14 @@ fn send_gossip(net: &HonestNet, from: &str, streams: Vec<Vec<u8>>) {
     let from = format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap();
     block_on(async {
         let protocol = StreamProtocol::new("/meshsub/1.1.0");
-        let connected = Raw::dial(net.quic_address(), Some(from), protocol).await;
+        let connected = RawPeer::dial(net.quic_address(), Some(from), protocol).await;
         let mut raw = connected.expect("connects");
         let answered = raw.send_hello(frame(&hello())).await;
-        assert!(matches!(answered, Reply::Answered(_)), "{answered:?}");
+        assert!(matches!(answered, RawReply::Answered(_)), "{answered:?}");
         for bytes in streams {
             // Gossip streams have no response. They end when the other side closes them.
             let reply = tokio::time::timeout(std::time::Duration::from_secs(1), raw.request(bytes));
-            if let Ok(Reply::Disconnected) = reply.await {
+            if let Ok(RawReply::Disconnected) = reply.await {
                 return;
             }
         }

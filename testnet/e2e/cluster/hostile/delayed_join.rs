@@ -17,12 +17,12 @@ use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, WAIT_TIMEOUT, poll
 use palisade_fixtures::generated_chain;
 use palisade_metrics::Registry;
 use palisade_net::{
-    BlobAccess, BlobRequest, Blobs, Chunk, Clock, Config, Multiaddr, NodeInterface,
+    BlobAccess, BlobChunk, BlobRequest, Blobs, Clock, Multiaddr, NetConfig, NodeInterface,
     RequestProtocol, Role,
 };
-use palisade_net_fixtures::raw::{Raw, frame, protocol_name, record};
-use palisade_net_fixtures::support::{Node, Transport, chain, next, unstaked};
-use palisade_net_fixtures::world::{World, lock};
+use palisade_net_fixtures::raw::{RawPeer, frame, protocol_name, record};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, chain, next, unstaked};
+use palisade_net_fixtures::world::{FakeBackend, lock};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
@@ -33,7 +33,7 @@ use palisade_protocol::units::{Height, TimeMs};
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
 use palisade_testnet::manifest::Manifest;
-use palisade_testnet::setup::Setup;
+use palisade_testnet::setup::NetSetup;
 
 use super::honest::connect_unstaked_peer;
 use super::honest_jobs::settle_during;
@@ -60,8 +60,8 @@ fn long_net() -> Cluster {
     let dir = NetDir::at(cluster.file(""));
     let manifest = Manifest::parse(&manifest).unwrap();
     let genesis_time = TimeMs(wall().0 - 500 * BLOCKS);
-    let setup = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start());
-    Setup { genesis_time, ..setup }.write().unwrap();
+    let setup = NetSetup::local(NET_NAME, &dir, &manifest, *SLOTS.start());
+    NetSetup { genesis_time, ..setup }.write().unwrap();
     generated_chain::make(&dir, NAMES[0], BLOCKS, ACCOUNTS).unwrap();
     let data = |name| dir.home(name).join("data");
     for name in &NAMES[1..] {
@@ -88,9 +88,9 @@ fn true_offer(net: &Cluster) -> SnapshotOffer {
     offer.expect("a snapshot is written")
 }
 
-fn config_at(seed: u8, ip: &str) -> Config {
+fn config_at(seed: u8, ip: &str) -> NetConfig {
     let listen = vec![format!("/ip4/{ip}/udp/0/quic-v1").parse().unwrap()];
-    Config { listen, allow_private: true, ..unstaked(seed, Transport::Quic) }
+    NetConfig { listen, allow_private: true, ..unstaked(seed, TestTransport::Quic) }
 }
 
 /// The chunks of a hostile peer, each of which takes `delay`.
@@ -101,11 +101,11 @@ struct SlowChunks {
 }
 
 impl Blobs for SlowChunks {
-    fn chunk(&self, request: BlobRequest, _: BlobAccess) -> Option<Chunk> {
+    fn chunk(&self, request: BlobRequest, _: BlobAccess) -> Option<BlobChunk> {
         self.was_asked.store(true, Ordering::Relaxed);
         std::thread::sleep(self.delay);
         let bytes = self.chunks.get(&request.key)?.clone();
-        Some(Chunk { size: bytes.len() as u64, bytes })
+        Some(BlobChunk { size: bytes.len() as u64, bytes })
     }
 
     fn may_read(&self, _: BlobRequest, _: &[ValidatorId]) -> bool {
@@ -123,7 +123,7 @@ fn offering_peer(
     seed: u8,
     mut offer: SnapshotOffer,
     (false_chunks, delay): (u16, Duration),
-) -> (Node, Arc<SlowChunks>) {
+) -> (TestPeer, Arc<SlowChunks>) {
     let chunk = |number: u16| {
         let mut bytes = vec![seed; SNAPSHOT_CHUNK_BYTES_MAX];
         bytes[..2].copy_from_slice(&number.to_be_bytes());
@@ -134,7 +134,7 @@ fn offering_peer(
         offer.manifest.chunks = chunks.keys().copied().collect();
     }
     let blobs = Arc::new(SlowChunks { chunks, delay, was_asked: AtomicBool::new(false) });
-    let world = Arc::new(World::default());
+    let world = Arc::new(FakeBackend::default());
     let registry = Registry::new();
     *lock(&world.snapshot) = SnapshotResponse::Offer(Box::new(offer));
     let interface = NodeInterface {
@@ -145,7 +145,7 @@ fn offering_peer(
     let config = config_at(seed, &format!("127.188.{seed}.1"));
     let metrics = palisade_net::Metrics::new(&registry).unwrap();
     let (handle, events) = palisade_net::start(config, interface, metrics).unwrap();
-    let node = Node { handle, events, registry, world };
+    let node = TestPeer { handle, events, registry, world };
     node.wait("listening", |view| !view.listening.is_empty());
     (node, blobs)
 }
@@ -154,7 +154,7 @@ fn offering_peer(
 /// Returns its address and the future that runs it.
 async fn flooder(number: u16) -> (Multiaddr, impl Future<Output = ()>) {
     let listen = format!("/ip4/{FLOODER}/udp/0/quic-v1").parse().ok();
-    let peer = Raw::start(listen, protocol_name(RequestProtocol::Peers)).await;
+    let peer = RawPeer::start(listen, protocol_name(RequestProtocol::Peers)).await;
     let Some(Protocol::Udp(port)) = peer.address().iter().nth(1) else {
         panic!("{}", peer.address());
     };
@@ -226,15 +226,15 @@ fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
     let seconds = Duration::from_secs;
     let attacks = [(256, seconds(4)), (0, seconds(9)), (2, seconds(0))];
     let hostile = (51..).zip(attacks).map(|(seed, way)| offering_peer(seed, offer.clone(), way));
-    let hostile: Vec<(Node, Arc<SlowChunks>)> = hostile.collect();
+    let hostile: Vec<(TestPeer, Arc<SlowChunks>)> = hostile.collect();
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (static_peers, flooders): (Vec<_>, Vec<_>) =
         runtime.block_on(join_all((0..FLOODERS).map(flooder))).into_iter().unzip();
     // A seed that dials the flooders gets their records at once, instead of within minutes.
-    let config = Config { role: Role::Seed, static_peers, ..config_at(60, "127.190.0.1") };
+    let config = NetConfig { role: Role::Seed, static_peers, ..config_at(60, "127.190.0.1") };
     let attack = || {
-        let seed = Node::start(config);
+        let seed = TestPeer::start(config);
         let answers = [("protocol", "peers"), ("outcome", "ok")];
         seed.wait_metric("p2p_requests_total", &answers, |count| count >= f64::from(FLOODERS));
         let bootnode: Multiaddr = net.endpoint(NAMES[0]).p2p.parse().unwrap();
@@ -243,7 +243,7 @@ fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
             seed.handle.dial(bootnode.clone()).unwrap();
             seed.handle.view().peers.iter().any(|row| row.peer == validator)
         });
-        let peers = hostile.iter().map(|(node, _)| node).chain([&seed]).map(Node::address);
+        let peers = hostile.iter().map(|(node, _)| node).chain([&seed]).map(TestPeer::address);
         (join(&net, &peers.collect::<Vec<_>>()), lock(&seed.stop().known).len())
     };
     let ((took, known), delay) = settle_during(&net, || {

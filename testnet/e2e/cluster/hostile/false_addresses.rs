@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use palisade_fixtures::cluster::NAMES;
-use palisade_net::{Config, Role};
-use palisade_net_fixtures::support::{Node, Transport, unstaked};
+use palisade_net::{NetConfig, Role};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, unstaked};
 
 use super::founded_chain::{FoundedChain, ticks};
 
@@ -28,16 +28,16 @@ fn visit(chain: &FoundedChain, round: u8) {
 }
 
 /// Connects a new identity, from a new network, to `host`. It announces the address of `victim`.
-fn start_peer(chain: &FoundedChain, seed: u8, [host, victim]: [&str; 2]) -> Node {
+fn start_peer(chain: &FoundedChain, seed: u8, [host, victim]: [&str; 2]) -> TestPeer {
     let address = |node| chain.cluster.endpoint(node).p2p.parse().unwrap();
-    let config = Config {
+    let config = NetConfig {
         role: Role::Full,
         listen: vec![format!("/ip4/127.{seed}.0.1/udp/0/quic-v1").parse().unwrap()],
         static_peers: vec![address(host)],
         announce: Some(vec![address(victim)]),
-        ..unstaked(seed, Transport::Quic)
+        ..unstaked(seed, TestTransport::Quic)
     };
-    chain.beside(host, || Node::start(config))
+    chain.beside(host, || TestPeer::start(config))
 }
 
 #[test]

@@ -13,12 +13,12 @@ use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, StreamProtocol, Swarm, SwarmBuilder};
 use palisade_fixtures::cluster::NAMES;
 use palisade_net::{RequestProtocol, Topic};
-use palisade_net_fixtures::raw::{Bytes, frame, hello, protocol_name};
+use palisade_net_fixtures::raw::{RawCodec, frame, hello, protocol_name};
 use palisade_net_fixtures::support::{WAIT_TIMEOUT, block_on, vote};
 use palisade_protocol::envelope::seal_vote;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::founded_chain::{Figures, FoundedChain, PHASE};
+use super::founded_chain::{FoundedChain, PHASE, PhaseMeasurements};
 use super::rpc::{
     graft, idontwant, ihave, iwant, prune, publish, rpc, subscribe, topic_name, unsubscribe,
 };
@@ -30,12 +30,12 @@ const DIAL_INTERVAL: Duration = Duration::from_millis(30);
 const RPC_INTERVAL: Duration = Duration::from_millis(125);
 
 #[derive(Clone, Copy, Debug)]
-enum Flood {
+enum FloodKind {
     IgnoredMessages,
     ControlMessages,
 }
 
-impl Flood {
+impl FloodKind {
     /// Nodes count messages, so those among the control messages show that their RPCs were decoded.
     const fn messages_per_rpc(self) -> u32 {
         match self {
@@ -49,7 +49,7 @@ impl Flood {
 /// Generates the RPCs of one peer.
 #[derive(Debug)]
 struct Rpcs {
-    flood: Flood,
+    flood: FloodKind,
     peer: u8,
     topic: String,
     /// A vote, of which only the signature is changed.
@@ -58,7 +58,7 @@ struct Rpcs {
 }
 
 impl Rpcs {
-    fn new(flood: Flood, peer: u8) -> Self {
+    fn new(flood: FloodKind, peer: u8) -> Self {
         let counter = u64::from_be_bytes(palisade_keystore::format::random().unwrap());
         let vote = seal_vote(&vote(1, 1 << 40, 0, b"block"));
         Self { flood, peer, topic: topic_name(Topic::Consensus), vote, counter }
@@ -95,8 +95,8 @@ impl Rpcs {
 
     fn next(&mut self) -> Vec<u8> {
         let mut fields = match self.flood {
-            Flood::IgnoredMessages => Vec::new(),
-            Flood::ControlMessages => self.control_messages(),
+            FloodKind::IgnoredMessages => Vec::new(),
+            FloodKind::ControlMessages => self.control_messages(),
         };
         for _ in 0..self.flood.messages_per_rpc() {
             let vote = self.unique(self.vote.clone());
@@ -159,18 +159,18 @@ impl Codec for GossipStream {
 }
 
 #[derive(NetworkBehaviour)]
-struct Flooder {
-    hello: Behaviour<Bytes>,
+struct GossipFlooder {
+    hello: Behaviour<RawCodec>,
     gossip: Behaviour<GossipStream>,
 }
 
 /// Starts a peer with a new identity, in a network of its own.
-fn start_peer(number: u8) -> Swarm<Flooder> {
+fn start_peer(number: u8) -> Swarm<GossipFlooder> {
     let config = request_response::Config::default().with_request_timeout(WAIT_TIMEOUT);
     let hello = [(protocol_name(RequestProtocol::Hello), ProtocolSupport::Outbound)];
     let gossip = [(StreamProtocol::new("/meshsub/1.2.0"), ProtocolSupport::Full)];
-    let behaviour = Flooder {
-        hello: Behaviour::with_codec(Bytes, hello, config.clone()),
+    let behaviour = GossipFlooder {
+        hello: Behaviour::with_codec(RawCodec, hello, config.clone()),
         gossip: Behaviour::with_codec(GossipStream, gossip, config),
     };
     let builder = SwarmBuilder::with_existing_identity(Keypair::generate_secp256k1()).with_tokio();
@@ -181,7 +181,12 @@ fn start_peer(number: u8) -> Swarm<Flooder> {
 }
 
 /// Floods a node until it closes the connection.
-async fn flood_node(swarm: &mut Swarm<Flooder>, node: Multiaddr, flood: Flood, number: u8) {
+async fn flood_node(
+    swarm: &mut Swarm<GossipFlooder>,
+    node: Multiaddr,
+    flood: FloodKind,
+    number: u8,
+) {
     sleep(DIAL_INTERVAL * number.into()).await;
     swarm.dial(node).unwrap();
     loop {
@@ -189,7 +194,7 @@ async fn flood_node(swarm: &mut Swarm<Flooder>, node: Multiaddr, flood: Flood, n
             SwarmEvent::ConnectionEstablished { peer_id, .. } => {
                 swarm.behaviour_mut().hello.send_request(&peer_id, frame(&hello()));
             }
-            SwarmEvent::Behaviour(FlooderEvent::Hello(Event::Message { peer, .. })) => {
+            SwarmEvent::Behaviour(GossipFlooderEvent::Hello(Event::Message { peer, .. })) => {
                 swarm.behaviour_mut().gossip.send_request(&peer, Rpcs::new(flood, number));
             }
             SwarmEvent::ConnectionClosed { .. } | SwarmEvent::OutgoingConnectionError { .. } => {
@@ -201,7 +206,7 @@ async fn flood_node(swarm: &mut Swarm<Flooder>, node: Multiaddr, flood: Flood, n
 }
 
 /// Divides the peers among `nodes` for a phase. Also returns the share of the flood that has arrived.
-fn measure(chain: &FoundedChain, flood: Flood, nodes: &[&str]) -> (Figures, f64) {
+fn measure(chain: &FoundedChain, flood: FloodKind, nodes: &[&str]) -> (PhaseMeasurements, f64) {
     let run_peer = async |number: u8| {
         let node = nodes[usize::from(number) % nodes.len()];
         let mut swarm = chain.beside(node, || start_peer(number));
@@ -229,9 +234,9 @@ fn long_floods_of_unstaked_peers_cost_little_memory_and_no_job() {
     let chain = FoundedChain::start(&[]);
     let usual = chain.measure("before", || ());
     let floods = [
-        measure(&chain, Flood::ControlMessages, &["carol"]),
-        measure(&chain, Flood::IgnoredMessages, &["alice"]),
-        measure(&chain, Flood::IgnoredMessages, &NAMES),
+        measure(&chain, FloodKind::ControlMessages, &["carol"]),
+        measure(&chain, FloodKind::IgnoredMessages, &["alice"]),
+        measure(&chain, FloodKind::IgnoredMessages, &NAMES),
     ];
     for (figures, arrived_share) in floods {
         figures.assert_unharmed(&usual);

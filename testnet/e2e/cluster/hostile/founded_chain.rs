@@ -22,8 +22,8 @@ use palisade_net_fixtures::support::set_chain;
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::units::Amount;
 use palisade_testnet::address_slot::SLOTS;
-use palisade_testnet::files::{Account, Accounts, NetDir};
-use palisade_testnet::plan::{Isolation, LinkDelay, Plan, PlannedNode};
+use palisade_testnet::files::{AccountEntry, Accounts, NetDir};
+use palisade_testnet::plan::{Isolation, LinkDelay, NetPlan, PlannedNode};
 
 const NET_NAME: &str = "founded";
 const FULL_NODE: &str = "full";
@@ -86,7 +86,7 @@ pub(super) struct FoundedChain {
 }
 
 /// The figures of one [`PHASE`]. Incidents and memory include the earlier phases.
-pub(super) struct Figures {
+pub(super) struct PhaseMeasurements {
     blocks_per_second: f64,
     jobs: usize,
     settled_jobs: usize,
@@ -142,7 +142,7 @@ impl FoundedChain {
 
     /// Runs `attack`, which should take no longer than a [`PHASE`], while the client submits jobs for
     /// a whole phase. Prints the figures under `title`.
-    pub(super) fn measure(&self, title: &str, attack: impl FnOnce()) -> Figures {
+    pub(super) fn measure(&self, title: &str, attack: impl FnOnce()) -> PhaseMeasurements {
         let (blocks_per_second, jobs) = std::thread::scope(|scope| {
             let load = scope.spawn(|| {
                 let first = self.observer.height();
@@ -155,7 +155,7 @@ impl FoundedChain {
         });
         let full_node_bans = NAMES.iter().filter(|node| self.bans_full_node(node)).count();
         let deadline = Deadline::after(SETTLE_TIMEOUT);
-        let figures = Figures {
+        let figures = PhaseMeasurements {
             blocks_per_second,
             jobs: jobs.len(),
             settled_jobs: jobs.iter().flatten().filter(|id| self.settles(id, &deadline)).count(),
@@ -203,7 +203,7 @@ pub(super) fn ticks(interval: Duration) -> impl Iterator<Item = u8> {
     })
 }
 
-impl Figures {
+impl PhaseMeasurements {
     /// Asserts that an attack has done no harm, compared with the `usual` figures.
     #[track_caller]
     pub(super) fn assert_unharmed(&self, usual: &Self) {
@@ -215,7 +215,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for PhaseMeasurements {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { blocks_per_second, jobs, settled_jobs, incidents, full_node_bans, growth_mib } =
             self;
@@ -250,7 +250,7 @@ fn found(cluster: &Cluster, funds: &[(Address, Amount)]) {
 fn client_accounts() -> Accounts {
     let account = |index| {
         let key = dev::wallet(index).unwrap();
-        Account {
+        AccountEntry {
             name: format!("client-{index}"),
             address: key.public().address().to_string(),
             path: String::new(),
@@ -263,7 +263,7 @@ fn client_accounts() -> Accounts {
     Accounts { schema, dev: true, mnemonic: dev::MNEMONIC.into(), accounts }
 }
 
-fn plan(cluster: &Cluster, dir: &NetDir) -> Plan {
+fn plan(cluster: &Cluster, dir: &NetDir) -> NetPlan {
     let genesis = cluster.genesis();
     let slot = *SLOTS.start();
     let names = [&NAMES[..], &[FULL_NODE]].concat();
@@ -288,7 +288,7 @@ fn plan(cluster: &Cluster, dir: &NetDir) -> Plan {
         to: to.to_owned(),
         ms: ONE_WAY_DELAY_MS,
     };
-    Plan {
+    NetPlan {
         name: NET_NAME.to_owned(),
         chain_name: genesis.chain_name.clone(),
         chain_id: genesis.chain_id.to_string(),

@@ -4,7 +4,7 @@
 use palisade_clock::poll;
 use palisade_fixtures::cluster::WAIT_TIMEOUT;
 use palisade_net::{ConsensusEvent, Topic};
-use palisade_net_fixtures::support::{Node, chain};
+use palisade_net_fixtures::support::{TestPeer, chain};
 use palisade_net_fixtures::transfers::{bundle, forge, transfer_until};
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::envelope::seal_vote;
@@ -29,7 +29,7 @@ fn vote(signer: PublicKey, key: &SecretKey, height: u64, block: u32) -> Vec<u8> 
 }
 
 /// Publishes a vote. Waits while the queue of the attacker's node is full.
-fn publish_vote(attacker: &Node, message: &[u8]) {
+fn publish_vote(attacker: &TestPeer, message: &[u8]) {
     while attacker.handle.publish(Topic::Consensus, message.to_vec()).is_err() {
         std::thread::yield_now();
     }

@@ -9,13 +9,13 @@ use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, STAKE, WAIT_TIMEOU
 use palisade_fixtures::memory::memory_kib;
 use palisade_fixtures::metrics::metric;
 use palisade_net::Multiaddr;
-use palisade_net_fixtures::support::{Node, Transport, set_chain, unstaked};
+use palisade_net_fixtures::support::{TestPeer, TestTransport, set_chain, unstaked};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
 use palisade_testnet::home::{KeySource, NodeKeys};
 use palisade_testnet::manifest::Manifest;
-use palisade_testnet::setup::Setup;
+use palisade_testnet::setup::NetSetup;
 
 const NET_NAME: &str = "hostile";
 /// A running validator whose keys the attackers know. It has a tenth of the others' stake.
@@ -40,12 +40,12 @@ pub(crate) struct HonestNet {
 
 /// Starts a non-validator peer at the IP address `from`, and connects it to the first validator. Its
 /// identity is derived from `seed`.
-pub(crate) fn connect_unstaked_peer(cluster: &Cluster, seed: u8, from: &str) -> Node {
+pub(crate) fn connect_unstaked_peer(cluster: &Cluster, seed: u8, from: &str) -> TestPeer {
     set_chain(cluster.endpoints().chain_id.parse().unwrap());
-    let mut config = unstaked(seed, Transport::Quic);
+    let mut config = unstaked(seed, TestTransport::Quic);
     config.listen = vec![format!("/ip4/{from}/udp/0/quic-v1").parse().unwrap()];
     config.static_peers = vec![cluster.endpoint(NAMES[0]).p2p.parse().unwrap()];
-    let node = Node::start(config);
+    let node = TestPeer::start(config);
     node.wait_for_peers(1);
     node
 }
@@ -62,7 +62,7 @@ impl HonestNet {
         // `testnet up` moves the testnet to a free address slot.
         let dir = NetDir::at(cluster.file(""));
         let manifest = Manifest::parse(&manifest).unwrap();
-        Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
+        NetSetup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
         cluster.start_again(&[]);
         set_chain(cluster.endpoints().chain_id.parse().unwrap());
         cluster.wait("height >= 6 && agree");
@@ -117,7 +117,7 @@ impl HonestNet {
     }
 
     /// See [`connect_unstaked_peer`].
-    pub(crate) fn connect_peer(&self, seed: u8, from: &str) -> Node {
+    pub(crate) fn connect_peer(&self, seed: u8, from: &str) -> TestPeer {
         connect_unstaked_peer(&self.cluster, seed, from)
     }
 

@@ -4,7 +4,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use libp2p::StreamProtocol;
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello};
 use palisade_net_fixtures::support::{block_on, poll};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -77,12 +77,12 @@ fn connections_from_one_subnet_are_limited() {
         let from = format!("/ip4/127.182.1.{host}/udp/0/quic-v1").parse().unwrap();
         runtime.block_on(async {
             let connected =
-                Raw::dial(net.quic_address(), Some(from), StreamProtocol::new("/nothing"));
+                RawPeer::dial(net.quic_address(), Some(from), StreamProtocol::new("/nothing"));
             let Some(mut raw) = connected.await else {
                 return;
             };
             // Without a handshake, the connection would be closed after five seconds.
-            if let Reply::Answered(_) = raw.send_hello(frame(&hello())).await {
+            if let RawReply::Answered(_) = raw.send_hello(frame(&hello())).await {
                 connections.push(raw);
             }
         });
@@ -120,7 +120,7 @@ fn a_validator_reconnects_despite_throwaway_identities() {
         runtime.block_on(async {
             let from = Some(from.parse().unwrap());
             let connected =
-                Raw::dial(net.quic_address(), from, StreamProtocol::new("/nothing")).await;
+                RawPeer::dial(net.quic_address(), from, StreamProtocol::new("/nothing")).await;
             if let Some(mut raw) = connected {
                 raw.send_hello(frame(&hello())).await;
                 connections.push(raw);

@@ -3,7 +3,7 @@
 
 use libp2p::{Multiaddr, StreamProtocol};
 use palisade_net::{RequestProtocol, Topic};
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello};
 use palisade_net_fixtures::support::{block_on, chain, vote};
 
 use super::honest::HonestNet;
@@ -24,15 +24,18 @@ fn a_request_flood_gets_the_peer_disconnected() {
     let net = HonestNet::start();
     block_on(async {
         let address = net.quic_address();
-        let connected =
-            Raw::dial(address, source_address("127.186.1.1"), protocol(RequestProtocol::Status))
-                .await;
+        let connected = RawPeer::dial(
+            address,
+            source_address("127.186.1.1"),
+            protocol(RequestProtocol::Status),
+        )
+        .await;
         let mut raw = connected.expect("connects");
         raw.send_hello(frame(&hello())).await;
         for _ in 0..100 {
             raw.send_requests(100, &frame(&[0; 49]));
             for _ in 0..100 {
-                if raw.next_reply().await == Reply::Disconnected {
+                if raw.next_reply().await == RawReply::Disconnected {
                     return;
                 }
             }
@@ -60,10 +63,10 @@ fn truncated_requests_fail() {
             // Use a new address each time: connections per host are limited, and the node may not
             // have noticed yet that the previous one is closed.
             let source = source_address(&format!("127.186.2.{}", n + 1));
-            let connected = Raw::dial(address, source, protocol(kind)).await;
+            let connected = RawPeer::dial(address, source, protocol(kind)).await;
             let mut raw = connected.expect("connects");
             raw.send_hello(frame(&hello())).await;
-            assert_eq!(raw.request(vec![0, 0, 0, 32, 1, 2, 3]).await, Reply::Failed);
+            assert_eq!(raw.request(vec![0, 0, 0, 32, 1, 2, 3]).await, RawReply::Failed);
         });
     }
     net.check_unharmed();
@@ -76,7 +79,7 @@ fn a_peer_that_never_reads_does_no_harm() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let meshsub = StreamProtocol::new("/meshsub/1.1.0");
     let mut raw = runtime
-        .block_on(Raw::dial(net.quic_address(), source_address("127.186.3.1"), meshsub))
+        .block_on(RawPeer::dial(net.quic_address(), source_address("127.186.3.1"), meshsub))
         .expect("connects");
     runtime.block_on(raw.send_hello(frame(&hello())));
     for _ in 0..3 {
@@ -95,11 +98,11 @@ fn a_false_height_claim_does_no_harm() {
     block_on(async {
         let address = net.quic_address();
         let connected =
-            Raw::dial(address, source_address("127.186.4.1"), protocol(RequestProtocol::Sync))
+            RawPeer::dial(address, source_address("127.186.4.1"), protocol(RequestProtocol::Sync))
                 .await;
         let mut raw = connected.expect("connects");
         let answered = raw.send_hello(frame(&claim)).await;
-        assert!(matches!(answered, Reply::Answered(_)), "{answered:?}");
+        assert!(matches!(answered, RawReply::Answered(_)), "{answered:?}");
     });
     net.check_unharmed();
     // A vote for a far-future height also claims that its sender is ahead.

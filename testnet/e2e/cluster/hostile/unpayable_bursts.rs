@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use palisade_fixtures::cluster::NAMES;
 use palisade_net::Topic;
-use palisade_net_fixtures::support::{Node, consensus_key};
+use palisade_net_fixtures::support::{TestPeer, consensus_key};
 use palisade_net_fixtures::transfers::{bundle, transfer_until};
 use palisade_protocol::digest::Address;
 use palisade_protocol::tx::{Transfer, Tx, TxBody};
@@ -40,7 +40,7 @@ impl Burst {
         Self { payable: of_all_accounts(0), unpayable }
     }
 
-    fn send(self, attacker: &mut Node) {
+    fn send(self, attacker: &mut TestPeer) {
         while attacker.events.consensus.try_recv().is_ok() {}
         let decided = next_precommit(attacker);
         attacker.handle.publish_raw(Topic::Tx, self.payable).unwrap();
@@ -53,7 +53,7 @@ impl Burst {
 
 /// Waits for a precommit, and returns its height. The first one of a height comes half a round trip
 /// before the commit.
-fn next_precommit(attacker: &mut Node) -> Height {
+fn next_precommit(attacker: &mut TestPeer) -> Height {
     let mut votes = std::iter::repeat_with(|| attacker.next_vote());
     votes.find(|vote| vote.kind == VoteKind::Precommit).unwrap().height
 }

@@ -14,8 +14,10 @@ use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::metrics::metric;
 use palisade_fixtures::paths::example;
 use palisade_net::{PeerProof, RequestProtocol, Role, Topic};
-use palisade_net_fixtures::raw::{Raw, Reply, frame, hello, protocol_name};
-use palisade_net_fixtures::support::{Node, block_on, chain, consensus_key, node_key, session_key};
+use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello, protocol_name};
+use palisade_net_fixtures::support::{
+    TestPeer, block_on, chain, consensus_key, node_key, session_key,
+};
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tensor::Dtype;
@@ -97,10 +99,10 @@ fn register_entries(net: &Cluster) {
 }
 
 /// An entry that has withdrawn its stake, and one with the minimum bond, present valid proofs and then misbehave.
-fn registered_validators_are_unstaked_peers(net: &Cluster) -> [Node; 2] {
+fn registered_validators_are_unstaked_peers(net: &Cluster) -> [TestPeer; 2] {
     register_entries(net);
     let peers = || net.ask("alice", &["net", "peers"]);
-    let find = |rows: &Value, node: &Node| {
+    let find = |rows: &Value, node: &TestPeer| {
         list(rows).iter().find(|row| row["peer_id"] == node.handle.peer_id().to_string()).cloned()
     };
     let hellos = || requests(net, "hello", "served");
@@ -169,13 +171,14 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
     let connect = async |address: Multiaddr, protocol| {
         let host = hosts.fetch_add(1, Ordering::SeqCst);
         let from = format!("/ip4/127.188.{}.{}/udp/0/quic-v1", host % 250, 1 + host / 250 % 250);
-        let mut raw = Raw::dial(address, from.parse().ok(), protocol_name(protocol)).await?;
-        matches!(raw.send_hello(frame(&hello())).await, Reply::Answered(_)).then_some(raw)
+        let mut raw = RawPeer::dial(address, from.parse().ok(), protocol_name(protocol)).await?;
+        matches!(raw.send_hello(frame(&hello())).await, RawReply::Answered(_)).then_some(raw)
     };
     let (silent, delay) = settle_during_with(net, submit, || {
         let targets = NAMES.repeat(4).into_iter().map(address);
         let silent = join_all(targets.map(|target| connect(target, RequestProtocol::Blob)));
-        let silent: Vec<Raw> = runtime.block_on(silent).into_iter().map(Option::unwrap).collect();
+        let silent: Vec<RawPeer> =
+            runtime.block_on(silent).into_iter().map(Option::unwrap).collect();
         // A whole job goes through each node during the flood, unless one fails.
         let end = submitted.load(Ordering::SeqCst) + 3;
         let clock = palisade_net::Clock::system();

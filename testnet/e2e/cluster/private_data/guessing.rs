@@ -10,7 +10,7 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::job::{JobSecret, input_proof};
 use palisade_protocol::tensor::Dtype;
 use palisade_runner::{ENGINE_ONNX, RunRequest};
-use palisade_sdk::{Input, JobOrder, Model, Wallet, npy};
+use palisade_sdk::{JobInput, JobOrder, ModelHandle, Wallet, npy};
 
 use super::requests::blocks;
 
@@ -23,7 +23,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let net = Cluster::with_jobs("guessing");
     let sdk = net.sdk();
     let wallet = Wallet::dev("client-0").unwrap();
-    let model = Model::read(example("demo/echo.onnx")).unwrap();
+    let model = ModelHandle::read(example("demo/echo.onnx")).unwrap();
     let request_of = |numbers: [u8; 4]| {
         let elements = numbers.into_iter().flat_map(|x| f32::from(x).to_le_bytes()).collect();
         let array = npy::Array { dtype: Dtype::F32, dims: vec![4], elements };
@@ -43,7 +43,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let public: HashSet<&[u8]> = blocks.windows(32).collect();
 
     let engine = palisade_runner::prepare(ENGINE_ONNX).unwrap();
-    let hashes_of = |input: Input| -> [(&str, Digest); 8] {
+    let hashes_of = |input: JobInput| -> [(&str, Digest); 8] {
         let request = RunRequest {
             job: job.id,
             model: model.manifest.clone(),
@@ -70,7 +70,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
     let search = |secret: JobSecret| -> BTreeSet<([u8; 4], &str)> {
         let candidate = |number: u8| [0, 1, 2, 3].map(|place| number / BASE.pow(place) % BASE);
         let hits = |numbers: [u8; 4]| {
-            let input = Input::new(&secret, &request_of(numbers), statement.limits).unwrap();
+            let input = JobInput::new(&secret, &request_of(numbers), statement.limits).unwrap();
             let hashes = hashes_of(input).into_iter();
             hashes.filter(|(_, hash)| is_public(hash)).map(move |(name, _)| (numbers, name))
         };

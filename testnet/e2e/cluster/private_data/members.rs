@@ -11,13 +11,15 @@ use palisade_api::chain::Chain;
 use palisade_api::jobs::{Job, SeatState};
 use palisade_api::registry::ModelState;
 use palisade_fixtures::cli::{arg, list, parse, text};
-use palisade_fixtures::client::{ApiResponse, Client, DIGITS_FUEL, JobFiles, digit_batch, get};
+use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, JsonResponse, digit_batch, get};
 use palisade_fixtures::cluster::{Cluster, seat_of};
 use palisade_fixtures::paths::example;
 use palisade_fixtures::route_table;
-use palisade_net::{BlobRequest, Clock, Config, FetchFailure, PassKey, Passes, PeerProof, Role};
+use palisade_net::{
+    BlobRequest, Clock, FetchFailure, NetConfig, OwnPasses, PassKey, PeerProof, Role,
+};
 use palisade_net_fixtures::support::{
-    Node, Transport, chain, consensus_key, next, node_key, session_key, set_chain, unstaked,
+    TestPeer, TestTransport, chain, consensus_key, next, node_key, session_key, set_chain, unstaked,
 };
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, JobId};
@@ -25,12 +27,12 @@ use palisade_protocol::governance::Action;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tx::{Bond, HostKeys, ListModel, Propose, Registrant, TxBody, Vote};
 use palisade_protocol::units::Amount;
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use palisade_testnet::home::{KeySource, NodeKeys};
 
 use super::network::{FULL, PASS_WALLET, SENTRY, Topology};
-use super::requests::{Caller, fetch};
-use super::search::Search;
+use super::requests::{CallerKind, fetch};
+use super::search::ByteSearch;
 use crate::evidence::SEED;
 use crate::extra_node::ExtraNode;
 use crate::joining::MAKE_HOMES;
@@ -45,12 +47,12 @@ const OUTSIDER: &str = "faucet";
 const REACHABLE: [&str; 3] = ["alice", SENTRY, FULL];
 
 /// A peer that sends requests for blobs. It has the pass of a member that does not validate.
-struct Requester<'a> {
+struct BlobRequester<'a> {
     net: &'a Cluster,
-    node: Node,
+    node: TestPeer,
 }
 
-impl<'a> Requester<'a> {
+impl<'a> BlobRequester<'a> {
     /// Connects to `hosts` as a sentry. With `proof`, it claims to be that of the named validator, by a
     /// signature of the key.
     fn connect(
@@ -68,13 +70,13 @@ impl<'a> Requester<'a> {
         };
         let wallet = palisade_keystore::dev::wallet(PASS_WALLET).unwrap();
         let pass = PassKey::of_member(wallet.into()).sign(&chain(), peer, now);
-        let mut node = Node::start(Config {
+        let mut node = TestPeer::start(NetConfig {
             role: Role::Sentry,
             proof: proof.map(sign),
-            passes: Passes { own: vec![pass], ..Passes::default() },
+            passes: OwnPasses { own: vec![pass], ..OwnPasses::default() },
             listen: vec![format!("/ip4/127.186.{seed}.1/udp/0/quic-v1").parse().unwrap()],
             static_peers: hosts.iter().map(|it| net.endpoint(it).p2p.parse().unwrap()).collect(),
-            ..unstaked(seed, Transport::Quic)
+            ..unstaked(seed, TestTransport::Quic)
         });
         node.ignore_deliveries();
         node.wait_for_peers(hosts.len());
@@ -137,7 +139,7 @@ fn push(net: &Cluster, account: &str, node: &str, files: &JobFiles) {
     net.wait_for_holders(&files.model.root());
 }
 
-fn send(client: &Client, body: TxBody) -> ApiResponse {
+fn send(client: &Client, body: TxBody) -> JsonResponse {
     client.send(&client.sign(client.tx(body)))
 }
 
@@ -189,7 +191,7 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
         text(&net.ask(node, &submit)["job"]).to_owned()
     });
 
-    let search = Search::new([((), mark), ((), other_mark)]);
+    let search = ByteSearch::new([((), mark), ((), other_mark)]);
     assert!(!search.in_bytes(&files.file).is_empty());
     for (node, held) in [("alice", &files), (SENTRY, &stored), (FULL, &files)] {
         assert_outsider_is_refused(&net, node, held);
@@ -200,13 +202,13 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
         let models = get(&net.api(node), "/v1/models").body.to_string();
         assert!(!models.contains(&absent.model.root().to_string()), "{node}: {models}");
     }
-    let download = Model::download(net.sdk().transport(), &root);
+    let download = ModelHandle::download(net.sdk().transport(), &root);
     assert_eq!(download.err().map(|problem| problem.code), Some(ErrorCode::ModelPrivate));
     net.wait_until_settled(&jobs);
 
     let pieces = [("alice", &files), (SENTRY, &files), (SENTRY, &stored), (FULL, &files)];
     for (seed, proof) in [(51, None), (52, Some(("bob", &session_key(52))))] {
-        let mut outsider = Requester::connect(&net, seed, &REACHABLE, proof);
+        let mut outsider = BlobRequester::connect(&net, seed, &REACHABLE, proof);
         for host in REACHABLE {
             // No client has asked for the third, so the sentry and the full node fetch it for this peer.
             for model in [&files.model, &stored.model, &unused.model] {
@@ -224,7 +226,7 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
 
     // The control. It is a thief from the moment at which bob has replaced the key.
     let mut sentry =
-        Requester::connect(&net, 53, &REACHABLE, Some(("bob", &session_key_of("bob"))));
+        BlobRequester::connect(&net, 53, &REACHABLE, Some(("bob", &session_key_of("bob"))));
     for (host, files) in pieces {
         sentry.assert_gets(host, weights(files), &files.file);
     }
@@ -273,7 +275,12 @@ fn assert_outsider_is_refused(net: &Cluster, node: &str, files: &JobFiles) {
 }
 
 /// Requests every route and page that can be read, with each hash of a model.
-fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, search: &Search<()>) {
+fn assert_no_route_has_weights(
+    net: &Cluster,
+    node: &str,
+    files: &JobFiles,
+    search: &ByteSearch<()>,
+) {
     let root = files.model.root();
     let hash = files.model.file.sha256;
     let request = |caller, path: &str| {
@@ -282,7 +289,7 @@ fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, sear
         (status, String::from_utf8_lossy(&response).into_owned())
     };
     let rows = route_table::rows();
-    for caller in [Caller::Anonymous, Caller::Operator, Caller::Monitor] {
+    for caller in [CallerKind::Anonymous, CallerKind::Operator, CallerKind::Monitor] {
         let rows = rows.iter().filter(|row| {
             row.method == "GET" && row.listener == caller.listener() && row.path != "/v1/events"
         });
@@ -295,7 +302,7 @@ fn assert_no_route_has_weights(net: &Cluster, node: &str, files: &JobFiles, sear
         }
     }
     let accounts = [OUTSIDER, "client-0", "operator-alice"].map(|it| Client::at(net, it, node));
-    for caller in accounts.iter().map(Caller::Account).chain([Caller::Anonymous]) {
+    for caller in accounts.iter().map(CallerKind::Account).chain([CallerKind::Anonymous]) {
         let (status, response) = request(caller, &format!("/v1/blobs/{hash}"));
         assert!(status == 403 && response.contains("model.private"), "{node}: {response}");
         let (status, response) = request(caller, &format!("/v1/models/{root}"));
@@ -335,8 +342,8 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     let (job, bundle) =
         std::iter::repeat_with(&submit).find(|(job, _)| state_of_dave(job).is_some()).unwrap();
     let key = session_key_of("dave");
-    let mut inside = Requester::connect(&net, INSIDE, &[SENTRY], Some(("dave", &key)));
-    let mut outside = Requester::connect(&net, 55, &["alice", SENTRY], Some(("dave", &key)));
+    let mut inside = BlobRequester::connect(&net, INSIDE, &[SENTRY], Some(("dave", &key)));
+    let mut outside = BlobRequester::connect(&net, 55, &["alice", SENTRY], Some(("dave", &key)));
     let input = BlobRequest::input(job.id, 1);
     for (request, bytes) in [(weights(&model), &model.file), (input, &bundle)] {
         inside.assert_gets(SENTRY, request, bytes);

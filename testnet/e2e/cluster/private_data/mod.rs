@@ -31,8 +31,8 @@ use palisade_sdk::npy;
 use serde_json::Value;
 
 use self::network::{FULL, Topology};
-use self::requests::{Caller, fetch, grant, grant_header};
-use self::search::Search;
+use self::requests::{CallerKind, fetch, grant, grant_header};
+use self::search::ByteSearch;
 
 const TOPOLOGY: Topology = Topology {
     access: "open",
@@ -55,7 +55,7 @@ const BLOBS: &str = "data/blobs";
 const OUTPUTS: &str = "data/attestations";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Private {
+enum PrivateValueKind {
     /// In input and output.
     Mark,
     /// Only in the input.
@@ -69,13 +69,14 @@ enum Private {
     Grant,
 }
 
-const OF_INPUT: [Private; 3] = [Private::Mark, Private::Secret, Private::Hash];
-const OF_OUTPUT: [Private; 2] = [Private::Mark, Private::Salt];
+const OF_INPUT: [PrivateValueKind; 3] =
+    [PrivateValueKind::Mark, PrivateValueKind::Secret, PrivateValueKind::Hash];
+const OF_OUTPUT: [PrivateValueKind; 2] = [PrivateValueKind::Mark, PrivateValueKind::Salt];
 
 /// A private value of a job.
-type Label = (JobId, Private);
+type PrivateValueLabel = (JobId, PrivateValueKind);
 /// Private values, each with the node and the directory or file that has it.
-type Findings = BTreeSet<(String, String, Label)>;
+type FoundValues = BTreeSet<(String, String, PrivateValueLabel)>;
 
 struct MarkedJob {
     id: JobId,
@@ -115,16 +116,16 @@ impl MarkedJob {
         file.chunks.iter().copied().chain([file.sha256])
     }
 
-    fn private_values(&self) -> impl Iterator<Item = (Label, Vec<u8>)> {
+    fn private_values(&self) -> impl Iterator<Item = (PrivateValueLabel, Vec<u8>)> {
         let secret = JobSecret::of_bundle(&self.files.bundle).unwrap();
         let values = [
-            (Private::Mark, self.mark.to_vec()),
-            (Private::Secret, secret.0.to_vec()),
-            (Private::Salt, secret.response_salt(&self.id, 0).0.to_vec()),
-            (Private::RequestSalt, secret.request_salt(&self.id, 0).0.to_vec()),
-            (Private::Grant, self.grant.signature.0.to_vec()),
+            (PrivateValueKind::Mark, self.mark.to_vec()),
+            (PrivateValueKind::Secret, secret.0.to_vec()),
+            (PrivateValueKind::Salt, secret.response_salt(&self.id, 0).0.to_vec()),
+            (PrivateValueKind::RequestSalt, secret.request_salt(&self.id, 0).0.to_vec()),
+            (PrivateValueKind::Grant, self.grant.signature.0.to_vec()),
         ];
-        let hashes = self.hashes().map(|hash| (Private::Hash, hash.0.to_vec()));
+        let hashes = self.hashes().map(|hash| (PrivateValueKind::Hash, hash.0.to_vec()));
         values.into_iter().chain(hashes).map(|(kind, value)| ((self.id, kind), value))
     }
 
@@ -132,20 +133,20 @@ impl MarkedJob {
         &self,
         nodes: impl IntoIterator<Item = &'a str>,
         place: &str,
-        kinds: &[Private],
-    ) -> Findings {
+        kinds: &[PrivateValueKind],
+    ) -> FoundValues {
         let at_node = |node: &'a str| {
             kinds.iter().map(move |kind| (node.to_owned(), place.to_owned(), (self.id, *kind)))
         };
         nodes.into_iter().flat_map(at_node).collect()
     }
 
-    fn outputs(&self) -> Findings {
+    fn outputs(&self) -> FoundValues {
         self.at(self.seats(), OUTPUTS, &OF_OUTPUT)
     }
 
     /// Where the input must be while the job runs. Seats keep a small one in memory.
-    fn inputs(&self) -> Findings {
+    fn inputs(&self) -> FoundValues {
         if self.files.bundle.len() > UPLOADED_BYTES {
             self.at(self.seats().chain([FULL]), BLOBS, &OF_INPUT)
         } else {
@@ -154,7 +155,7 @@ impl MarkedJob {
     }
 
     /// Where the input may be as well: a seat downloads a small one if no push arrives in time.
-    fn downloads(&self) -> Findings {
+    fn downloads(&self) -> FoundValues {
         self.at(self.seats(), BLOBS, &OF_INPUT)
     }
 }
@@ -182,9 +183,10 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
             }
         }
     }
-    let search = Search::new(jobs.iter().flat_map(MarkedJob::private_values));
-    let all =
-        |places: fn(&MarkedJob) -> Findings| jobs.iter().flat_map(places).collect::<Findings>();
+    let search = ByteSearch::new(jobs.iter().flat_map(MarkedJob::private_values));
+    let all = |findings_of: fn(&MarkedJob) -> FoundValues| {
+        jobs.iter().flat_map(findings_of).collect::<FoundValues>()
+    };
     let inputs = all(MarkedJob::inputs);
     let outputs = all(MarkedJob::outputs);
     let stored = &inputs | &outputs;
@@ -217,7 +219,7 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
     TOPOLOGY
         .configure(&net, |_, config| config.storage.output_retention.0 = Duration::from_secs(1));
     net.start_again(&[]);
-    wait_for_disks(&net, &search, &outputs, Findings::is_empty);
+    wait_for_disks(&net, &search, &outputs, FoundValues::is_empty);
     assert_eq!(fetch_output(&net, FULL, &jobs[0]).0, 404);
     wait_for_audit_records(&net, &inputs, &outputs);
     step("the outputs are deleted, and all deletions audited");
@@ -225,25 +227,25 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
 
 fn fetch_output(net: &Cluster, node: &str, job: &MarkedJob) -> (u16, Vec<u8>) {
     let path = format!("/v1/jobs/{}/output", job.id);
-    fetch(net, node, Caller::Anonymous, &path, &grant_header(&job.grant))
+    fetch(net, node, CallerKind::Anonymous, &path, &grant_header(&job.grant))
 }
 
 /// Searches the whole testnet, with the homes and logs of all nodes, until `is_done`. Each search must
 /// find only what is `allowed`.
 fn wait_for_disks(
     net: &Cluster,
-    search: &Search<Label>,
-    allowed: &Findings,
-    is_done: impl Fn(&Findings) -> bool,
+    search: &ByteSearch<PrivateValueLabel>,
+    allowed: &FoundValues,
+    is_done: impl Fn(&FoundValues) -> bool,
 ) {
-    let place = |(path, label): (std::path::PathBuf, Label)| {
+    let place = |(path, label): (std::path::PathBuf, PrivateValueLabel)| {
         let mut parts = path.strip_prefix("nodes").unwrap_or(Path::new("")).iter();
         let node = parts.next().unwrap_or_default().to_string_lossy().into_owned();
         let mut known = [SAVED_INPUTS, BLOBS, OUTPUTS].into_iter();
         let directory = known.find(|directory| parts.as_path().starts_with(directory));
         (node, directory.unwrap_or(arg(&path)).to_owned(), label)
     };
-    let mut found = Findings::new();
+    let mut found = FoundValues::new();
     let done = poll(WAIT_TIMEOUT, || {
         let mut files = search.in_directory(&net.file(""));
         // The database is the sender's own copy.
@@ -256,13 +258,15 @@ fn wait_for_disks(
 }
 
 /// Requests every route and page that can be read, from the accepting node and from a seat.
-fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
+fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &ByteSearch<PrivateValueLabel>) {
     // One job of each kind in which that seat takes part.
     let jobs: Vec<_> = jobs.iter().filter(|job| job.seats().any(|seat| seat == HIDDEN)).collect();
     let [other, auditor] = ["client-1", AUDITOR].map(|account| Client::new(net, account));
-    let accounts = [&other, &auditor].map(Caller::Account);
+    let accounts = [&other, &auditor].map(CallerKind::Account);
     let rows = route_table::rows();
-    for caller in [Caller::Anonymous, Caller::Operator, Caller::Monitor].into_iter().chain(accounts)
+    for caller in [CallerKind::Anonymous, CallerKind::Operator, CallerKind::Monitor]
+        .into_iter()
+        .chain(accounts)
     {
         let rows =
             rows.iter().filter(|row| row.method == "GET" && row.listener == caller.listener());
@@ -270,7 +274,7 @@ fn search_responses(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
             let (pattern, values) = requests_to(net, &row.path, &jobs);
             for (node, value) in values.iter().flat_map(|value| [(FULL, value), (HIDDEN, value)]) {
                 let lines = match (caller, value.parse()) {
-                    (Caller::Account(client), Ok(job)) => grant_header(&grant(client, job)),
+                    (CallerKind::Account(client), Ok(job)) => grant_header(&grant(client, job)),
                     _ => String::new(),
                 };
                 let path = pattern.replace("{}", value);
@@ -324,14 +328,14 @@ fn requests_to(net: &Cluster, route: &str, jobs: &[&MarkedJob]) -> (String, Vec<
 }
 
 /// Searches all blocks and events.
-fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
+fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &ByteSearch<PrivateValueLabel>) {
     let manifests =
         jobs.iter().map(|job| (job.id, job.files.input.reference().manifest.0.to_vec()));
     let ids = jobs.iter().map(|job| (job.id, job.id.as_bytes().to_vec()));
-    let public = Search::new(manifests.chain(ids));
+    let public = ByteSearch::new(manifests.chain(ids));
     let auditor = Client::new(net, AUDITOR);
     let mut sources = vec![requests::blocks(net, "alice")];
-    for (node, caller) in [(FULL, Caller::Anonymous), (HIDDEN, Caller::Account(&auditor))] {
+    for (node, caller) in [(FULL, CallerKind::Anonymous), (HIDDEN, CallerKind::Account(&auditor))] {
         sources.push(requests::events(net, node, caller, jobs.len()));
     }
     for bytes in sources {
@@ -342,9 +346,9 @@ fn search_chain(net: &Cluster, jobs: &[MarkedJob], search: &Search<Label>) {
 
 /// Waits until the audit log of each node counts the inputs that were found on its disk, and has a
 /// record for its outputs.
-fn wait_for_audit_records(net: &Cluster, inputs: &Findings, outputs: &Findings) {
+fn wait_for_audit_records(net: &Cluster, inputs: &FoundValues, outputs: &FoundValues) {
     let mut expected = BTreeMap::<(&str, &str), u64>::new();
-    for (node, ..) in inputs.iter().filter(|(.., (_, kind))| *kind == Private::Secret) {
+    for (node, ..) in inputs.iter().filter(|(.., (_, kind))| *kind == PrivateValueKind::Secret) {
         *expected.entry((node, "inputs_deleted")).or_default() += 1;
     }
     expected.extend(outputs.iter().map(|(node, ..)| ((node.as_str(), "outputs_deleted"), 1)));

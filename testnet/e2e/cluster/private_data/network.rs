@@ -10,8 +10,8 @@ use palisade_testnet::address_slot::SLOTS;
 use palisade_testnet::files::NetDir;
 use palisade_testnet::home::{KeySource, NodeKeys};
 use palisade_testnet::manifest::Manifest;
-use palisade_testnet::plan::{Plan, PlannedNode};
-use palisade_testnet::setup::Setup;
+use palisade_testnet::plan::{NetPlan, PlannedNode};
+use palisade_testnet::setup::NetSetup;
 
 const NET_NAME: &str = "private";
 pub(super) const SENTRY: &str = "sentry";
@@ -53,7 +53,7 @@ impl Topology {
         );
         let dir = NetDir::at(net.file(""));
         let manifest = Manifest::parse(&manifest).unwrap();
-        let mut plan = Setup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
+        let mut plan = NetSetup::local(NET_NAME, &dir, &manifest, *SLOTS.start()).write().unwrap();
         for name in [SENTRY, FULL] {
             add_node(&dir, &mut plan, name);
         }
@@ -110,7 +110,7 @@ impl Topology {
 }
 
 /// Adds a node that is no validator, with a copy of alice's configuration.
-fn add_node(dir: &NetDir, plan: &mut Plan, name: &str) {
+fn add_node(dir: &NetDir, plan: &mut NetPlan, name: &str) {
     let home = Home::at(dir.home(name));
     home.create(&std::fs::read(dir.file("genesis.toml")).unwrap()).unwrap();
     std::fs::copy(Home::at(dir.home("alice")).config_file(), home.config_file()).unwrap();

@@ -8,12 +8,12 @@ use palisade_fixtures::cli::number;
 use palisade_fixtures::client::{Client, get};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
 use palisade_fixtures::http::connect_from;
-use palisade_fixtures::signing::Signing;
+use palisade_fixtures::signing::SignedParts;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::output_grant::OutputGrant;
 
 #[derive(Clone, Copy)]
-pub(super) enum Caller<'a> {
+pub(super) enum CallerKind<'a> {
     Anonymous,
     /// Signs its requests.
     Account(&'a Client),
@@ -23,7 +23,7 @@ pub(super) enum Caller<'a> {
     Monitor,
 }
 
-impl Caller<'_> {
+impl CallerKind<'_> {
     /// The name of its listener in the route table.
     pub(super) const fn listener(self) -> &'static str {
         match self {
@@ -49,22 +49,22 @@ impl<T: Read + Write> Stream for T {}
 fn send(
     net: &Cluster,
     node: &str,
-    caller: Caller<'_>,
+    caller: CallerKind<'_>,
     path: &str,
     lines: &str,
 ) -> impl Read + use<> {
     // Each address has a rate limit of its own.
     static SOURCE: AtomicU8 = AtomicU8::new(0);
     let endpoint = net.endpoint(node);
-    let url = if matches!(caller, Caller::Monitor) { &endpoint.metrics } else { &endpoint.api };
+    let url = if matches!(caller, CallerKind::Monitor) { &endpoint.metrics } else { &endpoint.api };
     let host = url.split('/').nth(2).unwrap();
     let mut head = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{lines}");
-    if let Caller::Account(client) = caller {
-        let signed = Signing::new("GET", host, path).headers(&client.key, &client.chain, &[]);
+    if let CallerKind::Account(client) = caller {
+        let signed = SignedParts::new("GET", host, path).headers(&client.key, &client.chain, &[]);
         head.extend(signed.map(|(name, value)| format!("{name}: {value}\r\n")));
     }
     let mut stream: Box<dyn Stream> = match caller {
-        Caller::Operator => Box::new(
+        CallerKind::Operator => Box::new(
             UnixStream::connect(net.file(&format!("nodes/{node}/run/admin.sock"))).unwrap(),
         ),
         _ => {
@@ -80,7 +80,7 @@ fn send(
 pub(super) fn fetch(
     net: &Cluster,
     node: &str,
-    caller: Caller<'_>,
+    caller: CallerKind<'_>,
     path: &str,
     lines: &str,
 ) -> (u16, Vec<u8>) {
@@ -95,7 +95,7 @@ pub(super) fn fetch(
 }
 
 /// The stream of events from the first block until this many jobs are settled.
-pub(super) fn events(net: &Cluster, node: &str, caller: Caller<'_>, jobs: usize) -> Vec<u8> {
+pub(super) fn events(net: &Cluster, node: &str, caller: CallerKind<'_>, jobs: usize) -> Vec<u8> {
     let mut stream = send(net, node, caller, "/v1/events", "Last-Event-ID: 0-0\r\n");
     let mut events = Vec::new();
     let mut part = vec![0; 64 << 10];
@@ -112,7 +112,7 @@ pub(super) fn blocks(net: &Cluster, node: &str) -> Vec<u8> {
     let block = |height: u64| {
         let path = format!("/v1/blocks/{height}");
         let accept = "Accept: application/octet-stream\r\n";
-        let (status, response) = fetch(net, node, Caller::Anonymous, &path, accept);
+        let (status, response) = fetch(net, node, CallerKind::Anonymous, &path, accept);
         assert_eq!(status, 200, "{path}");
         response
     };

@@ -11,12 +11,12 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE};
 const LZ4_BYTES_MAX: usize = 1 << 20;
 
 /// Values of at least 17 bytes, each with a label `L`.
-pub(super) struct Search<L> {
+pub(super) struct ByteSearch<L> {
     /// The encodings of their beginnings, by the first two bytes.
     patterns: Vec<Vec<(Vec<u8>, L)>>,
 }
 
-impl<L: Copy + Ord> Search<L> {
+impl<L: Copy + Ord> ByteSearch<L> {
     pub(super) fn new(values: impl IntoIterator<Item = (L, Vec<u8>)>) -> Self {
         let mut patterns = vec![Vec::new(); 1 << 16];
         for (label, value) in values {
@@ -110,7 +110,7 @@ fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
         let mut goes_on = first == 15;
         while goes_on {
             let byte = *rest.split_off_first()?;
-            length = length + usize::from(byte);
+            length += usize::from(byte);
             goes_on = byte == 255;
         }
         Some(length)
@@ -137,7 +137,7 @@ fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
 #[test]
 fn the_search_finds_each_encoding() {
     let value: Vec<u8> = (0xe0..=0xff).collect();
-    let search = Search::new([((), value.clone())]);
+    let search = ByteSearch::new([((), value.clone())]);
     let shifted = |shift: usize| [&[7; 2][..shift], &value].concat();
     let mut texts = vec![hex::encode(&value), format!("{value:?}")];
     texts.extend((0..3).map(|shift| BASE64_STANDARD.encode(shifted(shift))));

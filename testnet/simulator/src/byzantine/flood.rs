@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Height, Round};
@@ -14,7 +14,7 @@ use palisade_protocol::vote::{
 };
 
 use crate::app::App;
-use crate::keys::Purpose;
+use crate::keys::KeyPurpose;
 use crate::world::{WireMessage, World};
 
 /// Maximum number of messages that a flooding node sends in each `BYZANTINE_INTERVAL`.
@@ -52,7 +52,7 @@ impl<A: App> World<A> {
         let block = Some(self.random_block_id());
         let round = Round(u32::try_from(self.rng.below(14)).unwrap_or(0));
         let member = self.rng.index(self.plan.members);
-        let signer = self.keys.public(Purpose::Consensus, member);
+        let signer = self.keys.public(KeyPurpose::Consensus, member);
         Vote { kind, height, round, block, signer }
     }
 
@@ -60,7 +60,7 @@ impl<A: App> World<A> {
     fn send_forged_vote(&mut self, node: usize, to: usize, height: Height) {
         let message = self.random_vote(height);
         let signature = Signature([9; 64]);
-        self.send_to(node, to, &Outgoing::Vote(Signed { message, signature }));
+        self.send_to(node, to, &OutgoingMessage::Vote(Signed { message, signature }));
     }
 
     /// Sends a vote that the node has signed correctly, for a random round of `height` or of one of
@@ -68,9 +68,9 @@ impl<A: App> World<A> {
     fn send_future_vote(&mut self, node: usize, to: usize, height: Height) {
         let ahead = self.rng.below(5);
         let mut message = self.random_vote(height.plus(ahead));
-        message.signer = self.keys.public(Purpose::Consensus, self.plan.member_of(node));
+        message.signer = self.keys.public(KeyPurpose::Consensus, self.plan.member_of(node));
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
-        self.send_to(node, to, &Outgoing::Vote(signed));
+        self.send_to(node, to, &OutgoingMessage::Vote(signed));
     }
 
     /// Sends an unrequested block whose bytes do not match its id.
@@ -84,7 +84,7 @@ impl<A: App> World<A> {
         let members = 0..self.plan.members;
         let mut signatures: Vec<_> = members
             .map(|member| CertificateSignature {
-                signer: self.keys.public(Purpose::Consensus, member),
+                signer: self.keys.public(KeyPurpose::Consensus, member),
                 signature: Signature([3; 64]),
             })
             .collect();
@@ -114,7 +114,7 @@ impl<A: App> World<A> {
             block: self.random_block_id(),
             signatures: self.invalid_signatures(),
         };
-        self.send_to(node, to, &Outgoing::Certificate(Certificate::Polka(polka)));
+        self.send_to(node, to, &OutgoingMessage::Certificate(Certificate::Polka(polka)));
     }
 
     /// Sends a signed proposal of a block that does not exist.
@@ -125,9 +125,9 @@ impl<A: App> World<A> {
             pol_round: None,
             block: self.random_block_id(),
             body: BodyPlace::Separate,
-            signer: self.keys.public(Purpose::Consensus, self.plan.member_of(node)),
+            signer: self.keys.public(KeyPurpose::Consensus, self.plan.member_of(node)),
         };
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
-        self.send_to(node, to, &Outgoing::Proposal(signed, None));
+        self.send_to(node, to, &OutgoingMessage::Proposal(signed, None));
     }
 }

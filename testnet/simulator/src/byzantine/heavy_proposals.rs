@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 use palisade_protocol::block::{Block, Body, Header};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::signed::Signed;
@@ -12,7 +12,7 @@ use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::vote::{BodyPlace, Proposal};
 
 use crate::app::{App, Violation};
-use crate::plan::{Role, id_of};
+use crate::plan::{SimulatedRole, id_of};
 use crate::world::World;
 
 /// Number of rounds ahead for which peers accept messages (`ROUNDS_AHEAD_MAX` in `consensus`).
@@ -55,7 +55,7 @@ impl<A: App> World<A> {
                 signer: key.public(),
             };
             let signed = Signed::sign(message, &key, &chain);
-            self.publish(node, &Outgoing::Proposal(signed, None));
+            self.publish(node, &OutgoingMessage::Proposal(signed, None));
         }
     }
 
@@ -89,7 +89,7 @@ impl<A: App> World<A> {
         let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
         let current = machine.map(|machine| (machine.height(), machine.round()));
         let is_early = current.is_some_and(|current| current < (height, round));
-        if self.plan.role(node) == Role::Honest && is_early {
+        if self.plan.role(node) == SimulatedRole::Honest && is_early {
             let text =
                 format!("n{node} at {current:?} fetches or executes a block of {height}/{round}");
             self.fail(Violation::new("C", text));

@@ -4,8 +4,8 @@ use palisade_consensus::BlockValidity;
 use palisade_protocol::block::Block;
 
 use crate::app::App;
-use crate::keys::Purpose;
-use crate::plan::Role;
+use crate::keys::KeyPurpose;
+use crate::plan::SimulatedRole;
 use crate::world::World;
 
 /// Number of ways to corrupt a block.
@@ -16,7 +16,7 @@ impl<A: App> World<A> {
     /// field, or adds a malformed or duplicate transaction. Only the ledger checks transactions,
     /// so a simulation without it accepts an added one if the body hash matches.
     pub(crate) fn corrupt_block(&mut self, node: usize, mut block: Block) -> Block {
-        if self.plan.role(node) != Role::InvalidBody {
+        if self.plan.role(node) != SimulatedRole::InvalidBody {
             return block;
         }
         let random = self.random_block_id().0;
@@ -43,7 +43,7 @@ impl<A: App> World<A> {
             }
         }
         // Sign the header again, so that the corruption is the block's only defect.
-        let session = self.keys.secret(Purpose::Session, self.plan.member_of(node));
+        let session = self.keys.secret(KeyPurpose::Session, self.plan.member_of(node));
         block.header = block.header.signed(&session, &self.chain());
         block
     }
@@ -56,7 +56,7 @@ impl<A: App> World<A> {
         validity: BlockValidity,
     ) -> BlockValidity {
         match self.plan.role(node) {
-            Role::InvalidBody => BlockValidity::Valid { early_by_ms: 0 },
+            SimulatedRole::InvalidBody => BlockValidity::Valid { early_by_ms: 0 },
             _ => validity,
         }
     }

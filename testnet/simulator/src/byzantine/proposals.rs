@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 use palisade_protocol::block::Block;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::vote::{BodyPlace, Proposal};
 
 use crate::app::App;
-use crate::keys::Purpose;
+use crate::keys::KeyPurpose;
 use crate::world::World;
 
 impl<A: App> World<A> {
@@ -34,7 +34,7 @@ impl<A: App> World<A> {
         // re-proposing another builder's block. Then the ledger, if simulated, rejects the new
         // header signature; the two proposals are an equivocation all the same.
         second.header.time_ms.0 += 1;
-        let session = self.keys.secret(Purpose::Session, self.plan.member_of(node));
+        let session = self.keys.secret(KeyPurpose::Session, self.plan.member_of(node));
         second.header = second.header.signed(&session, &self.chain());
         let second_id = second.id();
         let bytes: Arc<[u8]> = second.to_bytes().into();
@@ -44,8 +44,8 @@ impl<A: App> World<A> {
         let message = Proposal { block: second_id, ..proposal.message };
         let signed = Signed::sign(message, &self.consensus_secret(node), &self.chain());
         let inline_block = (message.body == BodyPlace::Inline).then_some(bytes);
-        let original = Outgoing::Proposal(proposal.clone(), block.cloned());
-        let conflicting = Outgoing::Proposal(signed, inline_block);
+        let original = OutgoingMessage::Proposal(proposal.clone(), block.cloned());
+        let conflicting = OutgoingMessage::Proposal(signed, inline_block);
         for to in 0..self.nodes.len() {
             let choice = self.rng.below(10);
             if choice < 6 {

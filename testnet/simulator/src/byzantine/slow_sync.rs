@@ -5,7 +5,7 @@ use palisade_protocol::units::Height;
 
 use crate::app::App;
 use crate::time::Micros;
-use crate::world::{Event, WireMessage, World};
+use crate::world::{SimulationEvent, WireMessage, World};
 
 /// Delay of each answer. It is longer than a node may stay behind (`BEHIND_MAX` in
 /// `invariants/pace.rs`), so the syncing node must also ask other peers.
@@ -19,7 +19,7 @@ impl<A: App> World<A> {
         let node = self.nodes.get(server);
         let block = node.and_then(|node| node.blocks.get(&height).cloned());
         let wire = WireMessage::SyncResponse(height, block.into_iter().collect());
-        let deliver = Event::Deliver { from: server, to: client, wire };
+        let deliver = SimulationEvent::Deliver { from: server, to: client, wire };
         self.queue.put(self.now.plus(DELAY), deliver);
     }
 }

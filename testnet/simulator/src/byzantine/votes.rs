@@ -1,7 +1,7 @@
 //! Byzantine roles that sign conflicting votes for one round. `DoubleVote` sends both votes at
 //! once; `StaleRound` sends the second vote later.
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::vote::Vote;
 
@@ -23,8 +23,8 @@ impl<A: App> World<A> {
     /// Sends each node the original vote (40 %), a conflicting one (50 %) or both (10 %). Always
     /// returns true: the caller must not send the vote again.
     pub(super) fn vote_twice(&mut self, node: usize, vote: &Signed<Vote>) -> bool {
-        let conflicting = Outgoing::Vote(self.conflicting_vote(node, &vote.message));
-        let vote = Outgoing::Vote(vote.clone());
+        let conflicting = OutgoingMessage::Vote(self.conflicting_vote(node, &vote.message));
+        let vote = OutgoingMessage::Vote(vote.clone());
         for to in 0..self.nodes.len() {
             let choice = self.rng.below(10);
             if choice < 5 {
@@ -57,6 +57,6 @@ impl<A: App> World<A> {
             vote
         };
         let to = self.random_node();
-        self.send_to(node, to, &Outgoing::Vote(message));
+        self.send_to(node, to, &OutgoingMessage::Vote(message));
     }
 }

@@ -1,7 +1,7 @@
 //! Byzantine role `Withhold`: the node sends each consensus message to only some of its peers.
 //! It also ignores block requests (`serve_block` in `world/deliver.rs`).
 
-use palisade_consensus::Outgoing;
+use palisade_consensus::OutgoingMessage;
 
 use crate::app::App;
 use crate::world::World;
@@ -9,11 +9,11 @@ use crate::world::World;
 impl<A: App> World<A> {
     /// Sends the message to a random subset of the nodes. Always returns true: the caller must not
     /// send it again.
-    pub(super) fn withhold(&mut self, node: usize, message: &Outgoing) -> bool {
+    pub(super) fn withhold(&mut self, node: usize, message: &OutgoingMessage) -> bool {
         let sent_permille = match message {
-            Outgoing::Proposal(..) => 300,
-            Outgoing::Vote(_) => 600,
-            Outgoing::Certificate(_) => 100,
+            OutgoingMessage::Proposal(..) => 300,
+            OutgoingMessage::Vote(_) => 600,
+            OutgoingMessage::Certificate(_) => 100,
         };
         for to in 0..self.nodes.len() {
             if self.rng.chance_permille(sent_permille) {

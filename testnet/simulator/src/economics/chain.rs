@@ -18,13 +18,13 @@ use palisade_protocol::tx::{Heartbeat, KeyKind, RegisterModel, SubmitJob, Tx, Tx
 use palisade_protocol::units::{Amount, Fuel, Round, TimeMs};
 
 use crate::genesis::genesis;
-use crate::keys::{Keyring, Purpose, Signatures};
+use crate::keys::{KeyPurpose, Keyring, Signatures};
 
 const CLIENT_BALANCE: Amount = Amount::pal(10_000_000);
 
 /// Who signs a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Signer {
+pub(super) enum TxSigner {
     /// An honest client.
     Ordinary,
     /// An honest client that pays the suggested priority fee.
@@ -37,14 +37,14 @@ pub(super) enum Signer {
     Session(usize),
 }
 
-impl Signer {
-    const fn key(self) -> (Purpose, usize) {
+impl TxSigner {
+    const fn key(self) -> (KeyPurpose, usize) {
         match self {
-            Self::Ordinary => (Purpose::Client, 0),
-            Self::Urgent => (Purpose::Client, 1),
-            Self::Attacker(index) => (Purpose::Client, 2 + index),
-            Self::Operator(index) => (Purpose::Operator, index),
-            Self::Session(index) => (Purpose::Session, index),
+            Self::Ordinary => (KeyPurpose::Client, 0),
+            Self::Urgent => (KeyPurpose::Client, 1),
+            Self::Attacker(index) => (KeyPurpose::Client, 2 + index),
+            Self::Operator(index) => (KeyPurpose::Operator, index),
+            Self::Session(index) => (KeyPurpose::Session, index),
         }
     }
 }
@@ -92,7 +92,7 @@ fn members(genesis: &Genesis, clients: usize) -> Result<Vec<GenesisMember>, Stri
         .collect()
 }
 
-pub(super) struct Chain {
+pub(super) struct LedgerChain {
     pub(super) state: State,
     pub(super) keys: Keyring,
     /// In the order of their keys.
@@ -101,12 +101,12 @@ pub(super) struct Chain {
     pub(super) absent: Vec<ValidatorId>,
     pub(super) attackers: Vec<Address>,
     /// The transactions that wait for a block. They get their nonces when one is built.
-    pub(super) pending: Vec<(Signer, TxBody)>,
+    pub(super) pending: Vec<(TxSigner, TxBody)>,
     /// The most bytes of transactions in one block so far.
     pub(super) block_bytes_max: usize,
 }
 
-impl Chain {
+impl LedgerChain {
     pub(super) fn new(setup: ChainSetup) -> Result<Self, String> {
         let ChainSetup { seed, bonds, params, reward_pool, attacker_accounts } = setup;
         let keys = Keyring::new(seed, Signatures::Simulated);
@@ -130,7 +130,7 @@ impl Chain {
         })
     }
 
-    pub(super) fn address(&self, signer: Signer) -> Address {
+    pub(super) fn address(&self, signer: TxSigner) -> Address {
         let (purpose, index) = signer.key();
         self.keys.public(purpose, index).address()
     }
@@ -153,37 +153,37 @@ impl Chain {
     }
 
     /// The id that this job gets as the client's next transaction.
-    pub(super) fn job_id(&self, client: Signer, spec: &JobSpec) -> JobId {
+    pub(super) fn job_id(&self, client: TxSigner, spec: &JobSpec) -> JobId {
         let address = self.address(client);
         let pending = self.pending.iter().filter(|(signer, _)| *signer == client).count();
         let nonce = self.state.account(&address).nonce + pending as u64;
         spec.job_id(&self.state.chain_id(), &address, nonce)
     }
 
-    pub(super) fn send(&mut self, signer: Signer, body: TxBody) {
+    pub(super) fn send(&mut self, signer: TxSigner, body: TxBody) {
         self.pending.push((signer, body));
     }
 
-    pub(super) fn submit(&mut self, client: Signer, spec: JobSpec) {
+    pub(super) fn submit(&mut self, client: TxSigner, spec: JobSpec) {
         let spec = JobSpec { max_price: self.state.price_min(&spec), ..spec };
         self.send(client, TxBody::SubmitJob(SubmitJob { spec }));
     }
 
     /// Pushes a model at any price. There is no file to prove, so hosts confirm every claim.
-    pub(super) fn register(&mut self, payer: Signer, model: ManifestRef) {
+    pub(super) fn register(&mut self, payer: TxSigner, model: ManifestRef) {
         let body = RegisterModel { model, file_proof: Digest::ZERO, max_price: CLIENT_BALANCE };
         self.send(payer, TxBody::RegisterModel(body));
     }
 
     /// Signs transactions with the least fees, and with consecutive nonces for each account.
-    fn sign(&self, offered: &[(Signer, TxBody)]) -> Vec<Verified<Tx>> {
+    fn sign(&self, offered: &[(TxSigner, TxBody)]) -> Vec<Verified<Tx>> {
         let chain = self.state.chain_id();
         let mut nonces = BTreeMap::new();
-        let sign = |(signer, body): &(Signer, TxBody)| {
+        let sign = |(signer, body): &(TxSigner, TxBody)| {
             let (purpose, index) = signer.key();
             let key = self.keys.secret(purpose, index);
             let mut tx = Tx::of_account(key.public(), 0, self.state.height().next(), body.clone());
-            if purpose == Purpose::Session {
+            if purpose == KeyPurpose::Session {
                 tx.key_kind = KeyKind::Session;
                 tx.fee = Amount::ZERO;
             } else {
@@ -202,7 +202,7 @@ impl Chain {
         let keys = &self.keys;
         let head = self.state.head();
         let consensus = keys.consensus(index, 0);
-        let session = keys.secret(Purpose::Session, index);
+        let session = keys.secret(KeyPurpose::Session, index);
         let id = self.validators[index];
         let block = (head.height, head.block);
         Heartbeat::sign(&self.state.chain_id(), &id, block, &consensus, &session)
@@ -230,7 +230,7 @@ impl Chain {
     pub(super) fn add_block(
         &mut self,
         after: TimeMs,
-        offered: Vec<(Signer, TxBody)>,
+        offered: Vec<(TxSigner, TxBody)>,
     ) -> Result<Vec<Event>, String> {
         let state = &self.state;
         let (index, round) = self.builder_and_round()?;
@@ -253,7 +253,7 @@ impl Chain {
             }
         }
         for (index, (signer, body)) in offered.into_iter().enumerate() {
-            if matches!(signer, Signer::Ordinary | Signer::Urgent)
+            if matches!(signer, TxSigner::Ordinary | TxSigner::Urgent)
                 && !selection.taken.contains(&index)
             {
                 self.pending.push((signer, body));
@@ -261,7 +261,7 @@ impl Chain {
         }
         let txs: Vec<_> = selection.taken.iter().map(|index| pool[*index].clone()).collect();
         self.block_bytes_max = self.block_bytes_max.max(txs.iter().map(|tx| tx.byte_len()).sum());
-        let session = self.keys.secret(Purpose::Session, index);
+        let session = self.keys.secret(KeyPurpose::Session, index);
         let builder = BuilderKeys { id, session: &session };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
         let header = state.header_for(&body, (builder, round), time);

@@ -10,10 +10,10 @@ use palisade_protocol::units::Amount;
 use serde::Serialize;
 
 use super::RUN_COST_PERMILLE;
-use super::chain::{ChainSetup, Signer, model};
+use super::chain::{ChainSetup, TxSigner, model};
 use super::downloads::FAST_SOURCE;
-use super::network::Network;
-use super::strategy::{Conduct, Group};
+use super::network::JobNetwork;
+use super::strategy::{AttackerBehaviour, ValidatorGroup};
 
 const VALIDATORS: usize = 16;
 const MIB: u64 = 1 << 20;
@@ -28,23 +28,27 @@ const REWARD_DIVISOR: u64 = 25;
 const POOL_REST: Amount = Amount(1_000);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Attack {
+pub(super) struct ChurnAttack {
     pub(super) name: &'static str,
     /// The attacker's validators, if it has any.
-    group: Option<Group>,
+    group: Option<ValidatorGroup>,
     /// What the chain charges for sending a MiB to one validator, in thousandths of the preset's price.
     pub(super) price_permille: u64,
 }
 
-pub(super) const ATTACKS: [Attack; 3] = {
-    let outsider = Attack { name: "without a validator", group: None, price_permille: 1_000 };
+pub(super) const ATTACKS: [ChurnAttack; 3] = {
+    let outsider = ChurnAttack { name: "without a validator", group: None, price_permille: 1_000 };
     [
         outsider,
-        Attack { name: "with a third of them", group: Some(Group::Third), ..outsider },
+        ChurnAttack {
+            name: "with a third of them",
+            group: Some(ValidatorGroup::Third),
+            ..outsider
+        },
         // The fee counts validators and the rewards follow the stake, so this gets most back for each download.
-        Attack {
+        ChurnAttack {
             name: "a third of the stake in one",
-            group: Some(Group::ThirdUnsplit),
+            group: Some(ValidatorGroup::ThirdUnsplit),
             ..outsider
         },
     ]
@@ -62,29 +66,29 @@ pub(super) struct ChurnRow {
     pub(super) honest_cost: i64,
 }
 
-impl Attack {
+impl ChurnAttack {
     pub(super) fn play(&self, seed: u64) -> Result<ChurnRow, String> {
-        let (members, bonds) = self.group.unwrap_or(Group::One).bonds(VALIDATORS);
+        let (members, bonds) = self.group.unwrap_or(ValidatorGroup::One).bonds(VALIDATORS);
         let members = self.group.map_or(0, |_| members);
         let honest_validators = (bonds.len() - members) as u64;
         let mut setup = ChainSetup::new(seed, bonds);
         let mib_price = setup.params.byte_price_per_mib;
         setup.params.byte_price_per_mib = mib_price.share(self.price_permille, 1_000);
         setup.params.reward_divisor = REWARD_DIVISOR;
-        let mut network = Network::new(setup, members, Conduct::HONEST)?;
-        let attacker = network.chain.address(Signer::Attacker(0));
+        let mut network = JobNetwork::new(setup, members, AttackerBehaviour::HONEST)?;
+        let attacker = network.chain.address(TxSigner::Attacker(0));
         let balance_before = network.chain.state.balance(&attacker);
         let wealth_before = network.attacker_wealth();
 
         for number in 0..ROUNDS {
             let model = model(MODEL_MIB * MIB, number);
             let root = model.model_root();
-            network.chain.register(Signer::Attacker(0), model);
+            network.chain.register(TxSigner::Attacker(0), model);
             network.hosts.downloads.offer(model, FAST_SOURCE);
             network.run_until(|chain| chain.state.is_ready(&root))?;
             network
                 .chain
-                .send(Signer::Attacker(0), TxBody::RemoveModel(RemoveModel { model: root }));
+                .send(TxSigner::Attacker(0), TxBody::RemoveModel(RemoveModel { model: root }));
             network.run_until(|chain| chain.state.models.is_empty())?;
         }
         network.run_until(|chain| chain.state.pools().reward_pool <= POOL_REST)?;

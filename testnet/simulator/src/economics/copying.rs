@@ -4,26 +4,26 @@
 use palisade_protocol::params::Access;
 use serde::Serialize;
 
-use super::chain::Signer;
+use super::chain::TxSigner;
 use super::play_batches;
-use super::stats::Sample;
-use super::strategy::{Behaviour, Group, Strategy};
+use super::stats::Observations;
+use super::strategy::{SeatTactic, Strategy, ValidatorGroup};
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Case {
+pub(super) struct CopyingCase {
     access: Access,
     validators: usize,
-    group: Group,
+    group: ValidatorGroup,
 }
 
-/// Members have equal power, so `Group::Third` is five of sixteen there.
-pub(super) const CASES: [Case; 6] = [
-    Case { access: Access::Open, validators: 4, group: Group::One },
-    Case { access: Access::Open, validators: 16, group: Group::One },
-    Case { access: Access::Open, validators: 16, group: Group::Third },
-    Case { access: Access::Members, validators: 4, group: Group::One },
-    Case { access: Access::Members, validators: 16, group: Group::One },
-    Case { access: Access::Members, validators: 16, group: Group::Third },
+/// Members have equal power, so `ValidatorGroup::Third` is five of sixteen there.
+pub(super) const CASES: [CopyingCase; 6] = [
+    CopyingCase { access: Access::Open, validators: 4, group: ValidatorGroup::One },
+    CopyingCase { access: Access::Open, validators: 16, group: ValidatorGroup::One },
+    CopyingCase { access: Access::Open, validators: 16, group: ValidatorGroup::Third },
+    CopyingCase { access: Access::Members, validators: 4, group: ValidatorGroup::One },
+    CopyingCase { access: Access::Members, validators: 16, group: ValidatorGroup::One },
+    CopyingCase { access: Access::Members, validators: 16, group: ValidatorGroup::Third },
 ];
 
 /// Amounts are in upal per job.
@@ -34,19 +34,19 @@ pub(super) struct CopyingRow {
     pub(super) members: &'static str,
     /// The profit of the same validators when they work honestly.
     pub(super) honest: i64,
-    pub(super) profit: Sample,
+    pub(super) profit: Observations,
 }
 
-impl Case {
+impl CopyingCase {
     /// Plays batches of `jobs` jobs.
     pub(super) fn play(self, jobs: u64, seed: u64) -> Result<CopyingRow, String> {
         let Self { access, validators, group } = self;
-        let profit = |strategy: &Strategy| -> Result<Sample, String> {
+        let profit = |strategy: &Strategy| -> Result<Observations, String> {
             let batches = play_batches(strategy, access, validators, jobs, seed)
                 .map_err(|error| format!("{}, {self:?}: {error}", strategy.name))?;
-            Ok(Sample::of(batches.iter().map(|batch| batch.profit / jobs.cast_signed())))
+            Ok(Observations::of(batches.iter().map(|batch| batch.profit / jobs.cast_signed())))
         };
-        let copy = Strategy::new("copy", Behaviour::Copy, group, Signer::Ordinary);
+        let copy = Strategy::new("copy", SeatTactic::Copy, group, TxSigner::Ordinary);
         Ok(CopyingRow {
             access: access.name(),
             validators,

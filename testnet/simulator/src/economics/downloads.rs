@@ -10,26 +10,26 @@ use palisade_protocol::manifest::ManifestRef;
 /// The bytes in a block of a source that is faster than the hosts.
 pub(super) const FAST_SOURCE: u64 = u64::MAX;
 
-struct Download {
+struct SimulatedDownload {
     model: Digest,
     bytes_left: u64,
     source_bytes_per_block: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Downloads {
-    pending: Vec<Download>,
+pub(super) struct SimulatedDownloads {
+    pending: Vec<SimulatedDownload>,
     pub(super) stored: BTreeSet<Digest>,
     /// All that one host has received so far.
     pub(super) bytes: u64,
 }
 
-impl Downloads {
+impl SimulatedDownloads {
     /// Makes the file of a model available. Hosts fetch it once it is registered.
     pub(super) fn offer(&mut self, model: ManifestRef, source_bytes_per_block: u64) {
         let bytes_left = model.file_bytes;
         let model = model.model_root();
-        self.pending.push(Download { model, bytes_left, source_bytes_per_block });
+        self.pending.push(SimulatedDownload { model, bytes_left, source_bytes_per_block });
     }
 
     /// Transfers at most this many bytes.

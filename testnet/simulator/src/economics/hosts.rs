@@ -13,23 +13,23 @@ use palisade_protocol::engine::RUN_NS_PER_FUEL;
 use palisade_protocol::events::Availability;
 use palisade_protocol::job::{DeclineReason, JobSpec};
 use palisade_protocol::limits::{HOSTS_MAX, REPORT_ENTRIES_MAX, SLACK_BLOCKS_MIN};
-use palisade_protocol::tx::{HostStatus, Report, ReportEntry, Statement, UnavailableReason};
+use palisade_protocol::tx::{HostStatus, Report, ReportEntry, SeatStatement, UnavailableReason};
 use palisade_protocol::units::{Amount, Fuel};
 
 use super::RUN_COST_PERMILLE;
-use super::chain::Chain;
-use super::downloads::Downloads;
-use super::machine::{Machine, Run};
-use super::strategy::{Behaviour, Conduct, Payload};
+use super::chain::LedgerChain;
+use super::downloads::SimulatedDownloads;
+use super::machine::{HostMachine, RunnableJob};
+use super::strategy::{AttackerBehaviour, JobPayload, SeatTactic};
 use crate::results;
 
 /// What a validator does with an open seat in one block.
-enum Action {
+enum SeatAction {
     Run,
 
     /// Attests without a run.
     Attest(SeatResult),
-    Send(Statement),
+    Send(SeatStatement),
     Wait,
 }
 
@@ -42,8 +42,8 @@ pub(super) enum Declaration {
     Flapping,
 }
 
-pub(super) struct Hosts {
-    pub(super) conduct: Conduct,
+pub(super) struct SimulatedHosts {
+    pub(super) conduct: AttackerBehaviour,
     /// The members are the first validators of the chain.
     pub(super) members: Vec<ValidatorId>,
     /// An honest validator that is available, but declines every seat.
@@ -54,16 +54,16 @@ pub(super) struct Hosts {
     /// The validators with several hosts. It must be set before the first block.
     pub(super) pools: BTreeMap<ValidatorId, u16>,
     pub(super) declaration: Declaration,
-    pub(super) downloads: Downloads,
-    machines: BTreeMap<ValidatorId, Machine>,
+    pub(super) downloads: SimulatedDownloads,
+    machines: BTreeMap<ValidatorId, HostMachine>,
     /// The runs that have been made, because a report may have to be repeated.
     runs: BTreeSet<(JobId, ValidatorId)>,
     /// What the members' runs have cost.
     pub(super) cost: Amount,
 }
 
-impl Hosts {
-    pub(super) fn new(conduct: Conduct, chain: &Chain, members: usize) -> Self {
+impl SimulatedHosts {
+    pub(super) fn new(conduct: AttackerBehaviour, chain: &LedgerChain, members: usize) -> Self {
         Self {
             conduct,
             members: chain.validators[..members].to_vec(),
@@ -72,7 +72,7 @@ impl Hosts {
             slowdown: 1,
             pools: BTreeMap::new(),
             declaration: Declaration::True,
-            downloads: Downloads::default(),
+            downloads: SimulatedDownloads::default(),
             machines: BTreeMap::new(),
             runs: BTreeSet::new(),
             cost: Amount::ZERO,
@@ -80,18 +80,18 @@ impl Hosts {
     }
 
     /// Works for one block. Returns the reports for the next, with the indexes of their validators.
-    pub(super) fn reports(&mut self, chain: &Chain) -> Vec<(usize, Report)> {
+    pub(super) fn reports(&mut self, chain: &LedgerChain) -> Vec<(usize, Report)> {
         self.downloads
             .advance(&chain.state, chain.state.params().fetched_per_block / self.slowdown);
         let validators = chain.validators.iter().enumerate();
         validators.filter_map(|(index, id)| Some((index, self.report(chain, *id)?))).collect()
     }
 
-    fn report(&mut self, chain: &Chain, id: ValidatorId) -> Option<Report> {
+    fn report(&mut self, chain: &LedgerChain, id: ValidatorId) -> Option<Report> {
         let behaviour =
-            if self.members.contains(&id) { self.conduct.behaviour } else { Behaviour::Honest };
+            if self.members.contains(&id) { self.conduct.behaviour } else { SeatTactic::Honest };
         let holds = |root: &Digest| {
-            behaviour == Behaviour::FalseHolder || self.downloads.stored.contains(root)
+            behaviour == SeatTactic::FalseHolder || self.downloads.stored.contains(root)
         };
         let overstates = self.members.contains(&id)
             && match self.declaration {
@@ -103,7 +103,7 @@ impl Hosts {
         let mut view = ChainView::of(&chain.state, id, holds)
             .with_hosts(&chain.state, hosts)
             .with_claims(&chain.state, holds);
-        if behaviour == Behaviour::Silent {
+        if behaviour == SeatTactic::Silent {
             view.seats.clear();
         }
         view.seats.sort_by_key(|seat| (seat.task == SeatTask::Attest, seat.order.deadline));
@@ -111,15 +111,15 @@ impl Hosts {
 
         let reveals = !matches!(
             behaviour,
-            Behaviour::Copy | Behaviour::ComputePart | Behaviour::WithholdTrace
+            SeatTactic::Copy | SeatTactic::ComputePart | SeatTactic::WithholdTrace
         );
         let entries = view.seats.iter().filter_map(|seat| {
             let job = seat.order.job;
             let statement = match seat.task {
                 SeatTask::Attest => self.statement(chain, id, seat)?,
-                SeatTask::SignOff => Statement::Decline(DeclineReason::Superseded),
+                SeatTask::SignOff => SeatStatement::Decline(DeclineReason::Superseded),
                 SeatTask::Reveal { from } if reveals && from <= view.height => {
-                    Statement::RevealTrace(results::correct(&job, &seat.order.spec).trace)
+                    SeatStatement::RevealTrace(results::correct(&job, &seat.order.spec).trace)
                 }
                 _ => return None,
             };
@@ -150,26 +150,28 @@ impl Hosts {
     }
 
     /// Gives one block of time to the seats that a validator wants to run.
-    fn work(&mut self, chain: &Chain, view: &ChainView) {
+    fn work(&mut self, chain: &LedgerChain, view: &ChainView) {
         let id = view.validator;
         let params = chain.state.params();
         let wanted = view.seats.iter().filter(|seat| {
             seat.task == SeatTask::Attest
                 && !self.runs.contains(&(seat.order.job, id))
-                && matches!(self.action(chain, id, seat), Some(Action::Run))
+                && matches!(self.action(chain, id, seat), Some(SeatAction::Run))
         });
         let runs = wanted.map(|seat| {
             let order = seat.order.clone();
             let duration = match self.payload(chain, seat) {
                 // A unit of fuel is expected to take a nanosecond.
-                Payload::Overrun | Payload::Crash => order.spec.fuel_limit.0 * RUN_NS_PER_FUEL - 1,
+                JobPayload::Overrun | JobPayload::Crash => {
+                    order.spec.fuel_limit.0 * RUN_NS_PER_FUEL - 1
+                }
                 _ => results::fuel(&order.spec).0,
             };
-            Run { order, duration }
+            RunnableJob { order, duration }
         });
         let runs = runs.collect();
         let hosts = self.hosts_of(&id);
-        let machine = self.machines.entry(id).or_insert_with(|| Machine::new(hosts));
+        let machine = self.machines.entry(id).or_insert_with(|| HostMachine::new(hosts));
         for job in machine.work(runs, params.fuel_per_block.0 / self.slowdown) {
             self.runs.insert((job, id));
             if self.members.contains(&id)
@@ -182,37 +184,42 @@ impl Hosts {
         }
     }
 
-    fn payload(&self, chain: &Chain, seat: &SeatView) -> Payload {
+    fn payload(&self, chain: &LedgerChain, seat: &SeatView) -> JobPayload {
         if chain.attackers.contains(&seat.order.client) {
             self.conduct.payload
         } else {
-            Payload::Plain
+            JobPayload::Plain
         }
     }
 
     /// The statement about an open seat.
-    fn statement(&self, chain: &Chain, id: ValidatorId, seat: &SeatView) -> Option<Statement> {
-        let attest = |result: SeatResult| Statement::Attest {
+    fn statement(
+        &self,
+        chain: &LedgerChain,
+        id: ValidatorId,
+        seat: &SeatView,
+    ) -> Option<SeatStatement> {
+        let attest = |result: SeatResult| SeatStatement::Attest {
             answer: result.answer,
             seal: result.trace.seal(&id),
         };
         let order = &seat.order;
         match self.action(chain, id, seat)? {
-            Action::Attest(result) => Some(attest(result)),
-            Action::Send(statement) => Some(statement),
-            Action::Run if self.runs.contains(&(order.job, id)) => {
+            SeatAction::Attest(result) => Some(attest(result)),
+            SeatAction::Send(statement) => Some(statement),
+            SeatAction::Run if self.runs.contains(&(order.job, id)) => {
                 Some(match self.payload(chain, seat) {
-                    Payload::Crash => Statement::Decline(DeclineReason::Crashed),
+                    JobPayload::Crash => SeatStatement::Decline(DeclineReason::Crashed),
                     _ => attest(results::correct(&order.job, &order.spec)),
                 })
             }
-            Action::Run | Action::Wait => (order.deadline
+            SeatAction::Run | SeatAction::Wait => (order.deadline
                 <= chain.state.height().plus(SLACK_BLOCKS_MIN))
-            .then_some(Statement::Decline(DeclineReason::OutOfTime)),
+            .then_some(SeatStatement::Decline(DeclineReason::OutOfTime)),
         }
     }
 
-    fn action(&self, chain: &Chain, id: ValidatorId, view: &SeatView) -> Option<Action> {
+    fn action(&self, chain: &LedgerChain, id: ValidatorId, view: &SeatView) -> Option<SeatAction> {
         let state = &chain.state;
         let job = view.order.job;
         let head = state.jobs.get(&job)?;
@@ -222,17 +229,17 @@ impl Hosts {
         }
         let height = state.height();
         let wait = state.params().file_wait_blocks;
-        let decline = |reason| Action::Send(Statement::Decline(reason));
+        let decline = |reason| SeatAction::Send(SeatStatement::Decline(reason));
         Some(match self.payload(chain, view) {
             _ if self.decliner == Some(id) || self.drained.contains(&id) => {
                 decline(DeclineReason::Unavailable)
             }
-            Payload::MissingInput if height < seat.called.plus(wait) => Action::Wait,
-            Payload::MissingInput => decline(DeclineReason::InputMissing),
-            Payload::PromisedInput if height < view.input_due => Action::Wait,
-            Payload::PromisedInput => decline(DeclineReason::OutOfTime),
-            Payload::LateInput if height < view.started.plus(wait - 1) => Action::Wait,
-            _ => Action::Run,
+            JobPayload::MissingInput if height < seat.called.plus(wait) => SeatAction::Wait,
+            JobPayload::MissingInput => decline(DeclineReason::InputMissing),
+            JobPayload::PromisedInput if height < view.input_due => SeatAction::Wait,
+            JobPayload::PromisedInput => decline(DeclineReason::OutOfTime),
+            JobPayload::LateInput if height < view.started.plus(wait - 1) => SeatAction::Wait,
+            _ => SeatAction::Run,
         })
     }
 
@@ -242,9 +249,9 @@ impl Hosts {
         (job, spec): (JobId, &JobSpec),
         head: &JobHead,
         seat: &Seat,
-    ) -> Action {
-        let lie = |variant| Action::Attest(results::invented(&job, spec, variant));
-        let decline = |reason| Action::Send(Statement::Decline(reason));
+    ) -> SeatAction {
+        let lie = |variant| SeatAction::Attest(results::wrong_result(&job, spec, variant));
+        let decline = |reason| SeatAction::Send(SeatStatement::Decline(reason));
         let place = self.members.iter().position(|id| *id == seat.validator).unwrap_or(0);
         let (first, later) = head.seats.split_at(head.first_call.into());
         let has_majority = || {
@@ -253,51 +260,53 @@ impl Hosts {
         };
         let has_run = |id: &ValidatorId| self.runs.contains(&(job, *id));
         match self.conduct.behaviour {
-            Behaviour::Lie => lie(0),
-            Behaviour::LieWithMajority if has_majority() => lie(0),
-            Behaviour::ProvokeDisputes if place == 0 => lie(0),
-            Behaviour::HideInput { inventions } => lie(place % inventions),
-            Behaviour::Guess => {
-                let invented = results::invented(&job, spec, 0);
+            SeatTactic::Lie => lie(0),
+            SeatTactic::LieWithMajority if has_majority() => lie(0),
+            SeatTactic::ProvokeDisputes if place == 0 => lie(0),
+            SeatTactic::HideInput { wrong_answers } => lie(place % wrong_answers),
+            SeatTactic::Guess => {
+                let invented = results::wrong_result(&job, spec, 0);
                 let correct = results::correct(&job, spec).answer;
                 let answer = Answer { trace_hash: invented.answer.trace_hash, ..correct };
-                Action::Attest(SeatResult { answer, ..invented })
+                SeatAction::Attest(SeatResult { answer, ..invented })
             }
-            Behaviour::Copy => {
+            SeatTactic::Copy => {
                 let copy = head.seats.iter().find_map(|other| match other.state {
                     SeatState::Attested(own) => Some((own.answer, own.seal)),
                     _ => None,
                 });
-                copy.map_or(Action::Wait, |(answer, seal)| {
-                    Action::Send(Statement::Attest { answer, seal })
+                copy.map_or(SeatAction::Wait, |(answer, seal)| {
+                    SeatAction::Send(SeatStatement::Attest { answer, seal })
                 })
             }
-            Behaviour::ComputePart => head.leading().map_or(Action::Wait, |(answer, _)| {
-                let mut output = results::correct(&job, spec).output;
-                output[1..].fill(0);
-                Action::Attest(SeatResult {
-                    answer,
-                    trace: results::trace(&job, &output),
-                    output,
-                    times: RunTimes::default(),
+            SeatTactic::ComputePart => {
+                head.leading_answer().map_or(SeatAction::Wait, |(answer, _)| {
+                    let mut output = results::correct(&job, spec).output;
+                    output[1..].fill(0);
+                    SeatAction::Attest(SeatResult {
+                        answer,
+                        trace: results::trace(&job, &output),
+                        output,
+                        times: RunTimes::default(),
+                    })
                 })
-            }),
-            Behaviour::FalseHolder => decline(DeclineReason::ModelMissing),
-            Behaviour::ShareRuns if self.members.iter().any(has_run) => {
-                Action::Attest(results::correct(&job, spec))
+            }
+            SeatTactic::FalseHolder => decline(DeclineReason::ModelMissing),
+            SeatTactic::ShareRuns if self.members.iter().any(has_run) => {
+                SeatAction::Attest(results::correct(&job, spec))
             }
             // The members have built these jobs, so they know the result without a run.
-            Behaviour::Exhaust => Action::Attest(results::correct(&job, spec)),
-            Behaviour::ClaimNoInput => decline(DeclineReason::InputMissing),
-            Behaviour::DeclineUnderpaid
-                if Some(seat.called) != head.started()
+            SeatTactic::Exhaust => SeatAction::Attest(results::correct(&job, spec)),
+            SeatTactic::ClaimNoInput => decline(DeclineReason::InputMissing),
+            SeatTactic::DeclineUnderpaid
+                if Some(seat.called) != head.start_height()
                     && seat.called == state.height()
                     && 1_000 * declined(first)
                         < RUN_COST_PERMILLE * (later.len() as u64 - declined(later)) =>
             {
                 decline(DeclineReason::Unavailable)
             }
-            _ => Action::Run,
+            _ => SeatAction::Run,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use palisade_executor::workflow::{Input, Intent, Scheduler};
-use palisade_executor::{Attempt, ModelKey, RunOrder};
+use palisade_executor::{ModelKey, RunAttempt, RunOrder};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::engine::load_work;
 use palisade_protocol::job::DeclineReason;
@@ -18,21 +18,21 @@ const ORDERED_MAX: usize = 48;
 
 /// A run whose model and input are on the host.
 #[derive(Clone)]
-pub(super) struct Run {
+pub(super) struct RunnableJob {
     pub(super) order: RunOrder,
     pub(super) duration: u64,
 }
 
-pub(super) struct Machine {
+pub(super) struct HostMachine {
     execution: Scheduler,
-    ordered: BTreeMap<JobId, Run>,
+    ordered: BTreeMap<JobId, RunnableJob>,
     /// The loads and runs in progress: the time at which each ends, and the message that says so.
     busy: Vec<(u64, Input)>,
     now: u64,
     finished: Vec<JobId>,
 }
 
-impl Machine {
+impl HostMachine {
     pub(super) fn new(hosts: u16) -> Self {
         Self {
             execution: Scheduler::new(hosts.into()),
@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// Works on `wanted` for this long, stops all other runs, and returns those that have finished.
-    pub(super) fn work(&mut self, mut wanted: Vec<Run>, duration: u64) -> Vec<JobId> {
+    pub(super) fn work(&mut self, mut wanted: Vec<RunnableJob>, duration: u64) -> Vec<JobId> {
         for job in Vec::from_iter(self.ordered.keys().copied()) {
             if !wanted.iter().any(|run| run.order.job == job) {
                 self.ordered.remove(&job);
@@ -82,11 +82,11 @@ impl Machine {
                 }
                 Intent::Unload(_) => {}
                 // No run is assumed to be short enough for the extra slot.
-                Intent::Start(order, Attempt::Trial) => {
+                Intent::Start(order, RunAttempt::Trial) => {
                     let end = Err(DeclineReason::CpuLimit);
                     self.busy.push((self.now, Input::RunEnded { job: order.job, end }));
                 }
-                Intent::Start(order, Attempt::Full) => {
+                Intent::Start(order, RunAttempt::Full) => {
                     let job = order.job;
                     let end = Ok(Box::new(results::correct(&job, &order.spec)));
                     self.busy.push((

@@ -10,7 +10,7 @@ use palisade_protocol::tx::{Report, TxBody};
 use palisade_protocol::units::{Amount, Round};
 use serde::Serialize;
 
-use super::chain::{Chain, ChainSetup, Signer};
+use super::chain::{ChainSetup, LedgerChain, TxSigner};
 use crate::rng::Rng;
 
 /// Nearly three hours of an idle chain. The jail begins after two.
@@ -18,7 +18,7 @@ const BLOCKS: u64 = 5_000;
 
 /// Whose rounds the attacker makes fail.
 #[derive(Clone, Copy)]
-enum Targets {
+enum TargetedRounds {
     /// Always those of as many honest validators as can be passed over.
     Third,
     /// Those of all honest validators, at one height in twenty. Those that are passed over keep changing.
@@ -31,42 +31,72 @@ enum Targets {
     OwnAtFirst,
 }
 
-pub(super) struct Attack {
+pub(super) struct MissedTurnsAttack {
     pub(super) name: &'static str,
     access: Access,
     validators: usize,
-    targets: Targets,
+    targets: TargetedRounds,
 }
 
-pub(super) const ATTACKS: [Attack; 9] = {
+pub(super) const ATTACKS: [MissedTurnsAttack; 9] = {
     use Access::{Members, Open};
-    use Targets::{All, Bursts, FirstRounds, OwnAtFirst, Third};
+    use TargetedRounds::{All, Bursts, FirstRounds, OwnAtFirst, Third};
     [
-        Attack { name: "1 of 4 disturbs 1", access: Members, validators: 4, targets: Third },
-        Attack { name: "1 of 4, in bursts", access: Members, validators: 4, targets: Bursts },
-        Attack {
+        MissedTurnsAttack {
+            name: "1 of 4 disturbs 1",
+            access: Members,
+            validators: 4,
+            targets: Third,
+        },
+        MissedTurnsAttack {
+            name: "1 of 4, in bursts",
+            access: Members,
+            validators: 4,
+            targets: Bursts,
+        },
+        MissedTurnsAttack {
             name: "1 of 4 saves up turns",
             access: Members,
             validators: 4,
             targets: OwnAtFirst,
         },
-        Attack {
+        MissedTurnsAttack {
             name: "1 of 4, each round 0",
             access: Members,
             validators: 4,
             targets: FirstRounds,
         },
-        Attack { name: "1 of 4 disturbs all", access: Members, validators: 4, targets: All },
+        MissedTurnsAttack {
+            name: "1 of 4 disturbs all",
+            access: Members,
+            validators: 4,
+            targets: All,
+        },
         // One jailed validator would give these attackers a third.
-        Attack { name: "5 of 16 disturb 5", access: Open, validators: 16, targets: Third },
-        Attack { name: "5 of 16, in bursts", access: Open, validators: 16, targets: Bursts },
-        Attack {
+        MissedTurnsAttack {
+            name: "5 of 16 disturb 5",
+            access: Open,
+            validators: 16,
+            targets: Third,
+        },
+        MissedTurnsAttack {
+            name: "5 of 16, in bursts",
+            access: Open,
+            validators: 16,
+            targets: Bursts,
+        },
+        MissedTurnsAttack {
             name: "5 of 16, each round 0",
             access: Open,
             validators: 16,
             targets: FirstRounds,
         },
-        Attack { name: "5 of 16 disturb all", access: Open, validators: 16, targets: All },
+        MissedTurnsAttack {
+            name: "5 of 16 disturb all",
+            access: Open,
+            validators: 16,
+            targets: All,
+        },
     ]
 };
 
@@ -92,11 +122,11 @@ impl MissedTurnsRow {
     }
 }
 
-impl Attack {
+impl MissedTurnsAttack {
     pub(super) fn play(&self, seed: u64) -> Result<MissedTurnsRow, String> {
         let mut setup = ChainSetup::new(seed, vec![Amount::pal(10_000); self.validators]);
         setup.params.access = self.access;
-        let mut chain = Chain::new(setup)?;
+        let mut chain = LedgerChain::new(setup)?;
         let validators = chain.validators.clone();
         let (hostile, honest) = validators.split_at((self.validators - 1) / 3);
         let share = BLOCKS * hostile.len() as u64 / self.validators as u64;
@@ -104,12 +134,14 @@ impl Attack {
         let mut rng = Rng::new(seed);
         for block in 0..BLOCKS {
             chain.absent = match self.targets {
-                Targets::Third => honest[..hostile.len()].to_vec(),
-                Targets::Bursts if rng.chance_permille(50) => honest.to_vec(),
-                Targets::All => honest.to_vec(),
-                Targets::FirstRounds => first_proposer_among(&chain, honest).into_iter().collect(),
-                Targets::OwnAtFirst if block < BLOCKS / 2 => hostile.to_vec(),
-                Targets::Bursts | Targets::OwnAtFirst => Vec::new(),
+                TargetedRounds::Third => honest[..hostile.len()].to_vec(),
+                TargetedRounds::Bursts if rng.chance_permille(50) => honest.to_vec(),
+                TargetedRounds::All => honest.to_vec(),
+                TargetedRounds::FirstRounds => {
+                    first_proposer_among(&chain, honest).into_iter().collect()
+                }
+                TargetedRounds::OwnAtFirst if block < BLOCKS / 2 => hostile.to_vec(),
+                TargetedRounds::Bursts | TargetedRounds::OwnAtFirst => Vec::new(),
             };
             let (builder, round) = chain.builder_and_round()?;
             let is_hostile = builder < hostile.len();
@@ -124,25 +156,25 @@ impl Attack {
     }
 }
 
-fn is_quorum(chain: &Chain, validators: &[ValidatorId]) -> bool {
+fn is_quorum(chain: &LedgerChain, validators: &[ValidatorId]) -> bool {
     chain.state.validator_set(chain.state.height().next()).is_some_and(|set| {
         set.is_quorum(validators.iter().filter_map(|id| Some(set.get(id)?.power)).sum())
     })
 }
 
-fn first_proposer_among(chain: &Chain, validators: &[ValidatorId]) -> Option<ValidatorId> {
+fn first_proposer_among(chain: &LedgerChain, validators: &[ValidatorId]) -> Option<ValidatorId> {
     let roster = chain.state.roster(chain.state.height().next())?;
     Some(roster.proposer(Round::ZERO)?.id).filter(|id| validators.contains(id))
 }
 
 /// What running nodes send after they have missed a turn.
-fn awaited_reports(chain: &Chain) -> Vec<(Signer, TxBody)> {
+fn awaited_reports(chain: &LedgerChain) -> Vec<(TxSigner, TxBody)> {
     let mut reports = Vec::new();
     for (index, id) in chain.validators.iter().enumerate() {
         let row = chain.state.validators.get(id);
         if row.is_some_and(|row| chain.state.awaits_report(row)) {
             let report = Report { seen: chain.state.height(), ..Report::default() };
-            reports.push((Signer::Session(index), TxBody::Report(report)));
+            reports.push((TxSigner::Session(index), TxBody::Report(report)));
         }
     }
     reports

@@ -12,9 +12,9 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::TimeMs;
 
-use super::chain::{Chain, ChainSetup, Signer};
-use super::hosts::Hosts;
-use super::strategy::{Conduct, Omission};
+use super::chain::{ChainSetup, LedgerChain, TxSigner};
+use super::hosts::SimulatedHosts;
+use super::strategy::{AttackerBehaviour, Omission};
 use crate::results;
 
 /// Blocks within which every wait of a measurement must end.
@@ -32,31 +32,39 @@ pub(super) struct JobTotals {
     pub(super) blocks: u64,
 }
 
-pub(super) struct Network {
-    pub(super) chain: Chain,
-    pub(super) hosts: Hosts,
+pub(super) struct JobNetwork {
+    pub(super) chain: LedgerChain,
+    pub(super) hosts: SimulatedHosts,
     /// The time from the last block to the next.
     pub(super) interval: TimeMs,
     totals: BTreeMap<Address, JobTotals>,
 }
 
-impl Network {
+impl JobNetwork {
     /// The first `members` validators belong to the attacker.
-    pub(super) fn new(setup: ChainSetup, members: usize, conduct: Conduct) -> Result<Self, String> {
+    pub(super) fn new(
+        setup: ChainSetup,
+        members: usize,
+        conduct: AttackerBehaviour,
+    ) -> Result<Self, String> {
         let interval = setup.params.block_interval_ms;
-        let chain = Chain::new(setup)?;
-        let hosts = Hosts::new(conduct, &chain, members);
+        let chain = LedgerChain::new(setup)?;
+        let hosts = SimulatedHosts::new(conduct, &chain, members);
         Ok(Self { chain, hosts, interval, totals: BTreeMap::new() })
     }
 
     /// Registers models whose download is not measured, and waits until the payer can run them.
-    pub(super) fn publish(&mut self, payer: Signer, models: &[ManifestRef]) -> Result<(), String> {
+    pub(super) fn publish(
+        &mut self,
+        payer: TxSigner,
+        models: &[ManifestRef],
+    ) -> Result<(), String> {
         for model in models {
             self.chain.register(payer, *model);
             self.hosts.downloads.stored.insert(model.model_root());
         }
         let address = self.chain.address(payer);
-        self.run_until(|Chain { state, .. }| {
+        self.run_until(|LedgerChain { state, .. }| {
             let mut roots = models.iter().map(ManifestRef::model_root);
             roots.all(|root| {
                 state.is_ready(&root) && state.check_right_to_run(address, root).is_ok()
@@ -64,7 +72,7 @@ impl Network {
         })
     }
 
-    pub(super) fn totals(&self, client: Signer) -> JobTotals {
+    pub(super) fn totals(&self, client: TxSigner) -> JobTotals {
         self.totals.get(&self.chain.address(client)).copied().unwrap_or_default()
     }
 
@@ -94,7 +102,10 @@ impl Network {
         self.run_until(|chain| chain.pending.is_empty() && chain.state.live_jobs().next().is_none())
     }
 
-    pub(super) fn run_until(&mut self, is_done: impl Fn(&Chain) -> bool) -> Result<(), String> {
+    pub(super) fn run_until(
+        &mut self,
+        is_done: impl Fn(&LedgerChain) -> bool,
+    ) -> Result<(), String> {
         for _ in 0..WAIT_BLOCKS_MAX {
             if is_done(&self.chain) {
                 return self.chain.state.check_invariants().map_err(|error| error.to_string());
@@ -115,7 +126,9 @@ impl Network {
         if omission != Omission::Everything {
             offered.append(&mut self.chain.pending);
             offered.extend(
-                reports.into_iter().map(|(index, it)| (Signer::Session(index), TxBody::Report(it))),
+                reports
+                    .into_iter()
+                    .map(|(index, it)| (TxSigner::Session(index), TxBody::Report(it))),
             );
         }
         let events = self.chain.add_block(self.interval, offered)?;
@@ -150,7 +163,7 @@ impl Network {
         if is_honest && head.answer.is_none() && head.cost() > spec.priority_fee {
             return Err("an honest client pays for a job without a result".to_owned());
         }
-        // `Chain::spec` counts the expiry from the block after which the client sent the job.
+        // `LedgerChain::spec` counts the expiry from the block after which the client sent the job.
         let sent = spec.expiry.minus(JOB_EXPIRY_BLOCKS_MAX).next();
         let totals = self.totals.entry(head.client).or_default();
         totals.jobs += 1;

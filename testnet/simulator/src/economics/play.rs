@@ -8,9 +8,9 @@ use palisade_protocol::params::Access;
 use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_protocol::units::{Fuel, TimeMs};
 
-use super::chain::{ChainSetup, Signer, model};
-use super::network::{JobTotals, Network};
-use super::strategy::{Behaviour, Conduct, Group, MEMBERS_CLIENT, Strategy};
+use super::chain::{ChainSetup, TxSigner, model};
+use super::network::{JobNetwork, JobTotals};
+use super::strategy::{AttackerBehaviour, MEMBERS_CLIENT, SeatTactic, Strategy, ValidatorGroup};
 
 /// Fuel limit of a measured job: a tenth of a second.
 pub(super) const FUEL: Fuel = Fuel(100_000_000);
@@ -46,17 +46,17 @@ pub(super) fn play_batch(
     setup.params.access = access;
     setup.params.slash_hold_blocks = 1;
     setup.params.slash_hold_ms = SLASH_HOLD;
-    let mut network = Network::new(setup, members, Conduct::HONEST)?;
+    let mut network = JobNetwork::new(setup, members, AttackerBehaviour::HONEST)?;
     let others = &network.chain.validators[members..];
     match strategy.group {
-        Group::ThirdBesideDecliner => network.hosts.decliner = others.last().copied(),
+        ValidatorGroup::ThirdBesideDecliner => network.hosts.decliner = others.last().copied(),
         // The rest then have less than half of the power. One validator alone could not form a call.
-        Group::ThirdBesideDrained => {
+        ValidatorGroup::ThirdBesideDrained => {
             network.hosts.drained = others[..(others.len() / 4 + 1).min(others.len() - 2)].to_vec();
         }
         _ => {}
     }
-    network.publish(Signer::Ordinary, &[small_model()])?;
+    network.publish(TxSigner::Ordinary, &[small_model()])?;
     // Up to here the chain is that of the baseline, so that both get the same job ids.
     network.hosts.conduct = strategy.conduct();
     let wealth_before = network.attacker_wealth();
@@ -75,7 +75,7 @@ pub(super) fn play_batch(
 }
 
 /// Sends the next measured job, and the spam that comes with it.
-fn submit(network: &mut Network, strategy: &Strategy) {
+fn submit(network: &mut JobNetwork, strategy: &Strategy) {
     let chain = &mut network.chain;
     let client = strategy.client;
     let mut spec = chain.spec(small_model(), FUEL);
@@ -90,7 +90,7 @@ fn submit(network: &mut Network, strategy: &Strategy) {
         spec = variants.max_by_key(member_seats).unwrap_or(spec);
     }
     chain.submit(client, spec.clone());
-    if strategy.behaviour == Behaviour::Spam {
+    if strategy.behaviour == SeatTactic::Spam {
         let cancel = CancelJob { job: chain.job_id(MEMBERS_CLIENT, &spec) };
         chain.submit(MEMBERS_CLIENT, spec);
         chain.send(MEMBERS_CLIENT, TxBody::CancelJob(cancel));

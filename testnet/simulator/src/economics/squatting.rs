@@ -3,59 +3,67 @@
 
 use serde::Serialize;
 
-use super::chain::{ChainSetup, Signer, model};
+use super::chain::{ChainSetup, TxSigner, model};
 use super::congestion::{VALIDATORS, embedding_model};
 use super::downloads::FAST_SOURCE;
-use super::network::Network;
+use super::network::JobNetwork;
 use super::play::FUEL;
-use super::strategy::{Behaviour, Conduct, Group, Omission};
+use super::strategy::{AttackerBehaviour, Omission, SeatTactic, ValidatorGroup};
 
 /// An attacker must lock at least this many times what it adds to the deposit of the honest client.
 const LOCKED_RATIO_MIN: i64 = 10;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Attack {
+pub(super) struct SquattingAttack {
     pub(super) name: &'static str,
     /// The number of the attacker's models, and the length of each.
     models: (u64, u64),
     /// The bytes of each file that the attacker serves in a block.
     source: u64,
     /// Of its validators, which have just under a third of the power.
-    conduct: Conduct,
+    conduct: AttackerBehaviour,
 }
 
-const NONE: Attack =
-    Attack { name: "no attack", models: (0, 0), source: 0, conduct: Conduct::HONEST };
+const NONE: SquattingAttack = SquattingAttack {
+    name: "no attack",
+    models: (0, 0),
+    source: 0,
+    conduct: AttackerBehaviour::HONEST,
+};
 
-pub(super) const ATTACKS: [Attack; 8] = {
-    let stalling =
-        Conduct { behaviour: Behaviour::Silent, omission: Omission::Everything, ..Conduct::HONEST };
-    let false_holder = Conduct { behaviour: Behaviour::FalseHolder, ..Conduct::HONEST };
+pub(super) const ATTACKS: [SquattingAttack; 8] = {
+    let stalling = AttackerBehaviour {
+        behaviour: SeatTactic::Silent,
+        omission: Omission::Everything,
+        ..AttackerBehaviour::HONEST
+    };
+    let false_holder =
+        AttackerBehaviour { behaviour: SeatTactic::FalseHolder, ..AttackerBehaviour::HONEST };
     [
         NONE,
-        Attack { name: "squat on 32 of 64 GiB", models: (32, 1 << 30), ..NONE },
-        Attack { name: "squat on 56 of 64 GiB", models: (56, 1 << 30), ..NONE },
-        Attack { name: "squat on 63 of 64 GiB", models: (63, 1 << 30), ..NONE },
-        Attack { name: "never upload 1024 models", models: (1_024, 1), ..NONE },
-        Attack {
+        SquattingAttack { name: "squat on 32 of 64 GiB", models: (32, 1 << 30), ..NONE },
+        SquattingAttack { name: "squat on 56 of 64 GiB", models: (56, 1 << 30), ..NONE },
+        SquattingAttack { name: "squat on 63 of 64 GiB", models: (63, 1 << 30), ..NONE },
+        SquattingAttack { name: "never upload 1024 models", models: (1_024, 1), ..NONE },
+        SquattingAttack {
             name: "upload 16 useless models",
             models: (16, 90 << 20),
             source: FAST_SOURCE,
             ..NONE
         },
-        Attack {
+        SquattingAttack {
             name: "serve slowly, empty blocks",
             models: (8, 1 << 30),
             source: 64 << 10,
             conduct: stalling,
         },
-        Attack { name: "false holders", models: (1, 1), conduct: false_holder, ..NONE },
+        SquattingAttack { name: "false holders", models: (1, 1), conduct: false_holder, ..NONE },
     ]
 };
 
 /// What somebody has spent on models, in upal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) struct Outlay {
+pub(super) struct ModelSpending {
     /// Deposits, which are returned.
     pub(super) locked: i64,
     /// The fees of models and transactions, which are not.
@@ -65,8 +73,8 @@ pub(super) struct Outlay {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct SquattingRow {
     pub(super) attack: &'static str,
-    pub(super) attacker: Outlay,
-    pub(super) client: Outlay,
+    pub(super) attacker: ModelSpending,
+    pub(super) client: ModelSpending,
     /// Blocks from the client's registration until its model is ready.
     pub(super) ready_blocks: u64,
     /// Blocks that its first job takes after that.
@@ -88,26 +96,26 @@ pub(super) fn violations(rows: &[SquattingRow]) -> Vec<String> {
     attacks.iter().filter(is_cheap).map(text).collect()
 }
 
-impl Attack {
+impl SquattingAttack {
     pub(super) fn play(&self, seed: u64) -> Result<SquattingRow, String> {
-        let (members, bonds) = Group::Third.bonds(VALIDATORS);
-        let mut network = Network::new(ChainSetup::new(seed, bonds), members, self.conduct)?;
+        let (members, bonds) = ValidatorGroup::Third.bonds(VALIDATORS);
+        let mut network = JobNetwork::new(ChainSetup::new(seed, bonds), members, self.conduct)?;
         let (count, file_bytes) = self.models;
         let wealth_before = network.attacker_wealth();
         for model in (1..=count).map(|number| model(file_bytes, number)) {
-            network.chain.register(Signer::Attacker(0), model);
+            network.chain.register(TxSigner::Attacker(0), model);
             network.hosts.downloads.offer(model, self.source);
         }
         network.finish_jobs()?;
-        let attacker = Outlay {
+        let attacker = ModelSpending {
             locked: network.attacker_deposits().cast_signed(),
             paid: wealth_before - network.attacker_wealth(),
         };
 
-        let client = network.chain.address(Signer::Ordinary);
+        let client = network.chain.address(TxSigner::Ordinary);
         let before = network.chain.state.clone();
         let own = embedding_model();
-        network.chain.register(Signer::Ordinary, own);
+        network.chain.register(TxSigner::Ordinary, own);
         network.hosts.downloads.offer(own, FAST_SOURCE);
         network.run_until(|chain| chain.state.is_ready(&own.model_root()))?;
         let ready = network.chain.state.clone();
@@ -117,9 +125,9 @@ impl Attack {
             return Err("a model is ready that no honest validator holds".to_owned());
         }
 
-        network.chain.submit(Signer::Ordinary, network.chain.spec(own, FUEL));
+        network.chain.submit(TxSigner::Ordinary, network.chain.spec(own, FUEL));
         network.finish_jobs()?;
-        let totals = network.totals(Signer::Ordinary);
+        let totals = network.totals(TxSigner::Ordinary);
         if totals.none > 0 {
             return Err("the first job of a ready model has no result".to_owned());
         }
@@ -130,7 +138,7 @@ impl Attack {
         Ok(SquattingRow {
             attack: self.name,
             attacker,
-            client: Outlay { locked, paid: spent - locked },
+            client: ModelSpending { locked, paid: spent - locked },
             ready_blocks: ready.height().0 - before.height().0,
             job_blocks: totals.blocks,
         })

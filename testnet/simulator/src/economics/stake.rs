@@ -6,10 +6,10 @@ use palisade_protocol::tx::{Bond, Transfer, TxBody, Unbond};
 use palisade_protocol::units::{Amount, Height, Round, TimeMs};
 use serde::Serialize;
 
-use super::chain::{ChainSetup, Signer};
-use super::network::Network;
+use super::chain::{ChainSetup, TxSigner};
+use super::network::JobNetwork;
 use super::play::{FUEL, small_model};
-use super::strategy::{Behaviour, Conduct, Group, MEMBERS_CLIENT};
+use super::strategy::{AttackerBehaviour, MEMBERS_CLIENT, SeatTactic, ValidatorGroup};
 use crate::ledger_app::double_vote;
 
 /// Holds and unbonding last for weeks, so this many blocks stand for a day.
@@ -74,14 +74,14 @@ fn short_days() -> Params {
 }
 
 /// Adds stake to the first validator, and waits until it votes.
-fn add_stake(network: &mut Network, amount: Amount) -> Result<(), String> {
+fn add_stake(network: &mut JobNetwork, amount: Amount) -> Result<(), String> {
     let power = network.chain.state.starting_power();
-    let to = network.chain.address(Signer::Operator(0));
+    let to = network.chain.address(TxSigner::Operator(0));
     network.chain.send(MEMBERS_CLIENT, TxBody::Transfer(Transfer { to, amount }));
     network.add_block()?;
-    network.chain.send(Signer::Operator(0), TxBody::Bond(Bond { amount }));
+    network.chain.send(TxSigner::Operator(0), TxBody::Bond(Bond { amount }));
     network.add_block()?;
-    network.chain.send(Signer::Session(0), TxBody::Activate(network.chain.heartbeat(0)));
+    network.chain.send(TxSigner::Session(0), TxBody::Activate(network.chain.heartbeat(0)));
     network.run_until(|chain| chain.state.starting_power() > power)
 }
 
@@ -90,7 +90,7 @@ fn add_stake(network: &mut Network, amount: Amount) -> Result<(), String> {
 fn report_oneself(seed: u64) -> Result<SlashRow, String> {
     let bonds = [10_000, 100_000, 100_000, 100_000].map(Amount::pal).to_vec();
     let setup = ChainSetup { params: short_days(), ..ChainSetup::new(seed, bonds) };
-    let mut network = Network::new(setup, 1, Conduct::HONEST)?;
+    let mut network = JobNetwork::new(setup, 1, AttackerBehaviour::HONEST)?;
     add_stake(&mut network, Amount::pal(150_000))?;
     let wealth_before = network.attacker_wealth();
     let chain = &mut network.chain;
@@ -106,23 +106,23 @@ fn report_oneself(seed: u64) -> Result<SlashRow, String> {
     Ok(SlashRow { attack: "double-sign, report first", slashes, operator_loss, power })
 }
 
-fn power_of_first(network: &Network) -> u64 {
+fn power_of_first(network: &JobNetwork) -> u64 {
     network.chain.state.scheduled_power(&network.chain.validators[0]).0
 }
 
 impl Liar {
     /// A job arrives in every second block. The last slash is executed before the row is taken.
     fn play(&self, seed: u64) -> Result<SlashRow, String> {
-        let (members, bonds) = Group::One.bonds(7);
+        let (members, bonds) = ValidatorGroup::One.bonds(7);
         let params = Params { access: self.access, ..short_days() };
         let setup = ChainSetup { params, ..ChainSetup::new(seed, bonds) };
-        let conduct = Conduct { behaviour: Behaviour::Lie, ..Conduct::HONEST };
-        let mut network = Network::new(setup, members, conduct)?;
-        network.publish(Signer::Ordinary, &[small_model()])?;
+        let conduct = AttackerBehaviour { behaviour: SeatTactic::Lie, ..AttackerBehaviour::HONEST };
+        let mut network = JobNetwork::new(setup, members, conduct)?;
+        network.publish(TxSigner::Ordinary, &[small_model()])?;
         if self.withdrawn > Amount::ZERO {
             network
                 .chain
-                .send(Signer::Operator(0), TxBody::Unbond(Unbond { amount: self.withdrawn }));
+                .send(TxSigner::Operator(0), TxBody::Unbond(Unbond { amount: self.withdrawn }));
         }
 
         let lying_blocks = self.days * DAY_BLOCKS;
@@ -130,7 +130,7 @@ impl Liar {
         let mut row = SlashRow { attack: self.name, slashes: 0, operator_loss: 0, power: 0 };
         for block in 0..last_block {
             if block < lying_blocks && block.is_multiple_of(2) {
-                network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+                network.chain.submit(TxSigner::Ordinary, network.chain.spec(small_model(), FUEL));
             }
             for event in network.add_block()? {
                 if let Event::Slashed { amount, .. } = event {
@@ -147,10 +147,10 @@ impl Liar {
 /// the last block allows.
 pub(super) fn clock_ahead(seed: u64) -> Result<ClockRow, String> {
     const BLOCKS: u64 = 1_000;
-    let (members, bonds) = Group::One.bonds(4);
+    let (members, bonds) = ValidatorGroup::One.bonds(4);
     let setup =
         ChainSetup { reward_pool: Amount::pal(100_000_000), ..ChainSetup::new(seed, bonds) };
-    let mut network = Network::new(setup, members, Conduct::HONEST)?;
+    let mut network = JobNetwork::new(setup, members, AttackerBehaviour::HONEST)?;
     let before = network.chain.state.clone();
     let wealth_before = network.attacker_wealth();
     let mut built = 0;

@@ -7,13 +7,13 @@ use serde::Serialize;
 const T_PERMILLE: i128 = 2_093;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) struct Sample {
+pub(super) struct Observations {
     pub(super) mean: i64,
     /// Half the width of the interval.
     pub(super) half: i64,
 }
 
-impl Sample {
+impl Observations {
     /// The mean of independent values. Its interval has 95 % only for twenty of them.
     pub(super) fn of(values: impl Iterator<Item = i64>) -> Self {
         let values: Vec<i128> = values.map(i128::from).collect();
@@ -42,9 +42,10 @@ mod tests {
     /// true 95 % interval for eight values would need a larger t.
     #[test]
     fn means_and_intervals_match_a_textbook_example() {
-        let sample = Sample::of([2, 4, 4, 4, 5, 5, 7, 9].into_iter().map(|value| value * 1_000));
+        let sample =
+            Observations::of([2, 4, 4, 4, 5, 5, 7, 9].into_iter().map(|value| value * 1_000));
         // The standard error is 1000 * sqrt(32 / 7 / 8), rounded down to 755; 755 * 2.093 = 1580.
-        assert_eq!(sample, Sample { mean: 5_000, half: 1_580 });
-        assert_eq!(Sample::of([7; 20].into_iter()), Sample { mean: 7, half: 0 });
+        assert_eq!(sample, Observations { mean: 5_000, half: 1_580 });
+        assert_eq!(Observations::of([7; 20].into_iter()), Observations { mean: 7, half: 0 });
     }
 }

@@ -1,15 +1,15 @@
-//! The strategies of the economics report. A strategy is a `Behaviour` that a `Group` of colluding
+//! The strategies of the economics report. A strategy is a `SeatTactic` that a `ValidatorGroup` of colluding
 //! validators, its members, follows.
 
 use palisade_protocol::units::Amount;
 
-use super::chain::Signer;
+use super::chain::TxSigner;
 
 /// The bond of an ordinary validator.
 const STAKE: Amount = Amount::pal(30_000);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Group {
+pub(super) enum ValidatorGroup {
     /// One validator with an ordinary bond.
     One,
     /// A third of the validators, at least two, with as much stake as is less than a third.
@@ -22,7 +22,7 @@ pub(super) enum Group {
     ThirdUnsplit,
 }
 
-impl Group {
+impl ValidatorGroup {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::One => "one",
@@ -49,7 +49,7 @@ impl Group {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Behaviour {
+pub(super) enum SeatTactic {
     Honest,
     /// Work honestly, with the stake in many validators instead of one.
     SplitStake,
@@ -73,7 +73,7 @@ pub(super) enum Behaviour {
     ProvokeDisputes,
     /// Give the input only to members, which attest this many different wrong results.
     HideInput {
-        inventions: usize,
+        wrong_answers: usize,
     },
     /// Give the input to other validators just before the first would give up, so that they are late.
     ReleaseInputLate,
@@ -92,7 +92,7 @@ pub(super) enum Behaviour {
 
 /// What the jobs of the attacker do to an honest host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Payload {
+pub(super) enum JobPayload {
     Plain,
     MissingInput,
     /// The input never comes, but a member claims to be too busy to send it, so that no host blames the job.
@@ -115,34 +115,37 @@ pub(super) enum Omission {
 
 /// What the attacker does with its seats, its jobs and its blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Conduct {
-    pub(super) behaviour: Behaviour,
-    pub(super) payload: Payload,
+pub(super) struct AttackerBehaviour {
+    pub(super) behaviour: SeatTactic,
+    pub(super) payload: JobPayload,
     pub(super) omission: Omission,
 }
 
-impl Conduct {
-    pub(super) const HONEST: Self =
-        Self { behaviour: Behaviour::Honest, payload: Payload::Plain, omission: Omission::Nothing };
+impl AttackerBehaviour {
+    pub(super) const HONEST: Self = Self {
+        behaviour: SeatTactic::Honest,
+        payload: JobPayload::Plain,
+        omission: Omission::Nothing,
+    };
 }
 
 /// The members' own client, which searches for job ids that give them many seats.
-pub(super) const MEMBERS_CLIENT: Signer = Signer::Attacker(0);
+pub(super) const MEMBERS_CLIENT: TxSigner = TxSigner::Attacker(0);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Strategy {
     pub(super) name: &'static str,
-    pub(super) behaviour: Behaviour,
-    pub(super) group: Group,
+    pub(super) behaviour: SeatTactic,
+    pub(super) group: ValidatorGroup,
     /// The client of the measured jobs.
-    pub(super) client: Signer,
+    pub(super) client: TxSigner,
 }
 
 /// The rows of the report.
 pub(super) const STRATEGIES: [Strategy; 24] = {
-    use Behaviour::*;
-    use Group::{One, Third, ThirdBesideDecliner, ThirdBesideDrained};
-    use Signer::Ordinary;
+    use SeatTactic::*;
+    use TxSigner::Ordinary;
+    use ValidatorGroup::{One, Third, ThirdBesideDecliner, ThirdBesideDrained};
     [
         Strategy::new("guess", Guess, One, Ordinary),
         Strategy::new("copy an attestation", Copy, One, Ordinary),
@@ -155,8 +158,13 @@ pub(super) const STRATEGIES: [Strategy; 24] = {
         Strategy::new("lie with a majority", LieWithMajority, Third, Ordinary),
         Strategy::new("lie on own jobs", LieWithMajority, Third, MEMBERS_CLIENT),
         Strategy::new("provoke disputes", ProvokeDisputes, Third, Ordinary),
-        Strategy::new("hide the input", HideInput { inventions: 1 }, Third, MEMBERS_CLIENT),
-        Strategy::new("hide it and disagree", HideInput { inventions: 2 }, Third, MEMBERS_CLIENT),
+        Strategy::new("hide the input", HideInput { wrong_answers: 1 }, Third, MEMBERS_CLIENT),
+        Strategy::new(
+            "hide it and disagree",
+            HideInput { wrong_answers: 2 },
+            Third,
+            MEMBERS_CLIENT,
+        ),
         Strategy::new("release the input late", ReleaseInputLate, Third, MEMBERS_CLIENT),
         Strategy::new("make others decline", Exhaust, Third, MEMBERS_CLIENT),
         Strategy::new("omit reports", OmitReports, Third, Ordinary),
@@ -172,13 +180,14 @@ pub(super) const STRATEGIES: [Strategy; 24] = {
 };
 
 impl Strategy {
-    const HONEST: Self = Self::new("honest", Behaviour::Honest, Group::One, Signer::Ordinary);
+    const HONEST: Self =
+        Self::new("honest", SeatTactic::Honest, ValidatorGroup::One, TxSigner::Ordinary);
 
     pub(super) const fn new(
         name: &'static str,
-        behaviour: Behaviour,
-        group: Group,
-        client: Signer,
+        behaviour: SeatTactic,
+        group: ValidatorGroup,
+        client: TxSigner,
     ) -> Self {
         Self { name, behaviour, group, client }
     }
@@ -187,8 +196,8 @@ impl Strategy {
     /// compared with that for the ordinary one.
     pub(super) const fn honest_baseline(&self) -> Self {
         let (group, client) = match self.behaviour {
-            Behaviour::SplitStake => (Group::ThirdUnsplit, self.client),
-            Behaviour::Honest => (self.group, Signer::Ordinary),
+            SeatTactic::SplitStake => (ValidatorGroup::ThirdUnsplit, self.client),
+            SeatTactic::Honest => (self.group, TxSigner::Ordinary),
             _ => (self.group, self.client),
         };
         Self { group, client, ..Self::HONEST }
@@ -197,24 +206,24 @@ impl Strategy {
     /// Whether the members attest only what one of them has computed, and keep nobody from working.
     /// Otherwise they also omit the reports of all others from the blocks that they build.
     pub(super) const fn is_harmless(&self) -> bool {
-        use Behaviour::{DeclineUnderpaid, Honest, ShareRuns, SplitStake};
+        use SeatTactic::{DeclineUnderpaid, Honest, ShareRuns, SplitStake};
         matches!(self.behaviour, Honest | SplitStake | ShareRuns | DeclineUnderpaid)
     }
 
-    pub(super) const fn conduct(&self) -> Conduct {
+    pub(super) const fn conduct(&self) -> AttackerBehaviour {
         let payload = match self.behaviour {
-            Behaviour::HideInput { .. } => Payload::MissingInput,
-            Behaviour::ReleaseInputLate => Payload::LateInput,
-            Behaviour::Exhaust => Payload::Crash,
-            _ => Payload::Plain,
+            SeatTactic::HideInput { .. } => JobPayload::MissingInput,
+            SeatTactic::ReleaseInputLate => JobPayload::LateInput,
+            SeatTactic::Exhaust => JobPayload::Crash,
+            _ => JobPayload::Plain,
         };
         let omission =
             if self.is_harmless() { Omission::Nothing } else { Omission::ReportsOfOthers };
-        Conduct { behaviour: self.behaviour, payload, omission }
+        AttackerBehaviour { behaviour: self.behaviour, payload, omission }
     }
 
     /// Whether honest hosts can get the files of the measured jobs, and run them in time.
     pub(super) const fn has_runnable_jobs(&self) -> bool {
-        !matches!(self.behaviour, Behaviour::HideInput { .. } | Behaviour::Exhaust)
+        !matches!(self.behaviour, SeatTactic::HideInput { .. } | SeatTactic::Exhaust)
     }
 }

@@ -1,13 +1,13 @@
 //! The reports as text. docs/economics.md explains the columns.
 
 use super::churn::ChurnRow;
-use super::congestion::{CongestionRow, Service};
+use super::congestion::{CongestionRow, ServiceQuality};
 use super::copying::CopyingRow;
 use super::missed_turns::MissedTurnsRow;
-use super::squatting::{Outlay, SquattingRow};
+use super::squatting::{ModelSpending, SquattingRow};
 use super::stake::SlashRow;
-use super::throughput::Case;
-use super::turns::{Tally, TurnsRow};
+use super::throughput::ThroughputCase;
+use super::turns::{BlockCounts, TurnsRow};
 use super::{BATCHES, EconomicsReport, RUN_COST_PERMILLE, StrategyRow, ThroughputReport};
 
 impl EconomicsReport {
@@ -69,7 +69,7 @@ hosts and queues                  PAL blocks    blocks   upal none         block
     fn line(&self) -> String {
         let Self { attack, blocks, .. } = self;
         let [without, with] = [self.without_fee, self.with_fee]
-            .map(|Service { blocks, price, none }| format!("{blocks} {price:>6} {none:>4}"));
+            .map(|ServiceQuality { blocks, price, none }| format!("{blocks} {price:>6} {none:>4}"));
         format!("{attack:<26} {:>10} {blocks:>6} {without:>21} {with:>26}", pal(self.cost))
     }
 }
@@ -94,7 +94,7 @@ the registry                    locks      pays      locks      pays  ready afte
     fn line(&self) -> String {
         let Self { attack, ready_blocks, job_blocks, .. } = self;
         let [attacker, client] = [self.attacker, self.client]
-            .map(|Outlay { locked, paid }| format!("{:>10} {:>9}", pal(locked), pal(paid)));
+            .map(|ModelSpending { locked, paid }| format!("{:>10} {:>9}", pal(locked), pal(paid)));
         format!("{attack:<26} {attacker} {client} {ready_blocks:>12} {job_blocks:>10}")
     }
 }
@@ -130,7 +130,7 @@ turns to propose            set changes   share   built   share   built";
     fn line(&self) -> String {
         let Self { attack, set_changes, .. } = self;
         let [attacker, luckiest] = [self.attacker, self.luckiest]
-            .map(|Tally { share, built }| format!("{share:>7} {built:>7}"));
+            .map(|BlockCounts { share, built }| format!("{share:>7} {built:>7}"));
         format!("{attack:<26} {set_changes:>12} {attacker} {luckiest}")
     }
 }
@@ -171,7 +171,7 @@ impl ThroughputReport {
     pub fn table(&self) -> String {
         let heading = "validators  pools  hosts  clients  fuel limit  jobs a second  largest block";
         let lines = self.rows.iter().map(|row| {
-            let Case { validators, pools, hosts, clients, fuel } = row.case;
+            let ThroughputCase { validators, pools, hosts, clients, fuel } = row.case;
             format!(
                 "\n{validators:>10} {pools:>6} {hosts:>6} {clients:>8} {fuel:>11} {:>14} {:>14}",
                 row.jobs_per_second, row.block_bytes_max

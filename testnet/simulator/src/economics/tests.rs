@@ -5,12 +5,12 @@ use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
 
-use super::chain::{ChainSetup, Signer};
-use super::network::Network;
+use super::chain::{ChainSetup, TxSigner};
+use super::network::JobNetwork;
 use super::play::{FUEL, play_batch, small_model};
-use super::strategy::{Behaviour, Conduct, Group, STRATEGIES, Strategy};
+use super::strategy::{AttackerBehaviour, STRATEGIES, SeatTactic, Strategy, ValidatorGroup};
 use super::{
-    Section, churn, congestion, copying, missed_turns, squatting, stake, throughput, turns,
+    EconomicsSection, churn, congestion, copying, missed_turns, squatting, stake, throughput, turns,
 };
 
 fn strategy(name: &str) -> &'static Strategy {
@@ -19,7 +19,7 @@ fn strategy(name: &str) -> &'static Strategy {
 
 #[test]
 fn no_strategy_falsifies_or_blocks_a_result_or_gains_from_harm() {
-    let section = Section::play(&STRATEGIES, 7, 2, 1).unwrap();
+    let section = EconomicsSection::play(&STRATEGIES, 7, 2, 1).unwrap();
     assert!(section.violations.is_empty(), "{:#?}", section.violations);
     let row = |name| section.rows.iter().find(|row| row.strategy == name).unwrap();
     for name in [
@@ -42,20 +42,24 @@ fn adjacent_proposers_cannot_outlast_the_deadline_of_a_seat() {
     assert_eq!((batch.totals.jobs, batch.totals.none), (8, 0));
 }
 
-/// Goal: each promise that `Network` checks can fail. Method: give the attacker most of the power.
+/// Goal: each promise that `JobNetwork` checks can fail. Method: give the attacker most of the power.
 #[test]
 fn a_hostile_majority_breaks_each_promise() {
     for (members, behaviour, expected) in [
-        (7, Behaviour::Lie, "a wrong result is final"),
-        (4, Behaviour::Lie, "an honest validator is slashed"),
-        (7, Behaviour::ClaimNoInput, "an honest client pays for a job without a result"),
+        (7, SeatTactic::Lie, "a wrong result is final"),
+        (4, SeatTactic::Lie, "an honest validator is slashed"),
+        (7, SeatTactic::ClaimNoInput, "an honest client pays for a job without a result"),
     ] {
-        let setup = ChainSetup::new(1, Group::One.bonds(7).1);
-        let mut network =
-            Network::new(setup, members, Conduct { behaviour, ..Conduct::HONEST }).unwrap();
-        network.publish(Signer::Ordinary, &[small_model()]).unwrap();
+        let setup = ChainSetup::new(1, ValidatorGroup::One.bonds(7).1);
+        let mut network = JobNetwork::new(
+            setup,
+            members,
+            AttackerBehaviour { behaviour, ..AttackerBehaviour::HONEST },
+        )
+        .unwrap();
+        network.publish(TxSigner::Ordinary, &[small_model()]).unwrap();
         for _ in 0..8 {
-            network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+            network.chain.submit(TxSigner::Ordinary, network.chain.spec(small_model(), FUEL));
         }
         assert_eq!(network.finish_jobs().unwrap_err(), expected);
     }
@@ -163,10 +167,10 @@ fn making_others_miss_their_turns_gains_a_bounded_share_and_no_halt() {
 /// A job is free if no trace is included in time.
 #[test]
 fn every_attester_has_the_turns_of_all_validators_to_get_the_trace_included() {
-    let setup = ChainSetup::new(1, Group::One.bonds(16).1);
-    let mut network = Network::new(setup, 0, Conduct::HONEST).unwrap();
-    network.publish(Signer::Ordinary, &[small_model()]).unwrap();
-    network.chain.submit(Signer::Ordinary, network.chain.spec(small_model(), FUEL));
+    let setup = ChainSetup::new(1, ValidatorGroup::One.bonds(16).1);
+    let mut network = JobNetwork::new(setup, 0, AttackerBehaviour::HONEST).unwrap();
+    network.publish(TxSigner::Ordinary, &[small_model()]).unwrap();
+    network.chain.submit(TxSigner::Ordinary, network.chain.spec(small_model(), FUEL));
     network
         .run_until(|chain| chain.state.jobs.iter().any(|(_, head)| head.answer.is_some()))
         .unwrap();
@@ -185,7 +189,7 @@ fn every_attester_has_the_turns_of_all_validators_to_get_the_trace_included() {
 fn a_ledger_that_pays_for_copies_is_reported() {
     let _guard = InjectedFault::UncheckedSeal.inject();
     let violations =
-        Section::play(&[*strategy("copy an attestation")], 4, 2, 1).unwrap().violations;
+        EconomicsSection::play(&[*strategy("copy an attestation")], 4, 2, 1).unwrap().violations;
     let expected =
         "copy an attestation, 4 validators: the strategy harms others and has a positive edge";
     assert!(violations.iter().any(|text| text == expected), "{violations:?}");
@@ -199,7 +203,11 @@ fn a_ledger_that_pays_for_copies_is_reported() {
 #[test]
 fn the_members_hold_just_under_a_third() {
     for validators in [4, 16, 100] {
-        for group in [Group::Third, Group::ThirdBesideDecliner, Group::ThirdUnsplit] {
+        for group in [
+            ValidatorGroup::Third,
+            ValidatorGroup::ThirdBesideDecliner,
+            ValidatorGroup::ThirdUnsplit,
+        ] {
             let (members, bonds) = group.bonds(validators);
             let [own, total] = [&bonds[..members], &bonds]
                 .map(|bonds| bonds.iter().map(|bond| bond.0).sum::<u64>());

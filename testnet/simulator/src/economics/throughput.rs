@@ -6,10 +6,10 @@ use palisade_protocol::limits::NONCE_AHEAD_MAX;
 use palisade_protocol::units::Fuel;
 use serde::Serialize;
 
-use super::chain::{ChainSetup, Signer};
-use super::network::Network;
+use super::chain::{ChainSetup, TxSigner};
+use super::network::JobNetwork;
 use super::play::small_model;
-use super::strategy::{Conduct, Group};
+use super::strategy::{AttackerBehaviour, ValidatorGroup};
 
 /// Fuel limit of a small job: a millisecond, which is ample for a small classifier.
 const SMALL_FUEL: Fuel = Fuel(1_000_000);
@@ -20,7 +20,7 @@ pub(super) const JOBS_PER_SECOND_MIN: u64 = 200;
 
 /// A network of equal validators, and its load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) struct Case {
+pub(super) struct ThroughputCase {
     pub(super) validators: usize,
     /// The number of validators that have `hosts` hosts. The others have one.
     pub(super) pools: usize,
@@ -30,24 +30,27 @@ pub(super) struct Case {
     pub(super) fuel: u64,
 }
 
-const SMALL: Case = Case { validators: 4, pools: 0, hosts: 1, clients: 1, fuel: SMALL_FUEL.0 };
-pub(super) const SMALL_JOBS: [Case; 2] = [SMALL, Case { validators: 10, ..SMALL }];
-const LARGE_NETWORK: Case = Case { validators: 32, pools: 32, hosts: 100, clients: 3, ..SMALL };
+const SMALL: ThroughputCase =
+    ThroughputCase { validators: 4, pools: 0, hosts: 1, clients: 1, fuel: SMALL_FUEL.0 };
+pub(super) const SMALL_JOBS: [ThroughputCase; 2] =
+    [SMALL, ThroughputCase { validators: 10, ..SMALL }];
+const LARGE_NETWORK: ThroughputCase =
+    ThroughputCase { validators: 32, pools: 32, hosts: 100, clients: 3, ..SMALL };
 /// Jobs for which the hosts are the limit.
-pub(super) const SCALING: [Case; 4] = {
-    let single = Case { fuel: 400_000_000, ..SMALL };
+pub(super) const SCALING: [ThroughputCase; 4] = {
+    let single = ThroughputCase { fuel: 400_000_000, ..SMALL };
     [
         single,
-        Case { pools: 1, hosts: 4, ..single },
-        Case { pools: 4, hosts: 4, ..single },
-        Case { pools: 4, hosts: 8, ..single },
+        ThroughputCase { pools: 1, hosts: 4, ..single },
+        ThroughputCase { pools: 4, hosts: 4, ..single },
+        ThroughputCase { pools: 4, hosts: 8, ..single },
     ]
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct ThroughputRow {
     #[serde(flatten)]
-    pub(super) case: Case,
+    pub(super) case: ThroughputCase,
     /// Jobs that were settled, with payment, in a second of block time.
     pub(super) jobs_per_second: u64,
     /// The most bytes of transactions in one block.
@@ -81,18 +84,22 @@ pub fn throughput(blocks: u64, seed: u64) -> Result<ThroughputReport, String> {
 }
 
 /// Each client keeps as many jobs without a result as it may have nonces ahead.
-pub(super) fn measure(case: Case, blocks: u64, seed: u64) -> Result<ThroughputRow, String> {
-    let (_, bonds) = Group::One.bonds(case.validators);
+pub(super) fn measure(
+    case: ThroughputCase,
+    blocks: u64,
+    seed: u64,
+) -> Result<ThroughputRow, String> {
+    let (_, bonds) = ValidatorGroup::One.bonds(case.validators);
     let setup = ChainSetup { attacker_accounts: case.clients, ..ChainSetup::new(seed, bonds) };
-    let mut network = Network::new(setup, 0, Conduct::HONEST)?;
+    let mut network = JobNetwork::new(setup, 0, AttackerBehaviour::HONEST)?;
     network.hosts.pools =
         network.chain.validators[..case.pools].iter().map(|id| (*id, case.hosts)).collect();
-    network.publish(Signer::Ordinary, &[small_model()])?;
+    network.publish(TxSigner::Ordinary, &[small_model()])?;
     let mut paid_jobs = 0;
     for block in 0..WARM_UP_BLOCKS + blocks {
         let chain = &mut network.chain;
         // Only the attacker has several accounts. It sends ordinary jobs here.
-        for client in (0..case.clients).map(Signer::Attacker) {
+        for client in (0..case.clients).map(TxSigner::Attacker) {
             let (unfinished, _) = chain.state.unfinished_of(&chain.address(client));
             for _ in u64::from(unfinished)..NONCE_AHEAD_MAX {
                 chain.submit(client, chain.spec(small_model(), Fuel(case.fuel)));

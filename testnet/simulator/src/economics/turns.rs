@@ -9,7 +9,7 @@ use palisade_protocol::units::{Amount, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 use serde::Serialize;
 
-use super::chain::{Chain, ChainSetup, Signer};
+use super::chain::{ChainSetup, LedgerChain, TxSigner};
 use crate::rng::Rng;
 
 pub(super) const BLOCKS: u64 = 5_000;
@@ -40,7 +40,7 @@ enum Tactic {
     FollowAbsent,
 }
 
-pub(super) struct Attack {
+pub(super) struct TurnsAttack {
     pub(super) name: &'static str,
     /// The bonds in PAL of the attacker's validators, and of the others.
     own: &'static [u64],
@@ -48,21 +48,26 @@ pub(super) struct Attack {
     tactic: Tactic,
 }
 
-pub(super) const ATTACKS: [Attack; 10] = {
+pub(super) const ATTACKS: [TurnsAttack; 10] = {
     use Tactic::{Churn, DipAfterTurn, DipAtTurn, Flap, FollowAbsent, Stay, Surge};
-    let calm = Attack { name: "no attack", own: &[250_000], honest: UNEQUAL, tactic: Stay };
+    let calm = TurnsAttack { name: "no attack", own: &[250_000], honest: UNEQUAL, tactic: Stay };
     let with_small =
         &[250_000, BOND_MIN, BOND_MIN, BOND_MIN, BOND_MIN, BOND_MIN, BOND_MIN, BOND_MIN];
     [
-        Attack { name: "all join, leave and rebond", tactic: Churn, ..calm },
-        Attack { name: "rejoin after each turn", tactic: DipAfterTurn(OUTSIDE), ..calm },
-        Attack { name: "the same, small", own: &[20_000], tactic: DipAfterTurn(OUTSIDE), ..calm },
-        Attack { name: "unbond after each turn", tactic: DipAfterTurn(BOND_MIN), ..calm },
-        Attack { name: "unbond for each turn", tactic: DipAtTurn, ..calm },
-        Attack { name: "bond for a few blocks", tactic: Surge, ..calm },
-        Attack { name: "split into 20", own: &[12_500; 20], ..calm },
-        Attack { name: "seven small ones flap", own: with_small, tactic: Flap, ..calm },
-        Attack {
+        TurnsAttack { name: "all join, leave and rebond", tactic: Churn, ..calm },
+        TurnsAttack { name: "rejoin after each turn", tactic: DipAfterTurn(OUTSIDE), ..calm },
+        TurnsAttack {
+            name: "the same, small",
+            own: &[20_000],
+            tactic: DipAfterTurn(OUTSIDE),
+            ..calm
+        },
+        TurnsAttack { name: "unbond after each turn", tactic: DipAfterTurn(BOND_MIN), ..calm },
+        TurnsAttack { name: "unbond for each turn", tactic: DipAtTurn, ..calm },
+        TurnsAttack { name: "bond for a few blocks", tactic: Surge, ..calm },
+        TurnsAttack { name: "split into 20", own: &[12_500; 20], ..calm },
+        TurnsAttack { name: "seven small ones flap", own: with_small, tactic: Flap, ..calm },
+        TurnsAttack {
             name: "follow an absent one",
             honest: &[250_000; 6],
             tactic: FollowAbsent,
@@ -77,19 +82,19 @@ pub(super) struct TurnsRow {
     pub(super) attack: &'static str,
     pub(super) set_changes: u64,
     /// All of the attacker's validators together.
-    pub(super) attacker: Tally,
+    pub(super) attacker: BlockCounts,
     /// The validator of the first set that has built the most blocks beyond its share.
-    pub(super) luckiest: Tally,
+    pub(super) luckiest: BlockCounts,
 }
 
 /// Numbers of blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(super) struct Tally {
+pub(super) struct BlockCounts {
     pub(super) share: u64,
     pub(super) built: u64,
 }
 
-impl Attack {
+impl TurnsAttack {
     pub(super) fn play(&self, blocks: u64, seed: u64) -> Result<TurnsRow, String> {
         let bonds = [self.own, self.honest, &STANDBYS].concat();
         let places = bonds.len() - STANDBYS.len();
@@ -114,18 +119,18 @@ impl Attack {
                 parts[index] += Amount(PARTS).share(power(id), online).0;
                 let row = chain.state.validators.get(id).ok_or("unknown validator")?;
                 if chain.state.awaits_heartbeat(id) {
-                    txs.push((Signer::Session(index), TxBody::Activate(chain.heartbeat(index))));
+                    txs.push((TxSigner::Session(index), TxBody::Activate(chain.heartbeat(index))));
                 } else if index < places
                     && let Some(bond) = self.wanted_bond(&chain, index, &mut rng)
                 {
                     let change = change_bond(row, Amount::pal(bond));
-                    txs.extend(change.map(|body| (Signer::Operator(index), body)));
+                    txs.extend(change.map(|body| (TxSigner::Operator(index), body)));
                 }
             }
             built[chain.builder()?] += 1;
             chain.add_block(chain.state.params().block_interval_ms, txs)?;
         }
-        let tally = |from, to| Tally {
+        let tally = |from, to| BlockCounts {
             share: (parts[from..to].iter().sum::<u64>() + PARTS / 2) / PARTS,
             built: built[from..to].iter().sum(),
         };
@@ -141,7 +146,7 @@ impl Attack {
     }
 
     /// The bond in PAL that a validator wants after the next block; `None` to keep it.
-    fn wanted_bond(&self, chain: &Chain, index: usize, rng: &mut Rng) -> Option<u64> {
+    fn wanted_bond(&self, chain: &LedgerChain, index: usize, rng: &mut Rng) -> Option<u64> {
         let height = chain.state.height();
         let full = self.own.get(index).copied();
         match self.tactic {
@@ -167,7 +172,7 @@ impl Attack {
 }
 
 /// Whether a validator gets the next turn that is given out, even with the least bond.
-fn keeps_turn(chain: &Chain, index: usize) -> Option<bool> {
+fn keeps_turn(chain: &LedgerChain, index: usize) -> Option<bool> {
     let state = &chain.state;
     let id = chain.validators[index];
     let mut members =
@@ -179,7 +184,7 @@ fn keeps_turn(chain: &Chain, index: usize) -> Option<bool> {
 
 /// A chain that favours the attacker: operators have money to spare, and unbonding takes a few blocks. Its set
 /// has this many `places`.
-fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<Chain, String> {
+fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<LedgerChain, String> {
     let blocks = UNBONDING_ENTRIES_MAX as u64;
     let params = Params {
         validators_max: places as u64,
@@ -191,11 +196,12 @@ fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<Chain, String
         ..Params::network()
     };
     let setup = ChainSetup::new(seed, bonds.iter().copied().map(Amount::pal).collect());
-    let mut chain = Chain::new(ChainSetup { params, attacker_accounts: bonds.len(), ..setup })?;
+    let mut chain =
+        LedgerChain::new(ChainSetup { params, attacker_accounts: bonds.len(), ..setup })?;
     let funds = (0..bonds.len()).map(|index| {
-        let to = chain.address(Signer::Operator(index));
+        let to = chain.address(TxSigner::Operator(index));
         let amount = Amount::pal(9_000_000);
-        (Signer::Attacker(index), TxBody::Transfer(Transfer { to, amount }))
+        (TxSigner::Attacker(index), TxBody::Transfer(Transfer { to, amount }))
     });
     chain.add_block(TimeMs(1), funds.collect())?;
     Ok(chain)

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use palisade_protocol::units::Height;
 
 use crate::app::{App, Violation};
-use crate::plan::Role;
+use crate::plan::SimulatedRole;
 use crate::time::Micros;
 use crate::world::World;
 
@@ -16,7 +16,7 @@ use crate::world::World;
 const BEHIND_MAX: Micros = Micros::from_ms(4_000);
 
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct PaceChecks {
     /// When the first honest node started each height.
     height_starts: BTreeMap<Height, Micros>,
     /// For each node, when its process first received each tip from an honest peer.
@@ -25,7 +25,7 @@ pub(crate) struct Progress {
     process_starts: BTreeMap<usize, Micros>,
 }
 
-impl Progress {
+impl PaceChecks {
     pub(crate) fn process_started(&mut self, node: usize, now: Micros) {
         self.process_starts.insert(node, now);
         self.peer_tips.remove(&node);
@@ -52,7 +52,9 @@ impl<A: App> World<A> {
             return;
         };
         let progress = &mut self.checks.progress;
-        if self.plan.role(node) != Role::Honest || progress.height_starts.contains_key(&height) {
+        if self.plan.role(node) != SimulatedRole::Honest
+            || progress.height_starts.contains_key(&height)
+        {
             return;
         }
         progress.height_starts.insert(height, self.now);
@@ -72,7 +74,7 @@ impl<A: App> World<A> {
     /// Checks Y when a node commits `height`: at most `BEHIND_MAX` has passed since the node
     /// learned of a tip above `height`. A node that never commits again violates L1 instead.
     pub(crate) fn check_progress(&mut self, node: usize, height: Height) {
-        if self.plan.role(node) != Role::Honest {
+        if self.plan.role(node) != SimulatedRole::Honest {
             return;
         }
         let Some(since) = self.checks.progress.behind_since(node, height) else {

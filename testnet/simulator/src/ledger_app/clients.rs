@@ -11,7 +11,7 @@ mod members;
 mod operators;
 
 use palisade_ledger::State;
-use palisade_ledger::staking::{Exit, Validator};
+use palisade_ledger::staking::{ExitReason, Validator};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::limits::NONCE_AHEAD_MAX;
@@ -19,11 +19,11 @@ use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::Amount;
 
 use super::cluster_state::ClusterState;
-use super::scenario::{Action, BURST_CLIENTS, CLIENTS, JobKind, TICK_INTERVAL_MS};
-use super::wallet::Wallet;
+use super::scenario::{BURST_CLIENTS, CLIENTS, ScenarioAction, ScenarioJobKind, TICK_INTERVAL_MS};
+use super::wallet::SimulatedWallet;
 use super::wire;
-use crate::app::Context;
-use crate::keys::{Keyring, Purpose};
+use crate::app::AppContext;
+use crate::keys::{KeyPurpose, Keyring};
 use evidence::DelayedReport;
 use jobs::PlannedJob;
 
@@ -52,9 +52,9 @@ const TICK: u64 = 1 << 40;
 
 #[derive(Debug)]
 pub(super) struct Clients {
-    wallets: Vec<Wallet>,
+    wallets: Vec<SimulatedWallet>,
     /// The operator's wallet of each member of the first validator set.
-    operators: Vec<Wallet>,
+    operators: Vec<SimulatedWallet>,
     delayed_reports: Vec<DelayedReport>,
     planned_jobs: Vec<PlannedJob>,
     /// Scenario actions whose timer has not fired yet.
@@ -70,10 +70,10 @@ impl Clients {
     pub(super) const RICH: usize = RICH_CLIENT;
 
     pub(super) fn new(keys: &Keyring, members: usize, actions: usize) -> Self {
-        let wallet = |purpose| move |index| Wallet::new(keys.secret(purpose, index));
+        let wallet = |purpose| move |index| SimulatedWallet::new(keys.secret(purpose, index));
         Self {
-            wallets: (0..Self::ACCOUNTS).map(wallet(Purpose::Client)).collect(),
-            operators: (0..members).map(wallet(Purpose::Operator)).collect(),
+            wallets: (0..Self::ACCOUNTS).map(wallet(KeyPurpose::Client)).collect(),
+            operators: (0..members).map(wallet(KeyPurpose::Operator)).collect(),
             delayed_reports: Vec::new(),
             planned_jobs: Vec::new(),
             actions_left: actions,
@@ -83,7 +83,7 @@ impl Clients {
 
     /// Whether all transactions have been submitted, and each is in a block or has been given up.
     fn are_done(&mut self, state: &State) -> bool {
-        let idle = |wallet: &mut Wallet| wallet.waiting(state).is_empty();
+        let idle = |wallet: &mut SimulatedWallet| wallet.waiting(state).is_empty();
         self.actions_left == 0
             && self.planned_jobs.is_empty()
             && self.delayed_reports.iter().all(DelayedReport::is_done)
@@ -97,7 +97,7 @@ impl Clients {
 }
 
 /// Handles a client timer. `TICK` describes the tokens.
-pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
+pub(super) fn timer(shared: &mut ClusterState, cx: &mut AppContext<'_>, token: u64) {
     match token {
         0 => {
             for (index, (at, _)) in shared.facts.scenario.actions.iter().enumerate() {
@@ -122,7 +122,7 @@ pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64)
 
 /// Submits the jobs whose models have become ready. In some runs, accounts also change the validator set
 /// and govern at each height.
-pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     members::follow_operator_keys(shared, cx);
     jobs::submit_planned(shared, cx);
     let until = shared.facts.gst_ms + SET_CHANGES_MS;
@@ -136,7 +136,7 @@ pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut Context<'_>) 
 
 /// Sends due evidence, cancels jobs, removes models, and resends the transactions that
 /// are not in a block yet.
-fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
+fn tick(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     evidence::send_due_reports(shared, cx);
     if shared.facts.collusion.is_none() {
         jobs::cancel_queued_job(shared, cx);
@@ -158,7 +158,7 @@ fn tick(shared: &mut ClusterState, cx: &mut Context<'_>) {
 /// Whether the run can end. GST must have passed, the clients must have finished, no job or slash may be
 /// open, and no honest validator silent. The run also waits, for a limited time each,
 /// until the chain reaches `Scenario::min_height` and until all proved offences are punished.
-fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
+fn is_done(shared: &mut ClusterState, cx: &AppContext<'_>) -> bool {
     let state = shared.newest.clone();
     let now = cx.now.ms();
     let gst = shared.facts.gst_ms;
@@ -176,7 +176,7 @@ fn is_done(shared: &mut ClusterState, cx: &Context<'_>) -> bool {
     let since = *shared.clients.idle_since.get_or_insert(now);
     let are_punished = shared.facts.proven_offences().all(|proof| {
         let row = state.validators.get(&proof.validator);
-        proof.late || row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))))
+        proof.late || row.is_some_and(|row| matches!(row.exit, Some(ExitReason::Tombstoned(_))))
     });
     are_punished || now >= since + PUNISHMENT_WAIT_MS
 }
@@ -219,37 +219,40 @@ pub(super) fn describe_unfinished(shared: &ClusterState) -> String {
 }
 
 /// Submits a transaction to a random node.
-fn submit(cx: &mut Context<'_>, tx: &[u8]) {
+fn submit(cx: &mut AppContext<'_>, tx: &[u8]) {
     let nodes = cx.plan.nodes();
     let to = cx.rng.index(nodes);
     cx.submit(to, wire::tx(tx));
 }
 
-fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Action) {
+fn perform_action(shared: &mut ClusterState, cx: &mut AppContext<'_>, action: ScenarioAction) {
     cx.log(|| format!("client {action:?}"));
     match action {
-        Action::Transfer { client } => transfer(shared, cx, client),
-        Action::Job { client, kind } => jobs::request_job(shared, cx, client, kind),
-        Action::Spam { client } => spam(shared, cx, client),
-        Action::Burst { each } => {
+        ScenarioAction::Transfer { client } => transfer(shared, cx, client),
+        ScenarioAction::Job { client, kind } => jobs::request_job(shared, cx, client, kind),
+        ScenarioAction::Spam { client } => spam(shared, cx, client),
+        ScenarioAction::Burst { each } => {
             for client in BURST_FIRST..RICH_CLIENT {
-                (0..each).for_each(|_| jobs::request_job(shared, cx, client, JobKind::Plain));
+                (0..each)
+                    .for_each(|_| jobs::request_job(shared, cx, client, ScenarioJobKind::Plain));
             }
         }
-        Action::UnservableJobs { client, jobs } => {
+        ScenarioAction::UnservableJobs { client, jobs } => {
             for number in 0..jobs {
-                let kinds = [JobKind::Endless, JobKind::HiddenInput];
+                let kinds = [ScenarioJobKind::Endless, ScenarioJobKind::HiddenInput];
                 jobs::request_job(shared, cx, client, kinds[number % kinds.len()]);
             }
         }
-        Action::Squat { models } => jobs::squat(shared, cx, models),
-        Action::RegisterWithoutNode => operators::register_without_node(shared, cx),
-        Action::Bond { member, pal } => operators::bond(shared, cx, member, pal),
-        Action::Unbond { member, permille } => operators::unbond(shared, cx, member, permille),
-        Action::RotateKey { member } => operators::rotate_key(shared, cx, member),
-        Action::MembersAct => members::act(shared, cx),
-        Action::ForgedEvidence { member } => evidence::report_forged(shared, cx, member),
-        Action::DelayedEvidence { member, wait_blocks } => {
+        ScenarioAction::Squat { models } => jobs::squat(shared, cx, models),
+        ScenarioAction::RegisterWithoutNode => operators::register_without_node(shared, cx),
+        ScenarioAction::Bond { member, pal } => operators::bond(shared, cx, member, pal),
+        ScenarioAction::Unbond { member, permille } => {
+            operators::unbond(shared, cx, member, permille)
+        }
+        ScenarioAction::RotateKey { member } => operators::rotate_key(shared, cx, member),
+        ScenarioAction::MembersAct => members::act(shared, cx),
+        ScenarioAction::ForgedEvidence { member } => evidence::report_forged(shared, cx, member),
+        ScenarioAction::DelayedEvidence { member, wait_blocks } => {
             evidence::schedule_report(shared, cx, member, wait_blocks)
         }
     }
@@ -258,7 +261,7 @@ fn perform_action(shared: &mut ClusterState, cx: &mut Context<'_>, action: Actio
 /// Signs a transaction of `client` with a random extra fee and submits it. `tick` resends it until
 /// it is in a block or expires. Does nothing if the wallet lacks funds or has too many pending
 /// transactions.
-fn send(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body: TxBody) {
+fn send(shared: &mut ClusterState, cx: &mut AppContext<'_>, client: usize, body: TxBody) {
     let extra = Amount(cx.rng.below(2_000));
     let state = &shared.newest;
     let wallet = shared.clients.wallets.get_mut(client);
@@ -271,7 +274,7 @@ fn send(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, body: Tx
 /// random nodes, because a node may be down.
 fn send_without_retry(
     shared: &mut ClusterState,
-    cx: &mut Context<'_>,
+    cx: &mut AppContext<'_>,
     client: usize,
     body: TxBody,
 ) {
@@ -284,7 +287,7 @@ fn send_without_retry(
     }
 }
 
-fn transfer_body(shared: &ClusterState, cx: &mut Context<'_>, max: Amount) -> TxBody {
+fn transfer_body(shared: &ClusterState, cx: &mut AppContext<'_>, max: Amount) -> TxBody {
     let to = cx.rng.index(CLIENTS);
     let to = shared.clients.wallets[to].address();
     let amount = Amount(1 + cx.rng.below(max.0));
@@ -292,7 +295,7 @@ fn transfer_body(shared: &ClusterState, cx: &mut Context<'_>, max: Amount) -> Tx
 }
 
 /// Submits a transfer. 15 % of the transfers exceed the client's balance.
-fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
+fn transfer(shared: &mut ClusterState, cx: &mut AppContext<'_>, client: usize) {
     if cx.rng.chance_permille(150) {
         let amount = Amount::pal(1_000_000);
         let to = shared.clients.wallets[SQUATTER].address();
@@ -304,7 +307,7 @@ fn transfer(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
 
 /// Submits 30 transfers at once, with reused and future nonces. Some exceed the client's balance,
 /// and some nonces lie beyond the mempool's limit.
-fn spam(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) {
+fn spam(shared: &mut ClusterState, cx: &mut AppContext<'_>, client: usize) {
     for _ in 0..30 {
         let body = transfer_body(shared, cx, Amount::pal(60));
         let ahead = cx.rng.below(24);

@@ -18,10 +18,10 @@ use super::membership::Membership;
 use super::scenario::{Scenario, rotations};
 use crate::genesis::{cluster_params, genesis};
 use crate::keys::Keyring;
-use crate::plan::{Collusion, Plan, Role};
+use crate::plan::{Collusion, SimulatedRole, SimulationPlan};
 use crate::rng::Rng;
 
-/// Self-bond in PAL for each unit of voting power in the `Plan`.
+/// Self-bond in PAL for each unit of voting power in the `SimulationPlan`.
 const PAL_PER_POWER: u64 = 100;
 /// Balance of each client at genesis, except `Clients::RICH`.
 const BALANCE: Amount = Amount::pal(50);
@@ -67,7 +67,7 @@ pub(super) struct RunFacts {
 
 impl RunFacts {
     pub(super) fn new(
-        plan: &Plan,
+        plan: &SimulationPlan,
         validators: Vec<ValidatorId>,
         honest: BTreeSet<ValidatorId>,
         membership: Option<Membership>,
@@ -167,17 +167,17 @@ pub(super) fn key_serial(state: &State, id: &ValidatorId) -> u32 {
     keys.map_or(0, |keys| keys.serial)
 }
 
-/// For each member, whether it misbehaves in jobs. These are the members without `Role::Honest`. If
+/// For each member, whether it misbehaves in jobs. These are the members without `SimulatedRole::Honest`. If
 /// there are none, four runs in five pick random members that together hold less than a third of
 /// the power.
 ///
-/// A member with `Role::BadDisk` is thus honest for the consensus checks but faulty for the ledger
+/// A member with `SimulatedRole::BadDisk` is thus honest for the consensus checks but faulty for the ledger
 /// checks, which accept that it is slashed.
-fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
+fn draw_byzantine(plan: &SimulationPlan, rng: &mut Rng) -> Vec<bool> {
     if let Some(collusion) = plan.collusion {
         return (0..plan.members).map(|member| collusion.cheat_of(member).is_some()).collect();
     }
-    let is_faulty = |member: usize| plan.role(member) != Role::Honest;
+    let is_faulty = |member: usize| plan.role(member) != SimulatedRole::Honest;
     let mut byzantine: Vec<bool> = (0..plan.members).map(is_faulty).collect();
     if byzantine.contains(&true) || rng.chance_permille(200) {
         return byzantine;
@@ -199,7 +199,7 @@ fn draw_byzantine(plan: &Plan, rng: &mut Rng) -> Vec<bool> {
 }
 
 fn draw_scenario(
-    plan: &Plan,
+    plan: &SimulationPlan,
     byzantine: &[bool],
     membership: Option<Membership>,
     rng: &mut Rng,
@@ -215,7 +215,7 @@ fn draw_scenario(
 }
 
 impl ClusterState {
-    pub(super) fn new(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> Self {
+    pub(super) fn new(plan: &SimulationPlan, keys: &Keyring, rng: &mut Rng) -> Self {
         let mut byzantine = draw_byzantine(plan, rng);
         let membership = Membership::draw(plan, &mut byzantine);
         let scenario = match plan.collusion {
@@ -247,7 +247,7 @@ impl ClusterState {
     }
 
     pub(super) fn at_genesis(
-        plan: &Plan,
+        plan: &SimulationPlan,
         keys: &Keyring,
         genesis: Genesis,
         facts: RunFacts,

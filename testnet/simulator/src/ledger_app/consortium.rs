@@ -36,14 +36,14 @@ pub(crate) use founding::plan;
 use super::cluster_state::ClusterState;
 use super::invariants::{CheckResult, LedgerChecks};
 use super::membership::{listing_name, operator_name};
-use super::wallet::Wallet;
+use super::wallet::SimulatedWallet;
 use super::wire;
-use crate::app::Context;
-use crate::keys::{Keyring, Purpose};
+use crate::app::AppContext;
+use crate::keys::{KeyPurpose, Keyring};
 use crate::plan::CrashKind;
 use crate::rng::Rng;
 use checks::YearChecks;
-use story::Step;
+use story::StoryStep;
 
 /// The number of members that validate at some time of the year.
 const FIRMS: usize = 6;
@@ -59,7 +59,7 @@ const TICK_MS: u64 = 500;
 
 /// Why a member has a model.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Usage {
+enum ModelPurpose {
     /// It is listed, and all members run it.
     Daily,
     /// It is listed, and nobody runs it for most of the year.
@@ -69,14 +69,14 @@ enum Usage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Model {
+struct MemberModel {
     owner: usize,
-    usage: Usage,
+    usage: ModelPurpose,
 }
 
-impl Model {
+impl MemberModel {
     const fn daily(owner: usize) -> Self {
-        Self { owner, usage: Usage::Daily }
+        Self { owner, usage: ModelPurpose::Daily }
     }
 
     fn manifest(self) -> ManifestRef {
@@ -93,13 +93,13 @@ impl Model {
 
     /// The listing through which jobs name it.
     fn listing(self) -> Option<ListingName> {
-        (self.usage != Usage::Private).then(|| self.listing_name())
+        (self.usage != ModelPurpose::Private).then(|| self.listing_name())
     }
 }
 
 /// The state of a firm's node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Presence {
+enum NodePresence {
     /// The node is off, and the firm's people do nothing either.
     Away,
     /// The node is off until this virtual time.
@@ -113,37 +113,37 @@ enum Presence {
 #[derive(Debug)]
 pub(super) struct Consortium {
     /// The steps that are not done, beginning with the current one.
-    steps: VecDeque<Step>,
+    steps: VecDeque<StoryStep>,
     /// The virtual time at which the current step began.
     step_began_ms: u64,
     /// The main account of each member.
-    accounts: Vec<Wallet>,
-    presence: [Presence; FIRMS],
+    accounts: Vec<SimulatedWallet>,
+    presence: [NodePresence; FIRMS],
     /// The members that submit jobs.
     askers: BTreeSet<usize>,
     /// The listed models that they run each day.
-    daily_models: BTreeSet<Model>,
+    daily_models: BTreeSet<MemberModel>,
     /// Whether [`CLIENT`] waits for a grant.
-    is_client_dry: bool,
+    is_client_out_of_money: bool,
     checks: YearChecks,
 }
 
 impl Consortium {
     fn new(keys: &Keyring, checks: YearChecks, rng: &mut Rng) -> Self {
-        let account = |member| Wallet::new(keys.secret(Purpose::Operator, member));
+        let account = |member| SimulatedWallet::new(keys.secret(KeyPurpose::Operator, member));
         Self {
             steps: story::draw(rng),
             step_began_ms: 0,
             accounts: (0..=CLIENT).map(account).collect(),
-            presence: [Presence::Running; FIRMS],
+            presence: [NodePresence::Running; FIRMS],
             askers: BTreeSet::from([FOUNDER]),
             daily_models: BTreeSet::new(),
-            is_client_dry: false,
+            is_client_out_of_money: false,
             checks,
         }
     }
 
-    fn tick(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) -> CheckResult {
+    fn tick(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>) -> CheckResult {
         self.follow_nodes(shared, cx);
         self.follow_transactions(shared, cx)?;
         // An account has one transaction under way at a time, and the story gets it first.
@@ -160,7 +160,7 @@ impl Consortium {
 
     /// Whether a member is there, and has no transaction under way.
     fn can_act(&mut self, shared: &ClusterState, member: usize) -> bool {
-        self.presence.get(member) != Some(&Presence::Away)
+        self.presence.get(member) != Some(&NodePresence::Away)
             && self.accounts[member].waiting(&shared.newest).is_empty()
     }
 
@@ -168,7 +168,7 @@ impl Consortium {
     fn send(
         &mut self,
         shared: &ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         member: usize,
         body: TxBody,
     ) -> Option<u64> {
@@ -183,8 +183,8 @@ impl Consortium {
     }
 
     /// Submits a transaction to one of the nodes that run.
-    fn submit(&self, cx: &mut Context<'_>, tx: &[u8]) {
-        let running = (0..FIRMS).filter(|firm| self.presence[*firm] == Presence::Running);
+    fn submit(&self, cx: &mut AppContext<'_>, tx: &[u8]) {
+        let running = (0..FIRMS).filter(|firm| self.presence[*firm] == NodePresence::Running);
         let running: Vec<usize> = running.collect();
         if let Some(node) = running.get(cx.rng.index(running.len())) {
             cx.submit(*node, wire::tx(tx));
@@ -192,7 +192,7 @@ impl Consortium {
     }
 
     /// Ends the process of a firm's node. `presence` says when it starts again.
-    fn stop_node(&mut self, cx: &mut Context<'_>, firm: usize, presence: Presence) {
+    fn stop_node(&mut self, cx: &mut AppContext<'_>, firm: usize, presence: NodePresence) {
         let kind = if cx.rng.chance_permille(500) { CrashKind::Power } else { CrashKind::Process };
         cx.crash(firm, kind);
         self.presence[firm] = presence;
@@ -214,7 +214,7 @@ impl Consortium {
 }
 
 /// Lets the members act, and sets the timer for the next time.
-pub(super) fn timer(shared: &mut ClusterState, cx: &mut Context<'_>, token: u64) {
+pub(super) fn timer(shared: &mut ClusterState, cx: &mut AppContext<'_>, token: u64) {
     // The timer that starts the clients comes before the nodes have started.
     if token > 0
         && let Some(mut consortium) = shared.consortium.take()

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use palisade_protocol::attestation::{Answer, Trace};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, EvidenceId, JobId};
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 
-/// The simulated disk identifies files by number ([`crate::app::Files`]).
+/// The simulated disk identifies files by number ([`crate::app::RecoveredFiles`]).
 pub(super) const ATTESTATIONS_FILE: u8 = 0;
 pub(super) const PAIRS_FILE: u8 = 1;
 
@@ -32,7 +32,7 @@ impl Attestations {
     }
 
     /// Adds an attestation whose record has become durable.
-    pub(super) fn add(&mut self, attestation: &Attestation) {
+    pub(super) fn add(&mut self, attestation: &StoredAttestation) {
         self.0.entry(attestation.job).or_insert((attestation.answer, attestation.trace));
     }
 
@@ -103,7 +103,13 @@ mod tests {
                 trace_hash: trace.hash(),
             };
             let (started, client) = Default::default();
-            palisade_protocol::codec::encode(&Attestation { job, started, client, answer, trace })
+            palisade_protocol::codec::encode(&StoredAttestation {
+                job,
+                started,
+                client,
+                answer,
+                trace,
+            })
         };
         let first = Trace(sha256(b"one"));
         let second = Trace(sha256(b"other"));

@@ -16,8 +16,8 @@ use palisade_protocol::vote::{Vote, VoteKind};
 use super::LedgerApp;
 use super::cluster_state::ClusterState;
 use super::wire;
-use crate::app::Context;
-use crate::keys::Purpose;
+use crate::app::AppContext;
+use crate::keys::KeyPurpose;
 
 /// Fee of the forged transactions, well above the minimum fee of an evidence report.
 const FEE: Amount = Amount(200_000);
@@ -58,10 +58,10 @@ pub(crate) fn double_vote(
 }
 
 /// The genesis consensus key of a random validator other than `member`.
-fn random_victim(cx: &mut Context<'_>, member: usize) -> PublicKey {
+fn random_victim(cx: &mut AppContext<'_>, member: usize) -> PublicKey {
     let members = cx.plan.members;
     let offset = 1 + cx.rng.index(members.saturating_sub(1).max(1));
-    cx.keys.public(Purpose::Consensus, (member + offset) % members.max(1))
+    cx.keys.public(KeyPurpose::Consensus, (member + offset) % members.max(1))
 }
 
 impl LedgerApp {
@@ -72,11 +72,11 @@ impl LedgerApp {
     pub(super) fn add_forged_report(
         &self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         block: &mut Block,
     ) {
         let member = cx.member();
-        let operator = cx.keys.secret(Purpose::Operator, member);
+        let operator = cx.keys.secret(KeyPurpose::Operator, member);
         let signer = operator.public();
         let state = self.executor.state();
         let account = state.account(&signer.address());
@@ -100,20 +100,20 @@ impl LedgerApp {
 }
 
 /// Forged evidence, a transaction with a forged signature, or random bytes.
-pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Arc<[u8]> {
+pub(super) fn invalid_message(shared: &ClusterState, cx: &mut AppContext<'_>) -> Arc<[u8]> {
     let chain = shared.genesis.chain_id;
     let member = cx.member();
     match cx.rng.below(3) {
         0 => {
-            let forger = cx.keys.secret(Purpose::Consensus, member);
+            let forger = cx.keys.secret(KeyPurpose::Consensus, member);
             let keys = (random_victim(cx, member), &forger);
             let height = shared.newest.height();
             let [a, b] = conflicting_votes(keys, &chain, height, Round::ZERO);
             wire::pair(&Equivocation::Votes(a, b))
         }
         1 => {
-            let signer = cx.keys.public(Purpose::Client, 0);
-            let to = cx.keys.public(Purpose::Operator, member).address();
+            let signer = cx.keys.public(KeyPurpose::Client, 0);
+            let to = cx.keys.public(KeyPurpose::Operator, member).address();
             let nonce = shared.newest.account(&signer.address()).nonce;
             let valid_until = shared.newest.height().plus(VALID_BLOCKS);
             let amount = Amount::pal(1);
@@ -127,7 +127,7 @@ pub(super) fn invalid_message(shared: &ClusterState, cx: &mut Context<'_>) -> Ar
 }
 
 /// A message of random bytes.
-pub(crate) fn random_message(cx: &mut Context<'_>) -> Arc<[u8]> {
+pub(crate) fn random_message(cx: &mut AppContext<'_>) -> Arc<[u8]> {
     let rng = &mut *cx.rng;
     let length = rng.below(RANDOM_MESSAGE_BYTES_MAX);
     // The first byte is the message tag. Half of these values are valid tags, so that the random

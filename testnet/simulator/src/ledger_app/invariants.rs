@@ -40,7 +40,7 @@ mod stakes;
 use std::collections::BTreeMap;
 
 use palisade_ledger::jobs::{JobHead, SeatState};
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_ledger::{AppliedBlock, State};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{JobId, ValidatorId};
@@ -54,14 +54,14 @@ use palisade_protocol::units::Height;
 
 use super::cluster_state::RunFacts;
 use crate::app::Violation;
-use balances::Balances;
-use governance::Governance;
-use history::History;
+use balances::ExpectedBalances;
+use governance::GovernanceChecks;
+use history::HistoryChecks;
 pub(super) use jobs::Jobs;
 use loads::Loads;
-use members::{Losses, Members};
-use registry::Registry;
-use settlement::Settlement;
+use members::{MemberChecks, MemberLosses};
+use registry::RegistryChecks;
+use settlement::SettlementChecks;
 use stakes::Stakes;
 
 pub(super) type CheckResult = Result<(), Violation>;
@@ -122,7 +122,7 @@ impl BlockView<'_> {
     /// Whether a validator has exited before the end of this block, where validators are removed.
     fn has_exited(&self, id: &ValidatorId) -> bool {
         let [before, after] = [self.before, self.after()].map(|it| it.validators.get(id)?.exit);
-        before.is_some() || after.is_some_and(|exit| exit != Exit::Removed)
+        before.is_some() || after.is_some_and(|exit| exit != ExitReason::Removed)
     }
 
     /// The reports in the block, with their senders.
@@ -181,15 +181,15 @@ fn punishes_replaced_key(state: &State, event: &Event) -> bool {
 
 #[derive(Debug)]
 pub(super) struct LedgerChecks {
-    balances: Balances,
+    balances: ExpectedBalances,
     stakes: Stakes,
     pub(super) jobs: Jobs,
-    settlement: Settlement,
+    settlement: SettlementChecks,
     loads: Loads,
-    registry: Registry,
-    governance: Governance,
-    members: Members,
-    history: History,
+    registry: RegistryChecks,
+    governance: GovernanceChecks,
+    members: MemberChecks,
+    history: HistoryChecks,
     /// How often each kind of event happened.
     pub(super) tally: BTreeMap<&'static str, u64>,
 }
@@ -197,15 +197,15 @@ pub(super) struct LedgerChecks {
 impl LedgerChecks {
     pub(super) fn new(genesis: &Genesis, state: &State) -> Self {
         Self {
-            balances: Balances::new(state),
+            balances: ExpectedBalances::new(state),
             stakes: Stakes::default(),
             jobs: Jobs::default(),
-            settlement: Settlement::default(),
+            settlement: SettlementChecks::default(),
             loads: Loads::default(),
-            registry: Registry::new(genesis),
-            governance: Governance::default(),
-            members: Members::new(genesis),
-            history: History::new(genesis),
+            registry: RegistryChecks::new(genesis),
+            governance: GovernanceChecks::default(),
+            members: MemberChecks::new(genesis),
+            history: HistoryChecks::new(genesis),
             tally: BTreeMap::new(),
         }
     }
@@ -264,13 +264,13 @@ impl LedgerChecks {
     fn count_colluders(&mut self, view: &BlockView<'_>) {
         let Some(colluders) = view.facts.colluders() else { return };
         let started =
-            view.after().jobs.iter().filter(|(_, it)| it.started() == Some(view.height()));
+            view.after().jobs.iter().filter(|(_, it)| it.start_height() == Some(view.height()));
         let on_both = started.filter(|(_, it)| colluders.iter().all(|id| it.seat(id).is_some()));
         self.count("started_on_both_colluders", on_both.count() as u64);
     }
 
     /// Counts the cases of the rules for members that no single event shows.
-    fn count_changes_of_members(&mut self, view: &BlockView<'_>, losses: &Losses) {
+    fn count_changes_of_members(&mut self, view: &BlockView<'_>, losses: &MemberLosses) {
         let before = view.before;
         let events = &view.applied.events;
         let is_open = before.params().access == Access::Open;
@@ -312,7 +312,7 @@ impl LedgerChecks {
             let mut dropped = seats.filter(|seat| seat.state == SeatState::Dropped);
             let was_removed = dropped.any(|seat| {
                 let row = view.after().validators.get(&seat.validator);
-                row.is_some_and(|row| row.exit == Some(Exit::Removed))
+                row.is_some_and(|row| row.exit == Some(ExitReason::Removed))
             });
             self.count("result_after_removal", was_removed.into());
         }

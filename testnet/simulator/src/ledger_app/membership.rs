@@ -8,10 +8,10 @@ use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Amount, TimeMs};
 
-use super::scenario::{Action, JobKind};
+use super::scenario::{ScenarioAction, ScenarioJobKind};
 use crate::app::START_MS;
-use crate::keys::{Keyring, Purpose};
-use crate::plan::{Plan, Role};
+use crate::keys::{KeyPurpose, Keyring};
+use crate::plan::{SimulatedRole, SimulationPlan};
 use crate::rng::Rng;
 
 /// Members act about once a block.
@@ -49,13 +49,13 @@ fn name<N: std::str::FromStr>(text: &str) -> N {
 }
 
 /// The index of the key that replaces the operator key with this index.
-pub(super) const fn spare_operator(plan: &Plan, index: usize) -> usize {
+pub(super) const fn spare_operator(plan: &SimulationPlan, index: usize) -> usize {
     plan.members + index
 }
 
 /// Lets the first member without a node, whose account is `payer`, list the model of plain jobs.
 fn add_listed_model(genesis: &mut Genesis, payer: Address) {
-    let model = JobKind::Plain.model();
+    let model = ScenarioJobKind::Plain.model();
     let time_ms = TimeMs(START_MS);
     let name = listing_name(&client_name(0), 0);
     genesis.listings.push(GenesisListing { name, model: model.model_root(), time_ms });
@@ -72,9 +72,9 @@ impl Membership {
     /// A quarter of the runs are for members only, and 15 % are open and have members. It uses a separate random
     /// generator, so that it does not affect the other runs.
     ///
-    /// Half of these runs have no byzantine validators besides those of the `Plan`. Otherwise honest validators
+    /// Half of these runs have no byzantine validators besides those of the `SimulationPlan`. Otherwise honest validators
     /// could hardly ever join late or be expelled, because the faulty ones would hold a third without them.
-    pub(super) fn draw(plan: &Plan, byzantine: &mut [bool]) -> Option<Self> {
+    pub(super) fn draw(plan: &SimulationPlan, byzantine: &mut [bool]) -> Option<Self> {
         if plan.collusion.is_some() {
             return Some(Self { access: Access::Members, newcomer: None });
         }
@@ -86,7 +86,7 @@ impl Membership {
         };
         if rng.chance_permille(500) {
             for (index, is_byzantine) in byzantine.iter_mut().enumerate() {
-                *is_byzantine = plan.role(index) != Role::Honest;
+                *is_byzantine = plan.role(index) != SimulatedRole::Honest;
             }
         }
         let is_safe = |access, absent: Option<usize>| {
@@ -102,12 +102,12 @@ impl Membership {
     }
 
     /// The times at which members act, if the other clients do so for `span_ms`.
-    pub(super) fn steps(span_ms: u64) -> impl Iterator<Item = (u64, Action)> {
-        (250..span_ms + EXTRA_MS).step_by(STEP_MS).map(|at| (at, Action::MembersAct))
+    pub(super) fn steps(span_ms: u64) -> impl Iterator<Item = (u64, ScenarioAction)> {
+        (250..span_ms + EXTRA_MS).step_by(STEP_MS).map(|at| (at, ScenarioAction::MembersAct))
     }
 
     /// Adds the first members and a listed model to a genesis, and takes the newcomer's validator out of it.
-    pub(super) fn add_to(self, genesis: &mut Genesis, plan: &Plan, keys: &Keyring) {
+    pub(super) fn add_to(self, genesis: &mut Genesis, plan: &SimulationPlan, keys: &Keyring) {
         genesis.params = Params {
             access: self.access,
             // A newcomer must be able to register and activate within a voting period, and a hold lasts two.
@@ -117,8 +117,8 @@ impl Membership {
             slash_hold_ms: TimeMs(5_000),
             ..genesis.params.clone()
         };
-        let client = |index| keys.public(Purpose::Client, index).address();
-        let operator = |index| keys.public(Purpose::Operator, index).address();
+        let client = |index| keys.public(KeyPurpose::Client, index).address();
+        let operator = |index| keys.public(KeyPurpose::Operator, index).address();
         let member = |name, account, may_validate, wallets: &[Address]| GenesisMember {
             name,
             account,

@@ -1,4 +1,4 @@
-//! A stand-in for the sandbox. No model runs: the result of a job follows from its id and `JobKind`,
+//! A stand-in for the sandbox. No model runs: the result of a job follows from its id and `ScenarioJobKind`,
 //! and the duration and failures of a run are drawn at random.
 
 use palisade_executor::SeatResult;
@@ -9,7 +9,7 @@ use palisade_protocol::digest::{Address, Digest, JobId, sha256};
 use palisade_protocol::job::{DeclineReason, JobSpec, Outcome};
 use palisade_protocol::manifest::ManifestRef;
 
-use super::scenario::{HostPlan, JobKind};
+use super::scenario::{HostPlan, ScenarioJobKind};
 use crate::results;
 use crate::rng::Rng;
 
@@ -18,7 +18,7 @@ pub(super) const SLOW_MS: u64 = 30_000;
 
 pub(super) fn correct_result(job: &JobId, spec: &JobSpec) -> SeatResult {
     let result = results::correct(job, spec);
-    if JobKind::of(spec) != JobKind::Refused {
+    if ScenarioJobKind::of(spec) != ScenarioJobKind::Refused {
         return result;
     }
     let outcome = Outcome::InputRefused;
@@ -36,10 +36,12 @@ pub(super) fn run(
     rng: &mut Rng,
 ) -> (u64, Result<SeatResult, DeclineReason>) {
     let duration_ms = rng.between(20, 500);
-    if JobKind::of(spec) == JobKind::Endless {
+    if ScenarioJobKind::of(spec) == ScenarioJobKind::Endless {
         return (duration_ms, Err(DeclineReason::CpuLimit));
     }
-    if JobKind::of(spec) == JobKind::Killed || rng.chance_permille(plan.decline_permille) {
+    if ScenarioJobKind::of(spec) == ScenarioJobKind::Killed
+        || rng.chance_permille(plan.decline_permille)
+    {
         return (duration_ms, Err(DeclineReason::Unavailable));
     }
     let duration_ms = if rng.chance_permille(plan.slow_permille) { SLOW_MS } else { duration_ms };
@@ -56,7 +58,7 @@ pub(super) fn is_true_claim(claim: &FileClaim) -> bool {
     claim.proof == file_proof(&claim.member, claim.model.as_bytes())
 }
 
-impl JobKind {
+impl ScenarioJobKind {
     /// The model of all jobs of this kind. No file exists behind it.
     pub(super) fn model(self) -> ManifestRef {
         ManifestRef::new(1, sha256(&[self as u8]))

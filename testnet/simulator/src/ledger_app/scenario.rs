@@ -4,7 +4,7 @@
 use palisade_protocol::limits::HOSTS_MAX;
 
 use super::seat_faults::SeatFault;
-use crate::plan::{Collusion, Plan};
+use crate::plan::{Collusion, SimulationPlan};
 use crate::rng::Rng;
 
 /// Accounts that request ordinary jobs.
@@ -24,7 +24,7 @@ const COLLUSION_JOBS_MS: [u64; 4] = [1_000, 2_500, 4_500, 8_500];
 
 /// Kinds of jobs that hosts or the ledger treat differently.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum JobKind {
+pub(super) enum ScenarioJobKind {
     Plain,
     /// Uses the capacity for long jobs.
     Long,
@@ -40,10 +40,10 @@ pub(super) enum JobKind {
     Killed,
 }
 
-impl JobKind {
+impl ScenarioJobKind {
     /// The kinds from which jobs are drawn. A repeated kind is more likely.
     pub(super) const WEIGHTED: [Self; 11] = {
-        use JobKind::*;
+        use ScenarioJobKind::*;
         [Plain, Plain, Plain, Plain, Plain, Long, Refused, Endless, HiddenInput, Underpaid, Killed]
     };
 }
@@ -51,14 +51,14 @@ impl JobKind {
 /// An action of a client, an operator or a reporter of evidence. `client` is the index of an
 /// account, and `member` the index of a genesis validator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Action {
+pub(super) enum ScenarioAction {
     /// A transfer, sometimes of more than the account has.
     Transfer {
         client: usize,
     },
     Job {
         client: usize,
-        kind: JobKind,
+        kind: ScenarioJobKind,
     },
     /// More transactions than the mempool accepts, with reused and future nonces.
     Spam {
@@ -133,7 +133,7 @@ pub(super) struct Scenario {
     /// The host of each member of the first validator set.
     pub(super) hosts: Vec<HostPlan>,
     /// The actions, each with its virtual time in milliseconds.
-    pub(super) actions: Vec<(u64, Action)>,
+    pub(super) actions: Vec<(u64, ScenarioAction)>,
     /// The height that the run tries to reach before it ends: 0 or `LONG_RUN_HEIGHT`.
     pub(super) min_height: u64,
 }
@@ -151,20 +151,21 @@ impl Scenario {
         let member = |rng: &mut Rng| rng.index(byzantine.len());
         let client = |rng: &mut Rng| rng.index(CLIENTS);
         for _ in 0..rng.between(2, 6) {
-            let kind = JobKind::WEIGHTED[rng.index(JobKind::WEIGHTED.len())];
-            let action = Action::Job { client: client(rng), kind };
+            let kind = ScenarioJobKind::WEIGHTED[rng.index(ScenarioJobKind::WEIGHTED.len())];
+            let action = ScenarioAction::Job { client: client(rng), kind };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 3) {
-            let action = Action::Transfer { client: client(rng) };
+            let action = ScenarioAction::Transfer { client: client(rng) };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 3) {
-            let action = Action::Bond { member: member(rng), pal: rng.between(1, 40) };
+            let action = ScenarioAction::Bond { member: member(rng), pal: rng.between(1, 40) };
             add(rng, action);
         }
         for _ in 0..rng.between(0, 2) {
-            let action = Action::Unbond { member: member(rng), permille: rng.between(1, 60) };
+            let action =
+                ScenarioAction::Unbond { member: member(rng), permille: rng.between(1, 60) };
             add(rng, action);
         }
         draw_attacks(byzantine, rng, |rng, action| {
@@ -172,7 +173,7 @@ impl Scenario {
         });
         let is_long_run = rng.chance_permille(150);
         for _ in 0..if is_long_run { 12 } else { 0 } {
-            let action = Action::Job { client: client(rng), kind: JobKind::Plain };
+            let action = ScenarioAction::Job { client: client(rng), kind: ScenarioJobKind::Plain };
             actions.push((rng.between(100, LONG_RUN_MS), action));
         }
         actions.sort_by_key(|(at, _)| *at);
@@ -186,7 +187,7 @@ impl Scenario {
             fault: collusion.cheat_of(member).map_or(SeatFault::None, SeatFault::of),
             ..HostPlan::RELIABLE
         };
-        let job = |client| Action::Job { client, kind: JobKind::Plain };
+        let job = |client| ScenarioAction::Job { client, kind: ScenarioJobKind::Plain };
         let actions = COLLUSION_JOBS_MS.map(|at| [(at, job(COLLUDERS_CLIENT)), (at, job(1))]);
         Self {
             hosts: (0..Collusion::VALIDATORS).map(host).collect(),
@@ -198,53 +199,53 @@ impl Scenario {
 
 /// Draws load and attacks: floods of transactions and jobs, stake without a node, forged and late
 /// evidence, and unbonding by byzantine operators.
-fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, Action)) {
+fn draw_attacks(byzantine: &[bool], rng: &mut Rng, mut add: impl FnMut(&mut Rng, ScenarioAction)) {
     if rng.chance_permille(60) {
-        let action = Action::Spam { client: rng.index(CLIENTS) };
+        let action = ScenarioAction::Spam { client: rng.index(CLIENTS) };
         add(rng, action);
     }
     if rng.chance_permille(80) {
         let each = rng.between(2, 12);
-        add(rng, Action::Burst { each });
+        add(rng, ScenarioAction::Burst { each });
     }
     if rng.chance_permille(150) {
         let client = rng.index(CLIENTS);
         let jobs = 6 + rng.index(12);
-        add(rng, Action::UnservableJobs { client, jobs });
+        add(rng, ScenarioAction::UnservableJobs { client, jobs });
     }
     if rng.chance_permille(150) {
-        add(rng, Action::RegisterWithoutNode);
+        add(rng, ScenarioAction::RegisterWithoutNode);
     }
     if rng.chance_permille(100) {
         let models = [2, 5, 9][rng.index(3)];
-        add(rng, Action::Squat { models });
+        add(rng, ScenarioAction::Squat { models });
     }
     if rng.chance_permille(150) {
-        let action = Action::ForgedEvidence { member: rng.index(byzantine.len()) };
+        let action = ScenarioAction::ForgedEvidence { member: rng.index(byzantine.len()) };
         add(rng, action);
     }
     for (member, _) in byzantine.iter().enumerate().filter(|(_, is_byzantine)| **is_byzantine) {
         if rng.chance_permille(300) {
             // Reaches beyond `evidence_age_blocks`, so that some reports come too late.
             let wait_blocks = rng.between(0, 24);
-            add(rng, Action::DelayedEvidence { member, wait_blocks });
+            add(rng, ScenarioAction::DelayedEvidence { member, wait_blocks });
         }
         if rng.chance_permille(200) {
             let permille = rng.between(500, 1_000);
-            add(rng, Action::Unbond { member, permille });
+            add(rng, ScenarioAction::Unbond { member, permille });
         }
     }
 }
 
 /// In one run of eight, returns a key rotation for every validator that is honest in consensus
-/// (`Role::Honest`), even if it misbehaves in jobs. It uses a separate random generator, so that it
+/// (`SimulatedRole::Honest`), even if it misbehaves in jobs. It uses a separate random generator, so that it
 /// does not affect the other draws of the seed.
-pub(super) fn rotations(plan: &Plan, span_ms: u64) -> Vec<(u64, Action)> {
+pub(super) fn rotations(plan: &SimulationPlan, span_ms: u64) -> Vec<(u64, ScenarioAction)> {
     let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"newk").into());
     if !rng.chance_permille(125) {
         return Vec::new();
     }
-    let rotation = |member| (rng.between(100, span_ms), Action::RotateKey { member });
+    let rotation = |member| (rng.between(100, span_ms), ScenarioAction::RotateKey { member });
     plan.honest().map(rotation).collect()
 }
 

@@ -3,15 +3,15 @@
 
 use palisade_executor::{RunOrder, SeatResult};
 use palisade_ledger::State;
-use palisade_ledger::jobs::{Phase, SeatState};
+use palisade_ledger::jobs::{JobPhase, SeatState};
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::job::DeclineReason;
-use palisade_protocol::tx::{Report, ReportEntry, Statement};
+use palisade_protocol::tx::{Report, ReportEntry, SeatStatement};
 
 use super::sandbox;
 use crate::plan::Cheat;
-use crate::results::invented;
+use crate::results::wrong_result;
 use crate::rng::Rng;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,8 +79,8 @@ impl SeatFault {
         rng: &mut Rng,
     ) -> Result<SeatResult, DeclineReason> {
         match self {
-            Self::RandomResult => Ok(invented(&order.job, &order.spec, rng.index(1 << 30))),
-            Self::SharedWrongResult => Ok(invented(&order.job, &order.spec, 0)),
+            Self::RandomResult => Ok(wrong_result(&order.job, &order.spec, rng.index(1 << 30))),
+            Self::SharedWrongResult => Ok(wrong_result(&order.job, &order.spec, 0)),
             Self::FalseDecline if rng.chance_permille(500) => Err(DeclineReason::Crashed),
             Self::FalseDecline => Err(DeclineReason::InputMissing),
             Self::FalseHolder => Err(DeclineReason::ModelMissing),
@@ -94,24 +94,26 @@ impl SeatFault {
         match self {
             Self::Silent => entries.clear(),
             Self::WithheldTrace => {
-                entries.retain(|entry| !matches!(entry.statement, Statement::RevealTrace(_)));
+                entries.retain(|entry| !matches!(entry.statement, SeatStatement::RevealTrace(_)));
             }
             Self::CopiedAttestation => entries.retain_mut(|entry| {
                 let copy = attestation_to_copy(state, &entry.job);
-                copy.map(|(answer, seal)| entry.statement = Statement::Attest { answer, seal })
+                copy.map(|(answer, seal)| entry.statement = SeatStatement::Attest { answer, seal })
                     .is_some()
             }),
             Self::StaleEntries => {
                 for (job, head, seat) in state.pending_seats(own) {
-                    let has_attested = head.phase == Phase::Running && !seat.is_open();
+                    let has_attested = head.phase == JobPhase::Running && !seat.is_open();
                     let Some(request) = state.requests.get(&job).filter(|_| has_attested) else {
                         continue;
                     };
-                    let other = invented(&job, &request.spec, 0);
+                    let other = wrong_result(&job, &request.spec, 0);
                     let statement = if report.seen.0.is_multiple_of(2) {
-                        Statement::RevealTrace(sandbox::correct_result(&job, &request.spec).trace)
+                        SeatStatement::RevealTrace(
+                            sandbox::correct_result(&job, &request.spec).trace,
+                        )
                     } else {
-                        Statement::Attest { answer: other.answer, seal: other.trace.seal(own) }
+                        SeatStatement::Attest { answer: other.answer, seal: other.trace.seal(own) }
                     };
                     entries.push(ReportEntry { job, statement });
                 }

@@ -8,11 +8,11 @@ use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::limits::SLACK_BLOCKS_MIN;
-use palisade_protocol::tx::{Report, Statement};
+use palisade_protocol::tx::{Report, SeatStatement};
 
 use super::cluster_state::ClusterState;
 use super::invariants::{CheckResult, ensure};
-use crate::app::Context;
+use crate::app::AppContext;
 
 /// Time after the global stabilisation time (GST), or after its start, in which a node may still be
 /// catching up.
@@ -29,7 +29,12 @@ pub(super) struct SeatLiveness {
 
 impl SeatLiveness {
     /// Covers the open seats for which the process has enough time.
-    pub(super) fn follow(&mut self, shared: &mut ClusterState, cx: &Context<'_>, view: &ChainView) {
+    pub(super) fn follow(
+        &mut self,
+        shared: &mut ClusterState,
+        cx: &AppContext<'_>,
+        view: &ChainView,
+    ) {
         let plan = cx.plan;
         let is_connected = (plan.before.loss_permille == 0 && plan.partitions.is_empty())
             || cx.now.ms() >= shared.facts.gst_ms + CATCH_UP_MS;
@@ -51,7 +56,7 @@ impl SeatLiveness {
 
     pub(super) fn check_declines(&self, report: &Report) -> CheckResult {
         report.entries.iter().try_for_each(|entry| match entry.statement {
-            Statement::Decline(reason) if reason != DeclineReason::Superseded => {
+            SeatStatement::Decline(reason) if reason != DeclineReason::Superseded => {
                 let job = &entry.job;
                 ensure(!self.covered.contains(job) || self.may_decline.contains(job), "J8", || {
                     format!("an honest node declines job {job} without a cause: {reason:?}")

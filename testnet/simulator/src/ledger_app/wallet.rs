@@ -25,13 +25,13 @@ struct PendingTx {
 }
 
 #[derive(Debug)]
-pub(super) struct Wallet {
+pub(super) struct SimulatedWallet {
     key: SecretKey,
     address: Address,
     pending: Vec<PendingTx>,
 }
 
-impl Wallet {
+impl SimulatedWallet {
     pub(super) fn new(key: SecretKey) -> Self {
         let address = key.public().address();
         Self { key, address, pending: Vec::new() }

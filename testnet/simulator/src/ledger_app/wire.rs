@@ -9,7 +9,7 @@ use palisade_protocol::evidence::{Equivocation, EvidenceKind};
 const TX: u8 = 1;
 const PAIR: u8 = 2;
 
-pub(super) enum InboundMessage<'a> {
+pub(super) enum AppMessage<'a> {
     /// The bytes of a signed transaction.
     Tx(&'a [u8]),
     /// Two encoded votes or proposals that may prove equivocation.
@@ -31,13 +31,13 @@ pub(super) fn pair(pair: &Equivocation) -> Arc<[u8]> {
 }
 
 /// Decodes a message; `None` if its tag is unknown or its pair is malformed.
-pub(super) fn read(bytes: &[u8]) -> Option<InboundMessage<'_>> {
+pub(super) fn read(bytes: &[u8]) -> Option<AppMessage<'_>> {
     let (tag, rest) = bytes.split_first()?;
     match *tag {
-        TX => Some(InboundMessage::Tx(rest)),
+        TX => Some(AppMessage::Tx(rest)),
         PAIR => {
             let (kind, first, second) = pairs::from_disk(rest)?;
-            Some(InboundMessage::Pair(kind, first, second))
+            Some(AppMessage::Pair(kind, first, second))
         }
         _ => None,
     }

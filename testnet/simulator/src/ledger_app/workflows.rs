@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use palisade_actors::blob_fetch::Artifact;
 use palisade_actors::escrow::workflow::{self as escrow, Escrow};
 use palisade_actors::evidence::pairs;
-use palisade_actors::evidence::workflow::{self as evidence, Evidence};
+use palisade_actors::evidence::workflow::{self as evidence, EvidenceWorkflow};
 use palisade_actors::jobs::view::ChainView;
-use palisade_actors::jobs::workflow::{self as jobs, ClaimVerdict, Jobs};
+use palisade_actors::jobs::workflow::{self as jobs, ClaimVerdict, JobsWorkflow};
 use palisade_actors::staking::workflow::{
-    self as staking, Committed, HostReport, Staking, ValidatorStatus,
+    self as staking, HostReport, OwnValidatorStatus, Staking, StakingCommit,
 };
 use palisade_executor::SeatResult;
 use palisade_executor::workflow::{self as execution, Scheduler};
@@ -31,7 +31,7 @@ use palisade_protocol::job::DeclineReason;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
 use palisade_protocol::units::Height;
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 
 use super::LedgerApp;
 use super::cluster_state::{ClusterState, ProvenOffence};
@@ -40,15 +40,15 @@ use super::sandbox::is_true_claim;
 use super::scenario::HostPlan;
 use super::seat_faults::SeatFault;
 use super::seat_liveness::SeatLiveness;
-use crate::app::{Context, Files};
-use crate::keys::Purpose;
+use crate::app::{AppContext, RecoveredFiles};
+use crate::keys::KeyPurpose;
 
 /// Seats that one sandbox slot serves in time, however slow their runs are.
 const SEATS_PER_SLOT: usize = 3;
 
 /// An operation of a peer, the sandbox or the disk that completes later.
 #[derive(Debug)]
-enum Operation {
+enum PendingOperation {
     /// A download. The flag is true if a peer has the file, so that the download succeeds.
     Fetch(Artifact, bool),
     /// The background download of the model with this root.
@@ -56,7 +56,7 @@ enum Operation {
     /// The hashing of a model's file, to check the claim of a depositor.
     CheckClaim(FileClaim),
     Run(JobId, Result<Box<SeatResult>, DeclineReason>),
-    StoreAttestation(Attestation),
+    StoreAttestation(StoredAttestation),
     ReportTimer,
     StorePair(EvidenceId, ProvenOffence),
     RemovePair,
@@ -80,13 +80,13 @@ pub(super) struct Workflows {
     session: SecretKey,
     staking: Staking,
     escrow: Escrow,
-    jobs: Jobs,
+    jobs: JobsWorkflow,
     execution: Scheduler,
-    evidence: Evidence,
+    evidence: EvidenceWorkflow,
     attestations: Attestations,
     pairs: StoredPairs,
     /// Operations in progress, by the token of the timer or disk write that completes them.
-    pending: BTreeMap<u64, Operation>,
+    pending: BTreeMap<u64, PendingOperation>,
     last_token: u64,
     /// Events of the replayed block log, for workflows that have not processed them.
     replayed: Vec<(Height, Vec<Event>)>,
@@ -104,21 +104,21 @@ impl Workflows {
     /// follow events once the block log is replayed.
     pub(super) fn new(
         shared: &ClusterState,
-        cx: &Context<'_>,
+        cx: &AppContext<'_>,
         member: usize,
-        files: &Files,
+        files: &RecoveredFiles,
     ) -> Self {
         let plan = shared.facts.scenario.hosts[member];
         let start = Height::ZERO;
         Self {
             member,
             plan,
-            session: cx.keys.secret(Purpose::Session, member),
+            session: cx.keys.secret(KeyPurpose::Session, member),
             staking: Staking::new(start),
             escrow: Escrow::new(start),
-            jobs: Jobs::new(),
+            jobs: JobsWorkflow::new(),
             execution: Scheduler::new(plan.slots),
-            evidence: Evidence::new(None, start),
+            evidence: EvidenceWorkflow::new(None, start),
             attestations: Attestations::read(files.records(ATTESTATIONS_FILE)),
             pairs: StoredPairs::read(files.records(PAIRS_FILE)),
             pending: BTreeMap::new(),
@@ -136,7 +136,7 @@ impl Workflows {
 
     /// Draws the height after which the workflows resume at a restart, so that they see some events
     /// twice. It is up to two below the last processed height or, one time in ten, 0.
-    fn draw_processed_height(shared: &ClusterState, cx: &mut Context<'_>) -> Height {
+    fn draw_processed_height(shared: &ClusterState, cx: &mut AppContext<'_>) -> Height {
         let processed = shared.processed_heights.get(cx.node).copied().unwrap_or_default();
         if cx.rng.chance_permille(100) {
             return Height::ZERO;
@@ -144,7 +144,7 @@ impl Workflows {
         processed.minus(cx.rng.below(3))
     }
 
-    fn host_status(&self, cx: &Context<'_>) -> HostStatus {
+    fn host_status(&self, cx: &AppContext<'_>) -> HostStatus {
         let (from, until) = self.plan.drained_ms;
         if (from..until).contains(&cx.now.ms()) {
             HostStatus::Unavailable(UnavailableReason::Drained)
@@ -170,7 +170,7 @@ impl Workflows {
     fn seat_messages(
         &mut self,
         shared: &mut ClusterState,
-        cx: &Context<'_>,
+        cx: &AppContext<'_>,
         view: ChainView,
     ) -> [WorkflowMessage; 2] {
         let host = self.host_status(cx);
@@ -187,7 +187,7 @@ impl Workflows {
     /// Steps the staking and escrow workflows. Returns whether an `Activate` transaction is to be sent.
     fn step_staking_and_escrow(
         &mut self,
-        cx: &Context<'_>,
+        cx: &AppContext<'_>,
         state: &State,
         height: Height,
         events: &[Event],
@@ -195,10 +195,10 @@ impl Workflows {
         let own = state.session_holder(&self.session.public());
         self.staking.set_validator(own);
         let host = HostReport { status: self.host_status(cx), model_bytes_max: u64::MAX };
-        let input = Committed {
+        let input = StakingCommit {
             height,
             events: in_domain(events, Domain::Staking),
-            status: ValidatorStatus::of(state, own, Some(host)),
+            status: OwnValidatorStatus::of(state, own, Some(host)),
             // It only causes a log line.
             host_problem: None,
         };
@@ -210,7 +210,7 @@ impl Workflows {
         // The escrow intents only change metrics, so they are dropped.
         let _intents = self
             .escrow
-            .step(&escrow::Committed { height, events: in_domain(events, Domain::Escrow) });
+            .step(&escrow::EscrowCommit { height, events: in_domain(events, Domain::Escrow) });
         activates
     }
 }
@@ -218,7 +218,7 @@ impl Workflows {
 impl LedgerApp {
     /// Starts the workflows after the block log is replayed. They get the stored evidence, then the
     /// events that they have not processed, then the pending seats.
-    pub(super) fn start_workflows(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn start_workflows(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>) {
         let state = self.executor.state().clone();
         shared.last_start_ms = cx.now.ms();
         let workflows = &mut self.workflows;
@@ -226,7 +226,7 @@ impl LedgerApp {
         let own = state.session_holder(&workflows.session.public());
         workflows.staking = Staking::new(processed);
         workflows.escrow = Escrow::new(processed);
-        workflows.evidence = Evidence::new(own, processed);
+        workflows.evidence = EvidenceWorkflow::new(own, processed);
         for bytes in workflows.pairs.all() {
             if let Some((kind, first, second)) = pairs::from_disk(&bytes) {
                 self.receive_pair(
@@ -249,7 +249,7 @@ impl LedgerApp {
     pub(super) fn notify_workflows(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         height: Height,
         events: &[Event],
     ) {
@@ -268,7 +268,7 @@ impl LedgerApp {
     fn follow_events(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         height: Height,
         events: &[Event],
     ) {
@@ -284,7 +284,7 @@ impl LedgerApp {
         self.run_workflows(shared, cx, [WorkflowMessage::Evidence(input)].into());
     }
 
-    fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+    fn follow_seats(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>) {
         let claims_all = self.workflows.plan.fault == SeatFault::FalseHolder;
         let holds = |root: &Digest| claims_all || shared.stored_models[cx.node].contains(root);
         let state = self.executor.state();
@@ -300,7 +300,7 @@ impl LedgerApp {
     pub(super) fn receive_pair(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         (kind, first, second): (EvidenceKind, &[u8], &[u8]),
         source: evidence::EvidenceSource,
     ) {
@@ -319,37 +319,37 @@ impl LedgerApp {
     pub(super) fn completed(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         token: u64,
     ) {
         let message = match self.workflows.pending.remove(&token) {
-            Some(Operation::Download(root)) => {
+            Some(PendingOperation::Download(root)) => {
                 shared.stored_models[cx.node].insert(root);
                 return self.follow_seats(shared, cx);
             }
-            Some(Operation::Fetch(artifact, held)) => {
+            Some(PendingOperation::Fetch(artifact, held)) => {
                 WorkflowMessage::Jobs(jobs::Input::Fetched { artifact, held })
             }
-            Some(Operation::CheckClaim(claim)) => {
+            Some(PendingOperation::CheckClaim(claim)) => {
                 let verdict = self.workflows.verdict(&claim, &shared.stored_models[cx.node]);
                 WorkflowMessage::Jobs(jobs::Input::ClaimChecked { claim, verdict })
             }
-            Some(Operation::Run(job, end)) => {
+            Some(PendingOperation::Run(job, end)) => {
                 self.workflows.hanging_runs.remove(&job);
                 WorkflowMessage::Execution(execution::Input::RunEnded { job, end })
             }
-            Some(Operation::StoreAttestation(attestation)) => {
+            Some(PendingOperation::StoreAttestation(attestation)) => {
                 self.workflows.attestations.add(&attestation);
                 self.workflows.stored(attestation.job)
             }
-            Some(Operation::ReportTimer) => WorkflowMessage::Jobs(jobs::Input::ReportDue),
-            Some(Operation::StorePair(id, offence)) => {
+            Some(PendingOperation::ReportTimer) => WorkflowMessage::Jobs(jobs::Input::ReportDue),
+            Some(PendingOperation::StorePair(id, offence)) => {
                 if shared.facts.is_honest_member(self.workflows.member) {
                     shared.record_proven_offence(id, offence);
                 }
                 WorkflowMessage::Evidence(evidence::Input::PairStored(id))
             }
-            Some(Operation::RemovePair) | None => return,
+            Some(PendingOperation::RemovePair) | None => return,
         };
         self.run_workflows(shared, cx, [message].into());
     }
@@ -358,7 +358,7 @@ impl LedgerApp {
     fn run_workflows(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         mut queue: MessageQueue,
     ) {
         while let Some(message) = queue.pop_front() {

@@ -5,23 +5,23 @@
 //! message becomes durable first in the WAL and then in the sign-state, the file that holds the
 //! last-signed watermark.
 //!
-//! An *app's file* is a further log that the node's application appends to with `Context::write`.
+//! An *app's file* is a further log that the node's application appends to with `AppContext::write`.
 //! The app chooses the file's number and a `token`, which is passed back when the write is durable.
 
 use std::sync::Arc;
 
-use palisade_consensus::{Record, WalSeq};
+use palisade_consensus::{ConsensusRecord, WalSeq};
 use palisade_protocol::codec::encode;
 use palisade_protocol::signing::{LastSigned, SignMark};
 use palisade_protocol::vote::CommitCertificate;
 use palisade_storage::blocks::CommittedBlock;
 use palisade_storage::record::format::{
-    self, FileKind, Identity, encode_record, encode_segment_header,
+    self, RecordFileIdentity, RecordFileKind, encode_record, encode_segment_header,
 };
-use palisade_storage::sign::slot::{SLOT_BYTES, SignerIdentity, Slot};
+use palisade_storage::sign::slot::{SLOT_BYTES, SignSlot, SignerIdentity};
 use palisade_storage::wal::{self, WalEntry};
 
-use super::Node;
+use super::SimulatedNode;
 
 /// Largest record of an app's file.
 const APP_RECORD_BYTES_MAX: usize = 1 << 20;
@@ -66,15 +66,23 @@ pub(crate) enum CompletedSync {
 }
 
 /// The identity of an app's file, which uses the format of the evidence log in `storage`.
-pub(super) const fn app_file_identity(genesis: palisade_protocol::digest::Digest) -> Identity {
-    Identity { kind: FileKind::Evidence, genesis, payload_bytes_max: APP_RECORD_BYTES_MAX }
+pub(super) const fn app_file_identity(
+    genesis: palisade_protocol::digest::Digest,
+) -> RecordFileIdentity {
+    RecordFileIdentity {
+        kind: RecordFileKind::Evidence,
+        genesis,
+        payload_bytes_max: APP_RECORD_BYTES_MAX,
+    }
 }
 
-fn to_wal_entry(record: Record) -> WalEntry {
+fn to_wal_entry(record: ConsensusRecord) -> WalEntry {
     match record {
-        Record::Input { height, bytes } => WalEntry::Input { height, bytes },
-        Record::Own { mark, bytes } => WalEntry::Own { mark, bytes },
-        Record::Block { height, id, block } => WalEntry::Body { height, id, bytes: block.to_vec() },
+        ConsensusRecord::Input { height, bytes } => WalEntry::Input { height, bytes },
+        ConsensusRecord::Own { mark, bytes } => WalEntry::Own { mark, bytes },
+        ConsensusRecord::Block { height, id, block } => {
+            WalEntry::Body { height, id, bytes: block.to_vec() }
+        }
     }
 }
 
@@ -82,23 +90,23 @@ fn to_wal_entry(record: Record) -> WalEntry {
 /// `durable` is the highest sequence number known to be synced, or 0 if that is not tracked.
 /// Recovery uses it to distinguish a damaged record from a torn tail.
 fn frame_record(
-    header: Option<&Identity>,
+    header: Option<&RecordFileIdentity>,
     kind: u8,
     seq: u64,
     durable: u64,
     payload: &[u8],
 ) -> Vec<u8> {
     let mut bytes = header.map_or_else(Vec::new, |identity| encode_segment_header(identity, 1));
-    let record = format::Record { kind, seq, durable, payload };
+    let record = format::LogRecord { kind, seq, durable, payload };
     encode_record(&mut bytes, &record);
     bytes
 }
 
-impl<A> Node<A> {
+impl<A> SimulatedNode<A> {
     /// Appends a batch to the WAL and queues its sync.
     pub(crate) fn append_to_wal(
         &mut self,
-        records: Vec<Record>,
+        records: Vec<ConsensusRecord>,
         mark: Option<SignMark>,
         seq: WalSeq,
     ) {
@@ -188,7 +196,7 @@ impl<A> Node<A> {
     /// leaves the newer slot intact.
     pub(super) fn write_slot(&mut self, last_signed: LastSigned) {
         self.seqs.slot_seq += 1;
-        let slot = Slot {
+        let slot = SignSlot {
             identity: SignerIdentity { chain: self.chain, public_key: self.key },
             seq: self.seqs.slot_seq,
             last_signed,

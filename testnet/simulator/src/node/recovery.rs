@@ -8,43 +8,45 @@
 
 use std::sync::Arc;
 
-use palisade_consensus::Record;
+use palisade_consensus::ConsensusRecord;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::signing::LastSigned;
 use palisade_protocol::vote::CommitCertificate;
 use palisade_storage::blocks::CommittedBlock;
-use palisade_storage::record::format::Identity;
+use palisade_storage::record::format::RecordFileIdentity;
 use palisade_storage::record::recovery::{PlacedRecord, recover};
-use palisade_storage::sign::slot::{SLOT_BYTES, Slot};
+use palisade_storage::sign::slot::{SLOT_BYTES, SignSlot};
 use palisade_storage::wal::{self, WalEntry};
 
-use super::Node;
+use super::SimulatedNode;
 use super::journal::app_file_identity;
-use crate::app::Files;
-use crate::disk::File;
+use crate::app::RecoveredFiles;
+use crate::disk::SimulatedFile;
 
 /// The data from disk with which the consensus machine and the app start.
 #[derive(Debug)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredNode {
     /// The records of the WAL, which the machine replays.
-    pub(crate) log: Vec<Record>,
+    pub(crate) log: Vec<ConsensusRecord>,
     pub(crate) last_signed: LastSigned,
-    pub(crate) files: Files,
+    pub(crate) files: RecoveredFiles,
 }
 
-fn to_record(entry: WalEntry) -> Record {
+fn to_record(entry: WalEntry) -> ConsensusRecord {
     match entry {
-        WalEntry::Input { height, bytes } => Record::Input { height, bytes },
-        WalEntry::Own { mark, bytes } => Record::Own { mark, bytes },
-        WalEntry::Body { height, id, bytes } => Record::Block { height, id, block: bytes.into() },
+        WalEntry::Input { height, bytes } => ConsensusRecord::Input { height, bytes },
+        WalEntry::Own { mark, bytes } => ConsensusRecord::Own { mark, bytes },
+        WalEntry::Body { height, id, bytes } => {
+            ConsensusRecord::Block { height, id, block: bytes.into() }
+        }
     }
 }
 
 /// Returns the decoded records of a file and its last sequence number. Cuts off a torn tail, and
 /// fails if the file is damaged elsewhere.
 fn recover_file<T>(
-    file: &mut File,
-    identity: Identity,
+    file: &mut SimulatedFile,
+    identity: RecordFileIdentity,
     decode: impl Fn(&PlacedRecord<'_>) -> Option<T>,
 ) -> Result<(Vec<T>, u64), String> {
     let bytes = file.synced();
@@ -55,7 +57,7 @@ fn recover_file<T>(
     Ok((records, ending.next_seq - 1))
 }
 
-impl<A> Node<A> {
+impl<A> SimulatedNode<A> {
     /// Creates the sign-state of a new node, with the watermark at height 0.
     pub(crate) fn init(&mut self) {
         self.store_last_signed(LastSigned::end_of(palisade_protocol::units::Height(0)));
@@ -63,7 +65,7 @@ impl<A> Node<A> {
 
     /// Reads the disk, cuts off torn tails and rewrites the sign-state. The error says why the node
     /// refuses to start.
-    pub(crate) fn recover(&mut self) -> Result<Recovered, String> {
+    pub(crate) fn recover(&mut self) -> Result<RecoveredNode, String> {
         let wal = wal::identity(self.chain);
         let decode =
             |placed: &PlacedRecord<'_>| WalEntry::decode(placed.record.kind, placed.record.payload);
@@ -73,10 +75,10 @@ impl<A> Node<A> {
         // A damaged block log is discarded, because the node can fetch its blocks from peers.
         let found = recover_file(&mut self.disk.blocks, block_log, decode);
         let (blocks, block_end) = found.unwrap_or_else(|_| {
-            self.disk.blocks = File::default();
+            self.disk.blocks = SimulatedFile::default();
             (Vec::new(), 0)
         });
-        let mut files = Files::default();
+        let mut files = RecoveredFiles::default();
         for (number, file) in &mut self.disk.app_files {
             let decode = |placed: &PlacedRecord<'_>| Some(placed.record.payload.to_vec());
             let (records, end) = recover_file(file, app_file_identity(self.chain.0), decode)?;
@@ -96,7 +98,7 @@ impl<A> Node<A> {
         self.seqs.block_durable = block_end;
         let last_signed = self.recover_last_signed(&entries, wal_end)?;
         self.store_last_signed(last_signed);
-        Ok(Recovered { log: entries.into_iter().map(to_record).collect(), last_signed, files })
+        Ok(RecoveredNode { log: entries.into_iter().map(to_record).collect(), last_signed, files })
     }
 
     /// Returns the last-signed watermark: the highest among the two slots of the sign-state, this
@@ -108,7 +110,7 @@ impl<A> Node<A> {
         wal_end: u64,
     ) -> Result<LastSigned, String> {
         let bytes = self.disk.sign_state.synced().chunks(SLOT_BYTES);
-        let slots: Vec<Slot> = bytes.filter_map(|bytes| Slot::decode(bytes).ok()).collect();
+        let slots: Vec<SignSlot> = bytes.filter_map(|bytes| SignSlot::decode(bytes).ok()).collect();
         let Some(newest) = slots.iter().max_by_key(|slot| slot.seq) else {
             return Err("no valid sign-state".to_owned());
         };

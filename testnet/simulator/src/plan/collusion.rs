@@ -1,4 +1,4 @@
-//! The runs of `Profile::Collusion`: on a members' chain of four, two validators cheat in jobs together.
+//! The runs of `FaultProfile::Collusion`: on a members' chain of four, two validators cheat in jobs together.
 //!
 //! That is more than the third which consensus tolerates, so both follow its rules. Results must stay right
 //! all the same, because they need three validators. The seeds go through all cases in turn.

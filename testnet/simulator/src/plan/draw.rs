@@ -1,16 +1,17 @@
-//! Draws the `Plan` of a run from its seed.
+//! Draws the `SimulationPlan` of a run from its seed.
 //!
-//! The plan starts without faults, and the `Profile` selects which kinds of faults are added. All
+//! The plan starts without faults, and the `FaultProfile` selects which kinds of faults are added. All
 //! crashes and partitions begin before the global stabilisation time (`gst`), and faulty validators
 //! hold less than a third of the voting power, so consensus must stay safe and make progress.
 
 use super::{
-    Collusion, Crash, CrashKind, DiskFile, Links, Partition, Plan, Profile, Role, Setup, sets,
+    Collusion, Crash, CrashKind, DiskFile, FaultProfile, LinkFaults, Partition, SimulatedRole,
+    SimulationPlan, SimulationSetup, sets,
 };
 use crate::rng::Rng;
 use crate::time::Micros;
 
-const GOOD_LINKS: Links = Links {
+const GOOD_LINKS: LinkFaults = LinkFaults {
     delay_min: Micros::from_ms(2),
     delay_max: Micros::from_ms(25),
     loss_permille: 0,
@@ -20,37 +21,37 @@ const GOOD_LINKS: Links = Links {
 /// Longest time between a crash and the restart.
 const DOWNTIME_MAX: Micros = Micros::from_ms(1_500);
 
-/// The time for which an honest node is away under `Profile::Collusion`. It leaves after it has reported the
+/// The time for which an honest node is away under `FaultProfile::Collusion`. It leaves after it has reported the
 /// model of the genesis, so that the chain still calls it.
 const AWAY_FROM: Micros = Micros::from_ms(2_000);
 const AWAY_UNTIL: Micros = Micros::from_ms(8_000);
 
-const BYZANTINE_ROLES: [Role; 12] = [
-    Role::Silent,
-    Role::DoubleVote,
-    Role::DoubleProposal,
-    Role::Withhold,
-    Role::Flood,
-    Role::ForgedSync,
-    Role::InvalidBody,
-    Role::StaleRound,
-    Role::ForgedEvidence,
-    Role::HeavyProposals,
-    Role::SlowSync,
-    Role::HurriedPace,
+const BYZANTINE_ROLES: [SimulatedRole; 12] = [
+    SimulatedRole::Silent,
+    SimulatedRole::DoubleVote,
+    SimulatedRole::DoubleProposal,
+    SimulatedRole::Withhold,
+    SimulatedRole::Flood,
+    SimulatedRole::ForgedSync,
+    SimulatedRole::InvalidBody,
+    SimulatedRole::StaleRound,
+    SimulatedRole::ForgedEvidence,
+    SimulatedRole::HeavyProposals,
+    SimulatedRole::SlowSync,
+    SimulatedRole::HurriedPace,
 ];
 
-pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
+pub(super) fn plan(seed: u64, setup: SimulationSetup) -> SimulationPlan {
     let mut rng = Rng::new(seed).fork(u32::from_be_bytes(*b"plan").into());
     let members = setup.nodes;
     let number = rng.draw();
     let profile = setup.profile.drawn(number);
-    let mut plan = Plan {
+    let mut plan = SimulationPlan {
         seed,
         setup,
         profile,
         members,
-        roles: vec![Role::Honest; members],
+        roles: vec![SimulatedRole::Honest; members],
         key_of: (0..members).collect(),
         power: vec![10; members],
         gst: Micros::from_ms(0),
@@ -60,9 +61,9 @@ pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
         crashes: Vec::new(),
         skew_ms: vec![0; members],
         sync_max: Micros::from_ms(4),
-        sets_change: profile == Profile::Sets,
+        sets_change: profile == FaultProfile::Sets,
         is_consortium: false,
-        large_block_permille: if rng.chance_permille(100) && profile != Profile::Calm {
+        large_block_permille: if rng.chance_permille(100) && profile != FaultProfile::Calm {
             200
         } else {
             0
@@ -70,15 +71,15 @@ pub(super) fn plan(seed: u64, setup: Setup) -> Plan {
         collusion: None,
     };
     match profile {
-        Profile::Calm => {}
-        Profile::Collusion => add_collusion(&mut plan),
+        FaultProfile::Calm => {}
+        FaultProfile::Collusion => add_collusion(&mut plan),
         _ => add_faults(&mut plan, profile, &mut rng),
     }
     plan.skew_ms.resize(plan.nodes(), 0);
     plan
 }
 
-fn add_collusion(plan: &mut Plan) {
+fn add_collusion(plan: &mut SimulationPlan) {
     assert_eq!(plan.members, Collusion::VALIDATORS, "the validators of a collusion");
     let collusion = Collusion::of(plan.seed);
     plan.collusion = Some(collusion);
@@ -91,7 +92,7 @@ fn add_collusion(plan: &mut Plan) {
     }));
 }
 
-fn add_faults(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
+fn add_faults(plan: &mut SimulationPlan, profile: FaultProfile, rng: &mut Rng) {
     plan.gst = Micros::from_ms(rng.between(1_500, 5_000));
     plan.sync_max = Micros::from_ms(rng.between(2, 60));
     plan.before = draw_links(rng, profile);
@@ -102,19 +103,21 @@ fn add_faults(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
         let unequal: Vec<u64> = plan.power.iter().map(|_| rng.between(5, 15)).collect();
         plan.power = unequal;
     }
-    let is_everything = profile == Profile::Everything;
+    let is_everything = profile == FaultProfile::Everything;
     match profile {
-        Profile::Byzantine | Profile::Everything => add_byzantine_roles(plan, rng),
-        Profile::Disk => add_bad_disks(plan, rng),
-        Profile::Twins => add_twins(plan, rng),
+        FaultProfile::Byzantine | FaultProfile::Everything => add_byzantine_roles(plan, rng),
+        FaultProfile::Disk => add_bad_disks(plan, rng),
+        FaultProfile::Twins => add_twins(plan, rng),
         _ => {}
     }
-    if is_everything || profile == Profile::Partition || profile == Profile::Twins {
+    if is_everything || profile == FaultProfile::Partition || profile == FaultProfile::Twins {
         add_partitions(plan, rng);
     }
     match profile {
-        Profile::Crash | Profile::Everything | Profile::Sets => add_crashes(plan, rng),
-        Profile::PowerCut => add_power_cuts(plan, rng),
+        FaultProfile::Crash | FaultProfile::Everything | FaultProfile::Sets => {
+            add_crashes(plan, rng)
+        }
+        FaultProfile::PowerCut => add_power_cuts(plan, rng),
         _ => {}
     }
     if is_everything && rng.chance_permille(500) {
@@ -123,12 +126,12 @@ fn add_faults(plan: &mut Plan, profile: Profile, rng: &mut Rng) {
     plan.crashes.sort_by_key(|crash| (crash.at, crash.node));
 }
 
-fn draw_links(rng: &mut Rng, profile: Profile) -> Links {
-    let is_bad = profile == Profile::Lossy || rng.chance_permille(400);
+fn draw_links(rng: &mut Rng, profile: FaultProfile) -> LinkFaults {
+    let is_bad = profile == FaultProfile::Lossy || rng.chance_permille(400);
     if !is_bad {
         return GOOD_LINKS;
     }
-    Links {
+    LinkFaults {
         delay_min: Micros::from_ms(2),
         delay_max: Micros::from_ms(rng.between(20, 600)),
         loss_permille: rng.below(350),
@@ -138,7 +141,11 @@ fn draw_links(rng: &mut Rng, profile: Profile) -> Links {
 
 /// Gives faulty roles to members in random order, and stops before the faulty members would hold a
 /// third of the voting power.
-fn assign_faulty_roles(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut Rng) -> Role) {
+fn assign_faulty_roles(
+    plan: &mut SimulationPlan,
+    rng: &mut Rng,
+    mut role: impl FnMut(&mut Rng) -> SimulatedRole,
+) {
     let mut candidates: Vec<usize> = (0..plan.members).collect();
     while !candidates.is_empty() {
         let member = candidates.swap_remove(rng.index(candidates.len()));
@@ -148,27 +155,27 @@ fn assign_faulty_roles(plan: &mut Plan, rng: &mut Rng, mut role: impl FnMut(&mut
         }
         if !sets::is_safe(plan, &plan.power) {
             if let Some(role) = plan.roles.get_mut(member) {
-                *role = Role::Honest;
+                *role = SimulatedRole::Honest;
             }
             return;
         }
     }
 }
 
-fn add_byzantine_roles(plan: &mut Plan, rng: &mut Rng) {
+fn add_byzantine_roles(plan: &mut SimulationPlan, rng: &mut Rng) {
     // In half of the runs all byzantine nodes have the same role, so that one attack cannot hide
     // the effect of another.
     let single = rng.chance_permille(500).then(|| rng.index(BYZANTINE_ROLES.len()));
     assign_faulty_roles(plan, rng, |rng| {
         let index = single.unwrap_or_else(|| rng.index(BYZANTINE_ROLES.len()));
-        BYZANTINE_ROLES.get(index).copied().unwrap_or(Role::Silent)
+        BYZANTINE_ROLES.get(index).copied().unwrap_or(SimulatedRole::Silent)
     });
 }
 
-fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
-    assign_faulty_roles(plan, rng, |_| Role::BadDisk);
+fn add_bad_disks(plan: &mut SimulationPlan, rng: &mut Rng) {
+    assign_faulty_roles(plan, rng, |_| SimulatedRole::BadDisk);
     let bad: Vec<usize> =
-        (0..plan.members).filter(|node| plan.role(*node) == Role::BadDisk).collect();
+        (0..plan.members).filter(|node| plan.role(*node) == SimulatedRole::BadDisk).collect();
     let kinds = [
         CrashKind::Corrupt(DiskFile::Wal),
         CrashKind::Corrupt(DiskFile::SignState),
@@ -195,18 +202,18 @@ fn add_bad_disks(plan: &mut Plan, rng: &mut Rng) {
     add_crashes(plan, rng);
 }
 
-/// Gives some members `Role::Twin`, and adds for each of them a second node with the same keys.
-fn add_twins(plan: &mut Plan, rng: &mut Rng) {
-    assign_faulty_roles(plan, rng, |_| Role::Twin);
+/// Gives some members `SimulatedRole::Twin`, and adds for each of them a second node with the same keys.
+fn add_twins(plan: &mut SimulationPlan, rng: &mut Rng) {
+    assign_faulty_roles(plan, rng, |_| SimulatedRole::Twin);
     for member in 0..plan.members {
-        if plan.role(member) == Role::Twin {
-            plan.roles.push(Role::Twin);
+        if plan.role(member) == SimulatedRole::Twin {
+            plan.roles.push(SimulatedRole::Twin);
             plan.key_of.push(member);
         }
     }
 }
 
-fn add_partitions(plan: &mut Plan, rng: &mut Rng) {
+fn add_partitions(plan: &mut SimulationPlan, rng: &mut Rng) {
     let mut from = Micros::from_ms(rng.below(800));
     while from < plan.gst {
         let until = from.plus(Micros::from_ms(rng.between(200, 2_500)));
@@ -225,14 +232,14 @@ fn add_partitions(plan: &mut Plan, rng: &mut Rng) {
     }
 }
 
-fn draw_crash(plan: &Plan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash {
+fn draw_crash(plan: &SimulationPlan, rng: &mut Rng, node: usize, kind: CrashKind) -> Crash {
     let at = Micros(rng.below(plan.gst.0));
     let until_gst = plan.gst.0.saturating_sub(at.0).max(1);
     let downtime = Micros(rng.below(until_gst.min(DOWNTIME_MAX.0)));
     Crash { at, node, downtime, kind }
 }
 
-fn add_crashes(plan: &mut Plan, rng: &mut Rng) {
+fn add_crashes(plan: &mut SimulationPlan, rng: &mut Rng) {
     let count = rng.between(1, 2 * u64::try_from(plan.members).unwrap_or(1));
     for _ in 0..count {
         let node = rng.index(plan.nodes());
@@ -243,7 +250,7 @@ fn add_crashes(plan: &mut Plan, rng: &mut Rng) {
 }
 
 /// Adds up to four power cuts, each of which hits all nodes at the same time.
-fn add_power_cuts(plan: &mut Plan, rng: &mut Rng) {
+fn add_power_cuts(plan: &mut SimulationPlan, rng: &mut Rng) {
     for _ in 0..rng.between(1, 4) {
         let at = Micros(rng.below(plan.gst.0));
         for node in 0..plan.nodes() {

@@ -1,9 +1,9 @@
-//! Fault profiles, selected with `--profile`. A profile decides which kinds of faults the `Plan` of
+//! Fault profiles, selected with `--profile`. A profile decides which kinds of faults the `SimulationPlan` of
 //! a run contains. All but `Calm` and `Collusion` also add, at random, clock skew, slow disks, unequal voting
 //! powers and lossy links.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, clap::ValueEnum)]
-pub enum Profile {
+pub enum FaultProfile {
     /// One of the other profiles, chosen by the seed.
     #[default]
     Mixed,
@@ -31,7 +31,7 @@ pub enum Profile {
     Collusion,
 }
 
-impl Profile {
+impl FaultProfile {
     pub const ALL: [Self; 12] = [
         Self::Mixed,
         Self::Calm,
@@ -75,8 +75,8 @@ impl Profile {
         }
         // Each profile occurs as often as its weight. `Calm` has the lowest weight, because runs
         // without faults find few bugs.
-        const WEIGHTED: [Profile; 32] = {
-            use Profile::{
+        const WEIGHTED: [FaultProfile; 32] = {
+            use FaultProfile::{
                 Byzantine, Calm, Crash, Disk, Everything, Lossy, Partition, PowerCut, Sets, Twins,
             };
             [

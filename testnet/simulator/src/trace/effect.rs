@@ -1,6 +1,6 @@
 //! Formats the effects of the consensus machine for the event log.
 
-use palisade_consensus::{Delivery, Effect, Outgoing};
+use palisade_consensus::{BroadcastKind, Effect, OutgoingMessage};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::vote::{Certificate, VoteKind};
 
@@ -9,9 +9,9 @@ fn short_id(id: &BlockId) -> String {
     text.get(..8).unwrap_or_default().to_owned()
 }
 
-fn describe_message(message: &Outgoing) -> String {
+fn describe_message(message: &OutgoingMessage) -> String {
     match message {
-        Outgoing::Vote(vote) => {
+        OutgoingMessage::Vote(vote) => {
             let vote = &vote.message;
             let kind = match vote.kind {
                 VoteKind::Prevote => "prevote",
@@ -20,13 +20,13 @@ fn describe_message(message: &Outgoing) -> String {
             let block = vote.block.as_ref().map_or_else(|| "nil".to_owned(), short_id);
             format!("{kind:<10} {}/{} {block}", vote.height, vote.round)
         }
-        Outgoing::Proposal(proposal, _) => {
+        OutgoingMessage::Proposal(proposal, _) => {
             let proposal = &proposal.message;
             let pol = proposal.pol_round.map_or_else(String::new, |pol| format!(" pol {pol}"));
             let block = short_id(&proposal.block);
             format!("{:<10} {}/{} {block}{pol}", "proposal", proposal.height, proposal.round)
         }
-        Outgoing::Certificate(certificate) => {
+        OutgoingMessage::Certificate(certificate) => {
             let kind = match certificate {
                 Certificate::Polka(_) => "polka",
                 Certificate::Round(_) => "round",
@@ -57,7 +57,7 @@ pub(crate) fn describe(effect: &Effect) -> String {
             format!("commits    {height}/{round} {}", short_id(&certificate.block))
         }
         Effect::Broadcast { message, delivery, .. } => {
-            let again = if *delivery == Delivery::Again { " again" } else { "" };
+            let again = if *delivery == BroadcastKind::Again { " again" } else { "" };
             format!("sends      {}{again}", describe_message(message))
         }
         Effect::RequestBlocks { peer, from } => format!("asks       {peer:?} for {from}"),

@@ -1,14 +1,14 @@
 //! Calls from the `World` into a node's application (`App`).
 //!
-//! During a call the app collects effects in its `Context`: timers, messages and disk writes. The
+//! During a call the app collects effects in its `AppContext`: timers, messages and disk writes. The
 //! world performs them after the call has returned.
 
 use std::sync::Arc;
 
 use palisade_protocol::units::Height;
 
-use super::{Event, ProcessEvent, WireMessage, World};
-use crate::app::{App, AppEffect, Context, Sender, Violation};
+use super::{ProcessEvent, SimulationEvent, WireMessage, World};
+use crate::app::{App, AppContext, AppEffect, MessageSender, Violation};
 use crate::plan::Crash;
 use crate::time::Micros;
 
@@ -17,7 +17,7 @@ impl<A: App> World<A> {
     pub(crate) fn with_app<R>(
         &mut self,
         node: usize,
-        call: impl FnOnce(&mut A, &mut A::Shared, &mut Context<'_>) -> R,
+        call: impl FnOnce(&mut A, &mut A::SharedState, &mut AppContext<'_>) -> R,
     ) -> Option<R> {
         let mut app = self.nodes.get_mut(node)?.app.take()?;
         let result = self.with_cx(node, |shared, cx| call(&mut app, shared, cx));
@@ -27,13 +27,13 @@ impl<A: App> World<A> {
         Some(result)
     }
 
-    /// Runs `call` with the shared state and a node's `Context`, then performs its effects.
+    /// Runs `call` with the shared state and a node's `AppContext`, then performs its effects.
     pub(crate) fn with_cx<R>(
         &mut self,
         node: usize,
-        call: impl FnOnce(&mut A::Shared, &mut Context<'_>) -> R,
+        call: impl FnOnce(&mut A::SharedState, &mut AppContext<'_>) -> R,
     ) -> R {
-        let mut cx = Context {
+        let mut cx = AppContext {
             now: self.now,
             node,
             plan: &self.plan,
@@ -62,17 +62,17 @@ impl<A: App> World<A> {
                 self.start_idle_disk(node);
             }
             AppEffect::ClientTimer { after, token } => {
-                self.queue.put(self.now.plus(after), Event::ClientTimer(token));
+                self.queue.put(self.now.plus(after), SimulationEvent::ClientTimer(token));
             }
             AppEffect::Submit { to, bytes } => {
                 let delay = Micros(self.rng.between(500, 5_000));
-                self.queue.put(self.now.plus(delay), Event::Submit { to, bytes });
+                self.queue.put(self.now.plus(delay), SimulationEvent::Submit { to, bytes });
             }
             AppEffect::Crash { node, kind } => {
-                self.queue.put(self.now, Event::Crash(self.plan.crashes.len()));
+                self.queue.put(self.now, SimulationEvent::Crash(self.plan.crashes.len()));
                 self.plan.crashes.push(Crash { at: self.now, node, downtime: Micros(0), kind });
             }
-            AppEffect::Start { node } => self.queue.put(self.now, Event::Start(node)),
+            AppEffect::Start { node } => self.queue.put(self.now, SimulationEvent::Start(node)),
             AppEffect::Fail(violation) => self.fail(violation),
         }
     }
@@ -82,12 +82,12 @@ impl<A: App> World<A> {
         self.with_app(node, |app, shared, cx| app.timer(shared, cx, token));
     }
 
-    pub(super) fn app_message(&mut self, to: usize, from: Sender, bytes: &Arc<[u8]>) {
+    pub(super) fn app_message(&mut self, to: usize, from: MessageSender, bytes: &Arc<[u8]>) {
         self.with_app(to, |app, shared, cx| app.message(shared, cx, from, bytes));
     }
 
     pub(super) fn submitted(&mut self, to: usize, bytes: &Arc<[u8]>) {
-        self.app_message(to, Sender::Client, bytes);
+        self.app_message(to, MessageSender::Client, bytes);
     }
 
     /// Fires a timer of the clients. They belong to no node, so they use the context of node 0.

@@ -6,17 +6,17 @@
 use std::sync::Arc;
 
 use palisade_consensus::message_admission::MessageAdmission;
-use palisade_consensus::{CertifiedBlock, Input, Outgoing, Peer, ReceivedMessage};
+use palisade_consensus::{CertifiedBlock, Input, OutgoingMessage, Peer, ReceivedMessage};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::envelope::{EnvelopeHeader, seal_certificate, seal_proposal, seal_vote};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::vote::RelayedCertificate;
 
-use super::{Gossip, WireMessage, World};
-use crate::app::{App, Sender};
-use crate::node::Node;
-use crate::plan::Role;
+use super::{DecodedGossip, WireMessage, World};
+use crate::app::{App, MessageSender};
+use crate::node::SimulatedNode;
+use crate::plan::SimulatedRole;
 
 /// Largest number of blocks in an answer to a sync request, as in `net`.
 const SYNC_BLOCKS: usize = 64;
@@ -37,20 +37,20 @@ pub(crate) fn node_of(peer: &Peer) -> usize {
 pub(super) fn encode_gossip(
     chain: &ChainId,
     relay: &SecretKey,
-    message: &Outgoing,
-) -> Option<Gossip> {
+    message: &OutgoingMessage,
+) -> Option<DecodedGossip> {
     let (bytes, received, block) = match message {
-        Outgoing::Vote(vote) => {
+        OutgoingMessage::Vote(vote) => {
             let received = vote.clone().verify(chain).ok().map(ReceivedMessage::Vote);
             (seal_vote(vote), received, None)
         }
-        Outgoing::Proposal(proposal, block) => {
+        OutgoingMessage::Proposal(proposal, block) => {
             let received = proposal.clone().verify(chain).ok().map(ReceivedMessage::Proposal);
             let id = proposal.message.block;
             let block = block.as_ref().map(|block| (id, Arc::clone(block)));
             (seal_proposal(proposal, &[]), received, block)
         }
-        Outgoing::Certificate(certificate) => {
+        OutgoingMessage::Certificate(certificate) => {
             let message =
                 RelayedCertificate { certificate: certificate.clone(), signer: relay.public() };
             let signed = Signed::sign(message, relay, chain);
@@ -59,7 +59,7 @@ pub(super) fn encode_gossip(
         }
     };
     let block_bytes = block.as_ref().map_or(0, |(_, block)| block.len());
-    Some(Gossip {
+    Some(DecodedGossip {
         header: EnvelopeHeader::parse(&bytes).ok()?,
         received,
         block,
@@ -101,18 +101,18 @@ impl<A: App> World<A> {
             WireMessage::Hello(tip) => {
                 self.record_peer_tip(from, to, *tip);
                 let tip = *tip;
-                let own_tip = self.nodes.get(to).map(Node::tip).unwrap_or_default();
+                let own_tip = self.nodes.get(to).map(SimulatedNode::tip).unwrap_or_default();
                 self.step(to, Input::Status { peer: sender, tip });
                 self.send(to, from, WireMessage::Status(own_tip));
             }
-            WireMessage::App(bytes) => self.app_message(to, Sender::Node(from), bytes),
+            WireMessage::App(bytes) => self.app_message(to, MessageSender::Node(from), bytes),
         }
     }
 
     /// Records a tip for invariant Y of docs/simulator.md: a node that learns of a higher tip
     /// catches up in time. Only honest senders count, because others may not deliver the blocks.
     fn record_peer_tip(&mut self, from: usize, to: usize, tip: palisade_protocol::units::Height) {
-        if self.plan.role(from) == Role::Honest {
+        if self.plan.role(from) == SimulatedRole::Honest {
             self.checks.progress.peer_tip_received(to, tip, self.now);
         }
     }
@@ -120,7 +120,7 @@ impl<A: App> World<A> {
     /// Lets node `to` answer a block request of node `from`. It searches its committed blocks, the
     /// proposals in its machine, and the blocks that it made in a byzantine role.
     fn serve_block(&mut self, from: usize, to: usize, id: palisade_protocol::digest::BlockId) {
-        if self.plan.role(to) == Role::Withhold {
+        if self.plan.role(to) == SimulatedRole::Withhold {
             return;
         }
         let Some(node) = self.nodes.get(to) else {
@@ -138,10 +138,10 @@ impl<A: App> World<A> {
 
     /// Lets node `to` answer a sync request of node `from` with its blocks from `height` on.
     fn serve_sync(&mut self, from: usize, to: usize, height: palisade_protocol::units::Height) {
-        if self.plan.role(to) == Role::ForgedSync && self.forge_answers(from, to, height) {
+        if self.plan.role(to) == SimulatedRole::ForgedSync && self.forge_answers(from, to, height) {
             return;
         }
-        if self.plan.role(to) == Role::SlowSync {
+        if self.plan.role(to) == SimulatedRole::SlowSync {
             return self.answer_slowly(from, to, height);
         }
         let Some(node) = self.nodes.get(to) else {
@@ -152,7 +152,7 @@ impl<A: App> World<A> {
         self.send(to, from, WireMessage::SyncResponse(height, blocks));
     }
 
-    fn receive_gossip(&mut self, sender: Peer, to: usize, gossip: &Gossip) {
+    fn receive_gossip(&mut self, sender: Peer, to: usize, gossip: &DecodedGossip) {
         let Some(machine) = self.nodes.get(to).and_then(|node| node.machine.as_ref()) else {
             return;
         };

@@ -1,13 +1,13 @@
-//! Injects the crashes of the `Plan`: ends a node's process and applies the `CrashKind` to its
+//! Injects the crashes of the `SimulationPlan`: ends a node's process and applies the `CrashKind` to its
 //! disk. The restart is a separate event.
 
 use super::World;
 use crate::app::App;
-use crate::disk::File;
+use crate::disk::SimulatedFile;
 use crate::plan::CrashKind;
 
 impl<A: App> World<A> {
-    /// Performs the crash with this index in `Plan::crashes`.
+    /// Performs the crash with this index in `SimulationPlan::crashes`.
     pub(super) fn crash(&mut self, index: usize) {
         let Some(crash) = self.plan.crashes.get(index).copied() else {
             return;
@@ -22,7 +22,7 @@ impl<A: App> World<A> {
         let disk = &mut state.disk;
         let rng = &mut self.rng;
         if crash.kind == CrashKind::Process {
-            return disk.all().for_each(File::flush);
+            return disk.all().for_each(SimulatedFile::flush);
         }
         disk.all().for_each(|file| file.lose_power(rng));
         match crash.kind {

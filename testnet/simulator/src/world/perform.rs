@@ -8,18 +8,20 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use palisade_consensus::{Delivery, Effect, Input, Outgoing, TimerId, TimerKind, WalSeq};
+use palisade_consensus::{
+    BroadcastKind, Effect, Input, OutgoingMessage, TimerId, TimerKind, WalSeq,
+};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
 use super::deliver::{encode_gossip, node_of};
 use super::{ProcessEvent, WireMessage, World};
-use crate::app::{App, Committed, Replay, Violation};
+use crate::app::{App, DurableBlock, Replay, Violation};
 use crate::invariants::check_sizes;
-use crate::keys::Purpose;
+use crate::keys::KeyPurpose;
 use crate::node::CompletedSync;
 use crate::time::Micros;
-use crate::trace::Trace;
+use crate::trace::EventTrace;
 use crate::trace::effect::describe;
 
 impl<A: App> World<A> {
@@ -110,7 +112,13 @@ impl<A: App> World<A> {
     }
 
     /// Broadcasts a message of a node's machine. The WAL must be durable up to the batch `after`.
-    fn broadcast(&mut self, node: usize, after: WalSeq, message: &Outgoing, delivery: Delivery) {
+    fn broadcast(
+        &mut self,
+        node: usize,
+        after: WalSeq,
+        message: &OutgoingMessage,
+        delivery: BroadcastKind,
+    ) {
         let Some(state) = self.nodes.get(node) else {
             return;
         };
@@ -128,15 +136,15 @@ impl<A: App> World<A> {
     }
 
     /// Sends a message to all nodes, unaltered.
-    pub(crate) fn publish(&mut self, node: usize, message: &Outgoing) {
+    pub(crate) fn publish(&mut self, node: usize, message: &OutgoingMessage) {
         if let Some(wire) = self.to_wire(node, message) {
             self.send_all(node, &wire);
         }
     }
 
-    pub(crate) fn to_wire(&self, node: usize, message: &Outgoing) -> Option<WireMessage> {
+    pub(crate) fn to_wire(&self, node: usize, message: &OutgoingMessage) -> Option<WireMessage> {
         let chain = self.nodes.get(node)?.chain;
-        let relay = self.keys.secret(Purpose::Session, self.plan.member_of(node));
+        let relay = self.keys.secret(KeyPurpose::Session, self.plan.member_of(node));
         Some(WireMessage::Gossip(Rc::new(encode_gossip(&chain, &relay, message)?)))
     }
 
@@ -230,7 +238,7 @@ impl<A: App> World<A> {
             CompletedSync::Block(block, certificate) => {
                 let height = certificate.height;
                 let committed =
-                    Committed { block: &block, certificate: &certificate, replay: Replay::No };
+                    DurableBlock { block: &block, certificate: &certificate, replay: Replay::No };
                 // Applying a block yields the validator set of two heights later.
                 if self.apply(node, &committed)
                     && let Some(roster) = self.roster_of(node, height.plus(2)).cloned()
@@ -245,7 +253,7 @@ impl<A: App> World<A> {
 
 /// Adds an effect to the digest of the run. The shifts and constants are arbitrary: they only make
 /// different effects contribute different values.
-fn add_to_digest(trace: &mut Trace, effect: &Effect) {
+fn add_to_digest(trace: &mut EventTrace, effect: &Effect) {
     match effect {
         Effect::SetTimer(id, after) => {
             trace.update_digest(id.epoch << 8 | u64::from(id.round.0));
@@ -258,16 +266,18 @@ fn add_to_digest(trace: &mut Trace, effect: &Effect) {
         Effect::Broadcast { after, message, .. } => {
             trace.update_digest(after.0);
             match message {
-                Outgoing::Vote(vote) => {
+                OutgoingMessage::Vote(vote) => {
                     let block =
                         vote.message.block.unwrap_or(palisade_protocol::digest::BlockId::ZERO);
                     trace.update_digest_with(&block.0);
                     trace.update_digest(u64::from(vote.message.round.0));
                 }
-                Outgoing::Proposal(proposal, _) => {
+                OutgoingMessage::Proposal(proposal, _) => {
                     trace.update_digest_with(&proposal.message.block.0)
                 }
-                Outgoing::Certificate(certificate) => trace.update_digest(certificate.height().0),
+                OutgoingMessage::Certificate(certificate) => {
+                    trace.update_digest(certificate.height().0)
+                }
             }
         }
         Effect::Commit { certificate, .. } => trace.update_digest_with(&certificate.block.0),

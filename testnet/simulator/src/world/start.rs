@@ -1,16 +1,16 @@
 //! Starts and stops simulated nodes. A start recovers the disk, replays the block log into the app,
 //! boots the consensus machine and announces the node's tip to its peers.
 
-use palisade_consensus::{Boot, Machine};
+use palisade_consensus::{BootState, Machine};
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::roster::Roster;
 use palisade_protocol::units::Height;
 
 use super::{ProcessEvent, WireMessage, World};
-use crate::app::{App, Committed, Replay, Violation};
+use crate::app::{App, DurableBlock, Replay, Violation};
 use crate::byzantine::BYZANTINE_INTERVAL;
-use crate::node::{Node, Recovered};
-use crate::plan::Role;
+use crate::node::{RecoveredNode, SimulatedNode};
+use crate::plan::SimulatedRole;
 use crate::time::Micros;
 
 /// Distance between the first timer epochs of two incarnations of a node. It is large so that a
@@ -47,12 +47,12 @@ impl<A: App> World<A> {
             state.end_process();
             state.stopped = Some(text.clone());
         }
-        if self.plan.role(node) == Role::Honest {
+        if self.plan.role(node) == SimulatedRole::Honest {
             self.fail(Violation::new("H", format!("n{node} stops: {text}")));
         }
     }
 
-    fn boot(&mut self, node: usize, recovered: Recovered) {
+    fn boot(&mut self, node: usize, recovered: RecoveredNode) {
         let app = self.with_cx(node, |shared, cx| A::start(shared, cx, &recovered.files));
         let Some(state) = self.nodes.get_mut(node) else {
             return;
@@ -61,7 +61,7 @@ impl<A: App> World<A> {
         let blocks: Vec<_> = state.blocks.values().cloned().collect();
         for (block, certificate) in blocks {
             let committed =
-                Committed { block: &block, certificate: &certificate, replay: Replay::Yes };
+                DurableBlock { block: &block, certificate: &certificate, replay: Replay::Yes };
             if !self.apply(node, &committed) {
                 return;
             }
@@ -84,32 +84,32 @@ impl<A: App> World<A> {
         self.with_app(node, |app, shared, cx| app.recovered(shared, cx));
         self.send_hello(node);
         // A twin runs an unmodified machine; its only fault is that another node has its key.
-        if self.plan.role(node).is_byzantine() && self.plan.role(node) != Role::Twin {
+        if self.plan.role(node).is_byzantine() && self.plan.role(node) != SimulatedRole::Twin {
             self.schedule(node, BYZANTINE_INTERVAL, ProcessEvent::ByzantineAction);
         }
     }
 
     /// Exchanges tips with all peers, as `net` does on connection, and starts the status timer.
     fn send_hello(&mut self, node: usize) {
-        let tip = self.nodes.get(node).map(Node::tip).unwrap_or_default();
+        let tip = self.nodes.get(node).map(SimulatedNode::tip).unwrap_or_default();
         self.send_all(node, &WireMessage::Hello(tip));
         self.schedule(node, STATUS_INTERVAL, ProcessEvent::Status);
     }
 
     pub(super) fn broadcast_status(&mut self, node: usize) {
-        let tip = self.nodes.get(node).map(Node::tip).unwrap_or_default();
+        let tip = self.nodes.get(node).map(SimulatedNode::tip).unwrap_or_default();
         self.send_all(node, &WireMessage::Status(tip));
         self.schedule(node, STATUS_INTERVAL, ProcessEvent::Status);
     }
 
-    fn boot_config(&mut self, node: usize, recovered: &Recovered) -> Option<Boot> {
+    fn boot_config(&mut self, node: usize, recovered: &RecoveredNode) -> Option<BootState> {
         let secret = self.consensus_secret(node);
         let state = self.nodes.get_mut(node)?;
         let committed = state.tip();
         let first = committed.minus(PAST_SETS);
         let rosters = state.rosters.range(first..=committed.plus(2));
         state.epoch = state.incarnation * EPOCHS_PER_INCARNATION;
-        Some(Boot {
+        Some(BootState {
             chain: state.chain,
             committed,
             rosters: rosters.map(|(height, roster)| (*height, roster.clone())).collect(),
@@ -144,7 +144,7 @@ impl<A: App> World<A> {
 
     /// Applies a decided block to the app, which returns the roster of two heights later. Returns
     /// false if the node is down, or if the app rejects the block, which ends the run.
-    pub(super) fn apply(&mut self, node: usize, committed: &Committed<'_>) -> bool {
+    pub(super) fn apply(&mut self, node: usize, committed: &DurableBlock<'_>) -> bool {
         let height = committed.certificate.height;
         let roster = self.with_app(node, |app, shared, cx| app.commit(shared, cx, committed));
         match roster {

@@ -11,7 +11,7 @@ use palisade_protocol::vote::CommitCertificate;
 
 /// A consensus message, decoded and verified once for all its receivers.
 #[derive(Debug)]
-pub(crate) struct Gossip {
+pub(crate) struct DecodedGossip {
     pub(crate) header: EnvelopeHeader,
     /// `None` if a signature does not verify.
     pub(crate) received: Option<ReceivedMessage>,
@@ -26,7 +26,7 @@ type DecidedBlock = (Arc<[u8]>, Arc<CommitCertificate>);
 
 #[derive(Debug, Clone)]
 pub(crate) enum WireMessage {
-    Gossip(Rc<Gossip>),
+    Gossip(Rc<DecodedGossip>),
     BlockRequest(BlockId),
     Block(BlockId, Arc<[u8]>),
     /// A request for the decided blocks from this height on.

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_simulator::{
-    Collusion, Profile, Setup, Signatures, SimulationOutcome, Tracing, run_ledger_layer,
+    Collusion, FaultProfile, Signatures, SimulationOutcome, SimulationSetup, Tracing,
+    run_ledger_layer,
 };
 
 /// The first seeds in which both colluders lie, and in which one copies the lie of the other.
@@ -15,10 +16,10 @@ const FORGERIES: [u64; 2] = [0, 1];
 const PAIRS_OF_CHEATS: usize = 16;
 
 fn run(seed: u64) -> SimulationOutcome {
-    let setup = Setup {
+    let setup = SimulationSetup {
         nodes: Collusion::VALIDATORS,
         heights: 5,
-        profile: Profile::Collusion,
+        profile: FaultProfile::Collusion,
         signatures: Signatures::Simulated,
     };
     run_ledger_layer(seed, setup, Tracing::Off)

@@ -4,16 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_simulator::{
-    Profile, Setup, Signatures, SimulationOutcome, Tracing, run_ledger_layer,
+    FaultProfile, Signatures, SimulationOutcome, SimulationSetup, Tracing, run_ledger_layer,
 };
 
-fn run_checked(seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
+fn run_checked(seed: u64, nodes: usize, profile: FaultProfile) -> SimulationOutcome {
     run_checked_for(4, seed, nodes, profile)
 }
 
 /// Runs one seed for `heights` blocks and asserts that no invariant is violated.
-fn run_checked_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> SimulationOutcome {
-    let setup = Setup { nodes, heights, profile, signatures: Signatures::Simulated };
+fn run_checked_for(
+    heights: u64,
+    seed: u64,
+    nodes: usize,
+    profile: FaultProfile,
+) -> SimulationOutcome {
+    let setup = SimulationSetup { nodes, heights, profile, signatures: Signatures::Simulated };
     let outcome = run_ledger_layer(seed, setup, Tracing::Off);
     assert_eq!(outcome.violation, None, "repeat: {}", outcome.replay("2"));
     outcome
@@ -21,7 +26,7 @@ fn run_checked_for(heights: u64, seed: u64, nodes: usize, profile: Profile) -> S
 
 #[test]
 fn invariants_hold_under_every_profile_with_a_ledger() {
-    for profile in Profile::ALL {
+    for profile in FaultProfile::ALL {
         for seed in 0..2 {
             run_checked(seed, 4, profile);
         }
@@ -78,7 +83,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in 0..400 {
         // Two liars in one job take seven validators.
-        for (nodes, profile) in [(4, Profile::Byzantine), (7, Profile::Mixed)] {
+        for (nodes, profile) in [(4, FaultProfile::Byzantine), (7, FaultProfile::Mixed)] {
             let outcome = run_checked(seed, nodes, profile);
             for (name, count) in outcome.tally.into_iter().filter(|(_, count)| *count > 0) {
                 *tally.entry(name).or_default() += count;
@@ -104,7 +109,7 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
 fn consensus_keys_are_replaced_under_faults() {
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();
     for seed in [10, 14, 15, 16, 18, 31] {
-        for profile in [Profile::Crash, Profile::Partition, Profile::Lossy] {
+        for profile in [FaultProfile::Crash, FaultProfile::Partition, FaultProfile::Lossy] {
             for (name, count) in run_checked(seed, 4, profile).tally {
                 *tally.entry(name).or_default() += count;
             }
@@ -151,8 +156,8 @@ fn members_are_admitted_and_expelled_under_faults() {
         "listing.not_yours",
     ]);
     for seed in 0..120 {
-        let outcome = run_checked(seed, 4, Profile::Mixed);
-        if outcome.drawn != Profile::Calm {
+        let outcome = run_checked(seed, 4, FaultProfile::Mixed);
+        if outcome.drawn != FaultProfile::Calm {
             missing.retain(|name| outcome.tally.get(name).is_none_or(|count| *count == 0));
         }
         if missing.is_empty() {
@@ -164,7 +169,7 @@ fn members_are_admitted_and_expelled_under_faults() {
 
 #[test]
 fn a_run_with_a_ledger_depends_only_on_its_seed() {
-    let run = |seed| run_checked(seed, 4, Profile::Everything).digest;
+    let run = |seed| run_checked(seed, 4, FaultProfile::Everything).digest;
     assert_eq!(run(1), run(1));
     assert_ne!(run(1), run(2));
 }
@@ -173,9 +178,9 @@ fn a_run_with_a_ledger_depends_only_on_its_seed() {
 #[test]
 fn ledger_seeds_that_once_failed() {
     // A validator missed a seat in the block that called it.
-    run_checked_for(5, 64, 4, Profile::Mixed);
+    run_checked_for(5, 64, 4, FaultProfile::Mixed);
     // The run ended between the proof of an offence and the check that waits for its punishment.
-    run_checked_for(5, 7_000_134, 4, Profile::Mixed);
+    run_checked_for(5, 7_000_134, 4, FaultProfile::Mixed);
     // An operator bonded more than its balance and waited for ever for the last bond.
-    run_checked_for(5, 7_101_651, 4, Profile::Mixed);
+    run_checked_for(5, 7_101_651, 4, FaultProfile::Mixed);
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use palisade_net::{PeerId, Tip};
+use palisade_net::{PeerId, PeerTip};
 use palisade_protocol::units::Height;
 
 use crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
@@ -30,7 +30,7 @@ impl BlockFallback {
         Self { height, refusals: BTreeMap::new() }
     }
 
-    pub(super) fn tip_received(&mut self, peer: PeerId, tip: &Tip) {
+    pub(super) fn tip_received(&mut self, peer: PeerId, tip: &PeerTip) {
         if tip.oldest <= Height(1) && tip.height >= self.height {
             self.refusals.entry(peer).or_default();
         } else {
@@ -65,7 +65,7 @@ mod tests {
     fn refusals_needed(checkpoint: u64, oldest: u64, newest: u64) -> Option<u32> {
         let mut fallback = BlockFallback::new(Height(checkpoint));
         let peer = PeerId::random();
-        let tip = Tip { height: Height(newest), oldest: Height(oldest), ..Tip::default() };
+        let tip = PeerTip { height: Height(newest), oldest: Height(oldest), ..PeerTip::default() };
         fallback.tip_received(peer, &tip);
         (1..1_000).find(|_| {
             fallback.refusal_received(&peer);

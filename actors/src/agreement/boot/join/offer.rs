@@ -12,7 +12,7 @@ use palisade_protocol::validators::ValidatorSet;
 
 /// What a joining node trusts.
 #[derive(Debug)]
-pub(super) struct Trust {
+pub(super) struct JoinTrust {
     pub(super) genesis: Genesis,
     pub(super) checkpoint: Checkpoint,
     /// The validators of an older header may have withdrawn their stake.
@@ -23,7 +23,7 @@ pub(super) struct Trust {
 
 /// An offer whose header is not proven yet.
 #[derive(Debug)]
-pub(super) struct Unproven {
+pub(super) struct UnprovenOffer {
     manifest: SnapshotManifest,
     trusted: TrustedHeader,
     search: CatchUp,
@@ -32,13 +32,13 @@ pub(super) struct Unproven {
 }
 
 /// What follows from a valid response.
-pub(super) enum Offered {
+pub(super) enum CheckedOffer {
     Nothing,
     /// The peer says that it no longer has the blocks from the checkpoint on.
     Pruned,
     /// The checkpoint's last block is proven to be too old.
     OutdatedCheckpoint,
-    Unproven(Box<Unproven>),
+    Unproven(Box<UnprovenOffer>),
     /// A snapshot whose state root is proven, but whose list of chunks may be forged.
     Snapshot {
         manifest: SnapshotManifest,
@@ -47,7 +47,7 @@ pub(super) enum Offered {
     },
 }
 
-impl Trust {
+impl JoinTrust {
     /// The height of the checkpoint's last block.
     pub(super) const fn height(&self) -> Height {
         Height(self.checkpoint.size.saturating_sub(self.genesis.history.size()))
@@ -56,48 +56,48 @@ impl Trust {
     /// Verifies the response to a request for an offer, or for the block that `unproven` needs.
     pub(super) fn verify(
         &self,
-        unproven: Option<Box<Unproven>>,
+        unproven: Option<Box<UnprovenOffer>>,
         response: SnapshotResponse,
-    ) -> Result<Offered, OfferError> {
+    ) -> Result<CheckedOffer, OfferError> {
         match (unproven, response) {
             (None, SnapshotResponse::Offer(offer)) => self.verify_offer(*offer),
             (Some(mut unproven), SnapshotResponse::LightBlock(block)) => {
                 unproven.search.supply(unproven.needed, Some(*block));
                 unproven.advance()
             }
-            (_, SnapshotResponse::Pruned) => Ok(Offered::Pruned),
-            _ => Ok(Offered::Nothing),
+            (_, SnapshotResponse::Pruned) => Ok(CheckedOffer::Pruned),
+            _ => Ok(CheckedOffer::Nothing),
         }
     }
 
-    fn verify_offer(&self, offer: SnapshotOffer) -> Result<Offered, OfferError> {
+    fn verify_offer(&self, offer: SnapshotOffer) -> Result<CheckedOffer, OfferError> {
         let Self { genesis, checkpoint, .. } = self;
         let trusted = TrustedHeader::of_checkpoint(genesis, *checkpoint, &offer.checkpoint_block)?;
         if trusted.time_ms() < self.since {
-            return Ok(Offered::OutdatedCheckpoint);
+            return Ok(CheckedOffer::OutdatedCheckpoint);
         }
         offer.check(&genesis.chain_id)?;
         // The age limit holds even if hashes prove the snapshot, because the blocks after it are
         // accepted by the signatures of its validators.
         if offer.next.header.time_ms < self.since || offer.manifest.height < self.snapshot_min {
-            return Ok(Offered::Nothing);
+            return Ok(CheckedOffer::Nothing);
         }
         let needed = offer.next.header.height;
         if needed <= trusted.height() {
             offer.verify_inclusion(genesis.history.size(), checkpoint)?;
             let validators = offer.checkpoint_block.next_set;
-            return Ok(Offered::Snapshot { manifest: offer.manifest, validators });
+            return Ok(CheckedOffer::Snapshot { manifest: offer.manifest, validators });
         }
         let search = CatchUp::to(offer.next);
-        Unproven { manifest: offer.manifest, trusted, search, needed }.advance()
+        UnprovenOffer { manifest: offer.manifest, trusted, search, needed }.advance()
     }
 }
 
-impl Unproven {
-    fn advance(mut self) -> Result<Offered, OfferError> {
+impl UnprovenOffer {
+    fn advance(mut self) -> Result<CheckedOffer, OfferError> {
         Ok(match self.search.step(&mut self.trusted)? {
-            Some(needed) => Offered::Unproven(Box::new(Self { needed, ..self })),
-            None => Offered::Snapshot {
+            Some(needed) => CheckedOffer::Unproven(Box::new(Self { needed, ..self })),
+            None => CheckedOffer::Snapshot {
                 manifest: self.manifest,
                 validators: self.trusted.set().clone(),
             },

@@ -15,13 +15,13 @@ use crate::supervisor::Fatal;
 
 /// The inner error describes what is wrong with the chunks. The outer one says that this node
 /// cannot read its own files; no peer is penalized for that.
-pub(super) type Outcome = Result<Result<(), String>, Fatal>;
+pub(super) type RootCheckOutcome = Result<Result<(), String>, Fatal>;
 
 /// A running check. Dropping it cancels the check.
 pub(super) struct RootCheck {
     pub(super) download: DownloadId,
     is_cancelled: Arc<AtomicBool>,
-    task: JoinHandle<Outcome>,
+    task: JoinHandle<RootCheckOutcome>,
 }
 
 impl RootCheck {
@@ -37,7 +37,7 @@ impl RootCheck {
     }
 
     /// Waits for the end of the check. Must not be called again after it has returned.
-    pub(super) async fn outcome(&mut self) -> Outcome {
+    pub(super) async fn outcome(&mut self) -> RootCheckOutcome {
         (&mut self.task).await.map_err(storage_error)?
     }
 }
@@ -53,7 +53,7 @@ fn verify_root(
     files: &SnapshotDownload,
     manifest: &SnapshotManifest,
     is_cancelled: &AtomicBool,
-) -> Outcome {
+) -> RootCheckOutcome {
     let leaves = || files.leaves(manifest).take_while(|_| !is_cancelled.load(Ordering::Relaxed));
     match root_by_parts(leaves) {
         Ok(root) if root == manifest.root => Ok(Ok(())),

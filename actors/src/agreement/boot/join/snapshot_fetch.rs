@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
-use palisade_net::{Chunk, FetchFailure, PeerId};
+use palisade_net::{BlobChunk, FetchFailure, PeerId};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::history::Checkpoint;
@@ -28,7 +28,7 @@ use palisade_protocol::snapshot::{
 };
 use palisade_protocol::units::Height;
 
-use super::offer::{Offered, Trust, Unproven};
+use super::offer::{CheckedOffer, JoinTrust, UnprovenOffer};
 use crate::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 
 /// Interval of [`SnapshotFetch::tick`]. All times in this module are numbers of ticks.
@@ -40,7 +40,7 @@ const COMPARISON: u64 = 2 * SECOND;
 /// About the time that block sync needs for the blocks between two snapshots. A newer snapshot is
 /// awaited as long as it would save, and no longer, because it may be false.
 const SYNC_TIME_PER_INTERVAL: u64 = 5 * SECOND;
-/// Bounds of the value of [`PeerState::idle`] at which a peer is replaced. It grows with the time
+/// Bounds of the value of [`SnapshotPeer::idle`] at which a peer is replaced. It grows with the time
 /// that the join has taken, because this node's own link may be slow.
 const IDLE_LIMIT_MIN: u64 = 3 * SECOND;
 const IDLE_LIMIT_MAX: u64 = 30 * SECOND;
@@ -53,7 +53,7 @@ const STORED_MAX: usize = 2 * SNAPSHOT_CHUNKS_MAX;
 const DISTRUSTED_MAX: usize = 1_024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Action {
+pub(super) enum SnapshotAction {
     /// Ask for a snapshot, for the checkpoint that ends at the height `from`.
     RequestOffer {
         peer: PeerId,
@@ -74,7 +74,7 @@ pub(super) enum Action {
 
 /// Result of checking a response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Received<T> {
+pub(super) enum ResponseVerdict<T> {
     Valid(T),
     /// The request has failed, or the response is not needed.
     Ignored,
@@ -82,12 +82,12 @@ pub(super) enum Received<T> {
     Invalid(String),
 }
 
-/// Identifies a [`Download`]. Ids are assigned in order of arrival.
+/// Identifies a [`ChunkDownload`]. Ids are assigned in order of arrival.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct DownloadId(u64);
 
 #[derive(Debug, Default)]
-struct PeerState {
+struct SnapshotPeer {
     /// The validator that the peer belongs to, as far as this node can know.
     validator: Option<ValidatorId>,
     /// The voting power of that validator at the height of the peer's offer.
@@ -95,7 +95,7 @@ struct PeerState {
     offered: Option<DownloadId>,
     is_offer_requested: bool,
     /// Each peer proves its own offer, so that none can hold up another.
-    unproven: Option<Box<Unproven>>,
+    unproven: Option<Box<UnprovenOffer>>,
     /// Chunks whose requests are in flight.
     requested: BTreeSet<Digest>,
     paused_until: u64,
@@ -106,7 +106,7 @@ struct PeerState {
 
 /// A list of chunks that at least one connected peer has offered.
 #[derive(Debug)]
-pub(super) struct Download {
+pub(super) struct ChunkDownload {
     pub(super) manifest: SnapshotManifest,
     /// Chunks that are not stored yet, requested or not.
     missing: BTreeSet<Digest>,
@@ -115,7 +115,7 @@ pub(super) struct Download {
     completed_at: Option<u64>,
 }
 
-impl Download {
+impl ChunkDownload {
     /// The next missing chunk, other than those in `except`.
     fn next_chunk(&mut self, except: &BTreeSet<Digest>) -> Option<Digest> {
         let later = self.missing.range((Excluded(self.last_requested), Unbounded));
@@ -130,14 +130,14 @@ impl Download {
 
 #[derive(Debug)]
 pub(super) struct SnapshotFetch {
-    trust: Trust,
+    trust: JoinTrust,
     is_checkpoint_outdated: bool,
     is_checkpoint_pruned: bool,
     /// The sentries of this node, if it has any.
     sentries: BTreeSet<PeerId>,
-    peers: BTreeMap<PeerId, PeerState>,
+    peers: BTreeMap<PeerId, SnapshotPeer>,
     distrusted: VecDeque<PeerId>,
-    downloads: BTreeMap<DownloadId, Download>,
+    downloads: BTreeMap<DownloadId, ChunkDownload>,
     next_id: DownloadId,
     /// The chunks on disk. They outlast their download, because another peer may offer it again.
     stored: BTreeSet<Digest>,
@@ -145,12 +145,12 @@ pub(super) struct SnapshotFetch {
     too_long: Option<usize>,
     now: u64,
     first_offer_at: Option<u64>,
-    actions: Vec<Action>,
+    actions: Vec<SnapshotAction>,
 }
 
 impl SnapshotFetch {
     pub(super) const fn new(
-        trust: Trust,
+        trust: JoinTrust,
         sentries: BTreeSet<PeerId>,
         stored: BTreeSet<Digest>,
     ) -> Self {
@@ -173,7 +173,7 @@ impl SnapshotFetch {
 
     pub(super) fn add_peer(&mut self, peer: PeerId, validator: Option<ValidatorId>) {
         if self.distrusted.contains(&peer) {
-            self.actions.push(Action::Replace(peer));
+            self.actions.push(SnapshotAction::Replace(peer));
         } else {
             self.peers.entry(peer).or_default().validator = validator;
         }
@@ -190,7 +190,7 @@ impl SnapshotFetch {
             self.distrusted.pop_front();
         }
         self.distrusted.push_back(peer);
-        self.actions.push(Action::Replace(peer));
+        self.actions.push(SnapshotAction::Replace(peer));
     }
 
     /// Forgets the offer of a peer, which is asked for another one in a second.
@@ -206,7 +206,7 @@ impl SnapshotFetch {
         }
     }
 
-    fn offered_by(&self, id: DownloadId) -> impl Iterator<Item = (&PeerId, &PeerState)> {
+    fn offered_by(&self, id: DownloadId) -> impl Iterator<Item = (&PeerId, &SnapshotPeer)> {
         self.peers.iter().filter(move |(_, state)| state.offered == Some(id))
     }
 
@@ -225,7 +225,7 @@ impl SnapshotFetch {
             state.idle += u64::from(download.is_none_or(|download| !download.missing.is_empty()));
             if state.idle >= idle_limit {
                 state.idle = 0;
-                self.actions.push(Action::Replace(*peer));
+                self.actions.push(SnapshotAction::Replace(*peer));
             }
         }
     }
@@ -261,7 +261,7 @@ impl SnapshotFetch {
     }
 
     /// What to do now.
-    pub(super) fn take_actions(&mut self) -> Vec<Action> {
+    pub(super) fn take_actions(&mut self) -> Vec<SnapshotAction> {
         let ready = self.peers.iter_mut().filter(|(_, state)| state.paused_until <= self.now);
         for (&peer, state) in ready {
             if let Some(download) = state.offered.and_then(|id| self.downloads.get_mut(&id)) {
@@ -269,12 +269,14 @@ impl SnapshotFetch {
                     && let Some(hash) = download.next_chunk(&state.requested)
                 {
                     state.requested.insert(hash);
-                    self.actions.push(Action::RequestChunk { peer, hash });
+                    self.actions.push(SnapshotAction::RequestChunk { peer, hash });
                 }
             } else if !std::mem::replace(&mut state.is_offer_requested, true) {
                 self.actions.push(match &state.unproven {
-                    Some(unproven) => Action::RequestLightBlock { peer, height: unproven.needed },
-                    None => Action::RequestOffer { peer, from: self.trust.height() },
+                    Some(unproven) => {
+                        SnapshotAction::RequestLightBlock { peer, height: unproven.needed }
+                    }
+                    None => SnapshotAction::RequestOffer { peer, from: self.trust.height() },
                 });
             }
         }
@@ -289,49 +291,49 @@ impl SnapshotFetch {
         from: Height,
         offer: Option<&[u8]>,
         chunks_max: usize,
-    ) -> Received<Height> {
+    ) -> ResponseVerdict<Height> {
         let Some(state) = self.peers.get_mut(&peer).filter(|state| state.offered.is_none()) else {
-            return Received::Ignored;
+            return ResponseVerdict::Ignored;
         };
         state.is_offer_requested = false;
         state.paused_until = self.now + SECOND;
         let requested = state.unproven.as_ref().map_or(self.trust.height(), |it| it.needed);
         // The heights differ if the request was sent before the peer reconnected.
         let Some(offer) = offer.filter(|_| from == requested) else {
-            return Received::Ignored;
+            return ResponseVerdict::Ignored;
         };
         let response = decode_canonical(offer).map_err(|error| error.to_string());
         let verified = response.and_then(|response| {
             self.trust.verify(state.unproven.take(), response).map_err(|error| error.to_string())
         });
         match verified {
-            Ok(Offered::Nothing) => {}
-            Ok(Offered::Pruned) => self.is_checkpoint_pruned = true,
-            Ok(Offered::OutdatedCheckpoint) => self.is_checkpoint_outdated = true,
-            Ok(Offered::Unproven(unproven)) => {
+            Ok(CheckedOffer::Nothing) => {}
+            Ok(CheckedOffer::Pruned) => self.is_checkpoint_pruned = true,
+            Ok(CheckedOffer::OutdatedCheckpoint) => self.is_checkpoint_outdated = true,
+            Ok(CheckedOffer::Unproven(unproven)) => {
                 state.unproven = Some(unproven);
                 state.paused_until = self.now;
                 state.idle = state.idle.saturating_sub(1);
             }
             // That is not fatal: the peer may have inflated the list.
-            Ok(Offered::Snapshot { manifest, .. }) if manifest.chunks.len() > chunks_max => {
+            Ok(CheckedOffer::Snapshot { manifest, .. }) if manifest.chunks.len() > chunks_max => {
                 let length = manifest.chunks.len();
                 self.too_long = Some(self.too_long.map_or(length, |other| other.min(length)));
             }
-            Ok(Offered::Snapshot { manifest, validators }) => {
+            Ok(CheckedOffer::Snapshot { manifest, validators }) => {
                 let member = state.validator.and_then(|validator| validators.get(&validator));
                 state.power = member.map_or(0, |member| member.power);
                 state.paused_until = self.now;
                 let height = manifest.height;
                 self.add_offer(&peer, manifest);
-                return Received::Valid(height);
+                return ResponseVerdict::Valid(height);
             }
             Err(error) => {
                 self.distrust(peer);
-                return Received::Invalid(error);
+                return ResponseVerdict::Invalid(error);
             }
         }
-        Received::Ignored
+        ResponseVerdict::Ignored
     }
 
     fn add_offer(&mut self, peer: &PeerId, manifest: SnapshotManifest) {
@@ -342,7 +344,7 @@ impl SnapshotFetch {
         self.downloads.entry(id).or_insert_with(|| {
             let chunks = manifest.chunks.iter().copied();
             let missing: BTreeSet<_> = chunks.filter(|hash| !self.stored.contains(hash)).collect();
-            Download {
+            ChunkDownload {
                 completed_at: missing.is_empty().then_some(self.now),
                 missing,
                 manifest,
@@ -360,30 +362,30 @@ impl SnapshotFetch {
         &mut self,
         peer: PeerId,
         hash: Digest,
-        response: Result<Chunk, FetchFailure>,
-    ) -> Received<Vec<u8>> {
+        response: Result<BlobChunk, FetchFailure>,
+    ) -> ResponseVerdict<Vec<u8>> {
         let Some(state) = self.peers.get_mut(&peer) else {
-            return Received::Ignored;
+            return ResponseVerdict::Ignored;
         };
         if !state.requested.remove(&hash) {
-            return Received::Ignored;
+            return ResponseVerdict::Ignored;
         }
         match response {
-            Ok(Chunk { bytes, .. }) if sha256(&bytes) == hash => {
+            Ok(BlobChunk { bytes, .. }) if sha256(&bytes) == hash => {
                 let is_large = bytes.len() >= SNAPSHOT_CHUNK_BYTES_MAX / 2;
                 state.idle = state.idle.saturating_sub(u64::from(is_large));
                 if self.downloads.values().any(|download| download.missing.contains(&hash)) {
-                    return Received::Valid(bytes);
+                    return ResponseVerdict::Valid(bytes);
                 }
             }
             Ok(_) if !self.sentries.contains(&peer) => {
                 self.distrust(peer);
-                return Received::Invalid(format!("chunk {hash} does not match its hash"));
+                return ResponseVerdict::Invalid(format!("chunk {hash} does not match its hash"));
             }
             Ok(_) | Err(FetchFailure::NotHeld) => self.withdraw_offer(&peer),
             Err(_) => state.paused_until = self.now + 1,
         }
-        Received::Ignored
+        ResponseVerdict::Ignored
     }
 
     pub(super) fn chunk_stored(&mut self, hash: Digest) {
@@ -419,7 +421,7 @@ impl SnapshotFetch {
             chunks.remove(hash);
         }
         chunks.retain(|hash| self.stored.remove(hash));
-        self.actions.extend(chunks.iter().copied().map(Action::RemoveChunk));
+        self.actions.extend(chunks.iter().copied().map(SnapshotAction::RemoveChunk));
         chunks.len()
     }
 
@@ -435,12 +437,12 @@ impl SnapshotFetch {
 
     /// The complete download whose root is to be checked now. The most voting power comes first,
     /// and then the one that was complete first.
-    pub(super) fn download_to_check(&self) -> Option<(DownloadId, &Download)> {
+    pub(super) fn download_to_check(&self) -> Option<(DownloadId, &ChunkDownload)> {
         if self.now < self.first_offer_at? + COMPARISON {
             return None;
         }
         let newest = self.downloads.values().map(|download| download.manifest.height).max()?;
-        let is_due = |download: &Download| {
+        let is_due = |download: &ChunkDownload| {
             let intervals = (newest.0 - download.manifest.height.0) / SNAPSHOT_INTERVAL;
             let wait = intervals.saturating_mul(SYNC_TIME_PER_INTERVAL);
             download.completed_at.is_some_and(|completed_at| self.now - completed_at >= wait)
@@ -459,7 +461,7 @@ impl SnapshotFetch {
     }
 
     /// Ends the fetch with a download whose root is right.
-    pub(super) fn accept(&mut self, id: DownloadId) -> Option<Download> {
+    pub(super) fn accept(&mut self, id: DownloadId) -> Option<ChunkDownload> {
         self.downloads.remove(&id)
     }
 }

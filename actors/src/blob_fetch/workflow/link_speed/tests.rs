@@ -1,18 +1,18 @@
 //! Goal: a slow link carries each chunk once, and a peer that stalls still delays no download for long.
 
 use super::super::ModelSpace;
-use super::super::simulation::{Conduct, HOLDER, NEVER, Simulation, ms, slow_holder};
+use super::super::simulation::{FetchSimulation, HOLDER, NEVER, PeerBehaviour, ms, slow_holder};
 use super::*;
 
 const SPACE: ModelSpace = ModelSpace { capacity_bytes: u64::MAX, held_bytes: 0 };
 /// The time of a chunk at 512 kbit/s.
 const SLOW_CHUNK_MS: u64 = 4_096;
-const READY: Conduct = Conduct { has_files_from: ms(0), ..HOLDER };
+const READY: PeerBehaviour = PeerBehaviour { has_files_from: ms(0), ..HOLDER };
 /// It sends manifests at once, and chunks never.
-const STALLING: Conduct = Conduct { chunk_time: NEVER, ..READY };
+const STALLING: PeerBehaviour = PeerBehaviour { chunk_time: NEVER, ..READY };
 
 /// Runs until an artifact is stored, and returns how long that took.
-fn time_to_store(net: &mut Simulation, artifact: Artifact) -> Duration {
+fn time_to_store(net: &mut FetchSimulation, artifact: Artifact) -> Duration {
     let since = net.now();
     let (at, is_held) = net.run_until_end(artifact, 600).unwrap();
     assert!(is_held);
@@ -20,7 +20,7 @@ fn time_to_store(net: &mut Simulation, artifact: Artifact) -> Duration {
 }
 
 /// Fetches a model for which a seat waits.
-fn fetch_model(net: &mut Simulation, seed: u8, chunks: u8) -> Duration {
+fn fetch_model(net: &mut FetchSimulation, seed: u8, chunks: u8) -> Duration {
     let artifact = Artifact::Model(net.model(seed, chunks).root);
     net.step(|fetcher| fetcher.fetch(artifact));
     time_to_store(net, artifact)
@@ -30,7 +30,7 @@ fn fetch_model(net: &mut Simulation, seed: u8, chunks: u8) -> Duration {
 fn a_slow_link_gets_each_chunk_once_and_stays_busy() {
     for chunk_ms in [100, 500, 1_000, SLOW_CHUNK_MS] {
         for (peers, chunks) in [(1, 5), (3, 1), (3, 4), (3, 24), (9, 24)] {
-            let mut net = Simulation::new(&vec![READY; peers], &[READY]);
+            let mut net = FetchSimulation::new(&vec![READY; peers], &[READY]);
             net.own_chunk_time = ms(chunk_ms);
             let took = fetch_model(&mut net, 1, chunks);
             let case = format!("{chunk_ms} ms, {peers} peers, {chunks} chunks: {took:?}");
@@ -43,7 +43,7 @@ fn a_slow_link_gets_each_chunk_once_and_stays_busy() {
 #[test]
 fn registered_models_and_then_an_input_cross_a_slow_link_once() {
     for (peers, count) in [(3, 1), (3, 10), (5, 10)] {
-        let mut net = Simulation::new(&vec![READY; peers], &[]);
+        let mut net = FetchSimulation::new(&vec![READY; peers], &[]);
         net.own_chunk_time = ms(SLOW_CHUNK_MS);
         let models: Vec<_> = (0..count).map(|seed| net.model(seed, 6)).collect();
         net.fetcher.set_missing_models(&models, SPACE);
@@ -58,7 +58,7 @@ fn registered_models_and_then_an_input_cross_a_slow_link_once() {
 
 #[test]
 fn a_link_that_becomes_slow_is_measured_again() {
-    let mut net = Simulation::new(&[READY; 3], &[]);
+    let mut net = FetchSimulation::new(&[READY; 3], &[]);
     fetch_model(&mut net, 1, 12);
     net.own_chunk_time = ms(SLOW_CHUNK_MS);
     fetch_model(&mut net, 2, 12);
@@ -69,8 +69,8 @@ fn a_link_that_becomes_slow_is_measured_again() {
 
 #[test]
 fn one_fast_peer_exposes_those_that_stall() {
-    for hostile in [STALLING, Conduct { has_files_from: ms(0), ..slow_holder(4_000) }] {
-        let mut net = Simulation::new(&[hostile, hostile, hostile, READY], &[]);
+    for hostile in [STALLING, PeerBehaviour { has_files_from: ms(0), ..slow_holder(4_000) }] {
+        let mut net = FetchSimulation::new(&[hostile, hostile, hostile, READY], &[]);
         let took = fetch_model(&mut net, 1, 12);
         assert!(took <= ms(700), "{hostile:?}: {took:?}");
     }
@@ -79,10 +79,10 @@ fn one_fast_peer_exposes_those_that_stall() {
 /// Method: a file of one chunk gives no other peer a chance to be faster.
 #[test]
 fn before_any_measurement_a_stall_delays_a_model_by_seconds_and_an_input_by_half_of_one() {
-    let mut net = Simulation::new(&[STALLING, READY], &[]);
+    let mut net = FetchSimulation::new(&[STALLING, READY], &[]);
     assert!(fetch_model(&mut net, 1, 1) <= ms(11_000));
 
-    let mut net = Simulation::new(&[STALLING, READY], &[]);
+    let mut net = FetchSimulation::new(&[STALLING, READY], &[]);
     // A slow answer of its own does not earn it more time for an input.
     net.fetcher.chunk_times.record(net.validators[0], ms(20_000));
     let input = net.fetch_input(1, 1);

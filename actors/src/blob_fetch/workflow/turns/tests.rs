@@ -2,26 +2,28 @@
 
 use palisade_protocol::digest::sha256;
 
-use super::super::simulation::{Conduct, HOLDER, LACKS, SILENT, Simulation, ms, slow_holder};
+use super::super::simulation::{
+    FetchSimulation, HOLDER, LACKS, PeerBehaviour, SILENT, ms, slow_holder,
+};
 use super::*;
 
 const SPACE: ModelSpace = ModelSpace { capacity_bytes: u64::MAX, held_bytes: 0 };
 
-fn is_fetched_within(net: &mut Simulation, model: MissingModel, seconds: u64) -> bool {
+fn is_fetched_within(net: &mut FetchSimulation, model: MissingModel, seconds: u64) -> bool {
     net.run_until_end(Artifact::Model(model.root), seconds).is_some_and(|(_, held)| held)
 }
 
 /// Method: a silent validator claims to hold 4,095 models that do not exist.
 #[test]
 fn a_registry_full_of_models_that_nobody_serves_delays_no_other_file() {
-    let mut net = Simulation::new(&[SILENT, LACKS, LACKS], &[SILENT, HOLDER]);
+    let mut net = FetchSimulation::new(&[SILENT, LACKS, LACKS], &[SILENT, HOLDER]);
     net.holders.insert(net.validators[0]);
     let absent =
         |number: u16| MissingModel { root: sha256(&number.to_be_bytes()), bytes: 1, holders: 1 };
     let mut models: Vec<_> = (0..4_095).map(absent).collect();
     net.fetcher.set_missing_models(&models, SPACE);
     net.run(10);
-    assert!(net.fetcher.transfers.len() <= 3 * PLACES + OVERTIME_MAX);
+    assert!(net.fetcher.transfers.len() <= 3 * SLOTS_PER_CLASS + OVERTIME_MAX);
     assert!(net.requests.values().all(|count| *count < 1_000), "{:?}", net.requests);
     let model = net.model(1, 8);
     models.push(model);
@@ -36,7 +38,7 @@ fn a_registry_full_of_models_that_nobody_serves_delays_no_other_file() {
 #[test]
 fn pending_models_share_a_slow_uplink() {
     for (validator, unstaked) in [(slow_holder(500), LACKS), (LACKS, slow_holder(500))] {
-        let mut net = Simulation::new(&[LACKS, validator], &[unstaked]);
+        let mut net = FetchSimulation::new(&[LACKS, validator], &[unstaked]);
         let mut models: Vec<_> = (0..12).map(|seed| net.model(seed, 12)).collect();
         net.fetcher.set_missing_models(&models, SPACE);
         net.run(30);
@@ -56,13 +58,13 @@ fn pending_models_share_a_slow_uplink() {
 /// Method: with a request to each of the holders, this node's link would finish none in time.
 #[test]
 fn a_slow_link_makes_progress() {
-    let mut net = Simulation::new(&[HOLDER; 30], &[]);
+    let mut net = FetchSimulation::new(&[HOLDER; 30], &[]);
     net.own_chunk_time = ms(2_000);
     let model = net.model(1, 12);
     net.fetcher.set_missing_models(&[model], SPACE);
     assert!(is_fetched_within(&mut net, model, 120));
 
-    let mut net = Simulation::new(&[LACKS, slow_holder(20_000)], &[]);
+    let mut net = FetchSimulation::new(&[LACKS, slow_holder(20_000)], &[]);
     let model = net.model(1, 4);
     net.fetcher.set_missing_models(&[model], SPACE);
     assert!(is_fetched_within(&mut net, model, 300));
@@ -70,7 +72,7 @@ fn a_slow_link_makes_progress() {
 
 #[test]
 fn a_slow_link_is_not_wasted_on_duplicates() {
-    let mut net = Simulation::new(&[HOLDER; 3], &[]);
+    let mut net = FetchSimulation::new(&[HOLDER; 3], &[]);
     net.own_chunk_time = ms(500);
     let model = net.model(1, 60);
     net.fetcher.set_missing_models(&[model], SPACE);
@@ -79,9 +81,9 @@ fn a_slow_link_is_not_wasted_on_duplicates() {
 
 #[test]
 fn a_model_that_is_uploaded_after_its_registration_is_found() {
-    let late = Conduct { has_files_from: ms(100_000), ..LACKS };
+    let late = PeerBehaviour { has_files_from: ms(100_000), ..LACKS };
     for (validator, unstaked, holders, seconds) in [(LACKS, late, 0, 18), (late, LACKS, 1, 1)] {
-        let mut net = Simulation::new(&[LACKS, validator], &[unstaked]);
+        let mut net = FetchSimulation::new(&[LACKS, validator], &[unstaked]);
         let model = net.model(1, 2);
         net.fetcher.set_missing_models(&[model], SPACE);
         net.run(100);
@@ -93,7 +95,7 @@ fn a_model_that_is_uploaded_after_its_registration_is_found() {
 
 #[test]
 fn holders_are_asked_first() {
-    let mut net = Simulation::new(&[LACKS, LACKS, HOLDER], &[LACKS]);
+    let mut net = FetchSimulation::new(&[LACKS, LACKS, HOLDER], &[LACKS]);
     net.holders.insert(net.validators[2]);
     net.fetcher.chunk_times.record(net.validators[2], ms(10));
     let model = net.model(1, 2);
@@ -104,7 +106,7 @@ fn holders_are_asked_first() {
 
 #[test]
 fn a_model_that_does_not_fit_is_not_begun_and_a_dropped_one_stops_its_download() {
-    let mut net = Simulation::new(&[slow_holder(100)], &[]);
+    let mut net = FetchSimulation::new(&[slow_holder(100)], &[]);
     let large = net.model(1, 20);
     let small = net.model(2, 2);
     net.fetcher

@@ -2,22 +2,24 @@
 
 use palisade_net::FetchFailure;
 
-use super::super::simulation::{Conduct, HOLDER, LACKS, SILENT, Simulation, ms, slow_holder};
+use super::super::simulation::{
+    FetchSimulation, HOLDER, LACKS, PeerBehaviour, SILENT, ms, slow_holder,
+};
 use super::super::tests::PATIENCE;
 use super::*;
 
-const HOSTILE: [Conduct; 6] = [
+const HOSTILE: [PeerBehaviour; 6] = [
     SILENT,
-    Conduct { delay: ms(240), ..LACKS },
-    Conduct { delay: ms(490), ..LACKS },
-    Conduct { failure: FetchFailure::Busy, ..LACKS },
-    Conduct { delay: ms(490), ..slow_holder(490) },
-    Conduct { delay: ms(490), ..slow_holder(4_000) },
+    PeerBehaviour { delay: ms(240), ..LACKS },
+    PeerBehaviour { delay: ms(490), ..LACKS },
+    PeerBehaviour { failure: FetchFailure::Busy, ..LACKS },
+    PeerBehaviour { delay: ms(490), ..slow_holder(490) },
+    PeerBehaviour { delay: ms(490), ..slow_holder(4_000) },
 ];
 
 /// Returns when the search for an input has ended, and whether with all chunks.
-fn search(validators: &[Conduct], unstaked: &[Conduct]) -> (Duration, bool) {
-    let mut net = Simulation::new(validators, unstaked);
+fn search(validators: &[PeerBehaviour], unstaked: &[PeerBehaviour]) -> (Duration, bool) {
+    let mut net = FetchSimulation::new(validators, unstaked);
     let input = net.fetch_input(1, 8);
     net.run_until_end(input, 60).unwrap()
 }

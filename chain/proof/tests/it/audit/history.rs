@@ -9,15 +9,15 @@ use palisade_primitives::job_files::{
     RequestLimits, RequestRecord, encode_input, encode_output, root_of_output,
 };
 use palisade_primitives::manifest::InputManifest;
-use palisade_primitives::merkle::{Frontier, Tree};
-use palisade_primitives::statement::{Listed, Run, Statement};
+use palisade_primitives::merkle::{Frontier, MerkleTree};
+use palisade_primitives::statement::{AttestedRun, ListedName, Statement};
 use palisade_primitives::units::{Fuel, TimeMs};
 use palisade_proof::audit::{Period, PeriodCheck, PeriodError, ProvenPeriod};
 use palisade_proof::{JobProofs, Proof};
 use palisade_requests::Policy;
 use serde_json::{Value, json};
 
-use crate::jobs::{Job, SECRET};
+use crate::jobs::{SECRET, SampleJob};
 
 /// The first time of the audited period, and the first after it.
 pub(super) const START: u64 = 1_803_859_200_000;
@@ -33,34 +33,34 @@ pub(super) fn model(name: &str) -> Digest {
 }
 
 /// An application that the credit model has decided. It declines from a score of 0.3.
-pub(super) fn application(reference: impl Into<Value>, income: u32, score: f32) -> Job {
+pub(super) fn application(reference: impl Into<Value>, income: u32, score: f32) -> SampleJob {
     let policy: Policy = "bad:approved=0,declined=0.3".parse().unwrap();
     let row = json!({"housing": "rent", "income": income});
     let labels = json!([{"label": "bad", "score": score}]);
-    Job::of(
+    SampleJob::of(
         json!({"task": "table", "row": row, "reference": reference.into()}),
         json!({"type": "table", "decision": policy.decide(score), "labels": labels}),
     )
 }
 
-pub(super) fn approved(reference: &str) -> Job {
+pub(super) fn approved(reference: &str) -> SampleJob {
     application(reference, 52_000, 0.1)
 }
 
-pub(super) fn declined(reference: &str) -> Job {
+pub(super) fn declined(reference: &str) -> SampleJob {
     application(reference, 31_000, 0.31)
 }
 
 /// A job that no block has decided yet. It is the bank's, and names the credit model by its listing.
-pub(super) struct Order {
+pub(super) struct UndecidedJob {
     pub(super) statement: Statement,
     /// Input and output; `None` if it ends without an output.
     files: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-impl Order {
+impl UndecidedJob {
     /// Of each of `requests`, only request and response count. `name` makes the job's id.
-    pub(super) fn new(name: &str, requests: &[Job]) -> Self {
+    pub(super) fn new(name: &str, requests: &[SampleJob]) -> Self {
         let job = JobId(sha256(name.as_bytes()));
         let limits = RequestLimits { fuel: Fuel(1), memory_bytes: 1, response_bytes: 512 };
         let records = (0..).zip(requests).map(|(index, one)| {
@@ -75,10 +75,10 @@ impl Order {
             job,
             client_name: Some(BANK.parse().unwrap()),
             model_root: model(CREDIT),
-            listing: Some(Listed { name: CREDIT.parse().unwrap(), time_ms: TimeMs(1) }),
+            listing: Some(ListedName { name: CREDIT.parse().unwrap(), time_ms: TimeMs(1) }),
             input_root: InputManifest::of(&input).root(),
-            run: Some(Run { result_root, output_bytes: 0, fuel: Fuel(1) }),
-            ..Job::score().statement()
+            run: Some(AttestedRun { result_root, output_bytes: 0, fuel: Fuel(1) }),
+            ..SampleJob::score().statement()
         };
         Self { statement, files: Some((input, output)) }
     }
@@ -100,17 +100,17 @@ impl Order {
     pub(super) fn for_model(mut self, root: Digest, listing: Option<&str>) -> Self {
         self.statement.model_root = root;
         self.statement.listing =
-            listing.map(|name| Listed { name: name.parse().unwrap(), time_ms: TimeMs(1) });
+            listing.map(|name| ListedName { name: name.parse().unwrap(), time_ms: TimeMs(1) });
         self
     }
 }
 
 #[derive(Clone, Default)]
-pub(super) struct History {
+pub(super) struct TestHistory {
     pub(super) blocks: Vec<ArchivedBlock>,
 }
 
-impl History {
+impl TestHistory {
     /// Adds a block that has decided nothing, and whose header is kept.
     pub(super) fn add_header(&mut self, time: u64) {
         let height = self.size() + 1;
@@ -132,12 +132,12 @@ impl History {
     }
 
     /// Adds a block that decides one job, and returns the proof of each request, or else that of the job.
-    pub(super) fn decide(&mut self, time: u64, order: Order) -> Vec<Proof> {
+    pub(super) fn decide(&mut self, time: u64, order: UndecidedJob) -> Vec<Proof> {
         let statement = Statement { time_ms: TimeMs(time), ..order.statement };
         let before = self.frontier(self.size());
         let block = self.add_idle(time);
         block.statements.push(statement.clone());
-        let results = Tree::new(vec![statement.leaf_hash()]);
+        let results = MerkleTree::new(vec![statement.leaf_hash()]);
         let path = StatementPath::new(&results, 0, block.id, &before).unwrap();
         let job = Proof::new(statement, path).unwrap();
         let Some((input, output)) = order.files else { return vec![job] };
@@ -162,7 +162,7 @@ impl History {
     }
 
     pub(super) fn page(&self, indexes: Range<u64>) -> ArchivePage {
-        let tree = Tree::new(self.blocks.iter().map(ArchivedBlock::leaf).collect());
+        let tree = MerkleTree::new(self.blocks.iter().map(ArchivedBlock::leaf).collect());
         let read = |subtree| tree.get(subtree).ok_or(());
         ArchivePage {
             before: self.frontier(indexes.start),

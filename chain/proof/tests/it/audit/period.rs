@@ -7,19 +7,19 @@ use palisade_primitives::statement::Statement;
 use palisade_primitives::units::TimeMs;
 use palisade_proof::audit::{Period, PeriodCheck, PeriodError};
 
-use super::history::{END, History, MARCH, Order, START, approved};
+use super::history::{END, MARCH, START, TestHistory, UndecidedJob, approved};
 
 const OPEN_ENDED: Period = Period { end: None, ..MARCH };
 /// The times of the jobs that [`month`] has in March.
 const IN_MARCH: [u64; 3] = [START, START + 20, END - 1];
 
-fn decide(history: &mut History, time: u64) {
-    history.decide(time, Order::new(&time.to_string(), &[approved("1")]));
+fn decide(history: &mut TestHistory, time: u64) {
+    history.decide(time, UndecidedJob::new(&time.to_string(), &[approved("1")]));
 }
 
 /// Ten blocks, with a job in the last millisecond before each end of March and in the first after it.
-fn month() -> History {
-    let mut history = History::default();
+fn month() -> TestHistory {
+    let mut history = TestHistory::default();
     history.add_header(START - 30);
     history.add_idle(START - 20);
     decide(&mut history, START - 1);
@@ -53,9 +53,9 @@ fn a_period_has_exactly_its_own_jobs_however_it_is_paged() {
 
 #[test]
 fn a_changed_page_is_refused_and_another_node_can_replace_it() {
-    type Lie = fn(&mut ArchivePage);
+    type PageForgery = fn(&mut ArchivePage);
     // The page has the blocks 4 to 8.
-    let lies: [(&str, Lie); 10] = [
+    let lies: [(&str, PageForgery); 10] = [
         ("omits a statement", |page| page.blocks[1].statements.clear()),
         ("invents a statement", |page| {
             page.blocks[0].statements = page.blocks[1].statements.clone()
@@ -121,7 +121,7 @@ fn a_node_cannot_begin_inside_the_period() {
 
 #[test]
 fn a_chain_that_was_founded_in_the_period_is_read_from_its_first_block() {
-    let mut history = History::default();
+    let mut history = TestHistory::default();
     decide(&mut history, START + 5);
     decide(&mut history, START + 6);
     history.add_header(END);
@@ -146,7 +146,7 @@ fn a_checkpoint_that_ends_early_decides_nothing() {
 
     history.blocks.truncate(3);
     assert_eq!(history.read(OPEN_ENDED, 0, 3).err(), early(Some(START - 1)));
-    assert_eq!(History::default().read(OPEN_ENDED, 0, 3).err(), early(None));
+    assert_eq!(TestHistory::default().read(OPEN_ENDED, 0, 3).err(), early(None));
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn a_period_continues_in_a_successor_whose_time_does() {
     let with_successor = |time| {
         let mut history = month();
         history.blocks.truncate(6);
-        let mut order = Order::new("successor", &[approved("1")]);
+        let mut order = UndecidedJob::new("successor", &[approved("1")]);
         order.statement.chain = ChainId::of_genesis(b"successor");
         history.decide(time, order);
         history.add_header(END);

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use palisade_primitives::digest::Address;
 use palisade_proof::Proof;
 use palisade_proof::audit::{
-    Audit, AuditVerdict, DifferingValue, Findings, LISTED_MAX, Lines, ModelName, Period, Place,
-    RecordReader, Scope, Selection, Status, Tally, Totals,
+    Audit, AuditFindings, AuditScope, AuditTally, AuditTotals, AuditVerdict, DifferingValue,
+    EntryStatus, JobSelection, LISTED_MAX, LineCounts, LineLocation, ModelName, Period,
+    RecordReader,
 };
 use serde_json::json;
 
 use super::history::{
-    BANK, CREDIT, END, History, MARCH, Order, START, application, approved, declined, model,
+    BANK, CREDIT, END, MARCH, START, TestHistory, UndecidedJob, application, approved, declined,
+    model,
 };
-use crate::jobs::Job;
+use crate::jobs::SampleJob;
 
 const EMBEDDER: &str = "bank.example/embedder";
 
@@ -31,72 +33,73 @@ fn listing(name: &str) -> ModelName {
 }
 
 /// A chain, the bank's export, and what its auditor asks.
-struct Month {
-    history: History,
+struct AuditedMonth {
+    history: TestHistory,
     /// The time of the last block.
     now: u64,
     export: Vec<String>,
-    scope: Scope,
+    scope: AuditScope,
     period: Period,
     /// The proofs of the job whose lines begin the export.
     batch: Vec<Proof>,
 }
 
-impl Month {
+impl AuditedMonth {
     /// One job with the cases 0 to 39, of which every fourth is declined.
     fn new() -> Self {
-        let mut history = History::default();
+        let mut history = TestHistory::default();
         history.add_header(START - 1);
         let decide = |case: u32| if case % 4 == 3 { declined } else { approved };
         let requests = Vec::from_iter((0..40).map(|case| decide(case)(&case.to_string())));
-        let batch = history.decide(START, Order::new("batch", &requests));
-        let scope = Scope {
+        let batch = history.decide(START, UndecidedJob::new("batch", &requests));
+        let scope = AuditScope {
             member: Some(BANK.parse().unwrap()),
             approved: vec![listing(CREDIT)],
             ignored: vec![listing(EMBEDDER)],
-            ..Scope::default()
+            ..AuditScope::default()
         };
         let export = batch.iter().map(line).collect();
         Self { history, now: START, export, scope, period: MARCH, batch }
     }
 
     /// Runs a job that the export leaves out.
-    fn hide(&mut self, order: Order) -> Vec<Proof> {
+    fn hide(&mut self, order: UndecidedJob) -> Vec<Proof> {
         self.now += 1;
         self.history.decide(self.now, order)
     }
 
     /// Runs a job, and exports its proofs.
-    fn show(&mut self, order: Order) {
+    fn show(&mut self, order: UndecidedJob) {
         let proofs = self.hide(order);
         self.export.extend(proofs.iter().map(line));
     }
 
     /// Exports the proofs of a job that has never run.
-    fn forge(&mut self, time: u64, order: Order) {
+    fn forge(&mut self, time: u64, order: UndecidedJob) {
         let proofs = self.history.clone().decide(time, order);
         self.export.extend(proofs.iter().map(line));
     }
 
     /// The tally of the export's lines, which it gets in the order of `positions`.
-    fn tally(&self, positions: impl Iterator<Item = usize>) -> Tally {
+    fn tally(&self, positions: impl Iterator<Item = usize>) -> AuditTally {
         let mut history = self.history.clone();
         if self.period.end.is_some() {
             history.add_header(END.max(self.now + 1));
         }
         let (statements, proven) = history.read(self.period, 0, 3).unwrap();
-        let mut selection = Selection::new(self.scope.clone());
+        let mut selection = JobSelection::new(self.scope.clone());
         statements.iter().for_each(|statement| selection.add(statement));
-        let mut tally = Tally::new(selection, proven);
+        let mut tally = AuditTally::new(selection, proven);
         let mut reader = RecordReader::default();
         for position in positions {
-            let place = Place { export: 0, line: position as u64 + 1, offset: position as u64 };
+            let place =
+                LineLocation { export: 0, line: position as u64 + 1, offset: position as u64 };
             tally.add(place, reader.read(self.export[position].as_bytes()));
         }
         tally
     }
 
-    fn line_at(&self, place: Place) -> Option<Vec<u8>> {
+    fn line_at(&self, place: LineLocation) -> Option<Vec<u8>> {
         Some(self.export[usize::try_from(place.offset).unwrap()].clone().into())
     }
 
@@ -110,13 +113,13 @@ impl Month {
         audit
     }
 
-    fn findings(&self) -> Findings {
+    fn findings(&self) -> AuditFindings {
         self.audit().findings().clone()
     }
 }
 
 /// One short text for each thing that is wrong.
-fn faults(findings: &Findings) -> Vec<String> {
+fn faults(findings: &AuditFindings) -> Vec<String> {
     let mut faults = Vec::new();
     for job in &findings.incomplete_jobs.first {
         faults.extend(job.requests.is_none().then(|| "missing job".to_owned()));
@@ -143,30 +146,31 @@ fn faults(findings: &Findings) -> Vec<String> {
 
 #[test]
 fn an_honest_month_is_clean() {
-    let mut month = Month::new();
-    month.hide(Order::without_output("refunded", "expired"));
-    month.show(Order::without_output("failed", "engine_refused"));
+    let mut month = AuditedMonth::new();
+    month.hide(UndecidedJob::without_output("refunded", "expired"));
+    month.show(UndecidedJob::without_output("failed", "engine_refused"));
     // The first attempt lacks fuel, and a second gateway makes the next.
-    let mut failed = Order::new("too little fuel", &[Job::refused(&approved("40").request)]);
+    let mut failed =
+        UndecidedJob::new("too little fuel", &[SampleJob::refused(&approved("40").request)]);
     failed.statement.outcome = "limits_too_low".into();
     month.show(failed);
-    month.show(Order::new("retry", &[approved("40")]).sent_by(2, Some(BANK)));
-    month.show(Order::new("same again", &[declined("3")]).for_model(model(CREDIT), None));
-    let embedding = |name| Order::new(name, &[Job::score()]);
+    month.show(UndecidedJob::new("retry", &[approved("40")]).sent_by(2, Some(BANK)));
+    month.show(UndecidedJob::new("same again", &[declined("3")]).for_model(model(CREDIT), None));
+    let embedding = |name| UndecidedJob::new(name, &[SampleJob::score()]);
     month.hide(embedding("listed").for_model(model(EMBEDDER), Some(EMBEDDER)));
     month.show(embedding("by root").for_model(model(EMBEDDER), None));
-    month.show(Order::new("theirs", &[approved("3")]).sent_by(9, Some("other.example")));
+    month.show(UndecidedJob::new("theirs", &[approved("3")]).sent_by(9, Some("other.example")));
     // A later export overlaps, and has meanwhile erased a record.
     month.export.extend([line(&month.batch[0]), line(&erased(&month.batch[1]))]);
     month.now = END;
-    month.show(Order::new("april", &[approved("3")]));
+    month.show(UndecidedJob::new("april", &[approved("3")]));
 
     let audit = month.audit();
     let findings = audit.findings();
     assert_eq!(faults(findings), [""; 0]);
     assert_eq!(findings.verdict, AuditVerdict::Clean);
     let outcomes = [("engine_refused".into(), 1), ("expired".into(), 1)];
-    let totals = Totals {
+    let totals = AuditTotals {
         jobs: 8,
         ignored_jobs: 2,
         jobs_without_output: outcomes.into(),
@@ -176,10 +180,10 @@ fn an_honest_month_is_clean() {
         errors: 1,
         cases: 41,
         repeated_cases: 1,
-        ..Totals::default()
+        ..AuditTotals::default()
     };
     assert_eq!(findings.totals, totals);
-    let lines = Lines {
+    let lines = LineCounts {
         read: 49,
         duplicates: 2,
         without_request: 1,
@@ -198,15 +202,15 @@ fn an_honest_month_is_clean() {
     assert_eq!(entries[3].reference, Some("3"));
     assert_eq!(entries[3].decision, Some("declined"));
     assert_eq!(entries[3].score, Some("0.31"));
-    assert_eq!(entries[40].status, Status::NoOutput);
+    assert_eq!(entries[40].status, EntryStatus::NoOutput);
     assert_eq!(entries[42].error, Some("malformed"));
 }
 
-type Trick = fn(&mut Month);
+type Tampering = fn(&mut AuditedMonth);
 
-fn assert_found(tricks: &[(&str, Trick, &[&str])]) {
+fn assert_found(tricks: &[(&str, Tampering, &[&str])]) {
     for (name, trick, expected) in tricks {
-        let mut month = Month::new();
+        let mut month = AuditedMonth::new();
         month.scope.listings.insert(EMBEDDER.parse().unwrap(), model(EMBEDDER));
         trick(&mut month);
         let findings = month.findings();
@@ -215,8 +219,8 @@ fn assert_found(tricks: &[(&str, Trick, &[&str])]) {
     }
 }
 
-fn single() -> Order {
-    Order::new("single", &[declined("40")])
+fn single() -> UndecidedJob {
+    UndecidedJob::new("single", &[declined("40")])
 }
 
 #[test]
@@ -280,7 +284,7 @@ fn what_is_withheld_is_found() {
             |month| {
                 let references = [None, Some(" "), Some("\u{200b}")];
                 let requests = references.map(|reference| application(reference, 1, 0.5));
-                month.show(Order::new("nameless", &requests));
+                month.show(UndecidedJob::new("nameless", &requests));
             },
             &["unreferenced 0..3"],
         ),
@@ -299,7 +303,9 @@ fn another_model_is_a_gap_whether_or_not_it_is_shown() {
         ),
         (
             "a copy with another cut-off",
-            |month| month.show(Order::new("lax", &[approved("3")]).for_model(model("lax"), None)),
+            |month| {
+                month.show(UndecidedJob::new("lax", &[approved("3")]).for_model(model("lax"), None))
+            },
             &["unapproved [3]", "case 3: declined approved"],
         ),
         (
@@ -335,7 +341,7 @@ fn a_false_or_damaged_line_is_found_and_shows_nothing() {
             "other answers under the id of a true job",
             |month| {
                 month.hide(single());
-                month.forge(month.now, Order::new("single", &[approved("40")]));
+                month.forge(month.now, UndecidedJob::new("single", &[approved("40")]));
             },
             &["missing job", "line 41 is false: not_in_history"],
         ),
@@ -354,7 +360,12 @@ fn a_false_or_damaged_line_is_found_and_shows_nothing() {
         ),
         (
             "a response of an unknown form",
-            |month| month.show(Order::new("new", &[Job { response: vec![1], ..approved("40") }])),
+            |month| {
+                month.show(UndecidedJob::new(
+                    "new",
+                    &[SampleJob { response: vec![1], ..approved("40") }],
+                ))
+            },
             &["missing job", "line 41 is unreadable: unknown_version"],
         ),
     ]);
@@ -365,19 +376,21 @@ fn a_case_that_is_asked_until_it_passes_is_found() {
     assert_found(&[
         (
             "in another job",
-            |month| month.show(Order::new("again", &[approved("3")])),
+            |month| month.show(UndecidedJob::new("again", &[approved("3")])),
             &["case 3: declined approved"],
         ),
         (
             "in the same job",
-            |month| month.show(Order::new("both", &[declined("40"), approved("40")])),
+            |month| month.show(UndecidedJob::new("both", &[declined("40"), approved("40")])),
             &["case 40: declined approved"],
         ),
         (
             "of another approved model",
             |month| {
                 month.scope.approved.push(ModelName::Root(model("second")));
-                month.show(Order::new("again", &[approved("3")]).for_model(model("second"), None));
+                month.show(
+                    UndecidedJob::new("again", &[approved("3")]).for_model(model("second"), None),
+                );
             },
             &["case 3: declined approved"],
         ),
@@ -387,8 +400,8 @@ fn a_case_that_is_asked_until_it_passes_is_found() {
 #[test]
 fn what_a_reader_cannot_see_makes_no_other_case_and_is_shown_as_written() {
     let respelt = |spelling: &str| {
-        let mut month = Month::new();
-        month.show(Order::new("twice", &[declined("X 1"), approved(spelling)]));
+        let mut month = AuditedMonth::new();
+        month.show(UndecidedJob::new("twice", &[declined("X 1"), approved(spelling)]));
         month.audit()
     };
     let spellings =
@@ -406,10 +419,10 @@ fn what_a_reader_cannot_see_makes_no_other_case_and_is_shown_as_written() {
 
 #[test]
 fn a_differing_case_says_what_differed() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     let mut requests = vec![declined("3"); 30];
     requests.push(approved("3"));
-    month.show(Order::new("persistent", &requests));
+    month.show(UndecidedJob::new("persistent", &requests));
 
     let case = month.findings().differing_cases.first.remove(0);
     assert_eq!(case.attempt_count, 32);
@@ -429,17 +442,17 @@ fn a_differing_case_says_what_differed() {
 #[test]
 fn long_references_are_shown_in_part_and_compared_in_full() {
     let long = |end: &str| "€".repeat(1_000) + end;
-    let mut month = Month::new();
-    month.show(Order::new("long", &[declined(&long("a")), approved(&long("b"))]));
+    let mut month = AuditedMonth::new();
+    month.show(UndecidedJob::new("long", &[declined(&long("a")), approved(&long("b"))]));
     assert_eq!(month.findings().verdict, AuditVerdict::Clean);
-    month.show(Order::new("again", &[approved(&long("a"))]));
+    month.show(UndecidedJob::new("again", &[approved(&long("a"))]));
     assert_eq!(faults(&month.findings()), [format!("case {}…: declined approved", "€".repeat(42))]);
 }
 
 #[test]
 fn a_record_that_is_passed_off_as_erased_is_never_clean() {
-    let mut month = Month::new();
-    month.show(Order::new("again", &[approved("3")]));
+    let mut month = AuditedMonth::new();
+    month.show(UndecidedJob::new("again", &[approved("3")]));
     month.export[3] = line(&erased(&month.batch[3]));
     let findings = month.findings();
     assert_eq!(faults(&findings), ["erased 3..4"]);
@@ -449,11 +462,11 @@ fn a_record_that_is_passed_off_as_erased_is_never_clean() {
 
 #[test]
 fn on_an_open_chain_the_given_accounts_are_audited() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.scope.member = None;
     month.scope.accounts = [Address([5; 20])].into();
     month.hide(single().sent_by(5, None));
-    month.hide(Order::new("a stranger's", &[approved("1")]).sent_by(6, None));
+    month.hide(UndecidedJob::new("a stranger's", &[approved("1")]).sent_by(6, None));
     let findings = month.findings();
     assert_eq!(faults(&findings), ["missing job"]);
     assert_eq!(findings.totals.jobs, 1);
@@ -463,7 +476,7 @@ fn on_an_open_chain_the_given_accounts_are_audited() {
 #[test]
 fn a_listing_that_no_job_names_needs_its_root_from_the_caller() {
     let other = "audit.example/unused";
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.scope.approved = vec![listing(other)];
     let findings = month.findings();
     assert_eq!(findings.approved[0].root, None);
@@ -476,7 +489,7 @@ fn a_listing_that_no_job_names_needs_its_root_from_the_caller() {
 
 #[test]
 fn an_unknown_root_only_postpones_the_verdict_on_another_model() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.hide(single().for_model(model("copy"), None));
     assert_eq!(month.findings().verdict, AuditVerdict::Undecided, "it may be the embedder");
 
@@ -490,7 +503,7 @@ fn an_unknown_root_only_postpones_the_verdict_on_another_model() {
 
 #[test]
 fn without_an_end_a_record_after_the_checkpoint_leaves_the_audit_undecided() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.period.end = None;
     // These claim the block after the checkpoint, and may well be true.
     month.forge(START + 5, single().sent_by(9, Some("other.example")));
@@ -512,7 +525,7 @@ fn without_an_end_a_record_after_the_checkpoint_leaves_the_audit_undecided() {
 
 #[test]
 fn an_export_of_rubbish_gives_a_bounded_list() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.export.extend(vec!["rubbish".to_owned(); LISTED_MAX + 5]);
     let rejected = month.findings().rejected_lines;
     assert_eq!(rejected.count, LISTED_MAX as u64 + 5);
@@ -523,7 +536,7 @@ fn an_export_of_rubbish_gives_a_bounded_list() {
 /// The reader takes a short cut for a line that ends like the one before it.
 #[test]
 fn a_line_after_its_sibling_is_judged_as_a_file_would_be() {
-    let mut month = Month::new();
+    let mut month = AuditedMonth::new();
     month.export.truncate(1);
     let original = line(&month.batch[1]);
     for (position, _) in original.char_indices() {
@@ -539,7 +552,7 @@ fn a_line_after_its_sibling_is_judged_as_a_file_would_be() {
             Some((number, Proof::parse(line.as_bytes()).err()?.code()))
         });
         let expected = Vec::<(u64, &str)>::from_iter(expected);
-        let month = Month { export, ..Month::new() };
+        let month = AuditedMonth { export, ..AuditedMonth::new() };
         let audit = month.tally(0..month.export.len()).finish(|_| None);
         let rejected = audit.findings().rejected_lines.first.iter();
         assert_eq!(Vec::from_iter(rejected.map(|one| (one.place.line, one.reason))), expected);

@@ -1,11 +1,11 @@
 //! [`ChatMessage`]: a message as OpenAI's clients send it.
 
-use palisade_requests::{Message, Role};
+use palisade_requests::{Message, MessageRole};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
 use crate::openai::tools::{ToolCall, earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
@@ -57,7 +57,7 @@ pub(super) async fn read_all(
     messages: Vec<ChatMessage>,
 ) -> Result<Vec<Message>> {
     if messages.is_empty() {
-        return Err(Refusal::invalid("messages", "needs at least one message"));
+        return Err(HttpRefusal::invalid("messages", "needs at least one message"));
     }
     for message in &messages {
         for call in &message.tool_calls {
@@ -71,20 +71,23 @@ impl ChatMessage {
     fn read(self, at: usize) -> Result<Message> {
         let param = |field: &str| format!("messages[{at}].{field}");
         let role = match self.role {
-            ChatRole::System | ChatRole::Developer => Role::System,
-            ChatRole::User => Role::User,
-            ChatRole::Assistant => Role::Assistant,
-            ChatRole::Tool => Role::Tool,
+            ChatRole::System | ChatRole::Developer => MessageRole::System,
+            ChatRole::User => MessageRole::User,
+            ChatRole::Assistant => MessageRole::Assistant,
+            ChatRole::Tool => MessageRole::Tool,
         };
-        if role != Role::Assistant && !self.tool_calls.is_empty() {
-            return Err(Refusal::invalid(&param("tool_calls"), "needs the role assistant"));
+        if role != MessageRole::Assistant && !self.tool_calls.is_empty() {
+            return Err(HttpRefusal::invalid(&param("tool_calls"), "needs the role assistant"));
         }
-        if role != Role::Assistant && self.reasoning_content.is_some() {
-            return Err(Refusal::invalid(&param("reasoning_content"), "needs the role assistant"));
+        if role != MessageRole::Assistant && self.reasoning_content.is_some() {
+            return Err(HttpRefusal::invalid(
+                &param("reasoning_content"),
+                "needs the role assistant",
+            ));
         }
-        if (role == Role::Tool) != self.tool_call_id.is_some() {
+        if (role == MessageRole::Tool) != self.tool_call_id.is_some() {
             let why = "is required with the role tool, and not allowed with other roles";
-            return Err(Refusal::invalid(&param("tool_call_id"), why));
+            return Err(HttpRefusal::invalid(&param("tool_call_id"), why));
         }
         let text = |part: ChatPart| part.text.filter(|_| part.r#type == "text");
         let content = match self.content {
@@ -102,7 +105,7 @@ impl ChatMessage {
         Ok(Message {
             role,
             content: content
-                .ok_or_else(|| Refusal::unsupported(&param("content"), "must be text"))?,
+                .ok_or_else(|| HttpRefusal::unsupported(&param("content"), "must be text"))?,
             name: self.name,
             reasoning_content: self.reasoning_content,
             tool_calls: calls.collect::<Result<_>>()?,

@@ -1,10 +1,10 @@
 //! Turns the items of a request into the messages of a chat.
 
-use palisade_requests::{Json, Message, Role};
+use palisade_requests::{Json, Message, MessageRole};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::error::{Refusal, Result};
+use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
 use crate::openai::tools::{earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
@@ -67,9 +67,10 @@ pub(super) async fn read(
     instructions: Option<String>,
     input: Option<TextOr<Vec<InputItem>>>,
 ) -> Result<Vec<Message>> {
-    let mut messages = Vec::from_iter(instructions.map(|text| Message::new(Role::System, text)));
+    let mut messages =
+        Vec::from_iter(instructions.map(|text| Message::new(MessageRole::System, text)));
     match input {
-        Some(TextOr::Text(text)) => messages.push(Message::new(Role::User, text)),
+        Some(TextOr::Text(text)) => messages.push(Message::new(MessageRole::User, text)),
         Some(TextOr::Other(items)) if !items.is_empty() => {
             for (at, item) in items.into_iter().enumerate() {
                 if let Some(arguments) = &item.arguments {
@@ -79,7 +80,7 @@ pub(super) async fn read(
             }
         }
         _ => {
-            return Err(Refusal::invalid(
+            return Err(HttpRefusal::invalid(
                 "input",
                 "must be a string or a non-empty array of items",
             ));
@@ -91,11 +92,11 @@ pub(super) async fn read(
 /// The reasoning, the text and the calls of one answer are separate items, but one message.
 fn append(messages: &mut Vec<Message>, next: Message) {
     match messages.last_mut() {
-        Some(last) if last.role == Role::Assistant && !next.tool_calls.is_empty() => {
+        Some(last) if last.role == MessageRole::Assistant && !next.tool_calls.is_empty() => {
             last.tool_calls.extend(next.tool_calls);
         }
         Some(last)
-            if next.role == Role::Assistant
+            if next.role == MessageRole::Assistant
                 && next.reasoning_content.is_none()
                 && last.reasoning_content.is_some()
                 && last.content.is_empty()
@@ -111,14 +112,14 @@ impl InputItem {
     fn read(self, param: &str) -> Result<Message> {
         let Self { r#type, role, content, call_id, name, arguments, output, .. } = self;
         let wrong = |fields| {
-            Refusal::invalid(param, format!("an item of this type must have exactly {fields}"))
+            HttpRefusal::invalid(param, format!("an item of this type must have exactly {fields}"))
         };
         match (r#type, (role, content), call_id, (name, arguments), output) {
             (InputType::Message, (Some(role), Some(content)), None, (name, None), None) => {
                 let role = match role {
-                    InputRole::System | InputRole::Developer => Role::System,
-                    InputRole::User => Role::User,
-                    InputRole::Assistant => Role::Assistant,
+                    InputRole::System | InputRole::Developer => MessageRole::System,
+                    InputRole::User => MessageRole::User,
+                    InputRole::Assistant => MessageRole::Assistant,
                 };
                 Ok(Message { name, ..Message::new(role, text_of(param, content)?) })
             }
@@ -130,19 +131,19 @@ impl InputItem {
                 None,
             ) => {
                 let tool_calls = vec![earlier_call(param, id, name, &arguments)?];
-                Ok(Message { tool_calls, ..Message::new(Role::Assistant, "") })
+                Ok(Message { tool_calls, ..Message::new(MessageRole::Assistant, "") })
             }
             (InputType::FunctionCallOutput, (None, None), Some(id), (name, None), Some(output)) => {
                 Ok(Message {
                     name,
                     tool_call_id: Some(id),
-                    ..Message::new(Role::Tool, text_of(param, output)?)
+                    ..Message::new(MessageRole::Tool, text_of(param, output)?)
                 })
             }
             (InputType::Reasoning, (None, content), None, (None, None), None) => {
                 let text = content.map(|content| text_of(param, content)).transpose()?;
                 let reasoning_content = Some(text.unwrap_or_default());
-                Ok(Message { reasoning_content, ..Message::new(Role::Assistant, "") })
+                Ok(Message { reasoning_content, ..Message::new(MessageRole::Assistant, "") })
             }
             (InputType::Reasoning, ..) => Err(wrong("`content`")),
             (InputType::Message, ..) => Err(wrong("`role` and `content`")),
@@ -156,7 +157,9 @@ fn text_of(param: &str, content: TextOr<Vec<InputPart>>) -> Result<String> {
     let text = |part: InputPart| {
         let types = ["input_text", "output_text", "reasoning_text"];
         let text = part.text.filter(|_| types.contains(&&*part.r#type));
-        text.ok_or_else(|| Refusal::unsupported(param, "parts must be input_text or output_text"))
+        text.ok_or_else(|| {
+            HttpRefusal::unsupported(param, "parts must be input_text or output_text")
+        })
     };
     match content {
         TextOr::Text(text) => Ok(text),

@@ -5,7 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::parameters::ResponsesRequest;
-use crate::generation::Reply;
+use crate::generation::GeneratedReply;
 use crate::openai::logprobs::{self, TokenLogprob};
 use crate::openai::tools::calls_of;
 
@@ -19,7 +19,7 @@ pub(super) struct ResponseObject {
     error: Option<String>,
     #[serde(flatten)]
     #[schema(inline)]
-    pub(super) outcome: Outcome,
+    pub(super) outcome: ResponseOutcome,
     /// The request's parameters. Their schema forbids further members, so it cannot be part of this one.
     #[serde(flatten)]
     #[schema(value_type = Object)]
@@ -28,7 +28,8 @@ pub(super) struct ResponseObject {
 
 /// The members that the first events of a stream do not have yet.
 #[derive(Default, Serialize, ToSchema)]
-pub(super) struct Outcome {
+#[schema(as = Outcome)]
+pub(super) struct ResponseOutcome {
     pub(super) status: ResponseStatus,
     incomplete_details: Option<IncompleteDetails>,
     pub(super) output: Vec<OutputItem>,
@@ -102,7 +103,7 @@ struct OutputTokensDetails {
 }
 
 impl ResponseObject {
-    pub(super) fn new(job: JobId, parameters: ResponsesRequest, outcome: Outcome) -> Self {
+    pub(super) fn new(job: JobId, parameters: ResponsesRequest, outcome: ResponseOutcome) -> Self {
         let created_at = palisade_clock::unix_seconds();
         Self {
             id: job.to_string(),
@@ -115,9 +116,9 @@ impl ResponseObject {
     }
 }
 
-impl Outcome {
-    pub(super) fn of(reply: &Reply) -> Self {
-        let Reply { id, generated } = reply;
+impl ResponseOutcome {
+    pub(super) fn of(reply: &GeneratedReply) -> Self {
+        let GeneratedReply { id, generated } = reply;
         let (status, incomplete_details) = if reply.is_complete() {
             (ResponseStatus::Completed, None)
         } else {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::input::InputItem;
-use crate::error::{Refusal, Result};
-use crate::generation::{Settings, Truncation};
+use crate::error::{HttpRefusal, Result};
+use crate::generation::{GenerationSettings, Truncation};
 use crate::json::{TextOr, neutral};
 use crate::metadata::Metadata;
 use crate::openai::format::ResponseFormatType;
@@ -164,18 +164,18 @@ fn enabled() -> bool {
 }
 
 impl ResponsesRequest {
-    pub(super) fn settings(&self) -> Result<Settings> {
+    pub(super) fn settings(&self) -> Result<GenerationSettings> {
         neutral("background", self.background, false)?;
         let previous = self.previous_response_id.as_ref().map(|_| "previous_response_id");
         if let Some(param) = previous.or(self.conversation.as_ref().map(|_| "conversation")) {
             let why = "conversations are not stored; send the earlier items in `input`";
-            return Err(Refusal::unsupported(param, why));
+            return Err(HttpRefusal::unsupported(param, why));
         }
         let format = &self.text.format;
         let constraint = format.r#type.constraint("text.format.schema", format.schema.clone())?;
         let wants_logprobs = self.top_logprobs > 0 || self.include.contains(&Include::Logprobs);
         let effort = self.reasoning.as_ref().and_then(|reasoning| reasoning.effort);
-        Ok(Settings {
+        Ok(GenerationSettings {
             max_tokens: self.max_output_tokens,
             temperature: Some(self.temperature),
             top_p: self.top_p,
@@ -188,7 +188,7 @@ impl ResponsesRequest {
             truncation: (self.truncation == TruncationMode::Auto).then_some(Truncation::ToFit),
             metadata: self.metadata.clone(),
             store: self.store,
-            ..Settings::default()
+            ..GenerationSettings::default()
         })
     }
 

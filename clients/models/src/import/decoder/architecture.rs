@@ -2,7 +2,7 @@
 
 use palisade_sdk::Result;
 
-use super::family::{self, Biases, Family, Sliding};
+use super::family::{self, Biases, DecoderFamily, Sliding};
 use super::rope::Rope;
 use crate::import::config::Config;
 
@@ -18,7 +18,7 @@ pub(super) enum Activation {
 
 /// All that decides what a decoder computes, besides its weights.
 pub(super) struct Architecture {
-    pub(super) family: &'static Family,
+    pub(super) family: &'static DecoderFamily,
     pub(super) vocabulary: usize,
     pub(super) width: usize,
     pub(super) mlp_width: usize,
@@ -93,7 +93,7 @@ impl Architecture {
     }
 }
 
-fn refuse_unimplemented(config: &Config, family: &Family) -> Result<()> {
+fn refuse_unimplemented(config: &Config, family: &DecoderFamily) -> Result<()> {
     config.only("use_bidirectional_attention", false)?;
     config.only("is_causal", true)?;
     let cap = family.attention_cap.is_none().then_some("attn_logit_softcapping");
@@ -101,7 +101,7 @@ fn refuse_unimplemented(config: &Config, family: &Family) -> Result<()> {
     keys.find(|key| !config.raw()[key].is_null()).map_or(Ok(()), |key| Err(config.refuse(key)))
 }
 
-fn activation(config: &Config, family: &Family) -> Result<Activation> {
+fn activation(config: &Config, family: &DecoderFamily) -> Result<Activation> {
     let (key, default) = family.activation;
     match config.get::<String>(key)?.as_deref().unwrap_or(default) {
         "silu" | "swish" => Ok(Activation::Silu),
@@ -125,7 +125,7 @@ fn biased(config: &Config, biases: Biases) -> Result<Vec<&'static str>> {
     Ok(names)
 }
 
-fn windows(config: &Config, family: &Family) -> Result<Vec<Option<usize>>> {
+fn windows(config: &Config, family: &DecoderFamily) -> Result<Vec<Option<usize>>> {
     let layers = config.size("num_hidden_layers")?;
     if layers > LAYERS_MAX {
         return Err(config.refuse("num_hidden_layers"));

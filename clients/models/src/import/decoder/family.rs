@@ -26,7 +26,7 @@ pub(super) enum Sliding {
     Pattern,
 }
 
-pub(super) struct Family {
+pub(super) struct DecoderFamily {
     pub(super) model_type: &'static str,
     pub(super) biases: Biases,
     pub(super) sliding: Sliding,
@@ -56,7 +56,7 @@ pub(super) struct Family {
     pub(super) logit_cap: Option<f32>,
 }
 
-const LLAMA: Family = Family {
+const LLAMA: DecoderFamily = DecoderFamily {
     model_type: "llama",
     biases: Biases::AttentionAndMlp,
     sliding: Sliding::Never,
@@ -78,7 +78,7 @@ const LLAMA: Family = Family {
     logit_cap: None,
 };
 
-const MISTRAL: Family = Family {
+const MISTRAL: DecoderFamily = DecoderFamily {
     model_type: "mistral",
     biases: Biases::None,
     sliding: Sliding::Always,
@@ -89,7 +89,7 @@ const MISTRAL: Family = Family {
     ..LLAMA
 };
 
-const QWEN2: Family = Family {
+const QWEN2: DecoderFamily = DecoderFamily {
     model_type: "qwen2",
     biases: Biases::Qkv,
     sliding: Sliding::UpperLayers,
@@ -99,7 +99,7 @@ const QWEN2: Family = Family {
     ..MISTRAL
 };
 
-const QWEN3: Family = Family {
+const QWEN3: DecoderFamily = DecoderFamily {
     model_type: "qwen3",
     biases: Biases::Attention,
     normalises_heads: true,
@@ -107,7 +107,7 @@ const QWEN3: Family = Family {
     ..QWEN2
 };
 
-const PHI3: Family = Family {
+const PHI3: DecoderFamily = DecoderFamily {
     model_type: "phi3",
     biases: Biases::None,
     sliding: Sliding::Always,
@@ -119,7 +119,7 @@ const PHI3: Family = Family {
     ..LLAMA
 };
 
-const GEMMA2: Family = Family {
+const GEMMA2: DecoderFamily = DecoderFamily {
     model_type: "gemma2",
     biases: Biases::Attention,
     sliding: Sliding::Alternating,
@@ -134,7 +134,7 @@ const GEMMA2: Family = Family {
     ..MISTRAL
 };
 
-const GEMMA3: Family = Family {
+const GEMMA3: DecoderFamily = DecoderFamily {
     model_type: "gemma3_text",
     sliding: Sliding::Pattern,
     normalises_heads: true,
@@ -147,8 +147,9 @@ const GEMMA3: Family = Family {
     ..GEMMA2
 };
 
-pub(super) static FAMILIES: [Family; 7] = [LLAMA, MISTRAL, QWEN2, QWEN3, PHI3, GEMMA2, GEMMA3];
+pub(super) static FAMILIES: [DecoderFamily; 7] =
+    [LLAMA, MISTRAL, QWEN2, QWEN3, PHI3, GEMMA2, GEMMA3];
 
-pub(super) fn find(model_type: &str) -> Option<&'static Family> {
+pub(super) fn find(model_type: &str) -> Option<&'static DecoderFamily> {
     FAMILIES.iter().find(|family| family.model_type == model_type)
 }

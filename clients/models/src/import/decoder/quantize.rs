@@ -7,8 +7,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::import::checkpoint::Tensor;
-use crate::import::graph::{Attribute, Builder, F32, U8, int};
+use crate::import::checkpoint::StoredTensor;
+use crate::import::graph::{AttributeProto, Builder, F32, U8, int};
 
 /// The number of weights that share a scale.
 const BLOCK: usize = 32;
@@ -26,7 +26,7 @@ pub(super) struct Quantized {
 
 impl Quantized {
     /// The matrix is read only when the model is written, a few rows at a time.
-    pub(super) fn new(builder: &mut Builder, matrix: Tensor, bits: u8) -> Self {
+    pub(super) fn new(builder: &mut Builder, matrix: StoredTensor, bits: u8) -> Self {
         let rows = matrix.shape()[0];
         let columns = matrix.shape()[1];
         let blocks = columns.div_ceil(BLOCK);
@@ -50,7 +50,7 @@ impl Quantized {
         Self { numbers, scales, rows, columns, bits }
     }
 
-    fn layout(&self) -> [Attribute; 2] {
+    fn layout(&self) -> [AttributeProto; 2] {
         [int("bits", self.bits), int("block_size", BLOCK as i64)]
     }
 

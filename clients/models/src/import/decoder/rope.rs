@@ -9,7 +9,7 @@ use libm::{logf, powf};
 use palisade_sdk::Result;
 
 use super::architecture::positive;
-use super::family::Family;
+use super::family::DecoderFamily;
 use crate::import::config::Config;
 use crate::import::graph::{Builder, F32, int};
 
@@ -29,7 +29,7 @@ impl Rope {
     /// The model's RoPE, and that of the layers with a window if they have their own.
     pub(super) fn read(
         config: &Config,
-        family: &Family,
+        family: &DecoderFamily,
         head_size: usize,
     ) -> Result<(Self, Option<Self>)> {
         let scaling = section(config, "rope_scaling")?;
@@ -57,7 +57,7 @@ impl Rope {
     fn new(
         config: &Config,
         own: Option<&Config>,
-        family: &Family,
+        family: &DecoderFamily,
         theta: f32,
         head_size: usize,
     ) -> Result<Self> {
@@ -90,7 +90,13 @@ impl Rope {
     }
 
     /// `original` is the context with which the model was first trained.
-    fn scale(&mut self, own: &Config, family: &Family, theta: f32, original: usize) -> Result<()> {
+    fn scale(
+        &mut self,
+        own: &Config,
+        family: &DecoderFamily,
+        theta: f32,
+        original: usize,
+    ) -> Result<()> {
         let key = if own.raw()["rope_type"].is_null() { "type" } else { "rope_type" };
         let required = |key| positive(own, key)?.ok_or_else(|| own.refuse(key));
         let factor = positive(own, "factor")?.unwrap_or(self.positions as f32 / original as f32);

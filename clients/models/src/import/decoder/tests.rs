@@ -4,13 +4,13 @@ use palisade_api::ErrorCode;
 use palisade_requests::{
     Format, Generated, Generation, Logprobs, Prompt, Request, Response, Sampling, ScoredToken,
 };
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
 use crate::import::fixture::{FROZEN, Fixture, ask, ints, quiet};
-use crate::{ImportOptions, InProcess, Store, import};
+use crate::{ImportOptions, InProcess, ModelStore, import};
 
 const VOCABULARY: usize = 21;
 const PRECISIONS: [Precision; 3] = [Precision::F32, Precision::Int8, Precision::Int4];
@@ -79,7 +79,7 @@ fn fixture(config: &Value) -> Fixture {
     fixture
 }
 
-fn imported(config: &Value, task: Task, precision: Precision) -> Model {
+fn imported(config: &Value, task: Task, precision: Precision) -> ModelHandle {
     let task = Some(task);
     let precision = Some(precision);
     let recipe = Some(1);
@@ -102,7 +102,7 @@ fn scoring(text: &str, max_tokens: u32) -> Generation {
     Generation { sampling, logprobs, ..greedy(text, max_tokens) }
 }
 
-fn generate(model: &Model, generation: Generation) -> Generated {
+fn generate(model: &ModelHandle, generation: Generation) -> Generated {
     let Response::Generation(generated) = ask(model, generation).unwrap().0 else { panic!() };
     *generated
 }
@@ -203,7 +203,7 @@ fn an_answer_ends_with_the_context_and_the_graph_traps_beyond_it() {
 }
 
 /// The tensors for an embedding model.
-fn ones(model: &Model, length: usize) -> Request {
+fn ones(model: &ModelHandle, length: usize) -> Request {
     let array = |name: &str| (Some(name.to_owned()), ints(&[1, length], &vec![1; length]));
     model.tensors([ports::INPUT_IDS, ports::ATTENTION_MASK].map(array).into()).unwrap().into()
 }
@@ -218,7 +218,7 @@ fn the_formula_covers_the_fuel() {
         let config = config(family.model_type, json!({"attention_bias": true, "mlp_bias": true}));
         let [generator, embedder] =
             [GENERATION, Task::Embedding].map(|task| imported(&config, task, precision));
-        let check = |model: &Model, request: &Request| {
+        let check = |model: &ModelHandle, request: &Request| {
             let card = model.card().unwrap();
             let (response, fuel) = ask(model, request.clone()).unwrap();
             let limit =
@@ -246,8 +246,13 @@ fn the_import_names_the_settings_for_generation_that_it_does_not_apply() {
     let notices = |settings: Value| {
         fixture.write("generation_config.json", settings.to_string());
         let options = ImportOptions { task: Some(GENERATION), ..ImportOptions::default() };
-        let staged =
-            import(&fixture.source(), &options, &Store::at(folder.path()), &InProcess, &quiet());
+        let staged = import(
+            &fixture.source(),
+            &options,
+            &ModelStore::at(folder.path()),
+            &InProcess,
+            &quiet(),
+        );
         staged.unwrap().notices.concat()
     };
     assert_eq!(notices(json!({"eos_token_id": 2, "_from_model_config": true, "top_p": 1.0})), "");

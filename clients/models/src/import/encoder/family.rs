@@ -1,20 +1,20 @@
 //! How the families of encoders differ. The reference is `models/*/modeling_*.py` of `transformers`.
 
 /// One value of `model_type`.
-pub(super) struct Family {
+pub(super) struct EncoderFamily {
     pub(super) model_type: &'static str,
     /// What a model with a head puts before the names of the encoder's tensors.
     pub(super) prefix: &'static str,
-    pub(super) keys: Keys,
+    pub(super) keys: ConfigKeys,
     pub(super) layer: LayerNames,
-    pub(super) positions: Positions,
+    pub(super) positions: PositionNumbering,
     pub(super) has_token_types: bool,
     /// The head for a whole text: a dense layer on the first token, an operator, and the output layer.
     pub(super) text_head: [&'static str; 3],
 }
 
 /// Names of settings in `config.json`.
-pub(super) struct Keys {
+pub(super) struct ConfigKeys {
     pub(super) width: &'static str,
     pub(super) inner_width: &'static str,
     pub(super) heads: &'static str,
@@ -36,7 +36,7 @@ pub(super) struct LayerNames {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Positions {
+pub(super) enum PositionNumbering {
     FromZero,
     /// Tokens other than the padding token are numbered from `pad_token_id + 1`.
     AfterPadding,
@@ -44,10 +44,10 @@ pub(super) enum Positions {
     AfterPaddingAndRelative,
 }
 
-const BERT: Family = Family {
+const BERT: EncoderFamily = EncoderFamily {
     model_type: "bert",
     prefix: "bert.",
-    keys: Keys {
+    keys: ConfigKeys {
         width: "hidden_size",
         inner_width: "intermediate_size",
         heads: "num_attention_heads",
@@ -64,15 +64,15 @@ const BERT: Family = Family {
         down: "output.dense",
         output_norm: "output.LayerNorm",
     },
-    positions: Positions::FromZero,
+    positions: PositionNumbering::FromZero,
     has_token_types: true,
     text_head: ["pooler.dense", "Tanh", "classifier"],
 };
 
-const DISTILBERT: Family = Family {
+const DISTILBERT: EncoderFamily = EncoderFamily {
     model_type: "distilbert",
     prefix: "distilbert.",
-    keys: Keys {
+    keys: ConfigKeys {
         width: "dim",
         inner_width: "hidden_dim",
         heads: "n_heads",
@@ -94,17 +94,17 @@ const DISTILBERT: Family = Family {
     ..BERT
 };
 
-const ROBERTA: Family = Family {
+const ROBERTA: EncoderFamily = EncoderFamily {
     model_type: "roberta",
     prefix: "roberta.",
-    positions: Positions::AfterPadding,
+    positions: PositionNumbering::AfterPadding,
     text_head: ["classifier.dense", "Tanh", "classifier.out_proj"],
     ..BERT
 };
 
-const XLM_ROBERTA: Family = Family { model_type: "xlm-roberta", ..ROBERTA };
+const XLM_ROBERTA: EncoderFamily = EncoderFamily { model_type: "xlm-roberta", ..ROBERTA };
 
-const MPNET: Family = Family {
+const MPNET: EncoderFamily = EncoderFamily {
     model_type: "mpnet",
     prefix: "mpnet.",
     layer: LayerNames {
@@ -113,14 +113,14 @@ const MPNET: Family = Family {
         attention_norm: "attention.LayerNorm",
         ..BERT.layer
     },
-    positions: Positions::AfterPaddingAndRelative,
+    positions: PositionNumbering::AfterPaddingAndRelative,
     has_token_types: false,
     ..ROBERTA
 };
 
-pub(super) const FAMILIES: &[Family] = &[BERT, DISTILBERT, ROBERTA, XLM_ROBERTA, MPNET];
+pub(super) const FAMILIES: &[EncoderFamily] = &[BERT, DISTILBERT, ROBERTA, XLM_ROBERTA, MPNET];
 
-impl Family {
+impl EncoderFamily {
     pub(super) fn of(model_type: &str) -> Option<&'static Self> {
         FAMILIES.iter().find(|family| family.model_type == model_type)
     }

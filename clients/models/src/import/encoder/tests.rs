@@ -3,13 +3,13 @@
 use palisade_protocol::digest::sha256;
 use palisade_requests::cost::JSON_BYTE_FUEL;
 use palisade_requests::{Request, RequestBody, Tensor, TokenCounts};
-use palisade_sdk::Model;
+use palisade_sdk::ModelHandle;
 use serde_json::{Value, json};
 
 use super::family::FAMILIES;
 use super::*;
 use crate::import::fixture::{FROZEN, Fixture, ask, ints, run, safetensors_of};
-use crate::{Engine as _, ImportOptions, InProcess, Precision, trial_answer};
+use crate::{ImportEngine as _, ImportOptions, InProcess, Precision, trial_answer};
 
 type Tensors = Vec<(String, Vec<usize>)>;
 
@@ -17,14 +17,14 @@ const TASKS: [Task; 4] =
     [Task::Embedding, Task::Classification, Task::Reranking, Task::TokenClassification];
 const WIDTH: usize = 16;
 
-fn checkpoint(family: &Family, task: Task, width: usize) -> (Value, Tensors) {
+fn checkpoint(family: &EncoderFamily, task: Task, width: usize) -> (Value, Tensors) {
     let (class, labels) = match task {
         Task::Classification => ("ForSequenceClassification", 3),
         Task::Reranking => ("ForSequenceClassification", 1),
         Task::TokenClassification => ("ForTokenClassification", 5),
         _ => ("Model", 2),
     };
-    let Family { keys, layer, prefix, .. } = family;
+    let EncoderFamily { keys, layer, prefix, .. } = family;
     let heads = (width / 32).max(2);
     let config = json!({
         "model_type": family.model_type, "architectures": [format!("Tiny{class}")], "num_labels": labels,
@@ -55,7 +55,7 @@ fn checkpoint(family: &Family, task: Task, width: usize) -> (Value, Tensors) {
     for (table, rows) in [("word", 16), ("position", 130)].into_iter().chain(types) {
         tensors.push((format!("embeddings.{table}_embeddings.weight"), vec![rows, width]));
     }
-    if family.positions == Positions::AfterPaddingAndRelative {
+    if family.positions == PositionNumbering::AfterPaddingAndRelative {
         tensors.push(("encoder.relative_attention_bias.weight".into(), vec![32, heads]));
     }
     (config, tensors)
@@ -68,7 +68,7 @@ fn with_biases(modules: Tensors) -> Tensors {
     modules.into_iter().flat_map(both).collect()
 }
 
-fn fixture(family: &Family, task: Task, width: usize) -> Fixture {
+fn fixture(family: &EncoderFamily, task: Task, width: usize) -> Fixture {
     let (config, tensors) = checkpoint(family, task, width);
     Fixture::new(config, &tensors)
 }
@@ -95,12 +95,12 @@ fn bert_with_modules(kinds: &[&str]) -> Fixture {
     fixture
 }
 
-fn import(fixture: &Fixture) -> Result<Model> {
+fn import(fixture: &Fixture) -> Result<ModelHandle> {
     fixture.import(&ImportOptions::default())
 }
 
 /// The first output for rows of these lengths, and the fuel. A row's tokens follow from its length.
-fn run_rows(model: &Model, lengths: &[usize]) -> (Tensor, u64) {
+fn run_rows(model: &ModelHandle, lengths: &[usize]) -> (Tensor, u64) {
     let manifest = &model.manifest;
     let longest = *lengths.iter().max().unwrap();
     let inputs = manifest.inputs.iter().map(|input| {
@@ -130,7 +130,7 @@ fn recipe_1_keeps_the_roots_and_bits_of_encoders() {
         let [roots, bits] = [roots, bits].map(|bytes| sha256(&bytes).to_string());
         format!("{name}: roots {roots:.16}, bits {bits:.16}")
     };
-    let of_family = |family: &Family| {
+    let of_family = |family: &EncoderFamily| {
         digests(family.model_type, &TASKS.map(|task| fixture(family, task, WIDTH)))
     };
     let mut found: Vec<String> = FAMILIES.iter().map(of_family).collect();
@@ -188,7 +188,7 @@ fn the_fuel_formula_bounds_the_fuel_of_encoders() {
     }
 }
 
-fn graph_fuel(model: &Model, length: usize) -> u64 {
+fn graph_fuel(model: &ModelHandle, length: usize) -> u64 {
     let graph =
         palisade_onnx::Model::load(model.file.to_vec().unwrap(), &Default::default()).unwrap();
     let ones = palisade_onnx::Tensor::new([1, length], vec![1_i64; length]).unwrap();

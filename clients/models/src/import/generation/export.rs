@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::values::{READ_AFTER, READ_BEFORE, SCORED};
 use super::{Cache, Decoder, step};
-use crate::import::graph::{Builder, ModelProto, Node, Port, int};
-use crate::import::{Source, count, unsupported};
+use crate::import::graph::{Builder, ModelProto, NodeProto, Port, int};
+use crate::import::{ImportSource, count, unsupported};
 
 /// The start of the names of a decoder's cache inputs.
 pub(in crate::import) const CACHE: &str = "past_key_values";
@@ -28,7 +28,7 @@ fn quantises_dynamically(operators: &[String]) -> bool {
 /// Replaces the graph of a decoder, and returns the length of its context if the source gives one.
 pub(in crate::import) fn wrap(
     model: &mut ModelProto,
-    source: &Source,
+    source: &ImportSource,
     config: &Value,
     operators: &[String],
 ) -> Result<Option<u32>> {
@@ -104,14 +104,14 @@ fn supply(builder: &mut Builder, input: &str) -> Result<()> {
 
 /// LongRoPE chooses its angles by the length of the whole text, which a piece does not show. An export
 /// of onnxruntime-genai has no `config.json`, and makes that choice with an `If`.
-fn may_depend_on_length(nodes: &[Node], config: &Value) -> bool {
+fn may_depend_on_length(nodes: &[NodeProto], config: &Value) -> bool {
     ["rope_scaling", "rope_parameters"].iter().any(|key| !config[key]["long_factor"].is_null())
         || nodes.iter().any(|node| node.op_type == "If")
 }
 
 /// Removes the output matrix and all that follows from it. Returns its former input, and those nodes,
 /// which now read [`SCORED`]. `None` if the matrix is not recognised.
-fn split_off_head(nodes: &mut Vec<Node>) -> Option<(String, Vec<Node>)> {
+fn split_off_head(nodes: &mut Vec<NodeProto>) -> Option<(String, Vec<NodeProto>)> {
     let at = output_matrix(nodes)?;
     let hidden = std::mem::replace(&mut nodes[at].input[0], SCORED.to_owned());
     let mut derived = BTreeSet::from([SCORED.to_owned()]);
@@ -124,7 +124,7 @@ fn split_off_head(nodes: &mut Vec<Node>) -> Option<(String, Vec<Node>)> {
 }
 
 /// The position of the product from which [`LOGITS`] follow element by element.
-fn output_matrix(nodes: &[Node]) -> Option<usize> {
+fn output_matrix(nodes: &[NodeProto]) -> Option<usize> {
     let computing = nodes.iter().enumerate().filter(|(_, node)| node.op_type != "Constant");
     let producers: BTreeMap<&str, usize> = computing
         .flat_map(|(at, node)| node.output.iter().map(move |name| (name.as_str(), at)))

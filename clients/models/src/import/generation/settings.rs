@@ -5,7 +5,7 @@ use palisade_api::printable;
 use palisade_sdk::Result;
 use serde_json::Value;
 
-use crate::import::Source;
+use crate::import::ImportSource;
 
 /// Settings that the import applies, or that change no answer.
 const HARMLESS: [&str; 9] = [
@@ -43,7 +43,7 @@ const KNOWN: [(&str, &str); 18] = [
 ];
 
 /// A notice for the user, unless the source has no such setting.
-pub(in crate::import) fn ignored_settings(source: &Source) -> Result<Option<String>> {
+pub(in crate::import) fn ignored_settings(source: &ImportSource) -> Result<Option<String>> {
     let entries = |section: &Value| section.as_object().cloned().unwrap_or_default();
     let mut settings = entries(&source.json("config.json")?);
     settings.retain(|name, _| KNOWN.iter().any(|(known, _)| known == name));

@@ -11,7 +11,7 @@ use palisade_sdk::{ModelFile, Result};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use super::{BOOL, F64, Graph, Header, I64, ModelProto, Tensor, U8, dim};
+use super::{BOOL, F64, GraphProto, Header, I64, ModelProto, TensorProto, U8, dim};
 
 /// The numbers of `ModelProto.graph`, `GraphProto.initializer` and `TensorProto.raw_data`.
 const GRAPH: u32 = 7;
@@ -57,7 +57,7 @@ impl Weight {
         };
         let length = dims.iter().fold(element, |bytes, dim| bytes.saturating_mul(*dim as u64));
         let dims = dims.iter().copied().map(dim).collect();
-        let tensor = Tensor { dims, data_type, name: name.to_owned(), raw_data: Vec::new() };
+        let tensor = TensorProto { dims, data_type, name: name.to_owned(), raw_data: Vec::new() };
         let fields = [tensor.encode_to_vec(), field_head(RAW_DATA, length)].concat();
         let head = field_head(INITIALIZER, length.saturating_add(fields.len() as u64));
         Self { head: [head, fields].concat(), length, produce }
@@ -81,7 +81,7 @@ impl ModelProto {
     pub(in crate::import) fn parse(file: &ModelFile) -> Result<Self> {
         let (header, graphs) = split(file, 0..file.len(), GRAPH).map_err(unreadable)?;
         let header = Header::decode(&header[..]).map_err(unreadable)?;
-        let mut model = Self { header, graph: Graph::default(), weights: Vec::new() };
+        let mut model = Self { header, graph: GraphProto::default(), weights: Vec::new() };
         for range in graphs {
             let (graph, weights) = split(file, range, INITIALIZER).map_err(unreadable)?;
             model.graph.merge(prost::bytes::Bytes::from(graph)).map_err(unreadable)?;

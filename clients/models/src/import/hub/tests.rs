@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::import::fixture::{FROZEN, quiet, safetensors_of};
-use crate::{ImportOptions, InProcess, Pooling, Source, import};
+use crate::{ImportOptions, ImportSource, InProcess, Pooling, import};
 
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
 /// The contents of both files, and what `git hash-object` prints for them.
@@ -79,9 +79,9 @@ impl FakeHub {
         Self { url, requests, cache: tempfile::tempdir().unwrap() }
     }
 
-    fn open(&self, revision: &str) -> Result<Source> {
+    fn open(&self, revision: &str) -> Result<ImportSource> {
         let hub = Hub::new(&self.url, self.cache.path().into(), Some("secret".to_owned()))?;
-        Ok(Source::of(Repository::open(hub, "a/b", revision)?, &quiet()))
+        Ok(ImportSource::of(Repository::open(hub, "a/b", revision)?, &quiet()))
     }
 
     fn read(&self, name: &str) -> Result<String> {
@@ -251,8 +251,8 @@ fn recipe_1_keeps_the_roots_of_a_published_model() {
         }));
         let hub = Hub::new(&fake.url, fake.cache.path().into(), None).unwrap();
         let repository = Repository { name: "a/b".into(), commit: COMMIT.into(), files, hub };
-        let source = Source::of(repository, &quiet());
-        let store = Store::at(fake.cache.path());
+        let source = ImportSource::of(repository, &quiet());
+        let store = ModelStore::at(fake.cache.path());
         import(&source, &options, &store, &InProcess, &quiet()).unwrap().model.root().to_string()
     });
     let expected = [

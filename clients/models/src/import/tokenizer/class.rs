@@ -1,4 +1,4 @@
-//! [`Class`]: the steps that the tokenizer classes of `transformers` put around a vocabulary.
+//! [`TokenizerClass`]: the steps that the tokenizer classes of `transformers` put around a vocabulary.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use palisade_sdk::Result;
 use serde::Serialize;
 
 use super::settings::ROLES;
-use super::{AddedToken, Settings, refused};
+use super::{AddedToken, TokenizerConfig, refused};
 
 /// How Qwen splits a text into words.
 const QWEN_WORDS: &str = r"(?i:'s|'t|'re|'ve|'m|'ll|'d)|[^\r\n\p{L}\p{N}]?\p{L}+|\p{N}| ?[^\s\p{L}\p{N}]+[\r\n]*|\s*[\r\n]+|\s+(?!\S)|\s+";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum TokenizerClass {
     Bert,
     Mpnet,
     Roberta,
@@ -26,7 +26,7 @@ pub(super) enum Class {
 /// A normaliser, pre-tokenizer, post-processor or decoder, as the crate `tokenizers` reads it.
 #[derive(Serialize)]
 #[serde(tag = "type")]
-pub(super) enum Step<'a> {
+pub(super) enum StepJson<'a> {
     BertNormalizer {
         clean_text: bool,
         handle_chinese_chars: bool,
@@ -57,8 +57,8 @@ pub(super) enum Step<'a> {
         add_prefix_space: bool,
     },
     TemplateProcessing {
-        single: Vec<Piece<'a>>,
-        pair: Vec<Piece<'a>>,
+        single: Vec<TemplatePiece<'a>>,
+        pair: Vec<TemplatePiece<'a>>,
         special_tokens: BTreeMap<&'a str, Inserted<'a>>,
     },
     WordPiece {
@@ -73,7 +73,7 @@ pub(super) enum Pattern {
 }
 
 #[derive(Serialize)]
-pub(super) enum Piece<'a> {
+pub(super) enum TemplatePiece<'a> {
     Sequence { id: char, type_id: u32 },
     SpecialToken { id: &'a str, type_id: u32 },
 }
@@ -85,9 +85,9 @@ pub(super) struct Inserted<'a> {
     tokens: [&'a str; 1],
 }
 
-impl Class {
+impl TokenizerClass {
     /// Chooses as `AutoTokenizer.from_pretrained` does.
-    pub(super) fn of(settings: &Settings) -> Result<Option<Self>> {
+    pub(super) fn of(settings: &TokenizerConfig) -> Result<Option<Self>> {
         let named = settings.tokenizer_class.as_deref().map(|name| name.trim_end_matches("Fast"));
         Ok(Some(match (settings.model_type.as_str(), named) {
             // For these three, the class that the files name does not count.
@@ -132,27 +132,30 @@ impl Class {
     }
 
     /// The normaliser, the pre-tokenizer and the decoder.
-    pub(super) fn steps(self, settings: &Settings) -> (Option<Step<'_>>, Step<'_>, Step<'_>) {
+    pub(super) fn steps(
+        self,
+        settings: &TokenizerConfig,
+    ) -> (Option<StepJson<'_>>, StepJson<'_>, StepJson<'_>) {
         let add_prefix_space = settings.add_prefix_space == Some(true);
         let use_regex = self != Self::Qwen2;
-        let bytes = || Step::ByteLevel { add_prefix_space, trim_offsets: true, use_regex };
+        let bytes = || StepJson::ByteLevel { add_prefix_space, trim_offsets: true, use_regex };
         match self {
             Self::Bert | Self::Mpnet => {
-                let normalizer = Step::BertNormalizer {
+                let normalizer = StepJson::BertNormalizer {
                     clean_text: true,
                     handle_chinese_chars: settings.tokenize_chinese_chars.unwrap_or(true),
                     strip_accents: settings.strip_accents,
                     lowercase: settings.do_lower_case.unwrap_or(true),
                 };
-                let decoder = Step::WordPiece { prefix: "##", cleanup: true };
-                (Some(normalizer), Step::BertPreTokenizer, decoder)
+                let decoder = StepJson::WordPiece { prefix: "##", cleanup: true };
+                (Some(normalizer), StepJson::BertPreTokenizer, decoder)
             }
             Self::Qwen2 => {
                 let pattern = Pattern::Regex(QWEN_WORDS);
-                let words = Step::Split { pattern, behavior: "Isolated", invert: false };
+                let words = StepJson::Split { pattern, behavior: "Isolated", invert: false };
                 (
-                    Some(Step::Nfc),
-                    Step::PreTokenizers { pretokenizers: vec![words, bytes()] },
+                    Some(StepJson::Nfc),
+                    StepJson::PreTokenizers { pretokenizers: vec![words, bytes()] },
                     bytes(),
                 )
             }
@@ -164,9 +167,9 @@ impl Class {
     /// the token of a role, and the error is a role that has none.
     pub(super) fn post_processor<'a>(
         self,
-        settings: &Settings,
+        settings: &TokenizerConfig,
         named: impl Fn(&str) -> Option<&'a AddedToken>,
-    ) -> Result<Option<Step<'a>>, &'static str> {
+    ) -> Result<Option<StepJson<'a>>, &'static str> {
         let needed = |role| named(role).ok_or(role);
         let with_id = |role| needed(role).map(|token| (token.content.as_str(), token.id));
         Ok(match self {
@@ -175,7 +178,7 @@ impl Class {
                 let end = Some(needed("sep_token")?);
                 Some(template([start, None], end))
             }
-            Self::Mpnet | Self::Roberta => Some(Step::RobertaProcessing {
+            Self::Mpnet | Self::Roberta => Some(StepJson::RobertaProcessing {
                 sep: with_id("sep_token")?,
                 cls: with_id("cls_token")?,
                 trim_offsets: settings.trim_offsets.unwrap_or(true),
@@ -191,10 +194,11 @@ impl Class {
 }
 
 /// Puts one of `starts` before each text of a pair, and `end` after each.
-fn template<'a>(starts: [Option<&'a AddedToken>; 2], end: Option<&'a AddedToken>) -> Step<'a> {
+fn template<'a>(starts: [Option<&'a AddedToken>; 2], end: Option<&'a AddedToken>) -> StepJson<'a> {
     let text = |start: Option<&'a AddedToken>, id, type_id| {
-        let piece = |token: &'a AddedToken| Piece::SpecialToken { id: &token.content, type_id };
-        [start.map(piece), Some(Piece::Sequence { id, type_id }), end.map(piece)]
+        let piece =
+            |token: &'a AddedToken| TemplatePiece::SpecialToken { id: &token.content, type_id };
+        [start.map(piece), Some(TemplatePiece::Sequence { id, type_id }), end.map(piece)]
             .into_iter()
             .flatten()
     };
@@ -202,7 +206,7 @@ fn template<'a>(starts: [Option<&'a AddedToken>; 2], end: Option<&'a AddedToken>
         let id = token.content.as_str();
         (id, Inserted { id, ids: [token.id], tokens: [id] })
     });
-    Step::TemplateProcessing {
+    StepJson::TemplateProcessing {
         single: text(starts[0], 'A', 0).collect(),
         pair: text(starts[0], 'A', 0).chain(text(starts[1], 'B', 1)).collect(),
         special_tokens: inserted.collect(),

@@ -1,4 +1,4 @@
-//! [`Settings`]: what the configuration files say about a tokenizer.
+//! [`TokenizerConfig`]: what the configuration files say about a tokenizer.
 //!
 //! Which file wins follows `PreTrainedTokenizerBase._from_pretrained` of `transformers`.
 
@@ -8,7 +8,7 @@ use palisade_sdk::Result;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Class, Source};
+use super::{ImportSource, TokenizerClass};
 
 /// The special tokens that every class knows, in the order in which new ones get their ids.
 pub(super) const ROLES: [&str; 7] =
@@ -16,7 +16,7 @@ pub(super) const ROLES: [&str; 7] =
 
 /// `tokenizer_config.json`, completed from the other files.
 #[derive(Default, Deserialize)]
-pub(super) struct Settings {
+pub(super) struct TokenizerConfig {
     pub(super) tokenizer_class: Option<String>,
     pub(super) do_lower_case: Option<bool>,
     pub(super) strip_accents: Option<bool>,
@@ -68,8 +68,8 @@ impl AddedToken {
     }
 }
 
-impl Settings {
-    pub(super) fn read(source: &Source) -> Result<Self> {
+impl TokenizerConfig {
+    pub(super) fn read(source: &ImportSource) -> Result<Self> {
         let mut settings: Self = source.parse("tokenizer_config.json")?.unwrap_or_default();
         let model: ModelConfig = source.parse("config.json")?.unwrap_or_default();
         settings.model_type = model.model_type.unwrap_or_default();
@@ -83,7 +83,7 @@ impl Settings {
     }
 
     /// The text of the token that has a role such as `cls_token`.
-    pub(super) fn token(&self, role: &str, class: Class) -> Option<&str> {
+    pub(super) fn token(&self, role: &str, class: TokenizerClass) -> Option<&str> {
         match self.others.get(role) {
             Some(token) => token.get("content").unwrap_or(token).as_str(),
             None => class.default_token(role),
@@ -116,7 +116,7 @@ impl Settings {
     /// So does an unusual role: `use_auth_token` may be a saved credential, and vocabularies are public.
     pub(super) fn named_tokens(
         &self,
-        class: Option<Class>,
+        class: Option<TokenizerClass>,
         exists: impl Fn(&str) -> bool,
     ) -> Vec<(&str, AddedToken)> {
         let token_of = |role| match self.others.get(role) {

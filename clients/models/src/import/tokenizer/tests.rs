@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use palisade_protocol::digest::sha256;
-use palisade_sdk::Progress;
+use palisade_sdk::ProgressCallback;
 use palisade_text::{TextFiles, TextSettings};
 
 use super::*;
@@ -21,8 +21,8 @@ fn tokenizer(class: &str, files: &[File]) -> Result<String> {
     for (name, text) in files.iter().chain(&[("config.json", config.as_str())]) {
         std::fs::write(folder.path().join(name), text).unwrap();
     }
-    let quiet: Progress = Arc::new(|_| ());
-    let source = Source::open(folder.path().to_str().unwrap(), None, &quiet)?;
+    let quiet: ProgressCallback = Arc::new(|_| ());
+    let source = ImportSource::open(folder.path().to_str().unwrap(), None, &quiet)?;
     read(&source).map(|bytes| String::from_utf8(bytes).unwrap())
 }
 

@@ -8,8 +8,8 @@ use super::*;
 const CONNECTIONS_MAX: usize = 384;
 /// Maximum number of connections of one client address.
 const LIMIT: Option<usize> = Some(128);
-const RESPONSES: Budget = Budget { name: "responses", bytes: 12 << 20 };
-const OUTPUTS: Budget = Budget { name: "outputs", bytes: 20 << 20 };
+const RESPONSES: MemoryBudget = MemoryBudget { name: "responses", bytes: 12 << 20 };
+const OUTPUTS: MemoryBudget = MemoryBudget { name: "outputs", bytes: 20 << 20 };
 
 /// The IP address of test client `number`, in 10.0.0.0/8.
 fn address(number: u32) -> IpAddr {

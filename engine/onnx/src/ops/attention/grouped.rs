@@ -10,7 +10,7 @@ use super::tiled::TiledAttention;
 use crate::budget::collect_exact;
 use crate::call::{Call, to_i64, to_usize};
 use crate::error::{Result, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::view::copy_strided;
 use crate::{Dtype, Tensor};
@@ -63,7 +63,7 @@ const UNSUPPORTED_INPUTS: [&str; 5] =
 /// Price per element of `seqlens_k` and `position_ids`.
 const LENGTH_MILLIFUEL: u64 = 3_000;
 
-fn check(node: &Node) -> Result<()> {
+fn check(node: &GraphNode) -> Result<()> {
     let mut rest = node.inputs.iter().skip(SINKS + 1).zip(UNSUPPORTED_INPUTS);
     if let Some((_, name)) = rest.find(|(input, _)| input.is_some()) {
         return Err(unsupported(format!("the input {name}")));

@@ -6,7 +6,7 @@ use crate::error::{Result, trap, unsupported};
 use crate::ops::linear_algebra::contraction::{Axis, View};
 use crate::shape::strides;
 use crate::tensor::by_type;
-use crate::{Data, Element, Tensor};
+use crate::{Element, Tensor, TensorData};
 
 /// Limit on the attributes that [`count`] reads: far above any real model, and low enough that
 /// their sums cannot overflow.
@@ -99,7 +99,7 @@ pub(crate) fn appended(
     let fits = past.as_ref().is_none_or(|past| past.dims() == [batch, heads, past_length, size]);
     let elements = call.reserve_output(&dims, new.dtype())?;
     if fits && elements == 0 {
-        return Tensor::from_data(dims, Data::zeros(new.dtype(), 0));
+        return Tensor::from_data(dims, TensorData::zeros(new.dtype(), 0));
     }
     if !fits
         || (0..batch).any(|at| used(at) > past_length || used(at).saturating_add(added) > length)

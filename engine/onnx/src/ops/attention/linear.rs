@@ -262,11 +262,11 @@ fn attend(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
     /// A node with these head counts. `values` = 0 selects the default: as many as `keys`.
-    fn attention(rule: &str, [queries, keys, values]: [i64; 3]) -> Case {
+    fn attention(rule: &str, [queries, keys, values]: [i64; 3]) -> TestNode {
         let case = node("LinearAttention")
             .text("update_rule", rule)
             .int("q_num_heads", queries)

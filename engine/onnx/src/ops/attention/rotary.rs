@@ -12,7 +12,7 @@ use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
 use crate::kernels::vectorised;
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 const FLOATS: Types = Types::of(&[Dtype::F32, Dtype::F16, Dtype::BF16]);
 const INTERLEAVED: AttributeSpec = attribute("interleaved", Kind::Int);
@@ -166,8 +166,8 @@ fn read_row(table: &Tensor, row: usize, to: &mut [f32]) -> Result<()> {
         return Err(trap("a position is out of range for cos_cache"));
     }
     match table.data() {
-        Data::F16(table) => table[row].convert_to_f32_slice(to),
-        Data::BF16(table) => table[row].convert_to_f32_slice(to),
+        TensorData::F16(table) => table[row].convert_to_f32_slice(to),
+        TensorData::BF16(table) => table[row].convert_to_f32_slice(to),
         _ => to.copy_from_slice(&table.elements()?[row]),
     }
     Ok(())

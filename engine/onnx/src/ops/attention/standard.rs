@@ -17,7 +17,7 @@ use crate::ops::linear_algebra::contraction::{View, product};
 use crate::ops::reduction::softmax::{LINE_MILLIFUEL, charge_exponentials, largest, softmax};
 use crate::shape::{broadcast, broadcast_strides};
 use crate::tensor::{by_type, unshared};
-use crate::{Data, Tensor};
+use crate::{Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] =
     &[operator("Attention", |call| call.run_widened(attention))
@@ -278,7 +278,7 @@ pub(super) fn additive_mask<'a, T: Real>(
         return Err(trap(format!("mask shape {mask_dims:?} does not broadcast to {dims:?}")));
     }
     let steps = broadcast_strides(mask.dims(), &dims);
-    let Data::Bool(flags) = mask.data() else {
+    let TensorData::Bool(flags) = mask.data() else {
         return Ok((Cow::Borrowed(mask.elements()?), steps));
     };
     call.charge(flags.len(), BOOL_MASK_MILLIFUEL)?;

@@ -70,12 +70,12 @@ impl<'a> VisibleKeys<'a> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
     /// Runs `Attention` on two batch entries of two queries each, with equal scores for all keys.
     /// Each output is then the mean of the query's visible values, and is returned rounded.
-    fn means(case: Case, mask: Option<Tensor>, lengths: Option<Tensor>) -> Vec<f32> {
+    fn means(case: TestNode, mask: Option<Tensor>, lengths: Option<Tensor>) -> Vec<f32> {
         let query = Some(tensor(&[2, 1, 2, 1], [0.0_f32; 4]));
         let key = Some(tensor(&[2, 1, 4, 1], [0.0_f32; 8]));
         let values = [12.0_f32, 24.0, 48.0, 96.0].repeat(2);
@@ -90,7 +90,7 @@ mod tests {
         let attention = || node("Attention");
         let lengths = || Some(tensor(&[2], [3_i64, 1]));
         let causal = || attention().int("is_causal", 1);
-        let left = |case: Case, size| case.int("left_window_size", size);
+        let left = |case: TestNode, size| case.int("left_window_size", size);
         let cases = [
             (attention(), None, [45.0, 45.0, 45.0, 45.0]),
             (attention(), lengths(), [28.0, 28.0, 12.0, 12.0]),

@@ -145,10 +145,10 @@ pub(crate) fn add_scaled(sums: &mut [f32], elements: &[f32], factor: f32) {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    fn convolution() -> Case {
+    fn convolution() -> TestNode {
         node("CausalConvWithState").int("dilation", 2).outputs(2)
     }
 

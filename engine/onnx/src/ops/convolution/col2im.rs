@@ -8,7 +8,7 @@ use crate::convert::Number;
 use crate::dtype::NUMBERS;
 use crate::error::{Result, trap};
 use crate::operator::{Kind, Operator, attribute, operator};
-use crate::shape::{Run, strides, volume, walk};
+use crate::shape::{StridedSpan, strides, volume, walk};
 use crate::tensor::by_type;
 
 pub(crate) const OPERATORS: &[Operator] = &[operator("Col2Im", |call| call.run_widened(col2im))
@@ -96,7 +96,7 @@ fn add_tap<'a, T: Number>(
         target_strides[at] *= axis.stride;
     }
     for (source, target) in images {
-        walk(&dims, [&source_strides, &target_strides], |Run { at, step, len }| {
+        walk(&dims, [&source_strides, &target_strides], |StridedSpan { at, step, len }| {
             let from = source_start + at[0];
             let to = target_start + at[1];
             for nth in 0..len {

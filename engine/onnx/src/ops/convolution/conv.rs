@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use crate::call::{Call, to_usize};
 use crate::error::{Result, trap};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Strips, convolve, share_pieces, slide, threads_for};
-use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
+use crate::operator::{Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::shape::volume;
 use crate::tensor::by_type;
 use crate::{Dtype, Element, Tensor};
@@ -94,7 +94,11 @@ struct Filters {
 stored!(Filters { dims, groups });
 
 /// Packs constant f32 weights at load time if the convolution will run as a matrix product.
-fn pack_filters(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
+fn pack_filters(
+    node: &GraphNode,
+    constants: &mut [Option<Tensor>],
+    claim: ReserveFn<'_>,
+) -> Prepared {
     let weights = constants.get_mut(1)?;
     let tensor = weights.as_ref()?;
     let elements = tensor.elements::<f32>().ok()?;

@@ -7,7 +7,7 @@
 
 use std::ops::Range;
 
-use super::window::{Axis, Row, Window, kernel_of, lengths};
+use super::window::{Axis, TapRow, Window, kernel_of, lengths};
 use crate::Tensor;
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
@@ -50,9 +50,9 @@ struct Shape {
     /// The windows of the corresponding convolution, whose input is the output here. So an
     /// [`Axis`]'s `input` is a length of this operator's output, and its `output` one of the input.
     window: Window,
-    /// [`Window::rows`] of `window`: a [`Row`]'s `window` is a row of this operator's input, and
+    /// [`Window::rows`] of `window`: a [`TapRow`]'s `window` is a row of this operator's input, and
     /// its `input_row` a row of the output.
-    rows: Vec<Row>,
+    rows: Vec<TapRow>,
 }
 
 fn run(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
@@ -223,7 +223,7 @@ impl Shape {
     /// The entries of `rows` whose `window` overlaps `positions`, a block of the input. `length`
     /// is the length of the input's last axis. `rows` is sorted only along the first spatial axis,
     /// which suffices for the binary search because a block consists of whole slices of that axis.
-    fn rows_of(&self, positions: &Range<usize>, length: usize) -> &[Row] {
+    fn rows_of(&self, positions: &Range<usize>, length: usize) -> &[TapRow] {
         let from = self.rows.partition_point(|row| (row.window + 1) * length <= positions.start);
         let end = self.rows.partition_point(|row| row.window * length < positions.end);
         &self.rows[from..end]

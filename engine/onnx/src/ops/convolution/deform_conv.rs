@@ -199,8 +199,8 @@ impl<'a, T: Real + MatrixElement> Taps<'a, T> {
                         self.offsets[(row * axes.len() + axis_index) * self.windows + window];
                     let coordinate = T::from_f64(padded as f64 - axis.before as f64) + offset;
                     neighbours[axis_index] = Neighbours::new(coordinate, axis.input);
-                    tap = tap / axis.kernel;
-                    at = at / axis.output;
+                    tap /= axis.kernel;
+                    at /= axis.output;
                 }
                 let mask =
                     self.mask.get(row * self.windows + window).copied().unwrap_or(T::from_f64(1.0));

@@ -117,7 +117,7 @@ fn within(start: usize, len: usize, from: usize, step: usize, count: usize) -> R
 /// An output row (`window`), a kernel row (`tap`), and the input row that this pair reads. A row runs along the last
 /// spatial axis; rows are numbered in row-major order of the other spatial axes.
 #[derive(Clone, Copy, Default, Debug)]
-pub(crate) struct Row {
+pub(crate) struct TapRow {
     pub(crate) window: usize,
     pub(crate) tap: usize,
     pub(crate) input_row: usize,
@@ -186,21 +186,21 @@ impl Window {
         Ok(Self { axes })
     }
 
-    /// Every [`Row`] that reads the input rather than padding, sorted by the window's index on the
+    /// Every [`TapRow`] that reads the input rather than padding, sorted by the window's index on the
     /// first axis. The list is built axis by axis: each entry is extended by every pair of a window
     /// and a tap on the next axis.
-    pub(crate) fn rows(&self, call: &Call<'_>) -> Result<Vec<Row>> {
-        let mut rows = vec![Row::default()];
+    pub(crate) fn rows(&self, call: &Call<'_>) -> Result<Vec<TapRow>> {
+        let mut rows = vec![TapRow::default()];
         for axis in &self.axes[..self.axes.len() - 1] {
             call.charge(rows.len().max(1).saturating_mul(axis.output), ROW_MILLIFUEL)?;
             let count = rows.len().saturating_mul(axis.reads());
             call.charge(count, ROW_MILLIFUEL)?;
-            // A `Row` consists of three 64-bit fields.
+            // A `TapRow` consists of three 64-bit fields.
             call.reserve_scratch(count.saturating_mul(3), Dtype::I64)?;
             let extended = rows.iter().flat_map(|row| {
                 let windows = (0..axis.output)
                     .flat_map(|window| axis.taps(window).map(move |tap| (window, tap)));
-                windows.map(|(window, tap)| Row {
+                windows.map(|(window, tap)| TapRow {
                     window: row.window * axis.output + window,
                     tap: row.tap * axis.kernel + tap,
                     input_row: row.input_row * axis.input

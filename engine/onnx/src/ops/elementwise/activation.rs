@@ -12,7 +12,7 @@ use crate::dtype::{FLOATS, SIGNED, Types, UNSIGNED};
 use crate::error::{Result, trap, unsupported};
 use crate::math::Real;
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
-use crate::tensor::{Data, by_type};
+use crate::tensor::{TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 const ALPHA: AttributeSpec = attribute("alpha", Kind::Float);
@@ -196,7 +196,7 @@ fn prelu(pair: Pair) -> Result<Tensor> {
         return Err(trap(format!("slope shape {slopes:?} does not broadcast to {dims:?}")));
     }
     // Only f32 gets the vectorised loop; the result is the same as with `map_each`.
-    if let Data::F32(_) = pair.left.data() {
+    if let TensorData::F32(_) = pair.left.data() {
         return pair.map::<f32>(|x, slope| leaky_relu(x, [slope; 2]));
     }
     by_type!(pair.left.data(), [F64 I32 I64 U32 U64], left => {

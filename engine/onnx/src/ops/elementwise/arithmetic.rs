@@ -9,7 +9,7 @@ use crate::convert::Number;
 use crate::dtype::{FLOATS, NUMBERS};
 use crate::error::Result;
 use crate::operator::{Kind, Operator, OperatorFn, VARIADIC, attribute, operator};
-use crate::tensor::{Data, by_type};
+use crate::tensor::{TensorData, by_type};
 
 // With `None` as its output type, `combine` returns the element type of the inputs.
 pub(crate) const OPERATORS: &[Operator] = &[
@@ -41,8 +41,8 @@ macro_rules! combined {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;
         match pair.left.data() {
-            Data::F32(_) => return pair.map::<f32>($f),
-            Data::I32(_) => return pair.map::<i32>($f),
+            TensorData::F32(_) => return pair.map::<f32>($f),
+            TensorData::I32(_) => return pair.map::<i32>($f),
             _ => {}
         }
         by_type!(pair.left.data(), [F64 I8 I16 I64 U8 U16 U32 U64], left => pair.map_each(left, $f))

@@ -8,7 +8,7 @@ use crate::dtype::{ANY, BOOL, NUMBERS, SIGNED, UNSIGNED};
 use crate::error::{Result, bad_model, trap};
 use crate::nan::canonicalize_nans;
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
-use crate::tensor::{Data, by_type};
+use crate::tensor::{TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 // These attributes affect only conversions to 8-bit floating-point types, which the engine does not
@@ -60,7 +60,7 @@ fn convert_input(call: &mut Call<'_>, to: Dtype) -> Result<Vec<Tensor>> {
     let elements = call.reserve_output(input.dims(), to)?;
     let output = match input.data() {
         _ if input.dtype() == to => input,
-        Data::String(texts) => {
+        TensorData::String(texts) => {
             let bytes = texts.iter().map(String::len).fold(elements, usize::saturating_add);
             call.charge(bytes, PARSE_MILLIFUEL)?;
             call.reserve_scratch(elements, Dtype::F64)?;
@@ -115,19 +115,23 @@ fn parse_numbers(dims: &[usize], texts: &[String], to: Dtype) -> Result<Tensor> 
 }
 
 /// Formats numbers as Python does.
-fn format_numbers(data: &Data) -> Result<Vec<String>> {
+fn format_numbers(data: &TensorData) -> Result<Vec<String>> {
     Ok(match data {
-        Data::F32(numbers) => numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect(),
-        Data::F64(numbers) => numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect(),
-        Data::F16(numbers) => numbers
+        TensorData::F32(numbers) => {
+            numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect()
+        }
+        TensorData::F64(numbers) => {
+            numbers.iter().map(|x| python_notation(&format!("{x:?}"))).collect()
+        }
+        TensorData::F16(numbers) => numbers
             .iter()
             .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
             .collect(),
-        Data::BF16(numbers) => numbers
+        TensorData::BF16(numbers) => numbers
             .iter()
             .map(|x| python_notation(&format!("{:?}", shortest_decimal(*x))))
             .collect(),
-        Data::Bool(bools) => {
+        TensorData::Bool(bools) => {
             bools.iter().map(|x| if *x { "True" } else { "False" }.to_owned()).collect()
         }
         other => {

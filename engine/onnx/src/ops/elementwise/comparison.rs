@@ -7,7 +7,7 @@ use crate::dtype::{ANY, NUMBERS, Types};
 use crate::error::Result;
 use crate::operator::{Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::{broadcast, volume};
-use crate::tensor::{Data, by_type};
+use crate::tensor::{TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 pub(crate) const OPERATORS: &[Operator] = &[
@@ -32,7 +32,7 @@ const fn comparison(name: &'static str, types: Types, run: OperatorFn) -> Operat
 macro_rules! compared {
     ($pair:expr, $f:expr) => {{
         let pair = $pair;
-        if let Data::F32(left) = pair.left.data() {
+        if let TensorData::F32(left) = pair.left.data() {
             return pair.compare_f32(left, $f);
         }
         by_type!(pair.left.data(), [F64 I8 I16 I32 I64 U8 U16 U32 U64], left => pair.map_each(left, $f))
@@ -42,7 +42,9 @@ macro_rules! compared {
 fn run_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let left = call.input(0)?;
     let right = call.input(1)?;
-    if let (Data::String(left_texts), Data::String(right_texts)) = (left.data(), right.data()) {
+    if let (TensorData::String(left_texts), TensorData::String(right_texts)) =
+        (left.data(), right.data())
+    {
         // Only strings of equal length are compared byte by byte, so a comparison reads at most
         // the smaller of the two inputs' maximum string lengths.
         let mut max_bytes = usize::MAX;
@@ -57,10 +59,10 @@ fn run_equal(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn equal(pair: Pair) -> Result<Tensor> {
-    if let Data::Bool(left) = pair.left.data() {
+    if let TensorData::Bool(left) = pair.left.data() {
         return pair.map_each(left, |left, right| left == right);
     }
-    if let Data::String(left) = pair.left.data() {
+    if let TensorData::String(left) = pair.left.data() {
         return pair.map_rows(left, &|out, left, right| {
             // `cycle` repeats a broadcast operand, whose row has a single element.
             let pairs = left.iter().cycle().zip(right.iter().cycle());

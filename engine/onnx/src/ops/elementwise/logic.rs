@@ -13,7 +13,7 @@ use crate::dtype::{BOOL, SIGNED, Types, UNSIGNED};
 use crate::error::{Result, bad_model};
 use crate::operator::{Kind, Operator, OperatorFn, attribute, operator};
 use crate::ops::layout::view::copy_strided;
-use crate::shape::{Run, Runs, broadcast, broadcast_strides};
+use crate::shape::{StridedSpan, StridedSpans, broadcast, broadcast_strides};
 use crate::tensor::{Element, by_type};
 use crate::{Dtype, Tensor};
 
@@ -130,8 +130,8 @@ pub(crate) fn select(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Copies the elements of `if_true` to `out` where the condition is true. `rows` are the runs of
 /// the innermost loop over `out`; within a run, a slice of one element is broadcast.
-fn choose<T: Element>(rows: Runs<2>, mut out: &mut [T], condition: &[bool], if_true: &[T]) {
-    for Run { at, step, len } in rows {
+fn choose<T: Element>(rows: StridedSpans<2>, mut out: &mut [T], condition: &[bool], if_true: &[T]) {
+    for StridedSpan { at, step, len } in rows {
         let (row, rest) = out.split_at_mut(len);
         out = rest;
         match (

@@ -6,7 +6,7 @@
 use crate::call::Call;
 use crate::error::{Result, unsupported_type};
 use crate::kernels::vectorised_with;
-use crate::tensor::{Data, Element};
+use crate::tensor::{Element, TensorData};
 use crate::{Buffer, Dtype, Tensor};
 
 /// Extra price per element of an indirect call, compared with a vectorised loop.
@@ -28,7 +28,7 @@ pub(crate) fn charge_calls(call: &Call<'_>, elements: usize, dtype: Dtype) -> Re
 }
 
 /// Takes the first input and reserves an output of the same dimensions and type.
-pub(crate) fn take_input(call: &mut Call<'_>) -> Result<(Vec<usize>, Data)> {
+pub(crate) fn take_input(call: &mut Call<'_>) -> Result<(Vec<usize>, TensorData)> {
     let input = call.take(0)?;
     let elements = call.reserve_output(input.dims(), input.dtype())?;
     charge_calls(call, elements, input.dtype())?;
@@ -113,8 +113,8 @@ fn map_float_pieces(
     double: &dyn Fn(f64) -> f64,
 ) -> Result<Vec<Tensor>> {
     call.run_widened(|call| match take_input(call)? {
-        (dims, Data::F32(elements)) => map_pieces(dims, elements, single),
-        (dims, Data::F64(elements)) => {
+        (dims, TensorData::F32(elements)) => map_pieces(dims, elements, single),
+        (dims, TensorData::F64(elements)) => {
             let price = call.node.operator.millifuel_per_write * F64_FACTOR;
             call.charge(elements.len(), price.min(F64_MILLIFUEL_MAX))?;
             map_elements(dims, elements, double)

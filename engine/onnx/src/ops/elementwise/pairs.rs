@@ -8,7 +8,7 @@ use super::map::{PIECE, charge_calls};
 use crate::call::Call;
 use crate::error::Result;
 use crate::kernels::vectorised_with;
-use crate::shape::{Runs, broadcast, broadcast_strides, volume};
+use crate::shape::{StridedSpans, broadcast, broadcast_strides, volume};
 use crate::tensor::Element;
 use crate::{Dtype, Tensor};
 
@@ -19,9 +19,9 @@ const EXTRA_INPUT_MILLIFUEL: u64 = 200_000;
 
 /// Splits an output of the shape `dims` into rows: contiguous ranges along which each of the two
 /// inputs has stride 1, or stride 0 if its element is repeated.
-pub(crate) fn rows(dims: &[usize], input_dims: [&[usize]; 2]) -> Runs<2> {
+pub(crate) fn rows(dims: &[usize], input_dims: [&[usize]; 2]) -> StridedSpans<2> {
     let strides = input_dims.map(|tensor_dims| broadcast_strides(tensor_dims, dims));
-    Runs::new(dims, [&strides[0], &strides[1]])
+    StridedSpans::new(dims, [&strides[0], &strides[1]])
 }
 
 /// Returns the same as [`rows`], and charges fuel for each row.
@@ -29,7 +29,7 @@ pub(crate) fn charged_rows(
     call: &Call<'_>,
     dims: &[usize],
     input_dims: [&[usize]; 2],
-) -> Result<Runs<2>> {
+) -> Result<StridedSpans<2>> {
     let rows = rows(dims, input_dims);
     call.charge(rows.total(), ROW_MILLIFUEL)?;
     Ok(rows)
@@ -45,7 +45,7 @@ type RowFn<'a, T, L, R> = &'a dyn Fn(&mut [T], &[L], &[R]);
 
 /// Computes an output of `len` elements by calling `fill_row` for each of `rows`.
 pub(crate) fn zip<L, R, T: Clone + Default>(
-    rows: Runs<2>,
+    rows: StridedSpans<2>,
     len: usize,
     left: &[L],
     right: &[R],

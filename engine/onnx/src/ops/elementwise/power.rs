@@ -12,7 +12,7 @@ use crate::dtype::{FLOATS, Types};
 use crate::error::Result;
 use crate::operator::{Operator, operator};
 use crate::shape::broadcast;
-use crate::tensor::{Data, by_type};
+use crate::tensor::{TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 const INTEGERS: Types = Types::of(&[Dtype::I32, Dtype::I64]);
@@ -82,7 +82,7 @@ fn broadcast_powers(call: &mut Call<'_>, exponent: &Tensor) -> Result<Vec<Tensor
     let elements = call.reserve_output(&dims, base.dtype())?;
     call.charge(elements, POWER_MILLIFUEL)?;
     let rows = charged_rows(call, &dims, [base.dims(), exponent.dims()])?;
-    if let Data::I64(exponents) = exponent.data() {
+    if let TensorData::I64(exponents) = exponent.data() {
         return by_type!(base.data(), [I32 I64], bases => {
             let powers = zip(rows, elements, bases, exponents, &|out, x, y| fill((out, x, y, power_of_integer)));
             Ok(vec![Tensor::new(dims, powers)?])

@@ -6,7 +6,7 @@ use super::iteration::{Iterations, ScanAxis};
 use crate::call::Call;
 use crate::dtype::{BOOL, SEQUENCE, Types};
 use crate::error::{Result, bad_model};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, VARIADIC, attribute, operator};
 use crate::{Dim, Dtype, Element, Tensor, ValueInfo};
 
@@ -28,7 +28,7 @@ const LOOP: Operator = operator("Loop", run_loop)
     .prepare(check_loop);
 
 /// Checks that both branches take no inputs and return as many outputs as the node.
-fn check_branches(node: &Node) -> Result<Prepared> {
+fn check_branches(node: &GraphNode) -> Result<Prepared> {
     for name in ["then_branch", "else_branch"] {
         let branch = node.attributes.graph(name)?;
         let inputs = branch.inputs.len();
@@ -48,7 +48,7 @@ fn run_if(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Checks the signature of a loop's body. Its inputs are the iteration number, the condition and the states; its
 /// outputs are the next condition, the next states, and a slice for each scan output.
-fn check_loop(node: &Node) -> Result<Prepared> {
+fn check_loop(node: &GraphNode) -> Result<Prepared> {
     let body = node.attributes.graph("body")?;
     let inputs = body.inputs.len();
     let outputs = body.outputs.len();
@@ -115,7 +115,7 @@ mod tests {
     use crate::{Budget, Dtype, Tensor, proto};
 
     /// A loop that doubles its state, has the state as a scan output, and passes its condition through.
-    fn doubling() -> proto::Graph {
+    fn doubling() -> proto::GraphProto {
         let add = node("Add").wired("x x", "next");
         let mut body = graph("i cond x", vec![add], "cond next x");
         body.output[2] = typed("x", Dtype::F32, &[0, 3]);

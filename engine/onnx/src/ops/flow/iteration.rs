@@ -10,7 +10,7 @@ use crate::error::{Result, trap};
 use crate::graph::Subgraph;
 use crate::shape::{normalize_axis, volume};
 use crate::tensor::by_type;
-use crate::{Data, Dim, Dtype, Element, Tensor, ValueInfo};
+use crate::{Dim, Dtype, Element, Tensor, TensorData, ValueInfo};
 
 /// Memory that a tensor takes besides its elements, counted as for a tensor in a sequence. It
 /// matters because a loop can collect many tiny tensors.
@@ -183,5 +183,5 @@ fn empty_scan_output(declared: &ValueInfo, axis: i64) -> Result<Tensor> {
         let name = &declared.name;
         trap(format!("{name:?} needs a declared type if the loop runs zero times"))
     })?;
-    Tensor::from_data(dims, Data::zeros(dtype, 0))
+    Tensor::from_data(dims, TensorData::zeros(dtype, 0))
 }

@@ -12,7 +12,7 @@ use crate::attributes::Attributes;
 use crate::call::{Call, to_i64, to_usize};
 use crate::dtype::{ANY, Types};
 use crate::error::{Result, bad_model, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, VARIADIC, attribute, operator};
 use crate::shape::{normalize_axis, volume};
 use crate::tensor::by_type;
@@ -49,7 +49,7 @@ pub(crate) const OPERATORS: &[Operator] = &[
 ];
 
 /// The attributes of a node, checked at load time and with defaults filled in.
-struct Plan {
+struct ScanSettings {
     /// Number of loop-carried states.
     states: usize,
     /// The axis along which each input after the states is sliced.
@@ -60,7 +60,7 @@ struct Plan {
 
 /// Reads the attributes and checks the signature of the body. The body must take the states and a
 /// slice of each scan input, and return the next states and a slice of each scan output.
-fn prepare_plan(node: &Node) -> Result<Prepared> {
+fn prepare_plan(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let body = attributes.graph("body")?;
     let inputs = body.inputs.len();
@@ -81,7 +81,7 @@ fn prepare_plan(node: &Node) -> Result<Prepared> {
         false => "scan_input_directions",
     };
     let scan_outputs = outputs - states;
-    Ok(Some(Arc::new(Plan {
+    Ok(Some(Arc::new(ScanSettings {
         states,
         scan_inputs: scan_axes(attributes, "scan_input_axes", directions, scan_inputs)?,
         scan_outputs: scan_axes(
@@ -115,12 +115,12 @@ fn scan_axes(
 }
 
 fn scan(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    let states = call.prepared::<Plan>()?.states;
+    let states = call.prepared::<ScanSettings>()?.states;
     let states = (0..states).map(|at| call.take(at)).collect::<Result<_>>()?;
     let call = &*call;
     // The states have been taken, so only the scan inputs remain.
     let scan_inputs = call.inputs.iter().flatten().collect::<Vec<_>>();
-    let plan = call.prepared::<Plan>()?;
+    let plan = call.prepared::<ScanSettings>()?;
     if scan_inputs.len() != plan.scan_inputs.len() {
         return Err(bad_model("an input is missing"));
     }
@@ -134,7 +134,7 @@ fn iterate(
     scan_inputs: &[&Tensor],
     length: Option<usize>,
 ) -> Result<Vec<Tensor>> {
-    let plan = call.prepared::<Plan>()?;
+    let plan = call.prepared::<ScanSettings>()?;
     let body = call.node.attributes.graph("body")?;
     let mut sliced_inputs = Vec::new();
     for (tensor, along) in scan_inputs.iter().zip(&plan.scan_inputs) {
@@ -162,7 +162,7 @@ fn iterate(
 /// the optional `sequence_lens`, the number of iterations for each batch entry.
 fn scan_batches(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let call = &*call;
-    let plan = call.prepared::<Plan>()?;
+    let plan = call.prepared::<ScanSettings>()?;
     let body = call.node.attributes.graph("body")?;
     let inputs = (1..call.inputs.len()).map(|at| call.input(at));
     let inputs = inputs.collect::<Result<Vec<_>>>()?;
@@ -241,11 +241,11 @@ fn padded_with_zeros(call: &Call<'_>, tensor: &Tensor, length: usize) -> Result<
 #[cfg(test)]
 mod tests {
     use crate::error::{ErrorKind, Result};
-    use crate::testing::{Case, graph, model, node, tensor};
+    use crate::testing::{TestNode, graph, model, node, tensor};
     use crate::{Budget, Tensor};
 
     /// Scans with a body that adds a slice to the state and returns the sum as both state and scan output.
-    fn scan(scan: Case, inputs: Vec<Tensor>) -> Result<Vec<Tensor>> {
+    fn scan(scan: TestNode, inputs: Vec<Tensor>) -> Result<Vec<Tensor>> {
         let add = node("Add").wired("state slice", "sum");
         let body = graph("state slice", vec![add], "sum sum");
         let scan = scan.int("num_scan_inputs", 1).graph("body", body);
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn bad_axes_and_directions_end_in_an_error() {
         let inputs = || vec![Tensor::scalar(0.0), tensor(&[2], [1.0, 2.0])];
-        let kind = |case: Case| scan(case, inputs()).unwrap_err().kind;
+        let kind = |case: TestNode| scan(case, inputs()).unwrap_err().kind;
         assert_eq!(kind(node("Scan").ints("scan_input_axes", &[1])), ErrorKind::Trap);
         assert_eq!(kind(node("Scan").ints("scan_output_axes", &[i64::MIN])), ErrorKind::Trap);
         assert_eq!(kind(node("Scan").ints("scan_input_axes", &[0, 0])), ErrorKind::BadModel);

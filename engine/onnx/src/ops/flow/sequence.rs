@@ -9,13 +9,13 @@ use crate::budget::Budget;
 use crate::call::{Call, to_i64, to_usize};
 use crate::dtype::{ANY, SEQUENCE};
 use crate::error::{Result, bad_model, trap};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, OperatorFn, Prepared, VARIADIC, attribute, operator};
 use crate::ops::layout::concat::concat;
 use crate::ops::layout::reshape::size;
 use crate::ops::layout::slice::parts;
 use crate::shape::normalize_axis;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] = &[
     // The first tensor that is inserted gives a sequence its type, so `dtype` has no effect.
@@ -119,7 +119,7 @@ fn at(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// Checks at load time that the body of `SequenceMap` has as many inputs and outputs as the node,
 /// and that the node omits no input.
-fn check_body(node: &Node) -> Result<Prepared> {
+fn check_body(node: &GraphNode) -> Result<Prepared> {
     if let Some(at) = node.inputs.iter().position(Option::is_none) {
         return Err(bad_model(format!("input {at} is missing")));
     }
@@ -150,7 +150,7 @@ fn map(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     }
     for at in 0..length {
         let inputs = call.inputs.iter().flatten().map(|input| match input.data() {
-            Data::Sequence(sequence) => {
+            TensorData::Sequence(sequence) => {
                 let tensor = sequence.tensors().get(at).cloned();
                 tensor.ok_or_else(|| trap("the sequences have different lengths"))
             }
@@ -232,7 +232,7 @@ fn with_axis(tensor: Tensor, axis: i64) -> Result<Tensor> {
 /// Converts a model output: a non-empty sequence of equally shaped tensors is stacked along a new first axis. Any other
 /// value is returned unchanged.
 pub(crate) fn stacked(output: Tensor, budget: &Budget) -> Result<Tensor> {
-    let Data::Sequence(sequence) = output.data() else {
+    let TensorData::Sequence(sequence) = output.data() else {
         return Ok(output);
     };
     let tensors = sequence.tensors();

@@ -256,10 +256,10 @@ fn reflected(pixel: f64, start: f64, end: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    fn run(case: Case, coordinates: &[f32]) -> Result<Vec<f32>, ErrorKind> {
+    fn run(case: TestNode, coordinates: &[f32]) -> Result<Vec<f32>, ErrorKind> {
         let input = tensor(&[1, 1, 4], [1.0_f32, 2.0, 4.0, 8.0]);
         let grid = tensor(&[1, coordinates.len(), 1], coordinates);
         let outputs = case.run(vec![Some(input), Some(grid)]).map_err(|error| error.kind)?;

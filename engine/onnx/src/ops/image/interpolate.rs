@@ -5,7 +5,7 @@ use crate::call::Call;
 use crate::convert::{Number, narrow, widen};
 use crate::error::Result;
 use crate::tensor::by_type;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// An interpolation kernel: gives the weight of an element from its distance to the sampled position.
 #[derive(Clone, Copy, Debug)]
@@ -51,9 +51,9 @@ pub(crate) fn interpolated(
 ) -> Result<Tensor> {
     let elements = call.reserve_output(dims, input.dtype())?;
     match input.data() {
-        Data::F32(values) => Tensor::new(dims, interpolation.apply(values)?),
-        Data::F64(values) => Tensor::new(dims, interpolation.apply(values)?),
-        Data::F16(_) | Data::BF16(_) => {
+        TensorData::F32(values) => Tensor::new(dims, interpolation.apply(values)?),
+        TensorData::F64(values) => Tensor::new(dims, interpolation.apply(values)?),
+        TensorData::F16(_) | TensorData::BF16(_) => {
             call.reserve_scratch(input.len().saturating_add(elements), Dtype::F32)?;
             let wide = widen(input.clone())?;
             let wide = interpolation.apply::<f32>(wide.elements()?)?;

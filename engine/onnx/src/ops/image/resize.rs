@@ -137,10 +137,10 @@ fn extrapolated(call: &Call<'_>, output: Tensor, changed: &[Axis]) -> Result<Ten
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    fn run(case: Case, input: Tensor, scale: f32) -> Result<Tensor, ErrorKind> {
+    fn run(case: TestNode, input: Tensor, scale: f32) -> Result<Tensor, ErrorKind> {
         let scales = tensor(&[1], [scale]);
         let outputs = case.run(vec![Some(input), None, Some(scales)]);
         outputs.map(|mut outputs| outputs.swap_remove(0)).map_err(|error| error.kind)

@@ -5,7 +5,7 @@ use crate::budget::collect_exact;
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, trap};
-use crate::shape::{Run, strides, walk};
+use crate::shape::{StridedSpan, strides, walk};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
@@ -61,7 +61,7 @@ pub(crate) fn offsets_along_axis(
     // contribute.
     let stride = std::mem::take(&mut strides[axis]);
     let mut remaining = offsets.iter_mut();
-    walk(index_dims, [&strides], |Run { at: [at], step: [step], len }| {
+    walk(index_dims, [&strides], |StridedSpan { at: [at], step: [step], len }| {
         for (position, offset) in remaining.by_ref().take(len).enumerate() {
             // Before this assignment, `offset` holds the index along `axis`.
             *offset = *offset * stride + at + position * step;

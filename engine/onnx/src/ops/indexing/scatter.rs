@@ -13,7 +13,7 @@ use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::layout::offset_tables::build_table;
 use crate::shape::{Lines, normalize_axis, strides, volume};
 use crate::tensor::{Element, by_type, unshared};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] = &[
     operator("Scatter", scatter_elements)
@@ -181,7 +181,7 @@ fn scatter_blocks(call: &mut Call<'_>, offsets: &[usize], block: usize) -> Resul
         }
         reduction => return Err(unsupported(format!("the reduction {reduction:?}"))),
     };
-    if let Data::Bool(data) = data {
+    if let TensorData::Bool(data) = data {
         // For booleans, `add` and `max` are OR; `mul` and `min` are AND.
         let is_or = matches!(reduction, "add" | "max");
         let reduce = |old: &bool, new: &bool| if is_or { old | new } else { old & new };

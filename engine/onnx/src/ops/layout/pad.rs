@@ -6,7 +6,7 @@ use crate::convert::Number;
 use crate::dtype::{ANY, NUMBERS};
 use crate::error::{Result, bad_model, trap, unsupported};
 use crate::operator::{AttributeSpec, Kind, Operator, attribute, operator};
-use crate::shape::{Run, normalize_axis, strides, walk};
+use crate::shape::{StridedSpan, normalize_axis, strides, walk};
 use crate::tensor::{Element, by_dtype, by_type};
 use crate::{Dtype, Tensor};
 
@@ -172,7 +172,7 @@ fn copy_block<T: Clone>(
     lengths: &[usize],
     steps: &[Vec<usize>; 2],
 ) {
-    walk(lengths, [&steps[0], &steps[1]], |Run { at, step, len }| {
+    walk(lengths, [&steps[0], &steps[1]], |StridedSpan { at, step, len }| {
         let from = from + at[0];
         let to = to + at[1];
         if step == [1, 1] {
@@ -239,10 +239,10 @@ fn reflected(at: i64, length: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    fn run(case: Case, input: &[u8], pads: [i64; 2]) -> Result<Vec<u8>, ErrorKind> {
+    fn run(case: TestNode, input: &[u8], pads: [i64; 2]) -> Result<Vec<u8>, ErrorKind> {
         let inputs = vec![Some(tensor(&[input.len()], input)), Some(tensor(&[2], pads))];
         let outputs = case.run(inputs).map_err(|error| error.kind)?;
         Ok(outputs[0].elements().unwrap().to_vec())

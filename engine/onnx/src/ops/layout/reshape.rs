@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn older_operator_sets_have_attributes() {
         let input = || vec![Some(zeros(&[2, 1]))];
-        let dims = |case: crate::testing::Case| case.run(input()).unwrap()[0].dims().to_vec();
+        let dims = |case: crate::testing::TestNode| case.run(input()).unwrap()[0].dims().to_vec();
         assert_eq!(dims(node("Squeeze").opset(12).ints("axes", &[1])), [2]);
         assert_eq!(dims(node("Unsqueeze").opset(11).ints("axes", &[-1])), [2, 1, 1]);
         let refused = node("Squeeze").ints("axes", &[1]).run(input()).unwrap_err();

@@ -5,7 +5,7 @@ use crate::Tensor;
 use crate::call::Call;
 use crate::error::Result;
 use crate::kernels::vectorised;
-use crate::shape::{Run, gather, joined, strides, walk};
+use crate::shape::{StridedSpan, gather, joined, strides, walk};
 use crate::tensor::by_type;
 
 /// Fixed price of a run: one pass along the innermost axis, after contiguous axes are merged.
@@ -80,7 +80,7 @@ fn gather_transposed<T: Clone + Default>(
     let mut outer_lengths = lengths.to_vec();
     outer_lengths[unit_axis] = 1;
     outer_lengths[last] = 1;
-    walk(&outer_lengths, [&out_strides, steps], |run: Run<2>| {
+    walk(&outer_lengths, [&out_strides, steps], |run: StridedSpan<2>| {
         for at in 0..run.len {
             // Index 0 of a run refers to the output, and index 1 to the input.
             let out_start = run.at[0] + at * run.step[0];

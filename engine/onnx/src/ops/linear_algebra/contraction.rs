@@ -9,8 +9,8 @@ use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, trap};
 use crate::kernels::{Matrix, MatrixElement, fold_lines, multiply, vectorised};
-use crate::shape::{Lines, Run, joined, strides, volume, walk};
-use crate::tensor::{Data, by_type};
+use crate::shape::{Lines, StridedSpan, joined, strides, volume, walk};
+use crate::tensor::{TensorData, by_type};
 
 use super::product_cost::reserve_products;
 use crate::ops::layout::view::copy_strided;
@@ -175,7 +175,7 @@ pub(crate) fn product<L: Copy + PartialEq>(
     let terms_per_sum = volume(&lengths(&left.pick(&summed)))?;
     let elements = call.reserve_output(&dims, left.tensor.dtype())?;
     let product = if elements == 0 || terms_per_sum == 0 {
-        Tensor::from_data(&dims[..], Data::zeros(left.tensor.dtype(), elements))?
+        Tensor::from_data(&dims[..], TensorData::zeros(left.tensor.dtype(), elements))?
     } else if terms_per_sum == 1 {
         multiply_each(call, &left, &right, &order, &dims)?
     } else {
@@ -201,7 +201,7 @@ fn multiply_batch(
         let right_elements = right.tensor.elements()?;
         let mut out = vec![Default::default(); volume(dims)?];
         let mut outs = out.chunks_exact_mut(left.rows.0 * right.columns.0);
-        walk(batch, [&left.batch, &right.batch], |Run { at, step, len }| {
+        walk(batch, [&left.batch, &right.batch], |StridedSpan { at, step, len }| {
             for (nth, out) in (0..len).zip(&mut outs) {
                 let left = left.matrix(elements, at[0] + nth * step[0]);
                 let right = right.matrix(right_elements, at[1] + nth * step[1]);
@@ -244,7 +244,7 @@ fn strided_products<T: MatrixElement>(
 ) -> Vec<T> {
     let mut out = vec![T::default(); dims.iter().product()];
     let mut rest = &mut out[..];
-    walk(dims, steps, |Run { at, step, len }| {
+    walk(dims, steps, |StridedSpan { at, step, len }| {
         let (row, tail) = std::mem::take(&mut rest).split_at_mut(len);
         rest = tail;
         vectorised(

@@ -11,7 +11,7 @@ pub(crate) const OPERATORS: &[Operator] =
 
 /// Expands to the distance of each row of `a`, `[m, d]`, from each row of `b`, `[n, d]`: the
 /// broadcast differences `[m, n, d]` are reduced over the last axis.
-fn distances(node: &proto::Node, attributes: &Attributes) -> Result<proto::Function> {
+fn distances(node: &proto::NodeProto, attributes: &Attributes) -> Result<proto::FunctionProto> {
     let reduction = match attributes.text("metric").unwrap_or("sqeuclidean") {
         "euclidean" => "ReduceL2",
         "sqeuclidean" => "ReduceSumSquare",

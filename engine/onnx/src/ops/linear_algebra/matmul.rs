@@ -9,11 +9,11 @@ use crate::call::Call;
 use crate::convert::widen;
 use crate::dtype::{FLOATS, Types};
 use crate::error::{Result, trap, unsupported, unsupported_type};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed, vectorised};
-use crate::operator::{Claim, Kind, Operator, OperatorFn, Prepared, attribute, operator};
-use crate::shape::{Lines, Run, broadcast, broadcast_strides, strides, volume, walk};
+use crate::operator::{Kind, Operator, OperatorFn, Prepared, ReserveFn, attribute, operator};
+use crate::shape::{Lines, StridedSpan, broadcast, broadcast_strides, strides, volume, walk};
 use crate::tensor::by_type;
 use crate::{Dtype, Tensor};
 
@@ -51,7 +51,11 @@ struct PackedRight {
 stored!(PackedRight { panels, dtype });
 
 /// Packs the right operand at load time, if it is a constant matrix of f32, f16 or bf16.
-fn pack_right(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
+fn pack_right(
+    node: &GraphNode,
+    constants: &mut [Option<Tensor>],
+    claim: ReserveFn<'_>,
+) -> Prepared {
     let right = constants.get_mut(1)?;
     let transposed = node.attributes.int("transB").is_some_and(|flag| flag != 0);
     // Skip an empty matrix: its size does not bound its number of columns.
@@ -192,7 +196,7 @@ fn multiply_batch<T: MatrixElement>(
     let steps = [left.batch_strides(batch), right.batch_strides(batch)];
     let product_len = left.rows.saturating_mul(right.columns);
     let mut outs = out.chunks_exact_mut(product_len.max(1));
-    walk(batch, [&steps[0], &steps[1]], |Run { at, step, len }| {
+    walk(batch, [&steps[0], &steps[1]], |StridedSpan { at, step, len }| {
         for (nth, out) in (0..len).zip(&mut outs) {
             let left = left.matrix(elements[0], at[0] + nth * step[0]);
             let right = right.matrix(elements[1], at[1] + nth * step[1]);
@@ -341,7 +345,7 @@ fn add_scaled<T: MatrixElement>(
 ) {
     let is_one = factor == T::from_i64(1);
     let product = |addend: T| if is_one { addend } else { factor.times(addend) };
-    walk(dims, [&strides(dims), steps], |Run { at, step, len }| {
+    walk(dims, [&strides(dims), steps], |StridedSpan { at, step, len }| {
         let out = &mut out[at[0]..][..len];
         vectorised(
             #[inline(always)]

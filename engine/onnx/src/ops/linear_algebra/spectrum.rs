@@ -16,7 +16,7 @@ use crate::kernels::{Matrix, multiply};
 use crate::operator::{AttributeSpec, Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::{normalize_axis, volume};
 use crate::tensor::{by_dtype, by_type};
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] = &[
     operator("STFT", |call| call.run_widened(stft))
@@ -91,7 +91,7 @@ fn stft(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     let dims = [batch, frames, bins, 2];
     let elements = call.reserve_output(&dims, signal.dtype())?;
     if elements == 0 {
-        return Ok(vec![Tensor::from_data(dims, Data::zeros(signal.dtype(), 0))?]);
+        return Ok(vec![Tensor::from_data(dims, TensorData::zeros(signal.dtype(), 0))?]);
     }
     let matrix_len = frame.saturating_mul(2 * bins);
     call.reserve_scratch(matrix_len, signal.dtype())?;
@@ -261,7 +261,7 @@ fn cosine_window(call: &Call<'_>, factors: [f64; 3]) -> Result<Vec<Tensor>> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
     fn assert_near(found: &Tensor, dims: &[usize], expected: &[f32]) {
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn inverse_transform_restores_the_signal() {
         let signal = || tensor(&[1, 3, 2, 1], [1.0_f32, 2.0, 4.0, -3.0, 0.5, 5.0]);
-        let run = |case: Case, input: Tensor, length: i64| {
+        let run = |case: TestNode, input: Tensor, length: i64| {
             let inputs = [input, Tensor::scalar(length), Tensor::scalar(1_i64)];
             case.output(&inputs)
         };

@@ -7,12 +7,12 @@ use crate::call::Call;
 use crate::convert::Number;
 use crate::dtype::{STRING, Types};
 use crate::error::{Result, bad_model, trap, unsupported_type};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::ops::lookup::Lookup;
 use crate::ops::ml::NUMBERS;
 use crate::tensor::by_type;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 const LABELS: Types = Types::of(&[Dtype::I64, Dtype::String]);
 const KEYS: Types = LABELS.union(Types::of(&[Dtype::F32]));
@@ -108,14 +108,14 @@ impl Encoding {
 }
 
 /// `LabelEncoder` of operator set 1: maps between texts and their indices in a list.
-fn prepare_class_list(node: &Node) -> Result<Prepared> {
+fn prepare_class_list(node: &GraphNode) -> Result<Prepared> {
     let texts = list(&node.attributes, "classes_strings")?;
     let indices = (0..).take(texts.len()).collect::<Vec<i64>>();
     bidirectional(&node.attributes, &texts, &Tensor::new([texts.len()], indices)?)
 }
 
 /// `CategoryMapper`: maps between the texts and the integers of two parallel lists.
-fn prepare_category_mapper(node: &Node) -> Result<Prepared> {
+fn prepare_category_mapper(node: &GraphNode) -> Result<Prepared> {
     let texts = list(&node.attributes, "cats_strings")?;
     let numbers = list(&node.attributes, "cats_int64s")?;
     bidirectional(&node.attributes, &texts, &numbers)
@@ -130,7 +130,7 @@ fn bidirectional(attributes: &Attributes, texts: &Tensor, numbers: &Tensor) -> R
 }
 
 /// `LabelEncoder` from operator set 2 on: maps a list of keys to a parallel list of values.
-fn prepare_key_values(node: &Node) -> Result<Prepared> {
+fn prepare_key_values(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let one_of = |names: [&str; 4]| {
         let lists = names.iter().filter_map(|name| list(attributes, name).ok());
@@ -204,7 +204,7 @@ fn encode(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 /// Prepares a pair of the categories' lookup table and the number of categories.
-fn prepare_one_hot(node: &Node) -> Result<Prepared> {
+fn prepare_one_hot(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let lists = [list(attributes, "cats_int64s"), list(attributes, "cats_strings")];
     let mut lists = lists.into_iter().flatten().filter(|list| !list.is_empty());
@@ -226,7 +226,7 @@ fn one_hot(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // Three 8-byte words per element: two for its `Option<usize>` index, one for its value as i64.
     call.reserve_scratch(input.len().saturating_mul(3), Dtype::I64)?;
     let categories = match input.data() {
-        Data::String(_) => keys.indices_of(input)?,
+        TensorData::String(_) => keys.indices_of(input)?,
         _ => by_type!(input.data(), [F32 F64 I32 I64], numbers => {
             let integers = numbers.iter().map(|x| x.to_i64()).collect::<Vec<_>>();
             keys.indices_of(&Tensor::new(input.dims(), integers)?)?

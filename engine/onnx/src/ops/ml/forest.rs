@@ -53,7 +53,7 @@ pub(super) enum Test {
 /// A weight that a leaf contributes to a target.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]
-pub(super) struct Vote {
+pub(super) struct LeafVote {
     pub(super) target: usize,
     pub(super) weight: f64,
 }
@@ -72,7 +72,7 @@ stored!(Aggregate [0: Sum, 1: Average, 2: Min, 3: Max]);
 /// The test is `row[feature] <= split`, unless the node's [`Detail`] specifies another kind.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]
-pub(super) struct Node {
+pub(super) struct TreeNode {
     /// Infinite in a leaf, so that a row stays there.
     pub(super) split: f64,
     pub(super) feature: u32,
@@ -80,7 +80,7 @@ pub(super) struct Node {
     pub(super) next: u32,
 }
 
-/// Additional data of a [`Node`], needed for NaNs and for tests other than `AtMost`.
+/// Additional data of a [`TreeNode`], needed for NaNs and for tests other than `AtMost`.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable)]
 #[repr(C)]
 pub(super) struct Detail {
@@ -89,7 +89,7 @@ pub(super) struct Detail {
     pub(super) nan_result: u8,
 }
 
-/// The variant of a [`Test`], whose operand is stored in [`Node::split`] or [`Forest::members`].
+/// The variant of a [`Test`], whose operand is stored in [`TreeNode::split`] or [`Forest::members`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, FromBytes, IntoBytes, Immutable)]
 #[repr(transparent)]
 pub(super) struct TestKind(u8);
@@ -113,14 +113,14 @@ pub(super) struct Tree {
 #[derive(Debug)]
 pub(super) struct Forest {
     pub(super) trees: Buffer<Tree>,
-    pub(super) nodes: Buffer<Node>,
+    pub(super) nodes: Buffer<TreeNode>,
     /// One entry for each of `nodes`.
     pub(super) details: Buffer<Detail>,
     /// `[start, end]` for each of `nodes`: a leaf's range in `votes`, or a branch's in `members`.
     pub(super) ranges: Buffer<[u32; 2]>,
     /// The sorted numbers of each [`Test::Among`], one set after the other.
     pub(super) members: Buffer<f64>,
-    pub(super) votes: Buffer<Vote>,
+    pub(super) votes: Buffer<LeafVote>,
     pub(super) targets: usize,
     /// Minimum number of features of a row; at least 1, because leaves read the first one.
     pub(super) features: usize,
@@ -148,11 +148,11 @@ stored!(Forest {
 /// A [`Forest`] to which trees are still being added. The fields mean the same as there.
 pub(super) struct ForestBuilder {
     trees: Vec<Tree>,
-    nodes: Vec<Node>,
+    nodes: Vec<TreeNode>,
     details: Vec<Detail>,
     ranges: Vec<[u32; 2]>,
     members: Vec<f64>,
-    votes: Vec<Vote>,
+    votes: Vec<LeafVote>,
     targets: usize,
     features: usize,
     max_row_votes: usize,
@@ -161,8 +161,8 @@ pub(super) struct ForestBuilder {
 impl ForestBuilder {
     /// Creates a forest without trees. `votes` are the weights of all leaves that will be added.
     /// No weight may be NaN, which [`Forest::scores`] uses to mark a target without votes.
-    pub(super) fn new(votes: Vec<Vote>, targets: usize) -> Result<Self> {
-        let fits = |vote: &Vote| vote.target < targets && !vote.weight.is_nan();
+    pub(super) fn new(votes: Vec<LeafVote>, targets: usize) -> Result<Self> {
+        let fits = |vote: &LeafVote| vote.target < targets && !vote.weight.is_nan();
         if targets == 0 || !votes.iter().all(fits) {
             let why = format!("a leaf weight is NaN, or a target id is not below {targets}");
             return Err(bad_model(why));
@@ -200,7 +200,7 @@ impl ForestBuilder {
         while let Some(source) = queue.get(at) {
             if at == level_end {
                 level_end = queue.len();
-                tree.depth = tree.depth + 1;
+                tree.depth += 1;
             }
             let spec = describe(*source, to_u32(first + at)?)?;
             is_leaf.push(match spec {
@@ -292,7 +292,7 @@ impl ForestBuilder {
         nan_result: bool,
     ) -> Result<()> {
         let next = to_u32(next)?;
-        self.nodes.push(Node { split, feature, next });
+        self.nodes.push(TreeNode { split, feature, next });
         self.details.push(Detail { kind, nan_result: u8::from(nan_result) });
         Ok(())
     }

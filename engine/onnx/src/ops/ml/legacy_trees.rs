@@ -11,7 +11,7 @@ use crate::attributes::Attributes;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
 use crate::ops::ml::branch::{Mode, branch};
-use crate::ops::ml::forest::{Forest, ForestBuilder, NodeSpec, Vote};
+use crate::ops::ml::forest::{Forest, ForestBuilder, LeafVote, NodeSpec};
 use crate::tensor::by_type;
 
 /// Names of the attributes that list votes: `class_*` in a classifier, `target_*` in a regressor.
@@ -148,7 +148,7 @@ fn votes_of(
     attributes: &Attributes,
     names: &VoteNames,
     nodes: &Nodes<'_>,
-) -> Result<(Vec<Vote>, Vec<usize>)> {
+) -> Result<(Vec<LeafVote>, Vec<usize>)> {
     let list = |name: &str| attributes.int_list(name).unwrap_or_default();
     let trees = list(names.trees);
     let ids = list(names.nodes);
@@ -167,7 +167,7 @@ fn votes_of(
             // A negative target becomes `usize::MAX`, which `ForestBuilder::new` rejects as too large.
             let target = usize::try_from(targets[at]).unwrap_or(usize::MAX);
             let weight = weights[at];
-            votes.push(Vote { target, weight });
+            votes.push(LeafVote { target, weight });
         }
         vote_ends.push(votes.len());
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
 use crate::error::{Result, bad_model, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::kernels::{Matrix, multiply};
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::ops::linear_algebra::product_cost::reserve_products;
@@ -104,7 +104,7 @@ impl Linear {
     }
 }
 
-fn prepare_classifier(node: &Node) -> Result<Prepared> {
+fn prepare_classifier(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_ints", "classlabels_strings")?;
     // As in onnxruntime, the intercepts give the number of scores, so a classifier must have them.
@@ -146,7 +146,7 @@ fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     Ok(vec![select_labels(call, &linear.labels, &predicted)?, Tensor::new(dims, scores)?])
 }
 
-fn prepare_regressor(node: &Node) -> Result<Prepared> {
+fn prepare_regressor(node: &GraphNode) -> Result<Prepared> {
     let targets = to_usize(node.attributes.int("targets").unwrap_or(1))?;
     let unused_labels = Tensor::scalar(0_i64);
     let mut linear = Linear::of(&node.attributes, targets, unused_labels)?;

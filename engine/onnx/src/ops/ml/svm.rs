@@ -10,7 +10,7 @@ use crate::attributes::Attributes;
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::ops::ml::NUMBERS;
 use crate::ops::ml::pairwise_coupling::{probabilities, reserve_matrices};
@@ -75,7 +75,7 @@ struct Classifier {
     sigmoids: Vec<[f32; 2]>,
 }
 
-fn prepare_classifier(node: &Node) -> Result<Prepared> {
+fn prepare_classifier(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_ints", "classlabels_strings")?;
     let counts = attributes.int_list("vectors_per_class").unwrap_or_default();
@@ -195,7 +195,7 @@ struct Regressor {
     one_class: bool,
 }
 
-fn prepare_regressor(node: &Node) -> Result<Prepared> {
+fn prepare_regressor(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let count = to_usize(attributes.int("n_supports").unwrap_or(0))?;
     let coefficients = floats(attributes, "coefficients");
@@ -248,9 +248,9 @@ fn regress(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 #[cfg(test)]
 mod tests {
     use crate::error::ErrorKind;
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
 
-    fn svm(counts: &[i64], coefficients: &[f32], rho: &[f32]) -> Case {
+    fn svm(counts: &[i64], coefficients: &[f32], rho: &[f32]) -> TestNode {
         node("SVMClassifier")
             .ml()
             .outputs(2)

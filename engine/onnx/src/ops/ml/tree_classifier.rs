@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::operator::Prepared;
 use crate::ops::ml::ensemble::scores;
@@ -39,7 +39,7 @@ struct SingleScore {
 stored!(SingleScore { threshold, first_score });
 
 /// Reads the trees and labels at load time.
-pub(super) fn prepare_classifier(node: &Node) -> Result<Prepared> {
+pub(super) fn prepare_classifier(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let labels = labels_of(attributes, "classlabels_int64s", "classlabels_strings")?;
     let transform = Transform::of(attributes)?;
@@ -110,10 +110,10 @@ pub(super) fn classify(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 #[cfg(test)]
 mod tests {
     use crate::error::ErrorKind;
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
 
     /// A classifier whose only tree is a single leaf with `votes` as `(class, weight)`.
-    fn leaf(votes: &[(i64, f32)], transform: &str) -> Case {
+    fn leaf(votes: &[(i64, f32)], transform: &str) -> TestNode {
         let (classes, weights): (Vec<_>, Vec<_>) = votes.iter().copied().unzip();
         node("TreeEnsembleClassifier")
             .ml()
@@ -133,7 +133,7 @@ mod tests {
             .text("post_transform", transform)
     }
 
-    fn predict(case: Case) -> Result<(i64, Vec<f32>), ErrorKind> {
+    fn predict(case: TestNode) -> Result<(i64, Vec<f32>), ErrorKind> {
         let outputs =
             case.run(vec![Some(tensor(&[1, 1], [0.0_f32]))]).map_err(|error| error.kind)?;
         let scores = outputs[1].elements::<f32>().unwrap().to_vec();

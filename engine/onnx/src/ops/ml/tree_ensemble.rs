@@ -12,7 +12,7 @@ use crate::call::to_usize;
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
 use crate::ops::ml::branch::{Mode, branch};
-use crate::ops::ml::forest::{Branch, Forest, ForestBuilder, NodeSpec, Test, Vote};
+use crate::ops::ml::forest::{Branch, Forest, ForestBuilder, LeafVote, NodeSpec, Test};
 use crate::tensor::by_type;
 
 /// The comparisons, indexed by their value in `nodes_modes`.
@@ -31,7 +31,7 @@ pub(super) fn forest_of(attributes: &Attributes, targets: usize) -> Result<Fores
     if leaf_targets.len() != weights.len() {
         return Err(bad_model("the leaf_* attributes differ in length"));
     }
-    let votes = leaf_targets.iter().zip(weights).map(|(target, weight)| Vote {
+    let votes = leaf_targets.iter().zip(weights).map(|(target, weight)| LeafVote {
         // `ForestBuilder::new` rejects a target that is out of range.
         target: usize::try_from(*target).unwrap_or(usize::MAX),
         weight,

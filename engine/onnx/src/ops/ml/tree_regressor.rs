@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::call::{Call, to_usize};
 use crate::convert::Number;
 use crate::error::{Result, bad_model, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::operator::Prepared;
 use crate::ops::ml::ensemble::scores;
@@ -26,7 +26,7 @@ pub(super) struct Regressor {
 stored!(Regressor { forest, aggregate, base, transform });
 
 /// Reads the attributes of `TreeEnsembleRegressor` at load time.
-pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
+pub(super) fn prepare_tree_ensemble_regressor(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let targets = to_usize(attributes.int("n_targets").unwrap_or(0))?;
     let names = VoteNames {
@@ -56,7 +56,7 @@ pub(super) fn prepare_tree_ensemble_regressor(node: &Node) -> Result<Prepared> {
 }
 
 /// Reads the attributes of `TreeEnsemble` at load time.
-pub(super) fn prepare_tree_ensemble(node: &Node) -> Result<Prepared> {
+pub(super) fn prepare_tree_ensemble(node: &GraphNode) -> Result<Prepared> {
     // Both lists are indexed by the integer value of their attribute.
     const TRANSFORMS: [Transform; 5] = [
         Transform::None,

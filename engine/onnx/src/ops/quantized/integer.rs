@@ -19,16 +19,16 @@ use crate::call::Call;
 use crate::convert::Number;
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::kernels::{
     Byte, BytePanels, ByteProduct, ByteRow, ByteStrips, ConvertSums, Matrix, byte_rows, pack_bytes,
     subtract_zero_point,
 };
-use crate::operator::{AttributeSpec, Claim, Kind, Operator, Prepared, attribute, operator};
+use crate::operator::{AttributeSpec, Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::ops::linear_algebra::matmul::Batch;
 use crate::ops::linear_algebra::product_cost::charge_products;
-use crate::shape::{Run, Runs, volume};
+use crate::shape::{StridedSpan, StridedSpans, volume};
 use crate::tensor::by_type;
 use crate::{Buffer, Dtype, Tensor};
 use convolution::{Filters, convolve, pack_filters, quantized_convolve};
@@ -123,7 +123,7 @@ stored!(PackedRight { dims, rows, rows_per_matrix, zeros });
 
 impl PackedRight {
     /// `zeros` has one zero point, or one for each column. Only a single matrix can be `transposed`.
-    fn new(tensor: &Tensor, zeros: &[i16], transposed: bool, claim: Claim<'_>) -> Result<Self> {
+    fn new(tensor: &Tensor, zeros: &[i16], transposed: bool, claim: ReserveFn<'_>) -> Result<Self> {
         let (steps, columns, dims) = match *tensor.dims() {
             [columns, steps] if transposed => (steps, columns, vec![steps, columns]),
             _ if transposed => {
@@ -189,9 +189,9 @@ fn is_transposed(attributes: &Attributes) -> bool {
 
 /// Packs the right operand at load time if it and its zero points are unshared constants.
 fn pack_right(
-    node: &Node,
+    node: &GraphNode,
     constants: &mut [Option<Tensor>],
-    claim: Claim<'_>,
+    claim: ReserveFn<'_>,
     operands: Operands,
 ) -> Prepared {
     let transposed = is_transposed(&node.attributes);
@@ -207,7 +207,7 @@ fn pack_right(
 /// points are not unshared constants, or if the zero points are invalid. `count` maps the operand's
 /// dimensions to its number of columns or filters, each of which may have its own zero point.
 fn constant_zeros(
-    node: &Node,
+    node: &GraphNode,
     constants: &[Option<Tensor>],
     operands: Operands,
     count: impl Fn(&[usize]) -> usize,
@@ -348,8 +348,8 @@ fn batch_positions(batch: &Batch<'_>) -> impl Iterator<Item = [usize; 2]> {
     let strides = [batch.left.batch_strides(&batch.outer), batch.right.batch_strides(&batch.outer)];
     let matrix_len = batch.right.rows * batch.right.columns;
     let columns = batch.left.columns;
-    let runs = Runs::new(&batch.outer, [&strides[0][..], &strides[1][..]]);
-    runs.flat_map(move |Run { at, step, len }| {
+    let runs = StridedSpans::new(&batch.outer, [&strides[0][..], &strides[1][..]]);
+    runs.flat_map(move |StridedSpan { at, step, len }| {
         (0..len).map(move |nth| {
             let row = (at[0] + nth * step[0]).checked_div(columns);
             let matrix = (at[1] + nth * step[1]).checked_div(matrix_len);

@@ -11,9 +11,9 @@ use crate::call::Call;
 use crate::convert::widen;
 use crate::dtype::Types;
 use crate::error::{Result, bad_model, trap, unsupported, unsupported_type};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::kernels::{BlockPanels, BlockShape, Matrix};
-use crate::operator::{Claim, Kind, Operator, Prepared, attribute, operator};
+use crate::operator::{Kind, Operator, Prepared, ReserveFn, attribute, operator};
 use crate::ops::linear_algebra::product_cost::reserve_blockwise_product;
 use crate::{Dtype, Element as _, Tensor};
 
@@ -44,7 +44,7 @@ const BIAS: usize = 5;
 /// Price per 32 bits of packing weights that are not constant.
 const PACK_MILLIFUEL: u64 = 2_000;
 
-fn shape_of(node: &Node) -> Result<BlockShape> {
+fn shape_of(node: &GraphNode) -> Result<BlockShape> {
     let attributes: &Attributes = &node.attributes;
     if has_input(node, G_IDX) {
         return Err(unsupported("g_idx"));
@@ -70,12 +70,12 @@ fn shape_of(node: &Node) -> Result<BlockShape> {
     Ok(BlockShape { steps: size("K")?, columns: size("N")?, bits, block })
 }
 
-fn has_input(node: &Node, at: usize) -> bool {
+fn has_input(node: &GraphNode, at: usize) -> bool {
     node.inputs.get(at).is_some_and(Option::is_some)
 }
 
 /// Packs the weights at load time, if numbers, scales and zero points are all constants.
-fn pack(node: &Node, constants: &mut [Option<Tensor>], claim: Claim<'_>) -> Prepared {
+fn pack(node: &GraphNode, constants: &mut [Option<Tensor>], claim: ReserveFn<'_>) -> Prepared {
     let [_, numbers, Some(scales), rest @ ..] = constants else { return None };
     let zeros = match has_input(node, ZERO_POINTS) {
         true => Some(rest.first()?.as_ref()?),
@@ -93,7 +93,7 @@ fn packed(
     numbers: &mut Option<Tensor>,
     scales: &Tensor,
     zeros: Option<&Tensor>,
-    claim: Claim<'_>,
+    claim: ReserveFn<'_>,
 ) -> Result<BlockPanels> {
     let bytes = numbers.as_ref().ok_or_else(|| bad_model("B is missing"))?;
     let blocks = shape.columns * shape.blocks();
@@ -178,11 +178,11 @@ fn multiply(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
     /// One column of 16 weights with 2 bits each.
-    fn product() -> Case {
+    fn product() -> TestNode {
         let case = node("MatMulNBits").domain("com.microsoft");
         case.int("K", 16).int("N", 1).int("bits", 2)
     }

@@ -14,7 +14,7 @@ pub(crate) const OPERATORS: &[Operator] = &[
 ];
 
 /// Expands `MatMulIntegerToFloat` or, if `dynamic`, `DynamicQuantizeMatMul`, which first quantises its left operand.
-fn matmul_8_bits(node: &proto::Node, dynamic: bool) -> proto::Function {
+fn matmul_8_bits(node: &proto::NodeProto, dynamic: bool) -> proto::FunctionProto {
     let mut body = Expansion::default();
     let (inputs, bias_at) = if dynamic {
         body.add("DynamicQuantizeLinear", "x", "a a_scale a_zero", &[]);

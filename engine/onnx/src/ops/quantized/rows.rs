@@ -6,7 +6,7 @@ use super::scales::Blocks;
 use crate::call::Call;
 use crate::dtype::Types;
 use crate::error::{Result, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::kernels::BlockPanels;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::ops::indexing::gather::gather_slices;
@@ -40,7 +40,7 @@ const PACKED_BYTE_MILLIFUEL: u64 = 2_000;
 /// Price of finding such a row.
 const PACKED_ROW_MILLIFUEL: u64 = 50_000;
 
-fn check_axes(node: &Node) -> Result<()> {
+fn check_axes(node: &GraphNode) -> Result<()> {
     let axes = ["gather_axis", "quantize_axis"].map(|name| node.attributes.int(name));
     // The table must be gathered along its first axis and quantised along its second.
     if !matches!(axes, [None | Some(0 | -2), None | Some(1 | -1)]) {
@@ -123,16 +123,16 @@ fn unpacked(call: &Call<'_>, rows: &Tensor, width: usize) -> Result<Tensor> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
     use crate::{ErrorKind, Tensor};
 
-    fn rows() -> Case {
+    fn rows() -> TestNode {
         node("GatherBlockQuantized").domain("com.microsoft")
     }
 
     /// Gathers the second of two rows. Each row is one block; the second has the scale 0.5.
     fn gather_second_row(
-        case: Case,
+        case: TestNode,
         table: Tensor,
         zeros: Option<Tensor>,
     ) -> Result<Tensor, ErrorKind> {
@@ -160,7 +160,8 @@ mod tests {
     #[test]
     fn unsupported_bits_axes_and_shapes_are_rejected() {
         let table = |dims: &[usize]| tensor(dims, [0_u8; 4]);
-        let kind = |case: Case, table: Tensor| gather_second_row(case, table, None).unwrap_err();
+        let kind =
+            |case: TestNode, table: Tensor| gather_second_row(case, table, None).unwrap_err();
         let unsupported = ErrorKind::UnsupportedOperator;
         assert_eq!(kind(rows().int("bits", 2), table(&[2, 2])), unsupported);
         let columns = rows().int("gather_axis", 1);

@@ -8,7 +8,7 @@ use crate::error::{Result, trap, unsupported_type};
 use crate::image::stored;
 use crate::kernels::{BytePanels, ByteProduct, ByteRow, ByteStrips, Matrix, byte_rows, pack_bytes};
 use crate::math::nearest;
-use crate::operator::Claim;
+use crate::operator::ReserveFn;
 use crate::ops::quantized::integer::stored_zeros;
 use crate::ops::quantized::quantize::scale_for_range;
 use crate::tensor::by_type;
@@ -66,7 +66,7 @@ pub(super) fn pack_quantized(
     at: usize,
     _: Cell,
     inputs: Inputs<'_, '_>,
-    claim: Claim<'_>,
+    claim: ReserveFn<'_>,
 ) -> Result<Weights<f32>> {
     let scale_at = if at == W { W_SCALE } else { W_SCALE + 2 };
     let weights = inputs(at)?;

@@ -7,7 +7,7 @@ use crate::error::{Result, trap};
 use crate::image::stored;
 use crate::kernels::{Matrix, MatrixElement, Panels, multiply, multiply_packed};
 use crate::math::Real;
-use crate::operator::Claim;
+use crate::operator::ReserveFn;
 use crate::{Dtype, Tensor};
 
 /// Positions of a layer's inputs, with the standard's names: the weights of the inputs and of the state,
@@ -31,13 +31,13 @@ pub(super) trait StateElement: Real + MatrixElement {
     type Packed: PackedMatrix<Self>;
 
     /// Packs the transpose of a matrix.
-    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed>;
+    fn transposed(matrix: Matrix<'_, Self>, claim: ReserveFn<'_>) -> Result<Self::Packed>;
 }
 
 impl StateElement for f32 {
     type Packed = PackedForF32;
 
-    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed> {
+    fn transposed(matrix: Matrix<'_, Self>, claim: ReserveFn<'_>) -> Result<Self::Packed> {
         claim(Panels::elements(matrix.columns, matrix.rows), Dtype::F32)?;
         Ok(PackedForF32::Floats(Panels::new(matrix.transposed())))
     }
@@ -63,7 +63,7 @@ impl PackedMatrix<f32> for PackedForF32 {
 impl StateElement for f64 {
     type Packed = RowMajor;
 
-    fn transposed(matrix: Matrix<'_, Self>, claim: Claim<'_>) -> Result<Self::Packed> {
+    fn transposed(matrix: Matrix<'_, Self>, claim: ReserveFn<'_>) -> Result<Self::Packed> {
         claim(matrix.rows.saturating_mul(matrix.columns), Dtype::F64)?;
         let rows = matrix.data.chunks_exact(matrix.columns.max(1)).take(matrix.rows);
         let by_column = (0..matrix.columns).flat_map(|at| rows.clone().map(move |row| row[at]));
@@ -106,7 +106,7 @@ pub(super) type LayerWeights<T> = [Option<Weights<T>>; 2];
 pub(super) type Inputs<'a, 't> = &'a dyn Fn(usize) -> Result<&'t Tensor>;
 
 /// Packs the weights at the position [`W`] or [`R`].
-pub(super) type Pack<T> = fn(usize, Cell, Inputs<'_, '_>, Claim<'_>) -> Result<Weights<T>>;
+pub(super) type Pack<T> = fn(usize, Cell, Inputs<'_, '_>, ReserveFn<'_>) -> Result<Weights<T>>;
 
 impl<T: StateElement> Weights<T> {
     /// Packs the floating-point weights at input position `at`, which is `W` or `R`.
@@ -114,7 +114,7 @@ impl<T: StateElement> Weights<T> {
         at: usize,
         cell: Cell,
         inputs: Inputs<'_, '_>,
-        claim: Claim<'_>,
+        claim: ReserveFn<'_>,
     ) -> Result<Self> {
         let weights = inputs(at)?;
         let elements = weights.elements::<T>()?;

@@ -9,7 +9,7 @@ use crate::error::{Result, bad_model, trap, unsupported};
 use crate::kernels::{change_lines, sum_of, vectorised};
 use crate::operator::{AttributeSpec, Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::{Lines, broadcast, broadcast_strides, gather, normalize_axis, volume};
-use crate::tensor::{Data, by_type, unshared};
+use crate::tensor::{TensorData, by_type, unshared};
 use crate::{Dtype, Tensor};
 
 use super::merged_axes::{marked_axes, merge_axes, unmerged_strides};
@@ -81,7 +81,7 @@ pub(crate) fn in_f32(call: &mut Call<'_>, like: usize, run: OperatorFn) -> Resul
         };
         call.reserve_scratch(input.len(), Dtype::F32)?;
         call.inputs[at] = Some(match input.data() {
-            Data::F64(elements) => Tensor::new(input.dims(), converted::<_, f32>(elements))?,
+            TensorData::F64(elements) => Tensor::new(input.dims(), converted::<_, f32>(elements))?,
             _ => widen(input)?,
         });
     }

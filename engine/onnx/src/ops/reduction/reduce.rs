@@ -11,7 +11,7 @@ use crate::kernels::{fold_lines, read_lines};
 use crate::math::Real;
 use crate::operator::{AttributeSpec, Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::Lines;
-use crate::tensor::{Data, Element, by_type};
+use crate::tensor::{Element, TensorData, by_type};
 use crate::{Dtype, Tensor};
 
 use super::merged_axes::{charge_folds, marked_axes, merge_axes};
@@ -93,7 +93,7 @@ fn sum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn mean(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn mean<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn mean<T: Number>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let mut sums = fold_lines(elements, lines, T::default(), |x| x, T::plus);
         let count = T::from_i64(to_i64(lines.length)?);
         for sum in &mut sums {
@@ -108,23 +108,23 @@ fn mean(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn max(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn max<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn max<T: Number>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let lowest = T::from_f64(f64::NEG_INFINITY);
         wrap(fold_lines(elements, lines, lowest, |x| x, T::larger))
     }
     reduce(call, |data, lines| match data {
-        Data::Bool(elements) => wrap(fold_lines(elements, lines, false, |x| x, |a, b| a | b)),
+        TensorData::Bool(elements) => wrap(fold_lines(elements, lines, false, |x| x, |a, b| a | b)),
         data => by_type!(data, [F32 F64 I32 I64 U32 U64 I8 U8], elements => max(elements, lines)),
     })
 }
 
 fn min(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn min<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn min<T: Number>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let highest = T::from_f64(f64::INFINITY);
         wrap(fold_lines(elements, lines, highest, |x| x, T::smaller))
     }
     reduce(call, |data, lines| match data {
-        Data::Bool(elements) => wrap(fold_lines(elements, lines, true, |x| x, |a, b| a & b)),
+        TensorData::Bool(elements) => wrap(fold_lines(elements, lines, true, |x| x, |a, b| a & b)),
         data => by_type!(data, [F32 F64 I32 I64 U32 U64 I8 U8], elements => min(elements, lines)),
     })
 }
@@ -138,7 +138,7 @@ fn product(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn l1(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn l1<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn l1<T: Number>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let zero = T::default();
         let absolute = |x: T| if x < zero { zero.minus(x) } else { x };
         wrap(fold_lines(elements, lines, zero, absolute, T::plus))
@@ -151,7 +151,7 @@ fn l1(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 
 /// The sum of squares is computed in f64: it can overflow f32 where the root does not.
 fn l2(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn l2<T: Number>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn l2<T: Number>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let square = |x: T| x.to_f64() * x.to_f64();
         let sums = fold_lines(elements, lines, 0.0, square, f64::plus);
         wrap(sums.iter().map(|sum| T::from_f64(sum.sqrt())).collect())
@@ -172,7 +172,7 @@ fn sum_square(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn log_sum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn log_sum<T: Real>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn log_sum<T: Real>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let sums = fold_lines(elements, lines, T::default(), |x| x, T::plus);
         wrap(sums.into_iter().map(T::log).collect())
     }
@@ -180,7 +180,7 @@ fn log_sum(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 }
 
 fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
-    fn log_sum_exp<T: Real>(elements: &[T], lines: Lines) -> Result<Data> {
+    fn log_sum_exp<T: Real>(elements: &[T], lines: Lines) -> Result<TensorData> {
         let mut out = Vec::with_capacity(lines.count());
         read_lines(elements, lines, |line| {
             let largest = largest(line);
@@ -203,12 +203,15 @@ fn log_sum_exp(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     })
 }
 
-fn wrap<T: Element>(elements: Vec<T>) -> Result<Data> {
+fn wrap<T: Element>(elements: Vec<T>) -> Result<TensorData> {
     Ok(T::wrap(elements.into()))
 }
 
 /// Reduces the first input along the node's axes. `f` returns one value for each line.
-fn reduce(call: &Call<'_>, f: impl FnOnce(&Data, Lines) -> Result<Data>) -> Result<Vec<Tensor>> {
+fn reduce(
+    call: &Call<'_>,
+    f: impl FnOnce(&TensorData, Lines) -> Result<TensorData>,
+) -> Result<Vec<Tensor>> {
     let input = call.input(0)?;
     let reduced = reduced_axes(call, input.rank())?;
     let keep = call.flag("keepdims", true);

@@ -7,7 +7,7 @@ use crate::kernels::{change_lines, fold, sum_of, vectorised};
 use crate::math::Real;
 use crate::operator::{AttributeSpec, Kind, Operator, OperatorFn, attribute, operator};
 use crate::shape::{Lines, normalize_axis};
-use crate::tensor::{Data, unshared};
+use crate::tensor::{TensorData, unshared};
 use crate::{Dtype, Tensor};
 
 use super::top_k::arg_max;
@@ -70,12 +70,12 @@ fn change_lines_of_opset(
     call.reserve_scratch(lines.scratch_elements().saturating_add(lines.length), input.dtype())?;
     let (dims, data) = input.into_parts();
     match data {
-        Data::F32(elements) => {
+        TensorData::F32(elements) => {
             let mut elements = unshared(elements);
             change_lines(&mut elements, lines, on_f32);
             Ok(vec![Tensor::new(dims, elements)?])
         }
-        Data::F64(elements) => {
+        TensorData::F64(elements) => {
             let mut elements = unshared(elements);
             change_lines(&mut elements, lines, on_f64);
             Ok(vec![Tensor::new(dims, elements)?])

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::nan::canonicalize_nans;
 use crate::operator::{Kind, Operator, attribute, operator};
 use crate::tensor::by_type;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 pub(crate) const OPERATORS: &[Operator] = &[operator("MurmurHash3", hash)
     .microsoft()
@@ -37,7 +37,7 @@ fn hash(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // Hash all NaNs alike, because the bits of a NaN depend on the processor that computed it.
     let input = canonicalize_nans(input)?;
     let hashes: Vec<u32> = match input.data() {
-        Data::String(texts) => {
+        TensorData::String(texts) => {
             let hashes = texts.iter().map(|text| murmur3_32(text.as_bytes(), seed));
             hashes.collect()
         }

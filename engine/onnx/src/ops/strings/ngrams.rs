@@ -10,7 +10,7 @@ use crate::attributes::Attributes;
 use crate::call::{BYTE_MILLIFUEL, Call, to_usize};
 use crate::dtype::{STRING, Types};
 use crate::error::{Result, bad_model, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::ops::lookup::Lookup;
 use crate::{Dtype, Tensor};
@@ -55,7 +55,7 @@ struct Vocabulary {
     ignores_repeats: bool,
 }
 
-fn prepare_vocabulary(node: &Node) -> Result<Prepared> {
+fn prepare_vocabulary(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let pool = pool_of(attributes)?;
     let items = Lookup::new(&pool)?;
@@ -215,9 +215,9 @@ impl Vocabulary {
 #[cfg(test)]
 mod tests {
     use crate::error::ErrorKind;
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
 
-    fn vectorizer(indexes: &[i64]) -> Case {
+    fn vectorizer(indexes: &[i64]) -> TestNode {
         node("TfIdfVectorizer")
             .text("mode", "TFIDF")
             .int("min_gram_length", 1)

@@ -8,7 +8,7 @@ use super::tokens::READ_BYTE_MILLIFUEL;
 use crate::call::Call;
 use crate::dtype::STRING;
 use crate::error::{Result, trap, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::shape::{broadcast, broadcast_strides, gather};
 use crate::{Dtype, Tensor};
@@ -61,7 +61,7 @@ struct StopWords {
 
 /// Builds the stop word set at load time. Only the C and US English locales are accepted, because
 /// case conversion uses Unicode's locale-independent rules.
-fn prepare_stop_words(node: &Node) -> Result<Prepared> {
+fn prepare_stop_words(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let locale = attributes.text("locale").unwrap_or("en_US");
     if !["", "C", "C.UTF-8", "en_US", "en_US.UTF-8", "en-US"].contains(&locale) {

@@ -9,7 +9,7 @@ use super::char_set::CharSet;
 use crate::call::{BYTE_MILLIFUEL, Call, TEXT_MILLIFUEL, to_i64, to_usize};
 use crate::dtype::STRING;
 use crate::error::{Result, bad_model, unsupported};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::operator::{Kind, Operator, Prepared, attribute, operator};
 use crate::{Dtype, Tensor};
 
@@ -136,7 +136,7 @@ struct TokenizerSettings {
 }
 
 /// Parses the attribute `tokenexp` or `separators` into [`TokenizerSettings`] at load time.
-fn prepare_tokenizer(node: &Node) -> Result<Prepared> {
+fn prepare_tokenizer(node: &GraphNode) -> Result<Prepared> {
     let attributes = &node.attributes;
     let separators = attributes.text_list("separators").unwrap_or_default();
     let all = CharSet::all;
@@ -220,9 +220,9 @@ fn tokenize(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 #[cfg(test)]
 mod tests {
     use crate::error::ErrorKind;
-    use crate::testing::{Case, node, tensor};
+    use crate::testing::{TestNode, node, tensor};
 
-    fn parts(case: Case, texts: &[&str]) -> Result<Vec<String>, ErrorKind> {
+    fn parts(case: TestNode, texts: &[&str]) -> Result<Vec<String>, ErrorKind> {
         let texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
         let outputs =
             case.run(vec![Some(tensor(&[texts.len()], texts))]).map_err(|error| error.kind)?;

@@ -1,6 +1,6 @@
 //! The parser and the grammar agree on each family's syntax. `$` stands for the control token `[CALLS]`.
 
-use palisade_constraint::{Automaton, Budget, State};
+use palisade_constraint::{Automaton, AutomatonState, ConstraintBudget};
 
 use super::*;
 
@@ -54,7 +54,9 @@ fn allows(automaton: &Automaton, text: &str) -> bool {
         b'$' => automaton.after_control(state, CALLS),
         _ => automaton.after_byte(state, byte),
     };
-    text.bytes().try_fold(State::default(), step).is_some_and(|state| automaton.can_end(state))
+    text.bytes()
+        .try_fold(AutomatonState::default(), step)
+        .is_some_and(|state| automaton.can_end(state))
 }
 
 fn write(syntax: &CallSyntax, calls: &[(&str, &str)]) -> String {
@@ -112,7 +114,10 @@ fn each_choice_allows_only_what_it_promises() {
         .map(|(name, tools, format)| {
             (
                 name,
-                constraint(&tools, &syntax, format).unwrap().compile(&Budget::default()).unwrap(),
+                constraint(&tools, &syntax, format)
+                    .unwrap()
+                    .compile(&ConstraintBudget::default())
+                    .unwrap(),
             )
         });
         let invalid = write(&syntax, &[("f", r#"{"x": 1}"#)]);

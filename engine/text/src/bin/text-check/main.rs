@@ -7,7 +7,7 @@ mod unicode;
 
 use std::error::Error;
 
-use palisade_text::fuzz::Case;
+use palisade_text::fuzz::FuzzCase;
 
 const USAGE: &str = "usage: text-check fuzz FIRST LAST | unicode | measure TOKENIZER [TEMPLATE]";
 
@@ -21,7 +21,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         ["fuzz", first, last] => {
             for seed in first.parse()?..=last.parse()? {
-                let outcome = Case::hostile(seed).run();
+                let outcome = FuzzCase::hostile(seed).run();
                 println!("{seed} {} {}", outcome.digest, outcome.codes.join(" "));
             }
             println!("{}", palisade_text::conformance_lines().join("\n"));

@@ -3,8 +3,10 @@
 use std::error::Error;
 use std::fs;
 
-use palisade_requests::{Chat, Function, Message, Prompt, Role, Side, ToolChoice, Tools, Truncate};
-use palisade_text::{Limit, Meter, Text, TextFiles, TextSettings};
+use palisade_requests::{
+    Chat, Function, Message, MessageRole, Prompt, Side, ToolChoice, Tools, Truncate,
+};
+use palisade_text::{Meter, Text, TextFiles, TextSettings, TokenLimit};
 
 /// The sandbox allows 5, and validators may be slower than this host.
 const NS_PER_FUEL_MAX: f64 = 3.0;
@@ -47,7 +49,7 @@ pub(crate) fn run(tokenizer: &str, template: Option<&str>) -> Result<(), Box<dyn
     let text = text.ok_or("the image is damaged")?;
     report("open", ns, text.setup_fuel(), image.len());
     let truncate = Some(Truncate { tokens: 512, side: Side::Left });
-    let limit = Limit { tokens_max: 512, truncate, second_tokens: None };
+    let limit = TokenLimit { tokens_max: 512, truncate, second_tokens: None };
     for (name, prompt) in if template.is_some() { chats()? } else { texts(&text) } {
         let bytes = serde_json::to_vec(&prompt)?.len();
         let mut meter = Meter::new(1 << 31, 1 << 28);
@@ -95,7 +97,7 @@ fn texts(text: &Text<'_>) -> Vec<(&'static str, Prompt)> {
 
 fn chats() -> serde_json::Result<Vec<(&'static str, Prompt)>> {
     let chat = |count, text: &str| {
-        let roles = [Role::User, Role::Assistant].into_iter().cycle().take(count);
+        let roles = [MessageRole::User, MessageRole::Assistant].into_iter().cycle().take(count);
         Chat::from(Vec::from_iter(roles.map(|role| Message::new(role, text))))
     };
     let tool = |count, value: &str| -> serde_json::Result<Chat> {

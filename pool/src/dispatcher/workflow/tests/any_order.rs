@@ -13,7 +13,7 @@ proptest! {
     fn every_seat_ends_once_without_blame(
         steps in prop::collection::vec((0..9, 0..4_u8, 0..SEATS), 0..80),
     ) {
-        let mut pool = Pool::new(4, SEATS);
+        let mut pool = DispatchHarness::new(4, SEATS);
         let mut granted = BTreeSet::new();
         for (action, worker, number) in steps {
             let job = job(number);
@@ -23,11 +23,11 @@ proptest! {
                 3 => _ = pool.ask(worker, finish(number)),
                 4 => _ = pool.ask(worker, Ask::Decline { job, reason }),
                 5 => _ = pool.workers.remove(&worker),
-                6 => _ = pool.urge(&[number]),
+                6 => _ = pool.make_urgent(&[number]),
                 7 => pool.wait(LEASE_MS),
                 _ => {
                     let reply = pool.ask(worker, Ask::Read { file: FileId::Input(job), offset: 0, length: 1 });
-                    let is_read = matches!(reply, Reply::Chunk { .. });
+                    let is_read = matches!(reply, NodeReply::Chunk { .. });
                     prop_assert!(!is_read || granted.contains(&(worker, number)));
                 }
             }

@@ -8,9 +8,9 @@ const NO_WORKERS: Option<HostStatus> = Some(HostStatus::Unavailable(UnavailableR
 
 #[test]
 fn a_node_without_workers_is_unavailable_and_declines_its_seats() {
-    let starting = Pool::starting(1).workflow;
+    let starting = DispatchHarness::starting(1).workflow;
     assert_eq!((starting.host_status(), starting.offer()), (None, None));
-    let mut pool = Pool::new(1, 2);
+    let mut pool = DispatchHarness::new(1, 2);
     pool.claim(0, 0);
     pool.workers.clear();
     pool.wait(SILENCE_MS - TICK_MS);
@@ -22,7 +22,7 @@ fn a_node_without_workers_is_unavailable_and_declines_its_seats() {
 
 #[test]
 fn the_last_worker_finishes_its_run_while_it_drains() {
-    let mut pool = Pool::new(1, 1);
+    let mut pool = DispatchHarness::new(1, 1);
     pool.claim(0, 0);
     pool.worker(0).slots = 0;
     pool.wait(3 * SILENCE_MS);
@@ -32,13 +32,13 @@ fn the_last_worker_finishes_its_run_while_it_drains() {
 
 #[test]
 fn a_worker_with_another_digest_gets_nothing_and_is_logged_once() {
-    let mut pool = Pool::new(1, 2);
+    let mut pool = DispatchHarness::new(1, 2);
     let required = Digest([8; 32]);
     pool.claim(0, 0);
     pool.require(required, &[(model(), 1)]);
     pool.ask(0, finish(0));
     assert!(!pool.claim(0, 1) && pool.ends().is_empty());
-    let refused = Reply::Refused(Refusal::NotConforming { required });
+    let refused = NodeReply::Refused(WorkerRefusal::NotConforming { required });
     assert_eq!(pool.ask(0, Ask::Heartbeat(heartbeat())), refused);
     pool.wait(SILENCE_MS);
     assert_eq!(pool.workflow.host_status(), NO_WORKERS);
@@ -47,7 +47,7 @@ fn a_worker_with_another_digest_gets_nothing_and_is_logged_once() {
 
 #[test]
 fn hosts_follow_the_slots_of_warm_workers_that_have_a_model() {
-    let mut pool = Pool::new(1, 1);
+    let mut pool = DispatchHarness::new(1, 1);
     pool.worker(2).models = Some(Vec::new());
     for (slots, is_warm, ms, hosts) in [
         (4, false, 5_000, 1),
@@ -57,7 +57,7 @@ fn hosts_follow_the_slots_of_warm_workers_that_have_a_model() {
         (500, true, 2_000, HOSTS_MAX),
         (0, true, 2_000, 1),
     ] {
-        *pool.worker(1) = Heartbeat { slots, is_warm, ..heartbeat() };
+        *pool.worker(1) = WorkerHeartbeat { slots, is_warm, ..heartbeat() };
         pool.wait(ms);
         assert_eq!(pool.workflow.offer().unwrap().hosts, hosts, "{slots} slots for {ms} ms");
     }
@@ -65,7 +65,7 @@ fn hosts_follow_the_slots_of_warm_workers_that_have_a_model() {
 
 #[test]
 fn the_catalog_lists_the_most_used_model_first_and_is_sent_once() {
-    let mut pool = Pool::new(1, 1);
+    let mut pool = DispatchHarness::new(1, 1);
     let [long, short] = [1, 2].map(|byte| Digest([byte; 32]));
     pool.require(CONFORMANCE, &[(long, 5), (short, 1), (model(), 9)]);
     let catalog = pool.welcome(0).catalog.unwrap();

@@ -6,25 +6,25 @@ use super::*;
 
 #[test]
 fn only_a_holder_reads_and_ends_a_seat_and_retries_change_nothing() {
-    let mut pool = Pool::new(2, 1);
+    let mut pool = DispatchHarness::new(2, 1);
     assert!(pool.claim(0, 0) && pool.claim(0, 0));
     let read = Ask::Read { file: FileId::Input(job(0)), offset: 0, length: 1 };
-    assert!(matches!(pool.ask(0, read.clone()), Reply::Chunk { .. }));
+    assert!(matches!(pool.ask(0, read.clone()), NodeReply::Chunk { .. }));
     for ask in [read.clone(), finish(0)] {
-        assert_eq!(pool.ask(1, ask), Reply::Refused(Refusal::NotHolder));
+        assert_eq!(pool.ask(1, ask), NodeReply::Refused(WorkerRefusal::NotHolder));
     }
     pool.ask(1, Ask::Decline { job: job(0), reason: CpuLimit });
     for ask in [finish(0), finish(0), Ask::Claim(job(0))] {
-        assert_eq!(pool.ask(0, ask), Reply::Closed);
+        assert_eq!(pool.ask(0, ask), NodeReply::Closed);
     }
-    assert_eq!(pool.ask(0, read), Reply::Closed);
+    assert_eq!(pool.ask(0, read), NodeReply::Closed);
     assert_eq!(pool.ends(), [(0, None)]);
     assert_eq!(pool.workflow.status().redeliveries, 0);
 }
 
 #[test]
 fn three_lost_workers_end_a_seat() {
-    let mut pool = Pool::new(4, 1);
+    let mut pool = DispatchHarness::new(4, 1);
     for worker in 0..3 {
         assert!(pool.claim(worker, 0));
         pool.workers.remove(&worker);
@@ -42,7 +42,7 @@ fn only_a_measurement_of_the_sandbox_blames_the_job() {
         (InputMissing, 2, None),
         (InputMissing, 1, Some(Unavailable)),
     ] {
-        let mut pool = Pool::new(workers, 1);
+        let mut pool = DispatchHarness::new(workers, 1);
         pool.claim(0, 0);
         pool.ask(0, Ask::Decline { job: job(0), reason });
         assert!(!pool.claim(0, 0));
@@ -54,7 +54,7 @@ fn only_a_measurement_of_the_sandbox_blames_the_job() {
 
 #[test]
 fn only_waiting_seats_are_published_again_and_a_claim_survives_an_outage_of_the_broker() {
-    let mut pool = Pool::new(2, 3);
+    let mut pool = DispatchHarness::new(2, 3);
     pool.claim(0, 0);
     pool.wait(REPUBLISH_MS);
     assert_eq!(tickets(&pool.log), [0, 1, 2, 1, 2]);
@@ -66,10 +66,10 @@ fn only_waiting_seats_are_published_again_and_a_claim_survives_an_outage_of_the_
 
 #[test]
 fn a_restarted_node_adopts_the_runs_of_seats_that_are_still_open() {
-    let mut pool = Pool::starting(1);
+    let mut pool = DispatchHarness::starting(1);
     pool.worker(0).seats = vec![job(0), job(1)];
     pool.run(order(0));
-    assert_eq!(pool.ask(0, finish(0)), Reply::Busy);
+    assert_eq!(pool.ask(0, finish(0)), NodeReply::Busy);
     assert_eq!(pool.welcome(0).stop, [job(1)]);
     pool.ask(0, finish(0));
     assert_eq!(pool.ends(), [(0, None)]);
@@ -77,7 +77,7 @@ fn a_restarted_node_adopts_the_runs_of_seats_that_are_still_open() {
 
 #[test]
 fn a_seat_whose_model_no_worker_gets_blocks_no_other() {
-    let mut pool = Pool::new(1, 0);
+    let mut pool = DispatchHarness::new(1, 0);
     let mut other = order(0);
     other.spec.model.file_bytes = 2;
     pool.run(other);
@@ -89,7 +89,7 @@ fn a_seat_whose_model_no_worker_gets_blocks_no_other() {
 
 #[test]
 fn a_waiting_long_job_gets_one_trial_and_other_clients_go_first_after_a_failed_one() {
-    let mut pool = Pool::new(1, 0);
+    let mut pool = DispatchHarness::new(1, 0);
     for number in 0..13 {
         let client = Address([number / 12; 20]);
         pool.run(RunOrder { lane: Lane::Long, client, ..order(number) });
@@ -100,7 +100,7 @@ fn a_waiting_long_job_gets_one_trial_and_other_clients_go_first_after_a_failed_o
     pool.step(Input::Tick);
     for number in [0, 12] {
         assert!(pool.claim(0, number));
-        assert_eq!(pool.ask(0, Ask::GiveBack(job(number))), Reply::HandBack);
+        assert_eq!(pool.ask(0, Ask::GiveBack(job(number))), NodeReply::HandBack);
     }
     assert_eq!(tickets(&pool.log), [0, 12, 1]);
 }

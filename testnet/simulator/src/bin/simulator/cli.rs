@@ -2,8 +2,8 @@
 
 use clap::{Parser, ValueEnum};
 use palisade_protocol::limits::VALIDATORS_MAX;
-use palisade_simulator::Profile;
-use palisade_simulator::economics::Part;
+use palisade_simulator::FaultProfile;
+use palisade_simulator::economics::EconomicsPart;
 
 /// Run simulated clusters with injected faults and check their invariants.
 #[derive(Debug, Parser)]
@@ -25,7 +25,7 @@ pub(crate) struct Args {
     pub(crate) heights: u64,
     /// Kinds of faults to inject.
     #[arg(long, default_value = "mixed", value_enum)]
-    pub(crate) profile: Profile,
+    pub(crate) profile: FaultProfile,
     /// Layers to run: consensus alone, with the ledger, or both.
     #[arg(long, default_value = "both", value_enum)]
     pub(crate) layer: LayerChoice,
@@ -51,18 +51,18 @@ pub(crate) struct Args {
     pub(crate) throughput: bool,
     /// Measure only these parts of the economics report, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',', requires = "economics")]
-    pub(crate) part: Vec<Part>,
+    pub(crate) part: Vec<EconomicsPart>,
     /// Number of jobs per strategy, split into 20 batches.
     #[arg(long, default_value_t = 160, requires = "economics")]
     #[arg(value_parser = clap::value_parser!(u64).range(20..=20_000))]
     pub(crate) jobs: u64,
     /// Output format of the report.
     #[arg(long, value_enum, default_value_t, value_name = "FMT")]
-    pub(crate) output: Output,
+    pub(crate) output: OutputFormat,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(crate) enum Output {
+pub(crate) enum OutputFormat {
     #[default]
     Human,
     /// A single JSON document at the end.

@@ -17,12 +17,12 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
 use palisade_simulator::economics::{self, EconomicsArgs};
 use palisade_simulator::{
-    Collusion, Profile, Setup, Signatures, SimulationOutcome, Tracing, run_consensus_layer,
-    run_consortium, run_ledger_layer,
+    Collusion, FaultProfile, Signatures, SimulationOutcome, SimulationSetup, Tracing,
+    run_consensus_layer, run_consortium, run_ledger_layer,
 };
 use serde::Serialize;
 
-use cli::{Args, LayerChoice, Output};
+use cli::{Args, LayerChoice, OutputFormat};
 
 const EXIT_VIOLATION: u8 = 8;
 const EXIT_INTERRUPTED: u8 = 130;
@@ -31,35 +31,35 @@ const THROUGHPUT_BLOCKS: u64 = 40;
 
 /// A kind of simulation: layer 1 runs consensus alone, and layer 2 runs it with the ledger.
 #[derive(Debug, Clone, Copy)]
-struct Layer {
+struct SimulationLayer {
     name: &'static str,
-    run: fn(u64, Setup, Tracing) -> SimulationOutcome,
+    run: fn(u64, SimulationSetup, Tracing) -> SimulationOutcome,
 }
 
-const CONSENSUS_LAYER: Layer = Layer { name: "1", run: run_consensus_layer };
-const LEDGER_LAYER: Layer = Layer { name: "2", run: run_ledger_layer };
-const CONSORTIUM: Layer = Layer {
+const CONSENSUS_LAYER: SimulationLayer = SimulationLayer { name: "1", run: run_consensus_layer };
+const LEDGER_LAYER: SimulationLayer = SimulationLayer { name: "2", run: run_ledger_layer };
+const CONSORTIUM: SimulationLayer = SimulationLayer {
     name: "consortium",
     run: |seed, setup, tracing| run_consortium(seed, setup.signatures, tracing),
 };
 
 /// The requested runs: every seed in every layer.
 #[derive(Debug)]
-struct Runs {
+struct RequestedRuns {
     seeds: Range<u64>,
-    setup: Setup,
-    layers: Vec<Layer>,
+    setup: SimulationSetup,
+    layers: Vec<SimulationLayer>,
     threads: u16,
 }
 
-impl Runs {
+impl RequestedRuns {
     fn new(args: &Args) -> Self {
         let single = args.seed.map(|seed| seed..seed.saturating_add(1));
         let multiple = args.seeds.as_ref().map(|range| range.0.clone());
         Self {
             // clap requires either `--seed` or `--seeds`, so the default is never used.
             seeds: single.or(multiple).unwrap_or(0..1),
-            setup: Setup {
+            setup: SimulationSetup {
                 nodes: args.nodes,
                 heights: args.heights,
                 profile: args.profile,
@@ -100,7 +100,7 @@ impl Runs {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    if args.profile == Profile::Collusion && args.nodes != Collusion::VALIDATORS {
+    if args.profile == FaultProfile::Collusion && args.nodes != Collusion::VALIDATORS {
         let text = format!("--profile collusion needs --n {}", Collusion::VALIDATORS);
         Args::command().error(ErrorKind::ArgumentConflict, text).exit();
     }
@@ -112,7 +112,7 @@ fn main() -> ExitCode {
 }
 
 fn simulate(args: &Args) -> Result<ExitCode, String> {
-    let runs = Runs::new(args);
+    let runs = RequestedRuns::new(args);
     print_stderr(&runs.headline());
     // These runs only print the events. The workers run the seed again for the report.
     if args.trace {
@@ -129,7 +129,7 @@ fn simulate(args: &Args) -> Result<ExitCode, String> {
         .and_then(|_| signal_hook::flag::register(interrupt, Arc::clone(&stop)))
         .map_err(|error| error.to_string())?;
     let report = workers::run(&runs, &stop);
-    if args.output == Output::Jsonl {
+    if args.output == OutputFormat::Jsonl {
         for failure in &report.failures {
             print(args.output, failure, String::new)?;
         }
@@ -165,16 +165,16 @@ fn measure(args: &Args) -> Result<ExitCode, String> {
     Ok(if violations.is_empty() { ExitCode::SUCCESS } else { EXIT_VIOLATION.into() })
 }
 
-/// Writes `document` to stdout as JSON, or the text from `human` if the format is `Output::Human`.
+/// Writes `document` to stdout as JSON, or the text from `human` if the format is `OutputFormat::Human`.
 fn print(
-    output: Output,
+    output: OutputFormat,
     document: &impl Serialize,
     human: impl FnOnce() -> String,
 ) -> Result<(), String> {
     let text = match output {
-        Output::Human => Ok(human()),
-        Output::Json => serde_json::to_string_pretty(document),
-        Output::Jsonl => serde_json::to_string(document),
+        OutputFormat::Human => Ok(human()),
+        OutputFormat::Json => serde_json::to_string_pretty(document),
+        OutputFormat::Jsonl => serde_json::to_string(document),
     };
     let text = text.map_err(|error| error.to_string())?;
     match writeln!(io::stdout().lock(), "{text}") {

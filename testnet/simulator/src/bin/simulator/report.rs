@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use palisade_simulator::{Milestone, SimulationOutcome, Violation, mix};
 use serde::Serialize;
 
-use crate::{CONSORTIUM, Layer, Runs};
+use crate::{CONSORTIUM, RequestedRuns, SimulationLayer};
 
 /// A run in which an invariant did not hold.
 #[derive(Debug, Clone, Serialize)]
-pub(super) struct Failure {
+pub(super) struct FailedRun {
     pub(super) layer: &'static str,
     pub(super) seed: u64,
     /// Short name of the invariant, called `oracle` in the JSON document.
@@ -23,11 +23,11 @@ pub(super) struct Failure {
     pub(super) replay: String,
 }
 
-impl Failure {
+impl FailedRun {
     /// Returns the failure of a run, if it has failed. `rerun` is a second run of the same seed: if
     /// the digest (hash) of its events differs, invariant D (determinism) is violated.
     pub(super) fn of(
-        layer: Layer,
+        layer: SimulationLayer,
         outcome: &SimulationOutcome,
         rerun: Option<&SimulationOutcome>,
     ) -> Option<Self> {
@@ -54,12 +54,12 @@ pub(super) struct RunResult {
     pub(super) ran_twice: bool,
     /// Processor time in nanoseconds, of both runs if there are two.
     pub(super) cpu_ns: u64,
-    pub(super) failure: Option<Failure>,
+    pub(super) failure: Option<FailedRun>,
 }
 
 /// Totals of one layer or one fault profile.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Totals {
+pub(super) struct RunTotals {
     scenarios: u64,
     /// Scenarios that violated an invariant.
     broken: u64,
@@ -75,7 +75,7 @@ pub(super) struct Totals {
     runs: u64,
 }
 
-impl Totals {
+impl RunTotals {
     fn add(&mut self, result: &RunResult) {
         self.scenarios += 1;
         self.broken += u64::from(result.failure.is_some());
@@ -122,12 +122,12 @@ pub(super) struct SimulationReport {
     memory_kib: u64,
     /// Digest of all runs; equal for equal seeds on every machine.
     digest: String,
-    layers: BTreeMap<&'static str, Totals>,
+    layers: BTreeMap<&'static str, RunTotals>,
     /// Totals by fault profile. With `--profile mixed`, each seed selects one of the others.
-    profiles: BTreeMap<&'static str, Totals>,
+    profiles: BTreeMap<&'static str, RunTotals>,
     /// How often each kind of event happened in layer 2.
     tally: BTreeMap<&'static str, u64>,
-    pub(super) failures: Vec<Failure>,
+    pub(super) failures: Vec<FailedRun>,
     #[serde(skip)]
     digest_sum: u64,
     /// A seed is done when its result for this layer arrives.
@@ -136,7 +136,7 @@ pub(super) struct SimulationReport {
 }
 
 impl SimulationReport {
-    pub(super) fn new(runs: &Runs) -> Self {
+    pub(super) fn new(runs: &RequestedRuns) -> Self {
         Self {
             schema: "palisade.sim/1",
             first: runs.seeds.start,

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use palisade_simulator::Tracing;
 
-use crate::report::{Failure, RunResult, SimulationReport};
-use crate::{Layer, Runs, print_stderr};
+use crate::report::{FailedRun, RunResult, SimulationReport};
+use crate::{RequestedRuns, SimulationLayer, print_stderr};
 
 /// Number of lines printed from the end of the event log of a failed run.
 const LINES_SHOWN: usize = 60;
@@ -23,14 +23,14 @@ const RERUN_EVERY: u64 = 32;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 struct Workers<'a> {
-    runs: &'a Runs,
+    runs: &'a RequestedRuns,
     next_seed: AtomicU64,
     failure_count: AtomicUsize,
     stop: &'a AtomicBool,
 }
 
 /// Runs all seeds, or those that have started before `stop` is set.
-pub(crate) fn run(runs: &Runs, stop: &AtomicBool) -> SimulationReport {
+pub(crate) fn run(runs: &RequestedRuns, stop: &AtomicBool) -> SimulationReport {
     let started = palisade_clock::now();
     let workers = Workers {
         runs,
@@ -79,14 +79,14 @@ impl Workers<'_> {
         }
     }
 
-    fn run_seed(&self, layer: Layer, seed: u64) -> RunResult {
+    fn run_seed(&self, layer: SimulationLayer, seed: u64) -> RunResult {
         let cpu_before = cpu_ns();
         let setup = self.runs.setup;
         let outcome = (layer.run)(seed, setup, Tracing::Off);
         let rerun =
             seed.is_multiple_of(RERUN_EVERY).then(|| (layer.run)(seed, setup, Tracing::Off));
         let cpu_ns = cpu_ns().saturating_sub(cpu_before);
-        let failure = Failure::of(layer, &outcome, rerun.as_ref());
+        let failure = FailedRun::of(layer, &outcome, rerun.as_ref());
         if let Some(failure) = &failure
             && self.failure_count.fetch_add(1, Ordering::Relaxed) < LOGS_SHOWN
         {
@@ -96,11 +96,11 @@ impl Workers<'_> {
     }
 
     /// Runs a failed seed again with an event log, and prints the end of it.
-    fn print_event_log(&self, layer: Layer, failure: &Failure) {
+    fn print_event_log(&self, layer: SimulationLayer, failure: &FailedRun) {
         let lines = (layer.run)(failure.seed, self.runs.setup, Tracing::On).lines;
         let from = lines.len().saturating_sub(LINES_SHOWN);
         let mut text = lines.get(from..).unwrap_or_default().to_vec();
-        let Failure { seed, invariant, detail, replay, .. } = failure;
+        let FailedRun { seed, invariant, detail, replay, .. } = failure;
         text.push(format!("seed {seed}: {invariant}: {detail}"));
         text.push(format!("repeat: {replay}"));
         print_stderr(&text.join("\n"));

@@ -5,8 +5,8 @@ use palisade_protocol::tx::{SubmitEvidence, TxBody};
 use palisade_protocol::units::{Height, Round};
 
 use super::REPORTER;
-use crate::app::Context;
-use crate::keys::Purpose;
+use crate::app::AppContext;
+use crate::keys::KeyPurpose;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 use crate::ledger_app::double_vote;
 
@@ -34,7 +34,7 @@ impl DelayedReport {
 /// schedules their report for `wait_blocks` blocks later.
 pub(super) fn schedule_report(
     shared: &mut ClusterState,
-    cx: &mut Context<'_>,
+    cx: &mut AppContext<'_>,
     member: usize,
     wait_blocks: u64,
 ) {
@@ -52,9 +52,9 @@ pub(super) fn schedule_report(
 ///
 /// Limitation: it always accuses the genesis key. Once that key is rotated out, the ledger refuses
 /// the report with `NotMember`, so the report no longer tests the signature check.
-pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
-    let key = cx.keys.secret(Purpose::Consensus, member);
-    let forger = cx.keys.secret(Purpose::Client, 0);
+pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut AppContext<'_>, member: usize) {
+    let key = cx.keys.secret(KeyPurpose::Consensus, member);
+    let forger = cx.keys.secret(KeyPurpose::Client, 0);
     let chain = shared.genesis.chain_id;
     let height = shared.newest.height();
     let body = double_vote((key.public(), &forger), &chain, height, ROUND);
@@ -62,7 +62,7 @@ pub(super) fn report_forged(shared: &mut ClusterState, cx: &mut Context<'_>, mem
 }
 
 /// Sends the reports whose height has come.
-pub(super) fn send_due_reports(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn send_due_reports(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     let height = shared.newest.height();
     for index in 0..shared.clients.delayed_reports.len() {
         let report = &mut shared.clients.delayed_reports[index];

@@ -8,9 +8,9 @@ use palisade_protocol::tx::{Bond, Pause, Propose, TxBody, Unbond, Vote};
 use palisade_protocol::units::Amount;
 
 use super::{BURST_FIRST, RICH_CLIENT, send_without_retry, submit};
-use crate::app::Context;
+use crate::app::AppContext;
 use crate::ledger_app::cluster_state::ClusterState;
-use crate::plan::Plan;
+use crate::plan::SimulationPlan;
 use crate::rng::Rng;
 
 /// The last of these cannot be changed by a proposal.
@@ -28,12 +28,12 @@ const PARAMETERS: [&str; 10] = [
 ];
 
 /// The height until which all this goes on: in one run of three 40, and otherwise 0.
-pub(super) fn last_height(plan: &Plan) -> u64 {
+pub(super) fn last_height(plan: &SimulationPlan) -> u64 {
     let mut rng = Rng::new(plan.seed).fork(u32::from_be_bytes(*b"govn").into());
     if plan.collusion.is_none() && rng.chance_permille(333) { 40 } else { 0 }
 }
 
-pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn act(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     for client in BURST_FIRST..RICH_CLIENT {
         let body = match cx.rng.below(10) {
             0 => of_operator(shared, cx.rng, ValidatorId::ZERO),

@@ -1,7 +1,7 @@
 //! Registration and removal of models, and submission and cancellation of jobs, by the simulated clients.
 
 use palisade_ledger::State;
-use palisade_ledger::jobs::Phase;
+use palisade_ledger::jobs::JobPhase;
 use palisade_protocol::digest::{Address, Digest, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::job::{JobParams, JobSpec};
@@ -11,10 +11,10 @@ use palisade_protocol::tx::{CancelJob, RegisterModel, RemoveModel, SubmitJob, Tx
 use palisade_protocol::units::{Amount, Fuel, Height};
 
 use super::{SQUATTER, send, send_without_retry};
-use crate::app::Context;
+use crate::app::AppContext;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::sandbox::true_proof;
-use crate::ledger_app::scenario::{COLLUDERS_CLIENT, JobKind};
+use crate::ledger_app::scenario::{COLLUDERS_CLIENT, ScenarioJobKind};
 use crate::rng::Rng;
 
 /// Fuel limit of a short job.
@@ -31,16 +31,16 @@ const JOB_IDS: u8 = 16;
 #[derive(Debug)]
 pub(super) struct PlannedJob {
     client: usize,
-    kind: JobKind,
+    kind: ScenarioJobKind,
     until: Height,
 }
 
 /// Submits a job once its client can run the model. Pushes the model if necessary, and sometimes if not.
 pub(super) fn request_job(
     shared: &mut ClusterState,
-    cx: &mut Context<'_>,
+    cx: &mut AppContext<'_>,
     client: usize,
-    kind: JobKind,
+    kind: ScenarioJobKind,
 ) {
     let is_ready = can_run(shared, client, kind);
     let state = &shared.newest;
@@ -54,13 +54,13 @@ pub(super) fn request_job(
 }
 
 /// Whether a client can run the model of this kind of job without a listing.
-fn can_run(shared: &ClusterState, client: usize, kind: JobKind) -> bool {
+fn can_run(shared: &ClusterState, client: usize, kind: ScenarioJobKind) -> bool {
     let root = kind.model().model_root();
     let address = shared.clients.wallets[client].address();
     shared.newest.is_ready(&root) && shared.newest.check_right_to_run(address, root).is_ok()
 }
 
-pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     for job in std::mem::take(&mut shared.clients.planned_jobs) {
         if can_run(shared, job.client, job.kind) {
             submit_job(shared, cx, job.client, job.kind);
@@ -71,13 +71,13 @@ pub(super) fn submit_planned(shared: &mut ClusterState, cx: &mut Context<'_>) {
 }
 
 /// Registers models that no node has.
-pub(super) fn squat(shared: &mut ClusterState, cx: &mut Context<'_>, models: u8) {
+pub(super) fn squat(shared: &mut ClusterState, cx: &mut AppContext<'_>, models: u8) {
     for number in 0..models {
         register(shared, cx, SQUATTER, ManifestRef::new(1, sha256(&[number; 2])));
     }
 }
 
-fn register(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, model: ManifestRef) {
+fn register(shared: &mut ClusterState, cx: &mut AppContext<'_>, client: usize, model: ManifestRef) {
     let body = registration(&shared.newest, model, &shared.clients.wallets[client].address());
     send(shared, cx, client, body);
 }
@@ -89,7 +89,12 @@ pub(super) fn registration(state: &State, model: ManifestRef, prover: &Address) 
     TxBody::RegisterModel(RegisterModel { model, file_proof, max_price })
 }
 
-fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, kind: JobKind) {
+fn submit_job(
+    shared: &mut ClusterState,
+    cx: &mut AppContext<'_>,
+    client: usize,
+    kind: ScenarioJobKind,
+) {
     let mut spec = draw_spec(&shared.newest, cx.rng, kind);
     if client == COLLUDERS_CLIENT
         && let Some(colluders) = shared.facts.colluders()
@@ -97,7 +102,7 @@ fn submit_job(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize, ki
         spec = choose_seats(shared, spec, &colluders);
     }
     let body = TxBody::SubmitJob(SubmitJob { spec });
-    if kind == JobKind::Underpaid {
+    if kind == ScenarioJobKind::Underpaid {
         return send_without_retry(shared, cx, client, body);
     }
     send(shared, cx, client, body);
@@ -119,26 +124,26 @@ fn choose_seats(shared: &mut ClusterState, spec: JobSpec, colluders: &[Validator
 }
 
 /// The submission of a job by [`draw_spec`].
-pub(super) fn submission(state: &State, rng: &mut Rng, kind: JobKind) -> TxBody {
+pub(super) fn submission(state: &State, rng: &mut Rng, kind: ScenarioJobKind) -> TxBody {
     TxBody::SubmitJob(SubmitJob { spec: draw_spec(state, rng, kind) })
 }
 
 /// A job with a random price, priority fee, expiry and listing.
-pub(super) fn draw_spec(state: &State, rng: &mut Rng, kind: JobKind) -> JobSpec {
+pub(super) fn draw_spec(state: &State, rng: &mut Rng, kind: ScenarioJobKind) -> JobSpec {
     let mut spec = JobSpec {
         model: kind.model(),
         engine: ENGINE_ONNX,
         input: ManifestRef::new(1, Digest::ZERO),
         input_proof: Digest::ZERO,
         params: JobParams::default(),
-        fuel_limit: if kind == JobKind::Long { state.params().job_fuel_max } else { FUEL },
+        fuel_limit: if kind == ScenarioJobKind::Long { state.params().job_fuel_max } else { FUEL },
         max_price: Amount::ZERO,
         priority_fee: Amount(if rng.chance_permille(400) { rng.below(2_000) } else { 0 }),
         expiry: state.height().plus(rng.between(5, 12)),
         listing: draw_listing(state, rng),
     };
     spec.max_price = match kind {
-        JobKind::Underpaid => state.price_min(&spec).saturating_sub(Amount(1)),
+        ScenarioJobKind::Underpaid => state.price_min(&spec).saturating_sub(Amount(1)),
         _ => state.price_min(&spec).saturating_add(Amount(rng.below(50_000))),
     };
     spec
@@ -153,8 +158,8 @@ fn draw_listing(state: &State, rng: &mut Rng) -> Option<ListingName> {
 }
 
 /// Sometimes cancels a job that is queued. It may start before the cancellation arrives.
-pub(super) fn cancel_queued_job(shared: &mut ClusterState, cx: &mut Context<'_>) {
-    let queued = shared.newest.jobs.iter().find(|(_, head)| head.phase == Phase::Queued);
+pub(super) fn cancel_queued_job(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
+    let queued = shared.newest.jobs.iter().find(|(_, head)| head.phase == JobPhase::Queued);
     let Some((job, head)) = queued.filter(|_| cx.rng.chance_permille(500)) else {
         return;
     };
@@ -162,8 +167,8 @@ pub(super) fn cancel_queued_job(shared: &mut ClusterState, cx: &mut Context<'_>)
 }
 
 /// Sometimes lets the client of a running job remove its deposit on the job's model.
-pub(super) fn remove_model_in_use(shared: &mut ClusterState, cx: &mut Context<'_>) {
-    let running = shared.newest.jobs.iter().find(|(_, head)| head.phase == Phase::Running);
+pub(super) fn remove_model_in_use(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
+    let running = shared.newest.jobs.iter().find(|(_, head)| head.phase == JobPhase::Running);
     if let Some((_, head)) = running.filter(|_| cx.rng.chance_permille(150)) {
         let body = TxBody::RemoveModel(RemoveModel { model: head.model_root });
         send_as(shared, cx, head.client, body);
@@ -171,7 +176,7 @@ pub(super) fn remove_model_in_use(shared: &mut ClusterState, cx: &mut Context<'_
 }
 
 /// Sends a transaction once, from the client with this address.
-fn send_as(shared: &mut ClusterState, cx: &mut Context<'_>, address: Address, body: TxBody) {
+fn send_as(shared: &mut ClusterState, cx: &mut AppContext<'_>, address: Address, body: TxBody) {
     let mut wallets = shared.clients.wallets.iter();
     if let Some(client) = wallets.position(|wallet| wallet.address() == address) {
         send_without_retry(shared, cx, client, body);

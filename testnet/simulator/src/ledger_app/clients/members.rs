@@ -16,23 +16,23 @@ use palisade_protocol::units::Amount;
 
 use super::operators::{NO_NODE, registration};
 use super::{CLIENTS, RICH_CLIENT, jobs, submit};
-use crate::app::Context;
-use crate::keys::Purpose;
+use crate::app::AppContext;
+use crate::keys::KeyPurpose;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::membership::{
     TREASURY, client_name, listing_name, operator_name, spare_operator,
 };
-use crate::ledger_app::scenario::JobKind;
-use crate::ledger_app::wallet::{Wallet, refusal};
+use crate::ledger_app::scenario::ScenarioJobKind;
+use crate::ledger_app::wallet::{SimulatedWallet, refusal};
 use crate::rng::Rng;
 
 #[derive(Clone, Copy)]
-enum Sender {
+enum MemberSender {
     Client(usize),
     Operator(usize),
 }
 
-pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn act(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     let state = shared.newest.clone();
     let mut actions: Vec<Action> = open_actions(&state).map(|(_, it)| it.clone()).collect();
     // An operator votes on one proposal at a time, so more of them would only expire.
@@ -47,28 +47,29 @@ pub(super) fn act(shared: &mut ClusterState, cx: &mut Context<'_>) {
         } else {
             of_operator(shared, cx, index)
         };
-        send_once(shared, cx, Sender::Operator(index), body);
+        send_once(shared, cx, MemberSender::Operator(index), body);
     }
     for action in &actions {
         request_jobs_during(shared, cx, action);
     }
     for client in 0..RICH_CLIENT {
         let body = of_client(shared, cx, client);
-        send_once(shared, cx, Sender::Client(client), body);
+        send_once(shared, cx, MemberSender::Client(client), body);
     }
     if state.params().access == Access::Members {
         let body = of_outsider(shared, cx);
-        send_once(shared, cx, Sender::Client(RICH_CLIENT), Some(body));
+        send_once(shared, cx, MemberSender::Client(RICH_CLIENT), Some(body));
     }
 }
 
 /// Gives each operator whose key has been replaced a wallet with the new one.
-pub(super) fn follow_operator_keys(shared: &mut ClusterState, cx: &Context<'_>) {
+pub(super) fn follow_operator_keys(shared: &mut ClusterState, cx: &AppContext<'_>) {
     for (index, wallet) in shared.clients.operators.iter_mut().enumerate() {
         let row = shared.newest.validators.get(&shared.facts.validators[index]);
         if row.is_some_and(|row| row.operator != wallet.address()) {
-            *wallet =
-                Wallet::new(cx.keys.secret(Purpose::Operator, spare_operator(cx.plan, index)));
+            *wallet = SimulatedWallet::new(
+                cx.keys.secret(KeyPurpose::Operator, spare_operator(cx.plan, index)),
+            );
         }
     }
 }
@@ -77,14 +78,14 @@ pub(super) fn follow_operator_keys(shared: &mut ClusterState, cx: &Context<'_>) 
 /// error's code.
 fn send_once(
     shared: &mut ClusterState,
-    cx: &mut Context<'_>,
-    sender: Sender,
+    cx: &mut AppContext<'_>,
+    sender: MemberSender,
     body: Option<TxBody>,
 ) {
     let Some(body) = body else { return };
     let wallet = match sender {
-        Sender::Client(client) => &mut shared.clients.wallets[client],
-        Sender::Operator(index) => &mut shared.clients.operators[index],
+        MemberSender::Client(client) => &mut shared.clients.wallets[client],
+        MemberSender::Operator(index) => &mut shared.clients.operators[index],
     };
     let nonce = wallet.next_nonce(&shared.newest);
     let bytes = wallet.sign_at(&shared.newest, nonce, Amount(500), body);
@@ -170,7 +171,7 @@ fn draw_action(shared: &ClusterState, rng: &mut Rng) -> Option<Action> {
 
 /// While a member is about to be expelled or admitted again, it submits a job, and so does another account. Some
 /// jobs then run, and some are queued, in the block in which the proposal passes.
-fn request_jobs_during(shared: &mut ClusterState, cx: &mut Context<'_>, action: &Action) {
+fn request_jobs_during(shared: &mut ClusterState, cx: &mut AppContext<'_>, action: &Action) {
     let Some(row) = action.member().and_then(|name| shared.newest.members.get(name)) else {
         return;
     };
@@ -179,11 +180,11 @@ fn request_jobs_during(shared: &mut ClusterState, cx: &mut Context<'_>, action: 
     let own = pick(cx.rng, own.map(|(client, _)| client));
     let other = row.validator.map(|_| cx.rng.index(CLIENTS));
     for client in own.into_iter().chain(other) {
-        jobs::request_job(shared, cx, client, JobKind::Plain);
+        jobs::request_job(shared, cx, client, ScenarioJobKind::Plain);
     }
 }
 
-fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) -> Option<TxBody> {
+fn of_operator(shared: &mut ClusterState, cx: &mut AppContext<'_>, index: usize) -> Option<TxBody> {
     let state = &shared.newest;
     let id = shared.facts.validators[index];
     let registrant = shared.clients.operators[index].registrant(state);
@@ -207,7 +208,7 @@ fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) ->
     }
     match cx.rng.below(40) {
         0 => {
-            let key = cx.keys.secret(Purpose::Operator, spare_operator(cx.plan, index));
+            let key = cx.keys.secret(KeyPurpose::Operator, spare_operator(cx.plan, index));
             Some(TxBody::ReplaceOperator(ReplaceOperator { operator: registrant.prove(&key) }))
         }
         1 => Some(TxBody::Vote(Vote {
@@ -226,7 +227,7 @@ fn of_operator(shared: &mut ClusterState, cx: &mut Context<'_>, index: usize) ->
     }
 }
 
-fn of_client(shared: &mut ClusterState, cx: &mut Context<'_>, client: usize) -> Option<TxBody> {
+fn of_client(shared: &mut ClusterState, cx: &mut AppContext<'_>, client: usize) -> Option<TxBody> {
     let state = &shared.newest;
     let registrant = shared.clients.wallets[client].registrant(state);
     let address = registrant.operator;
@@ -262,7 +263,11 @@ fn of_account(shared: &ClusterState, rng: &mut Rng, sender: Address) -> Option<T
             TxBody::RemoveWallet(RemoveWallet { wallet })
         }
         _ => {
-            let kind = if rng.chance_permille(700) { JobKind::Plain } else { JobKind::Long };
+            let kind = if rng.chance_permille(700) {
+                ScenarioJobKind::Plain
+            } else {
+                ScenarioJobKind::Long
+            };
             let name = listing_name(member, rng.index(2));
             TxBody::ListModel(ListModel { name, model: kind.model().model_root() })
         }
@@ -273,7 +278,8 @@ fn of_account(shared: &ClusterState, rng: &mut Rng, sender: Address) -> Option<T
 /// wait for one.
 fn of_depositor(shared: &ClusterState, rng: &mut Rng, sender: Address) -> TxBody {
     let state = &shared.newest;
-    let kind = if rng.chance_permille(700) { JobKind::Plain } else { JobKind::Long };
+    let kind =
+        if rng.chance_permille(700) { ScenarioJobKind::Plain } else { ScenarioJobKind::Long };
     let model = kind.model();
     match rng.below(8) {
         0 | 1 => jobs::registration(state, model, &sender),
@@ -290,11 +296,11 @@ fn of_depositor(shared: &ClusterState, rng: &mut Rng, sender: Address) -> TxBody
 /// A job that names a withdrawn listing, or the removal of a deposit on which a listing rests. Only a member's
 /// account may remove that, and its wallets try too.
 fn of_listed_model(state: &State, rng: &mut Rng, sender: Address) -> Option<TxBody> {
-    let model = JobKind::Plain.model().model_root();
+    let model = ScenarioJobKind::Plain.model().model_root();
     let withdrawn = state.listings.iter().filter(|(name, row)| state.is_withdrawn(name, row));
     if let Some((name, _)) = pick(rng, withdrawn) {
         let listing = Some(name.clone());
-        let spec = JobSpec { listing, ..jobs::draw_spec(state, rng, JobKind::Plain) };
+        let spec = JobSpec { listing, ..jobs::draw_spec(state, rng, ScenarioJobKind::Plain) };
         return Some(TxBody::SubmitJob(SubmitJob { spec }));
     }
     let is_listed = state.deposit_of(sender, model)?.listed_ms().is_some();
@@ -302,7 +308,7 @@ fn of_listed_model(state: &State, rng: &mut Rng, sender: Address) -> Option<TxBo
 }
 
 /// An attempt of the richest account to do what only members may.
-fn of_outsider(shared: &mut ClusterState, cx: &mut Context<'_>) -> TxBody {
+fn of_outsider(shared: &mut ClusterState, cx: &mut AppContext<'_>) -> TxBody {
     let state = &shared.newest;
     let registrant = shared.clients.wallets[RICH_CLIENT].registrant(state);
     let account = registrant.operator;
@@ -310,8 +316,8 @@ fn of_outsider(shared: &mut ClusterState, cx: &mut Context<'_>) -> TxBody {
     match (cx.rng.below(6), open_actions(state).next()) {
         (0, _) => registration(cx, &registrant, NO_NODE, amount),
         (1, _) => TxBody::Bond(Bond { amount }),
-        (2, _) => jobs::registration(state, JobKind::Plain.model(), &account),
-        (3, _) => jobs::submission(state, cx.rng, JobKind::Plain),
+        (2, _) => jobs::registration(state, ScenarioJobKind::Plain.model(), &account),
+        (3, _) => jobs::submission(state, cx.rng, ScenarioJobKind::Plain),
         (4, Some((proposal, _))) => TxBody::Vote(Vote { proposal, yes: true }),
         (_, Some((_, action))) => propose(action.clone()),
         (_, None) => propose(Action::Admit {

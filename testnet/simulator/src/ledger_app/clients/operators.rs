@@ -6,12 +6,12 @@ use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::tx::{Bond, HostKeys, Registrant, RotateKey, TxBody, Unbond};
 use palisade_protocol::units::Amount;
 
-use crate::app::Context;
-use crate::keys::Purpose;
+use crate::app::AppContext;
+use crate::keys::KeyPurpose;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 
 /// Signs a transaction with the operator key of `member`, with a small extra fee, and submits it.
-fn send(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, body: TxBody) {
+fn send(shared: &mut ClusterState, cx: &mut AppContext<'_>, member: usize, body: TxBody) {
     let state = &shared.newest;
     let wallet = shared.clients.operators.get_mut(member);
     if let Some(bytes) = wallet.and_then(|wallet| wallet.sign(state, Amount(500), body)) {
@@ -29,7 +29,7 @@ fn active_stakes_with(state: &State, id: ValidatorId, stake: u64) -> Vec<(Valida
 }
 
 /// Bonds `pal` more PAL, unless faulty validators would then hold a third of the stake.
-pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize, pal: u64) {
+pub(super) fn bond(shared: &mut ClusterState, cx: &mut AppContext<'_>, member: usize, pal: u64) {
     let amount = Amount::pal(pal);
     let state = &shared.newest;
     let id = shared.facts.validators[member];
@@ -47,7 +47,7 @@ pub(super) fn bond(shared: &mut ClusterState, cx: &mut Context<'_>, member: usiz
 /// if faulty validators would then hold a third of the stake.
 pub(super) fn unbond(
     shared: &mut ClusterState,
-    cx: &mut Context<'_>,
+    cx: &mut AppContext<'_>,
     member: usize,
     permille: u64,
 ) {
@@ -75,7 +75,7 @@ const OLD_KEY_REPORT_BLOCKS: u64 = 10;
 
 /// Replaces the consensus key of a validator. A byzantine validator also signs two conflicting
 /// votes with its old key, which are reported after the rotation.
-pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut Context<'_>, member: usize) {
+pub(super) fn rotate_key(shared: &mut ClusterState, cx: &mut AppContext<'_>, member: usize) {
     let state = &shared.newest;
     let id = shared.facts.validators[member];
     let row = state.validators.get(&id);
@@ -100,7 +100,7 @@ pub(super) const NO_NODE: usize = 1_000;
 
 /// Registers a validator with more stake than all others have; its node never runs. It sends no
 /// heartbeat, so the ledger must give it no voting power; otherwise the chain would halt.
-pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     let state = &shared.newest;
     let registrant = shared.clients.wallets[super::RICH_CLIENT].registrant(state);
     let bond = state.balance(&registrant.operator).share(9, 10);
@@ -110,13 +110,13 @@ pub(super) fn register_without_node(shared: &mut ClusterState, cx: &mut Context<
 
 /// The registration of a validator whose consensus and session keys have the index `keys`.
 pub(super) fn registration(
-    cx: &Context<'_>,
+    cx: &AppContext<'_>,
     registrant: &Registrant,
     keys: usize,
     bond: Amount,
 ) -> TxBody {
     let [consensus, session] =
-        [Purpose::Consensus, Purpose::Session].map(|purpose| cx.keys.secret(purpose, keys));
+        [KeyPurpose::Consensus, KeyPurpose::Session].map(|purpose| cx.keys.secret(purpose, keys));
     let keys = HostKeys { consensus: &consensus, session: &session };
     // The peer id is a placeholder, because the simulation does not use libp2p.
     let body = registrant.register("newcomer".to_owned(), "16Uiu2HAm".to_owned(), bond, keys);
@@ -125,7 +125,7 @@ pub(super) fn registration(
 
 /// Bonds or unbonds a small amount for two random validators. One unbonding in ten can be as large
 /// as the whole stake, so that the validator leaves the set.
-pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut Context<'_>) {
+pub(super) fn change_stakes(shared: &mut ClusterState, cx: &mut AppContext<'_>) {
     for _ in 0..2 {
         let member = cx.rng.index(shared.facts.validators.len());
         if cx.rng.chance_permille(600) {

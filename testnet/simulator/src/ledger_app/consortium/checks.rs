@@ -20,7 +20,7 @@ use palisade_protocol::governance::{Action, ProposalState};
 use palisade_protocol::units::{Amount, TimeMs};
 
 use super::founding::{CLIENT_GRANT, DOWNLOAD_MS_MAX, admission_grant};
-use super::{CLIENT, DAY_MS, FIRMS, FOUNDER, Model, Usage};
+use super::{CLIENT, DAY_MS, FIRMS, FOUNDER, MemberModel, ModelPurpose};
 use crate::app::Violation;
 use crate::ledger_app::invariants::{CheckResult, LedgerChecks, ensure};
 use crate::ledger_app::membership::operator_name;
@@ -106,9 +106,9 @@ impl Milestone {
 
 /// A job from its signature to its result.
 #[derive(Debug)]
-struct OpenJob {
+struct AwaitedJob {
     member: usize,
-    model: Model,
+    model: MemberModel,
     /// In virtual time.
     signed_ms: u64,
     is_on_chain: bool,
@@ -138,14 +138,14 @@ pub(super) struct YearChecks {
     is_validator_away: bool,
     with_held_slash: BTreeSet<ValidatorId>,
     slashed: BTreeSet<ValidatorId>,
-    jobs: BTreeMap<JobId, OpenJob>,
+    jobs: BTreeMap<JobId, AwaitedJob>,
     /// The virtual time at which the last successful job of each model was signed.
-    succeeded_ms: BTreeMap<Model, u64>,
+    succeeded_ms: BTreeMap<MemberModel, u64>,
     stored: BTreeMap<Digest, StoredModel>,
     /// The models whose owners have begun to withdraw them or to be expelled.
     removed: BTreeSet<Digest>,
     dropped: BTreeSet<Digest>,
-    has_client_run_dry: bool,
+    has_client_run_out_of_money: bool,
     supply: Amount,
     treasury: Amount,
 }
@@ -180,13 +180,19 @@ impl YearChecks {
         self.is_validator_away &= !self.set.contains(&firm);
     }
 
-    pub(super) fn note_removal(&mut self, model: Model) {
+    pub(super) fn note_removal(&mut self, model: MemberModel) {
         self.removed.insert(model.root());
     }
 
-    pub(super) fn note_job(&mut self, job: JobId, member: usize, model: Model, signed_ms: u64) {
+    pub(super) fn note_job(
+        &mut self,
+        job: JobId,
+        member: usize,
+        model: MemberModel,
+        signed_ms: u64,
+    ) {
         let sets = vec![self.set.clone()];
-        self.jobs.insert(job, OpenJob { member, model, signed_ms, is_on_chain: false, sets });
+        self.jobs.insert(job, AwaitedJob { member, model, signed_ms, is_on_chain: false, sets });
     }
 
     pub(super) fn has_open_jobs(&self) -> bool {
@@ -197,11 +203,11 @@ impl YearChecks {
         self.jobs.values().any(|job| job.member == member)
     }
 
-    pub(super) fn has_unsubmitted_job_with(&self, model: Model) -> bool {
+    pub(super) fn has_unsubmitted_job_with(&self, model: MemberModel) -> bool {
         self.jobs.values().any(|job| job.model == model && !job.is_on_chain)
     }
 
-    pub(super) fn has_succeeded_since(&self, model: Model, since_ms: u64) -> bool {
+    pub(super) fn has_succeeded_since(&self, model: MemberModel, since_ms: u64) -> bool {
         self.succeeded_ms.get(&model).is_some_and(|signed_ms| *signed_ms >= since_ms)
     }
 
@@ -286,7 +292,7 @@ impl YearChecks {
     }
 
     /// Whether more than two thirds of each set in the life of a job could run it for all of that time.
-    fn was_runnable(&self, job: &OpenJob) -> bool {
+    fn was_runnable(&self, job: &AwaitedJob) -> bool {
         let could_run = |firm: &&usize| {
             let has_recovered = |unable_ms: &u64| unable_ms + RECOVERY_MS < job.signed_ms;
             !self.exiting.contains(firm) && self.unable_ms.get(firm).is_none_or(has_recovered)
@@ -321,11 +327,12 @@ impl YearChecks {
         };
         Milestone::JobNeededOffender.count_if(tally, has_needed(&self.with_held_slash));
         Milestone::JobNeededSlashed.count_if(tally, has_needed(&self.slashed));
-        Milestone::JobAfterGrant.count_if(tally, job.member == CLIENT && self.has_client_run_dry);
+        Milestone::JobAfterGrant
+            .count_if(tally, job.member == CLIENT && self.has_client_run_out_of_money);
 
         let previous_ms = self.succeeded_ms.insert(job.model, job.signed_ms);
         let was_forgotten = previous_ms.is_some_and(|ms| ms + FORGOTTEN_MS <= job.signed_ms);
-        let is_listed = job.model.usage != Usage::Private;
+        let is_listed = job.model.usage != ModelPurpose::Private;
         Milestone::JobWithForgottenModel.count_if(tally, was_forgotten && is_listed);
         let was_dropped = self.dropped.contains(&job.model.root());
         Milestone::JobWithModelPushedAgain.count_if(tally, was_dropped);
@@ -389,7 +396,7 @@ impl YearChecks {
                 let action = state.proposals.get(proposal).map(|row| &row.action);
                 if matches!(action, Some(Action::Grant { .. })) {
                     self.treasury = self.treasury.saturating_sub(CLIENT_GRANT);
-                    self.has_client_run_dry = true;
+                    self.has_client_run_out_of_money = true;
                     Milestone::Grant.count(tally);
                 }
             }
@@ -455,10 +462,10 @@ mod tests {
 
     const SIGNED_MS: u64 = 100 * DAY_MS;
 
-    fn job_with_sets(sizes: &[usize]) -> OpenJob {
+    fn job_with_sets(sizes: &[usize]) -> AwaitedJob {
         let sets = sizes.iter().map(|size| (0..*size).collect()).collect();
-        let model = Model::daily(FOUNDER);
-        OpenJob { member: CLIENT, model, signed_ms: SIGNED_MS, is_on_chain: true, sets }
+        let model = MemberModel::daily(FOUNDER);
+        AwaitedJob { member: CLIENT, model, signed_ms: SIGNED_MS, is_on_chain: true, sets }
     }
 
     #[test]

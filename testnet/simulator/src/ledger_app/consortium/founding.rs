@@ -11,11 +11,11 @@ use palisade_protocol::units::{Amount, TimeMs};
 use super::checks::YearChecks;
 use super::{CLIENT, Consortium, DAY_MS, FIRMS, FOUNDER, YEAR_MS};
 use crate::genesis::{cluster_params, genesis};
-use crate::keys::{Keyring, Purpose, Signatures};
+use crate::keys::{KeyPurpose, Keyring, Signatures};
 use crate::ledger_app::cluster_state::{ClusterState, RunFacts};
 use crate::ledger_app::membership::operator_name;
 use crate::ledger_app::scenario::{HostPlan, Scenario};
-use crate::plan::{Partition, Plan, Profile, Setup};
+use crate::plan::{FaultProfile, Partition, SimulationPlan, SimulationSetup};
 use crate::rng::Rng;
 use crate::time::Micros;
 
@@ -88,7 +88,7 @@ fn founder_genesis(seed: u64, keys: &Keyring) -> Genesis {
     };
     let rules = read_rules(template.to_string().as_bytes());
     let rules = rules.unwrap_or_else(|error| panic!("the rules of a consortium: {error}"));
-    let account = keys.public(Purpose::Operator, FOUNDER).address();
+    let account = keys.public(KeyPurpose::Operator, FOUNDER).address();
     let name = operator_name(FOUNDER);
     Genesis {
         reward_pool: rules.reward_pool,
@@ -99,11 +99,19 @@ fn founder_genesis(seed: u64, keys: &Keyring) -> Genesis {
     }
 }
 
-pub(in crate::ledger_app) fn cluster(plan: &Plan, keys: &Keyring, rng: &mut Rng) -> ClusterState {
+pub(in crate::ledger_app) fn cluster(
+    plan: &SimulationPlan,
+    keys: &Keyring,
+    rng: &mut Rng,
+) -> ClusterState {
     let genesis = founder_genesis(plan.seed, keys);
     // The registration is the first transaction of a newcomer, so it has the nonce 0, like a founder's.
     let id_of = |firm| {
-        ValidatorId::derive(&genesis.chain_id, &keys.public(Purpose::Operator, firm).address(), 0)
+        ValidatorId::derive(
+            &genesis.chain_id,
+            &keys.public(KeyPurpose::Operator, firm).address(),
+            0,
+        )
     };
     let ids: Vec<ValidatorId> = (0..FIRMS).map(id_of).collect();
     let consortium = Consortium::new(keys, YearChecks::new(&genesis, ids.clone()), rng);
@@ -121,12 +129,13 @@ pub(in crate::ledger_app) fn cluster(plan: &Plan, keys: &Keyring, rng: &mut Rng)
 
 /// The faults that do not depend on the story, and last all year: lost and late messages, skewed clocks, and
 /// about once in three weeks a node that is cut off for up to a day.
-pub(crate) fn plan(seed: u64, signatures: Signatures) -> Plan {
+pub(crate) fn plan(seed: u64, signatures: Signatures) -> SimulationPlan {
     let mut rng = Rng::new(seed).fork(u32::from_be_bytes(*b"year").into());
-    let calm = Setup { nodes: FIRMS, heights: 1, profile: Profile::Calm, signatures };
-    let mut plan = Plan::draw(seed, calm);
+    let calm =
+        SimulationSetup { nodes: FIRMS, heights: 1, profile: FaultProfile::Calm, signatures };
+    let mut plan = SimulationPlan::draw(seed, calm);
     plan.is_consortium = true;
-    plan.profile = Profile::Crash;
+    plan.profile = FaultProfile::Crash;
     plan.gst = Micros::from_ms(YEAR_MS);
     plan.before.loss_permille = rng.below(30);
     plan.before.delay_max = Micros::from_ms(rng.between(25, 80));

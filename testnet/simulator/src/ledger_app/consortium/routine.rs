@@ -11,9 +11,11 @@ use palisade_protocol::tx::{SubmitJob, TxBody};
 use palisade_protocol::units::{Amount, Fuel};
 
 use super::founding::CLIENT_GRANT;
-use super::story::Step;
-use super::{CLIENT, Consortium, DAY_MS, FIRMS, Milestone, Model, Presence, TICK_MS, YEAR_MS};
-use crate::app::Context;
+use super::story::StoryStep;
+use super::{
+    CLIENT, Consortium, DAY_MS, FIRMS, MemberModel, Milestone, NodePresence, TICK_MS, YEAR_MS,
+};
+use crate::app::AppContext;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::invariants::CheckResult;
 use crate::ledger_app::membership::operator_name;
@@ -29,7 +31,7 @@ const CRASH_INTERVAL_MS: u64 = 10 * DAY_MS;
 const DOWNTIME_MS_MAX: u64 = DAY_MS;
 
 /// A job with the price that the SDK offers on a members' chain: that of one seat more than the set needs.
-pub(super) fn job_spec(state: &State, model: Model) -> JobSpec {
+pub(super) fn job_spec(state: &State, model: MemberModel) -> JobSpec {
     let spec = JobSpec {
         model: model.manifest(),
         engine: ENGINE_ONNX,
@@ -51,18 +53,18 @@ pub(super) fn submission(spec: JobSpec) -> TxBody {
 
 impl Consortium {
     /// Starts the nodes whose downtime is over, and tells the checks which firms cannot run jobs.
-    pub(super) fn follow_nodes(&mut self, shared: &ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn follow_nodes(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>) {
         let now_ms = cx.now.ms();
         for firm in 0..FIRMS {
             match self.presence[firm] {
-                Presence::Restarting { until_ms } if until_ms <= now_ms => {
+                NodePresence::Restarting { until_ms } if until_ms <= now_ms => {
                     cx.start(firm);
-                    self.presence[firm] = Presence::CatchingUp;
+                    self.presence[firm] = NodePresence::CatchingUp;
                 }
-                Presence::CatchingUp
+                NodePresence::CatchingUp
                     if shared.processed_heights[firm].next() >= shared.newest.height() =>
                 {
-                    self.presence[firm] = Presence::Running;
+                    self.presence[firm] = NodePresence::Running;
                 }
                 _ => {}
             }
@@ -72,7 +74,7 @@ impl Consortium {
             let is_cut_off = cx.plan.partitions.iter().any(|partition| {
                 partition.side[firm] && partition.from <= next_tick && cx.now <= partition.until
             });
-            if self.presence[firm] != Presence::Running
+            if self.presence[firm] != NodePresence::Running
                 || host.fault != SeatFault::None
                 || (drained_from_ms..drained_until_ms).contains(&now_ms)
                 || is_cut_off
@@ -86,7 +88,7 @@ impl Consortium {
     pub(super) fn follow_transactions(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
     ) -> CheckResult {
         let state = &shared.newest;
         for member in 0..=CLIENT {
@@ -106,9 +108,9 @@ impl Consortium {
     pub(super) fn submit_job(
         &mut self,
         shared: &ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         member: usize,
-        model: Model,
+        model: MemberModel,
     ) {
         let state = &shared.newest;
         let spec = job_spec(state, model);
@@ -120,9 +122,9 @@ impl Consortium {
 
     /// The client and one other member ask once a day. While a validator joins, everybody asks as often as it
     /// can, so that some job is under way at every moment of the change.
-    pub(super) fn submit_routine_jobs(&mut self, shared: &ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn submit_routine_jobs(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>) {
         let mut askers = Vec::from_iter(self.askers.iter().copied());
-        let is_joining = matches!(self.steps.front(), Some(Step::Join(_)));
+        let is_joining = matches!(self.steps.front(), Some(StoryStep::Join(_)));
         if !is_joining {
             if !cx.now.ms().is_multiple_of(DAY_MS) {
                 return;
@@ -141,30 +143,34 @@ impl Consortium {
     }
 
     /// Once the client cannot pay for a job, the validators that are there vote for a grant.
-    pub(super) fn refill_client(&mut self, shared: &ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn refill_client(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>) {
         let Some(model) = self.daily_models.first().filter(|_| self.askers.contains(&CLIENT))
         else {
             return;
         };
         let balance = shared.newest.balance(&self.accounts[CLIENT].address());
         if balance < job_spec(&shared.newest, *model).max_price {
-            self.is_client_dry = true;
+            self.is_client_out_of_money = true;
         } else if balance > CLIENT_GRANT.share(1, 2) {
             // Less than that may be the refund of a job.
-            self.is_client_dry = false;
+            self.is_client_out_of_money = false;
         }
-        if self.is_client_dry {
+        if self.is_client_out_of_money {
             let action = Action::Grant { name: operator_name(CLIENT), amount: CLIENT_GRANT };
             self.support(shared, cx, action);
         }
     }
 
-    pub(super) fn crash_now_and_then(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn crash_now_and_then(
+        &mut self,
+        shared: &mut ClusterState,
+        cx: &mut AppContext<'_>,
+    ) {
         let firm = cx.rng.index(FIRMS);
         let until_ms = cx.now.ms() + cx.rng.below(DOWNTIME_MS_MAX);
         let is_due = cx.rng.below(CRASH_INTERVAL_MS) < TICK_MS;
-        if is_due && until_ms + DAY_MS < YEAR_MS && self.presence[firm] == Presence::Running {
-            self.stop_node(cx, firm, Presence::Restarting { until_ms });
+        if is_due && until_ms + DAY_MS < YEAR_MS && self.presence[firm] == NodePresence::Running {
+            self.stop_node(cx, firm, NodePresence::Restarting { until_ms });
             Milestone::Crash.count(&mut shared.checks);
         }
     }

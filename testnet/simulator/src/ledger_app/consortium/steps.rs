@@ -10,10 +10,12 @@ use palisade_protocol::tx::{
 use palisade_protocol::units::Amount;
 
 use super::founding::admission_grant;
-use super::story::{Refusal, Step};
-use super::{CLIENT, Consortium, DAY_MS, FIRMS, Milestone, Model, Presence, Usage, routine};
-use crate::app::Context;
-use crate::keys::Purpose;
+use super::story::{RefusalCause, StoryStep};
+use super::{
+    CLIENT, Consortium, DAY_MS, FIRMS, MemberModel, Milestone, ModelPurpose, NodePresence, routine,
+};
+use crate::app::AppContext;
+use crate::keys::KeyPurpose;
 use crate::ledger_app::cluster_state::ClusterState;
 use crate::ledger_app::invariants::{CheckResult, ensure};
 use crate::ledger_app::membership::operator_name;
@@ -29,12 +31,12 @@ impl Consortium {
     pub(super) fn follow_story(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
     ) -> CheckResult {
         let Some(step) = self.steps.front().copied() else {
             return Ok(());
         };
-        if let Step::BeRefused(model, reason) = step {
+        if let StoryStep::BeRefused(model, reason) = step {
             self.check_refusal(shared, model, reason)?;
         }
         if self.perform(shared, cx, step) {
@@ -44,41 +46,48 @@ impl Consortium {
             self.step_began_ms = cx.now.ms();
         }
         let is_in_time = cx.now.ms() <= self.step_began_ms + STEP_MS_MAX;
-        ensure(is_in_time || matches!(step, Step::RestUntil { .. }), "V4", || {
+        ensure(is_in_time || matches!(step, StoryStep::RestUntil { .. }), "V4", || {
             format!("{step:?} does not end; the nodes are {:?}", self.presence)
         })
     }
 
     /// Returns whether the step is done.
-    fn perform(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>, step: Step) -> bool {
+    fn perform(
+        &mut self,
+        shared: &mut ClusterState,
+        cx: &mut AppContext<'_>,
+        step: StoryStep,
+    ) -> bool {
         let now_ms = cx.now.ms();
         match step {
-            Step::Rest { days } => now_ms >= self.step_began_ms + days * DAY_MS,
-            Step::RestUntil { ms } => now_ms >= ms,
-            Step::GoAway(firm) => {
-                self.stop_node(cx, firm, Presence::Away);
+            StoryStep::Rest { days } => now_ms >= self.step_began_ms + days * DAY_MS,
+            StoryStep::RestUntil { ms } => now_ms >= ms,
+            StoryStep::GoAway(firm) => {
+                self.stop_node(cx, firm, NodePresence::Away);
                 self.checks.note_absence(&mut shared.checks, firm);
                 true
             }
-            Step::Arrive(firm) => {
-                if self.presence[firm] == Presence::Away {
-                    self.presence[firm] = Presence::Restarting { until_ms: now_ms };
+            StoryStep::Arrive(firm) => {
+                if self.presence[firm] == NodePresence::Away {
+                    self.presence[firm] = NodePresence::Restarting { until_ms: now_ms };
                     self.checks.note_return(firm);
                 }
-                self.presence[firm] == Presence::Running
+                self.presence[firm] == NodePresence::Running
             }
-            Step::Admit(member) => self.admit(shared, cx, member),
-            Step::Join(firm) => self.join(shared, cx, firm),
-            Step::Leave(firm) => self.leave(shared, cx, firm),
-            Step::Expel(firm) => self.expel(shared, cx, firm),
-            Step::Push(model) => self.push(shared, cx, model),
-            Step::List(model) => self.list(shared, cx, model),
-            Step::Run(model) => self.run(shared, cx, model),
-            Step::Withdraw(model) => self.withdraw(shared, cx, model),
-            Step::BeRefused(..) => true,
-            Step::Install(firm, fault) => self.install(shared, cx, firm, fault),
-            Step::BeCaught(firm) => shared.newest.has_held_slash(&shared.facts.validators[firm]),
-            Step::BeSlashed(firm) => {
+            StoryStep::Admit(member) => self.admit(shared, cx, member),
+            StoryStep::Join(firm) => self.join(shared, cx, firm),
+            StoryStep::Leave(firm) => self.leave(shared, cx, firm),
+            StoryStep::Expel(firm) => self.expel(shared, cx, firm),
+            StoryStep::Push(model) => self.push(shared, cx, model),
+            StoryStep::List(model) => self.list(shared, cx, model),
+            StoryStep::Run(model) => self.run(shared, cx, model),
+            StoryStep::Withdraw(model) => self.withdraw(shared, cx, model),
+            StoryStep::BeRefused(..) => true,
+            StoryStep::Install(firm, fault) => self.install(shared, cx, firm, fault),
+            StoryStep::BeCaught(firm) => {
+                shared.newest.has_held_slash(&shared.facts.validators[firm])
+            }
+            StoryStep::BeSlashed(firm) => {
                 let id = shared.facts.validators[firm];
                 let is_over = !shared.newest.has_held_slash(&id);
                 if is_over {
@@ -86,19 +95,24 @@ impl Consortium {
                 }
                 is_over
             }
-            Step::Drain { firm, days } => {
+            StoryStep::Drain { firm, days } => {
                 shared.facts.scenario.hosts[firm].drained_ms = (now_ms, now_ms + days * DAY_MS);
-                self.stop_node(cx, firm, Presence::Restarting { until_ms: now_ms });
+                self.stop_node(cx, firm, NodePresence::Restarting { until_ms: now_ms });
                 true
             }
         }
     }
 
     /// Has the validators that are there propose an action and vote for it. None votes about itself.
-    pub(super) fn support(&mut self, shared: &ClusterState, cx: &mut Context<'_>, action: Action) {
+    pub(super) fn support(
+        &mut self,
+        shared: &ClusterState,
+        cx: &mut AppContext<'_>,
+        action: Action,
+    ) {
         let state = &shared.newest;
         let voters = (0..FIRMS).filter(|firm| {
-            self.presence[*firm] != Presence::Away
+            self.presence[*firm] != NodePresence::Away
                 && state.is_member(&shared.facts.validators[*firm])
                 && action.member() != Some(&operator_name(*firm))
         });
@@ -119,7 +133,7 @@ impl Consortium {
         }
     }
 
-    fn admit(&mut self, shared: &ClusterState, cx: &mut Context<'_>, member: usize) -> bool {
+    fn admit(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, member: usize) -> bool {
         let name = operator_name(member);
         if shared.newest.members.contains(&name) {
             // A firm asks only once it has joined, because the id of its validator depends on the nonce.
@@ -138,12 +152,12 @@ impl Consortium {
         false
     }
 
-    fn join(&mut self, shared: &ClusterState, cx: &mut Context<'_>, firm: usize) -> bool {
+    fn join(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, firm: usize) -> bool {
         let state = &shared.newest;
         let id = shared.facts.validators[firm];
         if !state.validators.contains(&id) {
-            let consensus = cx.keys.secret(Purpose::Consensus, firm);
-            let session = cx.keys.secret(Purpose::Session, firm);
+            let consensus = cx.keys.secret(KeyPurpose::Consensus, firm);
+            let session = cx.keys.secret(KeyPurpose::Session, firm);
             let body = self.accounts[firm].registrant(state).register(
                 operator_name(firm).to_string(),
                 // The peer id is a placeholder, because the simulation does not use libp2p.
@@ -161,7 +175,7 @@ impl Consortium {
         has_joined
     }
 
-    fn leave(&mut self, shared: &ClusterState, cx: &mut Context<'_>, firm: usize) -> bool {
+    fn leave(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, firm: usize) -> bool {
         let id = shared.facts.validators[firm];
         self.checks.note_exit(firm);
         if let Some(row) = shared.newest.validators.get(&id).filter(|row| row.exit.is_none()) {
@@ -170,11 +184,11 @@ impl Consortium {
         !shared.newest.is_member(&id)
     }
 
-    fn expel(&mut self, shared: &ClusterState, cx: &mut Context<'_>, firm: usize) -> bool {
+    fn expel(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, firm: usize) -> bool {
         self.askers.remove(&firm);
         let name = operator_name(firm);
         // The chain would refuse or refund these jobs, as it should.
-        if self.retire(Model::daily(firm)) && !self.checks.has_open_job_of(firm) {
+        if self.retire(MemberModel::daily(firm)) && !self.checks.has_open_job_of(firm) {
             self.checks.note_exit(firm);
             if shared.newest.members.contains(&name) {
                 self.support(shared, cx, Action::Expel { name });
@@ -184,13 +198,13 @@ impl Consortium {
     }
 
     /// Tells the members that a model is going away. Returns whether all their jobs with it are on the chain.
-    fn retire(&mut self, model: Model) -> bool {
+    fn retire(&mut self, model: MemberModel) -> bool {
         self.daily_models.remove(&model);
         self.checks.note_removal(model);
         !self.checks.has_unsubmitted_job_with(model)
     }
 
-    fn push(&mut self, shared: &ClusterState, cx: &mut Context<'_>, model: Model) -> bool {
+    fn push(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, model: MemberModel) -> bool {
         let state = &shared.newest;
         let payer = self.accounts[model.owner].address();
         if let Some(deposit) = state.deposit_of(payer, model.root()) {
@@ -207,30 +221,33 @@ impl Consortium {
         false
     }
 
-    fn list(&mut self, shared: &ClusterState, cx: &mut Context<'_>, model: Model) -> bool {
+    fn list(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, model: MemberModel) -> bool {
         let name = model.listing_name();
         if !shared.newest.listings.contains(&name) {
             let body = ListModel { name, model: model.root() };
             self.send(shared, cx, model.owner, TxBody::ListModel(body));
             return false;
         }
-        if model.usage == Usage::Daily {
+        if model.usage == ModelPurpose::Daily {
             self.daily_models.insert(model);
         }
         true
     }
 
     /// A listed model is run by another member than its owner, which has no deposit on it.
-    fn run(&mut self, shared: &ClusterState, cx: &mut Context<'_>, model: Model) -> bool {
+    fn run(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, model: MemberModel) -> bool {
         if self.checks.has_succeeded_since(model, self.step_began_ms) {
             return true;
         }
         if !self.checks.has_unsubmitted_job_with(model) {
             let mut others = self.askers.iter().copied().filter(|member| {
-                *member != model.owner && self.presence.get(*member) == Some(&Presence::Running)
+                *member != model.owner && self.presence.get(*member) == Some(&NodePresence::Running)
             });
-            let asker =
-                if model.usage == Usage::Private { Some(model.owner) } else { others.next() };
+            let asker = if model.usage == ModelPurpose::Private {
+                Some(model.owner)
+            } else {
+                others.next()
+            };
             if let Some(asker) = asker {
                 self.submit_job(shared, cx, asker, model);
             }
@@ -238,7 +255,12 @@ impl Consortium {
         false
     }
 
-    fn withdraw(&mut self, shared: &ClusterState, cx: &mut Context<'_>, model: Model) -> bool {
+    fn withdraw(
+        &mut self,
+        shared: &ClusterState,
+        cx: &mut AppContext<'_>,
+        model: MemberModel,
+    ) -> bool {
         let payer = self.accounts[model.owner].address();
         let Some(deposit) = shared.newest.deposit_of(payer, model.root()) else {
             return true;
@@ -254,27 +276,27 @@ impl Consortium {
     fn check_refusal(
         &mut self,
         shared: &mut ClusterState,
-        model: Model,
-        reason: Refusal,
+        model: MemberModel,
+        reason: RefusalCause,
     ) -> CheckResult {
         let state = &shared.newest;
         // The first is a firm. The client might be refused for lack of money.
-        let firm = self.askers.first().copied().filter(|_| model.usage != Usage::Private);
+        let firm = self.askers.first().copied().filter(|_| model.usage != ModelPurpose::Private);
         let asker = firm.unwrap_or(model.owner);
         let account = &mut self.accounts[asker];
         let nonce = account.next_nonce(state);
         let body = routine::submission(routine::job_spec(state, model));
         let error = refusal(state, &account.sign_at(state, nonce, Amount::ZERO, body));
         let (is_right, milestone) = match reason {
-            Refusal::Withdrawn => (
+            RefusalCause::Withdrawn => (
                 matches!(error, Some(TxError::Withdrawn { .. })),
                 Milestone::WithdrawnListingRefused,
             ),
-            Refusal::ListerExpelled => (
+            RefusalCause::ListerExpelled => (
                 matches!(error, Some(TxError::Suspended { .. })),
                 Milestone::ExpelledListingRefused,
             ),
-            Refusal::Dropped => (
+            RefusalCause::Dropped => (
                 matches!(error, Some(TxError::ModelNotRegistered { .. })),
                 Milestone::DroppedModelRefused,
             ),
@@ -287,17 +309,17 @@ impl Consortium {
     fn install(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         firm: usize,
         fault: SeatFault,
     ) -> bool {
         let host = &mut shared.facts.scenario.hosts[firm];
         if host.fault == fault {
-            return self.presence[firm] == Presence::Running;
+            return self.presence[firm] == NodePresence::Running;
         }
         host.fault = fault;
         shared.facts.honest.remove(&shared.facts.validators[firm]);
-        self.stop_node(cx, firm, Presence::Restarting { until_ms: cx.now.ms() });
+        self.stop_node(cx, firm, NodePresence::Restarting { until_ms: cx.now.ms() });
         false
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use super::checks::RECOVERY_MS;
-use super::{CLIENT, DAY_MS, FIRMS, FOUNDER, Model, Usage, YEAR_MS};
+use super::{CLIENT, DAY_MS, FIRMS, FOUNDER, MemberModel, ModelPurpose, YEAR_MS};
 use crate::ledger_app::seat_faults::SeatFault;
 use crate::rng::Rng;
 
@@ -21,7 +21,7 @@ const MAINTENANCE_DAYS: u64 = 10;
 
 /// Numbers are those of members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub(super) enum StoryStep {
     /// Only the routine goes on.
     Rest {
         days: u64,
@@ -41,14 +41,14 @@ pub(super) enum Step {
     /// The others vote to expel a member.
     Expel(usize),
     /// The owner pushes a model, and the validators confirm its deposit.
-    Push(Model),
-    List(Model),
+    Push(MemberModel),
+    List(MemberModel),
     /// A job with this model succeeds.
-    Run(Model),
+    Run(MemberModel),
     /// The owner removes its deposit, and gets the money back.
-    Withdraw(Model),
+    Withdraw(MemberModel),
     /// The chain refuses a job with this model.
-    BeRefused(Model, Refusal),
+    BeRefused(MemberModel, RefusalCause),
     /// A firm restarts its node with another release, which is sound if the fault is `None`.
     Install(usize, SeatFault),
     /// A job exposes the fault of this firm's release.
@@ -64,15 +64,15 @@ pub(super) enum Step {
 
 /// Why a model can no longer be run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Refusal {
+pub(super) enum RefusalCause {
     Withdrawn,
     ListerExpelled,
     Dropped,
 }
 
-struct Author<'a> {
+struct StoryGenerator<'a> {
     rng: &'a mut Rng,
-    steps: VecDeque<Step>,
+    steps: VecDeque<StoryStep>,
     /// The firms that validate after the steps so far.
     validators: Vec<usize>,
     /// The firms whose daily models are listed after the steps so far.
@@ -82,28 +82,32 @@ struct Author<'a> {
     auditor: usize,
 }
 
-pub(super) fn draw(rng: &mut Rng) -> VecDeque<Step> {
-    let mut author = Author {
+pub(super) fn draw(rng: &mut Rng) -> VecDeque<StoryStep> {
+    let mut generator = StoryGenerator {
         auditor: rng.index(VALIDATORS),
         rng,
-        steps: (FOUNDER + 1..FIRMS).map(Step::GoAway).collect(),
+        steps: (FOUNDER + 1..FIRMS).map(StoryStep::GoAway).collect(),
         validators: vec![FOUNDER],
         listers: Vec::new(),
         next_newcomer: FOUNDER + 1,
     };
-    author.publish_daily_model(FOUNDER);
-    author.steps.push_back(Step::Admit(CLIENT));
-    while author.validators.len() < VALIDATORS {
-        author.rest();
-        let newcomer = author.join();
-        author.publish_daily_model(newcomer);
+    generator.publish_daily_model(FOUNDER);
+    generator.steps.push_back(StoryStep::Admit(CLIENT));
+    while generator.validators.len() < VALIDATORS {
+        generator.rest();
+        let newcomer = generator.join();
+        generator.publish_daily_model(newcomer);
     }
-    let yearly = Model { owner: author.auditor, usage: Usage::Yearly };
-    let private = Model { owner: author.auditor, usage: Usage::Private };
-    author.steps.extend([Step::Push(yearly), Step::List(yearly), Step::Run(yearly)]);
-    author.steps.extend([Step::Push(private), Step::Run(private)]);
+    let yearly = MemberModel { owner: generator.auditor, usage: ModelPurpose::Yearly };
+    let private = MemberModel { owner: generator.auditor, usage: ModelPurpose::Private };
+    generator.steps.extend([
+        StoryStep::Push(yearly),
+        StoryStep::List(yearly),
+        StoryStep::Run(yearly),
+    ]);
+    generator.steps.extend([StoryStep::Push(private), StoryStep::Run(private)]);
 
-    let mut episodes: Vec<fn(&mut Author<'_>)> = vec![
+    let mut episodes: Vec<fn(&mut StoryGenerator<'_>)> = vec![
         replace_a_leaver,
         replace_an_expelled_member,
         slash_a_faulty_release,
@@ -111,30 +115,30 @@ pub(super) fn draw(rng: &mut Rng) -> VecDeque<Step> {
         drain_half_of_the_validators,
     ];
     while !episodes.is_empty() {
-        author.rest();
-        let episode = episodes.swap_remove(author.rng.index(episodes.len()));
-        episode(&mut author);
+        generator.rest();
+        let episode = episodes.swap_remove(generator.rng.index(episodes.len()));
+        episode(&mut generator);
     }
 
-    author.steps.extend([
-        Step::RestUntil { ms: AUDIT_MS },
-        Step::Run(yearly),
-        Step::BeRefused(private, Refusal::Dropped),
-        Step::Push(private),
-        Step::Run(private),
-        Step::RestUntil { ms: YEAR_MS },
+    generator.steps.extend([
+        StoryStep::RestUntil { ms: AUDIT_MS },
+        StoryStep::Run(yearly),
+        StoryStep::BeRefused(private, RefusalCause::Dropped),
+        StoryStep::Push(private),
+        StoryStep::Run(private),
+        StoryStep::RestUntil { ms: YEAR_MS },
     ]);
-    author.steps
+    generator.steps
 }
 
-impl Author<'_> {
+impl StoryGenerator<'_> {
     fn rest(&mut self) {
         let days = self.rng.between(2, 12);
-        self.steps.push_back(Step::Rest { days });
+        self.steps.push_back(StoryStep::Rest { days });
     }
 
     /// Draws a validator that is not in `except`.
-    fn cast(&mut self, except: &[usize]) -> usize {
+    fn draw_validator(&mut self, except: &[usize]) -> usize {
         let mut firms = self.validators.clone();
         firms.retain(|firm| !except.contains(firm));
         if firms.contains(&FOUNDER) && self.rng.chance_permille(250) {
@@ -144,12 +148,15 @@ impl Author<'_> {
     }
 
     /// Any daily model that is listed.
-    fn daily_model(&mut self) -> Model {
-        Model::daily(self.listers[self.rng.index(self.listers.len())])
+    fn daily_model(&mut self) -> MemberModel {
+        MemberModel::daily(self.listers[self.rng.index(self.listers.len())])
     }
 
     fn publish_daily_model(&mut self, firm: usize) {
-        self.steps.extend([Step::Push(Model::daily(firm)), Step::List(Model::daily(firm))]);
+        self.steps.extend([
+            StoryStep::Push(MemberModel::daily(firm)),
+            StoryStep::List(MemberModel::daily(firm)),
+        ]);
         self.listers.push(firm);
     }
 
@@ -158,72 +165,80 @@ impl Author<'_> {
         let firm = self.next_newcomer;
         self.next_newcomer += 1;
         // After this rest, the newcomer's start is no excuse for a job that fails while it joins.
-        self.steps.extend([Step::Arrive(firm), Step::Rest { days: RECOVERY_MS.div_ceil(DAY_MS) }]);
-        self.steps.extend([Step::Admit(firm), Step::Join(firm)]);
+        self.steps.extend([
+            StoryStep::Arrive(firm),
+            StoryStep::Rest { days: RECOVERY_MS.div_ceil(DAY_MS) },
+        ]);
+        self.steps.extend([StoryStep::Admit(firm), StoryStep::Join(firm)]);
         self.validators.push(firm);
         firm
     }
 
     /// A fifth validator joins and lists its model while one of the four is away.
     fn join_during_an_absence(&mut self) {
-        let absent = self.cast(&[]);
-        self.steps.push_back(Step::GoAway(absent));
+        let absent = self.draw_validator(&[]);
+        self.steps.push_back(StoryStep::GoAway(absent));
         self.rest();
         let newcomer = self.join();
         self.publish_daily_model(newcomer);
-        self.steps.push_back(Step::Arrive(absent));
+        self.steps.push_back(StoryStep::Arrive(absent));
         self.rest();
     }
 }
 
-fn replace_a_leaver(author: &mut Author<'_>) {
-    author.join_during_an_absence();
-    let leaver = author.cast(&[]);
-    author.steps.push_back(Step::Leave(leaver));
-    author.validators.retain(|firm| *firm != leaver);
+fn replace_a_leaver(generator: &mut StoryGenerator<'_>) {
+    generator.join_during_an_absence();
+    let leaver = generator.draw_validator(&[]);
+    generator.steps.push_back(StoryStep::Leave(leaver));
+    generator.validators.retain(|firm| *firm != leaver);
 }
 
-fn replace_an_expelled_member(author: &mut Author<'_>) {
-    author.join_during_an_absence();
-    let auditor = author.auditor;
-    let expelled = author.cast(&[auditor]);
-    author.steps.push_back(Step::Expel(expelled));
-    author.steps.push_back(Step::BeRefused(Model::daily(expelled), Refusal::ListerExpelled));
-    author.validators.retain(|firm| *firm != expelled);
-    author.listers.retain(|firm| *firm != expelled);
+fn replace_an_expelled_member(generator: &mut StoryGenerator<'_>) {
+    generator.join_during_an_absence();
+    let auditor = generator.auditor;
+    let expelled = generator.draw_validator(&[auditor]);
+    generator.steps.push_back(StoryStep::Expel(expelled));
+    generator.steps.push_back(StoryStep::BeRefused(
+        MemberModel::daily(expelled),
+        RefusalCause::ListerExpelled,
+    ));
+    generator.validators.retain(|firm| *firm != expelled);
+    generator.listers.retain(|firm| *firm != expelled);
 }
 
 /// Another validator is away from the repair until after the slash, so every block and job needs the offender.
-fn slash_a_faulty_release(author: &mut Author<'_>) {
-    let offender = author.cast(&[]);
-    let absent = author.cast(&[offender]);
+fn slash_a_faulty_release(generator: &mut StoryGenerator<'_>) {
+    let offender = generator.draw_validator(&[]);
+    let absent = generator.draw_validator(&[offender]);
     let faults = [SeatFault::RandomResult, SeatFault::CopiedAttestation];
-    let fault = faults[author.rng.index(faults.len())];
-    let model = author.daily_model();
-    author.steps.extend([
-        Step::Install(offender, fault),
-        Step::BeCaught(offender),
-        Step::Install(offender, SeatFault::None),
-        Step::GoAway(absent),
-        Step::Run(model),
-        Step::BeSlashed(offender),
-        Step::Run(model),
+    let fault = faults[generator.rng.index(faults.len())];
+    let model = generator.daily_model();
+    generator.steps.extend([
+        StoryStep::Install(offender, fault),
+        StoryStep::BeCaught(offender),
+        StoryStep::Install(offender, SeatFault::None),
+        StoryStep::GoAway(absent),
+        StoryStep::Run(model),
+        StoryStep::BeSlashed(offender),
+        StoryStep::Run(model),
     ]);
-    author.rest();
-    author.steps.push_back(Step::Arrive(absent));
+    generator.rest();
+    generator.steps.push_back(StoryStep::Arrive(absent));
 }
 
-fn withdraw_a_listing(author: &mut Author<'_>) {
-    let model = author.daily_model();
-    author.steps.extend([Step::Withdraw(model), Step::BeRefused(model, Refusal::Withdrawn)]);
-    author.listers.retain(|firm| *firm != model.owner);
+fn withdraw_a_listing(generator: &mut StoryGenerator<'_>) {
+    let model = generator.daily_model();
+    generator
+        .steps
+        .extend([StoryStep::Withdraw(model), StoryStep::BeRefused(model, RefusalCause::Withdrawn)]);
+    generator.listers.retain(|firm| *firm != model.owner);
 }
 
 /// The other two are too few, so the jobs of these days are refunded.
-fn drain_half_of_the_validators(author: &mut Author<'_>) {
-    let first = author.cast(&[]);
-    let second = author.cast(&[first]);
+fn drain_half_of_the_validators(generator: &mut StoryGenerator<'_>) {
+    let first = generator.draw_validator(&[]);
+    let second = generator.draw_validator(&[first]);
     let days = MAINTENANCE_DAYS;
-    author.steps.extend([first, second].map(|firm| Step::Drain { firm, days }));
-    author.steps.push_back(Step::Rest { days });
+    generator.steps.extend([first, second].map(|firm| StoryStep::Drain { firm, days }));
+    generator.steps.push_back(StoryStep::Rest { days });
 }

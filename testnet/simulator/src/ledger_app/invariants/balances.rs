@@ -14,7 +14,7 @@ use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 
 #[derive(Debug)]
-pub(super) struct Balances {
+pub(super) struct ExpectedBalances {
     /// Amounts in upal, without empty compartments.
     replayed: BTreeMap<Compartment, u64>,
     /// The sum at genesis, which never changes.
@@ -45,7 +45,7 @@ fn amounts_in(state: &State) -> BTreeMap<Compartment, u64> {
         .collect()
 }
 
-impl Balances {
+impl ExpectedBalances {
     pub(super) fn new(genesis: &State) -> Self {
         let replayed = amounts_in(genesis);
         let supply = replayed.values().sum();

@@ -10,9 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_ledger::governance::Proposal;
+use palisade_ledger::governance::GovernanceProposal;
 use palisade_ledger::money::Compartment;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Event;
 use palisade_protocol::governance::{Action, ProposalState};
@@ -25,7 +25,7 @@ use super::powers::{self, Powers};
 use super::{BlockView, CheckResult, ensure, missing};
 
 #[derive(Debug, Default)]
-struct Ballot {
+struct TrackedProposal {
     /// The validator set of its submission.
     set: Powers,
     votes: BTreeMap<ValidatorId, bool>,
@@ -33,9 +33,9 @@ struct Ballot {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Governance {
+pub(super) struct GovernanceChecks {
     /// Those of the open proposals.
-    ballots: BTreeMap<u64, Ballot>,
+    ballots: BTreeMap<u64, TrackedProposal>,
 }
 
 fn set_at(view: &BlockView<'_>, height: Height) -> Powers {
@@ -53,7 +53,7 @@ const fn subject(action: &Action) -> Option<&MemberName> {
     }
 }
 
-impl Ballot {
+impl TrackedProposal {
     /// Records a vote. Returns whether the validator may cast it.
     fn vote(&mut self, view: &BlockView<'_>, validator: ValidatorId, yes: bool) -> bool {
         let newest = set_at(view, view.height().next());
@@ -68,7 +68,7 @@ impl Ballot {
             self.votes.retain(|id, _| self.set.contains_key(id) || newest.contains_key(id));
         }
         self.votes.insert(validator, yes);
-        is_voter && exit.is_none_or(|exit| is_open && exit != Exit::Removed)
+        is_voter && exit.is_none_or(|exit| is_open && exit != ExitReason::Removed)
     }
 
     /// Whether the rules allow the proposal to enter this state now.
@@ -121,7 +121,7 @@ impl Ballot {
     }
 }
 
-impl Governance {
+impl GovernanceChecks {
     pub(super) fn check(&mut self, view: &BlockView<'_>) -> CheckResult {
         let mut current = powers::after_transactions(view);
         if current.is_empty() {
@@ -133,7 +133,8 @@ impl Governance {
             match *event {
                 Event::Proposed { proposal, .. } => {
                     let set = set_at(view, view.height());
-                    self.ballots.insert(proposal, Ballot { set, ..Ballot::default() });
+                    self.ballots
+                        .insert(proposal, TrackedProposal { set, ..TrackedProposal::default() });
                 }
                 Event::Voted { proposal, validator, yes } => {
                     let ballot = self.ballots.get_mut(&proposal);
@@ -179,7 +180,7 @@ impl Governance {
 
 fn check_repeated_actions(view: &BlockView<'_>) -> CheckResult {
     // A proposal that has closed in this block has that as its deadline.
-    let is_open = |row: &Proposal| row.state.is_open() || row.due.height == view.height();
+    let is_open = |row: &GovernanceProposal| row.state.is_open() || row.due.height == view.height();
     let open: Vec<_> = view.after().proposals.iter().filter(|(_, row)| is_open(row)).collect();
     for (place, (number, row)) in open.iter().enumerate() {
         ensure(open[..place].iter().all(|(_, other)| other.action != row.action), "G4", || {
@@ -294,7 +295,7 @@ fn check_pause(view: &BlockView<'_>) -> CheckResult {
         [view.before, view.after()].map(|state| state.governance().pause.is_some());
     view.after().jobs.iter().try_for_each(|(job, head)| {
         let enters = (was_paused && head.submitted == view.height())
-            || (is_paused && head.started() == Some(view.height()));
+            || (is_paused && head.start_height() == Some(view.height()));
         ensure(!enters, "G3", || format!("job {job} is accepted or started during a pause"))
     })
 }

@@ -14,29 +14,29 @@ use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
-use palisade_protocol::statement::{Attester, JobLimits, Listed, Run, Statement};
+use palisade_protocol::statement::{AttestedRun, Attester, JobLimits, ListedName, Statement};
 use palisade_protocol::units::Amount;
 
-use super::members::Members;
+use super::members::MemberChecks;
 use super::{BlockView, CheckResult, ensure};
 use crate::app::Violation;
 
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct HistoryChecks {
     genesis: Genesis,
-    blocks: Tree,
+    blocks: RangeRoots,
     /// The stated cost of every job that has been decided.
     stated: BTreeMap<JobId, Amount>,
 }
 
 /// The known roots of ranges of leaves, by start and length.
 #[derive(Debug, Default)]
-struct Tree {
+struct RangeRoots {
     size: u64,
     roots: BTreeMap<(u64, u64), Digest>,
 }
 
-impl Tree {
+impl RangeRoots {
     fn push(&mut self, leaf: &[u8]) {
         self.roots.insert((self.size, 1), sha256(&[&[0], leaf].concat()));
         self.size += 1;
@@ -59,25 +59,26 @@ impl Tree {
     }
 }
 
-impl History {
+impl HistoryChecks {
     pub(super) fn new(genesis: &Genesis) -> Self {
-        Self { genesis: genesis.clone(), blocks: Tree::default(), stated: BTreeMap::new() }
+        Self { genesis: genesis.clone(), blocks: RangeRoots::default(), stated: BTreeMap::new() }
     }
 
-    pub(super) fn check(&mut self, view: &BlockView<'_>, members: &Members) -> CheckResult {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, members: &MemberChecks) -> CheckResult {
         let header = &view.block.header;
         let history = Checkpoint { size: self.blocks.size, root: self.blocks.root() };
         ensure(header.history == history, "H3", || {
             format!("the header has the history {}, the blocks give {history}", header.history)
         })?;
 
-        let mut decisions: Vec<_> = view.applied.events.iter().filter_map(Decision::of).collect();
+        let mut decisions: Vec<_> =
+            view.applied.events.iter().filter_map(JobDecision::of).collect();
         decisions.sort_by_key(|decision| decision.job);
         let statements = &view.applied.statements;
         ensure(statements.len() == decisions.len(), "H1", || {
             format!("{} statements for {decisions:?}", statements.len())
         })?;
-        let mut results = Tree::default();
+        let mut results = RangeRoots::default();
         for (statement, decision) in statements.iter().zip(decisions) {
             let expected = decision.statement(&self.genesis, view, members)?;
             ensure(*statement == expected, "H2", || {
@@ -105,13 +106,13 @@ impl History {
 
 /// The end of a job according to the events. The ledger writes statements from its records instead.
 #[derive(Clone, Copy, Debug)]
-struct Decision {
+struct JobDecision {
     job: JobId,
     outcome: &'static str,
     answer: Option<Answer>,
 }
 
-impl Decision {
+impl JobDecision {
     fn of(event: &Event) -> Option<Self> {
         let (outcome, answer) = match event {
             Event::Final { answer, .. } => (answer.outcome.name(), Some(*answer)),
@@ -128,7 +129,7 @@ impl Decision {
         self,
         genesis: &Genesis,
         view: &BlockView<'_>,
-        members: &Members,
+        members: &MemberChecks,
     ) -> Result<Statement, Violation> {
         let Self { job, outcome, answer } = self;
         let head = view.head(&job)?;
@@ -148,7 +149,7 @@ impl Decision {
             model_root: spec.model_root(),
             listing: spec.listing.clone().and_then(|name| {
                 let (_, time_ms) = *members.listings.get(&name)?;
-                Some(Listed { name, time_ms })
+                Some(ListedName { name, time_ms })
             }),
             input_root: spec.input_root(),
             limits: JobLimits {
@@ -160,7 +161,7 @@ impl Decision {
             // No run reaches an upgrade.
             conformance: genesis.conformance,
             outcome: outcome.to_owned(),
-            run: answer.map(|Answer { result_root, output_bytes, fuel, .. }| Run {
+            run: answer.map(|Answer { result_root, output_bytes, fuel, .. }| AttestedRun {
                 result_root,
                 output_bytes,
                 fuel,

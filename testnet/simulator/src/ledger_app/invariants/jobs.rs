@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::State;
-use palisade_ledger::jobs::{JobHead, Phase, Seat, SeatState};
-use palisade_ledger::staking::Exit;
+use palisade_ledger::jobs::{JobHead, JobPhase, Seat, SeatState};
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::call_order::CallOrder;
 use palisade_protocol::digest::{JobId, ValidatorId};
@@ -23,7 +23,7 @@ use palisade_protocol::job::{Blame, DeclineReason};
 use palisade_protocol::params::Access;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::members::Losses;
+use super::members::MemberLosses;
 use super::{BlockView, CheckResult, ensure, is_majority, is_quorum, powers};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
@@ -37,11 +37,11 @@ pub(in crate::ledger_app) struct Jobs {
 }
 
 /// Tells whether some power is enough of the total: [`is_quorum`] or [`is_majority`].
-type Rule = fn(Access, u64, u64) -> bool;
+type PowerRule = fn(Access, u64, u64) -> bool;
 
 /// The groups of holders from which a first call is made, in their order.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Group {
+enum HolderGroup {
     Available,
     /// Available, with a held slash.
     Offender,
@@ -49,16 +49,16 @@ enum Group {
 }
 
 /// Whether these seats make an answer final.
-fn suffice<'a>(
+fn is_enough_stake<'a>(
     view: &BlockView<'_>,
     seats: impl Iterator<Item = &'a Seat>,
     head: &JobHead,
-    rule: Rule,
+    rule: PowerRule,
 ) -> bool {
     reaches(view.access(), seats.map(|seat| seat.stake.0), head.total_stake.0, rule)
 }
 
-fn reaches(access: Access, powers: impl Iterator<Item = u64>, total: u64, rule: Rule) -> bool {
+fn reaches(access: Access, powers: impl Iterator<Item = u64>, total: u64, rule: PowerRule) -> bool {
     let (count, stake) = powers.fold((0, 0), |(count, stake), power| (count + 1, stake + power));
     if count > 1 { rule(access, stake, total) } else { 3 * stake > 2 * total }
 }
@@ -76,7 +76,7 @@ pub(super) fn check_results(view: &BlockView<'_>) -> CheckResult {
 }
 
 /// How a job without a result ends, and what it is blamed for.
-pub(super) fn end_without_result(access: Access, head: &JobHead) -> (Phase, Option<Blame>) {
+pub(super) fn end_without_result(access: Access, head: &JobHead) -> (JobPhase, Option<Blame>) {
     use DeclineReason::{CpuLimit, Crashed, InputMissing, MemoryLimit, SandboxViolation};
     let declined = |reason| {
         let seats = head.seats.iter().filter(|seat| seat.state == SeatState::Declined(reason));
@@ -91,14 +91,14 @@ pub(super) fn end_without_result(access: Access, head: &JobHead) -> (Phase, Opti
     } else {
         (FailCode::NotAttested, None)
     };
-    (Phase::Failed(code), blame)
+    (JobPhase::Failed(code), blame)
 }
 
 /// Whether a validator gets no seat in this block.
 fn is_barred(view: &BlockView<'_>, id: &ValidatorId) -> bool {
     match view.after().validators.get(id).and_then(|row| row.exit) {
-        Some(Exit::Removed | Exit::Tombstoned(_)) => true,
-        Some(Exit::Gone) => view.access() == Access::Members,
+        Some(ExitReason::Removed | ExitReason::Tombstoned(_)) => true,
+        Some(ExitReason::Gone) => view.access() == Access::Members,
         None => false,
     }
 }
@@ -131,7 +131,7 @@ impl Jobs {
         })
     }
 
-    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &MemberLosses) -> CheckResult {
         let state = view.after();
         let height = view.height();
         for (job, head) in state.jobs.iter() {
@@ -139,7 +139,7 @@ impl Jobs {
             let params = state.params();
             let kept =
                 if head.seats.is_empty() { params.reveal_blocks } else { params.job_record_blocks };
-            let is_needed = head.phase == Phase::Final && height < head.due;
+            let is_needed = head.phase == JobPhase::Final && height < head.due;
             ensure(
                 is_needed || head.decided.is_none_or(|at| height < at.plus(kept)),
                 "J10",
@@ -180,7 +180,7 @@ impl Jobs {
         check_later_calls(view, job, head, &set)?;
 
         let answers: BTreeSet<Answer> = head.seats.iter().filter_map(Seat::answer).collect();
-        let rule: Rule = if answers.len() > 1 { is_majority } else { is_quorum };
+        let rule: PowerRule = if answers.len() > 1 { is_majority } else { is_quorum };
         let is_everyone_called =
             set.members().iter().all(|it| ids.contains(&it.id) || is_barred(view, &it.id));
         let was_open = |seat: &Seat| {
@@ -190,24 +190,24 @@ impl Jobs {
         // Once nobody is left, the rule for uncontested jobs applies again.
         let wins = |answer: &Answer| {
             let attesters = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
-            suffice(view, attesters, head, if is_nobody_left { is_quorum } else { rule })
+            is_enough_stake(view, attesters, head, if is_nobody_left { is_quorum } else { rule })
         };
         let winner = answers.iter().copied().find(wins);
         let expected = match winner {
-            Some(_) => Phase::Final,
+            Some(_) => JobPhase::Final,
             None if is_nobody_left => end_without_result(view.access(), head).0,
-            None => Phase::Running,
+            None => JobPhase::Running,
         };
         ensure((head.phase, head.answer) == (expected, winner), "J6", || {
             format!("job {job} is {:?}, the rules say {expected:?} with {winner:?}", head.phase)
         })?;
         check_disagreement(view, job, head, &answers)?;
 
-        if head.phase == Phase::Running {
+        if head.phase == JobPhase::Running {
             let can_win = |answer: Option<Answer>| {
                 let counts =
                     |seat: &&Seat| seat.is_open() || answer.is_some() && seat.answer() == answer;
-                suffice(view, head.seats.iter().filter(counts), head, rule)
+                is_enough_stake(view, head.seats.iter().filter(counts), head, rule)
             };
             let has_prospect = can_win(None) || answers.into_iter().map(Some).any(can_win);
             let is_excused = is_everyone_called || head.waits_for_capacity;
@@ -231,7 +231,7 @@ fn check_disagreement(
         let seats = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
         seats.map(|seat| seat.validator).collect()
     };
-    let has_disagreed = answers.len() > 1 && matches!(head.phase, Phase::Failed(_));
+    let has_disagreed = answers.len() > 1 && matches!(head.phase, JobPhase::Failed(_));
     let expected = has_disagreed.then(|| answers.iter().map(side).collect::<Vec<_>>());
     let named = view.applied.events.iter().find_map(|event| match event {
         Event::Disagreed { job: failed, sides } if failed == job => Some(sides),
@@ -275,7 +275,7 @@ fn check_first_call(
 ) -> Result<ValidatorSet, Violation> {
     let set = view.before.validator_set(view.height()).cloned().unwrap_or_default();
     let mut order = Vec::new();
-    for group in [Group::Available, Group::Offender, Group::Silent] {
+    for group in [HolderGroup::Available, HolderGroup::Offender, HolderGroup::Silent] {
         let all = CallOrder::new(&view.before.chain_id(), job, &set);
         order.extend(all.filter(|(id, _)| group_of_holder(view, job, id) == Some(group)));
         let powers = order.iter().map(|(_, power)| power.0);
@@ -285,8 +285,8 @@ fn check_first_call(
     }
     let mut order = order.into_iter();
     let is_in_order = head.seats.iter().all(|seat| order.any(|(id, _)| id == seat.validator));
-    let is_least = suffice(view, head.seats.iter(), head, is_quorum)
-        && !suffice(view, head.seats.iter().rev().skip(1), head, is_quorum);
+    let is_least = is_enough_stake(view, head.seats.iter(), head, is_quorum)
+        && !is_enough_stake(view, head.seats.iter().rev().skip(1), head, is_quorum);
     let holds = is_in_order
         && is_least
         && (usize::from(head.first_call), head.total_stake.0)
@@ -296,7 +296,7 @@ fn check_first_call(
 }
 
 /// The group of a validator at the start of a job; `None` unless it holds the model and may be called.
-fn group_of_holder(view: &BlockView<'_>, job: &JobId, id: &ValidatorId) -> Option<Group> {
+fn group_of_holder(view: &BlockView<'_>, job: &JobId, id: &ValidatorId) -> Option<HolderGroup> {
     let state = view.after();
     let mut current = view.before.validators.get(id)?.availability;
     for event in &view.applied.events {
@@ -312,9 +312,9 @@ fn group_of_holder(view: &BlockView<'_>, job: &JobId, id: &ValidatorId) -> Optio
     let is_active = powers::of(view, id) > 0 && !is_barred(view, id);
     match current {
         _ if !is_holder || !is_active => None,
-        Availability::Available if is_offender(view, id) => Some(Group::Offender),
-        Availability::Available => Some(Group::Available),
-        Availability::Silent => Some(Group::Silent),
+        Availability::Available if is_offender(view, id) => Some(HolderGroup::Offender),
+        Availability::Available => Some(HolderGroup::Available),
+        Availability::Silent => Some(HolderGroup::Silent),
         Availability::Unavailable(_) => None,
     }
 }
@@ -322,7 +322,7 @@ fn group_of_holder(view: &BlockView<'_>, job: &JobId, id: &ValidatorId) -> Optio
 /// Whether a seat may be in this state after the block, if it was in that of `old` before.
 fn is_allowed(
     view: &BlockView<'_>,
-    losses: &Losses,
+    losses: &MemberLosses,
     job: &JobId,
     old: Option<&Seat>,
     seat: &Seat,
@@ -337,7 +337,7 @@ fn is_allowed(
             && seat.deadline > height
             && !is_barred(view, &seat.validator));
     };
-    let is_running = head.phase == Phase::Running;
+    let is_running = head.phase == JobPhase::Running;
     let is_wait_over = head.phase.is_end()
         && head.decided.is_some_and(|at| at.plus(params.reveal_blocks) <= height);
     let input_bytes = view.spec(job)?.input.file_bytes;

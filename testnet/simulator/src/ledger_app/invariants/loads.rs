@@ -32,7 +32,7 @@ impl Loads {
                 recent.retain(|(model, _)| *model != head.model_root);
                 recent.insert(0, (head.model_root, view.block.header.time_ms.0));
                 recent.truncate(MODELS_PER_LANE);
-            } else if head.started() != Some(view.height()) {
+            } else if head.start_height() != Some(view.height()) {
                 continue;
             }
             ensure(head.load.0 == load, "E5", || {

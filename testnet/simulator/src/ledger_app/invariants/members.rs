@@ -10,8 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_ledger::jobs::Phase;
-use palisade_ledger::staking::Exit;
+use palisade_ledger::jobs::JobPhase;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
@@ -25,7 +25,7 @@ use super::{BlockView, CheckResult, ensure, missing, powers};
 use crate::app::Violation;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Member {
+struct TrackedMember {
     may_validate: bool,
     validator: Option<ValidatorId>,
     /// The earliest height and time at which its unused right ends.
@@ -36,8 +36,8 @@ struct Member {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Members {
-    members: BTreeMap<MemberName, Member>,
+pub(super) struct MemberChecks {
+    members: BTreeMap<MemberName, TrackedMember>,
     /// The model of each listing, and the time at which it was listed.
     pub(super) listings: BTreeMap<ListingName, (Digest, TimeMs)>,
     /// The listings that no job may name. Since they were made, their member was expelled, got a new account
@@ -50,7 +50,7 @@ pub(super) struct Members {
 
 /// What members have lost in one block.
 #[derive(Debug, Default)]
-pub(super) struct Losses {
+pub(super) struct MemberLosses {
     /// The validators that lose their open seats.
     pub(super) validators: BTreeSet<ValidatorId>,
     /// The queued jobs that are refunded in full.
@@ -67,7 +67,7 @@ fn remove(addresses: &mut Vec<Address>, address: Address) -> bool {
     addresses.extract_if(.., |other| *other == address).count() > 0
 }
 
-impl Members {
+impl MemberChecks {
     pub(super) fn new(genesis: &Genesis) -> Self {
         let mut list = Self::default();
         for member in &genesis.members {
@@ -77,7 +77,7 @@ impl Members {
             let addresses = member.addresses().collect();
             list.put(
                 &member.name,
-                Member { may_validate, validator, addresses, ..Member::default() },
+                TrackedMember { may_validate, validator, addresses, ..TrackedMember::default() },
             );
         }
         for listing in &genesis.listings {
@@ -86,7 +86,7 @@ impl Members {
         list
     }
 
-    fn put(&mut self, name: &MemberName, member: Member) {
+    fn put(&mut self, name: &MemberName, member: TrackedMember) {
         self.validator_names.extend(member.validator.map(|id| (id, name.clone())));
         self.members.insert(name.clone(), member);
     }
@@ -112,8 +112,11 @@ impl Members {
         ensure(self.follow(view, tx), "N1", || format!("{tx:?} is accepted with {self:?}"))
     }
 
-    pub(super) fn check_end_of_block(&mut self, view: &BlockView<'_>) -> Result<Losses, Violation> {
-        let queued = view.before.jobs.iter().filter(|(_, head)| head.phase == Phase::Queued);
+    pub(super) fn check_end_of_block(
+        &mut self,
+        view: &BlockView<'_>,
+    ) -> Result<MemberLosses, Violation> {
+        let queued = view.before.jobs.iter().filter(|(_, head)| head.phase == JobPhase::Queued);
         let mut queued: BTreeSet<JobId> = queued.map(|(job, _)| *job).collect();
         let mut cancelled = BTreeSet::new();
         for tx in view.accepted_txs() {
@@ -121,7 +124,7 @@ impl Members {
                 cancelled.insert(body.job);
             }
         }
-        let mut losses = Losses::default();
+        let mut losses = MemberLosses::default();
         for event in &view.applied.events {
             match *event {
                 Event::Queued { job, .. } => _ = queued.insert(job),
@@ -160,7 +163,7 @@ impl Members {
                 let Some((name, member)) = own else { return is_open(view) };
                 let has_right = member.may_validate && member.validator.is_none();
                 let validator = Some(ValidatorId::derive(&chain, &sender, tx.nonce));
-                self.put(name, Member { validator, ..member });
+                self.put(name, TrackedMember { validator, ..member });
                 is_open(view) || has_right
             }
             TxBody::Bond(_) | TxBody::Propose(_) | TxBody::Vote(_) => {
@@ -171,7 +174,7 @@ impl Members {
                 let is_free = self.name_of(to).is_none();
                 if let Some((name, mut member)) = own {
                     member.addresses[0] = to;
-                    self.put(name, Member { offered: Vec::new(), ..member });
+                    self.put(name, TrackedMember { offered: Vec::new(), ..member });
                 }
                 is_free
             }
@@ -222,7 +225,7 @@ impl Members {
         &mut self,
         view: &BlockView<'_>,
         action: &'a Action,
-        losses: &mut Losses,
+        losses: &mut MemberLosses,
     ) -> Result<Option<&'a MemberName>, Violation> {
         let (Action::Admit { name, .. } | Action::Expel { name }) = action else { return Ok(None) };
         let old = self.members.remove(name);
@@ -252,13 +255,14 @@ impl Members {
             let stays = !view.has_exited(id) && !losses.validators.contains(id);
             (row.operator == account && stays).then_some(*id)
         });
-        let member = kept.unwrap_or(Member { addresses: vec![account], ..Member::default() });
-        self.put(name, Member { may_validate, validator, right_ends: None, ..member });
+        let member =
+            kept.unwrap_or(TrackedMember { addresses: vec![account], ..TrackedMember::default() });
+        self.put(name, TrackedMember { may_validate, validator, right_ends: None, ..member });
         Ok((!is_kept).then_some(name))
     }
 
     /// Ends each right whose validator has exited, or that has been unused for a voting period.
-    fn end_rights(&mut self, view: &BlockView<'_>, losses: &mut Losses) {
+    fn end_rights(&mut self, view: &BlockView<'_>, losses: &mut MemberLosses) {
         if self.members.is_empty() {
             return;
         }
@@ -290,7 +294,7 @@ impl Members {
     fn check_records(&self, view: &BlockView<'_>) -> CheckResult {
         let state = view.after();
         let members = state.members.iter().map(|(name, row)| {
-            let member = Member {
+            let member = TrackedMember {
                 may_validate: row.may_validate,
                 validator: row.validator,
                 right_ends: row.right_ends.map(|end| (end.height, end.time_ms)),
@@ -332,11 +336,11 @@ impl Members {
     }
 }
 
-fn check_removals(view: &BlockView<'_>, losses: &Losses) -> CheckResult {
+fn check_removals(view: &BlockView<'_>, losses: &MemberLosses) -> CheckResult {
     let mut is_set_reduced = false;
     for (id, row) in view.after().validators.iter() {
         let is_due = losses.validators.contains(id) && !view.has_exited(id);
-        let is_removed = row.exit == Some(Exit::Removed) && !view.has_exited(id);
+        let is_removed = row.exit == Some(ExitReason::Removed) && !view.has_exited(id);
         let has_left = row.bond.0 == 0 && view.after().scheduled_power(id).0 == 0;
         ensure(is_removed == is_due && (has_left || !is_due), "N4", || {
             format!("{id} is {row:?}, and the rules remove {:?}", losses.validators)

@@ -12,18 +12,18 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use palisade_ledger::jobs::{JobHead, Phase, Seat};
+use palisade_ledger::jobs::{JobHead, JobPhase, Seat};
 use palisade_protocol::digest::{JobId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::limits::COUNTED_BYTES_MIN;
 use palisade_protocol::params::Lane;
 
 use super::loads::Loads;
-use super::members::Losses;
+use super::members::MemberLosses;
 use super::{BlockView, CheckResult, ensure, is_quorum};
 use crate::app::Violation;
 
-pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &Losses) -> CheckResult {
+pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &MemberLosses) -> CheckResult {
     for &lane in Lane::ALL {
         check_length(view, lane)?;
         let next = check_next(view, lane, losses)?;
@@ -34,12 +34,12 @@ pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &Losses) -> Che
             (Reverse(head.priority_fee.0 * 1_000_000 / work), head.place.rank)
         };
         let waiting =
-            heads.iter().filter(|it| it.phase == Phase::Queued && !it.place.lacks_holders);
+            heads.iter().filter(|it| it.phase == JobPhase::Queued && !it.place.lacks_holders);
         let first = waiting.map(|head| place(head)).min();
         for head in heads.iter().filter(|head| is_next(head) && next != Some(**head)) {
             ensure(Some(place(head)) == first, "Q5", || format!("{head:?} is not the first"))?;
         }
-        for head in heads.iter().filter(|head| head.started() == Some(view.height())) {
+        for head in heads.iter().filter(|head| head.start_height() == Some(view.height())) {
             ensure(
                 next == Some(*head) || first.is_none_or(|first| place(head) <= first),
                 "Q2",
@@ -52,20 +52,20 @@ pub(super) fn check(view: &BlockView<'_>, loads: &Loads, losses: &Losses) -> Che
 }
 
 fn is_next(head: &JobHead) -> bool {
-    head.phase == Phase::Queued && head.place.is_next
+    head.phase == JobPhase::Queued && head.place.is_next
 }
 
 /// Returns the new record of the job that was the next of this lane before the block.
 fn check_next<'a>(
     view: &'a BlockView<'_>,
     lane: Lane,
-    losses: &Losses,
+    losses: &MemberLosses,
 ) -> Result<Option<&'a JobHead>, Violation> {
     let state = view.after();
     let heads = || state.jobs.iter().map(|(_, head)| head).filter(|head| head.lane == lane);
     let is_paused = state.check_not_paused().is_err();
     let lacks_capacity =
-        !is_paused && heads().any(|it| it.phase == Phase::Queued && !it.place.lacks_holders);
+        !is_paused && heads().any(|it| it.phase == JobPhase::Queued && !it.place.lacks_holders);
     let count = heads().filter(|head| is_next(head)).count();
     let is_held_up = count == 0 && heads().any(|head| head.waits_for_capacity);
     ensure(count == usize::from(lacks_capacity) || is_held_up, "Q5", || {
@@ -80,16 +80,17 @@ fn check_next<'a>(
     let spec = view.spec(job)?;
     let is_released = is_paused || head.place.lacks_holders;
     let holds = match head.phase {
-        Phase::Running => true,
-        Phase::Queued => {
-            is_released || is_next(head) && heads().all(|it| it.started() != Some(view.height()))
+        JobPhase::Running => true,
+        JobPhase::Queued => {
+            is_released
+                || is_next(head) && heads().all(|it| it.start_height() != Some(view.height()))
         }
-        Phase::Expired => {
+        JobPhase::Expired => {
             let prices = state.requests.get(job).map_or(state.params().prices(), |it| it.prices);
             let params = state.params().with_prices(prices);
             is_released || spec.max_price < params.price_min(spec, view.before.first_call_max())
         }
-        Phase::Cancelled => losses.jobs.contains(job),
+        JobPhase::Cancelled => losses.jobs.contains(job),
         _ => false,
     };
     ensure(holds, "Q5", || format!("job {job} has lost its place: {head:?}"))?;
@@ -113,13 +114,13 @@ fn check_waiting(view: &BlockView<'_>) -> CheckResult {
         let holds = if view.before.jobs.get(job).is_some_and(|old| old.waits_for_capacity) {
             let overtakes = |(id, other): (&JobId, &JobHead)| {
                 let was_next = view.before.jobs.get(id).is_some_and(is_next);
-                (other.lane, other.started()) == (head.lane, Some(view.height()))
+                (other.lane, other.start_height()) == (head.lane, Some(view.height()))
                     && other.place >= head.place
                     && !(was_next && other.place.priority == head.place.priority)
             };
             head.seats.iter().any(Seat::is_open) || !state.jobs.iter().any(overtakes)
         } else {
-            let set = head.started().and_then(|at| state.set_at(at)).unwrap_or_default();
+            let set = head.start_height().and_then(|at| state.set_at(at)).unwrap_or_default();
             let backlog_max = state.params().backlog_max(head.lane).0;
             let overloaded = set.members().iter().filter(|member| {
                 state.open_work(&member.id, head.lane).0
@@ -127,7 +128,7 @@ fn check_waiting(view: &BlockView<'_>) -> CheckResult {
             });
             3 * overloaded.map(|member| member.power).sum::<u64>() > head.total_stake.0
         };
-        ensure(holds && head.phase == Phase::Running, "Q4", || {
+        ensure(holds && head.phase == JobPhase::Running, "Q4", || {
             format!("job {job} waits for capacity: {head:?}")
         })?;
     }
@@ -137,7 +138,7 @@ fn check_waiting(view: &BlockView<'_>) -> CheckResult {
 /// Follows the transactions of the block. Jobs start and expire only after them.
 fn check_length(view: &BlockView<'_>, lane: Lane) -> CheckResult {
     let queued =
-        view.before.jobs.iter().filter(|(_, it)| (it.phase, it.lane) == (Phase::Queued, lane));
+        view.before.jobs.iter().filter(|(_, it)| (it.phase, it.lane) == (JobPhase::Queued, lane));
     let mut length = queued.count() as u64;
     let max = view.before.params().queue_jobs_max;
     for event in &view.applied.events {
@@ -161,7 +162,7 @@ fn check_capacity(view: &BlockView<'_>, lane: Lane, heads: &[&JobHead], new: &Se
     let mut models = BTreeSet::new();
     for head in heads {
         if let Some(seat) = head.seat(&new.validator).filter(|seat| seat.is_open())
-            && (seat.called < view.height() || head.started() == Some(view.height()))
+            && (seat.called < view.height() || head.start_height() == Some(view.height()))
         {
             work += head.work.0;
             models.insert(head.model_root);

@@ -15,9 +15,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use palisade_ledger::money::{Compartment, Reason};
+use palisade_ledger::money::{Compartment, MoveReason};
 use palisade_ledger::registry::{DepositState, Depositor};
-use palisade_ledger::staking::Exit;
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::deposit::{FileClaim, NameHash};
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::events::Event;
@@ -27,7 +27,7 @@ use palisade_protocol::limits::COUNTED_BYTES_MIN;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{ListModel, RegisterModel, Report, Tx, TxBody};
 
-use super::members::{Losses, Members};
+use super::members::{MemberChecks, MemberLosses};
 use super::{BlockView, CheckResult, ensure, is_majority, missing};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::is_true_claim;
@@ -38,25 +38,25 @@ const UPLOAD_MS: u64 = 3_600_001;
 
 type Validators = BTreeSet<ValidatorId>;
 /// Source, target, reason and amount in upal.
-type Payment = (Compartment, Compartment, Reason, u64);
+type ExpectedPayment = (Compartment, Compartment, MoveReason, u64);
 
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Model {
+struct TrackedModel {
     used_ms: u64,
     ready_by_ms: Option<u64>,
     holders: Validators,
-    deposits: BTreeMap<Depositor, Deposit>,
+    deposits: BTreeMap<Depositor, TrackedDeposit>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-struct Deposit {
+struct TrackedDeposit {
     payer: Address,
     amount: u64,
-    status: Status,
+    status: DepositStatus,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Status {
+enum DepositStatus {
     Claimed {
         proof: Digest,
         until_ms: u64,
@@ -72,12 +72,12 @@ enum Status {
 
 /// Every simulated model counts with [`COUNTED_BYTES_MIN`].
 #[derive(Debug, Default)]
-pub(super) struct Registry {
-    models: BTreeMap<Digest, Model>,
+pub(super) struct RegistryChecks {
+    models: BTreeMap<Digest, TrackedModel>,
     /// The validators that have exited, as far as this block has been followed.
     exited: Validators,
     /// The payments that this block must make.
-    payments: Vec<Payment>,
+    payments: Vec<ExpectedPayment>,
 }
 
 /// Whether these validators are enough to make a model ready, or to confirm a claim.
@@ -89,22 +89,22 @@ fn are_enough(view: &BlockView<'_>, validators: &Validators) -> bool {
 
 /// Who gets a deposit back: its payer, unless that no longer belongs to the member that owns it.
 /// `addresses` are that member's account and wallets, and empty if an account owns the deposit.
-fn recipient(deposit: &Deposit, addresses: &[Address]) -> Address {
+fn recipient(deposit: &TrackedDeposit, addresses: &[Address]) -> Address {
     match deposit.status {
-        Status::Removed { to } => to,
+        DepositStatus::Removed { to } => to,
         _ if addresses.contains(&deposit.payer) => deposit.payer,
         _ => addresses.first().copied().unwrap_or(deposit.payer),
     }
 }
 
-fn addresses_of<'a>(members: &'a Members, owner: &Depositor) -> &'a [Address] {
+fn addresses_of<'a>(members: &'a MemberChecks, owner: &Depositor) -> &'a [Address] {
     match owner {
         Depositor::Account(_) => &[],
         Depositor::Member(name) => members.addresses_of(name),
     }
 }
 
-fn owner_of(members: &Members, sender: Address) -> Depositor {
+fn owner_of(members: &MemberChecks, sender: Address) -> Depositor {
     members.name_of(sender).map_or(Depositor::Account(sender), Depositor::Member)
 }
 
@@ -122,19 +122,19 @@ fn price(view: &BlockView<'_>, others: usize) -> Option<(u64, u64)> {
     Some((fee.try_into().ok()?, deposit.try_into().ok()?))
 }
 
-impl Deposit {
+impl TrackedDeposit {
     const fn counts(&self) -> bool {
-        matches!(self.status, Status::Active | Status::Listed)
+        matches!(self.status, DepositStatus::Active | DepositStatus::Listed)
     }
 
     const fn is_removed(&self) -> bool {
-        matches!(self.status, Status::Removed { .. })
+        matches!(self.status, DepositStatus::Removed { .. })
     }
 
     /// Its claim, as long as that is not confirmed.
     fn claim(&self, model: Digest, owner: &Depositor) -> Option<FileClaim> {
         match (&self.status, owner) {
-            (Status::Claimed { proof, .. }, Depositor::Member(name)) => {
+            (DepositStatus::Claimed { proof, .. }, Depositor::Member(name)) => {
                 Some(FileClaim { model, member: NameHash::of(name), proof: *proof })
             }
             _ => None,
@@ -142,15 +142,15 @@ impl Deposit {
     }
 }
 
-impl Model {
+impl TrackedModel {
     fn is_ready(&self, view: &BlockView<'_>) -> bool {
-        !self.deposits.values().all(Deposit::is_removed) && are_enough(view, &self.holders)
+        !self.deposits.values().all(TrackedDeposit::is_removed) && are_enough(view, &self.holders)
     }
 
     /// Activates the deposits whose claims enough validators have confirmed.
     fn confirm_claims(&mut self, view: &BlockView<'_>, root: Digest) -> CheckResult {
         for (owner, deposit) in &mut self.deposits {
-            if let Status::Claimed { confirmed_by, .. } = &deposit.status
+            if let DepositStatus::Claimed { confirmed_by, .. } = &deposit.status
                 && are_enough(view, confirmed_by)
             {
                 ensure(
@@ -158,21 +158,25 @@ impl Model {
                     "K4",
                     || format!("the false claim of {deposit:?} on model {root} is confirmed"),
                 )?;
-                deposit.status = Status::Active;
+                deposit.status = DepositStatus::Active;
             }
         }
         Ok(())
     }
 
     /// Takes out the deposits that end in this block.
-    fn take_ended(&mut self, view: &BlockView<'_>, root: Digest) -> Vec<(Depositor, Deposit)> {
+    fn take_ended(
+        &mut self,
+        view: &BlockView<'_>,
+        root: Digest,
+    ) -> Vec<(Depositor, TrackedDeposit)> {
         let now = view.block.header.time_ms.0;
         let mut jobs = view.after().jobs.iter();
         let has_jobs = jobs.any(|(_, head)| head.model_root == root && !head.phase.is_decided());
         if has_jobs || are_enough(view, &self.holders) {
             self.ready_by_ms = None;
         }
-        let is_listed = self.deposits.values().any(|it| it.status == Status::Listed);
+        let is_listed = self.deposits.values().any(|it| it.status == DepositStatus::Listed);
         let is_idle = !is_listed && self.used_ms + view.before.params().model_idle_ms.0 <= now;
         let had_deadline = view.before.models.get(&root).is_none_or(|row| row.ready_by.is_some());
         let is_unused = match self.ready_by_ms {
@@ -180,31 +184,35 @@ impl Model {
             // In the block in which it becomes ready, it is not dropped yet.
             None => is_idle && !had_deadline,
         };
-        let is_needed = has_jobs && !self.deposits.values().any(Deposit::counts);
+        let is_needed = has_jobs && !self.deposits.values().any(TrackedDeposit::counts);
         let removed = self.deposits.iter().filter(|(_, deposit)| deposit.is_removed());
         let last_removed = removed.map(|(owner, _)| owner.clone()).next_back();
         let ended = self.deposits.extract_if(.., |owner, deposit| match deposit.status {
             _ if is_unused && !has_jobs => true,
-            Status::Active | Status::Listed => false,
-            Status::Claimed { until_ms, .. } => {
+            DepositStatus::Active | DepositStatus::Listed => false,
+            DepositStatus::Claimed { until_ms, .. } => {
                 until_ms <= now && (!is_needed || last_removed.is_some())
             }
-            Status::Removed { .. } => !is_needed || last_removed.as_ref() != Some(owner),
+            DepositStatus::Removed { .. } => !is_needed || last_removed.as_ref() != Some(owner),
         });
         ended.collect()
     }
 }
 
-impl Registry {
+impl RegistryChecks {
     pub(super) fn new(genesis: &Genesis) -> Self {
         let deposit = |row: &GenesisDeposit| {
             let owner = row.member.clone().map_or(Depositor::Account(row.payer), Depositor::Member);
-            let status = if row.listed_ms.is_some() { Status::Listed } else { Status::Active };
-            (owner, Deposit { payer: row.payer, amount: row.amount.0, status })
+            let status =
+                if row.listed_ms.is_some() { DepositStatus::Listed } else { DepositStatus::Active };
+            (owner, TrackedDeposit { payer: row.payer, amount: row.amount.0, status })
         };
         let models = genesis.models.iter().map(|row| {
             let deposits = row.deposits.iter().map(deposit).collect();
-            (row.model.model_root(), Model { used_ms: row.used_ms.0, deposits, ..Model::default() })
+            (
+                row.model.model_root(),
+                TrackedModel { used_ms: row.used_ms.0, deposits, ..TrackedModel::default() },
+            )
         });
         Self { models: models.collect(), ..Self::default() }
     }
@@ -232,7 +240,7 @@ impl Registry {
     pub(super) fn check_transaction(
         &mut self,
         view: &BlockView<'_>,
-        members: &mut Members,
+        members: &mut MemberChecks,
         tx: &Tx,
     ) -> CheckResult {
         let sender = tx.signer.address();
@@ -247,7 +255,7 @@ impl Registry {
             TxBody::Activate(_) => self.check_activation(view, &validator()?)?,
             TxBody::Unbond(_) => {
                 let own = view.after().validators.iter().filter(|(_, row)| row.operator == sender);
-                let gone = own.filter(|(_, row)| row.exit == Some(Exit::Gone));
+                let gone = own.filter(|(_, row)| row.exit == Some(ExitReason::Gone));
                 self.exited.extend(gone.map(|(id, _)| *id));
             }
             _ => {}
@@ -258,7 +266,7 @@ impl Registry {
     fn register(
         &mut self,
         view: &BlockView<'_>,
-        members: &Members,
+        members: &MemberChecks,
         payer: Address,
         body: &RegisterModel,
     ) -> CheckResult {
@@ -276,37 +284,45 @@ impl Registry {
         let now = view.block.header.time_ms.0;
         let until_ms = now + UPLOAD_MS;
         let status = match view.access() {
-            Access::Open => Status::Active,
-            Access::Members => Status::Claimed {
+            Access::Open => DepositStatus::Active,
+            Access::Members => DepositStatus::Claimed {
                 proof: body.file_proof,
                 until_ms,
                 confirmed_by: Validators::new(),
             },
         };
-        let new = Model { ready_by_ms: Some(until_ms), ..Model::default() };
+        let new = TrackedModel { ready_by_ms: Some(until_ms), ..TrackedModel::default() };
         let model = self.models.entry(root).or_insert(new);
         model.used_ms = now;
         model.ready_by_ms = model.ready_by_ms.map(|_| until_ms);
-        if let Some(old) = model.deposits.insert(owner.clone(), Deposit { payer, amount, status }) {
-            self.give_back(members, root, owner.clone(), &old);
+        if let Some(old) =
+            model.deposits.insert(owner.clone(), TrackedDeposit { payer, amount, status })
+        {
+            self.refund_deposit(members, root, owner.clone(), &old);
         }
         let from = Compartment::Balance(payer);
-        self.payments.push((from.clone(), Compartment::RewardPool, Reason::ModelFee, fee));
-        self.payments.push((from, Compartment::Deposit(root, owner), Reason::Deposit, amount));
+        self.payments.push((from.clone(), Compartment::RewardPool, MoveReason::ModelFee, fee));
+        self.payments.push((from, Compartment::Deposit(root, owner), MoveReason::Deposit, amount));
         Ok(())
     }
 
-    fn give_back(&mut self, members: &Members, root: Digest, owner: Depositor, deposit: &Deposit) {
+    fn refund_deposit(
+        &mut self,
+        members: &MemberChecks,
+        root: Digest,
+        owner: Depositor,
+        deposit: &TrackedDeposit,
+    ) {
         let to = Compartment::Balance(recipient(deposit, addresses_of(members, &owner)));
         let from = Compartment::Deposit(root, owner);
-        self.payments.push((from, to, Reason::DepositReturn, deposit.amount));
+        self.payments.push((from, to, MoveReason::DepositReturn, deposit.amount));
     }
 
-    fn deposit_mut(&mut self, root: &Digest, owner: &Depositor) -> Option<&mut Deposit> {
+    fn deposit_mut(&mut self, root: &Digest, owner: &Depositor) -> Option<&mut TrackedDeposit> {
         self.models.get_mut(root)?.deposits.get_mut(owner).filter(|it| !it.is_removed())
     }
 
-    fn remove(&mut self, members: &mut Members, sender: Address, root: Digest) -> CheckResult {
+    fn remove(&mut self, members: &mut MemberChecks, sender: Address, root: Digest) -> CheckResult {
         // A deposit that the account made before it got a name comes first.
         let mut owner = Depositor::Account(sender);
         if self.deposit_mut(&root, &owner).is_none() {
@@ -314,12 +330,12 @@ impl Registry {
         }
         let addresses = addresses_of(members, &owner);
         let deposit = self.deposit_mut(&root, &owner);
-        let deposit =
-            deposit.filter(|it| it.status != Status::Listed || addresses.first() == Some(&sender));
+        let deposit = deposit
+            .filter(|it| it.status != DepositStatus::Listed || addresses.first() == Some(&sender));
         let deposit = deposit.ok_or_else(|| {
             Violation::new("K5", format!("{sender} removes a deposit on {root} without a right"))
         })?;
-        deposit.status = Status::Removed { to: recipient(deposit, addresses) };
+        deposit.status = DepositStatus::Removed { to: recipient(deposit, addresses) };
         if let Depositor::Member(name) = &owner {
             members.withdraw_listings(name, root);
         }
@@ -331,7 +347,7 @@ impl Registry {
         let deposit = deposit.filter(|deposit| deposit.counts()).ok_or_else(|| {
             Violation::new("K5", format!("{} is listed without a deposit", body.name))
         })?;
-        deposit.status = Status::Listed;
+        deposit.status = DepositStatus::Listed;
         Ok(())
     }
 
@@ -343,7 +359,7 @@ impl Registry {
             Violation::new("K3", format!("a job is accepted although model {root} is not ready"))
         })?;
         model.used_ms = view.block.header.time_ms.0;
-        let has_deposit = model.deposits.get(client).is_some_and(Deposit::counts);
+        let has_deposit = model.deposits.get(client).is_some_and(TrackedDeposit::counts);
         ensure(view.access() == Access::Open || has_deposit || spec.listing.is_some(), "K5", || {
             format!("{client:?} runs model {root} without a deposit or a listing")
         })
@@ -373,7 +389,7 @@ impl Registry {
             }
             for (owner, deposit) in &mut model.deposits {
                 if deposit.claim(*root, owner) == report.claim_confirmed
-                    && let Status::Claimed { confirmed_by, .. } = &mut deposit.status
+                    && let DepositStatus::Claimed { confirmed_by, .. } = &mut deposit.status
                 {
                     add_to(confirmed_by);
                 }
@@ -400,18 +416,18 @@ impl Registry {
     pub(super) fn check_end_of_block(
         &mut self,
         view: &BlockView<'_>,
-        members: &Members,
-        losses: &Losses,
+        members: &MemberChecks,
+        losses: &MemberLosses,
     ) -> CheckResult {
         for (root, mut model) in std::mem::take(&mut self.models) {
             for (name, addresses) in &losses.names {
                 if let Some(deposit) = model.deposits.get_mut(&Depositor::Member(name.clone())) {
-                    deposit.status = Status::Removed { to: recipient(deposit, addresses) };
+                    deposit.status = DepositStatus::Removed { to: recipient(deposit, addresses) };
                 }
             }
             model.confirm_claims(view, root)?;
             for (owner, deposit) in model.take_ended(view, root) {
-                self.give_back(members, root, owner, &deposit);
+                self.refund_deposit(members, root, owner, &deposit);
             }
             if !model.deposits.is_empty() {
                 self.models.insert(root, model);
@@ -434,9 +450,9 @@ impl Registry {
             })?;
             let deposits = state.deposits_on(*root).map(|(owner, row)| {
                 let status = status_of(&row.state);
-                (owner.clone(), Deposit { payer: row.payer, amount: row.amount.0, status })
+                (owner.clone(), TrackedDeposit { payer: row.payer, amount: row.amount.0, status })
             });
-            let model = Model {
+            let model = TrackedModel {
                 used_ms: row.used_ms.0,
                 ready_by_ms: row.ready_by.map(|time| time.0),
                 holders,
@@ -453,24 +469,24 @@ impl Registry {
         let mut expected = std::mem::take(&mut self.payments);
         expected.retain(|(.., amount)| *amount > 0);
         expected.sort();
-        let reasons = [Reason::ModelFee, Reason::Deposit, Reason::DepositReturn];
+        let reasons = [MoveReason::ModelFee, MoveReason::Deposit, MoveReason::DepositReturn];
         let moves = view.applied.moves.iter().filter(|it| reasons.contains(&it.reason));
-        let mut paid: Vec<Payment> =
+        let mut paid: Vec<ExpectedPayment> =
             moves.map(|it| (it.from.clone(), it.to.clone(), it.reason, it.amount.0)).collect();
         paid.sort();
         ensure(paid == expected, "K1", || format!("{paid:?} is paid, the rules say {expected:?}"))
     }
 }
 
-fn status_of(state: &DepositState) -> Status {
+fn status_of(state: &DepositState) -> DepositStatus {
     match state {
-        DepositState::Unconfirmed { proof, until, confirmed_by } => Status::Claimed {
+        DepositState::Unconfirmed { proof, until, confirmed_by } => DepositStatus::Claimed {
             proof: *proof,
             until_ms: until.0,
             confirmed_by: confirmed_by.iter().copied().collect(),
         },
-        DepositState::Active { listed_ms: None } => Status::Active,
-        DepositState::Active { listed_ms: Some(_) } => Status::Listed,
-        DepositState::Removed { to } => Status::Removed { to: *to },
+        DepositState::Active { listed_ms: None } => DepositStatus::Active,
+        DepositState::Active { listed_ms: Some(_) } => DepositStatus::Listed,
+        DepositState::Removed { to } => DepositStatus::Removed { to: *to },
     }
 }

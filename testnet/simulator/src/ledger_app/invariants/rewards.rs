@@ -1,6 +1,6 @@
 //! Invariant E6: a block pays exactly its reward, to the operator of its builder.
 
-use palisade_ledger::money::{Compartment, Reason};
+use palisade_ledger::money::{Compartment, MoveReason};
 use palisade_protocol::units::Height;
 
 use super::{BlockView, CheckResult, ensure, missing};
@@ -17,7 +17,7 @@ pub(super) fn check(view: &BlockView<'_>) -> CheckResult {
     let amount = if view.has_exited(&builder) { 0 } else { reward(view) };
     let expected =
         Vec::from_iter((amount > 0).then_some((Compartment::Balance(row.operator), amount)));
-    let rewards = view.applied.moves.iter().filter(|it| it.reason == Reason::Reward);
+    let rewards = view.applied.moves.iter().filter(|it| it.reason == MoveReason::Reward);
     let paid: Vec<_> = rewards.map(|it| (it.to.clone(), it.amount.0)).collect();
     ensure(paid == expected, "E6", || {
         format!("the block pays {paid:?}, the rules say {expected:?}")

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use palisade_ledger::jobs::{JobHead, Seat, SeatState};
-use palisade_ledger::money::{Compartment, Reason};
+use palisade_ledger::money::{Compartment, MoveReason};
 use palisade_protocol::digest::{Address, JobId, ValidatorId};
 use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::evidence::EvidenceKind;
@@ -21,33 +21,33 @@ use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
 use super::jobs::end_without_result;
 use super::loads::LOAD_WORK;
-use super::members::Losses;
+use super::members::MemberLosses;
 use super::stakes;
 use super::{BlockView, CheckResult, ensure, missing};
 use crate::app::Violation;
 use crate::ledger_app::sandbox::correct_result;
-use crate::ledger_app::scenario::JobKind;
+use crate::ledger_app::scenario::ScenarioJobKind;
 
 /// The movements of money that are predicted.
-const CHECKED_REASONS: [Reason; 8] = [
-    Reason::PriorityFee,
-    Reason::ReservationFee,
-    Reason::SeatPay,
-    Reason::ProtocolFee,
-    Reason::Refund,
-    Reason::WastedWork,
-    Reason::SlashBurn,
-    Reason::SlashReporter,
+const CHECKED_REASONS: [MoveReason; 8] = [
+    MoveReason::PriorityFee,
+    MoveReason::ReservationFee,
+    MoveReason::SeatPay,
+    MoveReason::ProtocolFee,
+    MoveReason::Refund,
+    MoveReason::WastedWork,
+    MoveReason::SlashBurn,
+    MoveReason::SlashReporter,
 ];
 
 /// Shares of the voting power are counted in this many parts.
 const PARTS: u64 = 3_000_000_000;
 
 /// Amounts by destination and reason.
-type Flows = BTreeMap<(Compartment, Reason), u64>;
+type Flows = BTreeMap<(Compartment, MoveReason), u64>;
 
 #[derive(Debug)]
-struct HeldSlash {
+struct TrackedSlash {
     /// `None` for double signing, whose amount changes during the hold.
     amount: Option<u64>,
     verdict_ms: TimeMs,
@@ -55,7 +55,7 @@ struct HeldSlash {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct DoubleSigning {
+struct TrackedDoubleSigning {
     /// The heights at which the offender can have signed twice.
     first: u64,
     last: u64,
@@ -64,16 +64,16 @@ struct DoubleSigning {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Settlement {
+pub(super) struct SettlementChecks {
     /// By validator and height of the verdict.
-    held: BTreeMap<(ValidatorId, Height, Offence), HeldSlash>,
-    double_signings: BTreeMap<ValidatorId, DoubleSigning>,
+    held: BTreeMap<(ValidatorId, Height, Offence), TrackedSlash>,
+    double_signings: BTreeMap<ValidatorId, TrackedDoubleSigning>,
     /// The parameters at the submission of each job.
     terms: BTreeMap<JobId, Params>,
 }
 
 /// What one block must contain.
-struct Expected<'a> {
+struct ExpectedBlock<'a> {
     view: &'a BlockView<'a>,
     flows: Flows,
     slashes: Vec<(ValidatorId, Offence, u64)>,
@@ -104,9 +104,9 @@ fn has_valid_seal(job: &JobId, spec: &JobSpec, seat: &Seat) -> bool {
     matches!(seat.state, SeatState::Attested(attestation) if attestation.seal == seal)
 }
 
-impl Settlement {
-    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &Losses) -> CheckResult {
-        let mut expected = Expected::new(view);
+impl SettlementChecks {
+    pub(super) fn check(&mut self, view: &BlockView<'_>, losses: &MemberLosses) -> CheckResult {
+        let mut expected = ExpectedBlock::new(view);
         let mut slashes = Vec::new();
         for event in &view.applied.events {
             match event {
@@ -127,9 +127,11 @@ impl Settlement {
                         });
                     }
                 }
-                Event::Called { job, .. } if view.head(job)?.started() == Some(view.height()) => {
+                Event::Called { job, .. }
+                    if view.head(job)?.start_height() == Some(view.height()) =>
+                {
                     let fee = view.spec(job)?.priority_fee.0;
-                    expected.add_flow(Compartment::RewardPool, Reason::PriorityFee, fee);
+                    expected.add_flow(Compartment::RewardPool, MoveReason::PriorityFee, fee);
                 }
                 Event::Displaced { job, .. } => expected.add_full_refund(job)?,
                 Event::Cancelled { job, .. } if losses.jobs.contains(job) => {
@@ -183,12 +185,12 @@ impl Settlement {
             Some(PARTS - share(PARTS, others, set.total_power()))
         });
         let parts = parts.max().unwrap_or(0);
-        self.double_signings.insert(validator, DoubleSigning { first, last, parts });
+        self.double_signings.insert(validator, TrackedDoubleSigning { first, last, parts });
         let offence = match kind {
             EvidenceKind::DoubleVote => Offence::DoubleVote,
             EvidenceKind::DoubleProposal => Offence::DoubleProposal,
         };
-        let held = HeldSlash {
+        let held = TrackedSlash {
             amount: None,
             verdict_ms: view.block.header.time_ms,
             reporter: Some(reporter),
@@ -197,7 +199,7 @@ impl Settlement {
     }
 
     /// Double signing costs (3x)² of the stake, and at least 5 %.
-    fn amount(&self, expected: &Expected<'_>, id: ValidatorId, held: &HeldSlash) -> u64 {
+    fn amount(&self, expected: &ExpectedBlock<'_>, id: ValidatorId, held: &TrackedSlash) -> u64 {
         held.amount.unwrap_or_else(|| {
             let own = self.double_signings[&id];
             let stake = expected.stakes[&id];
@@ -211,7 +213,7 @@ impl Settlement {
     }
 
     /// Refunds what the job cannot cost any more, and holds a slash for each wrong attestation.
-    fn add_final(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+    fn add_final(&mut self, expected: &mut ExpectedBlock<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
         let head = view.head(job)?;
         let (_, price) = expected.reward_and_price(job, &self.terms[job])?;
@@ -219,11 +221,11 @@ impl Settlement {
         let unused = spec.fuel_limit.0 - correct_result(job, spec).answer.fuel.0;
         let reservation = u64::from(head.first_call)
             * share(unused, self.terms[job].fuel_price_per_million.0, 10_000_000);
-        expected.add_flow(Compartment::RewardPool, Reason::ReservationFee, reservation);
+        expected.add_flow(Compartment::RewardPool, MoveReason::ReservationFee, reservation);
         let refund = spec.max_price.0.checked_sub(price + reservation + spec.priority_fee.0);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
-        expected.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
+        expected.add_flow(Compartment::Balance(head.client), MoveReason::Refund, refund);
         for seat in head.seats.iter().filter(|seat| is_wrong(head, seat)) {
             self.hold_for_job(expected, seat.validator, Offence::WrongResult);
         }
@@ -231,7 +233,7 @@ impl Settlement {
     }
 
     /// Holds 5 % of the stake, and at least the minimum, unless a slash for a job is held already.
-    fn hold_for_job(&mut self, expected: &Expected<'_>, id: ValidatorId, offence: Offence) {
+    fn hold_for_job(&mut self, expected: &ExpectedBlock<'_>, id: ValidatorId, offence: Offence) {
         if self.held.keys().any(|(other, _, held)| *other == id && is_for_job(*held)) {
             return;
         }
@@ -239,12 +241,12 @@ impl Settlement {
         let stake = expected.stakes[&id];
         let amount = (stake / 20).max(view.after().params().wrong_slash_min.0).min(stake);
         let verdict_ms = view.block.header.time_ms;
-        let held = HeldSlash { amount: Some(amount), verdict_ms, reporter: None };
+        let held = TrackedSlash { amount: Some(amount), verdict_ms, reporter: None };
         self.held.insert((id, view.height(), offence), held);
     }
 
     /// Pays the correct seats, and holds a slash for each false seal.
-    fn add_settled(&mut self, expected: &mut Expected<'_>, job: &JobId) -> CheckResult {
+    fn add_settled(&mut self, expected: &mut ExpectedBlock<'_>, job: &JobId) -> CheckResult {
         let view = expected.view;
         let head = view.head(job)?;
         let spec = view.spec(job)?;
@@ -279,7 +281,7 @@ impl Settlement {
         let mut paid = 0;
         for (ids, pay) in [(&first, reward), (&later, later_pay)] {
             for id in ids {
-                expected.add_flow(expected.operator(id)?, Reason::SeatPay, pay);
+                expected.add_flow(expected.operator(id)?, MoveReason::SeatPay, pay);
                 paid += pay;
             }
         }
@@ -287,13 +289,13 @@ impl Settlement {
         let refund = price.checked_sub(paid + fee);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
-        expected.add_flow(Compartment::RewardPool, Reason::ProtocolFee, fee);
-        expected.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
+        expected.add_flow(Compartment::RewardPool, MoveReason::ProtocolFee, fee);
+        expected.add_flow(Compartment::Balance(head.client), MoveReason::Refund, refund);
         Ok(())
     }
 
     /// Executes the slashes whose hold has ended in blocks and in time.
-    fn add_ended_holds(&mut self, expected: &mut Expected<'_>) {
+    fn add_ended_holds(&mut self, expected: &mut ExpectedBlock<'_>) {
         let view = expected.view;
         let params = view.after().params();
         let height = view.height();
@@ -307,10 +309,14 @@ impl Settlement {
             let mut burned = slashed;
             if let Some(reporter) = held.reporter {
                 let reward = share(slashed, 5, 100).min(1_000 * UPAL_PER_PAL);
-                expected.add_flow(Compartment::Balance(reporter), Reason::SlashReporter, reward);
+                expected.add_flow(
+                    Compartment::Balance(reporter),
+                    MoveReason::SlashReporter,
+                    reward,
+                );
                 burned -= reward;
             }
-            expected.add_flow(Compartment::Burned, Reason::SlashBurn, burned);
+            expected.add_flow(Compartment::Burned, MoveReason::SlashBurn, burned);
         }
     }
 }
@@ -319,7 +325,7 @@ fn is_wrong(head: &JobHead, seat: &Seat) -> bool {
     seat.answer().is_some() && seat.answer() != head.answer
 }
 
-impl<'a> Expected<'a> {
+impl<'a> ExpectedBlock<'a> {
     fn new(view: &'a BlockView<'a>) -> Self {
         Self {
             view,
@@ -330,7 +336,7 @@ impl<'a> Expected<'a> {
         }
     }
 
-    fn add_flow(&mut self, to: Compartment, reason: Reason, amount: u64) {
+    fn add_flow(&mut self, to: Compartment, reason: MoveReason, amount: u64) {
         if amount > 0 {
             *self.flows.entry((to, reason)).or_default() += amount;
         }
@@ -338,7 +344,7 @@ impl<'a> Expected<'a> {
 
     fn add_full_refund(&mut self, job: &JobId) -> CheckResult {
         let client = Compartment::Balance(self.view.head(job)?.client);
-        self.add_flow(client, Reason::Refund, self.view.spec(job)?.max_price.0);
+        self.add_flow(client, MoveReason::Refund, self.view.spec(job)?.max_price.0);
         Ok(())
     }
 
@@ -371,7 +377,10 @@ impl<'a> Expected<'a> {
     fn add_job_without_result(&mut self, job: &JobId, params: &Params) -> CheckResult {
         let head = self.view.head(job)?;
         let spec = self.view.spec(job)?;
-        let is_at_fault = matches!(JobKind::of(spec), JobKind::Endless | JobKind::HiddenInput);
+        let is_at_fault = matches!(
+            ScenarioJobKind::of(spec),
+            ScenarioJobKind::Endless | ScenarioJobKind::HiddenInput
+        );
         ensure(is_at_fault || head.cost() <= spec.priority_fee, "E4", || {
             format!("job {job} is not at fault, and pays {} without a result", head.cost())
         })?;
@@ -383,13 +392,13 @@ impl<'a> Expected<'a> {
         let burned = u64::from(head.first_call)
             * fuel.map_or(0, |fuel| seat_price(params, fuel, spec.input.file_bytes));
         if head.seats.is_empty() {
-            self.add_flow(Compartment::RewardPool, Reason::PriorityFee, spec.priority_fee.0);
+            self.add_flow(Compartment::RewardPool, MoveReason::PriorityFee, spec.priority_fee.0);
         }
         let refund = spec.max_price.0.checked_sub(burned + spec.priority_fee.0);
         let refund =
             refund.ok_or_else(|| Violation::new("E3", format!("job {job} exceeds its price")))?;
-        self.add_flow(Compartment::Burned, Reason::WastedWork, burned);
-        self.add_flow(Compartment::Balance(head.client), Reason::Refund, refund);
+        self.add_flow(Compartment::Burned, MoveReason::WastedWork, burned);
+        self.add_flow(Compartment::Balance(head.client), MoveReason::Refund, refund);
         Ok(())
     }
 

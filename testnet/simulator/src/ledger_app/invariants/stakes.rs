@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_ledger::State;
-use palisade_ledger::money::{Compartment, Reason};
-use palisade_ledger::staking::Exit;
+use palisade_ledger::money::{Compartment, MoveReason};
+use palisade_ledger::staking::ExitReason;
 use palisade_protocol::digest::{EvidenceId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::params::Access;
@@ -101,7 +101,7 @@ impl Stakes {
             format!("evidence {evidence} is {blocks} blocks and {age_ms} ms old and accepted")
         })?;
         let row = state.validators.get(offender).ok_or_else(missing)?;
-        let is_punished = matches!(row.exit, Some(Exit::Tombstoned(_))) && row.bond.0 == 0;
+        let is_punished = matches!(row.exit, Some(ExitReason::Tombstoned(_))) && row.bond.0 == 0;
         ensure(is_punished, "S3", || {
             format!("{offender} has committed a proved offence and is not tombstoned")
         })
@@ -114,10 +114,10 @@ impl Stakes {
         let time = view.block.header.time_ms;
         let params = view.after().params();
         for movement in &view.applied.moves {
-            if movement.reason == Reason::Unbond {
+            if movement.reason == MoveReason::Unbond {
                 self.unbonding.insert(movement.to.clone(), UnbondingStart { height, time });
             }
-            let (Compartment::Unbonding(id, _), Reason::Matured) =
+            let (Compartment::Unbonding(id, _), MoveReason::Matured) =
                 (&movement.from, movement.reason)
             else {
                 continue;
@@ -143,7 +143,8 @@ impl Stakes {
     pub(super) fn at_end(&self, facts: &RunFacts, state: &State) -> CheckResult {
         for proof in facts.proven_offences() {
             let row = state.validators.get(&proof.validator);
-            let is_punished = row.is_some_and(|row| matches!(row.exit, Some(Exit::Tombstoned(_))));
+            let is_punished =
+                row.is_some_and(|row| matches!(row.exit, Some(ExitReason::Tombstoned(_))));
             ensure(is_punished || proof.late, "S5", || {
                 let id = proof.validator;
                 let height = proof.height;
@@ -177,14 +178,14 @@ fn check_exclusions(view: &BlockView<'_>) -> CheckResult {
         let is_jailed = before.jail.is_none() && after.jail.is_some();
         let has_cause = match after.exit.filter(|_| after.exit != before.exit) {
             None => true,
-            Some(Exit::Gone) => view.accepted_txs().any(|tx| {
+            Some(ExitReason::Gone) => view.accepted_txs().any(|tx| {
                 matches!(tx.body, TxBody::Unbond(_)) && tx.signer.address() == after.operator
             }),
-            Some(Exit::Tombstoned(_)) => events.iter().any(
+            Some(ExitReason::Tombstoned(_)) => events.iter().any(
                 |event| matches!(event, Event::EvidenceAccepted { validator, .. } if validator == id),
             ),
             // N4 checks its cause.
-            Some(Exit::Removed) => true,
+            Some(ExitReason::Removed) => true,
         };
         ensure(has_cause && (is_down || !is_jailed), "S6", || {
             format!("{id} has {:?} and {:?} without a cause", after.jail, after.exit)
@@ -216,10 +217,10 @@ fn check_honest_stake(view: &BlockView<'_>) -> CheckResult {
     for movement in &view.applied.moves {
         let amount = i128::from(movement.amount.0);
         match (&movement.from, &movement.to, movement.reason) {
-            (_, Compartment::Bond(id), Reason::Bond) => {
+            (_, Compartment::Bond(id), MoveReason::Bond) => {
                 *requested.entry(*id).or_default() += amount;
             }
-            (Compartment::Unbonding(id, _), _, Reason::Matured) => {
+            (Compartment::Unbonding(id, _), _, MoveReason::Matured) => {
                 *requested.entry(*id).or_default() -= amount;
             }
             _ => {}

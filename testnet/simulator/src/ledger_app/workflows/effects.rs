@@ -1,24 +1,24 @@
 //! Performs the intents (requested effects) of the jobs, execution and evidence workflows, with
 //! simulated peers, sandbox and disk.
 //!
-//! An intent that takes time becomes a pending `Operation`. When its timer fires or its disk write
+//! An intent that takes time becomes a pending `PendingOperation`. When its timer fires or its disk write
 //! is durable, `LedgerApp::completed` passes the result to the workflow.
 
 use palisade_actors::blob_fetch::Artifact;
 use palisade_actors::evidence::pairs;
 use palisade_actors::evidence::workflow as evidence;
 use palisade_actors::jobs::workflow as jobs;
-use palisade_executor::{Attempt, workflow as execution};
+use palisade_executor::{RunAttempt, workflow as execution};
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
-use palisade_storage::attestations::Attestation;
+use palisade_storage::attestations::StoredAttestation;
 
-use super::{MessageQueue, Operation, WorkflowMessage, Workflows};
-use crate::app::{Context, Violation};
+use super::{MessageQueue, PendingOperation, WorkflowMessage, Workflows};
+use crate::app::{AppContext, Violation};
 use crate::ledger_app::cluster_state::{ClusterState, ProvenOffence};
 use crate::ledger_app::disk::{ATTESTATIONS_FILE, PAIRS_FILE};
-use crate::ledger_app::scenario::JobKind;
+use crate::ledger_app::scenario::ScenarioJobKind;
 use crate::ledger_app::seat_faults::SeatFault;
 use crate::ledger_app::{LedgerApp, sandbox, wire};
 
@@ -29,13 +29,18 @@ const CLAIM_CHECK_MS_MAX: u64 = 100;
 
 impl Workflows {
     /// Registers an operation and returns the token that identifies it.
-    fn add_pending(&mut self, operation: Operation) -> u64 {
+    fn add_pending(&mut self, operation: PendingOperation) -> u64 {
         self.last_token += 1;
         self.pending.insert(self.last_token, operation);
         self.last_token
     }
 
-    pub(super) fn complete_after(&mut self, cx: &mut Context<'_>, ms: u64, operation: Operation) {
+    pub(super) fn complete_after(
+        &mut self,
+        cx: &mut AppContext<'_>,
+        ms: u64,
+        operation: PendingOperation,
+    ) {
         let token = self.add_pending(operation);
         cx.timer_after(ms, token);
     }
@@ -43,10 +48,10 @@ impl Workflows {
     /// Appends a record to a file of the app. `operation` completes when the record is durable.
     fn append_record(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         file: u8,
         record: Vec<u8>,
-        operation: Operation,
+        operation: PendingOperation,
     ) {
         let token = self.add_pending(operation);
         cx.write(file, record, token);
@@ -62,16 +67,16 @@ impl LedgerApp {
     pub(super) fn perform_job_intent(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         intent: jobs::Intent,
         queue: &mut MessageQueue,
     ) {
         let workflows = &mut self.workflows;
         match intent {
             jobs::Intent::Fetch(artifact) => self.fetch(shared, cx, artifact),
-            jobs::Intent::CancelFetch(artifact) => workflows
-                .pending
-                .retain(|_, it| !matches!(it, Operation::Fetch(other, _) if *other == artifact)),
+            jobs::Intent::CancelFetch(artifact) => workflows.pending.retain(
+                |_, it| !matches!(it, PendingOperation::Fetch(other, _) if *other == artifact),
+            ),
             jobs::Intent::Run(order) => {
                 queue.push_back(WorkflowMessage::Execution(execution::Input::Run(order)));
             }
@@ -83,9 +88,9 @@ impl LedgerApp {
             {
                 let answer = result.answer;
                 let trace = result.trace;
-                let attestation = Attestation { job, started, client, answer, trace };
+                let attestation = StoredAttestation { job, started, client, answer, trace };
                 let record = encode(&attestation);
-                let operation = Operation::StoreAttestation(attestation);
+                let operation = PendingOperation::StoreAttestation(attestation);
                 workflows.append_record(cx, ATTESTATIONS_FILE, record, operation);
             }
             jobs::Intent::Store { job, .. } | jobs::Intent::Load { job, .. } => {
@@ -93,37 +98,41 @@ impl LedgerApp {
             }
             jobs::Intent::CheckClaim(claim) => {
                 let duration_ms = cx.rng.between(1, CLAIM_CHECK_MS_MAX);
-                workflows.complete_after(cx, duration_ms, Operation::CheckClaim(claim));
+                workflows.complete_after(cx, duration_ms, PendingOperation::CheckClaim(claim));
             }
             jobs::Intent::Report(report) => self.submit_report(shared, cx, report),
             jobs::Intent::SetReportTimer { after_ms } => {
-                workflows.complete_after(cx, after_ms, Operation::ReportTimer);
+                workflows.complete_after(cx, after_ms, PendingOperation::ReportTimer);
             }
         }
     }
 
     /// Downloads a file. If no peer serves it, the fetch fails after `file_wait_blocks`.
-    fn fetch(&mut self, shared: &ClusterState, cx: &mut Context<'_>, artifact: Artifact) {
+    fn fetch(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, artifact: Artifact) {
         let state = self.executor.state();
         let params = &shared.genesis.params;
         if let Artifact::Input { job, .. } = artifact
             && state
                 .requests
                 .get(&job)
-                .is_some_and(|it| JobKind::of(&it.spec) == JobKind::HiddenInput)
+                .is_some_and(|it| ScenarioJobKind::of(&it.spec) == ScenarioJobKind::HiddenInput)
             && shared.facts.is_honest(&self.own)
         {
             self.workflows.liveness.allow_decline(job);
             let wait_ms = params.file_wait_blocks * params.block_interval_ms.0;
-            return self.workflows.complete_after(cx, wait_ms, Operation::Fetch(artifact, false));
+            return self.workflows.complete_after(
+                cx,
+                wait_ms,
+                PendingOperation::Fetch(artifact, false),
+            );
         }
         let duration_ms = cx.rng.between(1, 250);
-        self.workflows.complete_after(cx, duration_ms, Operation::Fetch(artifact, true));
+        self.workflows.complete_after(cx, duration_ms, PendingOperation::Fetch(artifact, true));
     }
 
     pub(super) fn perform_execution_intent(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         intent: execution::Intent,
         queue: &mut MessageQueue,
     ) {
@@ -135,13 +144,13 @@ impl LedgerApp {
                 queue.push_back(WorkflowMessage::Execution(loaded));
             }
             execution::Intent::Unload(_) => {}
-            execution::Intent::Start(order, Attempt::Trial) => {
+            execution::Intent::Start(order, RunAttempt::Trial) => {
                 let job = order.job;
                 let end = Err(DeclineReason::CpuLimit);
                 queue
                     .push_back(WorkflowMessage::Execution(execution::Input::RunEnded { job, end }));
             }
-            execution::Intent::Start(order, Attempt::Full) => {
+            execution::Intent::Start(order, RunAttempt::Full) => {
                 let job = order.job;
                 let (duration_ms, end) = sandbox::run(&job, &order.spec, &workflows.plan, cx.rng);
                 let is_liar = workflows.plan.fault == SeatFault::SharedWrongResult;
@@ -154,15 +163,15 @@ impl LedgerApp {
                     workflows.liveness.allow_decline(job);
                 }
                 let end = workflows.plan.fault.alter_result(&order, end, cx.rng).map(Box::new);
-                workflows.complete_after(cx, duration_ms, Operation::Run(job, end));
+                workflows.complete_after(cx, duration_ms, PendingOperation::Run(job, end));
                 queue.push_back(WorkflowMessage::Jobs(jobs::Input::RunStarted(job)));
             }
             execution::Intent::Kill(job) => {
-                workflows
-                    .pending
-                    .retain(|_, it| !matches!(it, Operation::Run(other, _) if *other == job));
+                workflows.pending.retain(
+                    |_, it| !matches!(it, PendingOperation::Run(other, _) if *other == job),
+                );
                 let end = Err(DeclineReason::Unavailable);
-                workflows.complete_after(cx, KILL_MS, Operation::Run(job, end));
+                workflows.complete_after(cx, KILL_MS, PendingOperation::Run(job, end));
             }
             execution::Intent::Report { job, end } => {
                 queue.push_back(WorkflowMessage::Jobs(jobs::Input::RunEnded { job, end }));
@@ -173,14 +182,13 @@ impl LedgerApp {
     pub(super) fn perform_evidence_intent(
         &mut self,
         shared: &ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         intent: evidence::Intent,
     ) {
         match intent {
             evidence::Intent::StorePair(id, proof) => {
                 // The workflow repeats this intent at each height until the pair is stored.
-                let is_same_write =
-                    |op: &Operation| matches!(op, Operation::StorePair(other, _) if *other == id);
+                let is_same_write = |op: &PendingOperation| matches!(op, PendingOperation::StorePair(other, _) if *other == id);
                 if self.workflows.pending.values().any(is_same_write) {
                     return;
                 }
@@ -195,7 +203,7 @@ impl LedgerApp {
                 cx.log(|| {
                     format!("stores evidence of height {height} against {}", proof.validator)
                 });
-                let operation = Operation::StorePair(id, offence);
+                let operation = PendingOperation::StorePair(id, offence);
                 match self.workflows.pairs.add(id, pairs::to_disk(&proof.pair)) {
                     Some(record) => self.workflows.append_record(cx, PAIRS_FILE, record, operation),
                     None => self.workflows.complete_after(cx, 0, operation),
@@ -205,7 +213,12 @@ impl LedgerApp {
             evidence::Intent::Submit(proof) => self.submit(shared, cx, pairs::report(&proof.pair)),
             evidence::Intent::RemovePair(id) => {
                 if let Some(record) = self.workflows.pairs.remove(id) {
-                    self.workflows.append_record(cx, PAIRS_FILE, record, Operation::RemovePair);
+                    self.workflows.append_record(
+                        cx,
+                        PAIRS_FILE,
+                        record,
+                        PendingOperation::RemovePair,
+                    );
                 }
             }
             // Invariant A1: no honest validator is ever accused of equivocation.

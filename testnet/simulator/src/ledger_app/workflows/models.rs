@@ -2,15 +2,15 @@
 
 use palisade_protocol::digest::Digest;
 
-use super::Operation;
-use crate::app::Context;
+use super::PendingOperation;
+use crate::app::AppContext;
 use crate::ledger_app::LedgerApp;
 use crate::ledger_app::cluster_state::ClusterState;
-use crate::ledger_app::scenario::JobKind;
+use crate::ledger_app::scenario::ScenarioJobKind;
 
 impl LedgerApp {
     /// Deletes the files of dropped models, loses some others, and downloads those that are missing.
-    pub(super) fn follow_registry(&mut self, shared: &mut ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn follow_registry(&mut self, shared: &mut ClusterState, cx: &mut AppContext<'_>) {
         let state = self.executor.state();
         let workflows = &mut self.workflows;
         let plan = workflows.plan;
@@ -21,16 +21,16 @@ impl LedgerApp {
             let is_served = match shared.consortium {
                 // A newcomer gets no file before it has registered.
                 Some(_) => state.may_hold_models(&self.own),
-                None => JobKind::WEIGHTED.iter().any(|kind| kind.model() == row.model),
+                None => ScenarioJobKind::WEIGHTED.iter().any(|kind| kind.model() == row.model),
             };
             if is_served && !workflows.pending.values().any(|it| is_download_of(it, root)) {
                 let duration_ms = cx.rng.between(1, plan.download_ms_max);
-                workflows.complete_after(cx, duration_ms, Operation::Download(*root));
+                workflows.complete_after(cx, duration_ms, PendingOperation::Download(*root));
             }
         }
     }
 }
 
-fn is_download_of(operation: &Operation, model: &Digest) -> bool {
-    matches!(operation, Operation::Download(root) if root == model)
+fn is_download_of(operation: &PendingOperation, model: &Digest) -> bool {
+    matches!(operation, PendingOperation::Download(root) if root == model)
 }

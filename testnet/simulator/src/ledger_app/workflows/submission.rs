@@ -3,21 +3,21 @@
 
 use palisade_actors::mempool::admission::TxSource;
 use palisade_actors::validator_tx::sign_validator_tx;
-use palisade_protocol::tx::{Heartbeat, Report, Statement, TxBody};
+use palisade_protocol::tx::{Heartbeat, Report, SeatStatement, TxBody};
 
-use crate::app::Context;
+use crate::app::AppContext;
 use crate::ledger_app::cluster_state::{ClusterState, key_serial};
 use crate::ledger_app::invariants::{CheckResult, Jobs};
 use crate::ledger_app::seat_faults::SeatFault;
 use crate::ledger_app::{LedgerApp, wire};
-use crate::plan::Role;
+use crate::plan::SimulatedRole;
 
 /// Blocks for which a validator transaction is valid, as in a real node.
 const VALIDITY_BLOCKS: u64 = 16;
 
 impl LedgerApp {
     /// Sends the heartbeat that activates the validator's stake.
-    pub(super) fn activate(&mut self, shared: &ClusterState, cx: &mut Context<'_>) {
+    pub(super) fn activate(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>) {
         let chain = shared.genesis.chain_id;
         let head = self.executor.state().head();
         let member = self.workflows.member;
@@ -33,7 +33,7 @@ impl LedgerApp {
     pub(super) fn submit_report(
         &mut self,
         shared: &mut ClusterState,
-        cx: &mut Context<'_>,
+        cx: &mut AppContext<'_>,
         mut report: Report,
     ) {
         if let Err(violation) = self.check_report(shared, cx, &report) {
@@ -42,7 +42,7 @@ impl LedgerApp {
         self.workflows.plan.fault.alter_report(self.executor.state(), &self.own, &mut report);
         for entry in &report.entries {
             cx.log(|| match entry.statement {
-                Statement::Attest { .. } => format!("attests job {}", entry.job),
+                SeatStatement::Attest { .. } => format!("attests job {}", entry.job),
                 statement => format!("reports {statement:?} for job {}", entry.job),
             });
         }
@@ -52,18 +52,18 @@ impl LedgerApp {
     fn check_report(
         &self,
         shared: &mut ClusterState,
-        cx: &Context<'_>,
+        cx: &AppContext<'_>,
         report: &Report,
     ) -> CheckResult {
         for entry in &report.entries {
             match entry.statement {
                 // A bad disk may have lost the first answer.
-                Statement::Attest { answer, .. } if cx.role() != Role::BadDisk => {
+                SeatStatement::Attest { answer, .. } if cx.role() != SimulatedRole::BadDisk => {
                     let durable =
                         self.workflows.attestations.get(&entry.job).map(|(answer, _)| answer);
                     shared.checks.jobs.check_sent_answer((cx.node, entry.job), answer, durable)?;
                 }
-                Statement::RevealTrace(_) => {
+                SeatStatement::RevealTrace(_) => {
                     Jobs::check_sent_trace(self.executor.state(), &entry.job)?
                 }
                 _ => {}
@@ -74,7 +74,7 @@ impl LedgerApp {
 
     /// Signs a validator transaction and submits it to the node's mempool. A byzantine host also gossips
     /// the transactions that its own mempool refuses.
-    pub(super) fn submit(&mut self, shared: &ClusterState, cx: &mut Context<'_>, body: TxBody) {
+    pub(super) fn submit(&mut self, shared: &ClusterState, cx: &mut AppContext<'_>, body: TxBody) {
         let state = self.executor.state();
         let chain = shared.genesis.chain_id;
         let until = state.height().plus(VALIDITY_BLOCKS);

@@ -9,7 +9,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::block_leaf;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
-use palisade_protocol::merkle::Tree;
+use palisade_protocol::merkle::MerkleTree;
 use palisade_protocol::params::Params;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::snapshot::{
@@ -142,29 +142,29 @@ fn snapshot(voter: u8) -> SnapshotOffer {
 fn new_fetch(peers: &[u8]) -> SnapshotFetch {
     let checkpoint = checkpoint_block(1).checkpoint();
     let trust =
-        Trust { genesis: genesis(), checkpoint, since: TimeMs(3), snapshot_min: Height::ZERO };
+        JoinTrust { genesis: genesis(), checkpoint, since: TimeMs(3), snapshot_min: Height::ZERO };
     let mut fetch = SnapshotFetch::new(trust, BTreeSet::from([peer(SENTRY)]), BTreeSet::new());
     peers.iter().for_each(|seed| fetch.add_peer(peer(*seed), None));
     assert_eq!(fetch.take_actions().len(), peers.len(), "all are asked at once");
     fetch
 }
 
-fn receive(fetch: &mut SnapshotFetch, seed: u8, offer: &[u8]) -> Received<Height> {
+fn receive(fetch: &mut SnapshotFetch, seed: u8, offer: &[u8]) -> ResponseVerdict<Height> {
     fetch.offer_received(peer(seed), CHECKPOINT, Some(offer), usize::MAX)
 }
 
-fn actions_after(fetch: &mut SnapshotFetch, ticks: u64) -> Vec<Action> {
+fn actions_after(fetch: &mut SnapshotFetch, ticks: u64) -> Vec<SnapshotAction> {
     (0..ticks).for_each(|_| fetch.tick());
     fetch.take_actions()
 }
 
-fn offer_request(seed: u8, from: Height) -> Action {
-    Action::RequestOffer { peer: peer(seed), from }
+fn offer_request(seed: u8, from: Height) -> SnapshotAction {
+    SnapshotAction::RequestOffer { peer: peer(seed), from }
 }
 
 /// A simulated peer.
 #[derive(Clone, Copy)]
-struct Server {
+struct SimulatedPeer {
     connects_at: u64,
     /// Time that each chunk takes.
     delay: u64,
@@ -175,7 +175,7 @@ struct Server {
     count: u32,
 }
 
-const HONEST: Server = Server {
+const HONEST: SimulatedPeer = SimulatedPeer {
     connects_at: SECOND,
     delay: 1,
     validator: None,
@@ -185,15 +185,16 @@ const HONEST: Server = Server {
 };
 
 #[derive(Debug, PartialEq, Eq)]
-struct Joined {
+struct JoinResult {
     ticks: u64,
     height: u64,
 }
 
 /// Runs a join on a disk with space for `capacity` chunks. A list is false if its tag is above 100.
-fn join(servers: &[Server], capacity: usize) -> Joined {
+fn join(servers: &[SimulatedPeer], capacity: usize) -> JoinResult {
     let mut fetch = new_fetch(&[]);
-    let servers: BTreeMap<PeerId, Server> = (1..).map(peer).zip(servers.iter().copied()).collect();
+    let servers: BTreeMap<PeerId, SimulatedPeer> =
+        (1..).map(peer).zip(servers.iter().copied()).collect();
     let lists = servers.values().flat_map(|server| chunks(server.tag, server.count));
     let contents: BTreeMap<Digest, Vec<u8>> = lists.map(|chunk| (sha256(&chunk), chunk)).collect();
     let mut in_flight = Vec::new();
@@ -207,37 +208,37 @@ fn join(servers: &[Server], capacity: usize) -> Joined {
             let actions = fetch.take_actions();
             for action in &actions {
                 match *action {
-                    Action::RequestOffer { peer, from } => {
-                        let Server { height, tag, count, .. } = servers[&peer];
+                    SnapshotAction::RequestOffer { peer, from } => {
+                        let SimulatedPeer { height, tag, count, .. } = servers[&peer];
                         let offer = offer(snapshot_of(1, height, tag, count));
                         fetch.offer_received(peer, from, Some(&offer), capacity / 2);
                     }
-                    Action::RequestChunk { peer, hash } => {
+                    SnapshotAction::RequestChunk { peer, hash } => {
                         in_flight.push((now + servers[&peer].delay, peer, hash));
                     }
-                    Action::RemoveChunk(hash) => assert!(disk.remove(&hash)),
-                    Action::Replace(_) => {}
-                    Action::RequestLightBlock { .. } => panic!("the set has not changed"),
+                    SnapshotAction::RemoveChunk(hash) => assert!(disk.remove(&hash)),
+                    SnapshotAction::Replace(_) => {}
+                    SnapshotAction::RequestLightBlock { .. } => panic!("the set has not changed"),
                 }
             }
             if let Some((_, peer, hash)) = arrived.pop() {
-                let chunk = Chunk { size: 5, bytes: contents[&hash].clone() };
+                let chunk = BlobChunk { size: 5, bytes: contents[&hash].clone() };
                 match fetch.chunk_received(peer, hash, Ok(chunk)) {
-                    Received::Valid(_) if disk.len() >= capacity => fetch.reclaim_space(),
-                    Received::Valid(_) => {
+                    ResponseVerdict::Valid(_) if disk.len() >= capacity => fetch.reclaim_space(),
+                    ResponseVerdict::Valid(_) => {
                         assert!(disk.insert(hash));
                         fetch.chunk_stored(hash);
                     }
-                    other => assert_eq!(other, Received::Ignored),
+                    other => assert_eq!(other, ResponseVerdict::Ignored),
                 }
             } else if actions.is_empty() {
                 break;
             }
         }
-        while let Some((id, Download { manifest, .. })) = fetch.download_to_check() {
+        while let Some((id, ChunkDownload { manifest, .. })) = fetch.download_to_check() {
             assert!(manifest.chunks.iter().all(|hash| disk.contains(hash)));
             if contents[&manifest.chunks[0]][0] <= 100 {
-                return Joined { ticks: now, height: manifest.height.0 };
+                return JoinResult { ticks: now, height: manifest.height.0 };
             }
             assert!(fetch.reject(id).iter().all(|peer| servers[peer].tag > 100));
         }
@@ -256,23 +257,27 @@ fn chunks_come_from_all_peers_that_offer_them() {
 /// join without them. Their ids are before, between and after those of the two honest peers.
 #[test]
 fn hostile_offers_do_not_delay_a_join() {
-    let first = Server { connects_at: 0, ..HONEST };
-    let dripping = Server { delay: 4 * SECOND, ..first };
+    let first = SimulatedPeer { connects_at: 0, ..HONEST };
+    let dripping = SimulatedPeer { delay: 4 * SECOND, ..first };
     let attacks = [
-        ("a false list, slowly", Server { tag: 101, count: 256, ..dripping }),
-        ("a short false list, quickly", Server { tag: 101, count: 3, ..first }),
-        ("a long false list, quickly", Server { tag: 101, count: 4_000, ..first }),
-        ("a false list of a later block", Server { tag: 101, height: HEIGHT + 999, ..dripping }),
+        ("a false list, slowly", SimulatedPeer { tag: 101, count: 256, ..dripping }),
+        ("a short false list, quickly", SimulatedPeer { tag: 101, count: 3, ..first }),
+        ("a long false list, quickly", SimulatedPeer { tag: 101, count: 4_000, ..first }),
+        (
+            "a false list of a later block",
+            SimulatedPeer { tag: 101, height: HEIGHT + 999, ..dripping },
+        ),
         ("the true list, slowly", dripping),
-        ("the true list, and no chunk", Server { delay: 1_000 * SECOND, ..first }),
-        ("a true snapshot that is old", Server { tag: 1, height: 1_000, count: 3, ..first }),
+        ("the true list, and no chunk", SimulatedPeer { delay: 1_000 * SECOND, ..first }),
+        ("a true snapshot that is old", SimulatedPeer { tag: 1, height: 1_000, count: 3, ..first }),
     ];
     let usual = join(&[HONEST; 2], usize::MAX);
     for (name, attacker) in attacks {
         for count in [1, 20] {
             let own_tag = |number: u8| if attacker.tag > 100 { 101 + number } else { attacker.tag };
-            let attackers = (0..count).map(|number| Server { tag: own_tag(number), ..attacker });
-            let servers: Vec<Server> = attackers.chain([HONEST; 2]).collect();
+            let attackers =
+                (0..count).map(|number| SimulatedPeer { tag: own_tag(number), ..attacker });
+            let servers: Vec<SimulatedPeer> = attackers.chain([HONEST; 2]).collect();
             let joined = join(&servers, usize::MAX);
             assert_eq!(joined.height, HEIGHT, "{name}");
             assert!(joined.ticks <= usual.ticks + 1, "{count} x {name}: {joined:?}, {usual:?}");
@@ -283,18 +288,23 @@ fn hostile_offers_do_not_delay_a_join() {
 #[test]
 fn a_newer_snapshot_is_awaited_only_as_long_as_it_would_save() {
     let usual = join(&[HONEST], usize::MAX);
-    let newer = Server { tag: 101, height: HEIGHT + 1_000, delay: 4 * SECOND, ..HONEST };
+    let newer = SimulatedPeer { tag: 101, height: HEIGHT + 1_000, delay: 4 * SECOND, ..HONEST };
     let ticks = usual.ticks + SYNC_TIME_PER_INTERVAL;
-    assert_eq!(join(&[HONEST, newer], usize::MAX), Joined { ticks, ..usual });
+    assert_eq!(join(&[HONEST, newer], usize::MAX), JoinResult { ticks, ..usual });
 }
 
 /// The disk has space for just the true snapshot and its state. Eight peers fill it again and again
 /// with lists that are shorter, and another lists more than the disk holds.
 #[test]
 fn false_lists_give_way_on_a_full_disk() {
-    let validator = Server { validator: Some(set(1).members()[0].id), ..HONEST };
-    let mut servers = vec![validator, Server { tag: 200, count: 4_000, ..HONEST }];
-    servers.extend((101..109).map(|tag| Server { tag, count: 390, connects_at: 0, ..HONEST }));
+    let validator = SimulatedPeer { validator: Some(set(1).members()[0].id), ..HONEST };
+    let mut servers = vec![validator, SimulatedPeer { tag: 200, count: 4_000, ..HONEST }];
+    servers.extend((101..109).map(|tag| SimulatedPeer {
+        tag,
+        count: 390,
+        connects_at: 0,
+        ..HONEST
+    }));
     let usual = join(&[validator], 800);
     let joined = join(&servers, 800);
     assert!(joined.ticks <= usual.ticks + usual.ticks / 10, "{joined:?}, {usual:?}");
@@ -304,7 +314,10 @@ fn false_lists_give_way_on_a_full_disk() {
 fn a_snapshot_that_does_not_fit_is_requested_again() {
     let mut fetch = new_fetch(&[1]);
     let offer = offer(snapshot(1));
-    assert_eq!(fetch.offer_received(peer(1), CHECKPOINT, Some(&offer), 399), Received::Ignored);
+    assert_eq!(
+        fetch.offer_received(peer(1), CHECKPOINT, Some(&offer), 399),
+        ResponseVerdict::Ignored
+    );
     assert_eq!((fetch.take_too_long(), fetch.chunks_left()), (Some(400), None));
     assert_eq!(actions_after(&mut fetch, SECOND), [offer_request(1, CHECKPOINT)]);
 }
@@ -343,12 +356,12 @@ fn peers_that_send_little_are_replaced() {
     let mut replaced = BTreeSet::new();
     for now in 0..2 * IDLE_LIMIT_MIN {
         for action in actions_after(&mut fetch, 1) {
-            if let Action::Replace(peer) = action {
+            if let SnapshotAction::Replace(peer) = action {
                 replaced.insert(peer);
             }
         }
         for seed in [3, 4].into_iter().filter(|seed| *seed == 4 || now % SECOND == 0) {
-            fetch.chunk_received(peer(seed), hash, Ok(Chunk { size: 0, bytes: bytes.clone() }));
+            fetch.chunk_received(peer(seed), hash, Ok(BlobChunk { size: 0, bytes: bytes.clone() }));
         }
     }
     assert_eq!(replaced, BTreeSet::from([1, 2, 3].map(peer)));
@@ -357,11 +370,11 @@ fn peers_that_send_little_are_replaced() {
 /// Offers the snapshot, and answers the first request for a chunk with `response`.
 fn answer_chunk(
     seed: u8,
-    response: Result<Chunk, FetchFailure>,
-) -> (SnapshotFetch, Received<Vec<u8>>) {
+    response: Result<BlobChunk, FetchFailure>,
+) -> (SnapshotFetch, ResponseVerdict<Vec<u8>>) {
     let mut fetch = new_fetch(&[seed]);
     receive(&mut fetch, seed, &offer(snapshot(1)));
-    let Action::RequestChunk { peer, hash } = fetch.take_actions()[0] else {
+    let SnapshotAction::RequestChunk { peer, hash } = fetch.take_actions()[0] else {
         panic!("no chunk is requested");
     };
     let received = fetch.chunk_received(peer, hash, response);
@@ -370,19 +383,19 @@ fn answer_chunk(
 
 #[test]
 fn a_peer_with_a_false_chunk_is_not_asked_again() {
-    let (mut fetch, received) = answer_chunk(1, Ok(Chunk { size: 1, bytes: vec![1] }));
-    assert!(matches!(received, Received::Invalid(_)), "{received:?}");
+    let (mut fetch, received) = answer_chunk(1, Ok(BlobChunk { size: 1, bytes: vec![1] }));
+    assert!(matches!(received, ResponseVerdict::Invalid(_)), "{received:?}");
     fetch.add_peer(peer(1), None);
-    assert_eq!(actions_after(&mut fetch, SECOND), [Action::Replace(peer(1)); 2]);
+    assert_eq!(actions_after(&mut fetch, SECOND), [SnapshotAction::Replace(peer(1)); 2]);
 }
 
 /// A peer has deleted its snapshot, or a sentry has relayed a corrupt chunk.
 #[test]
 fn a_peer_without_a_chunk_is_asked_for_another_offer() {
-    let corrupt = Ok(Chunk { size: 1, bytes: vec![1] });
+    let corrupt = Ok(BlobChunk { size: 1, bytes: vec![1] });
     for (seed, response) in [(1, Err(FetchFailure::NotHeld)), (SENTRY, corrupt)] {
         let (mut fetch, received) = answer_chunk(seed, response);
-        assert_eq!((received, fetch.chunks_left()), (Received::Ignored, None));
+        assert_eq!((received, fetch.chunks_left()), (ResponseVerdict::Ignored, None));
         assert_eq!(actions_after(&mut fetch, SECOND), [offer_request(seed, CHECKPOINT)]);
     }
 }
@@ -396,12 +409,12 @@ fn stored_chunks_are_not_requested() {
     fetch.take_actions();
     receive(&mut fetch, 2, &offer(snapshot(1)));
     let hash = *snapshot(1).manifest.chunks.last().unwrap();
-    assert_eq!(fetch.take_actions(), [Action::RequestChunk { peer: peer(2), hash }]);
+    assert_eq!(fetch.take_actions(), [SnapshotAction::RequestChunk { peer: peer(2), hash }]);
 }
 
 /// An offer from before the checkpoint. Its certificate is worthless.
 fn older_snapshot(height: u64) -> SnapshotOffer {
-    let siblings = Tree::new(leaves(CHECKPOINT.0).collect()).path(height).unwrap();
+    let siblings = MerkleTree::new(leaves(CHECKPOINT.0).collect()).path(height).unwrap();
     let inclusion = Some(BlockInclusion { results_root: Digest::ZERO, siblings });
     SnapshotOffer { inclusion, ..snapshot_of(77, height, TRUE, 1) }
 }
@@ -410,27 +423,30 @@ fn older_snapshot(height: u64) -> SnapshotOffer {
 fn hashes_prove_a_snapshot_from_before_the_checkpoint() {
     for height in 2..CHECKPOINT.0 {
         let received = receive(&mut new_fetch(&[1]), 1, &offer(older_snapshot(height)));
-        assert_eq!(received, Received::Valid(Height(height)));
+        assert_eq!(received, ResponseVerdict::Valid(Height(height)));
     }
     let at_checkpoint = offer(snapshot_of(1, CHECKPOINT.0, TRUE, 1));
-    assert_eq!(receive(&mut new_fetch(&[1]), 1, &at_checkpoint), Received::Valid(CHECKPOINT));
+    assert_eq!(
+        receive(&mut new_fetch(&[1]), 1, &at_checkpoint),
+        ResponseVerdict::Valid(CHECKPOINT)
+    );
 }
 
 /// Retired validators could sign other blocks after the first, and the node has better than the second.
 #[test]
 fn a_true_snapshot_that_is_too_old_is_ignored() {
     let mut fetch = new_fetch(&[1, 2]);
-    assert_eq!(receive(&mut fetch, 1, &offer(older_snapshot(1))), Received::Ignored);
+    assert_eq!(receive(&mut fetch, 1, &offer(older_snapshot(1))), ResponseVerdict::Ignored);
     fetch.trust.snapshot_min = Height(6);
-    assert_eq!(receive(&mut fetch, 2, &offer(older_snapshot(5))), Received::Ignored);
+    assert_eq!(receive(&mut fetch, 2, &offer(older_snapshot(5))), ResponseVerdict::Ignored);
     assert_eq!(fetch.outdated_checkpoint(), None);
 }
 
 /// Offers a snapshot that `voter` has certified, and answers all requests for light blocks.
-fn catch_up(voter: u8, block: impl Fn(u64) -> LightBlock) -> Received<Height> {
+fn catch_up(voter: u8, block: impl Fn(u64) -> LightBlock) -> ResponseVerdict<Height> {
     let mut fetch = new_fetch(&[1]);
     let mut received = receive(&mut fetch, 1, &offer(snapshot(voter)));
-    while let [Action::RequestLightBlock { peer, height }] = fetch.take_actions()[..] {
+    while let [SnapshotAction::RequestLightBlock { peer, height }] = fetch.take_actions()[..] {
         let response = encode(&SnapshotResponse::LightBlock(Box::new(block(height.0))));
         received = fetch.offer_received(peer, height, Some(&response), usize::MAX);
     }
@@ -441,10 +457,10 @@ fn catch_up(voter: u8, block: impl Fn(u64) -> LightBlock) -> Received<Height> {
 fn a_snapshot_is_proven_after_a_hundred_rotations_of_all_keys() {
     let voter = |height: u64| u8::try_from(1 + height / 50).unwrap();
     let block = |height| light_block(height, voter(height), voter(height + 1));
-    assert_eq!(catch_up(voter(HEIGHT + 1), block), Received::Valid(Height(HEIGHT)));
-    assert!(matches!(catch_up(200, block), Received::Invalid(_)));
-    assert!(matches!(catch_up(2, |height| light_block(height, 2, 2)), Received::Invalid(_)));
-    assert!(matches!(catch_up(2, |_| block(11)), Received::Invalid(_)));
+    assert_eq!(catch_up(voter(HEIGHT + 1), block), ResponseVerdict::Valid(Height(HEIGHT)));
+    assert!(matches!(catch_up(200, block), ResponseVerdict::Invalid(_)));
+    assert!(matches!(catch_up(2, |height| light_block(height, 2, 2)), ResponseVerdict::Invalid(_)));
+    assert!(matches!(catch_up(2, |_| block(11)), ResponseVerdict::Invalid(_)));
 }
 
 #[test]
@@ -454,7 +470,7 @@ fn an_unproven_or_pruned_offer_does_not_affect_other_peers() {
     assert!(!fetch.take_is_pruned());
     receive(&mut fetch, 2, &encode(&SnapshotResponse::Pruned));
     assert!(fetch.take_is_pruned() && fetch.outdated_checkpoint().is_none());
-    assert_eq!(receive(&mut fetch, 3, &offer(snapshot(1))), Received::Valid(Height(HEIGHT)));
+    assert_eq!(receive(&mut fetch, 3, &offer(snapshot(1))), ResponseVerdict::Valid(Height(HEIGHT)));
 }
 
 /// Goal: validators that have unbonded since the checkpoint cannot make a node join a forged chain.
@@ -464,7 +480,7 @@ fn a_checkpoint_from_before_the_unbonding_time_is_refused() {
         let mut fetch = new_fetch(&[1]);
         fetch.trust.since = TimeMs(since);
         let received = receive(&mut fetch, 1, &offer(snapshot(1)));
-        assert_eq!(received == Received::Ignored, refused);
+        assert_eq!(received == ResponseVerdict::Ignored, refused);
         assert_eq!(fetch.outdated_checkpoint().is_some(), refused);
     }
 }
@@ -487,7 +503,7 @@ fn a_peer_with_a_false_offer_is_not_asked_again() {
     ] {
         let mut fetch = new_fetch(&[1]);
         let received = receive(&mut fetch, 1, &offer);
-        assert!(matches!(received, Received::Invalid(_)), "{received:?}");
-        assert_eq!(actions_after(&mut fetch, SECOND), [Action::Replace(peer(1))]);
+        assert!(matches!(received, ResponseVerdict::Invalid(_)), "{received:?}");
+        assert_eq!(actions_after(&mut fetch, SECOND), [SnapshotAction::Replace(peer(1))]);
     }
 }

@@ -2,7 +2,7 @@
 //! stacked tensor, so some tests expect a tensor where the operator yields a sequence.
 
 use crate::error::{ErrorKind, Result};
-use crate::testing::{Case, graph, model, node, tensor};
+use crate::testing::{TestNode, graph, model, node, tensor};
 use crate::{Budget, Tensor};
 
 fn vector(elements: &[f32]) -> Tensor {
@@ -19,7 +19,7 @@ fn ragged() -> Tensor {
     sequence(&[&[1.0], &[2.0; 2], &[3.0; 3]])
 }
 
-fn run(case: Case, inputs: Vec<Tensor>) -> Result<Tensor, ErrorKind> {
+fn run(case: TestNode, inputs: Vec<Tensor>) -> Result<Tensor, ErrorKind> {
     let outputs = case.run(inputs.into_iter().map(Some).collect());
     outputs.map(|mut outputs| outputs.remove(0)).map_err(|error| error.kind)
 }

@@ -33,7 +33,7 @@ fn last_duplicate_key_wins_and_all_nans_are_one_key() {
 #[test]
 fn mismatched_attributes_and_input_types_are_rejected() {
     let error_kind =
-        |case: crate::testing::Case, input| case.run(vec![Some(input)]).unwrap_err().kind;
+        |case: crate::testing::TestNode, input| case.run(vec![Some(input)]).unwrap_err().kind;
     let keys = || node("LabelEncoder").ml().ints("keys_int64s", &[1, 2]);
     let input = || tensor(&[1], [1_i64]);
     assert_eq!(error_kind(keys(), input()), ErrorKind::BadModel);

@@ -17,19 +17,19 @@ use super::{
 use crate::call::Call;
 use crate::convert::Number;
 use crate::error::{Result, unsupported_type};
-use crate::graph::Node;
+use crate::graph::GraphNode;
 use crate::image::stored;
 use crate::kernels::{
     Byte, ByteProduct, ByteRow, ByteStrips, ConvertSums, scratch_rows, share_pieces, slide,
     subtract_zero_point, threads_for, vectorised,
 };
-use crate::operator::{Claim, Prepared};
+use crate::operator::{Prepared, ReserveFn};
 use crate::ops::convolution::conv::{GROUP_OVERHEAD, Group, Sizes};
 use crate::ops::convolution::window_layout::WindowLayout;
 use crate::ops::linear_algebra::product_cost::{charge_slides, charge_windows};
 use crate::shape::volume;
 use crate::tensor::by_type;
-use crate::{Data, Dtype, Tensor};
+use crate::{Dtype, Tensor, TensorData};
 
 /// Positions of the scales and the output zero point of `QLinearConv`. The filter scales apply to
 /// the rows of the product, and the image scale to its columns.
@@ -49,7 +49,7 @@ pub(super) struct Filters {
 stored!(Filters { dims, groups });
 
 impl Filters {
-    fn new(groups: i64, weights: &Tensor, zeros: &[i16], claim: Claim<'_>) -> Result<Self> {
+    fn new(groups: i64, weights: &Tensor, zeros: &[i16], claim: ReserveFn<'_>) -> Result<Self> {
         let dims = weights.dims().to_vec();
         let (groups, Group { filters, .. }) = Group::new(groups, &dims)?;
         let steps = volume(&dims[1..])?;
@@ -76,9 +76,9 @@ impl Filters {
 /// Packs the filters at load time if they and their zero points are unshared constants, and if the
 /// convolution runs as a matrix product.
 pub(super) fn pack_filters(
-    node: &Node,
+    node: &GraphNode,
     constants: &mut [Option<Tensor>],
-    claim: Claim<'_>,
+    claim: ReserveFn<'_>,
     operands: Operands,
 ) -> Prepared {
     let zeros =
@@ -197,8 +197,8 @@ fn multiply<T: Number>(
 ) -> Result<()> {
     let converted: Vec<u8>;
     let (bytes, zeros) = match input.data() {
-        Data::U8(bytes) => (bytes.as_slice(), stored_zeros::<u8>(&[], &[zero])),
-        Data::I8(bytes) => {
+        TensorData::U8(bytes) => (bytes.as_slice(), stored_zeros::<u8>(&[], &[zero])),
+        TensorData::I8(bytes) => {
             call.reserve_scratch(input.len(), Dtype::U8)?;
             converted = bytes.iter().map(|byte| byte.stored()).collect();
             (converted.as_slice(), stored_zeros::<i8>(&[], &[zero]))

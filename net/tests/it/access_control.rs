@@ -1,25 +1,27 @@
 //! Goal: on a members' chain, only recognised peers get blocks, cards, addresses and gossip.
 //!
-//! Method: a visitor has no door itself, so it ignores a refusal and asks for everything. Each refusal has
+//! Method: a visitor requires no passes itself, so it ignores a refusal and asks for everything. Each refusal has
 //! a control, in which a peer with a valid pass gets the same from the same host.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_net::{
-    BlobRequest, Clock, Config, ConsensusEvent, DecidedBlock, FetchFailure, PASS_LIFETIME_MS, Pass,
-    PassIssuers, PassKey, Passes, Refusal, RequestProtocol, Role, Tip, Topic,
+    BlobRequest, Clock, ConsensusEvent, EncodedDecision, FetchFailure, NetConfig, OwnPasses,
+    PASS_LIFETIME_MS, Pass, PassIssuers, PassKey, PassRefusal, PeerTip, RequestProtocol, Role,
+    Topic,
 };
-use palisade_net_fixtures::raw::{Raw, Reply};
+use palisade_net_fixtures::raw::{RawPeer, RawReply};
 use palisade_net_fixtures::support::{
-    Node, Transport, block_on, chain, config, config_at, member, next, node_key, session_key,
-    unstaked, vote,
+    TestPeer, TestTransport, block_on, chain, config, config_at, member, next, node_key,
+    session_key, unstaked, vote,
 };
 use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::units::{Height, Round};
 
-const TRANSPORTS: [Transport; 3] = [Transport::Quic, Transport::Noise, Transport::Tls];
+const TRANSPORTS: [TestTransport; 3] =
+    [TestTransport::Quic, TestTransport::Noise, TestTransport::Tls];
 const HOST: u8 = 1;
 /// Another validator.
 const MEMBER: u8 = 2;
@@ -41,26 +43,26 @@ fn pass(issuer: u8, holder: u8) -> Pass {
     key_of(issuer).sign(&chain(), node_key(holder).peer_id(), Clock::system().unix_ms())
 }
 
-fn with_door(config: Config) -> Config {
-    Config { pass_issuers: Some(issuers(&[HOST, MEMBER])), ..config }
+fn with_access_control(config: NetConfig) -> NetConfig {
+    NetConfig { pass_issuers: Some(issuers(&[HOST, MEMBER])), ..config }
 }
 
 /// It stores the loopback addresses that it is told, and announces none.
-fn visitor(seed: u8, transport: Transport, pass: Option<Pass>) -> Config {
-    let passes = Passes { own: Vec::from_iter(pass), ..Passes::default() };
-    Config { passes, allow_private: true, ..unstaked(seed, transport) }
+fn visitor(seed: u8, transport: TestTransport, pass: Option<Pass>) -> NetConfig {
+    let passes = OwnPasses { own: Vec::from_iter(pass), ..OwnPasses::default() };
+    NetConfig { passes, allow_private: true, ..unstaked(seed, transport) }
 }
 
-/// Starts a node that has a door, a block, a card and an address record.
-fn start_host(config: Config) -> Node {
-    let host = Node::start(Config { allow_private: true, ..with_door(config) });
+/// Starts a node that requires passes, and has a block, a card and an address record.
+fn start_host(config: NetConfig) -> TestPeer {
+    let host = TestPeer::start(NetConfig { allow_private: true, ..with_access_control(config) });
     lock(&host.world.tip).height = HEIGHT;
-    lock(&host.world.decided).push(DecidedBlock { block: vec![1], certificate: vec![2] });
+    lock(&host.world.decided).push(EncodedDecision { block: vec![1], certificate: vec![2] });
     *lock(&host.world.blob) = CARD.to_vec();
     host
 }
 
-fn gets_blocks(node: &mut Node, host: &Node) -> bool {
+fn gets_blocks(node: &mut TestPeer, host: &TestPeer) -> bool {
     node.handle.fetch_decided_blocks(host.handle.peer_id(), Height(0)).unwrap();
     node.next("the end of the request", |event| match event {
         ConsensusEvent::DecidedBlocks { blocks, .. } => Some(!blocks.is_empty()),
@@ -68,13 +70,13 @@ fn gets_blocks(node: &mut Node, host: &Node) -> bool {
     })
 }
 
-fn gets_card(node: &mut Node, host: &Node) -> bool {
+fn gets_card(node: &mut TestPeer, host: &TestPeer) -> bool {
     node.fetch_chunk(host, BlobRequest { key: sha256(CARD), offset: 0 });
     next(&mut node.events.bulk, "the end of the request", Some).outcome.is_ok()
 }
 
 /// Waits until the host has refused a peer, and has its subscriptions.
-fn wait_until_refused(host: &Node, node: &Node) {
+fn wait_until_refused(host: &TestPeer, node: &TestPeer) {
     host.wait("the refusal", |view| {
         let mut rows = view.unrecognised.iter();
         rows.any(|row| row.peer == node.handle.peer_id() && row.topics == Topic::ALL.len())
@@ -82,25 +84,25 @@ fn wait_until_refused(host: &Node, node: &Node) {
     node.wait_for_peers(1);
 }
 
-fn wait_for_reason(node: &Node, host: &Node, reason: Refusal) {
+fn wait_for_reason(node: &TestPeer, host: &TestPeer, reason: PassRefusal) {
     node.wait("the reason", |view| view.refusals == [(host.handle.peer_id(), reason)]);
 }
 
 /// Each row has the seed of a peer, its pass, and the reason for its refusal.
-fn invalid_passes() -> [(u8, Option<Pass>, Refusal); 5] {
+fn invalid_passes() -> [(u8, Option<Pass>, PassRefusal); 5] {
     let now_ms = Clock::system().unix_ms();
     let sign = |seed, chain, at_ms| key_of(MEMBER).sign(&chain, node_key(seed).peer_id(), at_ms);
     [
-        (31, None, Refusal::NoPass),
-        (32, Some(pass(STRANGER, 32)), Refusal::UnknownIssuer),
-        (33, Some(sign(33, ChainId::of_genesis(b"other"), now_ms)), Refusal::BadSignature),
-        (34, Some(pass(MEMBER, GUEST)), Refusal::BadSignature),
-        (35, Some(sign(35, chain(), now_ms - PASS_LIFETIME_MS - 1)), Refusal::Expired),
+        (31, None, PassRefusal::NoPass),
+        (32, Some(pass(STRANGER, 32)), PassRefusal::UnknownIssuer),
+        (33, Some(sign(33, ChainId::of_genesis(b"other"), now_ms)), PassRefusal::BadSignature),
+        (34, Some(pass(MEMBER, GUEST)), PassRefusal::BadSignature),
+        (35, Some(sign(35, chain(), now_ms - PASS_LIFETIME_MS - 1)), PassRefusal::Expired),
     ]
 }
 
 /// Lets the host send gossip, votes and its address, which `guest` must get and `refused` must not.
-fn assert_only_guest_is_served(host: &Node, mut guest: Node, refused: Vec<Node>) {
+fn assert_only_guest_is_served(host: &TestPeer, mut guest: TestPeer, refused: Vec<TestPeer>) {
     host.broadcast_vote(&vote(HOST, 5, 0, b"block"));
     host.handle.exchange_votes(Height(5), Round(0)).unwrap();
     guest.next_vote();
@@ -112,12 +114,13 @@ fn assert_only_guest_is_served(host: &Node, mut guest: Node, refused: Vec<Node>)
     assert!(gets_blocks(&mut guest, host) && gets_card(&mut guest, host));
     assert!(guest.metric("p2p_gossip_copies_total", &[]) > 0.0);
     assert_eq!(guest.handle.view().peers[0].tip.height, HEIGHT);
-    let has_addresses = |node: Node| lock(&node.stop().known).iter().any(|it| it.record.is_some());
+    let has_addresses =
+        |node: TestPeer| lock(&node.stop().known).iter().any(|it| it.record.is_some());
     for mut node in refused {
         assert!(!gets_blocks(&mut node, host) && !gets_card(&mut node, host));
         assert_eq!(node.metric("p2p_gossip_copies_total", &[]), 0.0);
         assert_eq!(node.metric("p2p_requests_total", &votesets), 0.0);
-        assert_eq!(node.handle.view().peers[0].tip, Tip::default());
+        assert_eq!(node.handle.view().peers[0].tip, PeerTip::default());
         assert!(!has_addresses(node));
     }
     assert!(has_addresses(guest));
@@ -129,11 +132,11 @@ fn a_peer_without_a_valid_pass_gets_no_block_card_address_or_gossip() {
     for transport in TRANSPORTS {
         let host = start_host(config(HOST, transport));
         let refused = invalid_passes().map(|(seed, pass, _)| {
-            let node = Node::join(visitor(seed, transport, pass), &host);
+            let node = TestPeer::join(visitor(seed, transport, pass), &host);
             wait_until_refused(&host, &node);
             node
         });
-        let guest = Node::connect(visitor(GUEST, transport, Some(pass(MEMBER, GUEST))), &host);
+        let guest = TestPeer::connect(visitor(GUEST, transport, Some(pass(MEMBER, GUEST))), &host);
         assert_only_guest_is_served(&host, guest, refused.into());
     }
 }
@@ -142,20 +145,20 @@ fn a_peer_without_a_valid_pass_gets_no_block_card_address_or_gossip() {
 #[test]
 fn configured_peers_need_a_pass_too() {
     for transport in TRANSPORTS {
-        let dialled = Node::start(visitor(STRANGER, transport, None));
+        let dialled = TestPeer::start(visitor(STRANGER, transport, None));
         let mut settings = config(HOST, transport);
         settings.static_peers.push(dialled.address());
         settings.private_peers.insert(node_key(STRANGER + 1).peer_id());
         let host = start_host(settings);
-        let private = Node::join(visitor(STRANGER + 1, transport, None), &host);
+        let private = TestPeer::join(visitor(STRANGER + 1, transport, None), &host);
         wait_until_refused(&host, &dialled);
         wait_until_refused(&host, &private);
-        let guest = Node::connect(visitor(GUEST, transport, Some(pass(MEMBER, GUEST))), &host);
+        let guest = TestPeer::connect(visitor(GUEST, transport, Some(pass(MEMBER, GUEST))), &host);
         assert_only_guest_is_served(&host, guest, vec![dialled, private]);
     }
 }
 
-/// The control is `quotas`, in which a host without a door answers the same requests.
+/// The control is `quotas`, in which a host without access control answers the same requests.
 #[test]
 fn a_stranger_may_ask_only_for_its_status_and_the_genesis() {
     for transport in TRANSPORTS {
@@ -164,13 +167,13 @@ fn a_stranger_may_ask_only_for_its_status_and_the_genesis() {
         for protocol in RequestProtocol::ALL.into_iter().filter(|it| *it != RequestProtocol::Hello)
         {
             let reply = block_on(async {
-                let mut raw = Raw::handshaked(host.address(), protocol).await;
+                let mut raw = RawPeer::handshaked(host.address(), protocol).await;
                 raw.request(crate::quotas::request(protocol)).await
             });
-            let is_answered = matches!(reply, Reply::Answered(_));
+            let is_answered = matches!(reply, RawReply::Answered(_));
             assert_eq!(is_answered, protocol == RequestProtocol::Status, "{protocol:?}");
         }
-        let mut stranger = Node::join(visitor(STRANGER, transport, None), &host);
+        let mut stranger = TestPeer::join(visitor(STRANGER, transport, None), &host);
         wait_until_refused(&host, &stranger);
         // This host has no genesis file, and says so.
         stranger.fetch_chunk(&host, BlobRequest { key: chain().0, offset: 0 });
@@ -184,11 +187,12 @@ fn a_stranger_may_ask_only_for_its_status_and_the_genesis() {
 
 #[test]
 fn a_refused_peer_is_told_why_and_gets_in_with_a_new_pass() {
-    let host = start_host(config(HOST, Transport::Quic));
+    let host = start_host(config(HOST, TestTransport::Quic));
     for (seed, invalid, reason) in invalid_passes() {
-        let mut node = Node::join(with_door(visitor(seed, Transport::Quic, invalid)), &host);
+        let mut node =
+            TestPeer::join(with_access_control(visitor(seed, TestTransport::Quic, invalid)), &host);
         wait_for_reason(&node, &host, reason);
-        let passes = Passes { own: vec![pass(MEMBER, seed)], ..Passes::default() };
+        let passes = OwnPasses { own: vec![pass(MEMBER, seed)], ..OwnPasses::default() };
         node.handle.set_passes(passes).unwrap();
         node.wait_for_peers(1);
         assert!(gets_blocks(&mut node, &host));
@@ -203,8 +207,10 @@ fn the_nodes_of_an_expelled_member_are_disconnected() {
         validator.passes.own.push(pass(MEMBER, MEMBER));
         let full_node = visitor(GUEST, transport, Some(pass(MEMBER, GUEST)));
         let nodes = [validator, full_node].map(|config| {
-            let mut node =
-                Node::connect(Config { allow_private: false, ..with_door(config) }, &host);
+            let mut node = TestPeer::connect(
+                NetConfig { allow_private: false, ..with_access_control(config) },
+                &host,
+            );
             assert!(gets_blocks(&mut node, &host));
             node
         });
@@ -217,7 +223,7 @@ fn the_nodes_of_an_expelled_member_are_disconnected() {
             });
         }
         for mut node in nodes {
-            wait_for_reason(&node, &host, Refusal::UnknownIssuer);
+            wait_for_reason(&node, &host, PassRefusal::UnknownIssuer);
             assert!(!gets_blocks(&mut node, &host) && !gets_card(&mut node, &host));
         }
         assert_eq!(host.handle.view().bans, []);
@@ -230,11 +236,12 @@ fn a_pass_that_expires_ends_the_service() {
     let host = start_host(config_at(&clock, HOST));
     let signed_at_ms = clock.unix_ms() - PASS_LIFETIME_MS;
     let pass = key_of(MEMBER).sign(&chain(), node_key(GUEST).peer_id(), signed_at_ms);
-    let mut guest = Node::join(with_door(visitor(GUEST, Transport::Quic, Some(pass))), &host);
+    let mut guest =
+        TestPeer::join(with_access_control(visitor(GUEST, TestTransport::Quic, Some(pass))), &host);
     guest.next("the host", |event| matches!(event, ConsensusEvent::PeerUp { .. }).then_some(()));
     assert!(gets_blocks(&mut guest, &host));
     clock.advance(Duration::from_millis(1));
-    wait_for_reason(&guest, &host, Refusal::Expired);
+    wait_for_reason(&guest, &host, PassRefusal::Expired);
     assert!(!gets_blocks(&mut guest, &host));
 }
 
@@ -248,7 +255,7 @@ fn a_node_that_is_behind_takes_blocks_from_a_member_that_it_does_not_know_yet() 
         settings.passes.own.push(pass(NEW_MEMBER, NEW_MEMBER));
         let mut ahead = start_host(settings);
         ahead.handle.dial(behind.address()).unwrap();
-        wait_for_reason(&ahead, &behind, Refusal::UnknownIssuer);
+        wait_for_reason(&ahead, &behind, PassRefusal::UnknownIssuer);
         behind.next("the tip of the other", |event| match event {
             ConsensusEvent::PeerStatus { tip, .. } => (tip.height == HEIGHT).then_some(()),
             _ => None,
@@ -268,17 +275,20 @@ fn a_node_that_is_behind_takes_blocks_from_a_member_that_it_does_not_know_yet() 
 /// an invalid pass in a member's name, which expires later.
 #[test]
 fn a_sentry_shows_the_valid_passes_of_its_validators() {
-    let host = start_host(config(HOST, Transport::Quic));
-    let mut settings = Config { role: Role::Sentry, ..with_door(unstaked(GUEST, Transport::Quic)) };
+    let host = start_host(config(HOST, TestTransport::Quic));
+    let mut settings = NetConfig {
+        role: Role::Sentry,
+        ..with_access_control(unstaked(GUEST, TestTransport::Quic))
+    };
     settings.private_peers.extend([STRANGER, MEMBER].map(|seed| node_key(seed).peer_id()));
-    let mut sentry = Node::join(settings, &host);
-    wait_for_reason(&sentry, &host, Refusal::NoPass);
+    let mut sentry = TestPeer::join(settings, &host);
+    wait_for_reason(&sentry, &host, PassRefusal::NoPass);
 
     let invalid = key_of(HOST).sign(&chain(), node_key(HOST).peer_id(), u64::MAX);
     let _validators = [(STRANGER, invalid), (MEMBER, pass(MEMBER, GUEST))].map(|(seed, pass)| {
-        let mut settings = unstaked(seed, Transport::Quic);
+        let mut settings = unstaked(seed, TestTransport::Quic);
         settings.passes.of_sentries.insert(sentry.handle.peer_id(), vec![pass]);
-        let validator = Node::join(settings, &sentry);
+        let validator = TestPeer::join(settings, &sentry);
         validator.wait_for_peers(1);
         validator
     });

@@ -1,4 +1,4 @@
-//! The door: only the members' nodes get the chain, and none of them is locked out by being behind.
+//! Access control: only the members' nodes get the chain, and none of them is locked out by being behind.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,7 +12,7 @@ use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_node::config::Config;
 
-use super::membership::Newcomer;
+use super::membership::JoinProcess;
 use super::{rules, start};
 use crate::extra_node::ExtraNode;
 use crate::member_commands::{at, succeeds, wait_for_all};
@@ -120,8 +120,8 @@ fn replace_session_key(net: &Cluster) {
     net.wait(&format!("height >= {}", net.height(FOUNDER) + OLD_KEY_BLOCKS));
 }
 
-fn admit<'a>(net: &'a Cluster, invitation: &str) -> Newcomer<'a> {
-    let mut newcomer = Newcomer::start(net, invitation);
+fn admit<'a>(net: &'a Cluster, invitation: &str) -> JoinProcess<'a> {
+    let mut newcomer = JoinProcess::start(net, invitation);
     succeeds(at(net, FOUNDER, &["member", "admit", &newcomer.wait_for_application(), "--yes"]));
     newcomer.wait_for_success();
     newcomer
@@ -130,7 +130,7 @@ fn admit<'a>(net: &'a Cluster, invitation: &str) -> Newcomer<'a> {
 /// The full node is first a stranger. It then stands for a node of dave that has kept an invitation.
 #[test]
 fn a_stranger_and_an_expelled_member_get_no_blocks_and_are_told_why() {
-    let net = start("door", &rules());
+    let net = start("access", &rules());
     make_full_node(&net);
     let full = ExtraNode::spawn(&net, net.cli.command(&HOST));
     assert_eq!(wait_for_refusal(&net, &full.api, "it has no pass"), 0);

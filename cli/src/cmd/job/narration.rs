@@ -13,9 +13,11 @@ use palisade_protocol::job::Outcome;
 use super::text::{describe_sides, name_of, names_of};
 
 /// One line for each event, with its height.
-pub(super) fn tell(job: &Job, events: &[Event]) -> String {
-    let mut story = Story { job, open: Vec::new(), has_started: false, needs_more: false };
-    let line = |event: &Event| format!("{:>8}  {}", event.height.0, story.sentence(&event.fields));
+pub(super) fn narrate(job: &Job, events: &[Event]) -> String {
+    let mut narrator =
+        EventNarrator { job, open: Vec::new(), has_started: false, needs_more: false };
+    let line =
+        |event: &Event| format!("{:>8}  {}", event.height.0, narrator.sentence(&event.fields));
     events.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
@@ -26,7 +28,7 @@ pub(super) fn time(phases: Phases) -> String {
 
 /// What the events so far have shown. The ledger emits nothing when a seat becomes late, so that is
 /// concluded from a call that has no other reason.
-struct Story<'a> {
+struct EventNarrator<'a> {
     job: &'a Job,
     open: Vec<ValidatorId>,
     has_started: bool,
@@ -34,7 +36,7 @@ struct Story<'a> {
     needs_more: bool,
 }
 
-impl Story<'_> {
+impl EventNarrator<'_> {
     fn sentence(&mut self, event: &EventFields) -> String {
         match event {
             EventFields::Jobs(event) => self.about_job(event),
@@ -47,12 +49,12 @@ impl Story<'_> {
                 until,
                 ..
             }) => {
-                let deed = match offence {
+                let attested = match offence {
                     Offence::FalseSeal => "a copied result, as its false seal shows",
                     _ => "a wrong result",
                 };
                 format!(
-                    "{} attested {deed}: a slash of {} is held until height {until} at least",
+                    "{} attested {attested}: a slash of {} is held until height {until} at least",
                     name_of(self.job, validator),
                     format_pal(amount.0)
                 )
@@ -202,8 +204,11 @@ mod tests {
         let sides = vec![vec![alice, carol], vec![bob]];
         let fields = EventFields::Jobs(JobEvent::Disagreed { job: described.id, sides });
         let event = Event { schema: EventSchema, height: Height(5), index: 0, fields };
-        let story = tell(&described, &[event]).replace("\\u{1b}", "");
-        assert!(story.ends_with("nobody is slashed: alice and carol against bob"), "{story}");
+        let narration = narrate(&described, &[event]).replace("\\u{1b}", "");
+        assert!(
+            narration.ends_with("nobody is slashed: alice and carol against bob"),
+            "{narration}"
+        );
     }
 
     #[test]
@@ -225,9 +230,9 @@ mod tests {
             seat(ExecutionEvent::Missed { job, validator: alice }),
         ]
         .map(|fields| Event { schema: EventSchema, height: Height(5), index: 0, fields });
-        let story = tell(&described, &events).replace("\\u{1b}", "");
+        let narration = narrate(&described, &events).replace("\\u{1b}", "");
         assert_eq!(
-            story.lines().map(|line| line.trim_start_matches([' ', '5'])).collect::<Vec<_>>(),
+            narration.lines().map(|line| line.trim_start_matches([' ', '5'])).collect::<Vec<_>>(),
             [
                 "started: called alice",
                 "called bob as well, as there is no answer from alice yet",
