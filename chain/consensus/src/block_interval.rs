@@ -45,6 +45,7 @@ impl Machine {
     /// power cannot shorten the interval. This node's own [`ChainLoad`] determines which interval
     /// applies.
     pub(crate) fn next_height_due(&mut self) -> Option<StartReason> {
+        // The next block can be validated only against the state after this one.
         if self.host.committed != self.host.height {
             return None;
         }

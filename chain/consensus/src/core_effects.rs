@@ -244,6 +244,7 @@ impl CoreHost {
     }
 
     fn repeat_vote(&mut self, vote: &SignedVote) {
+        // A vote that still waits for its signature is sent when that arrives.
         if let Some(signed) = our_vote(vote).filter(|it| it.signature != UNSIGNED) {
             self.queue_output(PendingOutput::Broadcast(
                 OutgoingMessage::Vote(signed),

@@ -66,6 +66,7 @@ impl Machine {
         let Some(check) = host.doppelganger_check.as_mut() else {
             return;
         };
+        // The machine has no clock, so each height counts as one block interval.
         let interval = match host.load {
             ChainLoad::Busy => host.timing.interval,
             ChainLoad::Idle => host.timing.idle_interval,
@@ -111,6 +112,8 @@ impl Machine {
         let point = message.point();
         let digest = self.digest_of(message);
         let is_foreign = self.host.last_signed.is_foreign(&SignMark { point, digest });
+        // The watermark knows only the last signature. The pool also exposes a second host at
+        // earlier rounds and heights.
         if is_foreign || self.host.pool.would_contradict(message) {
             self.host.halt(Halt::OwnKeyElsewhere { key: message.signer(), found: point });
         }

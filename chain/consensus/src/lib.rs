@@ -15,6 +15,31 @@
 //! The *core* is Malachite's Tendermint implementation. The *machine* ([`Machine`]) wraps it, and
 //! the *driver* is the caller that performs the machine's effects.
 //!
+//! A driver is a loop. It performs each effect, and feeds the answers back as inputs, together
+//! with the messages of peers:
+//!
+//! ```
+//! use palisade_consensus::{BootState, Effect, Halt, Input, Machine};
+//!
+//! fn drive(
+//!     stored: BootState,
+//!     mut wait_for_input: impl FnMut() -> Input,
+//!     mut perform: impl FnMut(Effect),
+//! ) -> Result<(), Halt> {
+//!     let (mut machine, mut effects) = Machine::boot(stored)?;
+//!     loop {
+//!         for effect in effects {
+//!             let is_last = matches!(effect, Effect::Halt(_) | Effect::Fork(_));
+//!             perform(effect);
+//!             if is_last {
+//!                 return Ok(());
+//!             }
+//!         }
+//!         effects = machine.step(wait_for_input());
+//!     }
+//! }
+//! ```
+//!
 //! Reading order: [`input`], [`effect`], [`machine`], then [`message_admission`] (used by the network),
 //! then the private parts: `context` (adapters to the core's types), `host` (state) and `core_effects`
 //! (handlers of the core's effects), `handle/` (one file per kind of input), `wal_queue`

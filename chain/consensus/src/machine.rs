@@ -182,6 +182,8 @@ impl Machine {
     /// Does all work that follows from earlier inputs, then releases the outputs that are durable.
     pub(crate) fn run_until_idle(&mut self) -> Vec<Effect> {
         while !self.host.is_stopped {
+            // Any input can complete a polka or start a round inside the core, so both are looked
+            // for after each.
             self.mark_blocks_with_polka();
             self.review_blocks_of_new_round();
             if let Some(DeferredWork::Certified { id, round }) = self.host.deferred.pop_front() {
@@ -194,6 +196,7 @@ impl Machine {
                 break;
             }
         }
+        // Requested once for the whole step, so that its messages can share one write of the log.
         if !self.host.is_stopped {
             self.host.request_signatures();
         }
@@ -217,6 +220,7 @@ impl Machine {
             let old_core = std::mem::replace(&mut self.core, core);
             self.core.input_queue = old_core.input_queue;
         }
+        // Logging and signing are switched together: what the core signs must be in the log.
         host.wal.set_logging(host.logging());
         self.core.params.enabled = host.logging() == Logging::On;
         host.block_interval = BlockInterval::default();

@@ -155,6 +155,7 @@ impl AdmissionRule<'_> {
         if InjectedFault::NoAdmissionFilter.is_active() {
             return MessageAdmission::Admit;
         }
+        // The pool no longer has the message that this one could contradict.
         if header.height < self.height.minus(POOL_HEIGHTS) {
             return MessageAdmission::UnknownSet;
         }
@@ -195,6 +196,7 @@ impl AdmissionRule<'_> {
             return MessageAdmission::NotAllowed;
         }
         let point = SignPoint::new(height, round, step);
+        // Otherwise an equivocator could have every node verify and forward any number of messages.
         if self.pool.has_equivocation(key, point) {
             return MessageAdmission::Duplicate;
         }

@@ -64,6 +64,7 @@ pub(crate) fn boot(boot: BootState, start: SigningStart) -> Result<(Machine, Vec
     }
     let height = boot.committed.next();
     schedule.get(height.next()).ok_or(Halt::Boot("no validator set for the height after next"))?;
+    // Nothing is ever signed at a committed height again, even if the sign-state is old or missing.
     let committed = LastSigned::end_of(boot.committed);
     let mut host = CoreHost {
         chain: boot.chain,
@@ -103,6 +104,7 @@ pub(crate) fn boot(boot: BootState, start: SigningStart) -> Result<(Machine, Vec
         host.doppelganger_check = Some(DoppelgangerCheck::new());
     }
     let mut log = boot.log;
+    // The log is ahead of the blocks, so it is kept until block sync has reached its height.
     if last.height > height && own.contains_key(&last) {
         let mut records = std::mem::take(&mut log);
         records.retain(|record| record.height() == last.height);
@@ -111,6 +113,8 @@ pub(crate) fn boot(boot: BootState, start: SigningStart) -> Result<(Machine, Vec
         host.mode = InputMode::Replay { own, build: None };
     } else {
         let postponed = PostponedLog { height, records: std::mem::take(&mut log), own };
+        // Replaying a postponed log ends the silence, so one that lacks the last signed message is
+        // dropped.
         host.postponed_log = (host.silent_through < height).then_some(postponed);
     }
     let mut machine = Machine::new(host)?;
@@ -145,6 +149,7 @@ impl CoreHost {
     pub(crate) fn take_postponed_log(&mut self) -> Option<PostponedLog> {
         let height = self.height;
         let log = self.postponed_log.take_if(|log| log.height <= height)?;
+        // Others have decided that height meanwhile, so its log is dropped.
         if log.height < height {
             return None;
         }

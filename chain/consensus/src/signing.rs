@@ -51,8 +51,12 @@ impl CoreHost {
             self.halt(Halt::ReplayDivergence(format!("another message at {}", mark.point)));
             return None;
         }
+        // A message that replay finds in the log is covered by the watermark already, and may lie below it.
         if logged.is_none() {
-            self.last_signed.advance(&mark).map_err(|refused| self.halt(refused.into())).ok()?;
+            if let Err(refused) = self.last_signed.advance(&mark) {
+                self.halt(refused.into());
+                return None;
+            }
             self.wal
                 .append(ConsensusRecord::Own { mark, bytes: to_bytes(&unsigned_input(message)?)? });
             self.wal.record_signature(mark);
@@ -63,6 +67,7 @@ impl CoreHost {
 
     pub(crate) fn await_signature(&mut self, point: SignPoint, message: Signable) {
         self.unsigned.insert(point, Unsigned { message, is_requested: false });
+        // Rounds go on while a signer is down. The oldest message is the one that peers need least.
         if self.unsigned.len() > UNSIGNED_MESSAGES_MAX {
             self.unsigned.pop_first();
         }
@@ -128,7 +133,10 @@ impl Machine {
     pub(crate) fn take_signed(&mut self, signed: &Signed<Signable>) -> Option<OutgoingMessage> {
         let point = signed.message.point()?;
         let signature = signed.signature;
-        self.host.unsigned.get(&point).filter(|it| it.message == signed.message)?;
+        let waiting = self.host.unsigned.get(&point)?;
+        if waiting.message != signed.message {
+            return None;
+        }
         self.host.unsigned.remove(&point);
         match signed.message {
             Signable::Vote(message) => {

@@ -180,6 +180,7 @@ impl BlockSync {
             tie_breaker: sha256(&[peer_order.as_slice(), peer.as_bytes()].concat()),
         };
         let record = self.peers.entry(peer.clone()).or_insert_with(new_record);
+        // A message that a peer forwards late must not lower what it has claimed before.
         record.claimed_tip = record.claimed_tip.max(committed);
     }
 
@@ -273,6 +274,7 @@ impl BlockSync {
                 continue;
             };
             request.ticks = request.ticks.saturating_add(1);
+            // Equality, so that each request is counted once, however long it stays pending.
             if request.ticks == SYNC_LATE_TICKS {
                 record.add_strike();
             } else if request.ticks == SYNC_LOST_TICKS {

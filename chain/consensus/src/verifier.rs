@@ -76,6 +76,8 @@ impl CachedVerifier {
         signature: &Signature,
     ) -> bool {
         let Some(digest) = digest else { return false };
+        // The signature is part of the key. Otherwise a false one for a known vote would pass, and
+        // could end up in a stored certificate.
         let entry = (digest, *key, *signature);
         let mut state = self.state();
         if state.cache.contains(&entry) {

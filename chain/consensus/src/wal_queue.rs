@@ -108,6 +108,8 @@ impl WalQueue {
 
     /// Marks all closed batches up to and including `seq` as durable.
     pub(crate) fn mark_durable(&mut self, seq: WalSeq) {
+        // A repeated answer cannot lower the mark, and a wrong one cannot cover a batch that has
+        // not been handed out yet.
         self.last_durable = self.last_durable.max(seq.min(self.last_closed));
     }
 

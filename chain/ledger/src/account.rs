@@ -45,9 +45,12 @@ pub(crate) fn transfer(
     body: &Transfer,
     tx: TxId,
 ) -> Result<(), TxError> {
+    // The storage fee comes first, so that the amount is checked against what the fee leaves. If a
+    // check fails, the caller's rollback restores the fee.
     if !ctx.state.accounts.contains(&body.to) {
         fees::burn_storage_fee(ctx, from, ACCOUNT_FEE, tx)?;
     }
+    // Moving nothing would create no account, although the sender had paid for one.
     if body.amount == Amount::ZERO {
         return Err(TxError::ZeroAmount);
     }

@@ -85,9 +85,11 @@ impl State {
     }
 
     fn execute_on_copy(&self, tx: &Verified<Tx>) -> Result<(AdmittedTx, Vec<Event>), TxError> {
+        // Builder and time of the next block are not known yet, so these are placeholders.
         let context = self.next_context(ValidatorId::ZERO, self.head().time_ms);
         let mut ctx = ExecutionContext::new(self.clone(), context);
         let outcome = execute(&mut ctx, tx, NonceRule::Ahead)?;
+        // A block could include it, but its sender would pay the fee for nothing.
         if let Some(error) = outcome.refused {
             return Err(error);
         }

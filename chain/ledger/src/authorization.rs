@@ -53,6 +53,7 @@ pub(crate) fn resolve(state: &State, tx: &Tx) -> Result<TxSender, TxError> {
     match tx.key_kind {
         KeyKind::Wallet => Ok(TxSender::Wallet(tx.signer.address())),
         KeyKind::Session => {
+            // Only the current session key counts: a replaced one may have been stolen.
             let validator = state.session_holder(&tx.signer).ok_or(TxError::UnknownSession)?;
             let row = state.validators.get(&validator).ok_or(TxError::UnknownSession)?;
             Ok(TxSender::Session { validator, operator: row.operator })

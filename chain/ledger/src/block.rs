@@ -58,6 +58,7 @@ pub struct AppliedBlock {
 /// # Errors
 /// [`BlockInvalid::Decode`] or [`BlockInvalid::Signature`] with the index of the first bad transaction.
 pub fn verify_body(state: &State, body: &Body) -> Result<Vec<Verified<Tx>>, BlockInvalid> {
+    // Checked before any decoding, because each transaction costs a signature check.
     if body.0.len() > BLOCK_TXS_MAX {
         return Err(BlockInvalid::TooMany(body.0.len()));
     }
@@ -96,9 +97,12 @@ impl State {
         let mut ctx = ExecutionContext::new(self.clone(), context);
         let outcomes = execute_transactions(&mut ctx, txs)?;
         let next_set = end_block(&mut ctx, &outcomes)?;
+        // Statements come after the end-of-block steps, which decide most jobs. The history
+        // follows, because its new leaf commits to them.
         let statements = history::statements(&ctx, self)?;
         let results_root = results_root(&statements);
         history::append_block(&mut ctx, &results_root);
+        // The check scans the whole state, which is too slow for every block of a large chain.
         if cfg!(debug_assertions) || context.height.0.is_multiple_of(self.invariant_interval()) {
             ctx.state.check_invariants()?;
         }
@@ -149,6 +153,7 @@ fn execute_transactions(
             has_non_evidence = true;
         }
         outcomes.push(execute(ctx, tx, NonceRule::Next).map_err(|error| match error {
+            // A bug here must stop the node, and not make it vote against a valid block.
             TxError::InvariantBroken(breach) => BlockInvalid::InvariantBroken(breach),
             error => BlockInvalid::Tx { index, error },
         })?);
@@ -162,19 +167,26 @@ fn end_block(
     outcomes: &[TxOutcome],
 ) -> Result<Option<ValidatorSet>, InvariantBroken> {
     let BlockContext { height, time_ms, id, builder, .. } = ctx.block;
+    // These steps are consensus rules, and so is their order. Until the new head is stored below,
+    // `ctx.state.height()` is that of the previous block.
     staking::reward_builder(ctx, fees::of_builder(outcomes))?;
     #[cfg(feature = "rehearsal")]
     crate::rehearsal::end_block(ctx)?;
+    // Before the jobs, so that they replace a proposer who has missed its turn in this very block.
     staking::record_turns(ctx)?;
     staking::apply_rotations(ctx)?;
     // A pause or a cancellation that passes in this block comes in time for its jobs and slashes.
     governance::end_block(ctx)?;
     members::end_block(ctx)?;
     jobs::end_block(ctx)?;
+    // After the jobs, so that a deposit which has waited for its model's last job is returned at
+    // once.
     registry::end_block(ctx)?;
+    // Slashes come before the payout of unbonded stake, which waits for them.
     staking::execute_held_slashes(ctx)?;
     staking::pay_matured(ctx)?;
     evidence::remove_expired(ctx);
+    // The set is fixed only now, after every step that can change a voting power.
     let next_set = staking::schedule_set(ctx);
     let scheduled_proposer = ctx.state.advance_priorities(time_ms);
     let head =
@@ -184,6 +196,7 @@ fn end_block(
         .blocks
         .put(height, BlockRecord { version: 1, block: id, time_ms, scheduled_proposer });
     ctx.state.prune_blocks(height, time_ms);
+    // Last, so that no step of this block sees the new protocol.
     governance::begin_upgrade(ctx);
     let txs = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
     ctx.emit(Event::Block { height, id, builder, txs });

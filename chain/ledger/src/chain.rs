@@ -96,6 +96,8 @@ impl State {
         if !old.0.is_multiple_of(self.params().scaled_blocks(OLD_RECORD_SPACING)) {
             self.blocks.remove(&old);
         }
+        // The oldest record stands for all heights up to the next one, so it stays until the last
+        // of those is no longer needed.
         let mut heights = self.blocks.iter().map(|(height, _)| *height);
         let (Some(oldest), Some(next)) = (heights.next(), heights.next()) else {
             return;

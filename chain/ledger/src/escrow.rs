@@ -96,6 +96,7 @@ pub(crate) fn pay_seat(
     if amount == Amount::ZERO {
         return Ok(());
     }
+    // The address is read at the payment, so a replaced one gets nothing for earlier seats.
     let to = ctx.payout_of(&validator)?;
     ctx.move_money(
         Compartment::Escrow(job),

@@ -55,6 +55,7 @@ pub(crate) fn submit(
     // Consensus keys are never reassigned, so the key identifies the validator at every height.
     let validator = ctx.state.key_holder(&key).ok_or(TxError::NotMember)?;
     let id = evidence_id(pair.kind(), &validator, height, pair.round());
+    // The id names the offence and not the two messages, so another pair for it is known too.
     if ctx.state.evidence.contains(&id) {
         return Err(TxError::EvidenceKnown);
     }
@@ -67,8 +68,12 @@ pub(crate) fn submit(
     {
         return Err(TxError::EvidenceExpired);
     }
+    // The key must have had voting power at that height. Otherwise the thief of a replaced key
+    // could have its validator slashed at any time.
     let member = ctx.state.member_at(height, &key).ok_or(TxError::NotMember)?;
     let row = ctx.state.validators.get(&member.id).ok_or(TxError::NotMember)?;
+    // Only a tombstone ends the liability. A validator that has withdrawn its stake or was expelled
+    // can still be slashed while that stake unbonds.
     if matches!(row.exit, Some(ExitReason::Tombstoned(_))) {
         return Err(TxError::AlreadyTombstoned);
     }
@@ -92,6 +97,7 @@ fn punish(
     };
     let reporter = match sender {
         TxSender::Wallet(address) => address,
+        // A session key has no account, so the reward goes to where its validator is paid.
         TxSender::Session { validator, .. } => ctx.payout_of(&validator)?,
     };
     let accepted = ctx.block.height;
@@ -111,6 +117,7 @@ impl State {
     #[must_use]
     pub fn evidence_expired(&self, at: Height, now: Height, time: TimeMs) -> bool {
         let params = self.params();
+        // Both limits must have passed: blocks come faster under load, and time jumps after a halt.
         if now.0.saturating_sub(at.0) <= params.evidence_age_blocks {
             return false;
         }

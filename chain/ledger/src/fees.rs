@@ -32,6 +32,8 @@ pub(crate) fn charge(
     tx: TxId,
 ) -> Result<(), InvariantBroken> {
     let from = Compartment::Balance(sender.account());
+    // Burning half keeps a builder from filling its own blocks for free. Both this half and the
+    // builder's are rounded down, so the odd upal of a fee stays in the reward pool.
     let half = fee.share(1, 2);
     if fee == Amount::ZERO {
         return Ok(());
@@ -44,6 +46,8 @@ pub(crate) fn charge(
 
 /// The builder's part of the fees of these transactions.
 pub(crate) fn of_builder(outcomes: &[TxOutcome]) -> Amount {
+    // Rounded down for each transaction, so the sum never exceeds what `charge` has put into the
+    // pool.
     outcomes.iter().map(|tx| tx.fee.share(1, 2)).fold(Amount::ZERO, Amount::saturating_add)
 }
 

@@ -89,6 +89,7 @@ fn statement(
         time_ms: ctx.block.time_ms,
         job,
         client: head.client,
+        // The name at the submission: a wallet may have moved to another member since.
         client_name: ctx.state.requests.get(&job).and_then(|row| row.client_name.clone()),
         model_root: spec.model_root(),
         listing,

@@ -216,6 +216,7 @@ impl JobHead {
     /// The attested answer with the most stake.
     #[must_use]
     pub fn leading_answer(&self) -> Option<(Answer, Support)> {
+        // The tally is ordered by answer, so every node breaks a tie alike.
         self.tally().into_iter().max_by_key(|(_, support)| *support)
     }
 

@@ -14,6 +14,34 @@
 //! The state consists of typed tables. Each row is one key-value pair and one leaf of the Merkle
 //! tree whose root is the state root.
 //!
+//! A proposer selects transactions and signs a header. Every validator then verifies the body and
+//! applies the block, which leaves the old state untouched:
+//!
+//! ```
+//! use palisade_ledger::{BlockInvalid, BuilderKeys, State, select, verify_body};
+//! use palisade_protocol::block::Body;
+//! use palisade_protocol::codec::Canonical;
+//! use palisade_protocol::signed::Verified;
+//! use palisade_protocol::tx::Tx;
+//! use palisade_protocol::units::{Round, TimeMs};
+//!
+//! fn build_and_apply(
+//!     state: &State,
+//!     proposer: BuilderKeys<'_>,
+//!     mempool: &[&Verified<Tx>],
+//!     now: TimeMs,
+//! ) -> Result<State, BlockInvalid> {
+//!     let time = state.clamp_time(now);
+//!     let selection = select(state, proposer.id, time, mempool, Body::BYTES_MAX)?;
+//!     let body = Body(selection.taken.iter().map(|&index| mempool[index].to_bytes()).collect());
+//!     let header = state.header_for(&body, (proposer, Round::ZERO), time);
+//!
+//!     let txs = verify_body(state, &body)?;
+//!     let applied = state.apply(&header, &txs)?;
+//!     Ok(applied.state)
+//! }
+//! ```
+//!
 //! Reading order: `state`, `block`, `transaction`, then the domains `account`, [`staking`],
 //! [`registry`], `escrow`, [`jobs`], `evidence`, [`governance`], [`members`]. [`money`] and `invariants` keep
 //! the supply constant; [`root`], `layout` and [`state_proof`] let others verify the state, and `history` the past.

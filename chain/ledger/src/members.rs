@@ -166,6 +166,7 @@ impl State {
             return Err(TxError::AlreadyMember { address: to, member: member.clone() });
         }
         if let Some((name, row)) = self.member_with_account(from) {
+            // `admitted_ms` stays, so the member's listings are not suspended as after a vote.
             self.put_member(&name, Member { account: to, offered_wallets: Vec::new(), ..row });
         }
         Ok(())
@@ -214,6 +215,7 @@ pub(crate) fn expel(ctx: &mut ExecutionContext, name: &MemberName) -> Result<(),
         staking::remove_validator(ctx, validator)?;
     }
     jobs::refund_queued_jobs(ctx, name)?;
+    // Before the member is deleted, because its row decides who gets each deposit back.
     registry::remove_deposits_of(ctx, name);
     ctx.state.remove_member(name);
     ctx.emit(Event::Expelled { member: name.clone() });

@@ -88,9 +88,12 @@ impl ExecutionContext {
         amount: Amount,
         reason: MoveReason,
     ) -> Result<(), InvariantBroken> {
+        // Returning early also means that a payment of zero creates no account.
         if amount == Amount::ZERO || from == to {
             return Ok(());
         }
+        // Checked, because saturating would create or destroy money. If only the second step fails,
+        // the state is left short, but the node stops on that error.
         self.change(&from, |held| held.checked_sub(amount))
             .ok_or_else(|| InvariantBroken(format!("{from:?} lacks {amount} for {reason:?}")))?;
         self.change(&to, |held| held.checked_add(amount)).ok_or_else(|| {
@@ -109,6 +112,7 @@ impl ExecutionContext {
         let state = &mut self.state;
         let held = match *compartment {
             Compartment::Balance(address) => {
+                // Any address can be paid. Every other compartment must have its row already.
                 if !state.accounts.contains(&address) {
                     state.accounts.put(address, Account::EMPTY);
                 }

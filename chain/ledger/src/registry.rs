@@ -39,6 +39,7 @@ use crate::table::TableRow;
 /// The time that a new model has to become ready is this, and [`UPLOAD_MS_PER_MIB`] more.
 const UPLOAD_BASE_MS: u64 = 3_600_000;
 const UPLOAD_MS_PER_MIB: u64 = 1_000;
+const BYTES_PER_MIB: u64 = 1 << 20;
 /// Number of deposits of unused models that a block returns. Any number of accounts can have one on a model.
 const RETURNS_MAX: usize = 256;
 
@@ -92,7 +93,7 @@ impl RegisteredModel {
 
 /// The block time by which the validators must have a file that is pushed now.
 fn upload_deadline(now: TimeMs, file_bytes: u64) -> TimeMs {
-    let transfer_ms = file_bytes.saturating_mul(UPLOAD_MS_PER_MIB).div_ceil(1 << 20);
+    let transfer_ms = file_bytes.saturating_mul(UPLOAD_MS_PER_MIB).div_ceil(BYTES_PER_MIB);
     now.saturating_add(TimeMs(UPLOAD_BASE_MS.saturating_add(transfer_ms)))
 }
 
@@ -142,6 +143,8 @@ impl State {
         let row = row.ok_or(TxError::ModelNotRegistered { model })?;
         let held = self.held_power(row);
         if held <= self.readiness_power() {
+            // If too few hosts have the memory, waiting does not help, and the client must be told
+            // so.
             self.check_loadable(row.model.file_bytes)?;
             let percent = held.share(100, self.starting_power().0).0;
             let needed = self.params().access.contested_threshold().in_words();
@@ -252,6 +255,8 @@ pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroke
             Some(deadline) => deadline <= now && !ctx.state.is_listed(root),
             None => row.used_ms.saturating_add(idle_ms) <= now && !ctx.state.is_listed(root),
         };
+        // A model with more deposits than this block may return stays until later blocks have
+        // returned the rest.
         if is_unused && !has_jobs(&ctx.state) {
             let owners = ctx.state.deposits_on(*root).take(returns_left);
             for depositor in owners.map(|(owner, _)| owner.clone()).collect::<Vec<_>>() {

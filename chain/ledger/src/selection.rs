@@ -27,6 +27,9 @@ use crate::transaction::{NonceRule, execute};
 
 /// Length prefix of each transaction in a block, and of the list of them.
 const LENGTH_BYTES: usize = 8;
+/// A fee is multiplied by this before it is divided by the length, so that fractions of an upal for each byte
+/// still order transactions.
+const RANK_SCALE: u128 = 1 << 20;
 /// Number of paid transactions per block that may be dropped without a fee before failing ones are
 /// charged. An invalid transaction counts too, but is always dropped: no block may include it.
 const FREE_DROPS_MAX: usize = 64;
@@ -68,11 +71,11 @@ impl BlockSpace {
     }
 }
 
-/// Priority of a transaction: its fee per byte, scaled by 2^20 for precision. The earlier arrival
+/// Priority of a transaction: its fee per byte, times [`RANK_SCALE`]. The earlier arrival
 /// wins a tie.
 fn rank(tx: &Verified<Tx>, index: usize) -> (u128, std::cmp::Reverse<usize>) {
     let len = u128::try_from(tx.byte_len()).unwrap_or(u128::MAX).max(1);
-    let fee = u128::from(tx.message().fee.0).saturating_mul(1 << 20);
+    let fee = u128::from(tx.message().fee.0).saturating_mul(RANK_SCALE);
     (fee.checked_div(len).unwrap_or(0), std::cmp::Reverse(index))
 }
 
@@ -212,6 +215,7 @@ impl BlockDraft<'_> {
     /// Includes these transactions, which pay no fees, in order of arrival. Among reports, those of the
     /// validators that have waited longest come first, so that full blocks do not leave out the same ones.
     fn include_free(&mut self, is_chosen: impl Fn(&Tx) -> bool) -> Result<(), InvariantBroken> {
+        // Each class has its own budget, so failures in one cannot keep another out of the block.
         self.failed_effort = Amount::ZERO;
         let mut chosen: Vec<_> =
             self.pool.iter().enumerate().filter(|(_, tx)| is_chosen(tx.message())).collect();
@@ -247,6 +251,7 @@ impl BlockDraft<'_> {
                     queue.extend(senders.take_next(sender, &self.ctx.state, self.pool))
                 }
                 InclusionResult::Postponed => {}
+                // Its sender is not at fault, so it does not use up one of the free drops.
                 InclusionResult::Invalid(error @ TxError::QueueFull { .. }) => {
                     self.drop_with_successors(
                         index,

@@ -43,6 +43,8 @@ pub(crate) fn check(
     if valid_until < height {
         return Err(TxError::Expired { valid_until, height });
     }
+    // This bounds how long a signed transaction can wait in mempools, or be held back and included
+    // later.
     if valid_until > latest {
         return Err(TxError::TooFarAhead { valid_until, latest });
     }
@@ -55,6 +57,7 @@ pub(crate) fn check(
             if message.fee < needed {
                 return Err(TxError::FeeTooLow { fee: message.fee, needed });
             }
+            // A transaction that cannot pay would take space for free, so no block may include it.
             if account.balance < message.fee {
                 let balance = account.balance;
                 let needed = message.fee;
@@ -117,12 +120,16 @@ pub(crate) fn execute(
     let message = tx.message();
     let sender = check(&ctx.state, tx, ctx.block.height, nonces)?;
     let id = tx.tx_id(&ctx.state.chain_id());
+    // Nonce and fee are applied before the savepoint, so that a refused transaction still uses up
+    // the one and pays the other.
     if let TxSender::Wallet(address) = sender {
         let mut row = ctx.state.account(&address);
         row.nonce = message.nonce.checked_add(1).ok_or(TxError::Overflow)?;
         ctx.state.accounts.put(address, row);
     }
-    if let (TxSender::Session { validator, .. }, Some(update)) = (sender, &message.anchor) {
+    if let TxSender::Session { validator, .. } = sender
+        && let Some(update) = &message.anchor
+    {
         staking::update_anchor(ctx, validator, update)?;
     }
     // Evidence pays a fee only if it is refused, so it is charged after its handler has run.
@@ -140,6 +147,7 @@ pub(crate) fn execute(
         Err(TxError::InvariantBroken(broken)) => return Err(TxError::InvariantBroken(broken)),
         // Others have caused this, so no builder may charge the sender for it.
         Err(error @ TxError::QueueFull { .. }) => return Err(error),
+        // It has no fee to charge, so including it would let validators fill blocks for free.
         Err(error) if message.key_kind == KeyKind::Session => return Err(error),
         Err(error) => {
             if let Some(savepoint) = savepoint {

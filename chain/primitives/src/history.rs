@@ -53,6 +53,7 @@ impl FromStr for Checkpoint {
 
     fn from_str(text: &str) -> Result<Self, BadCheckpoint> {
         let (digits, root) = text.split_once(':').ok_or(BadCheckpoint)?;
+        // `parse` also accepts a plus sign and leading zeros, but a checkpoint has one spelling.
         let size = digits.parse::<u64>().ok().filter(|size| size.to_string() == digits);
         size.zip(root.parse().ok()).map(|(size, root)| Self { size, root }).ok_or(BadCheckpoint)
     }

@@ -13,6 +13,18 @@
 //! ```
 //!
 //! Proofs that users keep contain these formats. A change to one needs a new version beside the old.
+//!
+//! Most of them are Merkle trees. Whoever trusts a root can check one leaf without seeing the others:
+//!
+//! ```
+//! use palisade_primitives::merkle::{MerkleTree, leaf_hash, root_of_path};
+//!
+//! let tree = MerkleTree::new(vec![leaf_hash(b"one"), leaf_hash(b"two"), leaf_hash(b"three")]);
+//! let path = tree.path(1).expect("the tree has a second leaf");
+//!
+//! assert_eq!(root_of_path(leaf_hash(b"two"), 1, tree.size(), &path), Some(tree.root()));
+//! assert_ne!(root_of_path(leaf_hash(b"four"), 1, tree.size(), &path), Some(tree.root()));
+//! ```
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

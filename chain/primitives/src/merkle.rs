@@ -299,6 +299,8 @@ pub fn roots_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Op
         if last == 0 {
             return None;
         }
+        // The sibling is on the left. The last node of a level may have none, and then moves up
+        // unchanged until it is a right child.
         if at & 1 == 1 || at == last {
             roots.up_to_leaf = node_hash(sibling, &roots.up_to_leaf);
             roots.whole = node_hash(sibling, &roots.whole);
@@ -312,6 +314,7 @@ pub fn roots_of_path(leaf: Digest, index: u64, size: u64, path: &[Digest]) -> Op
         at >>= 1;
         last >>= 1;
     }
+    // A path that ends early would pass off an inner node as the root.
     (last == 0).then_some(roots)
 }
 

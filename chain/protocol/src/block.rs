@@ -158,6 +158,8 @@ impl Block {
         if header.version != HEADER_VERSION {
             return Err(BlockError::Version { found: header.version });
         }
+        // The hash is checked before the body is decoded, so bytes that a peer has swapped allocate
+        // nothing.
         let found = tagged_hash(Tag::Body, &[rest]);
         if found != header.body_hash {
             return Err(BlockError::BodyHash { found, expected: header.body_hash });

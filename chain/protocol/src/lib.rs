@@ -21,6 +21,30 @@
 //!
 //! Start with [`units`], [`digest`], [`keys`] and [`signed`]; the other modules build on them.
 //!
+//! A client signs a transaction for one chain. A node decodes it, and must verify it before the
+//! ledger accepts it:
+//!
+//! ```
+//! use palisade_protocol::digest::{Address, ChainId};
+//! use palisade_protocol::keys::SecretKey;
+//! use palisade_protocol::signed::Signed;
+//! use palisade_protocol::tx::{Transfer, Tx, TxBody};
+//! use palisade_protocol::units::{Amount, Height};
+//!
+//! let chain = ChainId::of_genesis(b"the bytes of a genesis file");
+//! let key = SecretKey::from_bytes(&[7; 32])?;
+//! let body = TxBody::Transfer(Transfer { to: Address([1; 20]), amount: Amount::pal(5) });
+//! let nonce = 0;
+//! let valid_until = Height(100);
+//! let tx = Tx::of_account(key.public(), nonce, valid_until, body);
+//! let bytes = Signed::sign(tx, &key, &chain).to_bytes();
+//!
+//! let received = Signed::<Tx>::from_bytes(&bytes)?;
+//! assert!(received.clone().verify(&chain).is_ok());
+//! assert!(received.verify(&ChainId::of_genesis(b"another genesis")).is_err());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! Invariants: encodings are canonical (each value has exactly one) and, except for the elements of
 //! tensors, big-endian; each purpose of a hash has its own tag; every decoder checks a length limit
 //! before it reads.

@@ -175,6 +175,7 @@ impl TrustedHeader {
         if certificate.block != header.id() || certificate.height != header.height {
             return Err(TrustError::OtherBlock);
         }
+        // The set may have changed since, and only the power of the trusted validators counts.
         let mut known = certificate.clone();
         known.signatures.retain(|entry| self.set.get_by_key(&entry.signer).is_some());
         Ok(known.verify(&self.set, &self.chain)?)
@@ -225,6 +226,8 @@ impl CatchUp {
         while let Some(block) = self.pending.last() {
             match trusted.follow(block) {
                 Ok(()) => drop(self.pending.pop()),
+                // Too much of the set has changed, so a block in between must lead to a newer one.
+                // Any other error shows a false block.
                 Err(
                     error @ TrustError::Certificate(CertificateError::InsufficientPower { .. }),
                 ) => {
@@ -240,6 +243,7 @@ impl CatchUp {
 
     /// Takes a node's answer for the height that [`Self::step`] has named: `None` if it is pruned.
     pub fn supply(&mut self, height: Height, block: Option<LightBlock>) {
+        // A block of another height counts as none, so that every answer narrows the search.
         match block.filter(|block| block.header.height == height) {
             Some(block) => self.pending.push(block),
             None => self.pruned = height,

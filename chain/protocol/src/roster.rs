@@ -13,6 +13,12 @@ use crate::digest::{Tag, ValidatorId, tagged_hash};
 use crate::units::{Height, Round};
 use crate::validators::{ValidatorEntry, ValidatorSet};
 
+/// A validator enters with a priority of minus the total power, less that power divided by this: CometBFT's
+/// factor of 1.125.
+const ENTRY_PENALTY_DIVISOR: i128 = 8;
+/// Priorities are at most this many times the total power apart: CometBFT's `PriorityWindowSizeFactor`.
+const PRIORITY_WINDOW_FACTOR: i128 = 2;
+
 /// The state of the round robin: a priority for each member of the last set, sorted by id. A
 /// priority grows by the validator's power at each height, and falls by the total power at its turn.
 ///
@@ -27,9 +33,9 @@ impl Priorities {
         let total = i128::from(set.total_power());
         // A turn costs the total power. Entering costs more, or a validator would leave after each
         // of its turns and come back.
-        let entry = total.saturating_add(total / 8).saturating_neg();
+        let entry = total.saturating_add(total / ENTRY_PENALTY_DIVISOR).saturating_neg();
         self.0 = set.members().iter().map(|it| (it.id, self.of(&it.id).unwrap_or(entry))).collect();
-        self.scale(total.saturating_mul(2));
+        self.scale(total.saturating_mul(PRIORITY_WINDOW_FACTOR));
         self.centre();
         for ((_, priority), member) in self.0.iter_mut().zip(set.members()) {
             *priority = priority.saturating_add(member.power.into());

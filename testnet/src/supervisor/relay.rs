@@ -182,7 +182,10 @@ mod tests {
     #[test]
     fn datagrams_are_carried_as_the_link_allows() {
         let socket = || UdpSocket::bind("127.0.0.1:0").unwrap();
-        let [alice, bob, bob_for_alice, alice_for_bob] = [socket(), socket(), socket(), socket()];
+        let alice = socket();
+        let bob = socket();
+        let bob_for_alice = socket();
+        let alice_for_bob = socket();
         let addresses = [&alice, &bob].map(|node| node.local_addr().unwrap());
         let [to_bob, from_alice] =
             [&bob_for_alice, &alice_for_bob].map(|socket| socket.local_addr().unwrap());

@@ -105,6 +105,8 @@ impl Machine {
             return;
         };
         pending.status = BlockStatus::Validated(Validity::Valid);
+        // The block is logged before the proposal that names it, so that this node can still serve
+        // it after a crash.
         self.log_block(height, id);
         let height = CoreHeight(height);
         let round = core_round(Some(round));
@@ -148,6 +150,8 @@ impl Machine {
         let Some(pending) = self.host.blocks.get_mut(height, id) else {
             return;
         };
+        // The verdict is stale: the height was restarted, or the block was evicted and announced
+        // again.
         if pending.status != BlockStatus::Validating {
             return;
         }
@@ -156,6 +160,8 @@ impl Machine {
                 self.refuse_proposer(id);
                 self.finish_validation(id, Validity::Invalid);
             }
+            // Clocks differ, so an early block is delayed and never called invalid. With a quorum
+            // it is not even delayed, or a node with a slow clock would fall behind.
             BlockValidity::Valid { early_by_ms }
                 if early_by_ms > BLOCK_AHEAD_MS_MAX && !pending.has_quorum() =>
             {
@@ -185,6 +191,8 @@ impl Machine {
             return;
         };
         pending.status = BlockStatus::Validated(validity);
+        // This node's ledger differs from that of the quorum, so it cannot follow the chain any
+        // further.
         if validity.is_invalid() && pending.commit_round.is_some() {
             return self.host.halt(Halt::CertifiedInvalid { height, block: id });
         }
@@ -231,7 +239,9 @@ impl Machine {
         if InjectedFault::BlockNotLogged.is_active() {
             return;
         }
-        if let (false, Some(block)) = (pending.is_logged, pending.block.clone()) {
+        if !pending.is_logged
+            && let Some(block) = pending.block.clone()
+        {
             pending.is_logged = true;
             self.host.wal.append(ConsensusRecord::Block { height, id, block });
         }

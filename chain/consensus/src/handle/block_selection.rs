@@ -76,7 +76,10 @@ impl Machine {
     /// Marks a block as having a polka once more than a third of the power precommitted to it: at
     /// least one honest validator has seen the polka, even if its prevotes never arrived here.
     pub(crate) fn mark_block_with_precommits(&mut self, vote: &Vote) {
-        let (VoteKind::Precommit, Some(id)) = (vote.kind, vote.block) else {
+        if vote.kind != VoteKind::Precommit {
+            return;
+        }
+        let Some(id) = vote.block else {
             return;
         };
         let height = vote.height;

@@ -44,6 +44,7 @@ impl Machine {
         let mut height = from;
         for CertifiedBlock { block, certificate } in blocks {
             let synced = SyncedBlock { peer: peer.clone(), block, certificate };
+            // The blocks of an answer are consecutive, which also rules out repeating one.
             if synced.certificate.height != height {
                 return self.distrust_peer(peer);
             }
@@ -56,6 +57,8 @@ impl Machine {
                     return;
                 }
             } else if was_requested {
+                // It is verified later, because the validator set of its height may not be known
+                // yet. Only requested blocks are queued, since the first for each height stays.
                 self.host.sync.queue_block(current, synced);
             }
             height = height.next();

@@ -30,6 +30,8 @@ impl Machine {
         if height > self.host.height {
             self.host.sync.record_tip(peer, height.previous());
         }
+        // The core does not report a bad signature in a certificate as an error, so the verifier's
+        // count shows it.
         let failures_before = self.host.verifier.failures();
         if self.pool_conflicting_votes(&certificate) {
             self.apply_certificate(peer, certificate);
@@ -100,6 +102,8 @@ impl Machine {
         let Some(decided) = self.host.decided.get(&commit.height) else {
             return;
         };
+        // Nodes may hold different certificates for one block, with other signers or of another
+        // round.
         if decided.block == commit.block {
             return;
         }

@@ -7,6 +7,7 @@ use arc_malachitebft_core_types::{Validity, ValueResponse};
 use palisade_protocol::block::is_block_with_id;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::fault_injection::InjectedFault;
+use palisade_protocol::limits::SET_DELAY_BLOCKS;
 use palisade_protocol::roster::Roster;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
@@ -39,7 +40,7 @@ impl Machine {
         if InjectedFault::WrongSetHeight.is_active() {
             self.host.schedule.insert(height.next(), roster.clone());
         }
-        if self.host.schedule.insert(height.plus(2), roster).is_none() {
+        if self.host.schedule.insert(height.plus(SET_DELAY_BLOCKS), roster).is_none() {
             return self.host.halt(Halt::Invariant("the next validator set is unusable"));
         }
         self.host.committed = height;
@@ -72,6 +73,7 @@ impl Machine {
             return false;
         }
         if let Some(other) = self.host.certified.take_if(|other| other.block != id) {
+            // Both certificates are valid, so the peer is not at fault.
             self.host.halt_for_fork(other, certificate.clone());
             return true;
         }

@@ -56,6 +56,8 @@ impl Machine {
         let Proposal { height, round, pol_round, signer, .. } = signed.message;
         let set = self.host.schedule.get(height);
         let is_proposer = set.is_some_and(|set| set.proposer_key(round) == signer);
+        // Only the round's proposer may make this node fetch a block, and a lock can stem only from
+        // an earlier round.
         if !is_proposer || pol_round.is_some_and(|pol| pol >= round) {
             return;
         }
@@ -79,10 +81,14 @@ impl Machine {
         let Some(message_use) = self.use_of_message(signer, point) else {
             return false;
         };
+        // Own messages reach the core from the signer. One from the network is an echo, or shows a
+        // second host with this key.
         if self.host.is_own(&signer) {
             self.check_own_message(&message);
             return false;
         }
+        // Before the count below, so that a peer cannot use up a validator's allowance by repeating
+        // its messages.
         if self.host.pool.is_redundant(&message) {
             return false;
         }
@@ -103,6 +109,7 @@ impl Machine {
         if point.height < current {
             return Some(MessageUse::Evidence);
         }
+        // Rounds are limited, because the core keeps state for each round that a message names.
         let current_round = if point.height == current { self.round() } else { Round::ZERO };
         if InjectedFault::NoAdmissionFilter.is_active() {
             return Some(MessageUse::Consensus);

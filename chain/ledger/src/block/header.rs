@@ -33,6 +33,7 @@ impl State {
     pub fn check_header(&self, header: &Header) -> Result<BlockContext, BlockInvalid> {
         let head = self.head();
         let expected = head.height.next();
+        // First, because a header of the next protocol may differ in any other field.
         if self.needs_newer_release() {
             return Err(BlockInvalid::Protocol(self.protocol()));
         }
@@ -47,6 +48,8 @@ impl State {
             let expected = head.block.0;
             return Err(BlockInvalid::Parent { found, expected });
         }
+        // Only the parent's time is compared, so that validity does not depend on a clock. The
+        // upper limit bounds how far one builder can advance every deadline.
         let step = header.time_ms.checked_sub(head.time_ms).map(|step| step.0);
         let allowed_steps = BLOCK_TIME_STEP_MS_MIN..=BLOCK_TIME_STEP_MS_MAX;
         if !step.is_some_and(|step| allowed_steps.contains(&step)) {
@@ -66,6 +69,7 @@ impl State {
         if header.next_set != next_set {
             return Err(BlockInvalid::NextSet { found: header.next_set, expected: next_set });
         }
+        // The signature check is the most expensive, so it comes last.
         self.check_builder(header)?;
         Ok(BlockContext {
             height: header.height,
@@ -87,6 +91,7 @@ impl State {
         let row = self.validators.get(&builder);
         let (roster, row) = roster.zip(row).ok_or(BlockInvalid::Builder(builder))?;
         let proposer = roster.proposer(round);
+        // The build round decides who has missed a turn, so it must be one of the builder's own.
         if proposer.is_none_or(|proposer| proposer.id != builder) {
             return Err(BlockInvalid::BuildRound { builder, round });
         }

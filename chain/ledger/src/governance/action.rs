@@ -25,6 +25,9 @@ use crate::table::TableRow;
 /// The longest pause that a proposal sets, in units of `pause_blocks`.
 const PAUSES_MAX: u64 = 10;
 
+/// One proposal can multiply or divide a parameter by at most this, so a large change takes several votes and
+/// timelocks.
+const PARAM_STEP_FACTOR: u64 = 2;
 /// The most to which one proposal can raise each price from zero, where doubling has no effect. These are
 /// rules of the chain, so they must not follow later changes of a preset.
 const FIRST_PRICES_MAX: [(&str, u64); 2] =
@@ -86,6 +89,7 @@ pub(super) fn check(
     match action {
         Action::SetParams { changes } => check_params(state, changes)?,
         Action::ScheduleUpgrade(upgrade) => {
+            // At the execution the timelock is over, and must not be counted a second time.
             let timelock =
                 if stage == ActionStage::Submission { params.timelock_blocks } else { 0 };
             check_upgrade(state, upgrade, ctx.block.height.plus(timelock))?;
@@ -196,8 +200,10 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidA
                 Params::GOVERNED.join(", ")
             ));
         };
+        // Two values for one name would leave it unclear to voters which of them applies.
         require!(named.insert(name), Malformed, "{name} is named twice");
-        let min = old.div_ceil(2);
+        // Rounded up, so that a parameter which is not zero can never become zero.
+        let min = old.div_ceil(PARAM_STEP_FACTOR);
         let max = highest_after(name, old);
         require!(
             (min..=max).contains(new),
@@ -230,7 +236,7 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidA
 /// The highest value to which one proposal can set a parameter.
 fn highest_after(name: &str, old: u64) -> u64 {
     if old > 0 {
-        return old.saturating_mul(2);
+        return old.saturating_mul(PARAM_STEP_FACTOR);
     }
     FIRST_PRICES_MAX.iter().find(|(price, _)| *price == name).map_or(1, |(_, max)| *max)
 }
@@ -315,6 +321,8 @@ pub(super) fn execute(
 fn set_params(state: &mut State, changes: &[(String, u64)]) -> Result<(), InvariantBroken> {
     let params = state.params().with_changes(changes);
     state.params = Arc::new(params.map_err(|error| InvariantBroken(error.to_string()))?);
+    // The row keeps all changes since the genesis, because a state that is loaded from its leaves
+    // rebuilds its parameters from the genesis and this row.
     let earlier = state.changed_params.iter().flat_map(|(_, row)| &row.values);
     let mut values = BTreeMap::from_iter(earlier.cloned());
     values.extend(changes.iter().cloned());

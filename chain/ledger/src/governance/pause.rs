@@ -44,6 +44,7 @@ pub(crate) fn request_pause(ctx: &mut ExecutionContext, sender: Address) -> Resu
     ctx.state.check_not_paused()?;
     let blocks = ctx.state.params().pause_blocks;
     let span = ctx.state.params().pause_ms;
+    // A repeated request only renews its expiry, so one address never counts twice.
     role.requests.retain(|(address, _)| *address != sender);
     role.requests.push((sender, ctx.block.after(blocks, span)));
     ctx.emit(Event::PauseRequested { guardian: sender });

@@ -99,10 +99,13 @@ impl GovernanceProposal {
 }
 
 fn tally(voters: &[Voter]) -> (Amount, Amount, Amount) {
-    let [yes, no, silent] = [Some(true), Some(false), None].map(|vote| {
+    let power_of = |vote: Option<bool>| {
         let voters = voters.iter().filter(|voter| voter.yes == vote);
         voters.fold(Amount::ZERO, |sum, voter| sum.saturating_add(voter.power))
-    });
+    };
+    let yes = power_of(Some(true));
+    let no = power_of(Some(false));
+    let silent = power_of(None);
     (yes, no, yes.saturating_add(no).saturating_add(silent))
 }
 
@@ -136,6 +139,7 @@ pub(crate) fn propose(
     body: &Propose,
     tx: TxId,
 ) -> Result<(), TxError> {
+    // Two proposals with one action would split the votes for it, so the second is a vote instead.
     let same = ctx.state.open_proposals().find(|(_, row)| row.action == body.action);
     if let Some(proposal) = same.map(|(number, _)| number) {
         return vote(ctx, operator, &Vote { proposal, yes: true });
@@ -148,6 +152,8 @@ pub(crate) fn propose(
         .validator_set(submitted)
         .filter(|set| set.get(&proposer).is_some() && row.is_active())
         .ok_or(TxError::NotInSet)?;
+    // Open proposals are never deleted and are tallied in every block, so each validator may have
+    // only a few.
     let is_about_member = body.action.member().is_some();
     let further_allowed = if is_about_member { MEMBER_PROPOSALS_MAX - 1 } else { 0 };
     let blocking = state
@@ -179,6 +185,7 @@ pub(crate) fn propose(
     let number = state.proposals.last().map_or(1, |(last, _)| last.saturating_add(1));
     let oldest_closed =
         state.proposals.iter().find(|(_, row)| !row.state.is_open()).map(|(number, _)| *number);
+    // The row has an entry for each voter, so its storage fee grows with the set.
     let fee = ACCOUNT_FEE.share(u64::try_from(set.len()).unwrap_or(u64::MAX), 1);
     fees::burn_storage_fee(ctx, operator, fee, tx)?;
     ctx.state.proposals.put(number, row);
@@ -212,6 +219,7 @@ pub(crate) fn vote(
     for validator in own {
         match row.voters.iter_mut().find(|voter| voter.validator == validator) {
             Some(voter) => voter.yes = Some(yes),
+            // It joined after the submission, so it counts only in the tally of the current set.
             None => row.voters.push(Voter { validator, power: Amount::ZERO, yes: Some(yes) }),
         }
         ctx.emit(Event::Voted { proposal, validator, yes });
@@ -244,10 +252,13 @@ pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
         }
         let tallies = [row.tally(), tally(&current)];
         let passes = tallies.iter().all(|(yes, _, total)| *yes >= row.action.threshold(*total));
+        // Passing takes both sets, and so a majority of either one can stop it.
         let is_vetoed = tallies.iter().any(|(_, no, total)| *no > total.share(1, 2));
         let is_due = block.has_reached(row.due);
         let waits = row.action.has_timelock() && !InjectedFault::SkippedTimelock.is_active();
         let mut state = match row.state {
+            // The order of the arms matters: votes in the block of a deadline still count, both for
+            // passing and for a veto.
             Voting if passes && waits => Scheduled,
             Voting if passes => Executed,
             Voting if is_due => Rejected,
@@ -261,7 +272,10 @@ pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
             powers = None;
             match action::check(ctx, &row.action, row.submitted, ActionStage::Execution) {
                 Ok(()) => action::execute(ctx, &row.action, row.submitted)?,
-                Err(invalid) => (state, failure) = (Failed, Some(invalid.failure)),
+                Err(invalid) => {
+                    state = Failed;
+                    failure = Some(invalid.failure);
+                }
             }
         }
         let due = match state {

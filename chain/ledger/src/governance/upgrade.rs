@@ -97,8 +97,10 @@ pub(crate) fn begin_upgrade(ctx: &mut ExecutionContext) {
     if let Some(Upgrade { protocol, conformance, .. }) =
         ctx.state.upgrade_at(ctx.block.height.next())
     {
-        ctx.state
-            .update_governance(|row| (row.protocol, row.conformance) = (protocol, conformance));
+        ctx.state.update_governance(|row| {
+            row.protocol = protocol;
+            row.conformance = conformance;
+        });
         ctx.emit(Event::Upgraded { protocol });
     }
 }

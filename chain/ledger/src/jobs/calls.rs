@@ -239,6 +239,7 @@ impl State {
 
     /// Whether a running job can still call a validator of the set of its start.
     pub(super) fn can_call(&self, id: &ValidatorId, head: &JobHead) -> bool {
+        // One seat each, or a validator's stake could count twice for an answer.
         head.seat(id).is_none()
             && self.may_get_seats(id)
             && self.has_memory_for(id, head.model_bytes)
@@ -300,6 +301,8 @@ pub(super) fn start(
         return Ok(true);
     }
     head.phase = JobPhase::Running;
+    // The total is fixed for the life of the job, and later seats take their stakes from the same
+    // set. So stake that is bonded afterwards cannot change what a result needs.
     head.total_stake = state.starting_power();
     head.first_call = seats;
     head.place.is_next = false;
@@ -324,6 +327,8 @@ pub(super) fn call_further(
     let state = &ctx.state;
     let height = ctx.block.height;
     let late_after = state.late_after_blocks(head, state.spec(job)?);
+    // The support that the leading answer can still expect. A late seat stays open and may yet
+    // attest, but the job no longer relies on it.
     let mut prospect = head.leading_answer().map(|(_, support)| support).unwrap_or_default();
     for seat in head.seats.iter().filter(|seat| seat.is_open()) {
         if !is_late(seat, late_after, height) && !state.is_holder_away(seat) {
@@ -348,6 +353,7 @@ pub(super) fn call_further(
         // Each place in the order costs a hash, and most calls need only the first few.
         let order = left.values().flat_map(|group| {
             let order = CallOrder::new(&state.chain_id(), &job, set);
+            // Each group was filled in the order of the set, so it is sorted by id.
             order.filter(|member| group.binary_search(member).is_ok()).take(group.len())
         });
         for (id, stake) in order {

@@ -41,6 +41,7 @@ impl State {
         let of_host = self.params().capacity(head.lane).max(head.work);
         let has_memory = || {
             let (bytes, _) = workload.models_with(head);
+            // The first case is that of a validator whose open seats have no other model.
             bytes == counted_bytes(head.model_bytes) || bytes <= self.model_memory_of(id, head.lane)
         };
         backlog(&workload, hosts) < of_host
@@ -68,6 +69,7 @@ impl State {
     ) -> u64 {
         let params = self.params();
         let workload = self.workload(id, head.lane);
+        // The limit keeps a validator that finishes nothing from getting ever longer deadlines.
         let runs = backlog(&workload, hosts.of(id)).min(params.backlog_max(head.lane));
         let (_, loads) = workload.models_with(head);
         let work = runs.saturating_add(head.work).saturating_add(loads);

@@ -46,6 +46,7 @@ pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroke
     let mut sets = StartingSets::default();
     review_due_jobs(ctx, &mut sets)?;
     let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
+    // A job that started in the last block before an upgrade would only be ended below.
     let starts_jobs = !is_last_before_upgrade && ctx.state.governance().pause.is_none();
     let hosts = ctx.state.counted_hosts();
     for &lane in Lane::ALL {
@@ -72,6 +73,7 @@ pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroke
         advance(ctx, job, &mut sets, &hosts)?;
     }
     if is_last_before_upgrade {
+        // Only now, so that a job whose last attestation is in this block still gets its result.
         for job in ctx.state.running_jobs() {
             settlement::end_for_upgrade(ctx, job)?;
         }
@@ -90,6 +92,7 @@ fn review_due_jobs(
     for job in ctx.state.due_jobs(ctx.block.height) {
         match ctx.job(job)? {
             head if head.phase == JobPhase::Running => review_running_job(ctx, job, head, sets)?,
+            // A final job is due only when its wait for the trace has ended.
             _ => settlement::settle(ctx, job, None)?,
         }
     }
@@ -104,6 +107,8 @@ fn review_running_job(
     mut head: JobHead,
     sets: &mut StartingSets,
 ) -> Result<(), InvariantBroken> {
+    // The result is checked before the deadlines, so a seat that is no longer needed is not counted
+    // as missed here.
     if let Some((answer, by)) = head.leading_answer()
         && by.reaches(head.threshold(), head.total_stake)
     {
@@ -135,6 +140,8 @@ fn make_final(
     let height = ctx.block.height;
     let late_after = ctx.state.late_after_blocks(&head, ctx.state.spec(job)?);
     for seat in head.seats.iter_mut().filter(|seat| seat.is_open()) {
+        // A validator that was merely slower than the others owes nothing. A late one must still
+        // show that it is online.
         let is_late = calls::is_late(seat, late_after, height);
         seat.state = if is_late { SeatState::Overdue } else { SeatState::Released };
     }
@@ -150,6 +157,7 @@ fn make_final(
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
+        // Only a contradicting attestation is slashed. Others can cause a decline or a silence.
         hold_job_slash(ctx, seat.validator, SlashCause::WrongResult { job });
     }
     ctx.state.put_job(job, head);
@@ -168,6 +176,7 @@ pub(crate) fn drop_open_seats(
             for seat in head.seats.iter_mut().filter(|seat| seat.validator == validator) {
                 seat.state = SeatState::Dropped;
             }
+            // Makes the job look for a replacement without waiting for the seat's deadline.
             head.due = height;
         })?;
         ctx.emit(Event::Dropped { job, validator });

@@ -65,6 +65,7 @@ impl State {
 pub(super) fn record_result(ctx: &mut ExecutionContext, head: &mut JobHead) {
     let state = &ctx.state;
     let root = head.model_root;
+    // The fee can only fall: a model that has gone cold during the run was loaded when it started.
     head.load = head.load.min(state.load_of(head.lane, &root, head.model_bytes));
     let warm_until = ctx.block.time_ms.saturating_add(state.params().model_warm_ms);
     let own = ModelLoad { root, counted_bytes: counted_bytes(head.model_bytes), warm_until };

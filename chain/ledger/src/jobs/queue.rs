@@ -115,6 +115,7 @@ pub(super) fn enter(ctx: &mut ExecutionContext, head: &JobHead) -> Result<QueueP
     let is_full = state.queue_len(lane) >= state.params().queue_jobs_max;
     let last = state.queue(lane).next_back().filter(|_| is_full);
     if let Some((last_place, last)) = last {
+        // A tie goes to the job that is queued already.
         if place >= last_place {
             let fee = fee_to_outbid(last_place, head.work.saturating_add(model.load));
             return Err(TxError::QueueFull { lane: lane.name(), fee });
@@ -150,6 +151,10 @@ pub(super) fn set_place(
     job: JobId,
     place: QueuePlace,
 ) -> Result<(), InvariantBroken> {
+    // The next job never expires, because hosts are being kept idle for it.
     let due = if place.is_next { Height::MAX } else { ctx.state.spec(job)?.expiry };
-    ctx.update_job(job, |head| (head.place, head.due) = (place, due))
+    ctx.update_job(job, |head| {
+        head.place = place;
+        head.due = due;
+    })
 }

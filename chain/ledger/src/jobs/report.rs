@@ -59,10 +59,14 @@ pub(crate) fn report(
     }
     let seen = report.seen;
     let height = ctx.block.height;
+    // Reports are ordered by the height that they have seen. One from the future would make all
+    // true reports stale until then.
     if seen >= height {
         return Err(TxError::ReportAhead { seen, height });
     }
     let last = ctx.state.validators.get(&validator).and_then(|row| row.last_report);
+    // Reports have no nonce. This keeps anybody from replaying an old one, for example to make its
+    // validator unavailable again.
     if last.is_some_and(|last| last.sequence >= report.sequence()) {
         return Err(TxError::StaleReport);
     }
@@ -128,7 +132,11 @@ fn apply_entry(
             ctx.emit(Event::Declined { job, validator, reason });
             SeatState::Declined(reason)
         }
+        // The answer is public by now, so whatever the entry says shows only that the validator is
+        // online.
         (SeatState::Overdue, _) => SeatState::Released,
+        // The trace is accepted only once the job is final. With it, anybody can compute a valid
+        // seal without running the model.
         (SeatState::Attested(Attestation { answer, .. }), SeatStatement::RevealTrace(trace))
             if head.phase == JobPhase::Final
                 && head.answer == Some(answer)
@@ -149,6 +157,8 @@ fn apply_entry(
             seat.times = times;
         }
         head.is_contested |= is_first_contradiction;
+        // The job is decided at the end of the block, so that all reports of the block count,
+        // whatever their order.
         if head.phase == JobPhase::Running {
             head.due = at;
         }

@@ -51,6 +51,8 @@ pub(super) fn charge_priority_fee(
 pub(super) fn refund_excess(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     let head = ctx.job(job)?;
     let attesters = u16::try_from(head.attesters().count()).unwrap_or(u16::MAX);
+    // The most that `pay_seats` can still take. No attester is added after this, and the client
+    // pays for no more seats than the first call has.
     let price = price_with_fee(seat_reward(ctx, job, &head)?, attesters.min(head.first_call));
     let params = ctx.state.params_of(job)?;
     let answer = final_answer(job, &head)?;
@@ -99,6 +101,8 @@ fn pay_seats(
     let count = |seats: &[&Seat]| u64::try_from(seats.len()).unwrap_or(u64::MAX);
     let reward = seat_reward(ctx, job, head)?;
     let unearned = u64::from(head.first_call).saturating_sub(count(&first));
+    // Rounded down, so that the later seats together never get more than the first call has left.
+    // The remainder is refunded. Without later seats, `share` gives zero.
     let later_pay = reward.share(unearned.min(count(&later)), count(&later));
     let mut paid = Amount::ZERO;
     for (seats, amount) in [(&first, reward), (&later, later_pay)] {
@@ -107,6 +111,7 @@ fn pay_seats(
             paid = paid.saturating_add(amount);
         }
     }
+    // The fee is on what was paid, so a seat that has earned nothing costs the client nothing.
     escrow::charge_fee(ctx, job, protocol_fee(paid), MoveReason::ProtocolFee)
 }
 
@@ -126,6 +131,7 @@ pub(super) fn end_without_result(
         Support::of(seats.map(|seat| seat.stake)).stake
             > head.access.threshold().of(head.total_stake)
     };
+    // A blame of the run is the dearer one, so it must reach the threshold by itself.
     let (code, blame) = if enough_say(&[Blame::Run]) {
         (FailCode::RunAborted, Some(Blame::Run))
     } else if enough_say(&[Blame::Run, Blame::Input]) {
@@ -162,12 +168,14 @@ pub(super) fn end_for_upgrade(
 /// Ends a queued job that cannot start.
 pub(super) fn expire(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
     ctx.emit(Event::Expired { job, client: ctx.job(job)?.client });
+    // Otherwise a client could displace others for free, with jobs that expire at once.
     charge_priority_fee(ctx, job)?;
     end(ctx, job, JobPhase::Expired)
 }
 
 /// Ends the last job of a full queue.
 pub(super) fn displace(ctx: &mut ExecutionContext, job: JobId) -> Result<(), InvariantBroken> {
+    // The priority fee is refunded too, because the job has lost the place that it bid for.
     ctx.emit(Event::Displaced { job, client: ctx.job(job)?.client });
     end(ctx, job, JobPhase::Displaced)
 }
@@ -184,6 +192,8 @@ pub(super) fn end(
     }
     let mut head = ctx.job(job)?;
     head.phase = phase;
+    // A settled job was decided when it became final. It keeps that height, or it would get a
+    // second statement.
     head.decided = head.decided.or(Some(ctx.block.height));
     head.decided_ms.get_or_insert(ctx.block.time_ms);
     head.waits_for_capacity = false;

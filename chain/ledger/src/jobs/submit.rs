@@ -41,6 +41,8 @@ pub(crate) fn submit(
         ctx.state.check_listing(listing, model_root)?;
     }
     ctx.state.check_ready(model_root)?;
+    // A listing offers the model to all clients. Running it by its root can take a deposit of one's
+    // own.
     if spec.listing.is_none() {
         ctx.state.check_right_to_run(client, model_root)?;
     }
@@ -73,10 +75,13 @@ pub(crate) fn submit(
     let client_name = ctx.state.name_of(&client).cloned();
     let prices = params.prices();
     let request = JobRequest { version: 1, nonce, tx, client_name, spec: spec.clone(), prices };
+    // The last step that can refuse the job, and the first that changes the state: it may displace
+    // another job.
     head.place = queue::enter(ctx, &head)?;
     ctx.state.requests.put(job, request);
     ctx.state.put_job(job, head);
     registry::record_use(ctx, &model_root);
+    // The escrow is a field of the job's row, so that must exist first.
     escrow::lock(ctx, job, client, spec.max_price)?;
     ctx.emit(Event::Queued { job, client, tx });
     Ok(())
@@ -86,6 +91,7 @@ pub(crate) fn submit(
 fn check_spec(ctx: &ExecutionContext, spec: &JobSpec) -> Result<(), TxError> {
     let params = ctx.state.params();
     let engine_known = match spec.engine {
+        // This engine is for tests, so only development chains accept it.
         ENGINE_PROBE => ctx.state.is_local(),
         engine => engine == ENGINE_ONNX,
     };
@@ -102,6 +108,8 @@ fn check_spec(ctx: &ExecutionContext, spec: &JobSpec) -> Result<(), TxError> {
         return Err(TxError::BadParams { what: "out_bytes must be a multiple of 256" });
     }
     let needed = ctx.state.price_min(spec);
+    // The price must cover the largest first call that the set allows, so that no payment can
+    // exceed the escrow.
     if spec.max_price < needed {
         return Err(TxError::PriceTooLow { price: spec.max_price, needed });
     }
@@ -153,6 +161,7 @@ pub(crate) fn cancel(
         return Err(TxError::NotQueued);
     }
     ctx.emit(Event::Cancelled { job, client });
+    // Otherwise a client could displace others for free, and then cancel.
     settlement::charge_priority_fee(ctx, job)?;
     Ok(settlement::end(ctx, job, JobPhase::Cancelled)?)
 }

@@ -53,6 +53,8 @@ impl State {
     /// or by an earlier owner of its name.
     #[must_use]
     pub fn is_suspended(&self, name: &ListingName, row: &Listing) -> bool {
+        // An equal time counts as earlier: an admission is executed at the end of its block, after
+        // any listing in it.
         self.members.get(&name.member()).is_none_or(|member| row.time_ms <= member.admitted_ms)
     }
 

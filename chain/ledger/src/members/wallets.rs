@@ -47,6 +47,7 @@ pub(crate) fn accept_wallet(
     wallet: Address,
     AcceptWallet { member }: &AcceptWallet,
 ) -> Result<(), TxError> {
+    // Checked again, because the account may have accepted another member's offer meanwhile.
     check_unnamed(&ctx.state, wallet)?;
     let offering =
         ctx.state.members.get(member).filter(|row| row.offered_wallets.contains(&wallet));
@@ -66,6 +67,7 @@ pub(crate) fn remove_wallet(
     let unknown = || TxError::UnknownWallet { wallet };
     let member = ctx.state.name_of(&sender).cloned().ok_or_else(unknown)?;
     let mut row = ctx.state.members.get(&member).cloned().ok_or_else(unknown)?;
+    // A wallet may leave by itself, but the thief of its key must not remove the other wallets.
     if sender != row.account && sender != wallet {
         return Err(TxError::NotMemberAccount);
     }

@@ -230,6 +230,8 @@ pub(crate) fn register(
     state.check_not_paused()?;
     state.check_loadable(bytes)?;
     let price = state.model_price(&body.model)?;
+    // The price rises as the registry fills, also by transactions that a builder puts before this
+    // one.
     if price.total() > body.max_price {
         return Err(TxError::ModelPriceTooHigh { price: price.total(), max: body.max_price });
     }
@@ -237,6 +239,7 @@ pub(crate) fn register(
     if state.deposits.contains(&key) {
         refund_deposit(ctx, key.clone())?;
     }
+    // After the refund, which may pay for the new deposit.
     check_balance(ctx, payer, price.total())?;
 
     let now = ctx.block.time_ms;
@@ -256,6 +259,7 @@ pub(crate) fn register(
             DepositState::Unconfirmed { proof: body.file_proof, until, confirmed_by: Vec::new() }
         }
     };
+    // The row starts empty, because only `move_money` may put money into it.
     ctx.state.put_deposit(key.clone(), Deposit { version: 1, payer, amount: Amount::ZERO, state });
     let from = Compartment::Balance(payer);
     ctx.move_money(from.clone(), Compartment::RewardPool, price.fee, MoveReason::ModelFee)?;
@@ -307,6 +311,7 @@ pub(crate) fn record_listing(
     let key = (model, Depositor::Member(member));
     let row = ctx.state.deposits.get(&key).filter(|row| row.is_active());
     let row = row.ok_or(TxError::NoDeposit { model })?;
+    // The time of the first listing stays. A later one would make that listing count as withdrawn.
     let listed_ms = row.listed_ms().or(Some(ctx.block.time_ms));
     let row = Deposit { state: DepositState::Active { listed_ms }, ..*row };
     ctx.state.put_deposit(key, row);
@@ -356,6 +361,7 @@ pub(super) fn settle_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
             _ => ended.push(key.clone()),
         }
     }
+    // This pass follows the first, so that it sees the deposits which this block has activated.
     for key in ended {
         let model = key.0;
         // One deposit is enough to keep the model for its jobs. If all that are removed in one block waited,

@@ -61,6 +61,7 @@ impl TreeProof {
             return Err(ProofError::Leaf);
         }
         let bottom = self.leaf.map_or(EMPTY, |(leaf_pos, hash)| leaf_hash(&leaf_pos, &hash));
+        // The key's own position chooses each side, so the prover cannot present another path.
         let found =
             self.siblings.iter().enumerate().rev().fold(bottom, |below, (depth, sibling)| {
                 if is_right(&key_pos, depth) {

@@ -98,6 +98,8 @@ pub(crate) fn activate(
         return Err(TxError::BelowMinBond { bonded: row.bond, needed: params.self_bond_min });
     }
     match row.jail {
+        // The signed block counts, and not the one that includes the heartbeat: the node must have
+        // run after its term.
         Some(jail) if heartbeat.height < jail.until => {
             return Err(TxError::Jailed { until: jail.until });
         }
@@ -141,6 +143,7 @@ fn check_heartbeat(
     let oldest = ctx.block.height.minus(HEARTBEAT_BLOCKS_MAX);
     let oldest = oldest.max(row.active_from);
     let block = ctx.state.blocks.get(&height);
+    // A block's id cannot be known in advance, so an operator cannot sign heartbeats for later.
     let known = block.is_some_and(|block| block.block == heartbeat.block);
     if height < oldest || !known {
         return Err(TxError::StaleHeartbeat { height, oldest });

@@ -46,6 +46,8 @@ pub(crate) fn update_anchor(
         Some(log) if log.anchor.is_prefix_of(&anchor, &update.proof) => {
             AnchoredLog { anchor, ..log }
         }
+        // The new anchor is accepted all the same, or a validator that has lost its disk could
+        // never publish one again.
         Some(AnchoredLog { anchor: lost, gaps, .. }) => {
             ctx.emit(Event::AuditGap { validator, records: lost.size });
             let last_gap = Some(AuditGap { height: ctx.block.height, lost });

@@ -96,6 +96,7 @@ pub(crate) fn unbond(
     let (validator, row) = operated_validator(ctx, &operator)?;
     let left = row.bond.checked_sub(amount);
     let left = left.ok_or(TxError::NotBonded { bonded: row.bond, asked: amount })?;
+    // This comes before the limits below, so that none of them can keep an operator from leaving.
     if left == Amount::ZERO {
         return Ok(exit(ctx, validator, ExitReason::Gone)?);
     }
@@ -141,6 +142,7 @@ fn start_unbonding(
         params.unbonding_blocks
     };
     let matures = ctx.block.after(period, params.unbonding_ms);
+    // The row starts empty, because only `move_money` may put money into it.
     let entry = Unbonding { version: 1, amount: Amount::ZERO, started: ctx.block.height, matures };
     ctx.state.unbonding.put((id, number), entry);
     let to = Compartment::Unbonding(id, number);
@@ -165,6 +167,7 @@ pub(super) fn take_stake(
     for (&(_, number), entry) in before.unbonding_of(&id) {
         let part = due.min(entry.amount);
         ctx.move_money(Compartment::Unbonding(id, number), to.clone(), part, reason)?;
+        // An empty entry would count against the validator's limit of entries until it matures.
         if part == entry.amount {
             ctx.state.unbonding.remove(&(id, number));
         }
@@ -186,6 +189,7 @@ pub(crate) fn pay_matured(ctx: &mut ExecutionContext) -> Result<(), InvariantBro
     };
     for (&(id, number), entry) in before.unbonding.iter() {
         if is_free(entry) && !before.has_held_slash(&id) {
+            // Stake goes to the operator, and not to the payout address, which gets only earnings.
             let to = ctx.validator(&id)?.operator;
             let from = Compartment::Unbonding(id, number);
             ctx.move_money(from, Compartment::Balance(to), entry.amount, MoveReason::Matured)?;

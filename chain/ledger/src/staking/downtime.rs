@@ -30,6 +30,8 @@ use crate::state::State;
 
 /// The longest wait, as a multiple of the first: an hour after a minute.
 const WAIT_FACTOR_MAX: u64 = 60;
+/// The most stake that can be jailed for downtime, in percent of the active and the recently jailed stake.
+const JAILED_PERCENT_MAX: u64 = 10;
 
 /// The record of a validator that has missed turns, and has not built enough blocks since to clear it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
@@ -102,6 +104,7 @@ fn missed_proposers(state: &State, block: &BlockContext) -> Vec<ValidatorId> {
 
 fn record_miss(ctx: &mut ExecutionContext, id: ValidatorId) -> Result<(), InvariantBroken> {
     let row = ctx.validator(&id)?;
+    // A validator that has exited or was jailed still has turns until the next set is in force.
     if !row.is_active() {
         return Ok(());
     }
@@ -177,6 +180,8 @@ impl State {
         let mut chosen_power = 0_u64;
         for (member, _) in waiting {
             let power = chosen_power.saturating_add(member.power);
+            // Those who keep their turns then have more than two thirds of the power, so some of
+            // them are honest, whoever an attacker has made miss a turn.
             if power.saturating_mul(3) < set.total_power() {
                 chosen.insert(member.id);
                 chosen_power = power;
@@ -204,6 +209,6 @@ impl State {
             .active_validators()
             .iter()
             .fold(jailed, |sum, (_, stake)| sum.saturating_add(*stake));
-        jailed.saturating_add(stake) <= all.share(1, 10)
+        jailed.saturating_add(stake) <= all.share(JAILED_PERCENT_MAX, 100)
     }
 }

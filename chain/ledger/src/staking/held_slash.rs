@@ -117,9 +117,12 @@ impl State {
         id: &ValidatorId,
         submitted: Height,
     ) -> Vec<(SlashKey, JobId, Amount)> {
+        // Only slashes that the voters could know of. Otherwise an open proposal would pardon
+        // whatever its validators do during the vote.
         let earlier = self.held_slashes_of(id).filter(|(verdict, _)| *verdict < submitted);
         earlier
             .filter_map(|(verdict, row)| {
+                // A slash for double signing has no job, and no vote can cancel it.
                 Some(((*id, verdict, row.offence()), row.job()?, row.amount))
             })
             .collect()
@@ -157,6 +160,7 @@ pub(crate) fn hold_double_signing(
     offence: Offence,
     (evidence, reporter): (EvidenceId, Address),
 ) -> Result<(), InvariantBroken> {
+    // The offence is stored first, so that the offender's own share counts in every amount.
     let proved = DoubleSigning::of(&ctx.state, validator);
     ctx.update_validator(validator, |row| row.double_signing = Some(proved))?;
     update_double_signings(ctx)?;
@@ -207,10 +211,12 @@ fn take(
     ctx: &mut ExecutionContext,
     key @ &(validator, ..): &SlashKey,
 ) -> Result<(), InvariantBroken> {
+    // The row is read here, because a slash earlier in this block may have changed its amount.
     let slash = ctx.state.held_slashes.get(key).cloned();
     let slash = slash.ok_or_else(|| InvariantBroken(format!("{validator} has no held slash")))?;
     ctx.state.held_slashes.remove(key);
     let factor = if InjectedFault::DoubleSlash.is_active() { 2 } else { 1 };
+    // Another slash may have left less than this one's amount.
     let amount = slash.amount.share(factor, 1).min(ctx.state.slashable_stake(&validator));
     let mut burned = amount;
     let mut proved_by = None;

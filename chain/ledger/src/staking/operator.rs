@@ -30,10 +30,12 @@ pub(crate) fn replace_operator(
         return Err(TxError::KeyTaken);
     }
     let registrant = Registrant { chain: state.chain_id(), operator: from, nonce };
+    // The new key must sign, so that a mistyped one cannot lock the stake for ever.
     registrant.check_key(operator).map_err(|_| TxError::BadPossession)?;
     ctx.state.replace_account(&from, to)?;
     fees::burn_storage_fee(ctx, from, VALIDATOR_FEE, tx)?;
 
+    // Earnings must not go on flowing to the key that is being replaced, which may be stolen.
     if ctx.state.payouts.get(&validator).is_some_and(|payout| payout.to == from) {
         ctx.state.payouts.remove(&validator);
     }

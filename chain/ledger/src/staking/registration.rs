@@ -29,6 +29,7 @@ pub(crate) fn register(
     }
     ctx.state.check_right_to_validate(operator)?;
     check_registration(ctx, operator, nonce, body)?;
+    // The nonce makes the id new even if this account has had a validator before.
     let id = ValidatorId::derive(&ctx.state.chain_id(), &operator, nonce);
     let active_from = ctx.block.height.plus(ctx.state.params().activation_blocks);
     let keys = (body.consensus_pk, body.session_pk);
@@ -83,10 +84,12 @@ fn check_registration(
     let state = &ctx.state;
     let taken = |key| state.key_holder(key).is_some();
     let keys_are_equal = body.consensus_pk == body.session_pk;
+    // A key identifies its validator in evidence and in reports, so it can be registered only once.
     if keys_are_equal || taken(&body.consensus_pk) || taken(&body.session_pk) {
         return Err(TxError::KeyTaken);
     }
     let registrant = Registrant { chain: state.chain_id(), operator, nonce };
+    // Without these proofs, anybody could register the keys of another operator before it does.
     registrant.check_possession(body).map_err(|_| TxError::BadPossession)
 }
 

@@ -39,6 +39,8 @@ pub(crate) fn reward_builder(
     fees: Amount,
 ) -> Result<(), InvariantBroken> {
     let id = ctx.block.builder;
+    // The fees are taken out first and added back whole, so they do not count twice. Each share is
+    // rounded down, so the pool always covers the reward.
     let reward = ctx
         .state
         .pools()

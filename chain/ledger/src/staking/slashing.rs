@@ -19,6 +19,15 @@ use palisade_protocol::units::{Amount, Height};
 
 use crate::state::State;
 
+/// The least slash for double signing, in percent of the stake.
+const DOUBLE_SIGNING_PERCENT_MIN: u64 = 5;
+/// The offenders' share of the power is multiplied by this, so that a third, which can fork the chain,
+/// loses everything.
+const CORRELATION_FACTOR: u64 = 3;
+/// The slash for a wrong result or a false seal, in percent of the stake.
+const JOB_SLASH_PERCENT: u64 = 5;
+/// The reporter's part of a slash, in percent. It is small, because an offender can report itself.
+const REPORTER_REWARD_PERCENT: u64 = 5;
 const REPORTER_REWARD_MAX: Amount = Amount::pal(1_000);
 /// Shares of the power are counted in this many parts. A third is a whole number, and the square fits.
 const PARTS: u64 = 3_000_000_000;
@@ -64,6 +73,8 @@ fn highest_power_share(state: &State, validator: ValidatorId, first: Height) -> 
             let before = powers.insert(id, power).unwrap_or_default();
             total = total.saturating_sub(before).saturating_add(power);
         }
+        // `share` rounds down, so subtracting the others' share rounds this one up. Offenders with
+        // exactly a third of the power then always reach a third of `PARTS`.
         let others = total.saturating_sub(powers.get(&validator).copied().unwrap_or_default());
         highest = PARTS.saturating_sub(Amount(PARTS).share(others.0, total.0).0).max(highest);
     }
@@ -78,16 +89,17 @@ pub(super) fn for_double_signing(state: &State, own: &DoubleSigning, stake: Amou
         .filter_map(|(_, row)| row.double_signing)
         .filter(|other| other.overlaps(own))
         .fold(0_u64, |sum, other| sum.saturating_add(other.parts));
-    let tripled = x.saturating_mul(3).min(PARTS);
-    stake.share(tripled.saturating_pow(2), PARTS.pow(2)).max(stake.share(5, 100))
+    let tripled = x.saturating_mul(CORRELATION_FACTOR).min(PARTS);
+    let correlated = stake.share(tripled.saturating_pow(2), PARTS.pow(2));
+    correlated.max(stake.share(DOUBLE_SIGNING_PERCENT_MIN, 100))
 }
 
 /// What the reporter of the evidence gets of a slash for double signing.
 pub(super) fn reporter_reward(slashed: Amount) -> Amount {
-    slashed.share(5, 100).min(REPORTER_REWARD_MAX)
+    slashed.share(REPORTER_REWARD_PERCENT, 100).min(REPORTER_REWARD_MAX)
 }
 
 /// The slash for a wrong result or a false seal, of a validator with this much bonded and unbonding stake.
 pub(super) fn for_job(params: &Params, stake: Amount) -> Amount {
-    stake.share(5, 100).max(params.wrong_slash_min).min(stake)
+    stake.share(JOB_SLASH_PERCENT, 100).max(params.wrong_slash_min).min(stake)
 }

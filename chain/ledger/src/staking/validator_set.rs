@@ -65,6 +65,7 @@ impl State {
         let params = self.params();
         let rows = self.validators.iter().filter(|(_, row)| row.is_active());
         let mut active: Vec<_> = rows.map(|(id, row)| (*id, row.active_stake)).collect();
+        // The id breaks a tie for the last place in the set.
         active.sort_by(|(a, stake_a), (b, stake_b)| stake_b.cmp(stake_a).then(a.cmp(b)));
         active.truncate(usize::try_from(params.validators_max).unwrap_or(usize::MAX));
         active.sort_by_key(|(id, _)| *id);
@@ -143,6 +144,7 @@ impl State {
             return None;
         }
         let entry = self.entry_at(self.key_holder(key)?, height)?;
+        // `key_holder` also knows session keys, and consensus keys of other heights.
         (entry.consensus_key == *key).then_some(entry)
     }
 

@@ -85,6 +85,7 @@ impl State {
                 None => return Err(LoadError::UnknownLeaf(key.to_vec())),
             }
         }
+        // Their accessors fall back to defaults, which would hide that a row is missing.
         if state.chain.is_empty()
             || state.history.is_empty()
             || state.priorities.is_empty()

@@ -11,6 +11,8 @@ use crate::units::{Amount, Fuel};
 const MILLION: u64 = 1_000_000;
 /// Fuel that a job has reserved and not used costs its price divided by this.
 const RESERVATION_DIVISOR: u64 = 10;
+/// The protocol's fee, in percent of what the seats of a job are paid.
+const PROTOCOL_FEE_PERCENT: u64 = 2;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
@@ -56,6 +58,7 @@ impl Params {
     /// The price of one seat that uses this fuel, and this many bytes of input and output.
     #[must_use]
     pub fn seat_price(&self, fuel: Fuel, bytes: u64) -> Amount {
+        // Both parts are rounded up, so splitting work into small jobs never makes it cheaper.
         let fuel = scale_up(fuel.0, self.fuel_price_per_million.0, MILLION);
         let bytes = scale_up(bytes, self.byte_price_per_mib.0, MIB);
         self.seat_base.saturating_add(Amount(fuel)).saturating_add(Amount(bytes))
@@ -74,6 +77,7 @@ impl Params {
     #[must_use]
     pub fn reservation_fee(&self, spec: &JobSpec, answer: &Answer, seats: u16) -> Amount {
         let unused = spec.fuel_limit.saturating_sub(answer.fuel);
+        // The escrow covers the whole fuel limit at the full price, so it covers this fee too.
         times(self.fuel_price_per_million.share(unused.0, MILLION * RESERVATION_DIVISOR), seats)
     }
 
@@ -155,13 +159,14 @@ pub fn priority(fee: Amount, work: Fuel) -> u64 {
 /// The least fee that buys this [`priority`] for this much work.
 #[must_use]
 pub fn priority_fee_for(priority: u64, work: Fuel) -> Amount {
+    // Rounded up, because `priority` rounds down.
     Amount(scale_up(priority, work.0, MILLION))
 }
 
 /// The protocol's fee on what the seats of a job are paid: two percent, rounded down.
 #[must_use]
 pub fn protocol_fee(paid: Amount) -> Amount {
-    paid.share(2, 100)
+    paid.share(PROTOCOL_FEE_PERCENT, 100)
 }
 
 /// What a client pays for this many seats at this price each, with the [`protocol_fee`].

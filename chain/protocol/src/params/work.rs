@@ -10,6 +10,19 @@ use crate::job::JobSpec;
 use crate::limits::{COUNTED_BYTES_MIN, LONG_FUEL_MAX, SEAT_WORK_MIN, SLACK_BLOCKS_MIN};
 use crate::units::Fuel;
 
+/// A host's capacity in the long and the large lane, in jobs of the most work that the long lane takes.
+const LONG_CAPACITY_JOBS: u64 = 3;
+/// A validator is overloaded with more than this many times its capacity.
+const OVERLOAD_FACTOR: u64 = 2;
+/// In the large lane, it is not overloaded with up to this many of the largest jobs for each host.
+const LARGE_BACKLOG_JOBS: u64 = 3;
+/// How many of the biggest small models the short and the long lane each keep in memory, at most.
+const SMALL_MODELS_MAX: u64 = 2;
+/// Beyond one small model, such a lane takes at most a host's limit for models divided by this.
+const SMALL_LANE_MEMORY_DIVISOR: u64 = 4;
+/// A seat is late after this share of its expected time, in halves.
+const LATE_AFTER_HALVES: u64 = 3;
+
 byte_enum! {
     /// The size class of a job. Each lane has its own queue, capacity and memory, so long jobs
     /// cannot delay short ones (ADR 91).
@@ -83,7 +96,7 @@ impl Params {
             Lane::Long | Lane::Large => {
                 let long =
                     self.work(self.job_fuel_max.min(Fuel(LONG_FUEL_MAX)), self.input_bytes_max);
-                Fuel(long.0.saturating_mul(3))
+                Fuel(long.0.saturating_mul(LONG_CAPACITY_JOBS))
             }
         }
     }
@@ -93,10 +106,12 @@ impl Params {
     /// [`Self::capacity`], so that a busy validator can still replace one that has failed.
     #[must_use]
     pub fn backlog_max(&self, lane: Lane) -> Fuel {
-        let twice = Fuel(self.capacity(lane).0.saturating_mul(2));
+        let usual = Fuel(self.capacity(lane).0.saturating_mul(OVERLOAD_FACTOR));
         match lane {
-            Lane::Short | Lane::Long => twice,
-            Lane::Large => twice.max(Fuel(self.largest_work().0.saturating_mul(3))),
+            Lane::Short | Lane::Long => usual,
+            Lane::Large => {
+                usual.max(Fuel(self.largest_work().0.saturating_mul(LARGE_BACKLOG_JOBS)))
+            }
         }
     }
 
@@ -110,7 +125,8 @@ impl Params {
             Lane::Short | Lane::Long => {
                 let small = longest.min(counted_bytes(self.short_model_bytes_max));
                 // A small host keeps only one, so that it can take longer models.
-                host_bytes_max.div_ceil(4).clamp(small, small.saturating_mul(2))
+                let share = host_bytes_max.div_ceil(SMALL_LANE_MEMORY_DIVISOR);
+                share.clamp(small, small.saturating_mul(SMALL_MODELS_MAX))
             }
             Lane::Large => longest,
         }
@@ -120,7 +136,7 @@ impl Params {
     /// rounded up, plus `seat_slack_blocks`.
     #[must_use]
     pub fn work_blocks(&self, work: Fuel) -> u64 {
-        scale_up(work.0, 3, self.fuel_per_block.0.saturating_mul(2))
+        scale_up(work.0, LATE_AFTER_HALVES, self.fuel_per_block.0.saturating_mul(2))
             .saturating_add(self.seat_slack_blocks)
     }
 

@@ -101,6 +101,8 @@ impl Guard {
             return Err(GuardError::OtherNode { height: requested });
         }
         let mut admitted = Admitted { next: self.clone(), mark };
+        // Before the watermark, which would refuse to repeat a prevote once the precommit is
+        // signed.
         if admitted.stored().is_some() {
             return Ok(admitted);
         }
@@ -122,6 +124,7 @@ impl Guard {
     /// An outage earns credit without limit. What exceeds the burst then expires gradually, and not with the
     /// first signature, because a node that catches up may vote at old heights before it reaches the tip.
     fn credit_ms_at(&self, now: TimeMs) -> u64 {
+        // A clock that was set back earns no credit.
         let elapsed_ms = now.0.saturating_sub(self.signed_at.0);
         let earned_ms = self.credit_ms.saturating_add(elapsed_ms);
         if elapsed_ms > OUTAGE_MS {
