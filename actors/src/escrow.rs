@@ -24,6 +24,8 @@ pub(crate) struct EscrowActor {
 
 impl EscrowActor {
     fn committed(&mut self, committed: DomainEvents) {
+        // Read for each block, because the validator can be registered, or its operator replaced,
+        // while the node runs.
         self.workflow.set_own(self.effects.own(&committed.snapshot));
         self.effects.measure(&committed);
         let input = EscrowCommit { height: committed.height, events: committed.events };

@@ -14,6 +14,26 @@
 //! validator's key for blocks and fee-free transactions, separate from the consensus key that signs
 //! votes.
 //!
+//! A workflow runs without a node, which is how the tests and the simulator use it. That of escrow turns
+//! the events of a block into the payments of this node's operator:
+//!
+//! ```
+//! use palisade_actors::escrow::workflow::{Escrow, EscrowCommit, Intent};
+//! use palisade_protocol::digest::{Address, JobId, ValidatorId};
+//! use palisade_protocol::events::Event;
+//! use palisade_protocol::units::{Amount, Height};
+//!
+//! let operator = Address([1; 20]);
+//! let mut escrow = Escrow::new(Height(7));
+//! escrow.set_own(Some((ValidatorId::ZERO, operator)));
+//!
+//! let refund = Event::Refunded { job: JobId::ZERO, to: operator, amount: Amount(5) };
+//! let block = EscrowCommit { height: Height(8), events: vec![refund] };
+//! assert_eq!(escrow.step(&block), [Intent::Refunded(Amount(5))]);
+//! // A height that is delivered again is not counted twice.
+//! assert!(escrow.step(&block).is_empty());
+//! ```
+//!
 //! | thread | runs |
 //! |---|---|
 //! | arbiter 1 | consensus |

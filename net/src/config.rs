@@ -15,6 +15,11 @@ use crate::identity::peer_proof::PeerProof;
 use crate::identity::role::Role;
 use crate::rate_limits::{Rate, RateLimits};
 
+/// 800 Mbit/s, which a gigabit link can carry.
+const DEFAULT_UPLINK_BYTES_PER_SECOND: u32 = 100_000_000;
+/// See [`NetConfig::silence_window`].
+const DEFAULT_SILENCE_WINDOW: Duration = Duration::from_secs(5);
+
 /// Settings of the network, passed to [`crate::start()`].
 #[derive(Clone, Debug)]
 pub struct NetConfig {
@@ -116,9 +121,9 @@ impl NetConfig {
             connections: ConnectionLimits::default(),
             ip_guard: IpGuardLimits::default(),
             ip_exempt: HashSet::new(),
-            uplink_bytes_per_second: 100_000_000,
+            uplink_bytes_per_second: DEFAULT_UPLINK_BYTES_PER_SECOND,
             name_server: None,
-            silence_window: Duration::from_secs(5),
+            silence_window: DEFAULT_SILENCE_WINDOW,
             stall_limit: None,
             clock: Clock::system(),
         }

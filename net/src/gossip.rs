@@ -343,6 +343,7 @@ impl Gossip {
             GossipAdmission::Duplicate => return Err(PartResult::without_offence("duplicate")),
             GossipAdmission::Ignore => return Err(PartResult::without_offence("ignored")),
             GossipAdmission::FutureHeight => {
+                // The header is not verified, so the height is only a hint.
                 self.report_peer_ahead(connections, peer, header.height);
                 return Err(PartResult::without_offence("ignored"));
             }
@@ -359,6 +360,8 @@ impl Gossip {
             // A requested duplicate passes, because consensus may have missed the first copy.
             SlotState::Known if requested => {}
             SlotState::Known => return Err(PartResult::without_offence("duplicate")),
+            // Two conflicting messages prove the offence. Further ones would only cost signature
+            // checks.
             SlotState::Full => return Err(PartResult::without_offence("ignored")),
         }
         let job = VerifyJob {
@@ -478,6 +481,7 @@ impl Gossip {
         message: VerifiedMessage,
     ) -> PartResult {
         let requested = matches!(job.source, EnvelopeSource::Request);
+        // Looked up again, because another copy may have been verified while this one waited.
         let state = self.history.lookup(&job.header, job.digest);
         match state {
             SlotState::Full => return PartResult::without_offence("ignored"),
@@ -490,6 +494,8 @@ impl Gossip {
             return self.signer_limit_exceeded(&job.header);
         }
         let lacks_block = lacks_block(&message);
+        // A message is recorded as seen only below, so that one which is dropped here is accepted
+        // when it comes again.
         if self.deliver(job.peer, job.topic, message) == SendResult::Dropped {
             self.missing_votes.mark_round_incomplete(&job.header);
             return PartResult::without_offence("overflow");
@@ -506,6 +512,7 @@ impl Gossip {
         {
             entry.useful_at = Some(self.env.now());
         }
+        // Only a new message is refunded, or a peer could repeat a valid one for free.
         if is_new && matches!(job.source, EnvelopeSource::Gossip(_)) {
             connections
                 .behaviour_mut()

@@ -253,6 +253,7 @@ impl Handshakes {
         proof: Option<PeerProof>,
         passes: Vec<Pass>,
     ) {
+        // The proof is not verified here, so any other peer could replace it with a worthless one.
         if !self.env.config.private_peers.contains(&from) {
             return;
         }

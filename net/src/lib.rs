@@ -3,6 +3,30 @@
 //! Authenticated and encrypted connections over libp2p, gossip of signed messages, and requests
 //! between nodes, with limits on everything that a peer can send.
 //!
+//! [`start()`] returns a handle for commands, and queues of what peers have sent. This client has no
+//! chain of its own. It connects to one node, and prints the events that consensus would get:
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use palisade_metrics::Registry;
+//! use palisade_net::{JsonPeerStore, Metrics, NetConfig, NodeInterface, NodeKey, Role};
+//!
+//! # let chain = palisade_protocol::digest::ChainId::ZERO;
+//! # let secret = [7; 32];
+//! let mut config = NetConfig::new(chain, NodeKey::from_bytes(secret)?, Role::Client);
+//! config.static_peers.push("/ip4/192.0.2.1/udp/8640/quic-v1".parse()?);
+//! let node = NodeInterface::without_chain(Arc::new(JsonPeerStore::new("peers")));
+//! let metrics = Metrics::new(&Registry::new())?;
+//!
+//! let (net, mut events) = palisade_net::start(config, node, metrics)?;
+//! println!("this node is {}", net.peer_id());
+//! while let Some(event) = events.consensus.blocking_recv() {
+//!     println!("{event:?}");
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! One task, `event_loop`, owns the parts of the network and dispatches events to them. A message
 //! passes through these modules:
 //! ```text

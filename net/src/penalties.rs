@@ -183,6 +183,8 @@ impl Penalties {
                 self.protected_ips.insert(*peer, host_prefix(ip));
             }
         }
+        // An address stays protected while its peer is disconnected, so that others at that address
+        // cannot get it banned before the peer is back.
         self.protected_ips.retain(|peer, _| protected.contains(peer));
         let mut ips: HashSet<IpAddr> = self.protected_ips.values().copied().collect();
         ips.extend(connections.dialer().targets().static_ips());

@@ -62,6 +62,7 @@ impl Rate {
         let burst = self.burst / parts;
         Self {
             count: self.count,
+            // The period grows instead, because a divided count could be rounded down to zero.
             per: self.per.saturating_mul(parts),
             burst: if burst == 0 { 1 } else { burst },
         }
@@ -92,6 +93,7 @@ pub(crate) const UNSTAKED_PERCENT: u32 = 20;
 
 /// A part of the uplink in bytes a second, with a burst that holds the longest output.
 pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {
+    // Divided first, because the product would overflow for an uplink of some tens of megabytes.
     let bytes = uplink_bytes_per_second / 100 * percent;
     Rate::per_second(bytes, bytes.max(percent * MIB))
 }

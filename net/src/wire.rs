@@ -29,6 +29,12 @@ pub(crate) enum WireError {
     Value(&'static str),
 }
 
+/// Messages up to this length are decoded within [`SHORT_DECODE_BYTES_MAX`].
+const SHORT_MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// Limits on what the decoder may allocate for a short message, and for any other.
+const SHORT_DECODE_BYTES_MAX: usize = 128 << 10;
+const LONG_DECODE_BYTES_MAX: usize = 5 << 20;
+
 /// Decodes a message whose length is within the limit of its protocol or topic.
 pub(crate) fn decode<T: Encode + Decode<()>>(bytes: &[u8]) -> Result<T, WireError> {
     #[derive(Encode, Decode)]
@@ -37,10 +43,10 @@ pub(crate) fn decode<T: Encode + Decode<()>>(bytes: &[u8]) -> Result<T, WireErro
         const BYTES_MAX: usize = RequestProtocol::Sync.response_bytes_max();
     }
     // A false length in a short message must not allocate what the longest response needs.
-    let WirePayload(message) = if bytes.len() <= 64 << 10 {
-        decode_within::<_, { 128 << 10 }>(bytes)?
+    let WirePayload(message) = if bytes.len() <= SHORT_MESSAGE_BYTES_MAX {
+        decode_within::<_, SHORT_DECODE_BYTES_MAX>(bytes)?
     } else {
-        decode_within::<_, { 5 << 20 }>(bytes)?
+        decode_within::<_, LONG_DECODE_BYTES_MAX>(bytes)?
     };
     Ok(message)
 }

@@ -10,6 +10,23 @@
 //! memory only: the chain is the durable queue, and the node publishes again what the broker has lost.
 //! Inputs and outputs travel by request and reply, and are never stored by the broker.
 //!
+//! A node uses a [`dispatcher::Dispatcher`] as its [`palisade_executor::Backend`]. The dispatcher connects
+//! to the broker only when it is started, and knows a worker from its first heartbeat:
+//!
+//! ```
+//! use palisade_metrics::Registry;
+//! use palisade_pool::dispatcher::{Dispatcher, DispatcherSettings};
+//!
+//! let settings = DispatcherSettings {
+//!     broker: "broker.example.com:4222".parse()?,
+//!     credentials: "pool/node.pem".into(),
+//!     hosts_max: 4,
+//! };
+//! let dispatcher = Dispatcher::new(settings, &Registry::new())?;
+//! assert!(dispatcher.status().workers.is_empty());
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! Reading order: [`subjects`] and [`messages`], then [`dispatcher`] for the node's side, `worker` for
 //! the other, and `access` for certificates and the connection.
 #![forbid(unsafe_code)]

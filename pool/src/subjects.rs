@@ -18,6 +18,8 @@ pub const STREAM: &str = "SEATS";
 pub const TICKETS: &str = "seat.>";
 /// Matches the requests of all workers.
 pub const REQUESTS: &str = "ask.*.*";
+/// Maximum length of what follows a worker's inbox in a reply address.
+const REPLY_SUFFIX_BYTES_MAX: usize = 128;
 
 /// The subject of a ticket. The stream keeps one ticket for each subject, and drops further ones.
 #[must_use]
@@ -61,7 +63,7 @@ pub fn requester_name(subject: &str) -> Option<&str> {
 pub fn is_in_inbox(worker: &str, reply: &str) -> bool {
     let rest = reply.strip_prefix(&inbox(worker)).and_then(|rest| rest.strip_prefix('.'));
     // The broker closes the connection of a client that sends a very long subject.
-    rest.is_some_and(|rest| rest.len() <= 128 && rest.split('.').all(is_plain))
+    rest.is_some_and(|rest| rest.len() <= REPLY_SUFFIX_BYTES_MAX && rest.split('.').all(is_plain))
 }
 
 fn is_plain(token: &str) -> bool {

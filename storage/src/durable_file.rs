@@ -28,6 +28,8 @@ pub(crate) fn write_at_synced(path: &Path, offset: u64, bytes: &[u8]) -> io::Res
     file.write_all_at(bytes, offset)?;
     file.sync_data()?;
     if is_new {
+        // Makes the file's directory entry durable, and that of its directory, which may be new
+        // too.
         path.ancestors().skip(1).take(2).try_for_each(sync_dir)?;
     }
     Ok(())

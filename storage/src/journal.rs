@@ -123,6 +123,7 @@ impl Journal {
         let mut flow = std::ops::ControlFlow::Continue(());
         for request in requests {
             if matches!(request, JournalRequest::Stop) {
+                // The other requests of the group are still written and answered.
                 flow = std::ops::ControlFlow::Break(());
             } else {
                 self.append(request, &mut group);
@@ -194,6 +195,8 @@ impl Journal {
         let mut durable = durability == Durability::Now;
         let outcome = self.advance_last_signed(entries).and_then(|signed| {
             group.signed |= signed;
+            // The reply lets the message be broadcast, so it waits for a sync whatever was asked
+            // for.
             durable |= signed;
             let mut last = self.wal.durable_seq();
             for entry in entries {
@@ -224,6 +227,7 @@ impl Journal {
     fn sync_group(&mut self, group: WriteGroup) {
         let WriteGroup { wal_written, wal_durable, signed, blocks, restored, evidence, audit } =
             group;
+        // The WAL comes first, so that votes do not wait for the syncs of the other files.
         let written = self.wal.write().map_err(JournalError::from);
         self.report_fatal(written.as_ref().err());
         match (written, wal_durable.is_empty()) {
@@ -284,6 +288,8 @@ impl Journal {
             replies.send(Err(error));
             return;
         }
+        // Only the changes of durable blocks reach the database, so that a crash cannot leave it
+        // ahead of the block log.
         let queued = blocks.into_iter().map(|(_, queued)| queued);
         self.queued_commits.extend(queued);
         self.forward_commits();
@@ -301,7 +307,10 @@ impl Journal {
                 self.queued_commits.push_front(QueuedCommit { state, reply });
                 return;
             }
+            // Counted before the send, because the state thread may commit the block and subtract
+            // at once.
             self.state_lag.fetch_add(1, Ordering::AcqRel);
+            // A blocking send would make votes wait for the database.
             match self.state.try_send(StateRequest::Commit { commit: state, reply: None }) {
                 Ok(()) => reply(Ok(())),
                 Err(TrySendError::Full(StateRequest::Commit { commit, .. })) => {
@@ -319,10 +328,12 @@ impl Journal {
     }
 
     fn record_presence(&self) {
-        if let (Some(presence), Some(sign_state)) = (&self.presence, &self.sign_state)
+        if let Some(presence) = &self.presence
+            && let Some(sign_state) = &self.sign_state
             && self.status.is_sole_signer()
             && let Err(error) = presence.record(sign_state)
         {
+            // Not fatal: at worst the next start runs the doppelganger check.
             tracing::warn!(%error, "storage.presence_not_recorded");
         }
     }

@@ -21,6 +21,34 @@
 //! A request carries a reply callback, which the thread calls once the data is durable. Only the
 //! request to write a snapshot has no reply.
 //!
+//! A node calls [`open()`] once, and then sends its requests through a [`StorageHandle`]. Each part also
+//! works by itself. Here the write-ahead log returns a synced entry after it is opened again:
+//!
+//! ```
+//! use std::sync::Arc;
+//!
+//! use palisade_protocol::digest::ChainId;
+//! use palisade_protocol::units::Height;
+//! use palisade_storage::file_system::OsFileSystem;
+//! use palisade_storage::paths::SegmentSizes;
+//! use palisade_storage::wal::{Wal, WalEntry};
+//!
+//! let home = tempfile::tempdir()?;
+//! let dir = home.path().join("wal");
+//! let segment_bytes = SegmentSizes::local().wal;
+//! let open = || Wal::open(Arc::new(OsFileSystem), &dir, ChainId::ZERO, segment_bytes);
+//!
+//! let (mut wal, ..) = open()?;
+//! let entry = WalEntry::Input { height: Height(1), bytes: b"a vote".to_vec() };
+//! wal.append(&entry)?;
+//! wal.sync()?; // From here on, the entry survives a power cut.
+//! drop(wal);
+//!
+//! let (_wal, records, _) = open()?;
+//! assert_eq!(records[0].entry, entry);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
 //! Reading order: [`record::format`] and [`record::recovery`] (pure), [`record::log`], [`sign`],
 //! [`wal`], [`blocks`], [`state`], [`chain_index`], [`snapshots`], then [`mod@open`] and [`handle`],
 //! which put the parts together.

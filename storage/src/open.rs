@@ -47,6 +47,10 @@ use crate::snapshots::SnapshotStore;
 use crate::state::{RebuildCause, StateBackend, StateImage, StateStore};
 use crate::wal::{Wal, WalRecord, complete_from, last_signed};
 
+/// Saved inputs leave this part of the reserve free in addition, for the next blocks, because a node
+/// with less than the reserve takes no jobs.
+const INPUT_MARGIN_DIVISOR: u64 = 16;
+
 /// Settings of the store.
 pub struct StorageConfig {
     /// Path of the data directory.
@@ -172,6 +176,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let (wal, mut records, wal_tail_zeroed) =
         Wal::open_or_repair(fs, &data.join(WAL), *chain, segments.wal)?;
     let (state_store, state, rebuilt) = StateStore::open(&data.join(STATE), config.backend)?;
+    // The state is ahead of the block log after a snapshot was loaded or blocks were lost. Its
+    // heights are committed all the same, so nothing may be signed there.
     let committed = tip.map(|tip| tip.height).max(state.meta.map(|meta| meta.height));
     let logged = [last_signed(&records), committed.map(LastSigned::end_of)];
     let logged = logged.into_iter().flatten().reduce(LastSigned::max);
@@ -198,8 +204,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let archive = Archive::open(statements.clone()).map_err(io_error("list", &statements))?;
     let history =
         HistoryStore::new(data.join(HISTORY), archive, blocks.reader(), state_store.index());
-    // With a margin for the next blocks, because a node with less than the reserve takes no jobs.
-    let kept_free = config.disk_reserve.saturating_add(ByteLen(config.disk_reserve.0 / 16));
+    let margin = ByteLen(config.disk_reserve.0 / INPUT_MARGIN_DIVISOR);
+    let kept_free = config.disk_reserve.saturating_add(margin);
     let input_files = InputFiles::new(data.join(INPUTS), kept_free);
     let audit_dir = data.join(AUDIT);
     let (audit, audit_intact) = AuditLog::open(

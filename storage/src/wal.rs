@@ -210,10 +210,12 @@ pub(crate) fn read(fs: &dyn FileSystem, config: &LogConfig) -> Result<Vec<WalRec
 /// damaged. A node signs only at its current height, so it had not begun the next one at its first
 /// signature in `records`.
 pub(crate) fn complete_from(records: &[WalRecord]) -> Height {
+    // Sequence numbers start at 1, so no record is missing before that one.
     if records.first().is_none_or(|first| first.seq == 1) {
         return Height::ZERO;
     }
     let first_mark = records.iter().find_map(|record| record.entry.mark());
+    // Without a signature, no height is known to be complete.
     first_mark.map_or(Height::MAX, |mark| mark.point.height.next())
 }
 

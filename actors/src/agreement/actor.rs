@@ -108,6 +108,7 @@ impl ConsensusActor {
         }
         self.last_exchange = None;
         let window = self.machine.window();
+        // Storage records this, so that a restart which follows at once can skip the check.
         if !window.is_checking_for_doppelganger() {
             self.parts.journal.storage.set_sole_signer();
         }
@@ -164,6 +165,7 @@ impl ConsensusActor {
                 let early_by_ms = self.executor.state().early_by(&executed.block.header, wall()).0;
                 BlockValidity::Valid { early_by_ms }
             }
+            // This node's state contradicts itself, so it can judge no block.
             Err(InvalidBlock::Rules(BlockInvalid::InvariantBroken(error))) => {
                 self.raise(HaltReason::InvariantBroken, error.to_string());
                 BlockValidity::Invalid
@@ -183,6 +185,8 @@ impl ConsensusActor {
     }
 
     fn sign(&self, message: Signable) {
+        // Neither a missing key nor a signer that fails is fatal: the machine allows for a
+        // signature that never comes.
         let Some(key) = self.parts.keys.find_consensus(&message.signer()) else { return };
         let own = self.parts.journal.own.clone();
         key.request(&self.parts.chain, message, move |signed| {
@@ -199,6 +203,8 @@ impl ConsensusActor {
         let executed = match self.executor.validate(id, block) {
             Ok(executed) => executed,
             Err(error) => {
+                // A quorum has accepted the block, so this node disagrees with the chain and cannot
+                // follow it.
                 let detail = format!("block {id} at height {height} is decided, but {error}");
                 return self.raise(HaltReason::Divergence, detail);
             }
@@ -207,6 +213,8 @@ impl ConsensusActor {
         let encoded_certificate = encode(&certificate);
         let stored =
             CommittedBlock { height, id, block: block.to_vec(), certificate: encoded_certificate };
+        // The state advances only in `block_durable`, so that no client or actor sees a block that
+        // a crash can still lose.
         self.pending_commit = Some(PendingCommit { executed, certificate: Arc::new(certificate) });
         if let Err(error) = self.parts.journal.commit(stored, commit) {
             self.raise(HaltReason::Stuck, error.to_string());
@@ -325,6 +333,7 @@ impl ConsensusActor {
         self.parts.snapshot_schedule.committed(&snapshot);
         self.parts.publisher.send_events(&snapshot, &applied.events);
         self.parts.publisher.notify_byzantine_profile(&self.parts.byzantine, &snapshot, own);
+        // Before `Input::Committed` begins the next height, whose votes may need the new key.
         self.parts.keys.update_signer(&mut self.machine, &applied.state);
         self.parts.keys.drop_retired(&applied.state);
         // The machine never begins the first height of an upgrade, so the old release signs nothing there.

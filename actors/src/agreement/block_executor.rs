@@ -120,6 +120,7 @@ impl BlockExecutor {
 
     /// Decodes the transactions of a block and verifies their signatures.
     fn verify(&self, block: &Block) -> Result<Vec<Verified<Tx>>, BlockInvalid> {
+        // Checked first, because it bounds the signature checks that a proposer can cause.
         if block.body.0.len() > BLOCK_TXS_MAX {
             return Err(BlockInvalid::TooMany(block.body.0.len()));
         }

@@ -193,6 +193,7 @@ fn state_of(
 fn replay_blocks(storage: &StorageHandle, mut state: State) -> Result<State, Fatal> {
     let tip = storage.blocks().contiguous_after(state.height());
     let mut commits = VecDeque::new();
+    // The replay ends before an upgrade, whose blocks this release would apply by the wrong rules.
     while state.height() < tip && !state.needs_newer_release() {
         let height = state.height().next();
         let stored = storage.blocks().block(height).map_err(block_error)?.ok_or_else(|| {

@@ -331,7 +331,9 @@ impl InputExchange {
         tx: &[u8],
         input: &SmallInput,
     ) -> Result<(), PushRejection> {
-        if let (Some(head), Some(request)) = (state.jobs.get(job), state.requests.get(job)) {
+        if let Some(head) = state.jobs.get(job)
+            && let Some(request) = state.requests.get(job)
+        {
             return input.check(&head.client, &request.spec).map_err(|_| PushRejection::Forged);
         }
         if tx.is_empty() {

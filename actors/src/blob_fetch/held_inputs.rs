@@ -15,6 +15,18 @@ const ENTRY_BYTES: usize = 512;
 /// The last quarter of a pool is for sources that hold less than this, so that a few sources cannot
 /// lock out all others.
 const MODEST_BYTES: usize = 256 << 10;
+/// The pool for the inputs from the clients of the API, and the part that one of them may take.
+const CLIENT_POOL_BYTES: usize = 128 * MIB;
+const CLIENT_SHARE_BYTES: usize = 32 * MIB;
+/// The pool for the inputs from the peers of validators, and the part that one of them may take.
+const VALIDATOR_POOL_BYTES: usize = 64 * MIB;
+const VALIDATOR_SHARE_BYTES: usize = 16 * MIB;
+/// The pool for the inputs from unstaked peers, and the part that one of them may take.
+const UNSTAKED_POOL_BYTES: usize = 16 * MIB;
+const UNSTAKED_SHARE_BYTES: usize = 4 * MIB;
+/// The same for the inputs of this validator's seats, which count as one source.
+const SEAT_POOL_BYTES: usize = 128 * MIB;
+const SEAT_SHARE_BYTES: usize = 96 * MIB;
 
 /// To whom an input is charged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,10 +53,10 @@ impl InputSource {
     /// The number of its pool, the size of the pool, and how much of it one source may take.
     const fn budget(&self) -> (u8, usize, usize) {
         match self {
-            Self::Client(_) => (0, 128 * MIB, 32 * MIB),
-            Self::Validator(_) => (1, 64 * MIB, 16 * MIB),
-            Self::Unstaked(_) => (2, 16 * MIB, 4 * MIB),
-            Self::Seat => (3, 128 * MIB, 96 * MIB),
+            Self::Client(_) => (0, CLIENT_POOL_BYTES, CLIENT_SHARE_BYTES),
+            Self::Validator(_) => (1, VALIDATOR_POOL_BYTES, VALIDATOR_SHARE_BYTES),
+            Self::Unstaked(_) => (2, UNSTAKED_POOL_BYTES, UNSTAKED_SHARE_BYTES),
+            Self::Seat => (3, SEAT_POOL_BYTES, SEAT_SHARE_BYTES),
         }
     }
 }

@@ -61,7 +61,9 @@ impl JobFileRetention {
     }
 
     fn add(&mut self, state: &State, job: JobId, seen: TimeMs) {
-        if let (Some(head), Some(request)) = (state.jobs.get(&job), state.requests.get(&job)) {
+        if let Some(head) = state.jobs.get(&job)
+            && let Some(request) = state.requests.get(&job)
+        {
             self.open.insert(job, (NamedInput::of(&request.spec, head.client), seen));
             self.has_changed = true;
         }

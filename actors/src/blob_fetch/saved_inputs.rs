@@ -126,7 +126,9 @@ impl SavedInputs {
     fn round(&mut self) -> Vec<String> {
         self.jobs.retain(|job, _| self.inputs.holds(job));
         let outcome = self.save();
-        if let (Err(error), false) = (&outcome, self.has_failed) {
+        if !self.has_failed
+            && let Err(error) = &outcome
+        {
             tracing::warn!(%error, "inputs_not_saved");
         }
         self.has_failed = outcome.is_err();

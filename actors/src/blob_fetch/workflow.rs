@@ -243,9 +243,10 @@ impl Fetcher {
         artifact: Artifact,
         missing: Option<Vec<Digest>>,
     ) -> Vec<Intent> {
-        let (Some(TransferStage::Storing), Some((_, file))) =
-            (self.transfers.get(&artifact), self.manifests.get(&artifact))
-        else {
+        if !matches!(self.transfers.get(&artifact), Some(TransferStage::Storing)) {
+            return Vec::new();
+        }
+        let Some((_, file)) = self.manifests.get(&artifact) else {
             return Vec::new();
         };
         let missing = match missing {

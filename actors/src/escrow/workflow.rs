@@ -70,6 +70,8 @@ impl Escrow {
             Event::Locked { payer, amount, .. } if payer == operator => {
                 Some(Intent::Locked(amount))
             }
+            // Matched by validator, because a reward goes to its payout address, which need not be
+            // the operator's.
             Event::Released { validator, amount, .. } if validator == own => {
                 Some(Intent::Earned(amount))
             }

@@ -37,6 +37,7 @@ impl EvidenceEffects {
 
     /// Stores a pair. If the queue of storage is full, the workflow repeats the intent at the next height.
     fn store_pair(&mut self, id: EvidenceId, proof: &EquivocationProof) {
+        // The workflow repeats the intent at each height until the write is confirmed.
         if self.stored.contains(&id) {
             return;
         }

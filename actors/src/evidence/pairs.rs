@@ -32,6 +32,7 @@ pub fn prove(
     second: &[u8],
 ) -> Option<EquivocationProof> {
     let pair = Equivocation::parse(kind, first, second).ok()?;
+    // The set is that of the offence's height, so a validator cannot escape by rotating its key.
     let validator = state.member_at(pair.height(), &pair.signer())?.id;
     pair.verify(&state.chain_id()).ok()?;
     Some(EquivocationProof { validator, pair })
@@ -42,6 +43,7 @@ pub fn prove(
 pub fn envelopes(pair: &Equivocation) -> (Vec<u8>, Vec<u8>) {
     match pair {
         Equivocation::Votes(a, b) => (seal_vote(a), seal_vote(b)),
+        // The blocks are left out, because the signed proposals alone prove the offence.
         Equivocation::Proposals(a, b) => (seal_proposal(a, &[]), seal_proposal(b, &[])),
     }
 }

@@ -159,6 +159,7 @@ impl EvidenceWorkflow {
     }
 
     fn record_pair(&mut self, proof: EquivocationProof, source: EvidenceSource) -> Vec<Intent> {
+        // Before the limits, so that a full pool cannot hide that this node's key is in use twice.
         if self.is_own(&proof) {
             return vec![Intent::OwnKey(proof)];
         }
@@ -182,18 +183,21 @@ impl EvidenceWorkflow {
             EvidenceSource::Gossip => {
                 vec![Intent::Audit("evidence_received", id), Intent::StorePair(id, proof)]
             }
+            // The pair is durable already. It is gossiped after the next block.
             EvidenceSource::Disk => vec![Intent::Submit(proof)],
         }
     }
 
     fn pair_stored(&mut self, id: EvidenceId) -> Vec<Intent> {
         let height = self.height;
+        // The pair may have expired, or a block may have included it, while it was being written.
         let Some(pair) = self.pending.get_mut(&id) else {
             return Vec::new();
         };
-        if std::mem::replace(&mut pair.is_stored, true) {
+        if pair.is_stored {
             return Vec::new();
         }
+        pair.is_stored = true;
         pair.last_gossip = Some(height);
         vec![Intent::Gossip(pair.proof.clone()), Intent::Submit(pair.proof.clone())]
     }
@@ -214,6 +218,8 @@ impl EvidenceWorkflow {
         for event in events {
             if let Event::EvidenceAccepted { evidence, validator, .. } = event {
                 if own == Some(*validator) {
+                    // This must precede `SaveHeight`, which a halting node skips so that it halts
+                    // again after a restart.
                     intents.push(Intent::OwnKeyPunished(*evidence));
                 }
                 intents.push(Intent::Audit("evidence_punished", *evidence));
@@ -235,6 +241,8 @@ impl EvidenceWorkflow {
                 intents.push(Intent::StorePair(*id, pair.proof.clone()));
                 continue;
             }
+            // Submitted after every block, because the mempool may have dropped the transaction,
+            // and each copy soon expires.
             intents.push(Intent::Submit(pair.proof.clone()));
             if pair.last_gossip.is_none_or(|last| last.plus(GOSSIP_BLOCKS) <= height) {
                 pair.last_gossip = Some(height);

@@ -132,6 +132,8 @@ impl JobsWorkflow {
     }
 
     fn committed(&mut self, mut view: ChainView) {
+        // Height and number order the reports, so the number must not start again at the same
+        // height.
         if view.height > self.chain.height {
             self.reports.count = 0;
         }
@@ -150,6 +152,8 @@ impl JobsWorkflow {
             self.advance(&mut assignment);
             self.assignments.insert(job, assignment);
         }
+        // The state has no pending seat for these any more, so their fetches and runs are of no
+        // use.
         for ended in previous.values_mut() {
             self.stop_work(ended, SeatStage::Idle);
         }
@@ -200,6 +204,8 @@ impl JobsWorkflow {
             self.stop_work(assignment, SeatStage::Idle);
             if assignment.is_its_turn_to_reveal(height) {
                 let SeatView { order, started, .. } = &assignment.seat;
+                // The trace is not in memory, as after a restart, but storage has it with the
+                // attestation.
                 self.intents.push(Intent::Load { job: order.job, started: *started });
                 assignment.stage = SeatStage::Storing;
             }
@@ -215,8 +221,10 @@ impl JobsWorkflow {
             SeatStage::Queued | SeatStage::Running => self.intents.push(Intent::Stop(job)),
             SeatStage::Fetching => {
                 for artifact in assignment.files() {
-                    let seats = self.waiting.get_mut(&artifact);
-                    if seats.is_some_and(|seats| seats.remove(&job) && seats.is_empty()) {
+                    let Some(seats) = self.waiting.get_mut(&artifact) else { continue };
+                    let was_waiting = seats.remove(&job);
+                    // Other seats may need the same file.
+                    if was_waiting && seats.is_empty() {
                         self.waiting.remove(&artifact);
                         self.intents.push(Intent::CancelFetch(artifact));
                     }
@@ -266,6 +274,8 @@ impl JobsWorkflow {
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
         let Some(assignment) = self.assignments.get_mut(&job) else { return };
+        // The seat was declined or stopped meanwhile, and a late result must not change what is
+        // reported.
         if !matches!(assignment.stage, SeatStage::Queued | SeatStage::Running) {
             return;
         }
@@ -274,6 +284,8 @@ impl JobsWorkflow {
                 let client = assignment.seat.order.client;
                 let started = assignment.seat.started;
                 assignment.stage = SeatStage::Storing;
+                // Only what storage returns is reported. That is durable, and is the job's first
+                // attestation even if this run has another result.
                 self.intents.push(Intent::Store { job, client, started, result });
             }
             Err(reason) => {
@@ -334,7 +346,8 @@ impl JobsWorkflow {
             self.reports.has_news = false;
         } else if is_urgent || !self.assignments.values().any(Assignment::is_about_to_finish) {
             self.report(host);
-        } else if !mem::replace(&mut self.reports.is_timer_set, true) {
+        } else if !self.reports.is_timer_set {
+            self.reports.is_timer_set = true;
             let after_ms = self.chain.block_interval.0.div_ceil(REPORTS_PER_HEIGHT.into());
             self.intents.push(Intent::SetReportTimer { after_ms });
         }
@@ -347,10 +360,14 @@ impl JobsWorkflow {
         let mut speaking: Vec<&mut Assignment> = Vec::new();
         for assignment in self.assignments.values_mut() {
             assignment.reported = assignment.statement(seen);
-            speaking.extend(assignment.reported.is_some().then_some(assignment));
+            if assignment.reported.is_some() {
+                speaking.push(assignment);
+            }
         }
         speaking.sort_by_key(|assignment| assignment.seat.order.deadline);
-        speaking.iter_mut().skip(REPORT_ENTRIES_MAX).for_each(|omitted| omitted.reported = None);
+        for omitted in speaking.iter_mut().skip(REPORT_ENTRIES_MAX) {
+            omitted.reported = None;
+        }
         let entry = |(job, assignment): (&JobId, &Assignment)| {
             Some(ReportEntry { job: *job, statement: assignment.reported? })
         };

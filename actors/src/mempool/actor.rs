@@ -135,8 +135,8 @@ impl MempoolActor {
     /// Counts an offer and, if it was admitted, caches the verified transaction.
     fn record(&self, offered: &OfferResult) {
         self.metrics.count(offered.source, &offered.admission);
-        if let (Some(tx), AdmissionResult::Admitted(id)) =
-            (&offered.admitted_tx, &offered.admission)
+        if let Some(tx) = &offered.admitted_tx
+            && let AdmissionResult::Admitted(id) = &offered.admission
         {
             self.verified.insert(*id, tx.clone());
         }

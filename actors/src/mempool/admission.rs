@@ -179,6 +179,7 @@ impl TxAdmission {
         // The API limits its refused requests itself.
         let is_replay = matches!(error, AdmissionError::Ledger(TxError::StaleNonce { .. }));
         let account = tx.message().signer.address();
+        // Only accounts that exist get strikes: new keys cost nothing, and would fill the table.
         if source == TxSource::Peer
             && tx.message().key_kind == KeyKind::Wallet
             && !is_deferred
@@ -204,6 +205,8 @@ impl TxAdmission {
         self.pool.check_supersedes(tx.message()).map_err(AdmissionError::Pool)?;
         let admitted = state.admit(tx).map_err(AdmissionError::Ledger)?;
         let account = admitted.sender.account();
+        // A muted account may still use its next nonce, because a block can include that
+        // transaction and take its fee.
         if self.muted().contains(&account)
             && tx.message().nonce > self.pool.next_nonce(&account, view_of(state, &account))
         {

@@ -204,6 +204,8 @@ impl TxPool {
             }
             _ => self.check_free(&entry)?,
         };
+        // This is the last step that can fail, and it changes nothing, so a refused transaction
+        // evicts no other.
         let evicted = self.evicted_by(&entry, replaced, admitted.next_nonce)?;
         evicted.iter().for_each(|id| self.remove(id));
         self.add_entry(admitted.id, entry, admitted.next_nonce);
@@ -262,6 +264,8 @@ impl TxPool {
                     obsolete.push(*id);
                     continue;
                 };
+                // Transactions execute in the order of their nonces, so all that follow the first
+                // unpayable one are removed too.
                 remaining = remaining.and_then(|remaining| remaining.checked_sub(entry.spends));
                 let is_expired = entry.valid_until < next;
                 if is_expired || remaining.is_none() {
@@ -332,6 +336,8 @@ impl TxPool {
             .map_or(Amount::ZERO, |wallet| wallet.spends)
             .saturating_sub(old.map_or(Amount::ZERO, |old| old.spends));
         let spent = waiting.saturating_add(entry.spends);
+        // The balance must cover all waiting transactions together. Otherwise an account could fill
+        // the pool with transactions of which only the first pays its fee.
         if spent > balance {
             return Err(PoolError::Overspent { spent, balance });
         }
@@ -345,6 +351,8 @@ impl TxPool {
         }
         let replaced = self.free.get(&PoolKey::of(tx)).copied();
         match replaced.and_then(|id| self.entries.get(&id)) {
+            // An equal sequence is refused too, because a signer could otherwise replace its
+            // transaction without end and at no cost.
             Some(old) if sequence(old.tx.message()) >= sequence(tx) => Err(PoolError::Superseded),
             _ => Ok(replaced),
         }

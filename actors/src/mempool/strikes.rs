@@ -46,6 +46,7 @@ pub(super) struct Strikes {
 
 impl Strikes {
     pub(super) fn add(&mut self, account: Address) {
+        // A full table evicts nobody, so a muted account cannot clear its strikes by filling it.
         if self.counts.len() >= ACCOUNTS_MAX && !self.counts.contains_key(&account) {
             return;
         }

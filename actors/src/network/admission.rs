@@ -90,6 +90,8 @@ impl palisade_net::AdmissionPolicy for ChainAdmission {
         let address = tx.signer.address();
         let snapshot = self.0.snapshots.borrow();
         let account = snapshot.state.account(&address);
+        // A payable transaction needs a balance of at least one upal, or any new key could pass
+        // with a fee of zero.
         if tx.nonce < account.nonce || self.0.muted.borrow().contains(&address) {
             TxPrecheck::Ignore
         } else if account.balance >= tx.fee.max(Amount(1)) {

@@ -52,9 +52,12 @@ const FINAL_WAIT: Duration = Duration::from_secs(2);
 const FINAL_POLL: Duration = Duration::from_millis(100);
 /// How long all validators are waited for, if they must be asked who has an output.
 const HOLDERS_WAIT: Duration = Duration::from_secs(2);
+/// Number of jobs about which all validators are asked at once.
 const HOLDER_QUERIES_MAX: usize = 8;
-/// Number of requests that are served at once for peers that belong to validators, and for others.
-const SERVED_MAX: (usize, usize) = (256, 64);
+/// Number of requests that are served at once for peers that belong to validators.
+const VALIDATOR_REQUESTS_MAX: usize = 256;
+/// Number of requests that are served at once for all other peers.
+const OTHER_REQUESTS_MAX: usize = 64;
 
 /// Why a client gets no output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -148,10 +151,12 @@ impl Outputs {
         mut requests: mpsc::Receiver<OutputEvent>,
         byzantine: ByzantineSwitch,
     ) {
-        let [validators, others] =
-            [SERVED_MAX.0, SERVED_MAX.1].map(|max| Arc::new(Semaphore::new(max)));
+        let validators = Arc::new(Semaphore::new(VALIDATOR_REQUESTS_MAX));
+        let others = Arc::new(Semaphore::new(OTHER_REQUESTS_MAX));
         while let Some(event) = requests.recv().await {
             let permits = if event.is_from_validator { &validators } else { &others };
+            // Dropping the event refuses the request. Waiting here would let other peers delay
+            // those of validators.
             let Ok(permit) = permits.clone().try_acquire_owned() else { continue };
             let profile = byzantine.at(self.snapshot().height.next()).map(|(profile, _)| profile);
             let this = self.clone();
@@ -222,6 +227,8 @@ impl Outputs {
 
     /// Reads a chunk of this node's copy, if that is for the signer of the grant. Blocks.
     fn read(&self, grant: &OutputGrant, index: u16) -> std::io::Result<Option<Vec<u8>>> {
+        // Anybody can sign a grant for any job, so the signer must also be the client of the stored
+        // output.
         let Ok(signer) = self.verify(grant) else { return Ok(None) };
         (self.storage.attestations().find(&grant.job)?)
             .filter(|output| output.client == signer && u64::from(index) < chunks(output.bytes))
@@ -238,6 +245,7 @@ impl Outputs {
     }
 
     async fn relay(&self, from: PeerId, request: OutputRequest) -> Option<Vec<u8>> {
+        // The peer chooses `hops`, and could otherwise keep a request circulating.
         let hops = request.hops.min(HOPS_MAX).checked_sub(1)?;
         self.send(OutputRequest { hops, ..request }, Some(from)).await
     }
@@ -281,6 +289,7 @@ impl Outputs {
             |head: &JobHead| head.phase == JobPhase::Running && head.client == signer;
         let decided = snapshots
             .wait_for(|snapshot| !snapshot.state.jobs.get(&job).is_some_and(is_worth_waiting));
+        // After a timeout, the job's record below gives `NotFinal`.
         drop(timeout(FINAL_WAIT, decided).await);
         let holders = match self.blocking(move |this| this.record(&job)).await {
             Some(head) if head.client != signer => return Err(OutputError::NotClient),
@@ -305,6 +314,8 @@ impl Outputs {
             set.members().iter().map(|member| ask(member.id, member.power)).collect();
         let mut votes = BTreeMap::<OutputHolders, u64>::new();
         let mut unknown = 0;
+        // Rounded down, so a whole number above it is more than a third, which includes an honest
+        // validator.
         let third = set.total_power() / 3;
         let count = async {
             while let Some((power, reply)) = replies.next().await {
@@ -391,6 +402,8 @@ impl Outputs {
         let mut blob = Vec::new();
         while let Some(reply) = replies.next().await {
             match reply.ok_or(FetchFailure::NoAnswer)? {
+                // The exact length keeps an attester from sending more than the job's record
+                // states.
                 OutputAnswer::Chunk(chunk)
                     if chunk.len() == (size - blob.len()).min(CHUNK_BYTES) =>
                 {
@@ -400,6 +413,7 @@ impl Outputs {
                 _ => return Err(FetchFailure::Malformed),
             }
         }
+        // The attester may lie, so only the root on which the validators have agreed is trusted.
         let verify = move || (root_of_output(&blob) == Ok(root)).then_some(blob);
         let verified =
             if count > 1 { spawn_blocking(verify).await.ok().flatten() } else { verify() };

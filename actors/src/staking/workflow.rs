@@ -138,6 +138,8 @@ impl OwnValidatorStatus {
             }
             (None, None) => OwnValidatorState::Active,
         };
+        // Only a validator without active stake waits for its host. For any other, a host that is
+        // down does not hold up the heartbeat.
         let must_be_ready = row.active_stake == Amount::ZERO && state.takes_host_reports(row);
         let is_ready = host.is_some_and(|host| host.is_ready_in(row));
         Self {
@@ -226,12 +228,16 @@ impl Staking {
             self.status = Some(input.status.clone());
             intents.push(Intent::Publish(input.status.clone()));
         }
+        // These two follow from the status and not from events, so they apply even to a height that
+        // was processed before.
         intents.extend(self.activate(input));
         intents.extend(self.report_blocked_activation(input));
+        // The events of a height that was processed before must not be audited or counted again.
         if input.height > self.height {
             self.height = input.height;
             let events = input.events.iter();
             intents.extend(events.flat_map(|event| self.event_intents(event)));
+            // Last, so that a crash repeats the audit records of a height rather than loses them.
             intents.push(Intent::SaveHeight(input.height));
         }
         intents
@@ -242,6 +248,7 @@ impl Staking {
             self.activation_sent_at = None;
             return None;
         }
+        // After this wait the transaction counts as lost, and the next one names a newer block.
         let is_pending = |sent: Height| input.height <= sent.plus(ACTIVATE_BLOCKS);
         if self.activation_sent_at.is_some_and(is_pending) {
             return None;
@@ -292,10 +299,10 @@ impl Staking {
         if let Event::Slashed { offence, .. } = event {
             intents.push(Intent::Slashed { offence: *offence, own });
         }
-        if let (Event::SlashHeld { job: Some(job), until, .. }, true) = (event, own) {
+        if own && let Event::SlashHeld { job: Some(job), until, .. } = event {
             intents.push(Intent::Contradicted { job: *job, until: *until });
         }
-        if let (Event::Removed { .. }, true) = (event, own) {
+        if own && matches!(event, Event::Removed { .. }) {
             intents.push(Intent::Removed);
         }
         let action = match event {

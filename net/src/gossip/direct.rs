@@ -233,7 +233,9 @@ impl DirectDelivery {
             if let Some(direct) = request.direct {
                 peer.direct_links = direct.0.into_iter().map(|link| link.0).collect();
             }
-            if let (Some(inventory), Some(_)) = (&request.inventory, peer.validator_of_node()) {
+            if let Some(inventory) = &request.inventory
+                && peer.validator_of_node().is_some()
+            {
                 missing = self.recent.missing_from(inventory, self.env.now());
             }
         }

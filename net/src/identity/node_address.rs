@@ -107,7 +107,9 @@ pub(crate) fn own_addresses(
         listening.iter().filter_map(NodeAddress::from_multiaddr).collect();
     let is_usable = |address: &NodeAddress| address.is_usable(allow_private);
     let mut own: Vec<NodeAddress> = listening.iter().copied().filter(is_usable).collect();
-    if let (true, Some(ip)) = (own.is_empty(), observed_ip) {
+    if own.is_empty()
+        && let Some(ip) = observed_ip
+    {
         let translated = listening
             .iter()
             .filter(|address| scope(address.ip) != Some(AddressScope::Loopback))

@@ -104,6 +104,7 @@ impl Pass {
 
     fn is_revoked(&self, issuers: &PassIssuers) -> bool {
         self.invitation.is_some_and(|invitation| {
+            // An invitation does not state when it was issued, so that is derived from its expiry.
             invitation.expires_ms.saturating_sub(INVITATION_LIFETIME_MS) < issuers.last_expulsion_ms
         })
     }

@@ -72,6 +72,7 @@ impl PeerProof {
         if self.peer.0 != presented_by || !matches!(self.role, Role::Validator | Role::Sentry) {
             return Err("it names another peer, or a role that needs no proof");
         }
+        // The signer chooses both times, and could otherwise give a peer its privileges for ever.
         let lifetime = self.expires_ms.saturating_sub(self.not_before_ms);
         let is_early = self.not_before_ms > now_ms.saturating_add(CLOCK_SKEW_MS);
         if is_early || now_ms > self.expires_ms || lifetime > PROOF_LIFETIME_MS_MAX {

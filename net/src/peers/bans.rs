@@ -24,7 +24,9 @@ const BAN_SCORE: f64 = -50.0;
 /// unrelated peers may share the address of a router.
 const BANNED_PEERS_PER_IP: usize = 3;
 const REFUSAL_DURATION: Duration = Duration::from_secs(60);
-/// Length of the first ban; each further one is four times as long.
+/// Each further ban of a peer is this many times as long as the one before.
+const BAN_DURATION_FACTOR: u32 = 4;
+/// Length of the first ban.
 const BAN_DURATION_MIN: Duration = Duration::from_secs(15 * 60);
 const BAN_DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// [`Ban::level`] falls by one for each such period after the peer's last ban or refusal ends.
@@ -87,6 +89,7 @@ pub fn banned_addresses<'a>(
         }
     }
     let banned = ends.into_iter().filter_map(|(ip, mut ends)| {
+        // Latest first, so the end at this index is the one after which too few bans are left.
         ends.sort_unstable_by(|a, b| b.cmp(a));
         Some((ip, *ends.get(BANNED_PEERS_PER_IP - 1)?))
     });
@@ -118,8 +121,9 @@ impl BanTable {
     /// Bans a peer and raises its level, so that its next ban is longer.
     pub(crate) fn ban(&mut self, peer: PeerId, reason: &str, now_ms: u64) -> &Ban {
         let level = self.level(&peer, now_ms);
-        let duration =
-            BAN_DURATION_MIN.saturating_mul(4u32.saturating_pow(level)).min(BAN_DURATION_MAX);
+        let duration = BAN_DURATION_MIN
+            .saturating_mul(BAN_DURATION_FACTOR.saturating_pow(level))
+            .min(BAN_DURATION_MAX);
         self.insert(peer, level.saturating_add(1), reason, now_ms, duration)
     }
 
@@ -200,6 +204,8 @@ impl BanTable {
         self.ensure_capacity_for(&peer);
         let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let until_ms = now_ms.saturating_add(duration_ms);
+        // Only a ban that still lasts passes on its address. After one has ended, the peer may have
+        // moved.
         let previous = self.bans.get(&peer).filter(|ban| ban.until_ms > now_ms);
         let (previous_until_ms, ip) = previous.map_or((0, None), |ban| (ban.until_ms, ban.ip));
         let ban = Ban {
@@ -230,6 +236,7 @@ impl BanTable {
 /// The level of a ban, reduced by one for each [`LEVEL_LIFETIME`] since its end.
 fn current_level(ban: &Ban, now_ms: u64) -> u32 {
     let lifetime_ms = u64::try_from(LEVEL_LIFETIME.as_millis()).unwrap_or(u64::MAX);
+    // Zero while the ban lasts, and rounded down, so a level falls only after a whole period.
     let elapsed_periods = now_ms.saturating_sub(ban.until_ms) / lifetime_ms;
     ban.level.saturating_sub(u32::try_from(elapsed_periods).unwrap_or(u32::MAX))
 }

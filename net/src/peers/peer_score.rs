@@ -108,6 +108,7 @@ impl Offence {
             Self::Overflow => 1.0,
             Self::BrokenRequest => 5.0,
             Self::InvalidChunk | Self::InvalidBlock | Self::ForgedInput => 10.0,
+            // One of these is enough for a refusal.
             Self::OversizedMessage
             | Self::WrongTopic
             | Self::GossipFields
@@ -118,6 +119,7 @@ impl Offence {
             | Self::SwappedBlock
             | Self::TxHeaderMismatch
             | Self::BadSignature => 20.0,
+            // Enough for a ban at once.
             Self::ForeignProof => 100.0,
         }
     }
@@ -203,6 +205,8 @@ impl PeerScores {
         };
         entry.score = entry.score(now) - f64::from(charged) * offence.penalty();
         entry.updated_at = now;
+        // A burst within the allowance must not get a peer sanctioned again for its earlier
+        // offences.
         if charged == 0 { Sanction::None } else { Sanction::for_score(entry.score) }
     }
 
@@ -213,6 +217,8 @@ impl PeerScores {
 
     /// Removes peers whose offences do not count any more.
     pub(crate) fn prune(&mut self, now: Duration) {
+        // An entry also stays while its window is open, or pruning would renew the peer's
+        // allowance.
         self.entries.retain(|_, entry| {
             entry.score(now) < NEGLIGIBLE_SCORE
                 || now.saturating_sub(entry.overflow_since) < OVERFLOW_WINDOW

@@ -62,6 +62,7 @@ impl<K: Copy + Eq + Hash> SignerBuckets<K> {
 pub(crate) struct FailedChecks(Arc<Mutex<SignerBuckets<PeerId>>>);
 
 impl FailedChecks {
+    /// Failed checks of one peer.
     const RATE: Rate = Rate::per_second(1, 16);
 
     pub(crate) fn new(clock: &Clock) -> Self {

@@ -12,12 +12,18 @@ use std::time::Duration;
 
 use libp2p::PeerId;
 
+/// Bytes that all unstaked peers together gain in a millisecond: about 1 MiB a second.
 const INCOME_PER_MS: i64 = 1 << 10;
+/// The part of the income that is reserved for dialled peers is one in this many.
+const DIALLED_DIVISOR: i64 = 4;
+/// The largest burst, in bytes, that unstaked peers can send beyond their own balances.
 const SURPLUS_MAX: i64 = 8 << 20;
+/// The most bytes that one peer can save up.
 const BALANCE_MAX: i64 = 256 << 10;
 /// Gossipsub keeps about 700 bytes for two minutes for a message of any length. At this price the
 /// income buys 250 messages a second, or about 20 MiB.
 const CACHE_ENTRY_COST: i64 = 4 << 10;
+/// The price in bytes of one of gossipsub's control messages.
 const CONTROL_COST: i64 = 512;
 /// Control messages leave this much of a balance, so that they cannot hold up the peer's transactions.
 const CONTROL_BALANCE_MIN: i64 = 32 << 10;
@@ -68,6 +74,7 @@ impl UnstakedBudget {
 
     fn take(&mut self, peer: &PeerId, cost: i64, balance_min: i64) -> bool {
         match self.balances.get_mut(peer) {
+            // Only unstaked peers have a balance. The others are exempt.
             None => {}
             Some((_, balance)) if *balance >= balance_min => *balance -= cost,
             Some(_) if self.surplus >= cost => self.surplus -= cost,
@@ -78,6 +85,7 @@ impl UnstakedBudget {
 
     pub(crate) fn refund(&mut self, peer: &PeerId, amount: i64) {
         if let Some((_, balance)) = self.balances.get_mut(peer) {
+            // The cap keeps a peer from saving up for a flood. What exceeds it goes to the surplus.
             let kept = amount.min(BALANCE_MAX - *balance);
             *balance += kept;
             self.surplus = SURPLUS_MAX.min(self.surplus + amount - kept);
@@ -94,10 +102,13 @@ impl UnstakedBudget {
             *peers.entry(*origin).or_default() += 1;
         }
         let dialled = peers.keys().filter(|origin| origin.is_dialled).count() as i64;
-        let reserved = income / 4;
+        let reserved = income / DIALLED_DIVISOR;
+        // The shares are rounded down, and the remainders go to the surplus with what peers cannot
+        // keep.
         let mut unused = income;
         for (origin, balance) in self.balances.values_mut() {
             let common = (income - reserved) / peers.len() as i64;
+            // `dialled` counts this origin, so it is not zero here.
             let share = if origin.is_dialled { common + reserved / dialled } else { common };
             let kept = (share / peers[origin]).min(BALANCE_MAX - *balance);
             *balance += kept;

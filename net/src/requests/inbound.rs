@@ -212,6 +212,8 @@ impl InboundRequests {
             self.is_relayed_file(protocol, &peer)
                 || limits[protocol.index()].take(&peer, tokens) == Taken::Yes
         };
+        // Every peer is held to the higher limit of validators first, because only exceeding that
+        // one is an offence.
         let admission = if !take(&self.validator_limits) {
             RequestAdmission::RateLimited
         } else if peers.is_validator(&peer) || take(&self.request_limits) {
@@ -456,6 +458,8 @@ impl InboundRequests {
             _ => None,
         };
         let take = |share: &TokenBuckets<()>| share.take(&(), length) == Taken::Yes;
+        // The peer's own limit comes first, so that a peer above it takes nothing from the shared
+        // uplink. Unstaked peers have paid for their share of that in `unstaked_queue`.
         (self.is_relayed_file(protocol, &peer) || peer_limit.take(&peer, length) == Taken::Yes)
             && (is_charged
                 || !protocol.carries_job_files()

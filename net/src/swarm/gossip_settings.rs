@@ -31,6 +31,22 @@ const CONTROL_BYTES_MAX: usize = 4 << 10;
 /// Maximal number of ids, of 22 bytes each, that this node announces or requests at once. A peer closes
 /// the stream at a longer control message, so anybody could break it by publishing many messages.
 const CONTROL_IDS_MAX: usize = (CONTROL_BYTES_MAX - 128) / 22;
+/// How long gossipsub remembers a message id. Validator transactions are made to expire within this
+/// time (`DUPLICATE_WINDOW_MS` in `palisade-actors`).
+const DUPLICATE_CACHE_TIME: Duration = Duration::from_secs(120);
+/// Time between two heartbeats, in which gossipsub maintains its meshes and announces messages.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
+const FIRST_HEARTBEAT_DELAY: Duration = Duration::from_millis(200);
+/// Heartbeats for which a message can be requested: `mcache_len` in the gossipsub specification.
+const CACHED_HEARTBEATS: usize = 6;
+/// Heartbeats for which its id is announced: `mcache_gossip`.
+const ANNOUNCED_HEARTBEATS: usize = 3;
+/// How long a message of this node may wait for a connection before it is dropped.
+const PUBLISH_QUEUE_TIME: Duration = Duration::from_secs(2);
+/// The same for a message that is forwarded.
+const FORWARD_QUEUE_TIME: Duration = Duration::from_secs(1);
+/// Announcements (IHAVE) that are accepted from one peer between two heartbeats.
+const IHAVES_PER_HEARTBEAT_MAX: usize = 10;
 /// How long a peer that has left the mesh stays out of it.
 pub(super) const PRUNE_BACKOFF_SECONDS: u64 = 10;
 /// Peers in the mesh of a topic: `D`, `D_low`, `D_high` and `D_out` in the gossipsub specification.
@@ -49,6 +65,12 @@ pub(crate) const SCORE_SILENCED: f64 = -10_000.0;
 /// Application score of peers that belong to validators. It outweighs all gossipsub penalties,
 /// because an attacker can cause some of those penalties for an honest peer.
 const SCORE_VALIDATOR: f64 = 1e12;
+
+/// Application score of the peers that the operator has configured.
+const SCORE_STATIC: f64 = 30.0;
+
+/// Application score of other full nodes. It is low, because any peer can claim that role.
+const SCORE_FULL_NODE: f64 = 5.0;
 
 /// Allows subscriptions to our topics only.
 pub(crate) type SubscriptionFilter = MaxCountSubscriptionFilter<WhitelistSubscriptionFilter>;
@@ -76,21 +98,21 @@ pub(crate) fn config() -> Result<Config, ConfigBuilderError> {
         .validate_messages()
         .message_id_fn(|message: &Message| message_id(message.topic.as_str(), &message.data))
         .max_transmit_size(TRANSMIT_BYTES_MAX)
-        .duplicate_cache_time(Duration::from_secs(120))
-        .heartbeat_interval(Duration::from_millis(500))
-        .heartbeat_initial_delay(Duration::from_millis(200))
-        .history_length(6)
-        .history_gossip(3)
+        .duplicate_cache_time(DUPLICATE_CACHE_TIME)
+        .heartbeat_interval(HEARTBEAT_INTERVAL)
+        .heartbeat_initial_delay(FIRST_HEARTBEAT_DELAY)
+        .history_length(CACHED_HEARTBEATS)
+        .history_gossip(ANNOUNCED_HEARTBEATS)
         .mesh_n(MESH_N)
         .mesh_n_low(MESH_N_LOW)
         .mesh_n_high(MESH_N_HIGH)
         .mesh_outbound_min(MESH_OUTBOUND_MIN)
         .flood_publish(true)
         .connection_handler_queue_len(CONNECTION_QUEUE_MAX)
-        .publish_queue_duration(Duration::from_secs(2))
-        .forward_queue_duration(Duration::from_secs(1))
+        .publish_queue_duration(PUBLISH_QUEUE_TIME)
+        .forward_queue_duration(FORWARD_QUEUE_TIME)
         .prune_backoff(Duration::from_secs(PRUNE_BACKOFF_SECONDS))
-        .max_ihave_messages_heartbeat(10)
+        .max_ihave_messages_heartbeat(IHAVES_PER_HEARTBEAT_MAX)
         .max_control_message_size(CONTROL_BYTES_MAX)
         .max_control_messages_sent(CONTROL_IDS_MAX)
         .gossip_retransimission(1)
@@ -153,8 +175,8 @@ fn topic_score() -> TopicScoreParams {
 pub(crate) const fn application_score(role: Role, is_static: bool) -> f64 {
     match (role, is_static) {
         (Role::Validator | Role::Sentry, _) => SCORE_VALIDATOR,
-        (_, true) => 30.0,
-        (Role::Full, false) => 5.0,
+        (_, true) => SCORE_STATIC,
+        (Role::Full, false) => SCORE_FULL_NODE,
         (Role::Client | Role::Seed, false) => 0.0,
     }
 }

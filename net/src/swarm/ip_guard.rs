@@ -32,6 +32,9 @@ use crate::identity::node_address::{host_prefix, ip_address, prefix};
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::swarm::abortable_upgrade::LatestUpgrade;
 
+/// One in this many pending handshakes is reserved for protected addresses.
+const PROTECTED_DIVISOR: usize = 4;
+
 /// Why a connection was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum IpRefused {
@@ -162,6 +165,8 @@ impl IpGuard {
             return Err(IpRefused::Banned);
         }
         self.check_established(address)?;
+        // The address is checked first, so that its refused attempts do not use up the rate of its
+        // subnet.
         if self.per_address.take(&address, 1) != Taken::Yes {
             return Err(IpRefused::Rate);
         }
@@ -199,7 +204,7 @@ impl IpGuard {
         if !is_exempt && self.pending(|inbound| inbound.address == address).count() >= address_max {
             self.evict_pending(|inbound| inbound.address == address);
         }
-        let unprotected_max = self.pending_max - self.pending_max / 4;
+        let unprotected_max = self.pending_max - self.pending_max / PROTECTED_DIVISOR;
         if self.pending(|_| true).count() >= self.pending_max {
             // Handshakes of protected addresses are aborted only if there are no others.
             let is_evicted =
@@ -271,6 +276,7 @@ impl NetworkBehaviour for IpGuard {
         _local: &Multiaddr,
         remote: &Multiaddr,
     ) -> Result<(), ConnectionDenied> {
+        // Taken before any return, so that the handle is never left for another connection.
         let abort_handle = self.latest_upgrade.take();
         let Some(address) = source_of(remote) else {
             return Ok(());

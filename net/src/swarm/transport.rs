@@ -30,6 +30,10 @@ const QUIC_STREAMS_MAX: u32 = 64;
 const QUIC_STREAM_WINDOW: u32 = 384 << 10;
 const QUIC_CONNECTION_WINDOW: u32 = 768 << 10;
 const QUIC_IDLE_TIMEOUT_MS: u32 = 30_000;
+/// Well below [`QUIC_IDLE_TIMEOUT_MS`], so that a few lost packets do not close a quiet connection.
+const QUIC_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which libp2p closes a connection that no protocol keeps alive.
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Why the transport could not be set up.
 #[derive(Debug, Error)]
@@ -56,7 +60,7 @@ fn yamux_config() -> yamux::Config {
 fn quic_config(mut config: quic::Config) -> quic::Config {
     config.handshake_timeout = CONNECTION_TIMEOUT;
     config.max_idle_timeout = QUIC_IDLE_TIMEOUT_MS;
-    config.keep_alive_interval = Duration::from_secs(5);
+    config.keep_alive_interval = QUIC_KEEP_ALIVE_INTERVAL;
     config.max_concurrent_stream_limit = QUIC_STREAMS_MAX;
     config.max_stream_data = QUIC_STREAM_WINDOW;
     config.max_connection_data = QUIC_CONNECTION_WINDOW;
@@ -67,7 +71,7 @@ fn swarm_config(config: swarm::Config) -> swarm::Config {
     config
         // Gossipsub keeps only the connections of mesh peers alive, so libp2p's default of 10 s
         // would close others, such as those between a validator and its sentries.
-        .with_idle_connection_timeout(Duration::from_secs(3_600))
+        .with_idle_connection_timeout(IDLE_CONNECTION_TIMEOUT)
         // A stream that waits for its negotiation would buffer data that nobody reads.
         .with_max_negotiating_inbound_streams(YAMUX_STREAMS_MAX)
         .with_per_connection_event_buffer_size(4)

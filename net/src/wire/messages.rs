@@ -87,6 +87,9 @@ impl SessionId {
     }
 }
 
+/// Maximum length of [`Hello::agent`].
+const AGENT_BYTES_MAX: usize = 64;
+
 /// The handshake message, sent first in both directions.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Hello {
@@ -96,7 +99,7 @@ pub(crate) struct Hello {
     pub(crate) role: Role,
     pub(crate) status: StatusMessage,
     /// Name and version of the software of the sender.
-    pub(crate) agent: List<u8, 64>,
+    pub(crate) agent: List<u8, AGENT_BYTES_MAX>,
     /// Proof that the sender belongs to a validator.
     pub(crate) proof: Option<PeerProof>,
     /// Proof that the receiver is a sentry of the sender's validator.
@@ -149,19 +152,26 @@ impl VoteKey {
     }
 }
 
+/// Maximum number of items in [`VotesetRequest::have`].
+const VOTE_KEYS_MAX: usize = 300;
+/// Maximum number of items in [`VotesetRequest::offered`].
+const OFFERED_ENVELOPES_MAX: usize = 32;
+/// Maximum number of items in [`Envelopes`].
+const RESPONSE_ENVELOPES_MAX: usize = 400;
+
 /// Requests the messages of a round that the sender lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct VotesetRequest {
     pub(crate) height: Height,
     pub(crate) round: Round,
     /// The messages that the sender has. Those beyond the limit are only sent to it again.
-    pub(crate) have: List<VoteKey, 300>,
+    pub(crate) have: List<VoteKey, VOTE_KEYS_MAX>,
     /// Envelopes that the receiver may lack.
-    pub(crate) offered: List<Vec<u8>, 32>,
+    pub(crate) offered: List<Vec<u8>, OFFERED_ENVELOPES_MAX>,
 }
 
 /// The response of [`RequestProtocol::Voteset`] and [`RequestProtocol::Repair`].
-pub(crate) type Envelopes<T = Vec<u8>> = List<T, 400>;
+pub(crate) type Envelopes<T = Vec<u8>> = List<T, RESPONSE_ENVELOPES_MAX>;
 
 /// The first bytes of a salted hash of a message.
 pub(crate) type ShortId = [u8; 4];

@@ -12,7 +12,8 @@ use palisade_protocol::units::{Height, Round};
 #[test]
 fn one_request_exchanges_votes_in_both_directions() {
     let mut nodes = cluster(2, TestTransport::Quic);
-    let [requester_vote, responder_vote] = [vote(1, 5, 3, b"block"), vote(2, 5, 3, b"block")];
+    let requester_vote = vote(1, 5, 3, b"block");
+    let responder_vote = vote(2, 5, 3, b"block");
     lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&requester_vote)]);
     lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&responder_vote)]);
     nodes[0].handle.exchange_votes(Height(5), Round(3)).unwrap();

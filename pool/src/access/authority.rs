@@ -163,6 +163,8 @@ impl PoolAuthority {
                 Problem::new(ErrorCode::KeyUnknown, format!("the pool has no worker {name}"));
             return Err(problem.hint("palisade pool list shows its workers."));
         }
+        // The broker's configuration is what revokes the worker, so it is saved even if the file
+        // below cannot be removed.
         self.save()?;
         let file = self.worker_file(name);
         match std::fs::remove_file(&file) {

@@ -24,6 +24,11 @@ const QUEUED_MESSAGES_MAX: usize = 512;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Without a problem, only one of this many checks probes. A lasting problem is logged as often.
 const CHECKS_PER_REFRESH: u32 = 30;
+/// Pauses before an attempt to reconnect: the first, those up to [`FAST_RECONNECTS_MAX`], and the rest.
+const FIRST_RECONNECT_DELAY: Duration = Duration::from_millis(10);
+const FAST_RECONNECT_DELAY: Duration = Duration::from_millis(200);
+const SLOW_RECONNECT_DELAY: Duration = Duration::from_secs(1);
+const FAST_RECONNECTS_MAX: usize = 10;
 
 /// The connection of the node or of a worker.
 ///
@@ -148,11 +153,11 @@ fn options(file: &Path, member: &PoolMember) -> ConnectOptions {
 }
 
 fn reconnect_delay(attempt: usize) -> Duration {
-    Duration::from_millis(match attempt {
-        0..=1 => 10,
-        2..=10 => 200,
-        _ => 1_000,
-    })
+    match attempt {
+        0..=1 => FIRST_RECONNECT_DELAY,
+        2..=FAST_RECONNECTS_MAX => FAST_RECONNECT_DELAY,
+        _ => SLOW_RECONNECT_DELAY,
+    }
 }
 
 /// Keeps the diagnosis current and logs it, until the connection is dropped.

@@ -211,6 +211,7 @@ impl Dispatch {
         if outcome == SeatOutcome::Missed {
             self.intents.push(Intent::LogMiss(job, claim.clone().map(|it| it.worker.name)));
         }
+        // A worker that got the seat only when it was urgent is not blamed for missing it.
         let claim = claim.filter(|claim| claim.had_time || outcome == SeatOutcome::Attested);
         if let Some(worker) = claim.and_then(|claim| self.roster.workers.get_mut(&claim.worker)) {
             worker.record.add(outcome, self.now);
@@ -218,6 +219,8 @@ impl Dispatch {
     }
 
     fn require(&mut self, Requirements { conformance, models, urgent }: Requirements) {
+        // The workers were admitted for another digest, so their runs must not be attested. Each is
+        // checked again at its next heartbeat.
         if self.conformance.replace(conformance).is_some_and(|old| old != conformance) {
             self.roster.workers.clear();
             self.seats.values_mut().for_each(|seat| seat.claims.clear());

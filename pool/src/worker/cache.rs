@@ -18,7 +18,8 @@ use tokio::sync::watch;
 const MODEL: &str = "model";
 const MANIFEST: &str = "manifest";
 const PART: &str = "part";
-/// The cache leaves a twentieth of its disk free, but no more than this.
+/// The cache leaves one in this many bytes of its disk free, up to [`RESERVE_BYTES_MAX`].
+const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 
 /// The length of each model's file, by its root.
@@ -78,7 +79,7 @@ impl ModelCache {
     pub(super) fn free_bytes(&self) -> Option<u64> {
         let disk = nix::sys::statvfs::statvfs(&self.dir).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
-        let reserve = RESERVE_BYTES_MAX.min(bytes(disk.blocks()) / 20);
+        let reserve = RESERVE_BYTES_MAX.min(bytes(disk.blocks()) / RESERVE_DIVISOR);
         Some(bytes(disk.blocks_available()).saturating_sub(reserve))
     }
 

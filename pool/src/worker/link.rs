@@ -34,6 +34,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);
 const PIECE_TIME: Duration = Duration::from_millis(400);
 /// A longer round trip is taken for congestion, which larger pieces would make worse.
 const LATENCY_MAX: Duration = Duration::from_millis(600);
+/// The most by which one round trip raises the estimate of the latency.
+const LATENCY_RISE_MAX: Duration = Duration::from_millis(5);
 const PIECE_BYTES_MIN: u32 = 4 << 10;
 const PIECE_BYTES_MAX: u32 = 256 << 10;
 /// Most outputs fit into this one message.
@@ -254,7 +256,7 @@ struct PieceSizer {
 impl PieceSizer {
     /// The estimate rises only slowly, because a longer round trip is usually caused by pieces.
     fn note_round_trip(&mut self, elapsed: Duration) {
-        self.latency = (self.latency + Duration::from_millis(5)).min(elapsed).min(LATENCY_MAX);
+        self.latency = (self.latency + LATENCY_RISE_MAX).min(elapsed).min(LATENCY_MAX);
     }
 
     /// Chooses the length that would have taken [`PIECE_TIME`], but at most four times the last one.

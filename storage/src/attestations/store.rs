@@ -82,6 +82,8 @@ impl AttestationStore {
         job: &JobId,
         started: Height,
     ) -> Result<Option<(StoredAttestation, bool)>, LogError> {
+        // The index has only durable records, but two requests that share a sync must get the same
+        // attestation.
         if let Some(attestation) = self.unsynced_jobs.get(job) {
             return Ok(Some((attestation.clone(), true)));
         }
@@ -119,6 +121,8 @@ impl AttestationStore {
             }
         }
         let age = Age { stored_at: now, started: attestation.started };
+        // The attestation's record is written last, so that a crash cannot leave it without its
+        // output.
         let mut chunks = output.chunks(CHUNK_BYTES);
         let last_chunk = chunks.next_back().unwrap_or_default().to_vec();
         let mut leading_chunks = Vec::new();
@@ -171,6 +175,8 @@ impl AttestationStore {
         let filled_for = |begun_at: TimeMs| Duration::from_millis(now.0.saturating_sub(begun_at.0));
         let limit = self.reader.retention() / SEGMENTS_PER_RETENTION;
         if active.is_some_and(|begun_at| filled_for(begun_at) >= limit) {
+            // Only closed segments can be deleted, and a validator with few jobs might never fill
+            // this one.
             self.log.rotate()?;
         }
         self.delete_oldest(oldest_open, |store, stored_at| store.reader.has_expired(stored_at, now))
@@ -207,10 +213,13 @@ impl AttestationStore {
         let mut deleted = Vec::new();
         while let Some(ordinal) = self.log.oldest_sealed() {
             let mut index = self.reader.index_mut();
+            // An open job keeps its attestation beyond the retention period: after a restart the
+            // validator must give the same answer, and reveal its trace.
             let is_needed = |age: Age| age.started >= oldest_open || !is_due(self, age.stored_at);
             if index.segments.get(&ordinal).is_some_and(|segment| is_needed(segment.age)) {
                 break;
             }
+            // The index goes first, so that it never leads a reader to a deleted file.
             index.segments.remove(&ordinal);
             drop(index);
             // The summary is missing if it could not be written.

@@ -98,6 +98,9 @@ impl AttestationThread {
                     if !self.store.has_space(&output, self.reserve_with(MARGIN_DIVISOR)) =>
                 {
                     tracing::warn!(job = %attestation.job, "storage.no_space_for_output");
+                    // An earlier attestation still holds. Without one the reply is `None` and the
+                    // seat is declined, because a validator must not attest an output that it
+                    // cannot serve.
                     (self.store.get(&attestation.job, attestation.started), reply)
                 }
                 AttestationRequest::Insert { attestation, output, reply } => (
@@ -115,6 +118,8 @@ impl AttestationThread {
                 }
             };
             match outcome.inspect_err(|error| self.report_fatal(error)) {
+                // A read waits for the sync as well, because it may have found an attestation of
+                // this group.
                 Ok(attestation) => replies.push(reply, attestation),
                 Err(error) => reply(Err(error.into())),
             }

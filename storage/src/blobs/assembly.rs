@@ -297,7 +297,9 @@ impl BlobStore {
         let layout = &self.0.layout;
         let &CheckedManifest { class, root, ref file, length } = manifest;
         let assembled = chunks.map(|chunks| self.join(file, chunks)).transpose()?.flatten();
-        if let (Some(chunks), None) = (chunks, &assembled) {
+        if assembled.is_none()
+            && let Some(chunks) = chunks
+        {
             return self.keep_intact(sender, manifest, chunks);
         }
         let (written, opened) = layout.temporary(bytes).map_err(io_error("write"))?;

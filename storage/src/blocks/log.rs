@@ -70,6 +70,7 @@ impl BlockLog {
         };
         if let Some(held) = held {
             let offered = block.id;
+            // A committed block is final, so another one for its height must never replace it.
             return if held == offered {
                 Ok(())
             } else {
@@ -92,6 +93,8 @@ impl BlockLog {
     /// When the write or the sync fails.
     pub fn sync(&mut self) -> Result<(), LogError> {
         self.log.sync()?;
+        // Indexed only after the sync, so that no reader sees a block that a power cut can still
+        // lose.
         let mut index = self.reader.index_mut();
         for (block, at) in self.pending.drain(..) {
             index.insert(block, at);

@@ -230,6 +230,8 @@ impl RecordLog {
         }
         let seq = self.next_seq;
         let at = RecordPosition { ordinal: self.active.ordinal, offset: self.offset() };
+        // With `durable`, recovery can tell damage to an acknowledged record from an interrupted
+        // write.
         let record = LogRecord { kind, seq, durable: self.durable_seq, payload };
         encode_record(&mut self.pending, &record);
         self.next_seq += 1;
@@ -321,6 +323,8 @@ impl RecordLog {
         let path = segment_path(&self.config.dir, ordinal);
         let outcome = self.fs.remove(&path);
         self.poison_on_error("remove the oldest segment in the directory of", outcome)?;
+        // Each deletion is durable before the next one, or a power cut could undo only the earlier
+        // and leave a gap in the sequence.
         let outcome = self.fs.sync_dir(&self.config.dir);
         self.poison_on_error("sync directory of", outcome)?;
         self.spans.remove(&ordinal);
@@ -381,6 +385,8 @@ impl RecordLog {
                 return Err(LogError::Io { action: "prepare", path, source });
             }
         }
+        // The header is written with the first records. Until then the segment is blank, and
+        // recovery skips it.
         self.pending = encode_segment_header(&self.config.identity, self.next_seq);
         let bytes = self.config.segment_bytes;
         let next = NextSegment::start(&self.fs, &self.config.dir, ordinal + 1, bytes);

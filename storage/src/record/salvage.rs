@@ -16,11 +16,14 @@ pub(crate) fn last_intact_records(
     for ordinal in names.iter().filter_map(|name| segment_ordinal(name)) {
         let path = segment_path(dir, ordinal);
         let bytes = fs.read(&path).map_err(io_error("read", &path))?;
+        // Segments are preallocated, and the zeroes at their end need not be searched.
         let written = bytes.iter().rposition(|byte| *byte != 0).unwrap_or_default();
         let mut offset = SEGMENT_HEADER_BYTES;
         while offset < written {
             let Some(record) = decode_record(&bytes, offset, config.identity.payload_bytes_max)
             else {
+                // The length of a damaged record cannot be trusted, so the next one may be at any
+                // offset.
                 offset += 1;
                 continue;
             };

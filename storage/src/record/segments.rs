@@ -60,6 +60,7 @@ pub(super) fn make_segment(
     ordinal: u32,
     bytes: u64,
 ) -> io::Result<Box<dyn FileHandle>> {
+    // The segment gets its name only when it is complete, so that a crash leaves no short one.
     let temp_path = dir.join(TEMP_NAME);
     match fs.remove(&temp_path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -132,6 +132,8 @@ impl<'a> StoppedSignState<'a> {
         let slots = slots.iter().map(|(_, slot)| slot.last_signed);
         let last = slots.chain(logged).chain(committed).reduce(LastSigned::max);
         let point = last.map_or_else(|| SignPoint::end_of(Height::ZERO), |last| last.point);
+        // The log is exported only if it has all of the watermark's height, up to the last
+        // signature. A part might lack the block on which the node is locked.
         let is_complete = point.height >= wal::complete_from(&records);
         let is_logged = is_complete && logged.is_some_and(|logged| logged.point == point);
         let entries = records.into_iter().map(|record| record.entry);
@@ -161,8 +163,11 @@ impl<'a> StoppedSignState<'a> {
         };
         self.check_identity(&slots)?;
         let (attestations_added, conflicts) = self.import_attestations(&import.attestations)?;
+        // Read before the import raises it, to tell which host has signed further.
         let own_point = self.export().map(|own| own.point).ok();
         let point = self.import_last_signed(&dir, &slots, import.point)?;
+        // This host keeps its own log if it has signed as far. The watermark is raised before the
+        // log is replaced, so that a crash in between can cost votes but never allows a second one.
         if !import.wal.is_empty() && own_point.is_none_or(|own| own < import.point) {
             let log = (self.identity.chain, SegmentSizes::default().wal);
             Wal::replace(&self.fs, &self.data.join(WAL), log, import.wal.iter())?;
@@ -185,6 +190,7 @@ impl<'a> StoppedSignState<'a> {
         for (job, attestation) in attestations {
             match stored.get(job, attestation.started)? {
                 Some(first) if first == *attestation => {}
+                // The stored attestation may have been sent already, so it is never replaced.
                 Some(_) => conflicts.push(*job),
                 None => {
                     stored.insert(attestation.clone(), &[], palisade_clock::steady_wall())?;

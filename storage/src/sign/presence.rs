@@ -28,8 +28,9 @@ impl PresenceRecord {
     /// `None` if the boot or a file cannot be identified; the node then always runs the check.
     pub(crate) fn of(lock: &HomeLock, sign_state: &SignState) -> Option<Self> {
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-        let [lock_id, slots_id] = [lock.path(), sign_state.path()].map(file_id);
-        let identity = format!("{} {} {}", boot.trim(), lock_id?, slots_id?);
+        let lock_id = file_id(lock.path())?;
+        let slots_id = file_id(sign_state.path())?;
+        let identity = format!("{} {lock_id} {slots_id}", boot.trim());
         Some(Self { path: lock.path().with_file_name(FILE), identity })
     }
 
@@ -38,6 +39,8 @@ impl PresenceRecord {
     pub(crate) fn age(&self, sign_state: &SignState) -> Option<Duration> {
         let text = fs::read_to_string(&self.path).ok()?;
         let number = |name| field(&text, name)?.parse::<u64>().ok();
+        // A sign-state with fewer writes than were recorded has been overwritten with an older
+        // copy.
         let is_same = field(&text, "identity")? == self.identity
             && number("sign_state_writes")? <= sign_state.writes_at_open();
         let recorded = Duration::from_millis(number("since_boot_ms")?);

@@ -100,6 +100,7 @@ pub fn init(
 ) -> Result<(), SignStateError> {
     let path = dir.join(SLOTS);
     match read_slots(fs, dir) {
+        // Replacing a valid slot could lower the watermark.
         Ok(_) => return Err(SignStateError::Exists { path }),
         Err(SignStateError::Missing { .. }) => {}
         Err(error) => return Err(error),
@@ -128,6 +129,7 @@ pub(super) fn write_new(fs: &dyn FileSystem, dir: &Path, slot: &SignSlot) -> io:
     file.sync_data()?;
     fs.rename(&unfinished, &dir.join(SLOTS))?;
     fs.sync_dir(dir)?;
+    // The directory itself may be new, and is lost in a power cut unless its parent is synced.
     dir.parent().map_or(Ok(()), |parent| fs.sync_dir(parent))
 }
 
@@ -150,7 +152,9 @@ pub(super) fn read_slots(
     for (index, bytes) in bytes.chunks(SLOT_BYTES).take(2).enumerate() {
         match SignSlot::decode(bytes) {
             Ok(slot) => slots.push((index, slot)),
+            // An interrupted write damages only its own slot, and its messages were not broadcast.
             Err(SlotError::Damaged) => {}
+            // A slot of a newer format may hold a higher watermark, so it must not be skipped.
             Err(newer) => return Err(newer.into()),
         }
     }
@@ -203,7 +207,10 @@ impl SignState {
         if wal_seq > wal_end {
             tracing::warn!(acknowledged = wal_seq, found = wal_end, "storage.wal_records_lost");
         }
+        // The log continues after `wal_end`. A higher number would report the same loss again.
         let wal_seq = wal_seq.min(wal_end);
+        // Any one source can lag: the newer slot may be damaged, and a crash may have come between
+        // the sync of the WAL and that of the slot.
         let known = slots.iter().map(|(_, slot)| slot.last_signed).chain(logged);
         let last_signed = known.reduce(LastSigned::max).unwrap_or(newest.last_signed);
         let file = fs.open(&path).map_err(|source| SignStateError::Io {
@@ -284,10 +291,13 @@ impl SignState {
     /// # Errors
     /// When writing fails; the sign-state is then unusable.
     pub fn store(&mut self, wal_seq: u64) -> Result<(), SignStateError> {
+        // After a failed sync the kernel may have dropped the page, so a later success proves
+        // nothing.
         if self.poisoned {
             return Err(SignStateError::Poisoned);
         }
         let seq = self.newest_slot_seq + 1;
+        // The newest slot is never overwritten, so that it survives a write that is interrupted.
         let index = 1 - self.newest_slot_index;
         let slot =
             SignSlot { identity: self.identity, seq, last_signed: self.last_signed, wal_seq };

@@ -107,6 +107,8 @@ fn restore_state(
 ) -> Result<State, Fatal> {
     let snapshot = state.height();
     set_old_state_aside(storage, *database)?;
+    // Set before the writes, so that after a failure the next attempt sets aside what this one has
+    // stored.
     *database = StateDatabase::Filled;
     store_leaves(storage, &state)?;
     let meta = database_rows::meta_of(&state);

@@ -165,7 +165,9 @@ impl ModelTurns {
     }
 
     fn end_turn(&mut self, root: &Digest, now: Duration) {
-        if let (Some(turn), Some(model)) = (self.turns.remove(root), self.pending.get_mut(root)) {
+        if let Some(turn) = self.turns.remove(root)
+            && let Some(model) = self.pending.get_mut(root)
+        {
             model.class = turn.next;
             model.due = now;
             if turn.next == DownloadClass::Unserved {
@@ -221,7 +223,8 @@ impl Fetcher {
                         turn.next = DownloadClass::New
                     }
                     (None, DownloadClass::New | DownloadClass::Unserved) => {
-                        (model.class, model.due) = (DownloadClass::New, due)
+                        model.class = DownloadClass::New;
+                        model.due = due;
                     }
                     _ => {}
                 }

@@ -31,7 +31,8 @@ fn confirmed(intents: &[Intent]) -> Option<FileClaim> {
 #[test]
 fn a_true_claim_is_reported_at_once_and_until_the_chain_shows_it() {
     for status in [HostStatus::Available, HostStatus::Unavailable(UnavailableReason::Drained)] {
-        let [first, second] = [claim(1, 1), claim(2, 2)];
+        let first = claim(1, 1);
+        let second = claim(2, 2);
         let mut jobs = JobsWorkflow::new();
         jobs.step(Input::Host(status));
         assert_eq!(jobs.step(awaiting(10, &[first, second])), [Intent::CheckClaim(first)]);

@@ -19,6 +19,13 @@ use palisade_protocol::units::Amount;
 
 use super::{POOL_BYTES_MAX, PoolEntry, PoolError, PoolKey, REPLACE_PERCENT, TxPool};
 
+/// Default of [`PoolLimits::paid`]: three quarters of the pool.
+const PAID_BYTES_MAX: usize = POOL_BYTES_MAX / 4 * 3;
+/// Default of [`PoolLimits::gapped`].
+const GAPPED_TXS_MAX: usize = 4_096;
+/// Gives a fee per byte 20 fractional bits, so that small fees do not all round to the same rank.
+const FEE_SCALE: u128 = 1 << 20;
+
 /// Size limits of the pool.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PoolLimits {
@@ -32,7 +39,7 @@ pub(super) struct PoolLimits {
 
 impl Default for PoolLimits {
     fn default() -> Self {
-        Self { all: POOL_BYTES_MAX, paid: POOL_BYTES_MAX / 4 * 3, gapped: 4_096 }
+        Self { all: POOL_BYTES_MAX, paid: PAID_BYTES_MAX, gapped: GAPPED_TXS_MAX }
     }
 }
 
@@ -61,7 +68,7 @@ pub(super) struct SessionTxs {
 impl PoolEntry {
     fn rank(&self) -> EvictionRank {
         let bytes = u128::try_from(self.bytes).unwrap_or(u128::MAX).max(1);
-        let fee = u128::from(self.fee.0).saturating_mul(1 << 20);
+        let fee = u128::from(self.fee.0).saturating_mul(FEE_SCALE);
         (fee.checked_div(bytes).unwrap_or(0), Reverse(self.arrival))
     }
 

@@ -41,6 +41,8 @@ impl Dispatch {
         heartbeat: WorkerHeartbeat,
     ) -> Result<NodeReply, WorkerRefusal> {
         let Some(required) = self.conformance else { return Ok(NodeReply::Busy) };
+        // An engine that computes other bits would have this validator attest wrong answers, and be
+        // slashed.
         if heartbeat.conformance != Some(required) {
             self.roster.workers.remove(worker);
             return Err(WorkerRefusal::NotConforming { required });
@@ -105,6 +107,7 @@ impl Dispatch {
                 Ok(self.models.is_stored(&root).then_some(root))
             }
             FileId::Input(job) | FileId::InputManifest(job) => match self.seats.get(&job) {
+                // Inputs are private, so a worker gets only those of its own seats.
                 Some(_) if !self.holds(worker, job) => Err(WorkerRefusal::NotHolder),
                 seat => Ok(seat.map(|seat| seat.order.spec.input_root())),
             },
@@ -142,7 +145,9 @@ impl Dispatch {
                 && (was_slow || claim.has_failed)
             {
                 worker.record.add(SeatOutcome::Missed, self.now);
-                worker.overtaken_at = was_slow.then_some(self.now).or(worker.overtaken_at);
+                if was_slow {
+                    worker.overtaken_at = Some(self.now);
+                }
             }
             claim.has_failed = true;
         }
@@ -175,7 +180,9 @@ impl Dispatch {
 
     fn fail(&mut self, worker: &WorkerId, job: JobId) {
         let claims = self.seats.get_mut(&job).into_iter().flat_map(|seat| &mut seat.claims);
-        claims.filter(|claim| claim.worker == *worker).for_each(|claim| claim.has_failed = true);
+        for claim in claims.filter(|claim| claim.worker == *worker) {
+            claim.has_failed = true;
+        }
         self.roster.release(worker, job);
         self.offer_or_decline(job);
     }

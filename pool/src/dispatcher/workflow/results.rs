@@ -47,6 +47,8 @@ impl ResultUploads {
         let ResultPart { job, answer, trace, times, offset, output: PrivateBytes(chunk) } = part;
         let key = (job, worker.clone());
         let size = u64::from(answer.output_bytes);
+        // Taken out, and put back only if it goes on, so that an invalid part frees the memory of
+        // its upload.
         let begun = self.0.remove(&key);
         let mut upload =
             begun.unwrap_or(ResultUpload { size, output: PrivateBytes(Vec::new()), grown_at: now });
@@ -60,6 +62,8 @@ impl ResultUploads {
         if !is_possible {
             return UploadProgress::Invalid;
         }
+        // A part at any other offset, such as a retry, is ignored. The reply says where to
+        // continue.
         if offset == count(upload.output.0.len()) {
             upload.output.0.extend(chunk);
             upload.grown_at = now;

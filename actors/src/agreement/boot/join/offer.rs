@@ -73,6 +73,8 @@ impl JoinTrust {
     fn verify_offer(&self, offer: SnapshotOffer) -> Result<CheckedOffer, OfferError> {
         let Self { genesis, checkpoint, .. } = self;
         let trusted = TrustedHeader::of_checkpoint(genesis, *checkpoint, &offer.checkpoint_block)?;
+        // Validators that have withdrawn their stake could sign another history from there at no
+        // cost (a long-range attack).
         if trusted.time_ms() < self.since {
             return Ok(CheckedOffer::OutdatedCheckpoint);
         }
