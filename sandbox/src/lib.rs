@@ -4,6 +4,24 @@
 //! [`Profile`] determines whether it may also fork and use a temporary directory. A [`Slot`] runs
 //! one job at a time, and a [`RunOutcome`] describes how the job ended.
 //!
+//! ```no_run
+//! use palisade_sandbox::{CancelToken, Profile, Program, RunSpec, Sandbox, SandboxConfig, Slot};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let mut config = SandboxConfig::new("/var/lib/example/sandbox");
+//! // A binary that handles `LAUNCHER_MODE` and `PROBE_MODE`. The default is the current one.
+//! config.launcher = "/usr/bin/palisade".into();
+//! let (sandbox, _self_test) = Sandbox::open(config)?;
+//! let mut slot = Slot::spawn(sandbox.slot(0)?)?;
+//!
+//! let program = Program::open("/usr/bin/busybox".as_ref())?;
+//! let spec = RunSpec::new(program, Profile::Native, &["echo", "hello"]);
+//! let report = slot.run(spec, &CancelToken::new()?)?;
+//! println!("{}: {}", report.outcome, String::from_utf8_lossy(&report.stdout));
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! Three independent layers confine the program: seven new namespaces with an empty root directory,
 //! a Landlock ruleset, and a seccomp filter. Any two of them prevent access to files, network and
 //! processes of the host.

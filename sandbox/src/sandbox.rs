@@ -21,6 +21,9 @@ use crate::seccomp;
 use crate::supervisor::slot::{Slot, SlotConfig};
 use crate::sys;
 
+/// The default of [`SandboxConfig::uid_base`], far above the ids of ordinary accounts.
+const UID_BASE_DEFAULT: u32 = 210_000;
+
 /// Settings of the sandbox on one host.
 #[derive(Debug, Clone)]
 pub struct SandboxConfig {
@@ -45,7 +48,7 @@ impl SandboxConfig {
         SandboxConfig {
             work_dir: work_dir.into(),
             launcher: PathBuf::from("/proc/self/exe"),
-            uid_base: 210_000,
+            uid_base: UID_BASE_DEFAULT,
             allow_degraded: Vec::new(),
             layers: Layers::ALL,
         }
@@ -87,6 +90,7 @@ impl Sandbox {
     /// # Errors
     /// When the configuration does not allow the tier of this host, or an attack was not blocked.
     pub fn self_test(&mut self) -> Result<SelfTest, SandboxError> {
+        // Every early return below must leave the sandbox closed, even after an earlier success.
         self.self_test_passed = false;
         if self.check_tier().is_err() {
             // The error should name everything that is missing, including namespaces.
@@ -97,6 +101,7 @@ impl Sandbox {
         let mut trial = selftest::run_trial(&mut slot)?;
         // The tier can be lowered only once, so a second failure is an error.
         while let RunOutcome::SetupFailed { stage, errno } = trial.outcome {
+            // The next slot has the same index, and with version 2 the same control group.
             drop(slot);
             self.lower_tier((stage, errno))?;
             slot = Slot::spawn(self.slot_config(0))?;
@@ -185,6 +190,7 @@ impl Sandbox {
 /// Returns `uid` if a launcher can switch to that user, which requires that this process runs as
 /// root and that its user namespace maps `uid`. With `None`, the launcher keeps the current user.
 fn launcher_uid(uid: u32) -> Option<u32> {
+    // An unreadable map counts as one without this user.
     let maps = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     (sys::effective_uid() == 0 && is_mapped(&maps, uid)).then_some(uid)
 }

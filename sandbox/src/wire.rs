@@ -171,6 +171,7 @@ impl From<nix::Error> for WireError {
 }
 
 fn config() -> impl bincode::config::Config {
+    // Without the limit, a length inside a message could make the decoder allocate any amount.
     bincode::config::standard().with_limit::<MESSAGE_BYTES_MAX>()
 }
 
@@ -212,6 +213,7 @@ pub(crate) fn send<M: Encode>(
     let control: &[ControlMessage<'_>] = if raw.is_empty() { &[] } else { &rights };
     let slices = [IoSlice::new(&bytes)];
     loop {
+        // With `MSG_NOSIGNAL`, a peer that has died is an error and not a SIGPIPE.
         match sendmsg::<()>(socket.as_raw_fd(), &slices, control, MsgFlags::MSG_NOSIGNAL, None) {
             Ok(_) => return Ok(()),
             Err(nix::Error::EINTR) => continue,
@@ -240,10 +242,13 @@ pub(crate) fn receive_bytes(
 ) -> Result<(usize, Vec<OwnedFd>), WireError> {
     let mut control = nix::cmsg_space!([i32; MESSAGE_FDS_MAX]);
     let mut slices = [IoSliceMut::new(buffer)];
+    // No program that this process executes may inherit a received descriptor.
     let flags = flags | MsgFlags::MSG_CMSG_CLOEXEC;
     loop {
         match recvmsg::<()>(socket.as_raw_fd(), &mut slices, Some(&mut control), flags) {
             Ok(message) => {
+                // Descriptors get an owner before the message is judged, so that a refusal closes
+                // them.
                 let mut fds = Vec::new();
                 for entry in message.cmsgs()? {
                     if let ControlMessageOwned::ScmRights(raw) = entry {
@@ -253,6 +258,7 @@ pub(crate) fn receive_bytes(
                 if message.flags.intersects(MsgFlags::MSG_TRUNC | MsgFlags::MSG_CTRUNC) {
                     return Err(WireError::Invalid("message too long"));
                 }
+                // No message is empty, so this is the end of file.
                 if message.bytes == 0 {
                     return Err(WireError::Closed);
                 }

@@ -32,6 +32,7 @@ impl Automaton {
     #[must_use]
     #[inline]
     pub fn after_byte(&self, state: AutomatonState, byte: u8) -> Option<AutomatonState> {
+        // A token's own bytes must not pass for the mark, the end or a control token.
         self.dfa.step(state.0, byte).filter(|_| byte < MARK).map(AutomatonState)
     }
 

@@ -8,8 +8,11 @@ use crate::error::{ConstraintError, Result};
 
 /// A step is a few machine instructions, such as one lookup in a table.
 const STEPS_MAX: usize = 100_000_000;
+/// The most counted memory of one constraint, whatever its request allows.
 const MEMORY_BYTES_MAX: usize = 48 << 20;
+/// The fuel for a step. Like the counts in [`crate::prices`], it is an estimate.
 const STEP_FUEL: usize = 8;
+/// The fuel for allocating and writing a counted byte.
 const BYTE_FUEL: usize = 4;
 const _: () =
     assert!((STEPS_MAX * STEP_FUEL + MEMORY_BYTES_MAX * BYTE_FUEL) as u64 <= FORMAT_FUEL_MAX);
@@ -60,6 +63,7 @@ impl ConstraintBudget {
     }
 
     fn add(&self, count: &Cell<usize>, more: usize, max: usize, unit: &'static str) -> Result<()> {
+        // The fixed limit comes first, so that the counts stay far from an overflow.
         at_most(count.get().saturating_add(more), max, unit)?;
         count.set(count.get() + more);
         if self.fuel_used() > self.fuel_limit || self.bytes_used() > self.memory_limit {

@@ -9,6 +9,7 @@ use crate::dfa::Dfa;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::{Count, Nfa, NodeId};
 use crate::pattern::{Encoding, Pattern, any_character};
+use crate::prices;
 use crate::schema;
 
 const JSON_BYTES_MAX: usize = 128 << 10;
@@ -115,7 +116,7 @@ impl Constraint {
     /// If the constraint is not supported, allows nothing, or exceeds the budget.
     pub fn compile(&self, budget: &ConstraintBudget) -> Result<Automaton> {
         let bytes = serde_json::to_vec(self).expect("all keys are strings").len();
-        budget.work(8 * bytes)?;
+        budget.work(prices::JSON_BYTE_STEPS * bytes)?;
         at_most(bytes, JSON_BYTES_MAX, "bytes of JSON")?;
         let mut nfa = Nfa::new(budget);
         let accept = nfa.accept()?;

@@ -5,6 +5,7 @@ use indexmap::IndexSet;
 use crate::budget::{ConstraintBudget, at_most};
 use crate::error::Result;
 use crate::nfa::{Edge, Nfa, NfaNode, NodeId};
+use crate::prices;
 
 const STATES_MAX: usize = 1 << 15;
 
@@ -78,7 +79,7 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<DfaState>> {
         let mut leaving = Vec::new();
         let mut accepts = 0;
         while let Some(node) = pending.pop() {
-            nfa.budget.work(8)?;
+            nfa.budget.work(prices::CLOSURE_NODE_STEPS)?;
             if std::mem::replace(&mut visited_by[node], states.len()) == states.len() {
                 continue;
             }
@@ -86,24 +87,34 @@ fn determinize(nfa: &Nfa, starts: &[NodeId]) -> Result<Vec<DfaState>> {
                 NfaNode::Edge(edge) => leaving.push(*edge),
                 NfaNode::Fork(targets) => pending.extend(targets),
                 NfaNode::Accept => accepts += 1,
-                NfaNode::Reject => (pending, leaving, accepts) = Default::default(),
+                // One rejecting path overrules all others, so this state accepts nothing and leads nowhere.
+                NfaNode::Reject => {
+                    pending.clear();
+                    leaving.clear();
+                    accepts = 0;
+                }
             }
         }
-        nfa.budget.work(256 + 8 * leaving.len())?;
+        nfa.budget.work(prices::STATE_STEPS + prices::STATE_EDGE_STEPS * leaving.len())?;
         leaving.sort_unstable_by_key(|edge| edge.next);
         let mut edges = Vec::new();
         for (first, last) in byte_ranges(&leaving) {
-            nfa.budget.work(16 + 2 * leaving.len())?;
+            nfa.budget.work(prices::RANGE_STEPS + prices::RANGE_EDGE_STEPS * leaving.len())?;
             subset.clear();
             for edge in &leaving {
                 if edge.first <= first && first <= edge.last && subset.last() != Some(&edge.next) {
                     subset.push(edge.next);
                 }
             }
+            // Each start needs a node of its own to stay alive, so a smaller subset can never
+            // accept.
             if subset.len() >= starts.len() {
-                nfa.budget.work(32 + 2 * subset.len())?;
+                nfa.budget.work(prices::SUBSET_STEPS + prices::SUBSET_NODE_STEPS * subset.len())?;
                 let known = subsets.get_index_of(&subset);
-                nfa.budget.allocate(known.map_or(256 + 8 * subset.len(), |_| 64))?;
+                nfa.budget.allocate(match known {
+                    Some(_) => prices::DFA_EDGE_BYTES,
+                    None => prices::NEW_SUBSET_BYTES + prices::SUBSET_NODE_BYTES * subset.len(),
+                })?;
                 let next = known.unwrap_or_else(|| subsets.insert_full(subset.clone()).0);
                 edges.push(Edge { first, last, next });
             }
@@ -188,7 +199,9 @@ fn equivalent_states(states: &[DfaState], budget: &ConstraintBudget) -> Result<V
         is_splitter[splitter] = false;
         let mut sources = Vec::new();
         for state in &partition.blocks[splitter] {
-            budget.work(16 + 16 * incoming[*state].len())?;
+            budget.work(
+                prices::SPLITTER_STATE_STEPS + prices::INCOMING_EDGE_STEPS * incoming[*state].len(),
+            )?;
             for (source, edge) in &incoming[*state] {
                 if bytes_into[*source] == (0, 0) {
                     sources.push(*source);
@@ -196,7 +209,7 @@ fn equivalent_states(states: &[DfaState], budget: &ConstraintBudget) -> Result<V
                 add_bytes(&mut bytes_into[*source], edge);
             }
         }
-        budget.work(64 + 64 * sources.len())?;
+        budget.work(prices::SPLIT_STEPS + prices::SPLIT_SOURCE_STEPS * sources.len())?;
         let key =
             |source: usize| (partition.block_of[source], std::mem::take(&mut bytes_into[source]));
         let mut sources: Vec<_> = sources.iter().copied().map(key).zip(&sources).collect();

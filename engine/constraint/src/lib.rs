@@ -1,6 +1,19 @@
 //! Turns a JSON schema, a list of choices or a regular expression into an automaton over bytes, which
 //! validators apply while a model generates.
 //!
+//! ```
+//! use palisade_constraint::{AutomatonState, Constraint, ConstraintBudget};
+//!
+//! let choices = Constraint::Choices(vec!["yes".to_owned(), "no".to_owned()]);
+//! let automaton = choices.compile(&ConstraintBudget::default()).unwrap();
+//!
+//! let start = AutomatonState::default();
+//! assert_eq!(automaton.after_byte(start, b'm'), None);
+//! let after_y = automaton.after_byte(start, b'y').unwrap();
+//! assert_eq!(Vec::from_iter(automaton.forced(after_y)), b"es");
+//! assert!(!automaton.can_end(after_y));
+//! ```
+//!
 //! ```text
 //! Constraint ──► NFA ──► minimal DFA
 //! ```
@@ -18,6 +31,7 @@ mod dfa;
 mod error;
 mod nfa;
 mod pattern;
+mod prices;
 mod schema;
 #[cfg(test)]
 mod testing;

@@ -10,6 +10,7 @@ use indexmap::IndexSet;
 use crate::budget::ConstraintBudget;
 use crate::dfa::Dfa;
 use crate::error::Result;
+use crate::prices;
 
 pub(crate) type NodeId = usize;
 
@@ -83,12 +84,12 @@ impl<'a> Nfa<'a> {
     }
 
     pub(crate) fn fork(&mut self, targets: Vec<NodeId>) -> Result<NodeId> {
-        self.budget.allocate(8 * targets.len())?;
+        self.budget.allocate(prices::FORK_TARGET_BYTES * targets.len())?;
         self.add(NfaNode::Fork(targets))
     }
 
     pub(crate) fn range(&mut self, first: u8, last: u8, next: NodeId) -> Result<NodeId> {
-        self.budget.work(16)?;
+        self.budget.work(prices::EDGE_LOOKUP_STEPS)?;
         let edge = Edge { first, last, next };
         if let Some(known) = self.edges.get(&edge) {
             return Ok(*known);
@@ -104,7 +105,7 @@ impl<'a> Nfa<'a> {
 
     /// A literal that is listed in [`Self::options`].
     pub(crate) fn option(&mut self, text: &str, next: NodeId) -> Result<NodeId> {
-        self.budget.allocate(64 + text.len())?;
+        self.budget.allocate(prices::OPTION_BYTES + text.len())?;
         self.options.insert(text.to_owned());
         self.literal(text, next)
     }
@@ -168,7 +169,7 @@ impl<'a> Nfa<'a> {
     }
 
     fn add(&mut self, node: NfaNode) -> Result<NodeId> {
-        self.budget.allocate(112)?;
+        self.budget.allocate(prices::NODE_BYTES)?;
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)
     }

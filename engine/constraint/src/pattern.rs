@@ -13,6 +13,7 @@ use self::class::{Class, characters};
 use crate::budget::ConstraintBudget;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::{Count, Nfa, NodeId};
+use crate::prices;
 
 const NESTING_MAX: u32 = 48;
 
@@ -65,7 +66,7 @@ impl Pattern {
     }
 
     pub(crate) fn write(&self, nfa: &mut Nfa, encoding: Encoding, next: NodeId) -> Result<NodeId> {
-        nfa.budget.work(8)?;
+        nfa.budget.work(prices::PATTERN_PART_STEPS)?;
         match self {
             Self::Character(class) => write_character(nfa, class.clone(), encoding, next),
             Self::Sequence(parts) => {
@@ -79,7 +80,7 @@ impl Pattern {
     }
 
     fn parse(source: &str, side: Side, budget: &ConstraintBudget) -> Result<Self> {
-        budget.allocate(512 * source.len())?;
+        budget.allocate(prices::PATTERN_BYTE_MEMORY * source.len())?;
         // Each member of a class is merged with all earlier ones.
         budget.work(source.len().saturating_pow(2))?;
         let parsed = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(source);

@@ -8,6 +8,7 @@ use indexmap::IndexSet;
 use crate::automaton::{Automaton, AutomatonState, END, MARK};
 use crate::budget::ConstraintBudget;
 use crate::error::Result;
+use crate::prices;
 
 /// A place counts as open if it allows more values than this that the constraint does not spell out.
 /// So a rating from 1 to 10 is a choice, and a year is not.
@@ -112,7 +113,7 @@ impl Automaton {
             text.iter().try_fold(state, |state, byte| self.after_byte(state, *byte))
         };
         let Some(content) = value.strip_prefix('"') else {
-            budget.work(64)?;
+            budget.work(prices::FREEDOM_TEST_STEPS)?;
             let is_whole = |text: &[u8]| {
                 let ends = |state| {
                     self.can_end(state)
@@ -131,7 +132,7 @@ impl Automaton {
         let mut state = self.after_byte(state, b'"');
         let mut is_escaped = false;
         for character in content.chars() {
-            budget.work(64)?;
+            budget.work(prices::FREEDOM_TEST_STEPS)?;
             let Some(here) = state else { return Ok(false) };
             let mut letters = (b'0'..=b'z').filter(u8::is_ascii_alphanumeric);
             if !is_escaped && !letters.all(|byte| self.after_byte(here, byte).is_some()) {
@@ -151,7 +152,7 @@ impl Automaton {
         brackets: &str,
         budget: &ConstraintBudget,
     ) -> Result<bool> {
-        budget.work(64)?;
+        budget.work(prices::FREEDOM_TEST_STEPS)?;
         let mut bytes = brackets.bytes();
         let inside = bytes.next().and_then(|open| self.after_byte(state, open));
         Ok(inside.and_then(|inside| self.forced(inside).next()) == bytes.next())
@@ -193,7 +194,7 @@ impl Automaton {
             let mut is_complete = false;
             for edge in &self.dfa.states[state].edges {
                 for byte in edge.first..=edge.last {
-                    budget.work(8)?;
+                    budget.work(prices::SEARCH_BYTE_STEPS)?;
                     match kind.next(&value, byte) {
                         Continuation::Continues => {
                             pending.push((edge.next, value.len(), Some(byte)))
@@ -210,7 +211,9 @@ impl Automaton {
                 }
             }
             if is_complete {
-                budget.allocate(192 + 3 * value.len())?;
+                budget.allocate(
+                    prices::FOUND_VALUE_BYTES + prices::FOUND_VALUE_BYTE_MEMORY * value.len(),
+                )?;
                 let text = kind.shortest(&String::from_utf8_lossy(&value)).to_owned();
                 let is_listed = self.options.contains(&text);
                 unlisted += usize::from(values.insert(text) && !is_listed);

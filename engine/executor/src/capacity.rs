@@ -58,6 +58,7 @@ impl Capacity {
         if fits(u64::MAX) {
             return u64::MAX;
         }
+        // A binary search, which sets each bit from the highest on if the result still fits.
         let steps = (MIB.ilog2()..=MODEL_BYTES_MAX.ilog2()).rev().map(|bit| 1_u64 << bit);
         steps.fold(0, |longest, step| if fits(longest + step) { longest + step } else { longest })
     }

@@ -127,7 +127,10 @@ impl Executor {
                 (TaskId::Run(*job), end.result.as_ref().err())
             }
         };
-        if self.reservations.as_mut().is_some_and(|memory| memory.ended(task, failure.copied())) {
+        // The scheduler is not told of a task that is repeated, which for it is still running.
+        if let Some(reservations) = &mut self.reservations
+            && reservations.ended(task, failure.copied())
+        {
             tracing::info!(?task, "repeated_with_more_memory");
             self.start_waiting_tasks();
             return Vec::new();
@@ -172,6 +175,7 @@ impl Executor {
         let mut killed_while_waiting = None;
         for intent in self.workflow.step(input) {
             match intent {
+                // A model's need for memory is known only after it has been loaded.
                 Intent::Load(model) => self.request(TaskId::Load(model), u64::MAX),
                 Intent::Unload(model) => {
                     self.models.remove(&model);
@@ -180,17 +184,16 @@ impl Executor {
                 Intent::Start(order, attempt) => {
                     let job = order.job;
                     let needed_bytes = self.needed_bytes(&order);
-                    progress
-                        .extend((attempt == RunAttempt::Full).then_some(RunProgress::Started(job)));
+                    if attempt == RunAttempt::Full {
+                        progress.push(RunProgress::Started(job));
+                    }
                     self.runs.insert(job, (order, attempt));
                     self.request(TaskId::Run(job), needed_bytes);
                 }
                 Intent::Kill(job) => {
                     self.slots.stop(&job);
-                    if self
-                        .reservations
-                        .as_mut()
-                        .is_some_and(|memory| memory.cancel(TaskId::Run(job)))
+                    if let Some(reservations) = &mut self.reservations
+                        && reservations.cancel(TaskId::Run(job))
                     {
                         killed_while_waiting = Some(job);
                     }
@@ -202,6 +205,8 @@ impl Executor {
                 }
             }
         }
+        // This run has never reached a slot, so no thread will report the end that the scheduler
+        // waits for.
         if let Some(job) = killed_while_waiting {
             let end = Box::new(RunEnd::declined(DeclineReason::Unavailable, "cancelled"));
             progress.extend(self.task_ended(TaskEnd::Run { job, end }));
@@ -246,6 +251,7 @@ impl Executor {
             TaskId::Run(job) => {
                 let Some((order, attempt)) = self.runs.get(&job).cloned() else { return };
                 let model = self.models.get(&ModelKey::of(&order.spec)).cloned();
+                // A trial runs beside the slots, whose runs may have all cores.
                 let threads = match attempt {
                     RunAttempt::Trial => 1,
                     RunAttempt::Full => self.capacity.threads(order.lane, self.slots.threads()),
@@ -280,7 +286,9 @@ impl Executor {
             .with_label_values(&[if end.is_ok() { "loaded" } else { "failed" }])
             .inc();
         let bytes = end.as_ref().map(SharedFile::bytes).map_err(|reason| *reason);
-        self.models.extend(end.map(|loaded| (model, loaded)));
+        if let Ok(loaded) = end {
+            self.models.insert(model, loaded);
+        }
         self.update_models();
         bytes
     }

@@ -19,6 +19,25 @@
 //! | `executor` | performs the scheduler's decisions on the slots |
 //! | `backend` | the interface between a node and its executors, on its own host or on workers |
 //!
+//! The scheduler performs nothing itself. It answers each input with what its owner must do:
+//!
+//! ```
+//! use palisade_executor::workflow::{Input, Intent, Scheduler};
+//! use palisade_executor::{ModelKey, ModelUse};
+//! use palisade_protocol::digest::sha256;
+//! use palisade_protocol::engine::ENGINE_ONNX;
+//! use palisade_protocol::params::Lane;
+//!
+//! let slots = 2;
+//! let mut scheduler = Scheduler::new(slots);
+//! let model = ModelKey { engine: ENGINE_ONNX, root: sha256(b"a manifest") };
+//! let usage = ModelUse { model, file_bytes: 1 << 20, lane: Lane::Short, model_memory: 64 << 20 };
+//! assert_eq!(scheduler.step(Input::Preload(usage)), [Intent::Load(model)]);
+//!
+//! scheduler.step(Input::LoadEnded { model, end: Ok(1 << 20) });
+//! assert!(!scheduler.is_loading());
+//! ```
+//!
 //! This crate knows nothing of actors, the network or the node's storage.
 #![forbid(unsafe_code)]
 

@@ -22,6 +22,10 @@ const GRAPH_BYTES_MAX: u64 = 2 << 30;
 const FUEL_PER_INPUT_BYTE: u64 = 4;
 /// Processor time of a trial. A small model takes a few milliseconds, most of them to start.
 const TRIAL_MS: u64 = 10;
+/// Nanoseconds in a millisecond.
+const NS_PER_MS: u64 = 1_000_000;
+/// A suggested fuel limit also suffices on a host that takes this many times as long.
+const SLOWER_HOST_FACTOR: u64 = 2;
 
 /// The processor time that this host took for some fuel.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +56,8 @@ pub(crate) fn of_run(spec: &JobSpec, attempt: RunAttempt, model_bytes: u64) -> L
     let nanoseconds = spec.fuel_limit.0.saturating_add(input).saturating_mul(RUN_NS_PER_FUEL);
     let cpu_ms = match attempt {
         RunAttempt::Trial => TRIAL_MS,
-        RunAttempt::Full => nanoseconds.div_ceil(1_000_000).max(RUN_MS_MIN),
+        // Rounded up, because a run that is stopped at this limit costs its client the price.
+        RunAttempt::Full => nanoseconds.div_ceil(NS_PER_MS).max(RUN_MS_MIN),
     };
     limits(cpu_ms, spec.params.mem_bytes.saturating_add(graph_memory(model_bytes)))
 }
@@ -62,17 +67,18 @@ pub(crate) fn of_run(spec: &JobSpec, attempt: RunAttempt, model_bytes: u64) -> L
 #[must_use]
 pub fn fuel_limit_for(cpu: Duration, input_bytes: u64) -> Fuel {
     let nanoseconds = u64::try_from(cpu.as_nanos()).unwrap_or(u64::MAX);
-    if nanoseconds <= RUN_MS_MIN * 1_000_000 {
+    if nanoseconds <= RUN_MS_MIN * NS_PER_MS {
         return Fuel(0);
     }
-    let fuel = nanoseconds / RUN_NS_PER_FUEL * 2;
+    let fuel = nanoseconds / RUN_NS_PER_FUEL * SLOWER_HOST_FACTOR;
+    // `of_run` adds the time for the input by itself.
     Fuel(fuel.saturating_sub(input_bytes.saturating_mul(FUEL_PER_INPUT_BYTE)))
 }
 
 /// Limits of the loader of a file of this length, and the most bytes that it may write.
 #[must_use]
 pub fn load_limits(file_bytes: u64) -> (Limits, u64) {
-    let cpu_ms = load_work(file_bytes).0.saturating_mul(RUN_NS_PER_FUEL) / 1_000_000;
+    let cpu_ms = load_work(file_bytes).0.saturating_mul(RUN_NS_PER_FUEL) / NS_PER_MS;
     let loaded = loaded_bytes_max(file_bytes);
     // An image also holds padding and the nodes, which the engine does not count.
     (limits(cpu_ms, loaded.saturating_add(graph_memory(loaded))), 2 * loaded)

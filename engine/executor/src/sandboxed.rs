@@ -40,6 +40,7 @@ pub const RUNNER_MODE: &str = "__runner";
 pub const SLOTS_MIN: u16 = 2;
 /// Wall-clock limit of the conformance vectors, which take a fraction of a second.
 const VECTORS_WALL_MS: u64 = 60_000;
+/// How often a host is measured before it counts as too slow.
 const SPEED_ATTEMPTS: u32 = 3;
 
 /// How runners are started.
@@ -96,9 +97,14 @@ impl Runner {
             })?;
             Ok(Speed { cpu: run.usage.cpu, fuel })
         };
-        (1..SPEED_ATTEMPTS).try_fold(measure()?, |speed: Speed, _| {
-            if speed.is_enough() { Ok(speed) } else { measure() }
-        })
+        let mut speed = measure()?;
+        for _ in 1..SPEED_ATTEMPTS {
+            if speed.is_enough() {
+                break;
+            }
+            speed = measure()?;
+        }
+        Ok(speed)
     }
 
     fn self_test(
@@ -117,6 +123,7 @@ impl Runner {
         let ended = || format!("the engine's self-test ended as {:?}", run.outcome);
         match decline_reason(&run, cpu_ms) {
             None => Ok(run),
+            // The vectors are this release's own, so a crash on them is a fault of the engine.
             Some(DeclineReason::Crashed) => Err(VectorsFailed::Engine(ended())),
             Some(_) => Err(VectorsFailed::Sandbox(ended())),
         }
@@ -263,6 +270,7 @@ impl RunSlot for SandboxSlot {
         };
         let (limits, bytes_max) = run_limits::load_limits(model.file.size);
         let limits = run_limits::within(limits, Allowance { threads: 1, memory_bytes: free_bytes });
+        // The output stays in memory as the loaded model, so it must fit too.
         let bytes_max = bytes_max.min(free_bytes);
         let spec = self.runner.spec(LOADER_MODE, engine, &encode(&LoadRequest::of(model)));
         let cpu_ms = limits.cpu_ms;
@@ -270,6 +278,8 @@ impl RunSlot for SandboxSlot {
         let (load, loaded) =
             self.slot.convert(spec, file, bytes_max, cancel).map_err(|error| refused(&error))?;
         self.renew_after_crash(&load.outcome);
+        // This is how a loader ends if the file does not match its hash. The caller checks whether
+        // this copy is damaged.
         if load.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) {
             return Err(DeclineReason::ModelMissing);
         }
@@ -284,19 +294,24 @@ impl RunSlot for SandboxSlot {
     }
 
     fn run(&mut self, work: &SeatWork, cancel: &CancelToken) -> RunEnd {
+        // An engine that computes other bits would get its validator slashed, so no job runs before
+        // the first check has ended, or after a failed one.
         if let Some(reason) = self.status.wait_for_first_check().decline_reason() {
             return RunEnd::declined(reason, "setup_failed");
         }
         let _task = self.status.begin_task();
-        let ended = self.spec(work).map(|spec| (spec.limits.cpu_ms, self.slot.run(spec, cancel)));
-        let (cpu_ms, run) = match ended {
-            Ok((cpu_ms, Ok(run))) => (cpu_ms, run),
-            Ok((_, Err(error))) => {
-                tracing::warn!(%error, "run_refused");
-                return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
-            }
+        let spec = match self.spec(work) {
+            Ok(spec) => spec,
             Err(error) => {
                 tracing::warn!(%error, "run_inputs_failed");
+                return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
+            }
+        };
+        let cpu_ms = spec.limits.cpu_ms;
+        let run = match self.slot.run(spec, cancel) {
+            Ok(run) => run,
+            Err(error) => {
+                tracing::warn!(%error, "run_refused");
                 return RunEnd::declined(DeclineReason::Unavailable, "setup_failed");
             }
         };

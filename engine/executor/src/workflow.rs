@@ -178,9 +178,11 @@ impl Scheduler {
             self.pass_waiting_jobs(queue_key);
             self.start(queue_key, RunAttempt::Full);
         }
+        // After the full attempts, so that a job that finds a free slot is not tried first.
         if let Some(queue_key) = self.next_trial() {
             self.start(queue_key, RunAttempt::Trial);
         }
+        // Last, because the runs that have just started decide which models must stay.
         self.load_and_unload();
         mem::take(&mut self.intents)
     }
@@ -207,6 +209,7 @@ impl Scheduler {
 
     fn preload(&mut self, ModelUse { model, file_bytes, lane, model_memory }: ModelUse) {
         let unused = LaneModels { memory: model_memory, ..LaneModels::default() };
+        // A lane that has seen an order keeps that order's limit.
         self.lanes.entry(lane).or_insert(unused);
         if self.is_loading() || self.has(&model) || self.would_evict(lane, model, file_bytes) {
             return;
@@ -218,6 +221,7 @@ impl Scheduler {
     }
 
     fn enqueue(&mut self, order: Box<RunOrder>, last_attempt: RunAttempt) {
+        // Nothing would ever start the job, so it is declined at once.
         if self.slots == 0 {
             let end = Err(DeclineReason::Unavailable);
             return self.intents.push(Intent::Report { job: order.job, end });
@@ -240,8 +244,10 @@ impl Scheduler {
     }
 
     fn stop(&mut self, job: JobId) {
+        // A queued job has no process, so it can simply be forgotten.
         self.queued.retain(|(_, _, queued), _| *queued != job);
         if let Some(run) = self.running.get_mut(&job).filter(|run| !run.is_killed) {
+            // It stays in `running`, because its process occupies the slot until it has ended.
             run.is_killed = true;
             self.intents.push(Intent::Kill(job));
         }
@@ -254,20 +260,24 @@ impl Scheduler {
         match end {
             Ok(bytes) => {
                 self.loaded.insert(model, bytes);
-                let waiting = self.queued.values_mut().filter(|job| job.model == model);
-                waiting.for_each(|job| job.size.loaded_bytes = bytes);
+                for job in self.queued.values_mut().filter(|job| job.model == model) {
+                    job.size.loaded_bytes = bytes;
+                }
             }
             Err(reason) => {
-                let waiting = self.queued.extract_if(.., |_, job| job.model == model);
-                let declines =
-                    waiting.map(|((_, _, job), _)| Intent::Report { job, end: Err(reason) });
-                self.intents.extend(declines);
+                // Jobs that stayed in the queue would have the same load repeated without end.
+                for ((_, _, job), _) in self.queued.extract_if(.., |_, job| job.model == model) {
+                    self.intents.push(Intent::Report { job, end: Err(reason) });
+                }
             }
         }
     }
 
     fn run_ended(&mut self, job: JobId, end: Result<Box<SeatResult>, DeclineReason>) {
+        // Nobody waits for the end of a run that was stopped.
         let Some(run) = self.running.remove(&job).filter(|run| !run.is_killed) else { return };
+        // A trial's few milliseconds say nothing about the job's own limit. Reporting `CpuLimit`
+        // would make its client pay without a result.
         if run.attempt != run.job.last_attempt && end == Err(DeclineReason::CpuLimit) {
             self.queued
                 .insert(run.job.queue_key(), ScheduledJob { has_failed_trial: true, ..run.job });
@@ -297,9 +307,11 @@ impl Scheduler {
         if next_large.is_some() || short.saturating_add(long) >= self.slots {
             return next_large;
         }
+        // One slot stays free for short jobs, unless it is the only one.
         let may_start_long = long < self.slots.saturating_sub(1).max(1);
         let next_long = self.next_of(Lane::Long).filter(|_| may_start_long);
         let next_short = self.next_of(Lane::Short);
+        // Short jobs go first, unless they have a slot and the long ones have none.
         if long == 0 && short > 0 { next_long.or(next_short) } else { next_short.or(next_long) }
     }
 
@@ -367,6 +379,7 @@ impl Scheduler {
             }
             needed.extend(kept);
         }
+        // Unloads come before loads, so that the loader can count on their memory.
         let unused = self.loaded.extract_if(.., |model, _| !needed.contains(model));
         self.intents.extend(unused.map(|(model, _)| Intent::Unload(model)).chain(loads));
     }

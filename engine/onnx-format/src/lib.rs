@@ -3,6 +3,19 @@
 //! The engine, `palisade-onnx`, and the clients both read files with this crate, so they agree on a
 //! model's inputs and outputs. It knows no operators: the engine may refuse a file that decodes.
 //!
+//! ```no_run
+//! use palisade_onnx_format::{decode, dims_of, graph_of, inputs_of};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let memory_bytes = 1 << 30;
+//! let model = decode(std::fs::read("model.onnx")?.into(), memory_bytes)?;
+//! for input in inputs_of(graph_of(&model)?) {
+//!     println!("{}: {:?}", input.name, dims_of(input));
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! Reading order: [`proto`], [`decode`], [`decode_structure`], `declarations`, [`plan_inlining`].
 #![forbid(unsafe_code)]
 

@@ -3,6 +3,20 @@
 //! Validators compare the results of a job bit for bit; the `runner` crate runs this engine in
 //! their sandbox. Work is measured in fuel, like gas in a blockchain VM (see [`Budget`]).
 //!
+//! ```no_run
+//! use palisade_onnx::{Budget, Limits, Model, Tensor};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let model = Model::load(std::fs::read("model.onnx")?, &Limits::default())?;
+//! let input = Tensor::new([1, 3], vec![0.5_f32, -1.0, 2.0])?;
+//! // At most ten seconds of work and 2 GiB of tensors.
+//! let mut budget = Budget::new(10_000_000_000, 2 << 30);
+//! let outputs = model.run(vec![input], &mut budget)?;
+//! println!("{:?} for {} fuel", outputs[0].elements::<f32>()?, budget.fuel_used());
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! ```text
 //!   file ──proto──▶ messages ──graph──▶ checked graph ──run──▶ outputs
 //!                                 │                       │

@@ -52,6 +52,8 @@ pub const LOGIT_FUEL: u64 = 3;
 pub const PROBABILITY_FUEL: u64 = 12;
 /// For comparing two logits while they are ranked.
 pub const COMPARISON_FUEL: u64 = 6;
+/// The comparisons that are charged for each logit when the largest ones are selected.
+pub const SELECTION_COMPARISONS: u64 = 3;
 /// For finding out whether a format allows a token, and in addition for each byte that this reads.
 pub const FORMAT_TOKEN_FUEL: u64 = 20;
 pub const FORMAT_BYTE_FUEL: u64 = 8;
@@ -73,6 +75,42 @@ const TEMPLATE_BYTE_FUEL: u64 = 20_000;
 const DIMENSIONS_ASSUMED: u32 = 8_192;
 /// The JSON around a label, an entity, a rank or a token.
 const ENTRY_BYTES: u64 = 128;
+
+// Estimates from which limits are derived. Nobody pays them, but the runner refuses a request whose
+// fuel limit is below the result, so they are part of the rules.
+
+/// The frame and the reference of a row are rounded up to a multiple of this.
+const ROW_PADDING_STEP_BYTES: usize = 256;
+/// The quotation marks, colon and comma around a column of a row.
+const COLUMN_FRAME_BYTES: usize = 6;
+/// The JSON of a label in the response to a row, with its score and without its name.
+const LABEL_FRAME_BYTES: usize = 48;
+/// The JSON of a response to a text, without its answer and its unread spans.
+const RESPONSE_FRAME_BYTES: u64 = 1_024;
+/// For each token of the input. This allows for an unread span at every second one.
+const UNREAD_TOKEN_BYTES: u64 = 40;
+/// The part of a response that is allowed for each generated token.
+const GENERATED_TOKEN_BYTES: u64 = 4 * ENTRY_BYTES;
+/// Choices repeat values of the request, and a list can have a choice in each item.
+const REQUEST_COPIES: u64 = 4;
+/// Models round the number of their logits up, beyond the size of the vocabulary.
+const SPARE_LOGITS: u64 = 1_024;
+/// The runner's work for a token that does not depend on the number of logits.
+const STEP_FUEL: u64 = 50_000;
+/// In addition, for listing a token with its alternatives.
+const LOGPROBS_STEP_FUEL: u64 = 50_000;
+/// For each byte of format and tools: each allowed value is tokenised once.
+const FORMAT_VALUES_BYTE_FUEL: u64 = 20_000;
+/// For each such byte and each generated token: a value is listed at each place that allows it.
+const FORMAT_STEP_BYTE_FUEL: u64 = 400;
+/// A token with the text that is forced after it, which is tokenised again up to twice.
+const RETOKENISED_BYTES: u64 = 48;
+/// The bytes that a format reads of a token. Published vocabularies have 6 to 8 in one.
+const FORMAT_TOKEN_BYTES: u64 = 12;
+/// The default system message that a template may add.
+const CHAT_TOKENS: u64 = 24;
+/// The instructions for calling tools that a template may add.
+const TOOLS_TOKENS: u64 = 192;
 
 impl Request {
     /// A guess from bytes, which is above the true number for most texts and tokenizers. There is one
@@ -128,7 +166,8 @@ impl Request {
     /// It allows for the longest value of each column. A proof shows the limits of its request and its
     /// job, which would otherwise tell how long the other rows are.
     fn fuel_of_row(&self, card: &Card, table: &Table) -> Fuel {
-        let rest = (ROW_FRAME_BYTES + self.reference_bytes()).next_multiple_of(256);
+        let rest =
+            (ROW_FRAME_BYTES + self.reference_bytes()).next_multiple_of(ROW_PADDING_STEP_BYTES);
         let json = (longest_values_bytes(table) + rest) as u64;
         let runs = 1 + table.baseline.as_ref().map_or(0, |_| mixed_rows(table.columns.len()));
         Fuel(sum([
@@ -200,14 +239,12 @@ impl Request {
             RequestBody::Generation(generation) => {
                 let TokenCounts { generated, scored, .. } = generation.token_counts(card, input);
                 let listed = generation.logprobs.map_or(0, |one| 1 + u64::from(one.alternatives));
-                // Choices repeat values of the request, and a list can have a choice in each item.
-                let repeated = 4 * to_json(generation).len() as u64;
+                let repeated = REQUEST_COPIES * to_json(generation).len() as u64;
                 let logprobs = (generated + scored).saturating_mul(listed * ENTRY_BYTES);
-                sum([4 * ENTRY_BYTES * generated, repeated, logprobs])
+                sum([GENERATED_TOKEN_BYTES * generated, repeated, logprobs])
             }
         };
-        // This allows for an unread span at every second token.
-        sum([1_024, 40 * input, answer])
+        sum([RESPONSE_FRAME_BYTES, UNREAD_TOKEN_BYTES * input, answer])
     }
 }
 
@@ -268,14 +305,17 @@ pub fn reasons_fuel(table: &Table) -> u64 {
 fn longest_values_bytes(table: &Table) -> usize {
     let columns = table.columns.iter().map(|column| {
         let texts = column.categories().iter().filter_map(Json::as_str);
-        escaped_bytes(&column.name) + 6 + texts.map(escaped_bytes).fold(NUMBER_BYTES, usize::max)
+        escaped_bytes(&column.name)
+            + COLUMN_FRAME_BYTES
+            + texts.map(escaped_bytes).fold(NUMBER_BYTES, usize::max)
     });
     columns.sum()
 }
 
 /// The longest response to a row.
 fn row_response_bytes(card: &Card, table: &Table) -> u64 {
-    let labels: usize = table.labels.iter().map(|label| 48 + escaped_bytes(label)).sum();
+    let labels: usize =
+        table.labels.iter().map(|label| LABEL_FRAME_BYTES + escaped_bytes(label)).sum();
     let decision = card.policy.as_ref().map_or(0, decision_bytes);
     let reasons = table.baseline.as_ref().map_or(0, |baseline| {
         let lengths = baseline.iter().map(|(column, value)| {
@@ -312,30 +352,28 @@ fn escaped_bytes(text: &str) -> usize {
 
 /// An upper bound on the fuel for choosing and scoring tokens, outside the graph.
 fn generation_fuel(generation: &Generation, card: &Card, counts: TokenCounts) -> u64 {
-    // Models round the number of their logits up.
-    let logits = u64::from(card.vocabulary_size) + 1_024;
+    let logits = u64::from(card.vocabulary_size) + SPARE_LOGITS;
     let mut once = 0;
-    let mut scored = 50_000 + logits * LOGIT_FUEL;
+    let mut scored = STEP_FUEL + logits * LOGIT_FUEL;
     if generation.logprobs.is_some() {
-        scored += 50_000 + logits * (PROBABILITY_FUEL + 3 * COMPARISON_FUEL);
+        scored += LOGPROBS_STEP_FUEL
+            + logits * (PROBABILITY_FUEL + SELECTION_COMPARISONS * COMPARISON_FUEL);
     }
     let mut generated = scored;
     if generation.sampling.is_some() {
-        generated += logits * (PROBABILITY_FUEL + COMPARISON_FUEL * u64::from(logits.ilog2() + 4));
+        // At worst all logits are selected and sorted. The logarithm is rounded up.
+        let comparisons = SELECTION_COMPARISONS + u64::from(logits.ilog2() + 1);
+        generated += logits * (PROBABILITY_FUEL + COMPARISON_FUEL * comparisons);
     }
     if generation.is_constrained() {
-        // Each allowed value is tokenised once, and listed at each place that allows it. Published
-        // vocabularies have 6 to 8 bytes in a token.
         let bytes = to_json(&(&generation.format, generation.tools())).len() as u64;
-        once = FORMAT_FUEL_MAX + 20_000 * bytes;
-        generated += 400 * bytes;
-        // A token is tokenised again, up to twice, with the text that is forced after it.
-        generated += 2 * (TEXT_FUEL + 48 * TEXT_BYTE_FUEL);
-        generated += logits * (PROBABILITY_FUEL + FORMAT_TOKEN_FUEL + 12 * FORMAT_BYTE_FUEL);
+        once = FORMAT_FUEL_MAX + FORMAT_VALUES_BYTE_FUEL * bytes;
+        generated += FORMAT_STEP_BYTE_FUEL * bytes;
+        generated += 2 * (TEXT_FUEL + RETOKENISED_BYTES * TEXT_BYTE_FUEL);
+        generated +=
+            logits * (PROBABILITY_FUEL + FORMAT_TOKEN_FUEL + FORMAT_TOKEN_BYTES * FORMAT_BYTE_FUEL);
     }
-    let [scored, generated] = [(counts.scored, scored), (counts.generated, generated)]
-        .map(|(tokens, fuel)| tokens.saturating_mul(fuel));
-    sum([once, scored, generated])
+    sum([once, counts.scored.saturating_mul(scored), counts.generated.saturating_mul(generated)])
 }
 
 /// English has four letters in a token. Digits, punctuation and other scripts have far fewer.
@@ -349,10 +387,9 @@ fn tokens_of(text: impl AsRef<[u8]>) -> u64 {
     thirds.sum::<u64>() / 3 + CONTROL_TOKENS
 }
 
-/// Templates add a default system message, and instructions for calling tools.
 fn tokens_of_chat(chat: &Chat) -> u64 {
-    let tools = chat.tools.as_ref().map_or(0, |tools| 192 + tokens_of(to_json(tools)));
-    24 + tokens_of(to_json(&(&chat.messages, &chat.variables))) + tools
+    let tools = chat.tools.as_ref().map_or(0, |tools| TOOLS_TOKENS + tokens_of(to_json(tools)));
+    CHAT_TOKENS + tokens_of(to_json(&(&chat.messages, &chat.variables))) + tools
 }
 
 fn labels(card: &Card) -> &[String] {

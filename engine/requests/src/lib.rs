@@ -4,10 +4,17 @@
 //! job. So a [`Request`] has all that can influence its [`Response`], and a verifier only shows the two.
 //! A model's [`Card`] says which requests it takes.
 //!
-//! ```text
-//! {"task":"classification","text":"I assume you are right.","pair":null,"truncate":null,"reference":null}
 //! ```
-//! Both are one line of JSON. If that has the member `tensors`, a line feed and their elements follow.
+//! use palisade_requests::{Request, RequestBody};
+//!
+//! let text = "You are right.".to_owned();
+//! let request = Request::from(RequestBody::Embedding { text, truncate: None });
+//! let line = br#"{"task":"embedding","text":"You are right.","truncate":null,"reference":null}"#;
+//! assert_eq!(request.to_bytes(), line);
+//! // The same request without its null members is another encoding, and is refused.
+//! assert!(Request::from_bytes(br#"{"task":"embedding","text":"You are right."}"#).is_err());
+//! ```
+//! Request and response are each one line of JSON. If that has the member `tensors`, a line feed and their elements follow.
 //!
 //! Invariant: a request has exactly one encoding, and validators refuse any other. No member can be
 //! unknown, repeated or missing, and a number is written as the model gets it.

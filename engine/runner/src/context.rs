@@ -9,6 +9,9 @@ use palisade_requests::cost::RESPONSE_BYTE_FUEL;
 use palisade_requests::{Card, Request, RequestError, RequestRefusal};
 use palisade_text::{Meter, Text};
 
+/// The largest integer that every reader of JSON gets exactly. No chain allows nearly as much fuel.
+const JSON_INTEGER_MAX: u64 = (1 << 53) - 1;
+
 /// Reads the processor time of the calling thread.
 pub(crate) type CpuClock = fn() -> Duration;
 
@@ -128,12 +131,14 @@ impl<'a> RequestContext<'a> {
             .after_peak(self.peak_bytes);
         let GraphRuns { clock, trace, fuel, cpu, .. } = &mut *self.runs;
         let start = clock();
+        // A panic skips the reset below, which tells `task` that it came from the engine.
         self.is_in_graph = true;
         let outputs = run(self.graph, inputs, &mut budget, &mut |samples| trace.update(samples));
         self.is_in_graph = false;
         self.peak_bytes = budget.peak_bytes();
         *cpu += clock().saturating_sub(start);
         *fuel += budget.fuel_used();
+        // A run that has failed pays for its work too.
         self.charge(budget.fuel_used())?;
         Ok(outputs?)
     }
@@ -145,6 +150,7 @@ impl<'a> RequestContext<'a> {
     ) -> Result<T, RequestError> {
         let mut meter = Meter::new(self.fuel_left(), self.memory_left);
         let result = step(&mut meter);
+        // A step that has failed pays for its work too.
         self.charge(meter.used())?;
         result
     }
@@ -161,9 +167,10 @@ impl<'a> RequestContext<'a> {
         let from_here =
             self.fuel_used.saturating_add(request.fuel_after_tokenising(card, tokens).0);
         let needed = request.fuel(card, tokens).0.max(from_here);
+        // Compared with the request's own limit and not with `fuel_max`, so that the response does
+        // not depend on the other requests.
         if needed > self.limits.fuel.0 {
-            // JSON has no larger exact integer, and no chain allows nearly as much.
-            return Err(RequestError::FuelExhausted { needed: Some(needed.min((1 << 53) - 1)) });
+            return Err(RequestError::FuelExhausted { needed: Some(needed.min(JSON_INTEGER_MAX)) });
         }
         Ok(())
     }

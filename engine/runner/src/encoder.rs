@@ -21,6 +21,9 @@ use crate::context::{RequestContext, RequestFailure, TextModel};
 const ENTRY_MEMORY: u64 = 512;
 /// Memory for a byte of a label, which can take six in JSON.
 const LABEL_BYTE_MEMORY: u64 = 16;
+/// An output exists as a tensor, and an embedding is copied into the response and again into its
+/// bytes.
+const OUTPUT_COPIES: u64 = 3;
 
 /// A request that has passed [`Request::check`], with its model.
 #[derive(Clone, Copy)]
@@ -75,6 +78,7 @@ impl<'a> Encoder<'a> {
             let judged = judged.ok_or_else(|| bad_output("the policy's label has no score"))?;
             decision = Some(policy.decide(judged.score));
         }
+        // The sort is stable, so labels with equal scores keep the card's order on every host.
         labels.sort_by(|one, other| other.score.total_cmp(&one.score));
         let activation = head.activation;
         Ok(Response::Classification { decision, labels, activation, input: row.usage })
@@ -136,6 +140,7 @@ impl<'a> Encoder<'a> {
             // Unlike the host's C library, the crate `libm` gives the same bits everywhere.
             ranking.push(Rank { index, score: 1.0 / (1.0 + libm::expf(-logit)), logit });
         }
+        // Sorted by logit, because the scores of large logits all round to 1.
         ranking.sort_by(|one, other| other.logit.total_cmp(&one.logit));
         Ok(Response::Reranking { ranking, input: total_usage(&rows) })
     }
@@ -227,8 +232,7 @@ pub(crate) fn finite_numbers<'t>(
         bad_output(format!("the output {name} is {dtype}{dims:?}, not f32{shape:?}"))
     })?;
     context.charge(numbers.len() as u64 * SCORE_FUEL)?;
-    // An embedding is copied into the response, and again into its bytes.
-    context.reserve(3 * tensor.bytes())?;
+    context.reserve(OUTPUT_COPIES * tensor.bytes())?;
     if !numbers.iter().all(|number| number.is_finite()) {
         return Err(bad_output(format!("the output {name} has NaN or infinity")));
     }

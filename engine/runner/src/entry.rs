@@ -49,6 +49,7 @@ pub fn load(
     seal: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
     let prepared = prepare(engine).map_err(io::Error::other)?;
+    // The stricter filter must be in place before the first byte of the model is parsed.
     seal()?;
     let task = read(Some(task), LoadRequest::BYTES_MAX as u64);
     let task = task.map_err(|(_, remark)| io::Error::other(remark))?;
@@ -90,6 +91,7 @@ fn perform_task(
 ) -> Result<RunnerReport, Declined> {
     prepare(engine).map_err(prepare_failed)?;
     seal().map_err(|error| unavailable(format!("cannot seal the sandbox: {error}")))?;
+    // Not an error yet: the conformance check and the measurement of speed have no model.
     let model = files.model.ok_or_else(|| unavailable("missing model".to_owned()));
     if engine == ENGINE_PROBE {
         // There is nothing to sign, so the task is declined. The reason tells the client whether
@@ -133,6 +135,7 @@ fn read(file: Option<File>, bytes_max: u64) -> Result<Vec<u8>, Declined> {
     // Another process may have moved the shared file offset. A pipe cannot be rewound, so an error
     // is ignored.
     let _at_start = file.rewind().is_ok();
+    // One more byte tells a file of exactly this length from a longer one.
     match file.take(bytes_max + 1).read_to_end(&mut bytes) {
         Ok(length) if length as u64 <= bytes_max => Ok(bytes),
         Ok(_) => Err(unavailable(format!("a file is longer than {bytes_max} bytes"))),

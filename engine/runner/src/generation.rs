@@ -32,6 +32,9 @@ use crate::context::{RequestContext, RequestFailure, TextModel};
 
 /// How many of a prompt's last tokens are searched for [`THINKING_OPEN`] and the white space after it.
 const OPENING_TOKENS_MAX: usize = 16;
+/// Memory for a token of the prompt, in bytes. The decoder has a copy, and so has the scoring of
+/// choices.
+const PROMPT_TOKEN_MEMORY: u64 = 16;
 
 /// Answers a request that has passed `Request::check`.
 pub(crate) fn respond(
@@ -51,6 +54,7 @@ pub(crate) fn respond(
         scores: ScoredTokens { prompt: Vec::new(), answer: Vec::new() },
         prompt,
     };
+    // `prepare_prompt` has refused a prompt that is longer than the context.
     let max_tokens = generation.max_tokens.min(model.card.tokens_max - input.tokens);
     let logits = run.read_prompt(context, max_tokens)?;
     let end = match run.write(context, logits, max_tokens)? {
@@ -99,13 +103,13 @@ fn prepare_prompt(
         };
         ids.extend(tokens.ok_or(RequestError::TokenizerFailed)?);
     }
+    // The suffix was added after truncation, so the length is checked again.
     input.tokens = count(ids.len());
     if input.tokens > tokens_max {
         let member = "/prompt".to_owned();
         return Err(RequestError::TooLong { member, tokens: input.tokens, tokens_max }.into());
     }
-    // The decoder has a copy, and so has the scoring of choices.
-    context.reserve(16 * ids.len() as u64)?;
+    context.reserve(PROMPT_TOKEN_MEMORY * ids.len() as u64)?;
     Ok((ids, input, start))
 }
 
@@ -137,6 +141,8 @@ fn within_budget<T>(
 ) -> Result<T, RequestFailure> {
     let budget = ConstraintBudget::new(context.fuel_left(), context.memory_left());
     let result = work(&budget);
+    // Charged before the result is looked at: a refused format pays for its work, and one that has
+    // exceeded the budget fails for lack of fuel or memory.
     context.charge(budget.fuel_used())?;
     context.reserve(budget.bytes_used())?;
     result.map_err(|error| RequestFailure::new(RequestError::FormatRefused, error.to_string()))
@@ -172,7 +178,10 @@ impl Generator<'_> {
         let prompt = &self.prompt;
         let vocabulary = self.model.text.vocabulary();
         let scoring = self.generation.logprobs.filter(|logprobs| logprobs.prompt);
-        if let (Some(_), Some(first)) = (scoring, prompt.first()) {
+        // Nothing precedes the first token, so it is listed without a probability.
+        if scoring.is_some()
+            && let Some(first) = prompt.first()
+        {
             let token = spelling::token(context, vocabulary, *first, None)?;
             self.scores.prompt.push(ScoredToken { token, offset: 0, alternatives: Vec::new() });
         }
@@ -225,6 +234,7 @@ impl Generator<'_> {
             if let Some(end) = self.answer.push(context, id, logprob)? {
                 return Ok(Some(end));
             }
+            // No step follows the last token, since nobody would read its logits.
             if step + 1 < max_tokens {
                 next = Some(self.decoder.step(context, id)?);
             }

@@ -3,6 +3,11 @@
 use std::io;
 use std::path::Path;
 
+/// A loaded model is assumed to exceed its file by this part of the file's length.
+const OVERHEAD_DIVISOR: u64 = 8;
+/// Memory for the rest of the process.
+const PROCESS_MIB: u64 = 64;
+
 /// The bytes of the machine's memory, or the lowest limit of a control group around this process, as a
 /// container has. Swap does not count. It is `u64::MAX` if neither can be read.
 #[must_use]
@@ -15,7 +20,8 @@ pub fn host_memory() -> u64 {
 /// # Errors
 /// [`io::ErrorKind::OutOfMemory`] if a model with a file of this length cannot fit.
 pub fn check_memory(file_bytes: u64) -> io::Result<()> {
-    let needed = file_bytes.saturating_add(file_bytes / 8).div_ceil(1 << 20) + 64;
+    let needed =
+        file_bytes.saturating_add(file_bytes / OVERHEAD_DIVISOR).div_ceil(1 << 20) + PROCESS_MIB;
     match host_memory() >> 20 {
         found if found < needed => Err(io::Error::new(
             io::ErrorKind::OutOfMemory,

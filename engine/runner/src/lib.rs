@@ -9,6 +9,27 @@
 //! 3. `run` opens the model, and `task` answers each request by itself.
 //! 4. The [`RunnerReport`] with the responses or the error, and the trace, is written to stdout.
 //!
+//! A client runs the same code in its own process, with the same responses and fuel:
+//!
+//! ```no_run
+//! use palisade_model_files::{ModelFile, describe};
+//! use palisade_protocol::statement::JobLimits;
+//! use palisade_protocol::units::Fuel;
+//! use palisade_runner::Trial;
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let file = ModelFile::open("model.onnx")?;
+//! let manifest = describe::create_manifest(&file, "digits", "MIT", 64)?;
+//! let model = Trial::load(manifest, file.reader())?;
+//!
+//! // The input file of a job, as `palisade_protocol::job_files::encode_input` writes it.
+//! let input = std::fs::read("input.bin")?;
+//! let limits = JobLimits { fuel: Fuel(1_000_000_000), output_bytes: 1 << 20, memory_bytes: 1 << 30 };
+//! println!("{:?}", model.run(&input, limits).responses());
+//! # Ok(())
+//! # }
+//! ```
+//!
 //! Reading order: [`request`], [`report`], [`entry`], `load`, `run`, `context`, `task`.
 //! [`check_model`] and [`Trial`] are for clients. [`conformance`] checks that a host computes correct
 //! results.

@@ -27,6 +27,10 @@ const FAILURE: u8 = 1;
 
 /// Fuel for constant folding per byte of the file: enough to transpose or dequantise all weights.
 const FOLDING_FUEL_PER_BYTE: u64 = 4;
+/// Memory for constant folding per byte of the file: an 8-bit weight, and the same in f32.
+const FOLDING_BYTES_PER_BYTE: u64 = 5;
+/// Further memory for folding, which a file of any length gets.
+const FOLDING_BYTES_BASE: u64 = 16 << 20;
 /// Folding may grow a model to this size, and a larger one by a quarter of it.
 const FOLDED_BYTES_MAX: u64 = 1 << 30;
 
@@ -40,8 +44,10 @@ fn limits(file_bytes: u64) -> Limits {
     Limits {
         memory: loaded_bytes_max(file_bytes),
         folding_fuel: file_bytes.saturating_mul(FOLDING_FUEL_PER_BYTE),
-        // Space for 8-bit weights in f32.
-        folding_memory: file_bytes.saturating_mul(5).saturating_add(16 << 20).min(folded_max),
+        folding_memory: file_bytes
+            .saturating_mul(FOLDING_BYTES_PER_BYTE)
+            .saturating_add(FOLDING_BYTES_BASE)
+            .min(folded_max),
         ..Limits::default()
     }
 }
@@ -65,11 +71,13 @@ pub(crate) fn verified<T>(
 ) -> io::Result<T> {
     let mut file = HashingReader { file, hasher: Sha256::new() }.take(request.file_bytes);
     let result = consume(&mut file)?;
+    // `consume` stops early if it refuses the model, and the hash needs the whole file.
     io::copy(&mut file, &mut io::sink())?;
-    match file.limit() == 0 && file.into_inner().hasher.finalize()[..] == request.sha256.0 {
-        true => Ok(result),
-        false => Err(io::Error::other("the model does not match its manifest")),
+    let is_complete = file.limit() == 0;
+    if !is_complete || file.into_inner().hasher.finalize()[..] != request.sha256.0 {
+        return Err(io::Error::other("the model does not match its manifest"));
     }
+    Ok(result)
 }
 
 struct HashingReader<'a> {
@@ -102,6 +110,7 @@ pub(crate) fn load(
         file.take(HEAD_PREFIX_BYTES as u64).read_to_end(&mut head)?;
         let length = head_bytes(&head).unwrap_or(0);
         file.take(length.saturating_sub(head.len()) as u64).read_to_end(&mut head)?;
+        // In a file without a head, the bytes that were read belong to the graph.
         let read_ahead = head.split_off(length.min(head.len()));
         let mut rest = read_ahead.as_slice().chain(file);
         let rest_bytes = request.file_bytes - head.len() as u64;
@@ -132,6 +141,8 @@ pub(crate) fn write(model: Result<ModelParts, RunFailure>, out: &mut dyn Write) 
             out.write_all(&[IMAGE])
         }
         Err(mut failure) => {
+            // It can quote the file, and a longer one would exceed the limit with which `read`
+            // decodes it.
             failure.remark = truncated(&failure.remark);
             out.write_all(&encode(&failure))?;
             out.write_all(&[FAILURE])

@@ -170,6 +170,7 @@ impl RunnerReport {
             | RunnerResult::Inspected { .. }
             | RunnerResult::Speed { .. } => return None,
         };
+        // The attested fuel is public, and its exact value can reveal the output.
         let fuel = fuel.rounded_up();
         Some(Answer { outcome, result_root, output_bytes, fuel, trace_hash: self.trace?.hash() })
     }

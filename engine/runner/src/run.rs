@@ -159,10 +159,12 @@ pub(crate) fn run(
             RunnerReport::new(ENGINE_ONNX, RunnerResult::Completed { fuel, blob }, &remark)
         }
         Ok(Err(JobAbort::Failed(failure))) => failure.report(fuel),
+        // Time differs between hosts, so this is declined and never signed.
         Ok(Err(JobAbort::TooSlow)) => {
             let remark = "tokenizer, template or format take far more time than their fuel";
             return declined(DeclineReason::CpuLimit, remark);
         }
+        // The host may have caused the panic, so it is no verdict on the model.
         Err(panic) => {
             let text = panic
                 .downcast_ref::<String>()
@@ -185,6 +187,7 @@ impl JobExecution<'_> {
         let setup = model.graph.opening_fuel()
             + model.text.as_ref().map_or(0, Text::setup_fuel)
             + manifest.card.len() as u64 * JSON_BYTE_FUEL;
+        // Paid before the graph is opened, so that a low fuel limit does not buy that work.
         self.charge(setup, "opening the model")?;
         let graph = match model.graph {
             GraphForm::Image(image) => &image.open().map_err(RunFailure::from)?,
@@ -204,6 +207,7 @@ impl JobExecution<'_> {
                 self.remark.get_or_insert_with(|| format!("request {index}: {remark}"));
                 task::encode_error(error)
             }));
+            // After each request, so that a job of many slow ones is stopped early.
             self.check_time(start)?;
         }
         let response_bytes: u64 = responses.iter().map(|response| response.len() as u64).sum();
@@ -212,6 +216,7 @@ impl JobExecution<'_> {
             .map(|((record, response), index)| record.respond(&self.secret, job, index, response))
             .collect();
         let mut output = encode_output(&responses).expect("each response is within its limit");
+        // The length of the output is public, and must not show which decisions it has.
         pad_to(&mut output, output_len(responses.len(), response_bytes + self.padding_bytes));
         Ok(output)
     }
@@ -234,6 +239,8 @@ impl JobExecution<'_> {
             .and_then(|()| respond(&mut context));
         self.padding_bytes += context.padding_bytes();
         let used = match &response {
+            // The job's limit was the lower one, so the request might have succeeded within its
+            // own.
             Err(RequestFailure { error: RequestError::FuelExhausted { needed: None }, remark })
                 if left < record.limits.fuel.0 =>
             {
@@ -248,6 +255,7 @@ impl JobExecution<'_> {
 
     /// Stops the job if its time outside the graph, since `start`, is far beyond the fuel charged there.
     fn check_time(&self, start: Duration) -> Result<(), JobAbort> {
+        // The graph's time and fuel are left out on both sides. The sandbox limits that time.
         let time = (self.runs.clock)().saturating_sub(start + self.runs.cpu);
         let paid = (self.fuel_used - self.runs.fuel).saturating_mul(TEXT_NS_PER_FUEL);
         if time <= TEXT_TIME_MIN + Duration::from_nanos(paid) {
@@ -314,6 +322,7 @@ fn read_card(
 fn read_requests(bundle: &[u8], job: JobLimits) -> Result<Vec<RequestRecord<'_>>, RunFailure> {
     let refused = |remark: String| RunFailure::without_code(Outcome::InputRefused, remark);
     let records = decode_input(bundle).map_err(|error| refused(format!("the input: {error}")))?;
+    // Every request must have room for an error, which `task::encode_error` shortens to this.
     if records.iter().any(|record| record.limits.response_bytes < RESPONSE_BYTES_MIN) {
         return Err(refused(format!(
             "a request must allow a response of {RESPONSE_BYTES_MIN} bytes"

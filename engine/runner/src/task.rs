@@ -33,6 +33,7 @@ pub(crate) fn respond(
 ) -> Result<Vec<u8>, RequestFailure> {
     // Longer JSON is not parsed.
     let json = Some(Request::json_len(bytes)).filter(|json| *json <= JSON_BYTES_MAX).unwrap_or(0);
+    // Parsing has no meter of its own, so its fuel and memory are taken before it begins.
     context.charge(json as u64 * JSON_BYTE_FUEL)?;
     context.charge(count_nested(&bytes[..json]) * NESTED_FUEL)?;
     context.reserve(json as u64 * JSON_BYTE_MEMORY)?;
@@ -40,6 +41,7 @@ pub(crate) fn respond(
     let request = Request::from_bytes(bytes)
         .map_err(|error| RequestFailure::new(RequestError::Malformed, error))?;
     if let RequestBody::Tensors { outputs, .. } = &request.body {
+        // `check` looks each requested name up among the outputs, and refuses more names than this.
         let comparisons = outputs.len().min(OUTPUTS_MAX) * manifest.outputs.len();
         context.charge(comparisons as u64 * NAME_FUEL)?;
     }

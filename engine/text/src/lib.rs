@@ -1,5 +1,20 @@
 //! Turns texts and chats into tokens inside a job, with the ids that Hugging Face's libraries give.
 //!
+//! ```
+//! use palisade_text::{Meter, RequestText, Text, TextFiles, TokenLimit};
+//!
+//! // A small tokenizer: the ids 0 to 255 are bytes, 256 is `hello`, and 257 is a control token.
+//! let image = TextFiles::of_bytes(&["hello"], &["<end>"], None).compile().unwrap();
+//! let tokenizer = Text::open(&image).unwrap();
+//!
+//! let text = RequestText { pointer: "/text", text: "hello<end>" };
+//! let limit = TokenLimit { tokens_max: 512, truncate: None, second_tokens: None };
+//! let mut meter = Meter::new(10_000_000, 1 << 20);
+//! let row = tokenizer.encode(text, None, limit, &mut meter).unwrap();
+//! // A caller cannot write a control token, so `<end>` stays five characters.
+//! assert_eq!(row.ids, [256, 60, 101, 110, 100, 62]);
+//! ```
+//!
 //! ```text
 //! import   TextFiles::to_head   tokenizer.json, settings and template begin the model's file
 //! loader   TextFiles::compile   checks them, and writes flat tables: the image
@@ -21,6 +36,7 @@ pub mod fuzz;
 mod image;
 mod meter;
 mod origin;
+mod prices;
 mod row;
 mod template;
 mod text;

@@ -1,16 +1,15 @@
 //! [`Meter`] counts fuel and memory, and [`Buffer`] is a vector that pays for both.
 //!
-//! A unit of fuel is about a nanosecond. Each price stands beside the work that it pays for, and
-//! `text-check measure` compares the prices with a clock.
+//! A unit of fuel is about a nanosecond. [`prices`] lists what each step costs.
 
+use crate::prices;
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
 
 /// The most memory of one call, whatever its request allows.
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
-/// Covers the allocator's own data, and an `Rc` around the buffer.
-const ALLOCATION_BYTES: usize = 128;
-const ALLOCATION_FUEL: usize = 100;
+/// The items that a buffer has room for after its first allocation.
+const CAPACITY_MIN: usize = 4;
 
 /// Why a tokenizer or template has stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +45,7 @@ impl Meter {
     #[inline]
     pub(crate) fn charge(&self, fuel: usize) -> Result<()> {
         let left = self.fuel_left.get();
+        // Work over the limit is not done, but uses up the remaining fuel.
         self.fuel_left.set(left.saturating_sub(fuel as u64));
         if left < fuel as u64 { Err(TextError::Fuel) } else { Ok(()) }
     }
@@ -53,7 +53,7 @@ impl Meter {
     /// Pays for an allocation, including the kernel's work for new pages.
     pub(crate) fn allocate(&self, bytes: usize) -> Result<()> {
         let left = self.bytes_left.get().checked_sub(bytes as u64).ok_or(TextError::Memory)?;
-        self.charge(ALLOCATION_FUEL + bytes / 2)?;
+        self.charge(prices::ALLOCATION_FUEL + bytes / prices::ALLOCATED_BYTES_PER_FUEL)?;
         self.bytes_left.set(left);
         Ok(())
     }
@@ -92,7 +92,10 @@ impl<'a, T, const BYTES: usize> Buffer<'a, T, BYTES> {
     }
 
     fn grow(&mut self, needed: usize) -> Result<()> {
-        let capacity = needed.max(2 * self.capacity).max(4);
+        // The growth is chosen here, because that of `Vec` could change with the compiler, and the
+        // fuel with it.
+        let capacity = needed.max(2 * self.capacity).max(CAPACITY_MIN);
+        // The old block is freed only afterwards, because both exist while the items move.
         self.meter.allocate(Self::bytes(capacity))?;
         self.items.reserve_exact(capacity - self.items.len());
         self.meter.free(Self::bytes(self.capacity));
@@ -102,12 +105,12 @@ impl<'a, T, const BYTES: usize> Buffer<'a, T, BYTES> {
 
     #[inline]
     fn bytes(capacity: usize) -> usize {
-        if capacity == 0 { 0 } else { ALLOCATION_BYTES + capacity * BYTES }
+        if capacity == 0 { 0 } else { prices::ALLOCATION_BYTES + capacity * BYTES }
     }
 
     #[inline]
     pub(crate) fn push(&mut self, item: T) -> Result<()> {
-        self.meter.charge(4 + BYTES / 2)?;
+        self.meter.charge(prices::PUSH_FUEL + BYTES / prices::PUSHED_BYTES_PER_FUEL)?;
         self.reserve(1)?;
         self.items.push(item);
         Ok(())
@@ -127,7 +130,7 @@ impl<'a, T, const BYTES: usize> Buffer<'a, T, BYTES> {
 impl<'a, T: Clone, const BYTES: usize> Buffer<'a, T, BYTES> {
     pub(crate) fn filled(meter: &'a Meter, item: T, length: usize) -> Result<Self> {
         let mut buffer = Self::with_capacity(meter, length)?;
-        meter.charge(4 * length)?;
+        meter.charge(prices::FILLED_ITEM_FUEL * length)?;
         buffer.items.resize(length, item);
         Ok(buffer)
     }
@@ -139,7 +142,8 @@ impl<'a, T: Clone, const BYTES: usize> Buffer<'a, T, BYTES> {
     }
 
     pub(crate) fn append(&mut self, items: &[T]) -> Result<()> {
-        self.meter.charge(20 + items.len() * BYTES / 4)?;
+        self.meter
+            .charge(prices::APPEND_FUEL + items.len() * BYTES / prices::APPENDED_BYTES_PER_FUEL)?;
         self.reserve(items.len())?;
         self.items.extend_from_slice(items);
         Ok(())

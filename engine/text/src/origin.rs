@@ -3,7 +3,7 @@
 use palisade_requests::{Unread, UnreadReason};
 
 use crate::meter::{Buffer, Meter, Result};
-use crate::narrow;
+use crate::{narrow, prices};
 
 /// The number of a character among all those of the request, or one of the two constants below.
 pub(crate) type Origin = u32;
@@ -39,7 +39,8 @@ impl<'a> Chars<'a> {
 
     /// Appends a text as Python's `lower` gives it, in which a sigma depends on its neighbours.
     pub(crate) fn write_lowercase(&mut self, text: &[Char]) -> Result<()> {
-        self.meter.charge(200 + 100 * text.len())?;
+        self.meter
+            .charge(prices::LOWERCASE_FUEL + prices::LOWERCASE_CHARACTER_FUEL * text.len())?;
         self.reserve(text.len())?;
         let lower = plain(text).to_lowercase();
         let mut lower = lower.chars();
@@ -127,7 +128,13 @@ impl<'a> Sources<'a> {
     pub(crate) fn unread(&self, prompt: &[Char], losses: &Losses<'_>) -> Result<Vec<Unread>> {
         let meter = self.members.meter;
         let omitted = Some(UnreadReason::Omitted);
-        meter.charge(15 * prompt.len() + 30 * self.recognised.len() + 60 * self.members.len())?;
+        meter.charge(
+            prices::UNREAD_PROMPT_CHARACTER_FUEL * prompt.len()
+                + prices::UNREAD_REQUEST_CHARACTER_FUEL * self.recognised.len()
+                + prices::UNREAD_MEMBER_FUEL * self.members.len(),
+        )?;
+        // Every character counts as omitted until the prompt shows it. `OWN` and `DERIVED` lie
+        // beyond this list, so the loop skips them.
         let mut by_origin = Losses::filled(meter, omitted, self.recognised.len())?;
         for (one, loss) in prompt.iter().zip(losses.iter()) {
             if let Some(known @ (None | Some(UnreadReason::Omitted))) =
@@ -139,6 +146,7 @@ impl<'a> Sources<'a> {
         let mut is_reported = Buffer::<_, 1>::filled(meter, false, self.members.len())?;
         let mut unread = Vec::new();
         for (member, source) in self.members.iter().enumerate() {
+            // A member that is reported as a whole stands for all members below it.
             if source.parent.is_some_and(|parent| is_reported[parent]) {
                 is_reported[member] = true;
                 continue;
@@ -188,10 +196,14 @@ impl<'a> Sources<'a> {
     fn pointer(&self, member: usize) -> Result<String> {
         let Source { parent, segment, .. } = self.members[member];
         let start = parent.map_or(Ok(String::new()), |parent| self.pointer(parent))?;
-        let length =
-            if let Segment::Path(text) | Segment::Key(text) = segment { text.len() } else { 8 };
-        self.members.meter.charge(20 * length)?;
-        self.members.meter.allocate(if parent.is_none() { 160 } else { 0 } + 4 * length)?;
+        let length = match segment {
+            Segment::Path(text) | Segment::Key(text) => text.len(),
+            Segment::Index(_) => prices::POINTER_INDEX_LENGTH,
+        };
+        self.members.meter.charge(prices::POINTER_BYTE_FUEL * length)?;
+        // Every pointer has exactly one segment without a parent, which pays for the entry.
+        let entry_bytes = if parent.is_none() { prices::UNREAD_ENTRY_BYTES } else { 0 };
+        self.members.meter.allocate(entry_bytes + prices::POINTER_BYTE_MEMORY * length)?;
         Ok(match segment {
             Segment::Path(path) => start + path,
             Segment::Key(key) => start + "/" + &key.replace('~', "~0").replace('/', "~1"),

@@ -5,9 +5,9 @@ use std::ops::Range;
 use palisade_requests::{InputUsage, RequestError, Side, Truncate, UnreadReason};
 
 use crate::meter::Result;
-use crate::narrow;
 use crate::origin::{DERIVED, Sources};
 use crate::tokenizer::{Encoding, FrameSlot};
+use crate::{narrow, prices};
 
 /// A text of a request.
 #[derive(Clone, Copy, Debug)]
@@ -78,6 +78,7 @@ impl TokenLimit {
             if free == 0 {
                 return Err(invalid("/truncate"));
             }
+            // The shorter text gets at most half, rounded down, and the longer one all the rest.
             kept[shorter] = kept[shorter].min(free / 2);
             kept[longer] = kept[longer].min(free - kept[shorter]);
         } else if tokens > tokens_max {
@@ -119,9 +120,11 @@ impl TokenRow {
         kept: Range<usize>,
     ) -> Result<()> {
         let Encoding { prompt, tokens, losses, .. } = text;
-        // This also pays for the spans of the kept tokens, and for joining them.
-        tokens.meter.charge(10 * (prompt.len() + tokens.len()) + 300 * kept.len())?;
-        tokens.meter.allocate(40 * kept.len())?;
+        tokens.meter.charge(
+            prices::TRUNCATION_ITEM_FUEL * (prompt.len() + tokens.len())
+                + prices::KEPT_TOKEN_FUEL * kept.len(),
+        )?;
+        tokens.meter.allocate(prices::KEPT_TOKEN_BYTES * kept.len())?;
         for token in &tokens[kept.clone()] {
             let [first, last] = [token.start, token.end - 1].map(|at| prompt[at as usize].origin);
             self.ids.push(token.id);

@@ -13,10 +13,15 @@ use crate::tokenizer::{FrameSlot, Tokenizer};
 use crate::vocabulary::character_of_byte;
 use crate::{
     CallSyntax, Meter, RequestText, Span, TextFiles, TokenLimit, TokenRow, UnsupportedFiles,
-    Vocabulary, narrow,
+    Vocabulary, narrow, prices,
 };
 
-const CALL_FUEL: usize = 5000;
+/// The limit for tokenising two sample tool calls while a model is loaded.
+const CALL_PROBE_FUEL: u64 = 5_000_000;
+/// The limit for tokenising the default prompt while a model is loaded.
+const DEFAULT_PROMPT_FUEL: u64 = 10_000_000;
+/// The memory limit of both.
+const LOADER_MEMORY_BYTES: u64 = 4 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Index {
@@ -78,7 +83,7 @@ impl Index {
     fn find_call_tokens(&mut self, image: &[u8]) {
         let Some(ChatSettings { call_syntax: Some(syntax), .. }) = &mut self.chat else { return };
         let tokenizer = &self.tokenizer;
-        let meter = Meter::new(5_000_000, 4 << 20);
+        let meter = Meter::new(CALL_PROBE_FUEL, LOADER_MEMORY_BYTES);
         if let Ok(text) = Chars::own(&meter, &syntax.write(&[("f", "{}"); 2]))
             && let Ok(encoding) = tokenizer.encode(image, &text, &meter)
         {
@@ -96,9 +101,10 @@ impl Index {
             return Ok(0);
         }
         let frame = &self.tokenizer.frames.single;
-        let meter = Meter::new(10_000_000, 4 << 20);
+        let meter = Meter::new(DEFAULT_PROMPT_FUEL, LOADER_MEMORY_BYTES);
         let (_, prompt) =
             self.prompt_of(&self.default_prompt, RequestText { pointer: "", text: "" }, &meter)?;
+        // One slot of the frame stands for the text itself.
         let count = self.tokenizer.encode(image, &prompt, &meter)?.tokens.len() + frame.len() - 1;
         Ok(narrow(count) - u32::from(matches!(frame.last(), Some((FrameSlot::Token(_), _)))))
     }
@@ -142,9 +148,10 @@ impl<'a> Text<'a> {
             Some(source) => Some(Template::parse(str::from_utf8(source).ok()?).ok()?),
             None => None,
         };
-        // A new process takes a page fault for each part of the tables that a request first touches.
-        let fuel =
-            200_000 + image.len() / 4 + 40 * json.len() + 100 * source.map_or(0, <[u8]>::len);
+        let fuel = prices::OPEN_FUEL
+            + image.len() / prices::IMAGE_BYTES_PER_FUEL
+            + prices::INDEX_BYTE_FUEL * json.len()
+            + prices::TEMPLATE_BYTE_FUEL * source.map_or(0, <[u8]>::len);
         Some(Self { image, index, template, setup_fuel: fuel as u64 })
     }
 
@@ -211,6 +218,7 @@ impl<'a> Text<'a> {
         limit: TokenLimit,
         meter: &mut Meter,
     ) -> Result<TokenRow, RequestError> {
+        // The answer continues the end of a prompt, so only its start may be cut.
         if limit.truncate.is_some_and(|truncate| truncate.side != Side::Left) {
             return Err(invalid("/truncate"));
         }
@@ -224,7 +232,7 @@ impl<'a> Text<'a> {
             Prompt::Tokens(ids) => {
                 let member = "/prompt/tokens".to_owned();
                 let [kept, _] = limit.kept_ranges([ids.len(), 0], [&member; 2], 0)?;
-                meter.charge(10 * kept.len())?;
+                meter.charge(prices::GIVEN_TOKEN_FUEL * kept.len())?;
                 let mut row = TokenRow { type_ids: vec![0; kept.len()], ..TokenRow::default() };
                 row.usage.tokens = narrow(kept.len());
                 row.usage.truncated = kept.start > 0;
@@ -323,6 +331,6 @@ fn catch_panics(
     meter: &Meter,
     call: &dyn Fn(&Meter) -> Result<TokenRow, RequestError>,
 ) -> Result<TokenRow, RequestError> {
-    meter.charge(CALL_FUEL)?;
+    meter.charge(prices::CALL_FUEL)?;
     catch_unwind(AssertUnwindSafe(|| call(meter))).unwrap_or(Err(RequestError::TokenizerFailed))
 }

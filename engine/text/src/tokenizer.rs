@@ -20,9 +20,9 @@ use self::model::TokenizerModel;
 use self::step::TokenizerStep;
 use crate::image::{ImageTable, Trie};
 use crate::meter::{Buffer, Meter, Result};
-use crate::narrow;
 use crate::origin::{Char, Losses, OWN};
 use crate::vocabulary::{Spelling, VocabularyTables};
+use crate::{narrow, prices};
 
 /// The value of an added token in its trie is its id, with these flags above it.
 const ID_MASK: u32 = (1 << 24) - 1;
@@ -122,7 +122,7 @@ impl<'a> Encoding<'a> {
         model: &TokenizerModel,
         text: &[Unit],
     ) -> Result<()> {
-        self.meter.charge(50)?;
+        self.meter.charge(prices::PRE_TOKENIZER_STEP_FUEL)?;
         match steps {
             _ if text.is_empty() => Ok(()),
             [] => self.encode_word(model, text),
@@ -157,14 +157,16 @@ impl<'a> Encoding<'a> {
                 at += 1;
                 continue;
             };
-            self.meter.charge(100)?;
+            self.meter.charge(prices::ADDED_TOKEN_FUEL)?;
             let mut start = at;
             let mut end = at + length;
             at = end;
+            // At the start of the text the index wraps around, and so finds no character.
             if entry & SINGLE_WORD != 0 && (is_word(start.wrapping_sub(1)) || is_word(end)) {
                 continue;
             }
             if entry & STRIPS_LEFT != 0 {
+                // White space that the previous token has taken is not taken again.
                 start = start.max(done);
                 while start > done && text[start - 1].value.is_whitespace() {
                     start -= 1;
@@ -173,7 +175,7 @@ impl<'a> Encoding<'a> {
             if entry & STRIPS_RIGHT != 0 {
                 end = end.max(done);
                 while end < text.len() && text[end].value.is_whitespace() {
-                    self.meter.charge(5)?;
+                    self.meter.charge(prices::STRIPPED_SPACE_FUEL)?;
                     end += 1;
                 }
             }
@@ -213,7 +215,8 @@ impl<'a> Encoding<'a> {
     }
 
     fn descend(&self, trie: Trie<'_>, node: usize, unit: Unit) -> Result<Option<usize>> {
-        self.meter.charge(20 + 20 * unit.value.len_utf8())?;
+        self.meter
+            .charge(prices::TRIE_CHARACTER_FUEL + prices::TRIE_BYTE_FUEL * unit.value.len_utf8())?;
         Ok(trie.descend(node, unit.value.encode_utf8(&mut [0; 4]).as_bytes()))
     }
 
@@ -226,7 +229,7 @@ impl<'a> Encoding<'a> {
     fn lose(&mut self, units: &[Unit], reason: UnreadReason) -> Result<()> {
         for unit in units {
             let losses = &mut self.losses[unit.start as usize..unit.end as usize];
-            self.meter.charge(15 + 2 * losses.len())?;
+            self.meter.charge(prices::LOSS_FUEL + prices::LOST_CHARACTER_FUEL * losses.len())?;
             losses.fill(Some(reason));
         }
         Ok(())

@@ -28,6 +28,8 @@ pub(crate) const LAUNCHER_BYTES: u64 = 8 << 20;
 /// Maximum time to retry the removal of a group that is still busy. A killed process leaves its group only
 /// when it gets the processor, which can take many seconds on an overloaded host.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause between two such attempts.
+const REMOVE_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The control groups that this host offers.
 #[derive(Debug)]
@@ -222,7 +224,7 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(e) if clock::now() >= deadline => return Err(e),
             Err(e) if e.raw_os_error() == Some(libc::EBUSY) => {
-                thread::sleep(Duration::from_millis(2));
+                thread::sleep(REMOVE_RETRY_INTERVAL);
             }
             Err(e) => return Err(e),
         }

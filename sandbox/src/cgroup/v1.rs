@@ -20,6 +20,10 @@ const PREFIX: &str = "palisade-";
 /// The kernel charges memory in batches, so the peak of a group can stay this far below a limit that
 /// it has reached.
 const CHARGE_BYTES_MAX: u64 = 1 << 20;
+/// The launcher and its template, which share the groups with the job.
+const LAUNCHER_TASKS: u64 = 2;
+/// Nanoseconds in a microsecond.
+const NS_PER_US: u64 = 1_000;
 
 /// The directory of this process in each controller. Groups of slots are created there.
 #[derive(Debug, Clone)]
@@ -158,9 +162,13 @@ impl V1SlotCgroup {
 
     pub(crate) fn start_job(&mut self, limits: &Limits, profile: Profile) -> io::Result<()> {
         // The launcher and its template share the groups, so the limits include them.
-        let wanted =
-            (limits.memory_bytes.saturating_add(LAUNCHER_BYTES), task_limit(limits, profile, 2));
+        let wanted = (
+            limits.memory_bytes.saturating_add(LAUNCHER_BYTES),
+            task_limit(limits, profile, LAUNCHER_TASKS),
+        );
         if self.current_limits != Some(wanted) {
+            // If a write fails halfway, the limits are unknown, and the next job must write them
+            // all.
             self.current_limits = None;
             self.write_limits(wanted)?;
             self.current_limits = Some(wanted);
@@ -181,6 +189,7 @@ impl V1SlotCgroup {
             fs::write(&swap, "-1")?;
         }
         fs::write(self.memory.join("memory.limit_in_bytes"), memory.to_string())?;
+        // The same limit with swap included, so that a job cannot exceed it by swapping.
         if swap.exists() {
             fs::write(&swap, memory.to_string())?;
         }
@@ -192,7 +201,7 @@ impl V1SlotCgroup {
             return CgroupUsage::default();
         };
         CgroupUsage {
-            cpu_us: read_number(&counters.cpu_ns) / 1000,
+            cpu_us: read_number(&counters.cpu_ns) / NS_PER_US,
             peak_bytes: read_number(&counters.peak),
             oom_kills: parse_field(&read_text(&counters.oom), "oom_kill"),
             pids_refused: parse_field(&read_text(&counters.pids_events), "max"),
@@ -200,13 +209,16 @@ impl V1SlotCgroup {
     }
 
     pub(crate) fn cpu_us(&self) -> u64 {
-        let now = self.counters.as_ref().map_or(0, |counters| read_number(&counters.cpu_ns) / 1000);
+        let now =
+            self.counters.as_ref().map_or(0, |counters| read_number(&counters.cpu_ns) / NS_PER_US);
         now.saturating_sub(self.counters_at_start.cpu_us)
     }
 
     pub(crate) fn finish_job(&mut self) -> CgroupUsage {
         let now = self.read_counters();
         let oom_kills = now.oom_kills.saturating_sub(self.counters_at_start.oom_kills);
+        // The kernel also counts kills for which the host was out of memory. A job is blamed only
+        // if its group has reached its own limit.
         let peak = now.peak_bytes.saturating_add(CHARGE_BYTES_MAX);
         let was_at_limit = self.current_limits.is_some_and(|(memory, _)| peak >= memory);
         CgroupUsage {

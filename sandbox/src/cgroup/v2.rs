@@ -149,6 +149,7 @@ impl V2SlotCgroup {
         self.serial = self.serial.wrapping_add(1);
         let job_cgroup = self.path.join(format!("job-{}", self.serial));
         fs::create_dir(&job_cgroup)?;
+        // Recorded before anything else can fail, so that the group is removed in any case.
         self.job_cgroup = Some(job_cgroup.clone());
         if let Some(uid) = self.uid {
             chown(job_cgroup.join("cgroup.procs"), Some(uid), Some(uid))?;
@@ -170,6 +171,8 @@ impl V2SlotCgroup {
             return Err(io::ErrorKind::NotFound.into());
         };
         fs::write(job_cgroup.join("memory.max"), limits.memory_bytes.to_string())?;
+        // `memory.max` does not count swap. The file is missing if the kernel does not account for
+        // that.
         let swap = job_cgroup.join("memory.swap.max");
         if swap.exists() {
             fs::write(swap, "0")?;
@@ -212,6 +215,7 @@ impl Drop for V2SlotCgroup {
             fs::write(job_cgroup.join("cgroup.kill"), "1").ok();
             remove(&job_cgroup).ok();
         }
+        // Children first: a group that has any cannot be removed.
         remove(&self.path.join("launcher")).ok();
         remove(&self.path).ok();
     }

@@ -183,6 +183,8 @@ pub(crate) fn spawn(
     serve: impl FnOnce(&ChildContext<'_>),
 ) -> sys::SysResult<(libc::pid_t, OwnedFd)> {
     let namespaces = if context.layers.namespaces { NAMESPACES } else { 0 };
+    // `CLONE_PARENT` makes the process a child of the launcher, so that the template never learns
+    // how a job has ended.
     let flags = namespaces | libc::CLONE_PARENT | libc::CLONE_PIDFD;
     let mut pidfd: i32 = -1;
     let into_cgroup = if cgroup.is_some() { INTO_CGROUP } else { 0 };
@@ -206,6 +208,7 @@ pub(crate) fn spawn(
     let mut pid = unsafe {
         libc::syscall(libc::SYS_clone3, &raw mut arguments, size_of::<libc::clone_args>())
     };
+    // `clone` cannot start a process in a control group, and a job must not run outside its own.
     if pid < 0 && sys::errno() == libc::ENOSYS && cgroup.is_none() {
         // SAFETY: as above; the older call stores the pidfd through its third argument.
         pid = unsafe { libc::syscall(libc::SYS_clone, flags, 0, &raw mut pidfd, 0, 0) };
@@ -237,6 +240,7 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
         set_identity(context.status);
     }
     record_stage(context, SetupStage::Identity);
+    // After the identity, because a change of user or group clears this signal.
     set_parent_death_signal(context);
     record_stage(context, SetupStage::ParentDeath);
     start_session(context);
@@ -246,6 +250,7 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
     privilege::forbid_privilege_gain(context);
     privilege::forbid_capability_gain(context);
     record_stage(context, SetupStage::Capabilities);
+    // Last, so that both init and the program inherit everything above.
     if let Some(filter) = context.init_filter {
         init::fork_program(filter, context.status);
         record_stage(context, SetupStage::Init);
@@ -254,7 +259,10 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
 
 /// Performs the remaining steps and executes the program. Does not return.
 pub(crate) fn become_job(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> ! {
-    if let (true, Some(options)) = (context.layers.namespaces, plan.scratch) {
+    // Mounting needs the capabilities of the user namespace, which are dropped below.
+    if context.layers.namespaces
+        && let Some(options) = plan.scratch
+    {
         root::detach_old_root(context, plan);
         root::mount_scratch(context, plan, options);
         record_stage(context, SetupStage::Scratch);
@@ -266,6 +274,7 @@ pub(crate) fn become_job(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> ! {
     record_stage(context, SetupStage::Landlock);
     let (program, status) = arrange_descriptors(context, plan);
     record_stage(context, SetupStage::Descriptors);
+    // Last, because the filter forbids calls that the steps above need.
     if context.layers.seccomp {
         install_filter(plan.filter, status);
         record_stage(context, SetupStage::Seccomp);
@@ -286,6 +295,7 @@ fn wait_for_id_maps(context: &ChildContext<'_>) {
         libc::signal(libc::SIGPIPE, libc::SIG_DFL);
         libc::read(context.status, (&raw mut byte).cast(), 1)
     };
+    // The launcher has died or given up, so there are no id maps and nobody to report to.
     if bytes_read != 1 {
         exit_now(EXIT_UNREPORTED);
     }
@@ -378,6 +388,8 @@ fn arrange_descriptors(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> (RawF
         require(context.status, SetupStage::Descriptors, c_long::from(program));
         let status = libc::dup3(context.status, next + 1, libc::O_CLOEXEC);
         require(context.status, SetupStage::Descriptors, c_long::from(status));
+        // Closing on exec is not enough: a runner of this binary executes nothing, and would keep
+        // the socket on which the slot sends the next jobs.
         let closed = libc::syscall(libc::SYS_close_range, status + 1, c_int::MAX, 0);
         require(status, SetupStage::Descriptors, closed);
         (program, status)
@@ -387,6 +399,7 @@ fn arrange_descriptors(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> (RawF
 /// Installs a seccomp filter for this thread.
 pub(crate) fn install_filter(filter: &[sock_filter], status: RawFd) {
     let program = libc::sock_fprog {
+        // The kernel refuses an empty filter, so one that is too long fails the setup.
         len: u16::try_from(filter.len()).unwrap_or(0),
         filter: filter.as_ptr().cast::<libc::sock_filter>().cast_mut(),
     };

@@ -43,6 +43,7 @@ pub(crate) fn fork_program(filter: &[sock_filter], status: RawFd) {
     let mut byte = 0u8;
     // SAFETY: this process owns both descriptors, and `byte` is valid for a write of one byte.
     let init_is_ready = unsafe {
+        // With its own copy open, the read would never end if init died.
         libc::close(ready_write);
         let count = libc::read(ready_read, (&raw mut byte).cast(), 1);
         libc::close(ready_read);
@@ -55,6 +56,7 @@ pub(crate) fn fork_program(filter: &[sock_filter], status: RawFd) {
 
 /// Confines init, tells the child to continue, and reaps processes until the program has ended.
 fn run_init(filter: &[sock_filter], status: RawFd, ready_write: RawFd, program_pid: c_long) -> ! {
+    // Init stays beside the untrusted program, so it gives up all that it can before that starts.
     close_all_except(status, ready_write);
     privilege::drop_capabilities(status);
     child::install_filter(filter, status);

@@ -40,6 +40,7 @@ pub(crate) fn scratch_rights() -> u64 {
 /// The error is an errno.
 pub(crate) fn ruleset(program: BorrowedFd<'_>) -> Result<OwnedFd, i32> {
     let built = build(program).map_err(|error| errno(&error).unwrap_or(libc::ENOSYS))?;
+    // Without a ruleset the job must fail, and not run with one layer less.
     built.ok_or(libc::ENOSYS)
 }
 

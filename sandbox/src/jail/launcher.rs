@@ -34,6 +34,8 @@ use crate::wire::{
 
 /// Namespaces whose removal by the kernel noticeably delays the end of a process.
 const SLOW_TO_REMOVE: [&str; 2] = ["mnt", "net"];
+/// The highest value of `oom_score_adj`, with which the kernel kills a process before all others.
+const OOM_SCORE_ADJ_MAX: &str = "1000";
 
 /// Main function of a process started with the argument [`crate::LAUNCHER_MODE`]. Never returns.
 ///
@@ -60,6 +62,7 @@ struct Launcher {
 
 /// Receives requests until the slot closes the socket.
 fn run(job_main: JobMain) -> Result<(), WireError> {
+    // Whatever the node has left open without close-on-exec must not reach a job.
     sys::close_from(3).map_err(WireError::Os)?;
     sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal()).map_err(WireError::Os)?;
     // The slot passes the socket as standard input. Move it away, and put `/dev/null` in its place.
@@ -106,10 +109,12 @@ fn set_up(socket: OwnedFd, program: OwnProgram) -> Result<Launcher, WireError> {
         return Err(WireError::Os(errno));
     }
     sys::change_directory(empty_root.as_fd()).map_err(WireError::Os)?;
+    // Compiled before the template is forked, so that every job inherits the result.
     let filters = seccomp::compiled().map_err(|_| WireError::Invalid("profiles"))?;
     let stage_times = SharedStageTimes::new().map_err(WireError::Os)?;
     let layers = setup.layers;
     let template = Template { empty_root, scratch_root, layers, filters, stage_times, program };
+    // Forked before the first job arrives, so that its memory holds nothing of any job.
     let (template, socket) = template.start(socket)?;
     wire::send(socket.as_fd(), &LauncherReply::Ready, &[template.pidfd()?.as_fd()])?;
     Ok(Launcher { socket, template, layers, stage_times, job_cgroup: None, buffer })
@@ -169,9 +174,13 @@ impl Launcher {
             self.job_cgroup = fds.pop();
         }
         let deadline = RunningProcess::backup_deadline(start.limits.wall());
+        // The job goes to the new process over a socket of its own, and not through the template,
+        // which must not learn it.
         let (jobs, child_end) = wire::socket_pair()?;
         let forwarded: Vec<_> = fds.iter().map(AsFd::as_fd).collect();
         wire::send(jobs.as_fd(), &LauncherRequest::Start(start), &forwarded)?;
+        // The message holds its own references. These would keep the job's pipes from reaching end
+        // of file.
         drop(fds);
         let launched = self.spawn_child(config, Some(child_end))?;
         drop(jobs);
@@ -207,6 +216,7 @@ impl Launcher {
 
     /// Reaps the ended process and collects the facts that the slot needs about its end.
     fn reap(&self, running: &RunningProcess) -> Result<JobEnd, WireError> {
+        // This clock is gone once the process has been reaped.
         let sampled_cpu_us = sys::sampled_cpu_us(running.pid).unwrap_or(0);
         let exit = sys::wait_pidfd(running.pidfd.as_fd()).map_err(WireError::Os)?;
         Ok(JobEnd {
@@ -239,6 +249,8 @@ impl Launcher {
             Err(setup_error) => return Ok(Err(setup_error)),
         };
         self.stage_times.record(SetupStage::Clone);
+        // With a copy of the child's end open, the status socket would never report that the child
+        // has closed it.
         drop((child_end, jobs));
         let mut running = RunningProcess {
             pid,
@@ -251,6 +263,7 @@ impl Launcher {
             namespaces: Vec::new(),
         };
         if let Err(setup_error) = self.release_child(&running) {
+            // The child still waits for its byte, and has run nothing.
             running.kill();
             return Ok(Err(setup_error));
         }
@@ -270,12 +283,13 @@ impl Launcher {
                 fs::write(format!("/proc/{pid}/{file}"), text)
                     .map_err(|e| (SetupStage::IdMap, e.raw_os_error().unwrap_or(libc::EIO)))
             };
+            // The kernel lets an unprivileged process write `gid_map` only after this.
             map("setgroups", "deny".to_owned())?;
             map("gid_map", format!("{JOB_UID} {} 1", nix::unistd::getegid()))?;
             map("uid_map", format!("{JOB_UID} {launcher_uid} 1"))?;
         }
         // If the control group runs out of memory, the kernel must kill the job, not the launcher.
-        fs::write(format!("/proc/{pid}/oom_score_adj"), "1000").ok();
+        fs::write(format!("/proc/{pid}/oom_score_adj"), OOM_SCORE_ADJ_MAX).ok();
         nix::sys::socket::send(running.status.as_raw_fd(), &[1], MsgFlags::MSG_NOSIGNAL)
             .map(|_| ())
             .map_err(|e| (SetupStage::IdMap, e as i32))

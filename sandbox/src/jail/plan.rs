@@ -19,6 +19,8 @@ const INIT_TASKS: u64 = 1;
 /// With a control group, RLIMIT_NPROC exceeds the task limit by this number. The group then refuses
 /// a fork first, and its counter of refusals lets the slot report `RunOutcome::PidsLimit`.
 const TASK_MARGIN: u64 = 8;
+/// The kernel's CPU limit of a runner is this multiple of the one that its slot enforces.
+const RUNNER_CPU_FACTOR: u64 = 2;
 
 /// The data that `child::become_job` needs to confine and execute the program.
 pub(crate) struct ExecPlan<'a> {
@@ -101,7 +103,8 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
     // limit, and SIGKILL at the hard limit. The kernel samples ticks, which overestimate the time on a
     // busy host, so a runner, which the slot can measure in every tier, gets a margin.
     let cpu_ms = limits.cpu_ms.saturating_mul(limits.cores);
-    let cpu_seconds = cpu_ms.saturating_mul(if native { 1 } else { 2 }).div_ceil(1_000);
+    let cpu_seconds =
+        cpu_ms.saturating_mul(if native { 1 } else { RUNNER_CPU_FACTOR }).div_ceil(1_000);
     let cpu = libc::rlimit { rlim_cur: cpu_seconds, rlim_max: cpu_seconds.saturating_add(1) };
     let mut rows = vec![
         (libc::RLIMIT_CPU, cpu),
@@ -110,12 +113,16 @@ pub(crate) fn rlimits(start: &StartJob) -> Vec<(libc::__rlimit_resource_t, libc:
         (libc::RLIMIT_FSIZE, fixed(limits.file_bytes)),
         (libc::RLIMIT_STACK, fixed(STACK_BYTES)),
         (libc::RLIMIT_SIGPENDING, fixed(PENDING_SIGNALS_MAX)),
+        // A core dump would write the job's private input to the host's disk.
         (libc::RLIMIT_CORE, fixed(0)),
         (libc::RLIMIT_MEMLOCK, fixed(0)),
         (libc::RLIMIT_MSGQUEUE, fixed(0)),
+        // A job cannot take back the priority that its setup has given up.
         (libc::RLIMIT_NICE, fixed(0)),
         (libc::RLIMIT_RTPRIO, fixed(0)),
     ];
+    // Only without a control group. With one, the kernel kills a job at its limit and counts that,
+    // which tells the outcome from a crash.
     if start.limited_by == LimitedBy::Rlimits {
         rows.push((libc::RLIMIT_DATA, fixed(limits.memory_bytes)));
     }

@@ -16,6 +16,8 @@ pub(crate) const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
 /// Every supported kernel has the capabilities up to this number. For a higher number, EINVAL
 /// means that the kernel has no further capabilities.
 const CAP_AUDIT_READ: i32 = 37;
+/// The number of capabilities for which a set of version 3 has room.
+const CAPABILITY_BITS: i32 = 64;
 /// NOROOT, NO_SETUID_FIXUP and NO_CAP_AMBIENT_RAISE, each with its lock, and the lock of KEEP_CAPS: user
 /// ids no longer affect capabilities.
 const SECUREBITS: c_ulong = 0b1110_1111;
@@ -46,7 +48,7 @@ pub(crate) fn forbid_capability_gain(context: &ChildContext<'_>) {
         }
         let locked = libc::prctl(libc::PR_SET_SECUREBITS, SECUREBITS, 0, 0, 0);
         require(status, SetupStage::Capabilities, c_long::from(locked));
-        for capability in 0..64 {
+        for capability in 0..CAPABILITY_BITS {
             if libc::prctl(libc::PR_CAPBSET_DROP, capability, 0, 0, 0) < 0 {
                 if last_errno() == libc::EINVAL && capability > CAP_AUDIT_READ {
                     break;

@@ -54,6 +54,7 @@ impl OwnProgram {
     fn main_of(&self, start: &StartJob, program: &OwnedFd) -> Option<JobMain> {
         let status = nix::sys::stat::fstat(program).ok()?;
         let is_own = (status.st_dev, status.st_ino) == self.file;
+        // A clone has the launcher's empty environment, which only `execveat` would replace.
         (is_own && start.profile == Profile::Runner && start.env.is_empty())
             .then_some(self.job_main)
     }
@@ -68,6 +69,8 @@ pub(crate) fn receive_job(
     match wire::receive::<LauncherRequest>(socket.as_fd(), buffer, MsgFlags::empty()) {
         Ok((LauncherRequest::Start(start), fds)) => {
             let wall_ms = i32::try_from(start.limits.wall_ms).unwrap_or(i32::MAX);
+            // The launcher has not seen the message if a spare reads it, and needs the limit for
+            // its own deadline.
             child::report(context.status, STATUS_TAKEN, 0, wall_ms);
             (start, fds)
         }
@@ -96,6 +99,8 @@ fn prepare_and_execute(
     (start, fds): ReceivedJob,
 ) -> Result<Infallible, SetupError> {
     let failed = |errno: i32| (SetupStage::Request, errno);
+    // Received descriptors get the lowest free numbers, which the streams and inputs will be moved
+    // to.
     let mut fds: Vec<OwnedFd> = fds
         .into_iter()
         .map(|fd| sys::duplicate_above(fd.as_fd(), JOB_FD_FLOOR).map_err(failed))

@@ -53,6 +53,7 @@ pub(crate) fn enter(context: &ChildContext<'_>) {
     let empty_path = c"".as_ptr();
     // SAFETY: all pointers point into static strings, or are null where the kernel allows it.
     unsafe {
+        // `pivot_root` refuses shared mounts, and no later mount of the host may appear in the job.
         let private = libc::mount(
             ptr::null(),
             c"/".as_ptr(),
@@ -91,6 +92,7 @@ pub(crate) fn enter(context: &ChildContext<'_>) {
         let pivoted = libc::syscall(libc::SYS_pivot_root, here, put_old);
         require(status, SetupStage::Pivot, pivoted);
         if !context.has_scratch {
+            // From here on, no path leads to a file of the host.
             let detached = libc::umount2(here, libc::MNT_DETACH);
             require(status, SetupStage::Pivot, c_long::from(detached));
         }
@@ -182,6 +184,8 @@ fn mount_program(program: RawFd, path: &CStr) {
     unsafe {
         let mut found: libc::stat = std::mem::zeroed();
         let mut wanted: libc::stat = std::mem::zeroed();
+        // The path may have been replaced since the program was opened. The mount is compared, and
+        // not the path, so that nothing can change between check and use.
         let same = libc::syscall(libc::SYS_fstat, tree, &raw mut found) == 0
             && libc::syscall(libc::SYS_fstat, program, &raw mut wanted) == 0
             && (found.st_dev, found.st_ino) == (wanted.st_dev, wanted.st_ino);
@@ -200,6 +204,7 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
     let path = c"/scratch".as_ptr();
     // SAFETY: all strings are NUL-terminated and outlive the calls.
     let directory = unsafe {
+        // `MS_NOEXEC` keeps a job from executing what it has written, even without Landlock.
         let mounted = libc::mount(
             c"tmpfs".as_ptr(),
             path,
@@ -224,6 +229,8 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
             }
         }
     }
+    // The descriptor keeps the file system alive after the job, so that the slot can collect its
+    // files.
     require(status, SetupStage::Scratch, send_directory(status, directory));
 }
 

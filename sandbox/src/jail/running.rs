@@ -53,6 +53,7 @@ impl RunningProcess {
 
     /// Kills the process and waits until it has ended.
     pub(crate) fn kill(&self) {
+        // The process may have ended by itself, so an error is ignored.
         sys::pidfd_send_signal(self.pidfd.as_fd(), libc::SIGKILL).ok();
         sys::wait_pidfd(self.pidfd.as_fd()).ok();
     }
@@ -69,9 +70,12 @@ impl RunningProcess {
                 return Err(WireError::Closed);
             }
             if events.ended {
+                // A process reports a failure just before it exits, so its last messages can be
+                // unread.
                 return self.read_remaining_status(slot);
             }
             if events.status_message {
+                // A closed socket stays readable, and would make this loop spin.
                 status_open = self.handle_status(slot)?;
             }
             let late = self.deadline.is_some_and(|at| at <= clock::now());

@@ -44,6 +44,7 @@ impl Template {
         let (socket, template_end) = wire::small_socket_pair()?;
         let Some(pid) = sys::fork().map_err(WireError::Os)? else {
             let _exit_on_panic = child::ExitOnDrop;
+            // The template must not be able to read jobs, nor keep the launcher's sockets open.
             drop((socket, slot));
             // Serving ends when the launcher does, which closes its socket.
             self.serve(&template_end).ok();
@@ -60,6 +61,7 @@ impl Template {
             let cloned = self.clone_process(config, &fds, launcher, &mut buffer);
             let pidfd: Vec<_> = cloned.iter().map(|(_, pidfd)| pidfd.as_fd()).collect();
             let pid = cloned.as_ref().map(|(pid, _)| *pid).map_err(|error| *error);
+            // The next clone would inherit them.
             drop(fds);
             wire::send(launcher.as_fd(), &pid, &pidfd)?;
         }

@@ -34,6 +34,7 @@ impl SealedInput {
     /// # Errors
     /// As [`SealedInput::new`], and if `file` is not a regular file or cannot be read.
     pub fn copy_of(file: File) -> io::Result<Self> {
+        // Reading a pipe or a device could block for ever.
         if !file.metadata()?.is_file() {
             let text = "an input must be a regular file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
@@ -43,6 +44,7 @@ impl SealedInput {
 
     fn copy(from: impl Read) -> io::Result<Self> {
         let mut memory = File::from(sys::memfd("input").map_err(io::Error::from_raw_os_error)?);
+        // A copy that reaches the limit may have been cut off.
         if io::copy(&mut from.take(INPUT_BYTES_MAX), &mut memory)? == INPUT_BYTES_MAX {
             let text = format!("an input must be smaller than {INPUT_BYTES_MAX} bytes");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, text));

@@ -27,6 +27,8 @@ pub(crate) const PENDING_SIGNALS_MAX: u64 = 64;
 const RUNNER_OPEN_FILES: u64 = 16;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
+/// The lowest memory limit that a job may have.
+const MEMORY_BYTES_MIN: u64 = 4 * MIB;
 const ADDRESS_SPACE_BYTES_MIN: u64 = 16 * MIB;
 
 /// Limits of one run. Each profile has a maximum for every field. Zero never means "no limit": it
@@ -106,6 +108,8 @@ impl Limits {
     #[must_use]
     pub fn counted_cpu_us(&self, cpu_us: u64, wall: Duration) -> u64 {
         let wall_us = u64::try_from(wall.as_micros()).unwrap_or(u64::MAX);
+        // The elapsed time counts, but never more than the CPU time, nor less than its share of one
+        // core.
         wall_us.clamp(cpu_us / self.cores.max(1), cpu_us)
     }
 
@@ -116,7 +120,7 @@ impl Limits {
         let ranges = [
             ("wall_ms", self.wall_ms, 1, max.wall_ms),
             ("cpu_ms", self.cpu_ms, 1, max.cpu_ms),
-            ("memory_bytes", self.memory_bytes, 4 * MIB, max.memory_bytes),
+            ("memory_bytes", self.memory_bytes, MEMORY_BYTES_MIN, max.memory_bytes),
             ("tasks", self.tasks, 1, max.tasks),
             ("cores", self.cores, 1, self.tasks),
             ("open_files", self.open_files, INPUTS_MAX as u64 + FIXED_DESCRIPTORS, max.open_files),

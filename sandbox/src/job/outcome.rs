@@ -136,6 +136,7 @@ impl RunFacts {
     /// Determines the outcome. A kill by the supervisor comes first, then one by the launcher, then a failed
     /// setup, and last the exit status with the counters of the control group.
     pub(crate) fn outcome(&self) -> RunOutcome {
+        // Whatever the process did after the kill was decided is a consequence, and not the cause.
         if let Some(stop_cause) = &self.stop_cause {
             return stop_cause.clone();
         }

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -19,6 +20,12 @@ pub const ENVIRONMENT_ALLOWED: &[&str] = &["RUST_BACKTRACE", "LANG"];
 /// Bytes added to the size of each argument and environment entry: an upper bound on its length
 /// prefix in the message to the launcher.
 const ARGUMENT_OVERHEAD_BYTES: usize = 16;
+/// The allowed sizes of a scratch directory. For tmpfs, a size of 0 would mean no limit.
+const SCRATCH_BYTES: RangeInclusive<u64> = 4 << 10..=16 << 20;
+/// The allowed numbers of its files and directories.
+const SCRATCH_INODES: RangeInclusive<u64> = 2..=1024;
+/// The longest name of a file to collect, as `NAME_MAX` of Linux.
+const COLLECT_NAME_BYTES_MAX: usize = 255;
 
 /// The kind of a job, which selects its seccomp filter and its maximum limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
@@ -174,6 +181,8 @@ impl RunSpec {
         if self.inputs.len() > INPUTS_MAX {
             return Err(RunSpecError::TooManyInputs { count: self.inputs.len(), max: INPUTS_MAX });
         }
+        // A native program could keep the descriptor, and signal to other jobs through the file's
+        // mode, times and locks.
         if self.profile == Profile::Native && self.inputs.iter().any(|input| input.is_shared) {
             return Err(RunSpecError::SharedFileInNative);
         }
@@ -183,10 +192,10 @@ impl RunSpec {
 
 impl Scratch {
     fn check(&self) -> Result<(), RunSpecError> {
-        if !(4096..=16 << 20).contains(&self.bytes) {
+        if !SCRATCH_BYTES.contains(&self.bytes) {
             return Err(RunSpecError::Scratch("bytes must be 4096..=16777216"));
         }
-        if !(2..=1024).contains(&self.inodes) {
+        if !SCRATCH_INODES.contains(&self.inodes) {
             return Err(RunSpecError::Scratch("inodes must be 2..=1024"));
         }
         if self.collect.len() > COLLECT_FILES_MAX {
@@ -198,7 +207,9 @@ impl Scratch {
         if self.collect_bytes > self.bytes {
             return Err(RunSpecError::CollectBytes { bytes: self.collect_bytes, max: self.bytes });
         }
-        let invalid = |name: &String| name.is_empty() || name.contains('\0') || name.len() > 255;
+        let invalid = |name: &String| {
+            name.is_empty() || name.contains('\0') || name.len() > COLLECT_NAME_BYTES_MAX
+        };
         if self.collect.iter().any(invalid) {
             let reason = "names to collect must have 1 to 255 bytes and no NUL";
             return Err(RunSpecError::Scratch(reason));

@@ -197,6 +197,7 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
 /// When the filter cannot be installed. The caller must then end the process.
 pub fn seal() -> Result<(), SealError> {
     let filter = &compiled().map_err(SealError)?.runner.seal;
+    // A thread without the filter could make the forbidden calls for the others.
     seccompiler::apply_filter_all_threads(filter).map_err(|e| SealError(e.to_string()))
 }
 

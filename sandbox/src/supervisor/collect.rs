@@ -37,6 +37,7 @@ pub(crate) fn collect(directory: Option<&OwnedFd>, scratch: &Scratch) -> Vec<Col
 fn read_file(directory: &OwnedFd, name: &str, bytes_max: u64) -> Result<Vec<u8>, i32> {
     let file = File::from(sys::open_beneath(directory.as_fd(), name)?);
     let metadata = file.metadata().map_err(|e| e.raw_os_error().unwrap_or(libc::EIO))?;
+    // A FIFO or directory has no length to check.
     if !metadata.is_file() {
         return Err(libc::EINVAL);
     }
@@ -44,6 +45,7 @@ fn read_file(directory: &OwnedFd, name: &str, bytes_max: u64) -> Result<Vec<u8>,
     if metadata.nlink() > 1 {
         return Err(libc::EMLINK);
     }
+    // A sparse file can be far longer than the file system, and would fill the node's memory.
     if metadata.len() > bytes_max {
         return Err(libc::EFBIG);
     }

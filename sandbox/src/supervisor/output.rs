@@ -86,6 +86,8 @@ impl OutputCapture {
             }
             Err(_) => ReadStatus::Closed,
         };
+        // Closing the pipe ends the reading: a job that writes without end costs the node nothing
+        // more.
         if status != ReadStatus::Open {
             self.pipe = None;
         }
@@ -135,7 +137,8 @@ impl<'a> StdinFeed<'a> {
         let (read, write) = pipe()?;
         let mut source = BufReader::with_capacity(CHUNK_BYTES, source);
         let has_input = source.fill_buf().is_ok_and(|first| !first.is_empty());
-        let pipe = has_input.then(|| nonblocking(write)).transpose()?;
+        // Without input, the writing end is closed here, so that the job sees end of file at once.
+        let pipe = if has_input { Some(nonblocking(write)?) } else { None };
         Ok((StdinFeed { pipe, source, written: 0 }, read))
     }
 

@@ -37,6 +37,8 @@ use crate::wire::{self, LauncherReply, LauncherRequest, LauncherSetup, SpareConf
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that a launcher gets to exit before it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a launcher has failed to start. It doubles with each failure, up to
+/// [`BACKOFF_MAX`].
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Command line argument that makes the binary run as a launcher. `main` must check for it before
@@ -195,6 +197,8 @@ impl Slot {
             // The job has kept to its limit, and this host could not store the output.
             report.outcome = setup_failed(&io::Error::from_raw_os_error(libc::ENOMEM));
         }
+        // The output of a job that has failed may be incomplete, and must not be shared with
+        // others.
         let sealed = (report.outcome == RunOutcome::Exited(0)).then(|| SharedFile::seal(file));
         if let Some(Err(error)) = &sealed {
             report.outcome = setup_failed(error);
@@ -209,11 +213,14 @@ impl Slot {
         cancel: &CancelToken,
     ) -> Result<RunReport, RunSpecError> {
         let tier = &self.config.tier;
+        // The self-test has required only what the profile `runner` needs.
         if !tier.allows(spec.profile, &self.config.allow_degraded) {
             let tier = tier.to_string();
             return Err(RunSpecError::Tier { profile: spec.profile.name(), tier });
         }
         let started = clock::now();
+        // A launcher that has died between two jobs is replaced now, so that this job does not fail
+        // for it.
         self.launcher.take_if(LauncherProcess::has_ended);
         if self.launcher.is_none() && !self.restart_launcher() {
             return Ok(self.not_started(RunOutcome::LauncherLost));
@@ -232,6 +239,7 @@ impl Slot {
         match spare {
             Some(spare) if spare == spare_config => run.use_spare(),
             Some(_) => {
+                // If this fails, so does the message that starts the job, which reports it.
                 wire::send(launcher.socket.as_fd(), &LauncherRequest::Discard, &[]).ok();
                 self.cgroup.discard_job_cgroup();
             }
@@ -240,6 +248,7 @@ impl Slot {
         let report =
             run.run_to_end(&launcher.socket, &mut self.cgroup, cancel, &mut self.buffer, tier);
         if run.launcher_is_lost() {
+            // A late reply of this launcher could be taken for one about the next job.
             self.launcher = None;
         } else {
             self.backoff = BACKOFF_FIRST;
@@ -293,6 +302,7 @@ impl Slot {
         if let Some(until) = self.not_before {
             std::thread::sleep(until.saturating_duration_since(clock::now()));
         }
+        // The spare has died with the old launcher.
         self.spare = None;
         match self.start_in_new_cgroup() {
             Ok(launcher) => {
@@ -369,6 +379,7 @@ impl LauncherProcess {
                 source,
             })?;
         let mut launcher = LauncherProcess { child, socket, template: None };
+        // Before `Setup`, on which the launcher forks the template, so that both are in the group.
         cgroup.add_process(launcher.child.id()).map_err(|source| SpawnError::Cgroup { source })?;
         launcher.template = launcher.set_up(config, &roots)?.pop();
         Ok(launcher)
@@ -468,6 +479,7 @@ pub(crate) fn open_roots(work_dir: &Path) -> Result<[OwnedFd; 2], SpawnError> {
     for name in devices.iter().map(String::as_str).chain(["program"]) {
         let path = scratch_root.join(name);
         if !path.exists() {
+            // A bind mount of a file needs a file to mount on.
             fs::write(&path, b"").map_err(|e| failed(&path, e))?;
         }
     }

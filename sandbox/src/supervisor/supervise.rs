@@ -154,7 +154,10 @@ impl<'a> SupervisedRun<'a> {
             // The job must not outlive the run, even if the launcher no longer responds.
             self.kill_job();
         }
+        // Taken before the pipes are drained, which is not the job's time.
         let wall = clock::now().saturating_duration_since(self.started);
+        // A job can exit with too much output still in its pipe. That counts as if it had been read
+        // in time.
         if let Some(stream) = drain(&mut self.stdout, &mut self.stderr, DRAIN_TIMEOUT) {
             self.stop_cause.get_or_insert(RunOutcome::OutputLimit { stream });
         }
@@ -167,6 +170,7 @@ impl<'a> SupervisedRun<'a> {
             .start_job(&self.spec.limits, self.spec.profile)
             .map_err(|e| WireError::Os(e.raw_os_error().unwrap_or(libc::EIO)))?;
         let request = LauncherRequest::Start(self.start_message(limited_by)?);
+        // The receiver tells the descriptors apart by their order.
         let mut fds: Vec<BorrowedFd<'_>> = vec![self.spec.program.as_fd()];
         fds.extend(self.job_stream_ends.iter().map(AsFd::as_fd));
         fds.extend(self.spec.inputs.iter().map(AsFd::as_fd));
@@ -230,6 +234,7 @@ impl<'a> SupervisedRun<'a> {
             self.stop(RunOutcome::WallTimeout);
         }
         self.check_cpu(cgroup, now);
+        // A launcher that hangs must not block the slot for ever.
         if self.launcher_deadline.is_some_and(|at| now >= at) {
             self.launcher_lost = true;
         }
@@ -302,6 +307,7 @@ impl<'a> SupervisedRun<'a> {
                 self.pid = Some(pid);
                 self.pidfd = fds.pop();
                 self.setup = clock::now().saturating_duration_since(self.started);
+                // The job was stopped before there was a pidfd to kill it with.
                 if self.stop_cause.is_some() {
                     self.kill_job();
                 }
@@ -371,6 +377,8 @@ impl<'a> SupervisedRun<'a> {
             (Profile::Native, None) => wall.saturating_mul(allowed_cpus()),
         };
         let sampled_cpu_us = job_end.map_or(0, |end| end.sampled_cpu_us);
+        // The kernel's limit acts on the sampled time. Only the largest measure shows whether that
+        // limit explains a SIGKILL.
         let cpu_us = rusage_cpu_us.max(cgroup.cpu_us).max(sampled_cpu_us);
         let outcome = RunFacts {
             stop_cause: self.stop_cause.take(),
@@ -416,6 +424,7 @@ impl<'a> SupervisedRun<'a> {
 /// The least time in which a job that has used `used_ms` of CPU time can reach its limit.
 fn time_to_use(limits: &Limits, used_ms: u64) -> Duration {
     let left = Duration::from_millis(limits.cpu_ms.saturating_sub(used_ms));
+    // At worst, every task of the job has a core of its own.
     let tasks = u32::try_from(limits.tasks).unwrap_or(u32::MAX);
     (left / tasks).max(CPU_CHECK_INTERVAL_MIN)
 }

@@ -11,6 +11,7 @@ use super::rules::{JsonKind, Rules, Schema, refusal};
 use crate::budget::{ConstraintBudget, at_most};
 use crate::error::{ConstraintError, Result};
 use crate::pattern::Pattern;
+use crate::prices;
 
 const DEPTH_MAX: usize = 40;
 /// How often a recursive schema may occur on the way to one value.
@@ -89,14 +90,15 @@ struct Keyword<'a, 'p> {
 
 impl<'a> SchemaReader<'a, '_> {
     fn schema(&mut self, json: &'a Json, pointer: &str, within: &Keyword) -> Result<Schema<'a>> {
-        self.budget.allocate(512 + 2 * pointer.len())?;
+        self.budget
+            .allocate(prices::SCHEMA_BYTES + prices::SCHEMA_POINTER_BYTE_MEMORY * pointer.len())?;
         let entries = match json {
             Json::Bool(true) => return Ok(Schema::Any),
             Json::Bool(false) => return Ok(Schema::nothing()),
             Json::Object(entries) => entries,
             _ => return Err(within.refuse("has a schema that is not an object or a boolean")),
         };
-        self.budget.work(32 * entries.len())?;
+        self.budget.work(prices::KEYWORD_STEPS * entries.len())?;
         let mut rules = Rules { pointer: pointer.into(), ..Rules::default() };
         if self.ancestors.iter().filter(|one| std::ptr::eq(**one, json)).count() == RECURSION_MAX {
             return Ok(Schema::of(Rules { is_incomplete: true, ..rules }));
@@ -162,7 +164,7 @@ impl<'a> SchemaReader<'a, '_> {
                 rules.properties = (!is_map).then_some(all);
             }
             ("required", _) => {
-                self.budget.work(8 * keyword.value.to_string().len())?;
+                self.budget.work(prices::JSON_BYTE_STEPS * keyword.value.to_string().len())?;
                 let names: Option<_> = keyword.list()?.iter().map(Json::as_str).collect();
                 rules.required = names.ok_or_else(|| keyword.refuse("must list strings"))?;
             }
@@ -366,7 +368,11 @@ impl<'a> Keyword<'a, '_> {
     }
 
     fn values(&self, values: &[Json], budget: &ConstraintBudget) -> Result<Schema<'a>> {
-        budget.allocate(512 + self.pointer.len() + 48 * self.value.to_string().len())?;
+        budget.allocate(
+            prices::SCHEMA_BYTES
+                + self.pointer.len()
+                + prices::VALUE_BYTE_MEMORY * self.value.to_string().len(),
+        )?;
         let values: Option<_> = values.iter().map(normalized).collect();
         if values.is_none() {
             return Err(self.refuse("has a number that parsers may round; make it a string"));

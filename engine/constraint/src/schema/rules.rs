@@ -10,6 +10,7 @@ use crate::budget::ConstraintBudget;
 use crate::error::{ConstraintError, Result};
 use crate::nfa::Count;
 use crate::pattern::Pattern;
+use crate::prices;
 
 /// Every JSON value is of exactly one kind. The type `number` is `Integer` and `Fraction`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -131,13 +132,16 @@ impl<'a> Schema<'a> {
 
     /// `false` only if no value can satisfy both.
     pub(super) fn may_overlap(&self, other: &Self, budget: &ConstraintBudget) -> Result<bool> {
-        budget.work(64)?;
+        budget.work(prices::OVERLAP_STEPS)?;
         self.and(other, budget)?.may_have_value(budget)
     }
 
     fn may_have_value(&self, budget: &ConstraintBudget) -> Result<bool> {
         for rules in self.alternatives().iter() {
-            budget.work(rules.bytes() + rules.values.as_ref().map_or(0, |all| 8 * all.len()))?;
+            budget.work(
+                rules.bytes()
+                    + rules.values.as_ref().map_or(0, |all| prices::LISTED_VALUE_STEPS * all.len()),
+            )?;
             let mut has_object = true;
             for name in &rules.required {
                 has_object &= rules.property(name).may_have_value(budget)?;
@@ -198,8 +202,9 @@ impl<'a> Rules<'a> {
     /// The memory of a copy. Names count too, because they are hashed.
     pub(super) fn bytes(&self) -> usize {
         let names = self.declared().chain(self.required.iter().copied());
-        1024 + 16 * (self.patterns.len() + self.prefix_items.len())
-            + names.map(|name| 96 + name.len()).sum::<usize>()
+        prices::RULES_BYTES
+            + prices::RULES_ITEM_BYTES * (self.patterns.len() + self.prefix_items.len())
+            + names.map(|name| prices::RULES_NAME_BYTES + name.len()).sum::<usize>()
     }
 
     fn and(&self, other: &Self, budget: &ConstraintBudget) -> Result<Self> {
@@ -244,11 +249,12 @@ fn common_values(left: &[Json], right: &[Json], budget: &ConstraintBudget) -> Re
     let mut common = Vec::new();
     for value in left {
         let length = value.to_string().len();
-        budget.work((8 + length).saturating_mul(8 + right.len()))?;
+        let comparisons = prices::VALUE_WRITING_COMPARISONS + right.len();
+        budget.work((prices::VALUE_COMPARISON_STEPS + length).saturating_mul(comparisons))?;
         // Comparing objects hashes the keys of the left operand, which must be the one that was charged.
         let is_equal = |other: &Json| value == other;
         if right.iter().any(is_equal) {
-            budget.allocate(128 + 48 * length)?;
+            budget.allocate(prices::COMMON_VALUE_BYTES + prices::VALUE_BYTE_MEMORY * length)?;
             common.push(value.clone());
         }
     }

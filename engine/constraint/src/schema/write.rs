@@ -8,6 +8,7 @@ use crate::dfa::Dfa;
 use crate::error::Result;
 use crate::nfa::{Count, Nfa, NodeId};
 use crate::pattern::{Encoding, any_character};
+use crate::prices;
 
 const INDENT_PER_LEVEL: usize = 4;
 const INDENT_MAX: usize = 12;
@@ -37,7 +38,7 @@ impl Level {
     }
 
     fn listed(self, nfa: &mut Nfa, rules: &Rules, values: &[Json], next: NodeId) -> Result<NodeId> {
-        nfa.budget.work(8 * values.len())?;
+        nfa.budget.work(prices::LISTED_VALUE_STEPS * values.len())?;
         nfa.any_of(JsonKind::ALL.into_iter().filter(|kind| rules.allows(*kind)), |nfa, kind| {
             let values = values.iter().filter(|value| JsonKind::of(value) == kind);
             let texts: Vec<_> = values.map(Json::to_string).collect();

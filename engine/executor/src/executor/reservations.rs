@@ -47,14 +47,16 @@ impl<T: Copy + Eq> Reservations<T> {
 
     /// The next task that may start, and its bytes.
     pub(super) fn grant(&mut self, free_bytes: u64) -> Option<(T, u64)> {
+        // Only the first may start. Smaller tasks that passed it could keep it waiting for ever.
         let next = *self.waiting.front()?;
         let offer = if next.is_last_try { free_bytes } else { self.share(free_bytes)? };
         let bytes = offer.min(next.needed_bytes);
-        (bytes <= self.unreserved(free_bytes)).then(|| {
-            self.waiting.pop_front();
-            self.granted.push((next, bytes));
-            (next.task, bytes)
-        })
+        if bytes > self.unreserved(free_bytes) {
+            return None;
+        }
+        self.waiting.pop_front();
+        self.granted.push((next, bytes));
+        Some((next.task, bytes))
     }
 
     /// Releases the memory of a task, and returns whether the task will be repeated with more.
@@ -67,12 +69,15 @@ impl<T: Copy + Eq> Reservations<T> {
             Some(DeclineReason::MemoryLimit | DeclineReason::Crashed | DeclineReason::Unavailable)
         );
         let is_repeated = may_lack_memory && !request.is_last_try && bytes < request.needed_bytes;
-        self.waiting.extend(is_repeated.then_some(MemoryRequest { is_last_try: true, ..request }));
+        if is_repeated {
+            self.waiting.push_back(MemoryRequest { is_last_try: true, ..request });
+        }
         is_repeated
     }
 
     /// Returns whether the task was waiting. A running one keeps its memory until it has ended.
     pub(super) fn cancel(&mut self, task: T) -> bool {
+        // A cancelled run ends as `Unavailable`, which `ended` would otherwise repeat.
         for (request, _) in &mut self.granted {
             request.is_last_try |= request.task == task;
         }

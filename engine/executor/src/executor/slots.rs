@@ -82,6 +82,7 @@ impl Slots {
     ) -> std::io::Result<Self> {
         let threads =
             if engine.slots() == 0 { 0 } else { engine.slots() + usize::from(EXTRA_SANDBOXES) };
+        // The executor never has more tasks than threads, so the queue always has room.
         let (tasks, queue) = sync_channel(threads);
         let queue = Arc::new(Mutex::new(queue));
         let (alive, ended) = sync_channel(0);
@@ -103,6 +104,7 @@ impl Slots {
 
     pub(super) fn start_load(&self, model: ModelKey, free_bytes: u64) {
         if !self.queue(SlotTask::Load { model, free_bytes }, self.loads.clone()) {
+            // The scheduler waits for the end of every load, even of one that has not begun.
             let end = Err(DeclineReason::Unavailable);
             (self.report)(TaskEnd::Load { model, end });
         }
@@ -154,6 +156,7 @@ impl Slots {
 
 impl Drop for Slots {
     fn drop(&mut self) {
+        // A thread notices the closed queue only between tasks, so those are cancelled first.
         for cancel in self.running.values().map(|(cancel, _)| cancel).chain([&self.loads]) {
             cancel.cancel();
         }
@@ -178,6 +181,7 @@ impl SlotThread {
     fn run(self) {
         let mut slot: Option<Box<dyn RunSlot>> = None;
         loop {
+            // A statement of its own, so that the lock is released before the task is performed.
             let next = self.queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
             let Ok((task, cancel)) = next else {
                 return;
@@ -243,6 +247,8 @@ impl SlotThread {
             return Err(DeclineReason::ModelMissing);
         };
         slot.load(engine, &model, &mut file, free_bytes, cancel).inspect_err(|reason| {
+            // The loader is not trusted, so its failure alone deletes nothing: the file is checked
+            // again outside the sandbox.
             let is_damaged =
                 *reason == DeclineReason::ModelMissing && self.files.discard_if_damaged(root);
             let cause = if is_damaged { "file_damaged" } else { reason.name() };

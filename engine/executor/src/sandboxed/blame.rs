@@ -40,6 +40,7 @@ pub(super) fn decline_reason(run: &RunReport, cpu_limit_ms: u64) -> Option<Decli
             DeclineReason::MemoryLimit
         }
         RunOutcome::Exited(_) | RunOutcome::Signaled(_) => DeclineReason::Crashed,
+        // The runner stays within these by itself, so it has done what its own code never does.
         RunOutcome::OutputLimit { .. }
         | RunOutcome::PidsLimit
         | RunOutcome::FileSizeLimit

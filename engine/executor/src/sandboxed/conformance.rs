@@ -152,6 +152,8 @@ impl Checker {
         loop {
             let ended_before = self.status.tasks.ended.load(Ordering::SeqCst);
             let mut results = run_vectors(&self.cancel);
+            // More tasks have begun by now than had ended before the check, so one ran beside it. A
+            // wrong digest counts even then, because load cannot change a result.
             let is_disturbed =
                 results.is_err() && self.status.tasks.begun.load(Ordering::SeqCst) > ended_before;
             if let (Ok(results), Some(fault)) = (&mut results, &fault) {

@@ -24,6 +24,15 @@ use crate::context::{RequestContext, RequestFailure};
 const TOLERANCE: f64 = 0.005;
 /// For updating and ranking one allowed value after a step.
 const VALUE_FUEL: u64 = 300;
+/// In addition, for comparing each token of that value that is scored already.
+const SCORED_TOKEN_FUEL: u64 = 4;
+/// Estimated memory of a choice, or of a value's entry in [`Spellings`], in bytes and without its
+/// text.
+const ENTRY_MEMORY: u64 = 256;
+/// For each byte of a choice's pointer, which is also copied into the response.
+const POINTER_BYTE_MEMORY: u64 = 2;
+/// For each byte of an allowed value, which can become a token of its own and is held twice.
+const VALUE_BYTE_MEMORY: u64 = 16;
 
 /// A choice without its probabilities, and the position of its value in the bytes of the answer.
 struct ChoiceSite {
@@ -86,6 +95,8 @@ impl Generator<'_> {
         let spellings = &mut Spellings::new();
         // From the last to the first, because going back discards the later part of the cache.
         for site in sites.iter_mut().rev() {
+            // Each choice gets an equal share of the steps, and leaves what it does not use to the
+            // rest.
             let share = steps_left.div_ceil(sites_left.max(1)).min(CHOICE_STEPS as usize);
             let mut unused = share;
             let confidence = self.estimate_confidence(context, site, spellings, &mut unused)?;
@@ -170,7 +181,7 @@ impl Generator<'_> {
         }
         let member = member();
         context.charge(ENTRY_FUEL + LABEL_BYTE_FUEL * member.len() as u64)?;
-        context.reserve(256 + 2 * member.len() as u64)?;
+        context.reserve(ENTRY_MEMORY + POINTER_BYTE_MEMORY * member.len() as u64)?;
         let Some((allowed, chosen)) = listed else {
             sites.restricted.push(member);
             return Ok(());
@@ -272,7 +283,7 @@ impl Generator<'_> {
         if let Some(tokens) = spellings.get(&text) {
             return Ok(AllowedValue { tokens: tokens.clone(), scored: 0, logprob: 0.0 });
         }
-        context.reserve(256 + 16 * text.len() as u64)?;
+        context.reserve(ENTRY_MEMORY + VALUE_BYTE_MEMORY * text.len() as u64)?;
         let tokens = match &text[..] {
             [] => self.model.card.end_tokens.last().map(|id| vec![*id]),
             _ => spelling::usual_tokens(context, self.model, &text)?,
@@ -297,7 +308,9 @@ impl Generator<'_> {
         current: usize,
         steps_left: &mut usize,
     ) -> Result<bool, RequestFailure> {
-        context.charge(values.iter().map(|value| VALUE_FUEL + 4 * value.scored as u64).sum())?;
+        context.charge(
+            values.iter().map(|value| VALUE_FUEL + SCORED_TOKEN_FUEL * value.scored as u64).sum(),
+        )?;
         let prefix = values[current].prefix().to_vec();
         let alike = values.iter_mut().filter(|value| value.prefix() == prefix);
         let alike: Vec<_> = alike.filter_map(|value| Some((value.next()?, value))).collect();

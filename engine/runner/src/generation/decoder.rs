@@ -20,6 +20,10 @@ use crate::context::{RequestContext, RequestFailure};
 const FIRST_CACHE: usize = 3;
 /// For passing one tensor to the graph, or shortening one.
 const TENSOR_FUEL: u64 = 100;
+/// For starting to move one head when a cache is shortened.
+const HEAD_FUEL: u64 = 10;
+/// The bytes of that cache that are moved for a unit of fuel.
+const CACHE_BYTES_PER_FUEL: u64 = 8;
 /// A logit is copied, and becomes a candidate with an id and a weight.
 const LOGIT_BYTES: u64 = 32;
 
@@ -102,6 +106,7 @@ impl Decoder {
     ) -> Result<Option<Logits>, RequestFailure> {
         context.charge(tokens.len() as u64)?;
         let equal = self.tokens.iter().zip(tokens).take_while(|(read, wanted)| read == wanted);
+        // At least the last token is read again, because logits are not kept.
         let kept = equal.count().min(tokens.len() - 1);
         let goes_back = kept < self.tokens.len();
         let steps = tokens.len() - kept + usize::from(goes_back);
@@ -120,8 +125,10 @@ impl Decoder {
     ) -> Result<(), RequestFailure> {
         self.tokens.truncate(tokens);
         for cache in std::mem::take(&mut self.caches) {
+            // An empty tensor can declare any number of heads.
             let heads = cache.dims().get(1).map_or(0, |heads| cache.len().min(*heads)) as u64;
-            context.charge(TENSOR_FUEL + 10 * heads + cache.bytes() / 8)?;
+            context
+                .charge(TENSOR_FUEL + HEAD_FUEL * heads + cache.bytes() / CACHE_BYTES_PER_FUEL)?;
             self.caches.push(match cache.dtype() {
                 Dtype::F16 => truncated::<f16>(cache, tokens),
                 Dtype::BF16 => truncated::<bf16>(cache, tokens),

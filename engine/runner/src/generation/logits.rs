@@ -6,7 +6,9 @@
 use std::cmp::Ordering;
 
 use palisade_protocol::digest::sha256;
-use palisade_requests::cost::{COMPARISON_FUEL, LOGIT_FUEL, PROBABILITY_FUEL};
+use palisade_requests::cost::{
+    COMPARISON_FUEL, LOGIT_FUEL, PROBABILITY_FUEL, SELECTION_COMPARISONS,
+};
 use palisade_requests::{Logprobs, RequestError, Sampling, ScoredToken};
 use palisade_text::Vocabulary;
 
@@ -70,6 +72,7 @@ impl Logits {
             keep_largest(context, &mut candidates, if top_k > 0 { top_k } else { u32::MAX })?;
         }
         context.charge(PROBABILITY_FUEL * candidates.len() as u64)?;
+        // Relative to the best logit no exponent is positive, so no sum can overflow.
         let best = largest(candidates.iter().copied()).1;
         let mut total = 0.0;
         let add = |(_, logit): &Candidate| {
@@ -79,6 +82,7 @@ impl Logits {
         let sums: Vec<f64> = candidates.iter().map(add).collect();
         let nucleus = sums[sums.partition_point(|sum| *sum < total * top_p)];
         let point = nucleus * uniform(seed, step);
+        // `point` is below `nucleus`, which is one of the sums, so the index is in range.
         Ok(candidates[sums.partition_point(|sum| *sum <= point)].0)
     }
 
@@ -161,8 +165,10 @@ fn keep_largest(
     count: u32,
 ) -> Result<(), RequestFailure> {
     let kept = candidates.len().min(count as usize);
-    let comparisons = 3 * candidates.len() + kept * kept.max(1).ilog2() as usize;
-    context.charge(COMPARISON_FUEL * comparisons as u64)?;
+    // A formula, because the real number of comparisons could change with the compiler.
+    let comparisons = SELECTION_COMPARISONS * candidates.len() as u64
+        + kept as u64 * u64::from(kept.max(1).ilog2());
+    context.charge(COMPARISON_FUEL * comparisons)?;
     let order = |left: &Candidate, right: &Candidate| {
         right.1.partial_cmp(&left.1).unwrap_or(Ordering::Equal).then(left.0.cmp(&right.0))
     };

@@ -9,6 +9,10 @@ use crate::context::{RequestContext, RequestFailure, TextModel};
 
 /// For one binary search in the vocabulary.
 const SEARCH_FUEL: u64 = 1_000;
+/// Estimated memory of a token in the response, in bytes and without its text.
+const TOKEN_MEMORY: u64 = 256;
+/// For each byte of that token, which can be written both as text and as a number.
+const TOKEN_BYTE_MEMORY: u64 = 16;
 
 /// A token of the response.
 pub(super) fn token(
@@ -19,7 +23,7 @@ pub(super) fn token(
 ) -> Result<TokenWithLogprob, RequestFailure> {
     let bytes = vocabulary.bytes(id);
     context.charge(ENTRY_FUEL + LABEL_BYTE_FUEL * bytes.len() as u64)?;
-    context.reserve(256 + 16 * bytes.len() as u64)?;
+    context.reserve(TOKEN_MEMORY + TOKEN_BYTE_MEMORY * bytes.len() as u64)?;
     let text = String::from_utf8_lossy(bytes).into_owned();
     Ok(TokenWithLogprob {
         id,

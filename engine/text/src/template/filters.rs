@@ -6,6 +6,7 @@ use super::render::Renderer;
 use super::value::{Arguments, Value, Values};
 use crate::meter::{Result, TextError};
 use crate::origin::{Chars, DERIVED, OWN};
+use crate::prices;
 
 pub(crate) const FILTERS: &str = "capitalize count d default dictsort first float format indent int items \
     join last length list lower map reject rejectattr replace reverse safe select selectattr sort string \
@@ -21,7 +22,7 @@ impl<'a> Renderer<'a> {
         arguments: &Arguments<'a>,
     ) -> Result<Value<'a>> {
         let meter = self.meter;
-        meter.charge(150)?;
+        meter.charge(prices::FILTER_FUEL)?;
         match name {
             "capitalize" | "lower" | "upper" | "replace" => {
                 self.text_method(name, &value.to_text(meter)?, arguments)
@@ -92,7 +93,7 @@ impl<'a> Renderer<'a> {
         value: &Value<'a>,
         arguments: &[Value<'a>],
     ) -> Result<bool> {
-        self.meter.charge(80)?;
+        self.meter.charge(prices::TEST_FUEL)?;
         Ok(match (name, arguments) {
             ("defined", []) => value.is_defined(),
             ("undefined", []) => !value.is_defined(),
@@ -125,7 +126,7 @@ impl<'a> Renderer<'a> {
             _ => (value.clone(), DERIVED),
         };
         let text = self.name(&Value::Text(text.to_text(self.meter)?))?;
-        self.meter.charge(2000 + 50 * text.len())?;
+        self.meter.charge(prices::NUMBER_PARSING_FUEL + prices::NUMBER_BYTE_FUEL * text.len())?;
         let float =
             text.trim().parse().ok().filter(|number: &f64| number.is_finite()).unwrap_or(0.0);
         #[expect(clippy::cast_possible_truncation, reason = "Python drops the fraction too")]
@@ -141,7 +142,7 @@ impl<'a> Renderer<'a> {
         let [width, first] = arguments.bind(["width", "first"])?;
         let indent = self.indentation(if width.is_given() { width } else { Value::count(4) })?;
         let mut out = Chars::new(self.meter);
-        self.meter.charge(10 * value.chars()?.len())?;
+        self.meter.charge(prices::INDENT_CHARACTER_FUEL * value.chars()?.len())?;
         for (at, line) in value.chars()?.split_inclusive(|one| one.value == '\n').enumerate() {
             let is_indented = if at == 0 { first.is_true() } else { line[0].value != '\n' };
             out.append(if is_indented { indent.chars()? } else { &[] })?;
@@ -206,7 +207,7 @@ impl<'a> Renderer<'a> {
         };
         let mut out = Values::new(self.meter);
         for item in items {
-            self.meter.charge(50)?;
+            self.meter.charge(prices::SELECTED_ITEM_FUEL)?;
             let holds = match (self.follow(item, path)?, test) {
                 (value, []) => value.is_true(),
                 (value, [test, rest @ ..]) => self.test(&self.name(test)?, &value, rest)?,
@@ -241,13 +242,19 @@ impl<'a> Renderer<'a> {
             let mut low = 0;
             let mut high = keys.len();
             while low < high {
-                self.meter.charge(50)?;
+                self.meter.charge(prices::SORT_COMPARISON_FUEL)?;
                 let middle = (low + high) / 2;
                 let order = self.compare(&key, &keys[middle])?;
                 let is_before = if reverse.is_true() { order.is_gt() } else { order.is_lt() };
-                (low, high) = if is_before { (low, middle) } else { (middle + 1, high) };
+                if is_before {
+                    high = middle;
+                } else {
+                    low = middle + 1;
+                }
             }
-            self.meter.charge(100 + 5 * (keys.len() - low))?;
+            self.meter.charge(
+                prices::SORT_INSERTION_FUEL + prices::SORT_MOVED_ITEM_FUEL * (keys.len() - low),
+            )?;
             for (list, new) in [(&mut keys, key), (&mut sorted, item.clone())] {
                 list.push(new)?;
                 list[low..].rotate_right(1);

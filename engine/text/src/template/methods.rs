@@ -4,6 +4,7 @@ use super::render::Renderer;
 use super::value::{Arguments, Items, Value, Values};
 use crate::meter::{Result, TextError};
 use crate::origin::{Char, Chars, DERIVED, OWN, plain};
+use crate::prices;
 
 /// In Python, the four separators of ASCII are white space too.
 fn is_space(one: &Char) -> bool {
@@ -17,7 +18,7 @@ impl<'a> Renderer<'a> {
         value: &Value<'a>,
         arguments: &Arguments<'a>,
     ) -> Result<Value<'a>> {
-        self.meter.charge(100)?;
+        self.meter.charge(prices::METHOD_FUEL)?;
         let mut values = Values::new(self.meter);
         match (value, name, &arguments.positional[..]) {
             (Value::Text(text), ..) => return self.text_method(name, text, arguments),
@@ -69,7 +70,7 @@ impl<'a> Renderer<'a> {
                 let parts = if let Value::Tuple(parts) = parts { &parts.values } else { single };
                 let mut is_found = false;
                 for part in parts {
-                    meter.charge(20)?;
+                    meter.charge(prices::AFFIX_FUEL)?;
                     let text = if name == "endswith" { end_for(part.chars()?) } else { text };
                     is_found |= self.starts_with(text, part.chars()?)?;
                 }
@@ -118,13 +119,14 @@ impl<'a> Renderer<'a> {
 
     /// A text that names something, such as a filter.
     pub(super) fn name(&self, value: &Value<'_>) -> Result<String> {
-        self.meter.charge(100 + 20 * value.chars()?.len())?;
+        self.meter
+            .charge(prices::NAME_TEXT_FUEL + prices::NAME_CHARACTER_FUEL * value.chars()?.len())?;
         Ok(plain(value.chars()?))
     }
 
     fn strip<'t>(&self, name: &str, mut text: &'t [Char], set: &Value<'_>) -> Result<&'t [Char]> {
         let is_stripped = |one: &Char| -> Result<bool> {
-            self.meter.charge(15)?;
+            self.meter.charge(prices::STRIP_CHARACTER_FUEL)?;
             Ok(if set.is_given() {
                 self.search(set.chars()?, &[*one])?.is_some()
             } else {
@@ -163,7 +165,7 @@ impl<'a> Renderer<'a> {
             found.values.iter().rev().try_for_each(|part| parts.push(reverse(part)?))?;
             return Value::list(parts);
         }
-        self.meter.charge(10 * text.len())?;
+        self.meter.charge(prices::SPLIT_CHARACTER_FUEL * text.len())?;
         loop {
             let (found, length) = match mark {
                 Value::Text(mark) if !mark.is_empty() => (self.search(text, mark)?, mark.len()),
@@ -205,6 +207,7 @@ impl<'a> Renderer<'a> {
                 out.push(if is_own {
                     one
                 } else {
+                    // `OWN` becomes `DERIVED`, and a character of the request keeps its origin.
                     Char { origin: one.origin.min(DERIVED), ..one }
                 })?;
             }
@@ -241,7 +244,7 @@ impl<'a> Renderer<'a> {
         text: &[Char],
         separates: fn(char) -> bool,
     ) -> Result<Value<'a>> {
-        self.meter.charge(40 * text.len())?;
+        self.meter.charge(prices::CAPITALIZE_CHARACTER_FUEL * text.len())?;
         let mut out = Chars::new(self.meter);
         for word in text.split_inclusive(|one| separates(one.value)) {
             write_uppercase(&word[..1], &mut out)?;
@@ -252,7 +255,7 @@ impl<'a> Renderer<'a> {
 }
 
 fn write_uppercase(text: &[Char], out: &mut Chars<'_>) -> Result<()> {
-    out.meter.charge(60 * text.len())?;
+    out.meter.charge(prices::UPPERCASE_CHARACTER_FUEL * text.len())?;
     for one in text {
         one.value.to_uppercase().try_for_each(|value| out.push(Char { value, ..*one }))?;
     }

@@ -8,6 +8,7 @@ use super::render::Renderer;
 use super::value::{Items, Value, Values};
 use crate::meter::{Buffer, Result, TextError};
 use crate::origin::{Char, Chars, DERIVED, OWN, Origin, plain};
+use crate::prices;
 
 impl<'a> Renderer<'a> {
     pub(super) fn operate(
@@ -48,6 +49,8 @@ impl<'a> Renderer<'a> {
             }
             _ => {
                 let result = arithmetic(operator, left.integer()?, right.integer()?);
+                // `DERIVED` is below `OWN`, so the result is the template's own only if both
+                // operands are.
                 let origin = self.use_number(left).min(self.use_number(right));
                 Value::Integer(result.ok_or(TextError::Failed)?, origin)
             }
@@ -68,7 +71,7 @@ impl<'a> Renderer<'a> {
     }
 
     pub(super) fn equals(&mut self, left: &Value<'a>, right: &Value<'a>) -> Result<bool> {
-        self.meter.charge(30)?;
+        self.meter.charge(prices::EQUALITY_FUEL)?;
         Ok(match (left, right) {
             (Value::Undefined, Value::Undefined) | (Value::None, Value::None) => true,
             (Value::Namespace(left), Value::Namespace(right)) => left == right,
@@ -76,8 +79,9 @@ impl<'a> Renderer<'a> {
             (Value::Text(left), Value::Text(right)) => {
                 let is_equal = self.starts_with(left, right)?;
                 if is_equal {
-                    self.meter.charge(10 * left.len())?;
+                    self.meter.charge(prices::RECOGNISED_CHARACTER_FUEL * left.len())?;
                     for (one, other) in left.iter().zip(right.iter()) {
+                        // Comparing a text with itself tells the template nothing about it.
                         if one.origin != other.origin {
                             self.recognise(one.origin);
                             self.recognise(other.origin);
@@ -111,7 +115,7 @@ impl<'a> Renderer<'a> {
         let (Value::Text(left), Value::Text(right)) = (left, right) else {
             return self.compare_numbers(left, right).ok_or(TextError::Failed);
         };
-        self.meter.charge(10 * left.len().min(right.len()))?;
+        self.meter.charge(prices::ORDERED_CHARACTER_FUEL * left.len().min(right.len()))?;
         Ok(left.iter().map(|one| one.value).cmp(right.iter().map(|one| one.value)))
     }
 
@@ -160,7 +164,7 @@ impl<'a> Renderer<'a> {
     pub(super) fn starts_with(&self, text: &[Char], start: &[Char]) -> Result<bool> {
         let mut at = 0;
         while at < start.len() && start.len() <= text.len() {
-            self.meter.charge(6)?;
+            self.meter.charge(prices::MATCHED_CHARACTER_FUEL)?;
             if text[at].value != start[at].value {
                 break;
             }
@@ -177,7 +181,9 @@ impl<'a> Renderer<'a> {
         if wanted.len() < 2 || is_own(found) == is_own(wanted) {
             return Ok(false);
         }
-        self.meter.charge(100 + (20 + 4 * wanted.len()) * (1 + self.controls.len()))?;
+        let pass_fuel =
+            prices::CONTROL_NAME_FUEL + prices::CONTROL_NAME_CHARACTER_FUEL * wanted.len();
+        self.meter.charge(prices::CONTROL_CHECK_FUEL + pass_fuel * (1 + self.controls.len()))?;
         let wanted = plain(wanted);
         Ok(self.controls.iter().any(|name| wanted.contains(name)))
     }
@@ -279,6 +285,7 @@ fn repeated<'a, T: Clone, const BYTES: usize>(
 ) -> Result<Buffer<'a, T, BYTES>> {
     let mut out = Buffer::with_capacity(start.meter, start.len() + part.len())?;
     out.append(start)?;
+    // The count is not limited, but each copy costs fuel, even of an empty part.
     (0..count).try_for_each(|_| out.append(part))?;
     Ok(out)
 }

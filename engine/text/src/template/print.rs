@@ -8,6 +8,7 @@ use super::render::Renderer;
 use super::value::{Arguments, Value};
 use crate::meter::{Meter, Result, TextError};
 use crate::origin::{Char, Chars, OWN};
+use crate::prices;
 use crate::row::invalid;
 
 impl<'a> Value<'a> {
@@ -22,6 +23,7 @@ impl<'a> Value<'a> {
 
     pub(super) fn print(&self, out: &mut Chars<'_>) -> Result<()> {
         match self {
+            // It prints nothing, but still costs fuel.
             Self::Undefined => out.append(&[]),
             Self::Text(text) => out.append(text),
             _ => self.write_repr(out),
@@ -29,14 +31,17 @@ impl<'a> Value<'a> {
     }
 
     fn write_repr(&self, out: &mut Chars<'_>) -> Result<()> {
-        out.meter.charge(if matches!(self, Self::Float(..)) { 2000 } else { 150 })?;
+        out.meter.charge(match self {
+            Self::Float(..) => prices::FLOAT_REPR_FUEL,
+            _ => prices::REPR_FUEL,
+        })?;
         let (items, open, close) = match self {
             Self::None => return out.write("None", OWN),
             Self::Bool(truth) => return out.write(if *truth { "True" } else { "False" }, OWN),
             Self::Integer(number, origin) => return out.write(&number.to_string(), *origin),
             Self::Float(number, origin) => return out.write(&float_repr(*number), *origin),
             Self::Text(text) => {
-                out.meter.charge(60 * text.len())?;
+                out.meter.charge(prices::REPR_CHARACTER_FUEL * text.len())?;
                 let has = |quote| text.iter().any(|one| one.value == quote);
                 let quote = if has('\'') && !has('"') { '"' } else { '\'' };
                 return write_quoted(text, quote, escape_python, out);
@@ -94,7 +99,7 @@ fn escape_json_to_ascii(value: char) -> Option<String> {
 }
 
 fn write_quoted(text: &[Char], quote: char, escape: Escape, out: &mut Chars<'_>) -> Result<()> {
-    out.meter.charge(10 * text.len())?;
+    out.meter.charge(prices::QUOTED_CHARACTER_FUEL * text.len())?;
     out.push(Char { value: quote, origin: OWN })?;
     for &one in text {
         match one.value {
@@ -107,7 +112,7 @@ fn write_quoted(text: &[Char], quote: char, escape: Escape, out: &mut Chars<'_>)
             ' '..='~' => out.push(one)?,
             value => match escape(value) {
                 Some(sequence) => {
-                    out.meter.charge(30 * sequence.len())?;
+                    out.meter.charge(prices::ESCAPE_BYTE_FUEL * sequence.len())?;
                     out.write(&sequence, one.origin)?;
                 }
                 None => out.push(one)?,
@@ -169,7 +174,7 @@ impl<'a> Renderer<'a> {
         depth: usize,
         out: &mut Chars<'_>,
     ) -> Result<()> {
-        self.meter.charge(80)?;
+        self.meter.charge(prices::TOJSON_VALUE_FUEL)?;
         let (items, open, close) = match value {
             Value::None => return out.write("null", OWN),
             Value::Bool(truth) => return out.write(if *truth { "true" } else { "false" }, OWN),
@@ -203,11 +208,12 @@ impl<'a> Renderer<'a> {
 
     /// The request's date at midnight, in English and without a time zone.
     pub(super) fn format_date(&mut self, format: &[Char]) -> Result<Value<'a>> {
+        // Validators have no common clock, so the date must come from the request.
         let Some((date, origin)) = self.date else {
             return Err(self.refuse(invalid("/prompt/chat/date")));
         };
         self.recognise(origin);
-        self.meter.charge(100 * format.len())?;
+        self.meter.charge(prices::DATE_FORMAT_CHARACTER_FUEL * format.len())?;
         let mut out = Chars::new(self.meter);
         let mut format = format.iter().peekable();
         while let Some(&one) = format.next() {

@@ -9,6 +9,7 @@ use palisade_requests::RequestError;
 use super::value::{Arguments, Bindings, Items, Value, Values, name_fuel};
 use crate::meter::{Buffer, Meter, Result, TextError};
 use crate::origin::{Chars, OWN, Origin, Sources, plain};
+use crate::prices;
 
 pub(super) const FUNCTIONS: [&str; 5] =
     ["dict", "namespace", "raise_exception", "range", "strftime_now"];
@@ -16,7 +17,7 @@ pub(super) const FUNCTIONS: [&str; 5] =
 const DEPTH_MAX: usize = 256;
 /// The name of an argument `**members`, which only `dict` takes.
 const SPLAT: &str = "**";
-const NODE_FUEL: usize = 80;
+/// How much of the message of `raise_exception` gets into the response.
 const MESSAGE_CHARACTERS_MAX: usize = 200;
 
 /// How some statements have ended.
@@ -90,11 +91,15 @@ impl<'a> Renderer<'a> {
 
     fn enter(&mut self) -> Result<()> {
         self.depth += 1;
-        if self.depth > DEPTH_MAX { Err(TextError::Failed) } else { self.meter.charge(NODE_FUEL) }
+        if self.depth > DEPTH_MAX {
+            Err(TextError::Failed)
+        } else {
+            self.meter.charge(prices::NODE_FUEL)
+        }
     }
 
     fn scoped<T>(&mut self, body: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        self.meter.charge(NODE_FUEL)?;
+        self.meter.charge(prices::NODE_FUEL)?;
         let start = self.locals.len();
         let outer = (self.frame, self.scope);
         self.scope = Some(start);
@@ -383,6 +388,7 @@ impl<'a> Renderer<'a> {
     }
 
     fn call_macro(&mut self, body: &'a Macro<'a>, arguments: &Arguments<'a>) -> Result<Value<'a>> {
+        // A macro cannot see its caller's local variables. `scoped` restores the frame.
         self.frame = self.locals.len();
         let mut values = Values::filled(self.meter, Value::Undefined, body.args.len())?;
         let names =
@@ -432,6 +438,7 @@ impl<'a> Renderer<'a> {
                 let mut at = start.integer_or(0)?;
                 let stop = stop.integer_or(0)?;
                 let step = step.integer_or(1)?;
+                // No limit on the length is needed: each number costs fuel and memory.
                 while (stop - at) * step.signum() > 0 {
                     values.push(Value::Integer(at, OWN))?;
                     at += step;

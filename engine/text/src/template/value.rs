@@ -6,6 +6,7 @@ use minijinja::machinery::ast::Macro;
 
 use crate::meter::{Buffer, Meter, Result, TextError};
 use crate::origin::{Char, Chars, OWN, Origin};
+use crate::prices;
 
 /// Comparing, printing and dropping a value are recursive. A request's JSON has at most 128 levels.
 pub(super) const NESTING_MAX: u8 = 140;
@@ -44,7 +45,7 @@ impl<'a> Items<'a> {
     pub(super) fn new(mut values: Values<'a>) -> Result<Rc<Self>> {
         // Even an empty list takes memory.
         values.reserve(values.is_empty().into())?;
-        values.meter.charge(60 + 10 * values.len())?;
+        values.meter.charge(prices::LIST_VALUE_FUEL + prices::LIST_ITEM_FUEL * values.len())?;
         let nesting = values.iter().map(|value| match value {
             Value::List(items)
             | Value::Tuple(items)
@@ -67,8 +68,9 @@ impl<'a> Items<'a> {
 
 impl<'a> Value<'a> {
     pub(super) fn text(mut chars: Chars<'a>) -> Result<Self> {
+        // Even an empty text takes memory: its `Rc`.
         chars.reserve(chars.is_empty().into())?;
-        chars.meter.charge(60)?;
+        chars.meter.charge(prices::TEXT_VALUE_FUEL)?;
         Ok(Self::Text(Rc::new(chars)))
     }
 
@@ -198,5 +200,5 @@ impl<'a> Arguments<'a> {
 
 /// The fuel for comparing a name with another.
 pub(super) fn name_fuel(name: &str) -> usize {
-    8 + name.len() / 8
+    prices::NAME_COMPARISON_FUEL + name.len() / prices::NAME_BYTES_PER_FUEL
 }

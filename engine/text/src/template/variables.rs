@@ -9,6 +9,7 @@ use crate::CallSyntax;
 use crate::meter::{Result, TextError};
 use crate::origin::Segment::{Index, Key, Path};
 use crate::origin::{Chars, OWN, Origin, ReadKind, Segment};
+use crate::prices;
 use crate::row::invalid;
 
 fn parse_date(text: &str) -> Option<time::Date> {
@@ -173,7 +174,7 @@ impl<'a> Renderer<'a> {
         json: &'a Json,
         depth: u8,
     ) -> Result<Value<'a>> {
-        self.meter.charge(50)?;
+        self.meter.charge(prices::JSON_VALUE_FUEL)?;
         match json {
             _ if depth > NESTING_MAX => Err(TextError::Failed),
             Json::Null => Ok(Value::None),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{Encoding, TracedToken, Unit};
 use crate::image::{ImageTable, NONE, Trie};
 use crate::meter::{Buffer, Result, TextError};
-use crate::narrow;
+use crate::{narrow, prices};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TokenizerModel {
@@ -98,7 +98,7 @@ impl Encoding<'_> {
     /// Emits a token for each byte of `spelled` if the model has them all, and says whether it has.
     fn emit_bytes(&mut self, model: &TokenizerModel, spelled: &str, text: &[Unit]) -> Result<bool> {
         let Some(table) = model.byte_fallback else { return Ok(false) };
-        self.meter.charge(20 * spelled.len())?;
+        self.meter.charge(prices::FALLBACK_BYTE_FUEL * spelled.len())?;
         let table = table.numbers(self.image);
         let first = self.tokens.len();
         for id in spelled.bytes().map(|byte| table.at(byte.into())) {
@@ -122,7 +122,7 @@ impl Encoding<'_> {
         prefix: &str,
         text: &[Unit],
     ) -> Result<Option<(usize, u32)>> {
-        self.meter.charge(40 + 20 * prefix.len())?;
+        self.meter.charge(prices::PIECE_SEARCH_FUEL + prices::TRIE_BYTE_FUEL * prefix.len())?;
         let trie = Trie(model.pieces.numbers(self.image));
         let Some(mut node) = trie.descend(Trie::ROOT, prefix.as_bytes()) else { return Ok(None) };
         let mut longest = None;
@@ -142,6 +142,7 @@ impl Encoding<'_> {
         let mut rest = word;
         while !rest.is_empty() {
             let Some((length, id)) = self.longest_piece(model, prefix, rest)? else {
+                // In WordPiece, one part without a piece makes the whole word unknown.
                 self.tokens.truncate(first);
                 return self.emit(model, None, word);
             };
@@ -163,7 +164,7 @@ impl Encoding<'_> {
             piece.push_str(if at > 0 { &model.prefix } else { "" });
             piece.push(unit.value);
             piece.push_str(if at + 1 == word.len() { &model.suffix } else { "" });
-            self.meter.charge(80 + 20 * piece.len())?;
+            self.meter.charge(prices::BPE_CHARACTER_FUEL + prices::TRIE_BYTE_FUEL * piece.len())?;
             if let Some(id) = trie.get(&piece) {
                 if let Some(token) = waiting.take() {
                     self.tokens.push(token)?;
@@ -209,25 +210,28 @@ impl Encoding<'_> {
         let low_bits = |number: u128| (number & 0xffff_ffff) as u32;
         // The previous and the next token. Each merge takes one candidate, and adds at most two.
         let mut links = Buffer::<[u32; 2], 8>::with_capacity(meter, count)?;
-        meter.allocate(32 * count)?;
+        meter.allocate(prices::BPE_HEAP_TOKEN_BYTES * count)?;
         let mut heap = BinaryHeap::with_capacity(2 * count);
         let tokens = &mut self.tokens[first..];
         for at in 0..narrow(count) {
-            meter.charge(100)?;
+            meter.charge(prices::BPE_PAIR_FUEL)?;
             links.push([at.wrapping_sub(1), at + 1])?;
             if let Some(found) = candidate(tokens, at, at + 1) {
                 heap.push(Reverse(found));
             }
         }
         while let Some(Reverse(best)) = heap.pop() {
-            meter.charge(100 + 25 * count.ilog2() as usize)?;
+            meter.charge(
+                prices::BPE_CANDIDATE_FUEL + prices::BPE_HEAP_LEVEL_FUEL * count.ilog2() as usize,
+            )?;
             let at = low_bits(best >> 32);
             let id = low_bits(best);
             let [previous, right] = links[at as usize];
+            // A merge leaves the candidates of its two tokens in the heap. They are skipped here.
             if candidate(tokens, at, right).map(low_bits) != Some(id) {
                 continue;
             }
-            meter.charge(200)?;
+            meter.charge(prices::BPE_MERGE_FUEL)?;
             let next = std::mem::replace(&mut links[right as usize][1], NONE);
             let one = tokens[at as usize];
             let other = tokens[right as usize];
@@ -243,7 +247,7 @@ impl Encoding<'_> {
                 }
             }
         }
-        meter.free(32 * count);
+        meter.free(prices::BPE_HEAP_TOKEN_BYTES * count);
         let mut at = 0;
         let mut kept = 0;
         while at < count {
@@ -274,7 +278,7 @@ impl Encoding<'_> {
             while let Some(parent) = node
                 && end < word.len()
             {
-                self.meter.charge(40)?;
+                self.meter.charge(prices::UNIGRAM_STEP_FUEL)?;
                 node = self.descend(trie, parent, word[end])?;
                 end += 1;
                 let (id, score) = match node.and_then(|node| trie.value(node)) {
@@ -283,6 +287,7 @@ impl Encoding<'_> {
                     None => continue,
                 };
                 let score = best[start].score + score;
+                // Of splits with equal scores, the first stays, which has the longest last piece.
                 if best[end].start == NONE || score > best[end].score {
                     best[end] = Path { score, start: narrow(start), id };
                 }
@@ -293,6 +298,7 @@ impl Encoding<'_> {
         while end > 0 {
             let mut start = best[end].start as usize;
             let id = best[end].id;
+            // Adjacent unknown characters become one token.
             while id == unknown && start > 0 && best[start].id == unknown {
                 start = best[start].start as usize;
             }

@@ -11,13 +11,15 @@ use unicode_categories::UnicodeCategories as _;
 use super::{Encoding, Unit};
 use crate::image::ImageTable;
 use crate::meter::{Buffer, Result};
-use crate::narrow;
+use crate::{narrow, prices};
 
 /// What `\p{..}` may name. The conformance digest covers exactly these.
 pub const PROPERTIES: &str = "L Lu Ll Lt Lm Lo M Mn Mc Me N Nd Nl No P S Z Zs C Cc Cf \
                                      Han Hangul Hiragana Katakana Latin Thai";
 const PATTERN_BYTES_MAX: usize = 2048;
 const INSTRUCTIONS_MAX: usize = 512;
+/// Bounds the recursion with which a pattern is checked and compiled.
+const NESTING_MAX: u32 = 32;
 /// The parser has no lookahead, so it gets groups whose names begin with this.
 const LOOKAHEAD: &str = "lookahead";
 
@@ -88,6 +90,7 @@ impl Pattern {
             }
             HirKind::Repetition(repetition) => self.add_repetition(repetition, image)?,
         }
+        // Checked after every part, so that `a{1000000}` is refused before it is written out.
         if self.0.len() > INSTRUCTIONS_MAX { Err("this length") } else { Ok(()) }
     }
 
@@ -136,9 +139,10 @@ fn parse(source: &str) -> Result<Hir, &'static str> {
     let named = (0..count).fold(source.to_owned(), |source, at| {
         source.replacen("(?!", &format!("(?P<{LOOKAHEAD}{at}>"), 1)
     });
-    let tree = ParserBuilder::new().nest_limit(32).build().parse(&named).ok();
+    let tree = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&named).ok();
     // The count differs if those characters were escaped or in a class.
     let tree = tree.filter(|tree| lookaheads(tree) == count).ok_or("some syntax")?;
+    // `find` continues at the end of a match, and would not get past an empty one.
     if can_be_empty(&tree) { Err("an empty match") } else { Ok(tree) }
 }
 
@@ -175,7 +179,7 @@ impl<'a> Encoding<'a> {
         let mut at = 0;
         let mut next = 0;
         while start < text.len() {
-            self.meter.charge(15)?;
+            self.meter.charge(prices::INSTRUCTION_FUEL)?;
             if next == program.len() {
                 found.push([narrow(start), narrow(at)])?;
                 forks.truncate(0);
@@ -224,16 +228,17 @@ impl<'a> Encoding<'a> {
             Instruction::Whitespace => value.is_whitespace(),
             Instruction::Punctuation if value.is_ascii() => value.is_ascii_punctuation(),
             Instruction::Punctuation => {
-                self.meter.charge(200)?;
+                self.meter.charge(prices::PUNCTUATION_TEST_FUEL)?;
                 value.is_punctuation()
             }
             Instruction::Numeric => {
-                self.meter.charge(20)?;
+                self.meter.charge(prices::NUMERIC_TEST_FUEL)?;
                 value.is_numeric()
             }
             Instruction::Class(table) | Instruction::NotBefore(table) => {
-                self.meter.charge(30)?;
+                self.meter.charge(prices::CLASS_TEST_FUEL)?;
                 let bounds = table.numbers(self.image);
+                // After an odd number of bounds, a character is inside the class.
                 bounds.first_above(0, bounds.len(), value.into()) % 2 == 1
             }
             _ => false,

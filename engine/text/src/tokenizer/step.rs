@@ -15,8 +15,8 @@ use super::pattern::{Instruction, Pattern, Ranges};
 use super::{Encoding, Unit, Units, type_of};
 use crate::image::ImageTable;
 use crate::meter::{Buffer, Result, TextError};
-use crate::narrow;
 use crate::vocabulary::character_of_byte;
+use crate::{narrow, prices};
 
 const GPT2_WORDS: &str =
     r"'s|'t|'re|'ve|'m|'ll|'d| ?\p{L}+| ?\p{N}+| ?[^\s\p{L}\p{N}]+|\s+(?!\S)|\s+";
@@ -189,6 +189,10 @@ fn is_unprintable(value: char) -> bool {
     }
 }
 
+fn character_fuel(value: char) -> usize {
+    if value.is_ascii() { prices::ASCII_CHARACTER_FUEL } else { prices::UNICODE_CHARACTER_FUEL }
+}
+
 fn combining_class(value: char) -> u8 {
     if value.is_ascii() { 0 } else { unicode::canonical_combining_class(value) }
 }
@@ -238,7 +242,9 @@ impl<'a> Encoding<'a> {
             TokenizerStep::CharsMap(trie, texts) => {
                 self.map_graphemes([*trie, *texts], text, &mut out)?;
                 // In `tokenizers`, what follows a deleted start of the prompt still gets a first prefix.
-                if let (0, Some(unit)) = (first.start, out.first_mut()) {
+                if first.start == 0
+                    && let Some(unit) = out.first_mut()
+                {
                     unit.start = 0;
                 }
             }
@@ -262,7 +268,7 @@ impl<'a> Encoding<'a> {
     ) -> Result<()> {
         let value = unit.value;
         let with = |value| Unit { value, ..unit };
-        self.meter.charge(if value.is_ascii() { 15 } else { 80 })?;
+        self.meter.charge(character_fuel(value))?;
         match step {
             TokenizerStep::Clean if is_unprintable(value) => self.lose(&[unit], Removed),
             TokenizerStep::Clean if value.is_whitespace() => out.push(with(' ')),
@@ -301,7 +307,7 @@ impl<'a> Encoding<'a> {
 
     /// A letter without its accent counts as read. `≠` without its stroke does not.
     fn strip_mark(&mut self, mark: Unit, before: &[Unit]) -> Result<()> {
-        self.meter.charge(150)?;
+        self.meter.charge(prices::STRIPPED_MARK_FUEL)?;
         let is_on_letter = before.last().is_some_and(|base| base.value.is_alphabetic());
         if is_on_letter && combining_class(mark.value) != OVERLAY {
             return Ok(());
@@ -317,14 +323,18 @@ impl<'a> Encoding<'a> {
 
     /// The canonical ordering of Unicode's annex 15. The places stay in the order of the prompt.
     fn order_marks(&self, text: &mut [Unit]) -> Result<()> {
-        self.meter.charge(20 * text.len())?;
+        self.meter.charge(prices::COMBINING_CLASS_FUEL * text.len())?;
         for marks in text.split_mut(|unit| combining_class(unit.value) == 0) {
             if marks.len() > 1 {
-                self.meter.charge(20 * marks.len() * (2 + marks.len().ilog2() as usize))?;
+                // Each mark is copied out and back, and compared about log n times. The real number of
+                // comparisons could change with the compiler.
+                let steps = marks.len() * (2 + marks.len().ilog2() as usize);
+                self.meter.charge(prices::MARK_SORT_STEP_FUEL * steps)?;
                 let mut order = Buffer::<_, 12>::with_capacity(self.meter, marks.len())?;
                 for (mark, at) in marks.iter().zip(0_u32..) {
                     order.push((combining_class(mark.value), at, mark.value))?;
                 }
+                // The position is part of the key, so marks of one class keep their order.
                 order.sort_unstable();
                 marks.iter_mut().zip(order.iter()).for_each(|(mark, sorted)| mark.value = sorted.2);
             }
@@ -338,7 +348,7 @@ impl<'a> Encoding<'a> {
         let mut starter = None::<usize>;
         let mut last_class = 0;
         for &unit in text {
-            self.meter.charge(if unit.value.is_ascii() { 15 } else { 80 })?;
+            self.meter.charge(character_fuel(unit.value))?;
             let class = combining_class(unit.value);
             if let Some(at) = starter
                 && !unit.value.is_ascii()
@@ -366,7 +376,8 @@ impl<'a> Encoding<'a> {
         mut text: &[Unit],
         out: &mut Units<'_>,
     ) -> Result<()> {
-        self.meter.charge(200 + 200 * text.len())?;
+        self.meter
+            .charge(prices::GRAPHEME_TEXT_FUEL + prices::GRAPHEME_CHARACTER_FUEL * text.len())?;
         let plain: String = text.iter().map(|unit| unit.value).collect();
         for grapheme in plain.graphemes(true) {
             let units;
@@ -392,6 +403,7 @@ impl<'a> Encoding<'a> {
         out: &mut Units<'_>,
     ) -> Result<bool> {
         let trie = trie.numbers(self.image);
+        // The table was copied from the file without a check, so any index in it can be wrong.
         let read = |at: usize| {
             if at < trie.len() { Ok(trie.at(at) as usize) } else { Err(TextError::Failed) }
         };
@@ -409,7 +421,10 @@ impl<'a> Encoding<'a> {
             if entry & 0x100 != 0 {
                 let rest = texts.bytes(self.image).get(read(node)? & 0x7fff_ffff..);
                 let bytes = rest.and_then(|rest| rest.split(|byte| *byte == 0).next());
-                self.meter.charge(100 + 5 * bytes.map_or(0, <[u8]>::len))?;
+                self.meter.charge(
+                    prices::REPLACEMENT_FUEL
+                        + prices::REPLACEMENT_BYTE_FUEL * bytes.map_or(0, <[u8]>::len),
+                )?;
                 let new =
                     bytes.and_then(|bytes| str::from_utf8(bytes).ok()).ok_or(TextError::Failed)?;
                 match new {
@@ -433,7 +448,7 @@ impl<'a> Encoding<'a> {
         let ends = matches.as_flattened();
         let mut part = 0;
         while part <= ends.len() {
-            self.meter.charge(20)?;
+            self.meter.charge(prices::SPLIT_PART_FUEL)?;
             let end = if part < ends.len() { ends[part] } else { narrow(text.len()) };
             let is_delimiter = (part % 2 == 1) != split.invert;
             part += 1;

@@ -80,7 +80,8 @@ fn check(node: &GraphNode) -> Result<()> {
 
 /// `angles` are the cosines and sines, in their own type.
 fn group_query(call: &mut Call<'_>, angles: Option<(Tensor, Tensor)>) -> Result<Vec<Tensor>> {
-    let [heads, kv_heads] = [heads_of(call, "num_heads")?, heads_of(call, "kv_num_heads")?];
+    let heads = heads_of(call, "num_heads")?;
+    let kv_heads = heads_of(call, "kv_num_heads")?;
     let total_heads = heads + 2 * kv_heads;
     let (mut query, mut key, value) = if call.optional(1).is_some() {
         (

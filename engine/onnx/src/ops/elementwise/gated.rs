@@ -25,7 +25,8 @@ pub(crate) const OPERATORS: &[Operator] = &[
 /// for the activation and for the product.
 fn gated(call: &mut Call<'_>, activation: OperatorFn) -> Result<Vec<Tensor>> {
     call.run_widened(|call| {
-        let [gate, linear] = [call.input(0)?.dims(), call.input(1)?.dims()];
+        let gate = call.input(0)?.dims();
+        let linear = call.input(1)?.dims();
         if gate != linear {
             return Err(trap(format!("input shapes {gate:?} and {linear:?} differ")));
         }

@@ -58,7 +58,9 @@ fn range(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
 /// Generates `start + i · delta` for i = 0, 1, … up to but excluding `limit`. Floating-point values
 /// are computed in f64 and rounded once.
 fn typed_range<T: Number>(call: &Call<'_>) -> Result<Vec<Tensor>> {
-    let [start, limit, delta]: [T; 3] = [call.scalar(0)?, call.scalar(1)?, call.scalar(2)?];
+    let start: T = call.scalar(0)?;
+    let limit: T = call.scalar(1)?;
+    let delta: T = call.scalar(2)?;
     let steps = (limit.to_f64() - start.to_f64()) / delta.to_f64();
     if delta == T::default() || steps.is_nan() {
         return Err(trap("delta is 0, or the number of steps is undefined"));

@@ -189,7 +189,8 @@ fn dft(call: &mut Call<'_>) -> Result<Vec<Tensor>> {
     // As in `Einsum`, axes have labels: those of the signal are its axis indices, and `bin` and
     // `part` label the two new axes. The product sums over `axis` and `last`, and the new axes then
     // take their positions.
-    let [bin, part] = [last + 1, last + 2];
+    let bin = last + 1;
+    let part = last + 2;
     let factors = View::new(factors, [axis, last, bin, part].into_iter());
     let keep = |label: usize| label != axis && label != last;
     let spectrum = product(call, signal, factors, keep)?;

@@ -249,6 +249,7 @@ fn max_roi_pool_typed<T: Real>(call: &Call<'_>, elements: &[T]) -> Result<Vec<Te
             bin_ranges([from, to], maps.out_dims[2 + axis], maps.sizes[axis])
         };
         let bins = maps.out_dims[2] + maps.out_dims[3];
+        // Each bin is a range, with a start and an end.
         call.reserve_scratch(bins.saturating_mul(2), Dtype::U64)?;
         call.charge(bins.max(1), POSITION_MILLIFUEL)?;
         let rows = axis_bins(0, *top, *bottom);

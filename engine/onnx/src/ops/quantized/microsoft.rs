@@ -122,8 +122,9 @@ fn combine_typed<T: Number>(
     let out_dims = broadcast(dims[0], dims[1])?;
     let elements = call.reserve_output(&out_dims, T::DTYPE)?;
     let rows = charged_rows(call, &out_dims, dims)?;
-    let [from_left, from_right, to] =
-        [Quantization::new(call, 1)?, Quantization::new(call, 4)?, Quantization::new(call, 6)?];
+    let from_left = Quantization::new(call, 1)?;
+    let from_right = Quantization::new(call, 4)?;
+    let to = Quantization::new(call, 6)?;
     let element = move |left: T, right: T| {
         to.quantize::<T>(f(from_left.dequantize(left), from_right.dequantize(right)))
     };

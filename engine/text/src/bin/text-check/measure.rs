@@ -10,6 +10,10 @@ use palisade_text::{Meter, Text, TextFiles, TextSettings, TokenLimit};
 
 /// The sandbox allows 5, and validators may be slower than this host.
 const NS_PER_FUEL_MAX: f64 = 3.0;
+/// The fixed part of the protocol's `load_work`.
+const LOAD_FUEL: u64 = 50_000_000;
+/// Its part for each byte of a file below 256 MiB.
+const LOAD_BYTE_FUEL: u64 = 20;
 const TEXT_BYTES: usize = 400_000;
 const PROSE: &str = "I assume you are right, although 12 of the committee's members disagreed. ";
 
@@ -42,8 +46,8 @@ pub(crate) fn run(tokenizer: &str, template: Option<&str>) -> Result<(), Box<dyn
     };
     let (image, ns) = timed(|| files.compile());
     let bytes = files.tokenizer.len();
-    // The protocol's `load_work` for a model without any weights.
-    report("load", ns, 50_000_000 + 20 * bytes as u64, bytes);
+    // What a model without any weights pays.
+    report("load", ns, LOAD_FUEL + LOAD_BYTE_FUEL * bytes as u64, bytes);
     let image = image?;
     let (text, ns) = timed(|| Text::open(&image));
     let text = text.ok_or("the image is damaged")?;
