@@ -21,7 +21,8 @@ mod tally;
 pub use cases::{CaseAttempt, DifferingCase, DifferingValue};
 pub use findings::{
     AuditFindings, AuditTotals, AuditVerdict, AuditedEntry, ChainName, EntryStatus, Excerpt,
-    IncompleteJob, LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel, UnapprovedJob,
+    IncompleteJob, JobFacts, LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel,
+    UnapprovedJob,
 };
 pub use period::{Period, PeriodCheck, PeriodError, ProvenPeriod};
 pub use record::{ExportRecord, LineLocation, RecordReader};

@@ -6,6 +6,11 @@ use palisade_primitives::tensor::{Dtype, TENSOR_RANK_MAX, Tensor};
 use crate::json::RawJson;
 use crate::proof::Proof;
 
+/// The longest first line that is read as JSON. A longer one is treated as binary data. These limits decide
+/// how a proof file divides its halves, so they are part of its format.
+const REQUEST_LINE_BYTES_MAX: usize = 2 << 20;
+const RESPONSE_LINE_BYTES_MAX: usize = 16 << 20;
+
 /// One of the two halves of a leaf. Each is a line of JSON, and then the elements of its tensors.
 #[derive(Clone, Copy)]
 pub(crate) struct LeafHalf {
@@ -15,10 +20,16 @@ pub(crate) struct LeafHalf {
 }
 
 impl LeafHalf {
-    pub(crate) const REQUEST: Self =
-        Self { name: "request", line_bytes_max: 2 << 20, bytes_max: INPUT_BYTES_MAX };
-    pub(crate) const RESPONSE: Self =
-        Self { name: "response", line_bytes_max: 16 << 20, bytes_max: OUTPUT_BYTES_MAX };
+    pub(crate) const REQUEST: Self = Self {
+        name: "request",
+        line_bytes_max: REQUEST_LINE_BYTES_MAX,
+        bytes_max: INPUT_BYTES_MAX,
+    };
+    pub(crate) const RESPONSE: Self = Self {
+        name: "response",
+        line_bytes_max: RESPONSE_LINE_BYTES_MAX,
+        bytes_max: OUTPUT_BYTES_MAX,
+    };
 
     /// The first line and the rest. A client can send any bytes, so there may be no such line.
     pub(crate) fn split(self, bytes: &[u8]) -> (&str, &[u8]) {
@@ -45,6 +56,7 @@ impl LeafHalf {
 }
 
 fn take_tensor(header: RawJson<'_>, rest: &mut &[u8]) -> Option<Tensor> {
+    // A member besides name, type and shape would appear in no row of the report.
     header.object().filter(|members| members.len() == 3)?;
     let name = header.get("name").string()?;
     let dtype = header.get("dtype").string()?;
@@ -74,7 +86,9 @@ impl<'a> DisclosedExchange<'a> {
         let (answer, outputs) = response
             .filter(|(json, _)| json.get("type").string().is_some_and(|kind| kind != "error"))
             .unwrap_or_default();
-        let (request, inputs) = (proof.request())
+        // After an error the request may be any bytes, and must not be shown as if a model had read it.
+        let (request, inputs) = proof
+            .request()
             .filter(|_| answer.is_present() || proof.response().is_none())
             .and_then(|request| LeafHalf::REQUEST.read(request.bytes))
             .unwrap_or_default();

@@ -44,12 +44,16 @@ impl Proof {
         let request = members.half(LeafHalf::REQUEST)?;
         let response = members.half(LeafHalf::RESPONSE)?;
         let has_half = request.is_some() || response.is_some();
-        let is_complete = members.0.is_empty() && (leaf.is_some() || !has_half);
-        let (Some(named), Some(statement), Some(path), true) =
-            (named, statement, path, is_complete)
-        else {
+        // An unknown member, or a request or response without its leaf, would be text in a proven file that no
+        // hash covers.
+        if !members.0.is_empty() || (has_half && leaf.is_none()) {
             return Err(Failure::Malformed);
-        };
+        }
+        let named = named.ok_or(Failure::Malformed)?;
+        let statement = statement.ok_or(Failure::Malformed)?;
+        let path = path.ok_or(Failure::Malformed)?;
+        // Checked before decoding, which would report a true statement of a later layout as
+        // altered.
         if statement.first().is_some_and(|version| *version > STATEMENT_VERSION) {
             return Err(Failure::UnknownVersion);
         }
@@ -58,6 +62,8 @@ impl Proof {
             decode(&statement, ProofPart::Statement)?,
             decode(&path, ProofPart::Statement)?,
         )?;
+        // The path alone gives the checkpoint. The text is for readers, and must not tell them
+        // another.
         require(proof.checkpoint() == named, ProofPart::Statement)?;
         if let Some(model) = model {
             proof = proof.with_model(decode(&model, ProofPart::Model)?)?;
@@ -87,6 +93,7 @@ impl Proof {
                 write_binary(&mut file, &format!("{}_data", half.name), data);
             }
         }
+        // Only a file that such an accident could change needs the marker.
         if !file.is_ascii() || file.lines().any(|line| line.trim_start().contains("  ")) {
             write_text(&mut file, "charset", CHARSET);
         }

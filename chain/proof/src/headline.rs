@@ -14,6 +14,24 @@ use crate::rows::{ScoreScale, choice_size, document_number};
 
 const QUOTE_CHARACTERS_MAX: usize = 200;
 const REFERENCE_CHARACTERS_MAX: usize = 48;
+/// The longest name of a model that a headline repeats.
+const NAME_WORDS_MAX: usize = 3;
+const NAME_BYTES_MAX: usize = 64;
+const MS_PER_DAY: u64 = 86_400_000;
+const MONTHS: [&str; 12] = [
+    "January",
+    "February",
+    "March",
+    "April",
+    "May",
+    "June",
+    "July",
+    "August",
+    "September",
+    "October",
+    "November",
+    "December",
+];
 
 /// The start of the reference's first line. The whole of it is among the settings.
 pub(crate) fn reference(exchange: &DisclosedExchange<'_>) -> Vec<TextPiece> {
@@ -65,8 +83,10 @@ fn subject(model: &ReportedModel) -> String {
         return format!("the model “{name}”");
     }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._/() -".contains(&byte);
-    let name = model.name.as_deref().filter(|name| name.split(' ').count() <= 3);
-    match name.filter(|name| (1..=64).contains(&name.len()) && name.bytes().all(is_plain)) {
+    let name = model.name.as_deref().filter(|name| name.split(' ').count() <= NAME_WORDS_MAX);
+    match name
+        .filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_plain))
+    {
         Some(name) if model.name_confirmed => format!("the model “{name}”"),
         _ if model.confirmed => "the model that you expect".to_owned(),
         Some(name) => format!("an unconfirmed model that calls itself “{name}”"),
@@ -114,7 +134,9 @@ fn event<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
 /// does not hide them.
 fn generation<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
     let DisclosedExchange { request, answer, .. } = *exchange;
-    let [text, calls, choices] = ["text", "tool_calls", "choices"].map(|name| answer.get(name));
+    let text = answer.get("text");
+    let calls = answer.get("tool_calls");
+    let choices = answer.get("choices");
     let whole = Some(choices.first()).filter(|choice| choice.get("member").is(""));
     let (mut event, quote) = match whole.map(choice_size) {
         Some(1) => ("gave the only allowed answer".to_owned(), text),
@@ -148,13 +170,11 @@ fn generation<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
 
 /// The day in UTC, as in `31 January 2027`.
 pub(crate) fn date(time_ms: u64) -> String {
-    const MONTHS: &str =
-        "January February March April May June July August September October November December";
-    let mut day = time_ms / 86_400_000;
+    let mut day = time_ms / MS_PER_DAY;
     for year in 1970..=9999_u32 {
         let is_leap = year.is_multiple_of(if year.is_multiple_of(100) { 400 } else { 4 });
         let lengths = [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-        for (month, length) in MONTHS.split(' ').zip(lengths) {
+        for (month, length) in MONTHS.into_iter().zip(lengths) {
             match day.checked_sub(length) {
                 Some(rest) => day = rest,
                 None => return format!("{} {month} {year}", day.saturating_add(1)),

@@ -70,6 +70,8 @@ impl JobProofs {
         let requests =
             (0..).zip(records).zip(&*self.responses).map(|((index, record), response)| {
                 let salt = secret.request_salt(&statement.job, index);
+                // Otherwise the proof of this request would be made, but no verifier would accept
+                // it.
                 require(record.hash(&salt) == response.request_hash, ProofPart::Output)?;
                 Ok(RequestOfJob { salt, limits: record.limits, bytes: record.bytes.to_vec() })
             });

@@ -86,6 +86,8 @@ impl<'a> Visitor<'a> for ObjectVisitor {
         let mut members = Self::Value::new();
         let mut names = BTreeSet::new();
         while let Some((name, value)) = map.next_entry::<String, &RawValue>()? {
+            // Readers differ in which value of a repeated name they take, so it could show one text
+            // and hide another.
             if members.len() == MEMBERS_MAX || !names.insert(name.clone()) {
                 return Err(A::Error::custom("too many members, or a repeated one"));
             }

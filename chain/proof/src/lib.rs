@@ -11,6 +11,26 @@
 //! A client makes proofs with [`JobProofs`], and a recipient starts with [`Proof::parse`] and
 //! [`verify()`]. A [`Report`] is safe to print, and says nothing about a job that is not proven. The
 //! crate performs no I/O and keeps no state. An [`audit`] shows whether many proofs are all there are.
+//!
+//! The recipient brings the checkpoint and the model that it expects. Neither may come from the sender:
+//!
+//! ```
+//! use palisade_primitives::digest::Digest;
+//! use palisade_primitives::history::Checkpoint;
+//! use palisade_proof::{Expected, ExpectedModel, Proof, Report, Trusted, verify};
+//!
+//! fn check(file: &[u8], checkpoint: Checkpoint, model_root: Digest) -> Report {
+//!     let proof = match Proof::parse(file) {
+//!         Ok(proof) => proof,
+//!         Err(failure) => return Report::NotProven(failure),
+//!     };
+//!     let expected =
+//!         Expected { model: Some(ExpectedModel::Root(model_root)), ..Expected::default() };
+//!     // If the proof leads to another checkpoint, any node can supply the path to ours.
+//!     let find_path = |_index: u64, _checkpoint: &Checkpoint| None;
+//!     verify(&proof, &[Trusted::from(checkpoint)], &expected, find_path)
+//! }
+//! ```
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(test),

@@ -56,9 +56,12 @@ impl Disclosure {
     /// Checks that it belongs to the job whose statement has this [`Statement::output_root`].
     pub(crate) fn check(&self, output_root: Option<Digest>) -> Result<(), Failure> {
         let RequestLeaf { index, count, ref siblings, limits, .. } = self.leaf;
+        // The limits are hashed with the request. Without it they would be shown unchecked, and
+        // without them the request would not be hashed.
         require(limits.is_some() == self.request.is_some(), ProofPart::Leaf)?;
         let leaf = job_files::leaf(&self.request_hash(), &self.response_hash());
         let tree = root_of_path(leaf, index.into(), count.into(), siblings);
+        // The root covers the count, so a sender cannot hide requests by claiming a smaller job.
         let root = job_files::result_root(count, &tree.ok_or(Failure::Altered(ProofPart::Leaf))?);
         require(output_root == Some(root), ProofPart::Leaf)
     }
@@ -109,6 +112,7 @@ impl Proof {
     #[must_use]
     pub fn without_request(mut self) -> Self {
         if let Some(own) = &mut self.disclosure {
+            // The hash replaces the salt, without which nobody can test guesses of the request.
             own.leaf.request = own.request_hash();
             own.leaf.limits = None;
             own.request = None;

@@ -140,6 +140,7 @@ impl Report {
     pub(crate) fn proven(proof: &Proof, trusted: &[Trusted], mut content: ProofContent) -> Self {
         let statement = proof.statement();
         let checkpoints = || trusted.iter().map(|trusted| trusted.checkpoint);
+        // Such a checkpoint agrees with the others, but says nothing about this job.
         let ends_before = checkpoints().any(|checkpoint| checkpoint.size <= proof.path().index);
         let is_senders = provenance::has_only_senders_sources(statement, trusted);
         content.warnings.extend(is_senders.then_some(Warning::SendersSource));

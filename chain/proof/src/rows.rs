@@ -158,9 +158,14 @@ impl RowLayout {
         expected: &Expected,
         decision: Option<&ReportedDecision>,
     ) -> Result<Self, Failure> {
-        let (rows, marker, texts) = Default::default();
-        let unread = UnreadParts::of(exchange.answer);
-        let mut builder = LayoutBuilder { exchange, expected, unread, rows, marker, texts };
+        let mut builder = LayoutBuilder {
+            exchange,
+            expected,
+            unread: UnreadParts::of(exchange.answer),
+            rows: ShownRows::default(),
+            marker: Marker::default(),
+            texts: Vec::new(),
+        };
         match (exchange.request.object(), proof.request()) {
             (Some(members), _) => builder.request_members("", members, None),
             (None, Some(request)) => builder.raw(Question, "Request, as sent", request.bytes),
@@ -169,6 +174,8 @@ impl RowLayout {
         let missed = builder.missed_members();
         expected.texts.iter().try_for_each(|own| builder.compare(own, &missed))?;
         let unplaced: Vec<&str> = builder.unread.unplaced.values().copied().collect();
+        // What the model did not read must be shown even if no row of the request can carry the
+        // mark.
         if !unplaced.is_empty() {
             let text = unplaced.join("\n");
             builder.push(Settings, row("/input/unread", "Not read by the model"), &text, &[]);
@@ -281,7 +288,9 @@ impl LayoutBuilder<'_> {
             }
             return;
         }
-        if let ("documents" | "messages" | "tool_calls", Some(items)) = (name, value.list()) {
+        if matches!(name, "documents" | "messages" | "tool_calls")
+            && let Some(items) = value.list()
+        {
             let noun = own.label.trim_end_matches('s');
             for ((index, item), number) in items.into_iter().enumerate().zip(1_u32..) {
                 let row = row(&format!("{member}/{index}"), &format!("{noun} {number}"));

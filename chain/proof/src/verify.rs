@@ -75,6 +75,8 @@ impl ExpectedModel {
                 };
             }
             (Self::Manifest(own), Some(theirs)) => {
+                // Name and licence do not change what a model computes. All else must be the
+                // recipient's, or the root differs.
                 let name = theirs.name.clone();
                 let licence = theirs.licence.clone();
                 Some(ModelManifest { name, licence, ..(**own).clone() }.root())
@@ -131,6 +133,8 @@ pub fn verify(
         (Ok(()), Ok(content)) => Report::proven(proof, trusted, content),
         // `OtherListing` quotes the file, so it is reported only for a job that is in the history.
         (Err(failure), Err(Failure::OtherListing(_)))
+        // A proven forgery comes before any difference from what the recipient expects, and such a
+        // difference before a mere lack of checkpoints or paths.
         | (Err(failure @ Failure::NotInHistory), _)
         | (_, Err(failure))
         | (Err(failure), _) => failure.into(),
@@ -153,8 +157,11 @@ fn check_history(
         let path = find_path(index, &newest).filter(|path| path.index == index)?;
         Some((path.leaf, path.prefix_of(&newest)?))
     };
+    // Every checkpoint must be a prefix of the newest. Otherwise one lying source could prove a job
+    // that the others contradict.
     for checkpoint in older.into_iter().rev() {
         let prefix = match checkpoint.size.checked_sub(1) {
+            // Two different checkpoints of one size conflict, which takes no path to see.
             _ if checkpoint.size == newest.size => newest,
             Some(last) => look_up(last).ok_or(Failure::CheckpointsUnlinked)?.1,
             None => Checkpoint::of(&Frontier::new()),
@@ -163,6 +170,7 @@ fn check_history(
             return Err(Failure::CheckpointsConflict);
         }
     }
+    // A `Proof` exists only if its path leads to its own checkpoint.
     if trusted.contains(&own) {
         return Ok(());
     }
@@ -178,6 +186,8 @@ fn check_history(
     match look_up(index) {
         Some((leaf, _)) if leaf == proof.leaf() => Ok(()),
         Some((leaf, prefix)) if shares_past(leaf, prefix) => Err(Failure::NotInHistory),
+        // If a trusted checkpoint has the proof's size, no path is needed: it is not the proof's,
+        // so the histories differ.
         None if trusted.iter().all(|other| other.size != size) => Err(Failure::NoPath { size }),
         _ => Err(Failure::OtherHistory),
     }

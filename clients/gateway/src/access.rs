@@ -87,6 +87,7 @@ impl AccessControl {
 
     /// Logs an error only if the `previous` attempt had none.
     fn reload(&self, database: &Database, previous: &Result<(), Problem>) -> Result<(), Problem> {
+        // Read before the query, so that a slow answer does not make the copy look newer than it is.
         let at = palisade_clock::now();
         let tokens = match database.valid_tokens() {
             Ok(tokens) => tokens,
@@ -127,7 +128,10 @@ impl AccessControl {
         if let Ok(Some((name, role))) = found {
             return Ok(Caller { actor: Principal { name, address }, role });
         }
+        // The log gets no name, because all that the caller has sent is its own choice, and may be a
+        // mistyped secret.
         self.note_refusal(Principal { name: String::new(), address });
+        // A token that could not be checked gets status 503 and not 401, so that its client tries again.
         found?;
         let text = if has_token {
             "the token is unknown or revoked; palisade gateway token create NAME --role ROLE makes a new one"
@@ -139,6 +143,7 @@ impl AccessControl {
 
     /// The name and the role of a token.
     fn find(&self, token: &[u8]) -> Result<Option<(String, TokenRole)>> {
+        // The owner's token comes from a file, so it works while the database does not answer.
         if sha256(token) == self.owner {
             return Ok(Some((OWNER_NAME.to_owned(), TokenRole::Owner)));
         }

@@ -99,6 +99,7 @@ impl Reservation {
         let level = match held.saturating_add(bytes) {
             total if total <= SMALL_BYTES_MAX => BYTES_MAX,
             total if total <= LARGE_LEVEL => LARGE_LEVEL,
+            // No amount of waiting would make room for it.
             total => return Err(too_large(total)),
         };
         if self.try_add(bytes, level) {
@@ -134,6 +135,8 @@ impl Reservation {
 
     /// Replaces the estimates by what the request really holds.
     pub(crate) fn set(&self, bytes: usize) {
+        // The allocator keeps freed memory. It is returned to the system before the budget offers it to
+        // another request.
         if self.bytes.load(Relaxed) > bytes + SMALL_BYTES_MAX {
             palisade_heap::trim();
         }

@@ -16,11 +16,13 @@ use palisade_sdk::{PriorityFee, Result, user_state_dir};
 use crate::payer::{DAY_SECONDS, PayerLimits};
 use crate::server::Certificate;
 
-/// The daily limit on a local chain.
+/// The daily limit on a local chain, in upal: the 100 PAL that the help of `--daily-limit` names.
 const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
 const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: u64 = 1024;
 const HELP: &str = "palisade gateway --help";
+/// The random bytes of a token that the gateway creates.
+const TOKEN_RANDOM_BYTES: usize = 24;
 
 /// Whom a gateway serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -145,9 +147,14 @@ impl GatewayOptions {
     /// If others may read the file, or if it holds no valid token.
     pub fn token(&self) -> Result<String> {
         let path = self.token_path();
+        // A file that the user has named is never created, so a mistyped path is an error and not a new
+        // token.
         if self.token_file.is_none() && !path.exists() {
             file::private_dir(&self.token_dir)?;
-            file::write_private(&path, format!("{}\n", hex::encode(random::<24>()?)).as_bytes())?;
+            file::write_private(
+                &path,
+                format!("{}\n", hex::encode(random::<TOKEN_RANDOM_BYTES>()?)).as_bytes(),
+            )?;
         }
         file::check_mode(&path).map_err(as_file_problem)?;
         let token = read_user_file(&path, TOKEN_BYTES_MAX, ErrorCode::ConfigInvalid)?;

@@ -137,6 +137,8 @@ impl Payer {
     pub(crate) async fn params(&self) -> Result<Params> {
         let arrived = palisade_clock::now();
         let mut last = self.params.lock().await;
+        // An answer that came while this call waited for the lock is shared even if it is an error.
+        // Otherwise the timeouts of all waiting calls would add up.
         if let Some((params, answered)) = last.as_ref()
             && (*answered > arrived || params.is_ok() && answered.elapsed() < PARAMS_AGE_MAX)
         {
@@ -153,6 +155,7 @@ impl Payer {
     /// timed out has asked them all already.
     fn on_any_node<T>(&self, mut step: impl FnMut() -> Result<T>) -> Result<T> {
         let transport = self.client.transport();
+        // The last node is asked after the loop, where its refusal is final.
         for node in transport.each_node().take(transport.each_node().count() - 1) {
             match step() {
                 Err(refusal) if refusal.should_try_next_node() => node.fail_over(),
@@ -239,6 +242,8 @@ async fn with_order_permit(
     gateway: &Arc<Gateway>,
     run: impl FnOnce(&Gateway) -> OrderOutcome + Send + 'static,
 ) -> OrderOutcome {
+    // An order blocks its thread until its jobs end. There are fewer permits than threads for nodes, so
+    // that other calls can still ask for a price or a model.
     let _permit = gateway.payer.order_permits.acquire().await;
     let gateway = gateway.clone();
     blocking::on_nodes(move || run(&gateway)).await.unwrap_or_else(OrderOutcome::from)

@@ -149,6 +149,7 @@ pub(crate) async fn list_proofs(
     let actor = http.actor();
     let role = http.role();
     let list = move || {
+        // One more than the limit is read, to tell whether there is a next page.
         let mut records = match call {
             Some(first) => find_in_call(&database, first, &filter, after, limit + 1)?,
             None => database.find(&filter, after, limit + 1).map_err(explain_cursor)?,
@@ -228,6 +229,8 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
         let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(not_found)?;
         let id = RequestId { job: record.id.job, index: record.id.index };
         let is_unstored = record.state == RecordState::Unstored;
+        // The copy in memory is used only for a record that was never stored, so it cannot undo an erasure
+        // or an expiry.
         let proof = gateway.payer.unstored_proof(id).filter(|_| is_unstored).unwrap_or(stored);
         gateway.database.log_access(&actor, AccessAction::Read, &[record.id])?;
         let response = HttpResponse::new("application/json", proof.to_bytes());
@@ -343,6 +346,8 @@ struct Exporter {
 
 impl Exporter {
     async fn next_page(mut self) -> Result<Option<(Bytes, Self)>> {
+        // The previous page has been handed over. Holding its memory while waiting for more could block
+        // other exports.
         self.memory.set(0);
         self.memory.add(EXPORT_PAGE_BYTES).await?;
         on_database(move || Ok(self.read_page()?.map(|lines| (lines, self)))).await?
@@ -405,6 +410,7 @@ pub(crate) async fn erase(
     let actor = http.actor();
     let erase = move || {
         let erased = gateway.database.erase(&filter, &actor);
+        // Also after an error, because the database may have erased some of the records by then.
         gateway.payer.forget_unstored(&filter);
         erased
     };

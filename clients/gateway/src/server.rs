@@ -39,6 +39,15 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long it may take for that MiB while another request waits for memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// `OPEN_MAX` of macOS, which reports no hard limit on open files, but refuses more than this.
+const MACOS_FILES_MAX: u64 = 10_240;
+/// The most that the head of a request may have.
+const HEAD_BYTES_MAX: usize = 16 << 10;
+const HEADERS_MAX: usize = 96;
+/// What a transfer must move within [`IDLE_TIMEOUT`] or [`STALL_TIMEOUT`].
+const PROGRESS_BYTES: usize = 1 << 20;
+/// How long open requests may take after SIGTERM.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What a gateway reports once it listens.
 #[derive(Debug)]
@@ -73,6 +82,7 @@ pub(crate) fn run(
     let metrics_socket = options.metrics.map(|address| bind(address, "--metrics")).transpose()?;
     let gateway = Arc::new(gateway);
     let access = Arc::new(AccessControl::new(token, gateway.metrics.refused_access.clone()));
+    // A private gateway lets its caller read the user's files, so it accepts no token but its own.
     if gateway.mode == Mode::Shared {
         access.follow_tokens(gateway.database.clone())?;
     }
@@ -115,6 +125,8 @@ pub(crate) fn run(
         let database = gateway.database.clone();
         let flushed = on_database(move || access.flush(&database));
         let flushed = futures::future::join(gateway.payer.stop(), flushed);
+        // A database that hangs must not keep the process alive. If the end of a call is lost, the next
+        // equal request is taken for its retry, which costs nothing.
         drop(tokio::time::timeout(FLUSH_TIMEOUT, flushed).await);
         Ok(())
     });
@@ -178,25 +190,25 @@ fn bind(address: SocketAddr, option: &str) -> Result<TcpListener, Problem> {
 /// Raises the limit on open files, and leaves half of them to nodes and the database.
 fn limits() -> io::Result<Limits> {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    // macOS reports no hard limit, but refuses more than its `OPEN_MAX`.
-    let files = if cfg!(target_os = "macos") { hard.min(10_240) } else { hard };
+    let files = if cfg!(target_os = "macos") { hard.min(MACOS_FILES_MAX) } else { hard };
     setrlimit(Resource::RLIMIT_NOFILE, files, hard)?;
     Ok(Limits {
         connections_max: usize::try_from(files / 2).unwrap_or(usize::MAX).min(CONNECTIONS_MAX),
         admission: Admission::Always,
-        head_bytes_max: 16 << 10,
-        headers_max: 96,
+        head_bytes_max: HEAD_BYTES_MAX,
+        headers_max: HEADERS_MAX,
         // Stock clients send their whole body before they read an error.
         discarded_bytes_max: u64::MAX,
-        progress_bytes: 1 << 20,
+        progress_bytes: PROGRESS_BYTES,
         // An answer must not count as delivered to a client that has hung up.
         allows_half_close: false,
         opening_timeout: IDLE_TIMEOUT,
         idle_timeout: IDLE_TIMEOUT,
         stall_timeout: IDLE_TIMEOUT,
+        // A job can take any time, and an export can have any length.
         handler_timeout: Duration::MAX,
         response_timeout: Duration::MAX,
-        stop_timeout: Duration::from_secs(30),
+        stop_timeout: STOP_TIMEOUT,
     })
 }
 

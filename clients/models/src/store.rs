@@ -98,6 +98,7 @@ impl ModelStore {
             let turn = fs::File::create(self.dir.join("incoming.lock"))?;
             turn.lock()?;
             for path in fs::read_dir(&dir)?.flatten().map(|entry| entry.path()) {
+                // A file that can be locked belongs to no running import.
                 if fs::File::open(&path).is_ok_and(|file| file.try_lock_shared().is_ok()) {
                     drop(fs::remove_file(path));
                 }
@@ -172,6 +173,7 @@ impl ModelStore {
     }
 
     fn stored_root(&self, name: &str) -> Option<Digest> {
+        // The name becomes part of a path, and a listing must never resolve to a local model.
         Self::check_name(name).ok()?;
         fs::read_to_string(self.name_file(name)).ok()?.trim().parse().ok()
     }

@@ -180,6 +180,7 @@ impl Refusals {
 
     fn add(&self, caller: Principal, count: u64) {
         let mut counts = self.counts();
+        // A caller can have any number of addresses, so further ones are counted without theirs.
         let has_room = counts.len() < REFUSED_CALLERS_MAX || counts.contains_key(&caller);
         let caller = if has_room { caller } else { caller.without_address() };
         *counts.entry(caller).or_default() += count;
@@ -249,6 +250,7 @@ fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Principal, u64>) -> Result<()
             entries += 1;
         }
     }
+    // Only refusals are deleted, so that a flood of them cannot push other entries out of the log.
     if entries > entries_before {
         sql.execute(
             "DELETE FROM access_log WHERE action = ? AND id <= \
@@ -291,6 +293,7 @@ fn parse_ids(text: &str) -> Option<Vec<RecordId>> {
         let (first, last) = indices.split_once('-')?;
         let job: JobId = job.parse().ok()?;
         let indices = first.parse().ok()?..=last.parse().ok()?;
+        // A damaged range could stand for billions of records.
         ids.extend(indices.map(|index| RecordId { job, index }).take(ENTRY_RECORDS_MAX + 1));
         if ids.len() > ENTRY_RECORDS_MAX {
             return None;

@@ -174,12 +174,16 @@ impl Database {
 
     /// Wipes or deletes the calls whose time has come.
     pub(crate) fn expire_calls(&self, now: TimeMs) -> Result<()> {
+        // A call is kept however old it is while it has an open job that was not rejected. Without its claims,
+        // a retry would pay again.
         let due = format!(
             "SELECT id, created_ms FROM calls WHERE due_ms <= ? AND NOT EXISTS (
                 SELECT 1 FROM claims LEFT JOIN jobs ON jobs.id = claims.job
                 WHERE claims.call = calls.id AND jobs.cost IS NULL AND jobs.is_rejected = 0)
              LIMIT {EXPIRY_BATCH}"
         );
+        // This runs every few seconds and mostly finds nothing, so it reads before it takes the lock for
+        // writing.
         while self.read(|sql| sql.query_one(&due, &[now.into()]))?.is_some() {
             self.write_with_reserve(|sql| {
                 let mut old = Vec::new();
@@ -333,6 +337,8 @@ pub(crate) fn claim(
     parts: &[CallPart],
     claimant: &Claimant<'_>,
 ) -> Result<()> {
+    // This runs in the transaction that commits the payment, as the only writer. Of two replicas that claim
+    // the same requests, the second therefore sees the first.
     let (hashes, found) = load(sql, parts.iter().map(|part| &part.call.key))?;
     let mut new_ids = BTreeMap::new();
     let mut new_calls = Vec::new();
@@ -345,6 +351,8 @@ pub(crate) fn claim(
         }
         let Call { is_idempotent, fingerprint, salt, created, .. } = part.call;
         let with_key = found.get(&hash).map_or(&[][..], Vec::as_slice);
+        // Two first attempts with one idempotency key choose different salts, and so look like different
+        // calls. Only one of them may pay, and none after an erasure.
         if let Some(newest) = with_key.last().filter(|row| is_idempotent && !row.is(&part.call))
             && (newest.secrets.is_none()
                 || newest.claims.iter().any(|it| it.is_rival(part, claimant)))
@@ -377,9 +385,13 @@ pub(crate) fn claim(
             }
             // A payment that was rejected may be repeated.
             if !earlier.any(|row| row.claim.job == claimant.job) {
-                let [position, count, first_index] =
-                    [requests.start, requests.len(), first_index].map(SqlValue::from);
-                new_claims.push([claimant.row.into(), id.into(), position, count, first_index]);
+                new_claims.push([
+                    claimant.row.into(),
+                    id.into(),
+                    requests.start.into(),
+                    requests.len().into(),
+                    first_index.into(),
+                ]);
             }
         }
     }

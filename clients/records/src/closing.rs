@@ -43,6 +43,8 @@ pub(crate) fn close(database: &Database, job: JobId, ending: JobEnding<'_>) -> R
         _ => Vec::new(),
     };
     database.write_with_reserve(|sql| {
+        // The sender of a job and a recovery may both close it. The second finds it closed, so nothing is
+        // recorded or settled twice.
         let Some(job) = JobRow::load(sql, job)? else { return Ok(()) };
         private::wipe(sql, [job.input])?;
         match ending {
@@ -93,6 +95,7 @@ impl JobRow {
         if !records.is_empty() {
             self.store_records(sql, proof, first_record, records)?;
         }
+        // The period counts from the time of the block, so it does not depend on when the job is closed.
         let expires = retention::read(sql)?.and_then(|period| period.end(statement.time_ms));
         sql.execute(
             "UPDATE jobs SET cost = ?, first_record = ?, record_count = ?, expires_ms = ?, due_ms = ?,
@@ -127,6 +130,7 @@ impl JobRow {
         let mut rows = Vec::with_capacity(records.len());
         for ((id, record), (call, position)) in (first_record..).zip(records).zip(in_calls) {
             let body = self.is_stored.then_some(record.body.as_str());
+            // Reference and decision are private too, so they are stored only with the body.
             let reference = body.and(record.reference.as_deref());
             let decision = body.and(record.decision.as_deref());
             let hash =
@@ -186,6 +190,7 @@ impl JobRow {
 /// The id in `models` of the proof's root and names.
 fn model_row(sql: &mut Sql, proof: &Proof) -> Result<u64> {
     let statement = proof.statement();
+    // The model's author chooses the name, and a text in PostgreSQL cannot contain a zero byte.
     let name = proof.model().map(|summary| summary.name.replace('\0', ""));
     let listing = statement.listing.as_ref().map(|listed| listed.name.to_string());
     let values: [SqlValue; 3] = [

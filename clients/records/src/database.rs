@@ -147,6 +147,7 @@ impl Database {
 
     /// Runs `work` in one durable transaction, as the only writer.
     pub(crate) fn write<T>(&self, work: impl FnOnce(&mut Sql) -> Result<T>) -> Result<T> {
+        // The lock comes before the connection, so that waiting threads do not each hold one.
         let _writing = self.locks().acquire(WRITE_LOCK)?;
         self.connection()?.transaction(Durability::Synced, work)
     }
@@ -216,6 +217,8 @@ impl Database {
         let file = self.location().path().map(|path| self.existing_file(path)).transpose()?;
         let idle = lock(&self.0.idle).pop();
         let sql = match idle {
+            // A connection to a file that was replaced, as by a restore, would go on writing to the old
+            // one.
             Some((sql, its_file)) if its_file == file => sql,
             // Opening a SQLite database creates the index of its log, which needs some space.
             _ => match self.connect() {
@@ -272,6 +275,7 @@ fn empty_log(sql: &mut Sql) -> Result<()> {
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
     sql.script("PRAGMA synchronous = FULL")?;
     let attempt = || match sql.number("PRAGMA wal_checkpoint(TRUNCATE)", &[]) {
+        // The first column is 1 if another connection has kept the checkpoint from completing.
         Ok(1) => None,
         result => Some(result.map(drop)),
     };

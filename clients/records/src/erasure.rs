@@ -13,7 +13,7 @@ use palisade_protocol::units::TimeMs;
 use crate::access_log::{self, AccessAction, Principal};
 use crate::filter::matching_models;
 use crate::record::reference_of;
-use crate::search::{self, Cursor, RecordRow};
+use crate::search::{self, Cursor, RecordRow, SortOrder};
 use crate::sql::{Sql, SqlRow};
 use crate::{DAY_MS, Database, Filter, RecordState, Result, calls, jobs, private};
 
@@ -26,6 +26,8 @@ const OPEN_JOB_WAIT: Duration = Duration::from_secs(10);
 const OPEN_JOB_POLL: Duration = Duration::from_millis(50);
 /// The age at which an open job is not waited for any more. It may stay open for ever.
 const ABANDONED_AGE: TimeMs = TimeMs(DAY_MS);
+/// The most jobs whose records one transaction of an expiry looks at.
+const BATCH_JOBS: usize = 100;
 
 /// An open job that may have a request which an erasure is to remove.
 struct CandidateJob {
@@ -79,10 +81,12 @@ impl Database {
     /// `usage` for an empty filter. `records.job_open` if a job that may have a matching request has not
     /// ended within `wait`; nothing is erased then.
     pub fn erase_within(&self, filter: &Filter, by: &Principal, wait: Duration) -> Result<u64> {
+        // An empty filter matches every record.
         if filter.is_empty() {
             return Err(Problem::new(ErrorCode::Usage, "an erasure needs a case, period or model")
                 .hint("palisade decisions erase --help"));
         }
+        // An open job would write its records after the erasure, and so bring the data back.
         let abandoned = self.wait_for_open_jobs(filter, wait)?;
         // A job without an end has no decision.
         if !abandoned.is_empty() && filter.decision.is_none() {
@@ -96,6 +100,8 @@ impl Database {
             erased += count;
             after = Some(last);
         }
+        // SQLite's files still have the pages as they were. This runs even if nothing has changed, because
+        // an earlier erasure may have failed here.
         self.remove_old_pages()?;
         Ok(erased)
     }
@@ -130,6 +136,7 @@ impl Database {
             }
             std::thread::sleep(OPEN_JOB_POLL);
             candidates = self.read(open_jobs)?.into_iter().map(|open| open.candidate).collect();
+            // A resubmission has the same requests under another job id, so the whole order is waited for.
             candidates.retain(|candidate| orders.contains(&candidate.first_job));
         }
         Ok(candidates)
@@ -201,7 +208,7 @@ fn may_have_id(sql: &mut Sql, filter: &Filter, open: &OpenJobRow) -> Result<bool
     let claims = calls::claims_of_jobs(sql, [open.candidate.row])?;
     let own_calls: BTreeSet<_> =
         claims.iter().map(|it| it.call).chain([open.first_input]).collect();
-    let records = search::page(sql, filter, None, usize::MAX)?;
+    let records = search::page(sql, filter, SortOrder::OldestFirst, None, usize::MAX)?;
     Ok(records.iter().any(|found| own_calls.contains(&found.call)))
 }
 
@@ -256,15 +263,19 @@ fn erase_batch(
     after: Option<Cursor>,
     by: &Principal,
 ) -> Result<Option<(u64, Cursor)>> {
-    let mut found = search::page(sql, filter, after, BATCH_RECORDS)?;
+    let mut found = search::page(sql, filter, SortOrder::OldestFirst, after, BATCH_RECORDS)?;
     found.truncate(search::count_within(&found, BATCH_BYTES));
     let Some(last) = found.last().map(RecordRow::cursor) else { return Ok(None) };
+    // Another attempt at a request has the same text, but may not match the filter: it can have another
+    // time, id or decision.
     let text = "SELECT other.id FROM records
                 LEFT JOIN records AS other ON other.call = records.call AND other.position = records.position
                 WHERE records.id IN (?*)";
     let attempts = sql.query_in(text, found.iter().map(|one| one.row))?;
     let attempts: BTreeSet<u64> = attempts.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
     let mut attempts = search::by_rows(sql, &Vec::from_iter(attempts))?;
+    // Records that are not kept are included, because their calls and jobs may still have salts and
+    // secrets. Only the kept ones are counted and logged.
     remove(sql, &attempts, RecordState::Erased)?;
     attempts.retain(|one| one.record.state == RecordState::Kept);
     let ids: Vec<_> = attempts.iter().map(|one| one.record.id).collect();
@@ -276,8 +287,10 @@ fn erase_batch(
 
 /// The ids, first records and numbers of records of some jobs whose retention has ended.
 fn due_jobs(sql: &mut Sql, now: TimeMs) -> Result<Vec<SqlRow>> {
-    let text = "SELECT id, first_record, record_count FROM jobs WHERE due_ms <= ? LIMIT 100";
-    sql.query(text, &[now.into()])
+    let text = format!(
+        "SELECT id, first_record, record_count FROM jobs WHERE due_ms <= ? LIMIT {BATCH_JOBS}"
+    );
+    sql.query(&text, &[now.into()])
 }
 
 fn expire_batch(sql: &mut Sql, now: TimeMs) -> Result<u64> {
@@ -288,6 +301,8 @@ fn expire_batch(sql: &mut Sql, now: TimeMs) -> Result<u64> {
         let end = first + job.get::<u64>(2)?;
         let text = "SELECT id FROM records WHERE id >= ? AND id < ? AND state = ?";
         let kept = sql.query(text, &[first.into(), end.into(), RecordState::Kept.code().into()])?;
+        // A job stays due until a pass finds none of its records kept, so one that spans several
+        // transactions is not forgotten.
         if kept.is_empty() {
             finished.push(job.get::<u64>(0)?);
         }
@@ -321,8 +336,10 @@ fn remove(sql: &mut Sql, records: &[RecordRow], state: RecordState) -> Result<()
     for found in records {
         indices.entry(found.job_row).or_default().insert(found.record.id.index as usize);
     }
+    // With the secret of a job, the public root of its input could confirm a guess at the requests.
     jobs::wipe_secrets(sql, indices.keys().copied())?;
     let mut claims = calls::claims_of_jobs(sql, indices.keys().copied())?;
+    // A shared job also serves other calls, whose retries must still find their answers.
     claims.retain(|claim| indices[&claim.job_row].range(claim.indices.clone()).next().is_some());
     calls::wipe(sql, &claims.iter().map(|claim| claim.call).collect::<Vec<_>>())
 }

@@ -78,6 +78,7 @@ impl Database {
             let Some(job) = self.open_job(&row.get(0)?)? else { continue };
             match client.recover_job(wallet, &job) {
                 Ok(is_closed) => closed += usize::from(is_closed),
+                // One job that cannot be finished must not keep the later ones open.
                 Err(problem) => first_problem = first_problem.or(Some(problem)),
             }
         }
@@ -99,6 +100,7 @@ pub(crate) fn open(
         None => sql.next_id("jobs")?,
         Some(known) => {
             let row: u64 = known.get(0)?;
+            // Only a closed job has a cost. It keeps its row, which its records refer to.
             if known.get::<Option<u64>>(2)?.is_some() {
                 return Ok(Opened { row, has_ended: true });
             }

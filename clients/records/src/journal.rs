@@ -111,6 +111,7 @@ impl DatabaseJournal {
         payment: &NewPayment<'_>,
     ) -> Result<()> {
         let nonce = payment.tx.nonce;
+        // A payment is refused unless there is room left to record its result.
         self.database.keep_reserve()?;
         if let Some(job) = &payment.job {
             if !self.is_local_chain {
@@ -126,6 +127,7 @@ impl DatabaseJournal {
                 own_jobs: &lock(&self.own_jobs),
             };
             calls::claim(sql, private, &self.parts, &claimant)?;
+            // The job is settled with its proven cost, so repeating it is not charged again.
             if opened.has_ended {
                 return Ok(());
             }
@@ -133,6 +135,8 @@ impl DatabaseJournal {
         if let Some(limit) = self.daily_limit {
             spending::charge(sql, account, payment, limit)?;
         }
+        // Nonces that this payment skips were used without this database, and `foreign_nonces` reports
+        // them.
         let text = "UPDATE accounts
                     SET skipped_nonces = skipped_nonces + COALESCE(? - next_nonce, 0), next_nonce = ? + 1
                     WHERE id = ? AND COALESCE(next_nonce, 0) <= ?";
@@ -145,6 +149,8 @@ impl Journal for DatabaseJournal {
         // Two accounts with the same number would only wait for each other.
         let number =
             i64::from_be_bytes(std::array::from_fn(|at| account.0[at] ^ chain.as_bytes()[at]));
+        // Threads wait here first, so that only one of them holds a connection while it waits for other
+        // processes.
         let thread_lock = self.database.locks().acquire(number)?;
         let mut sql = self.database.connection()?;
         let file = match self.database.location().path() {
@@ -161,6 +167,7 @@ impl Journal for DatabaseJournal {
             _file: file,
             _thread_lock: thread_lock,
         };
+        // Read under the lock, so that the revision stays current until this is dropped.
         let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
         if let Some(row) = lock.sql.query_one(text, &[(*chain).into(), (*account).into()])? {
             lock.account = Some(row.get(0)?);
@@ -230,6 +237,7 @@ impl AccountLock for DatabaseLock<'_> {
         })?;
         self.account = Some(account);
         self.revision = revision;
+        // A resubmission claims the same requests again, and must not take this job for a rival.
         if let Some(job) = change.payment.and_then(|payment| payment.job)
             && !journal.parts.is_empty()
         {
@@ -241,6 +249,7 @@ impl AccountLock for DatabaseLock<'_> {
 
 impl Drop for DatabaseLock<'_> {
     fn drop(&mut self) {
+        // A session that may still hold the lock must not be used again. Ending it releases the lock.
         if !self.sql.is_sqlite() && self.sql.script("SELECT pg_advisory_unlock_all()").is_err() {
             self.sql.abandon();
         }

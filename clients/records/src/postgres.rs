@@ -80,6 +80,8 @@ pub(crate) async fn connect(url: &Url, password_file: Option<&Path>) -> Result<P
     let mut last_problem = unavailable("the database's host has no address");
     for address in addresses {
         let mut options = options.clone().hostaddr(address);
+        // The resolved address decides, so that not even the name `localhost` leads to another host without
+        // verified TLS.
         if !address.is_loopback() {
             options = options.ssl_mode(PgSslMode::VerifyFull);
         }

@@ -14,6 +14,9 @@ const SETTING: &str = "retention";
 const MONTHS_PER_YEAR: u32 = 12;
 /// The days of four years, one of which is a leap year.
 const LEAP_CYCLE_DAYS: u32 = 4 * 365 + 1;
+/// A month counts as the longest one, so that no record ends early.
+const MONTH_DAYS_MAX: u32 = 31;
+const DAYS_PER_WEEK: u32 = 7;
 
 /// A period from the time of a record's block. It is written `30d`, `6w`, `18m`, `10y` or `forever`.
 /// Months and years are rounded up to whole days, so that no record ends before the calendar says.
@@ -38,7 +41,7 @@ fn days_of_years(years: u32) -> Option<u32> {
 }
 
 fn days_of_months(months: u32) -> Option<u32> {
-    days_of_years(months / MONTHS_PER_YEAR)?.checked_add(months % MONTHS_PER_YEAR * 31)
+    days_of_years(months / MONTHS_PER_YEAR)?.checked_add(months % MONTHS_PER_YEAR * MONTH_DAYS_MAX)
 }
 
 impl FromStr for Retention {
@@ -52,7 +55,7 @@ impl FromStr for Retention {
         let count = text[..text.len() - unit.len()].parse::<u32>().ok().filter(|count| *count > 0);
         let days = count.and_then(|count| match unit {
             "d" => Some(count),
-            "w" => count.checked_mul(7),
+            "w" => count.checked_mul(DAYS_PER_WEEK),
             "m" => days_of_months(count),
             "y" => days_of_years(count),
             _ => None,

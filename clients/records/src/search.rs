@@ -39,6 +39,13 @@ pub(crate) struct RecordRow {
     pub(crate) record: DecisionRecord,
 }
 
+/// The order in which records are listed: by the time of their block, and then by their row.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SortOrder {
+    OldestFirst,
+    NewestFirst,
+}
+
 /// The last record of a page.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
@@ -103,10 +110,7 @@ impl Database {
         after: Option<RecordId>,
         limit: usize,
     ) -> Result<Vec<DecisionRecord>> {
-        self.read(|sql| {
-            let after = after.map(|id| cursor_of(sql, id)).transpose()?;
-            Ok(page(sql, filter, after, limit)?.into_iter().map(|found| found.record).collect())
-        })
+        self.find_sorted(filter, SortOrder::OldestFirst, after, limit)
     }
 
     /// As [`Self::find`], with the newest first.
@@ -116,10 +120,20 @@ impl Database {
         after: Option<RecordId>,
         limit: usize,
     ) -> Result<Vec<DecisionRecord>> {
+        self.find_sorted(filter, SortOrder::NewestFirst, after, limit)
+    }
+
+    fn find_sorted(
+        &self,
+        filter: &Filter,
+        order: SortOrder,
+        after: Option<RecordId>,
+        limit: usize,
+    ) -> Result<Vec<DecisionRecord>> {
         self.read(|sql| {
-            let before = after.map(|id| cursor_of(sql, id)).transpose()?;
-            let found = page_before(sql, filter, before, limit)?;
-            Ok(found.into_iter().map(|found| found.record).collect())
+            let after = after.map(|id| cursor_of(sql, id)).transpose()?;
+            let rows = page(sql, filter, order, after, limit)?;
+            Ok(rows.into_iter().map(|found| found.record).collect())
         })
     }
 
@@ -210,7 +224,14 @@ impl Export {
     fn next_page(&mut self) -> Result<Vec<(DecisionRecord, Proof)>> {
         self.database.read(|sql| {
             if self.listed.is_empty() {
-                self.listed = page(sql, &self.filter, self.after, EXPORT_PAGE_RECORDS)?.into();
+                self.listed = page(
+                    sql,
+                    &self.filter,
+                    SortOrder::OldestFirst,
+                    self.after,
+                    EXPORT_PAGE_RECORDS,
+                )?
+                .into();
                 self.after = self.listed.back().map(RecordRow::cursor);
             }
             let count = count_within(&self.listed, EXPORT_PAGE_BYTES);
@@ -252,43 +273,42 @@ pub(crate) fn count_within<'a>(
     records.into_iter().take_while(begins_within).count()
 }
 
+/// Up to `limit` records that follow the cursor in this order.
 pub(crate) fn page(
     sql: &mut Sql,
     filter: &Filter,
-    after: Option<Cursor>,
+    order: SortOrder,
+    mut after: Option<Cursor>,
     limit: usize,
 ) -> Result<Vec<RecordRow>> {
-    // An index is entered at one lower bound, which must be the cursor's if that is the later one.
+    // An index is entered at one bound, so only the tighter of the cursor's and the filter's is kept.
     let mut filter = filter.clone();
-    let after = after.filter(|after| filter.from.is_none_or(|from| from <= after.time));
-    filter.from = filter.from.filter(|_| after.is_none());
+    if let Some(Cursor { time, .. }) = after {
+        match order {
+            SortOrder::OldestFirst if filter.from.is_some_and(|from| time < from) => after = None,
+            SortOrder::OldestFirst => filter.from = None,
+            SortOrder::NewestFirst if filter.until.is_some_and(|until| until <= time) => {
+                after = None
+            }
+            SortOrder::NewestFirst => filter.until = None,
+        }
+    }
     let Some(mut condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
     if let Some(Cursor { time, row }) = after {
-        condition.and("(records.time_ms, records.id) > (?, ?)", [time.into(), row.into()]);
+        let follows = match order {
+            SortOrder::OldestFirst => "(records.time_ms, records.id) > (?, ?)",
+            SortOrder::NewestFirst => "(records.time_ms, records.id) < (?, ?)",
+        };
+        condition.and(follows, [time.into(), row.into()]);
     }
-    let order = if condition.is_one_job { "records.id" } else { "records.time_ms, records.id" };
+    let columns = match order {
+        SortOrder::OldestFirst if condition.is_one_job => "records.id",
+        SortOrder::OldestFirst => "records.time_ms, records.id",
+        SortOrder::NewestFirst => "records.time_ms DESC, records.id DESC",
+    };
     let limit = limit.min(u32::MAX as usize);
-    let text = format!("{SELECT_RECORDS} WHERE {} ORDER BY {order} LIMIT {limit}", condition.text);
-    sql.query(&text, &condition.values)?.iter().map(RecordRow::read).collect()
-}
-
-/// As [`page`], backwards.
-pub(crate) fn page_before(
-    sql: &mut Sql,
-    filter: &Filter,
-    before: Option<Cursor>,
-    limit: usize,
-) -> Result<Vec<RecordRow>> {
-    let mut filter = filter.clone();
-    let before = before.filter(|before| filter.until.is_none_or(|until| before.time < until));
-    filter.until = filter.until.filter(|_| before.is_none());
-    let Some(mut condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
-    if let Some(Cursor { time, row }) = before {
-        condition.and("(records.time_ms, records.id) < (?, ?)", [time.into(), row.into()]);
-    }
-    let order = "records.time_ms DESC, records.id DESC";
-    let limit = limit.min(u32::MAX as usize);
-    let text = format!("{SELECT_RECORDS} WHERE {} ORDER BY {order} LIMIT {limit}", condition.text);
+    let text =
+        format!("{SELECT_RECORDS} WHERE {} ORDER BY {columns} LIMIT {limit}", condition.text);
     sql.query(&text, &condition.values)?.iter().map(RecordRow::read).collect()
 }
 
@@ -353,6 +373,8 @@ pub(crate) fn with_proofs(
         let id = record.id;
         let proof = Proof::parse(&file)
             .map_err(|failure| damaged(format!("the proof of {id} is damaged: {failure}")))?;
+        // A proof is assembled from several rows, so damage could show the request of another record, or
+        // one that was erased.
         if RecordId::of(&proof) != id || proof.response().is_some() != is_kept {
             return Err(damaged(format!("the record {id} has a proof that is not its own")));
         }

@@ -53,10 +53,15 @@ pub(crate) fn charge(
         spent = Amount::ZERO;
         before = Amount::ZERO;
     }
+    // A cheaper transaction with the same nonce frees nothing, because the dearer one may still be
+    // included.
     let added = payment.cost_max.saturating_sub(before);
+    // More than the limit may be spent already, if it was lowered or another replica has a higher one.
     let free = limit.saturating_sub(spent);
     if added > free {
-        let [added, free, limit] = [added, free, limit].map(|amount| format_pal(amount.0));
+        let added = format_pal(added.0);
+        let free = format_pal(free.0);
+        let limit = format_pal(limit.0);
         refuse!(
             ErrorCode::RecordsDailyLimit,
             "this request would lock {added}, and {free} of the --daily-limit of {limit} is neither \
@@ -75,6 +80,8 @@ pub(crate) fn charge(
 /// Replaces the charge of a nonce, if it has one, by what it has provably cost.
 pub(crate) fn settle(sql: &mut Sql, account: u64, nonce: u64, cost: Amount) -> Result<()> {
     let text = "SELECT amount FROM charges WHERE account = ? AND nonce = ?";
+    // There is no charge if the payment had no limit, or if it was counted on an earlier day. Its refund
+    // must not raise today's allowance.
     let Some(row) = sql.query_one(text, &[account.into(), nonce.into()])? else { return Ok(()) };
     let before: Amount = row.get(0)?;
     let text = "UPDATE charges SET amount = ? WHERE account = ? AND nonce = ?";

@@ -154,6 +154,8 @@ impl Sql {
         let mut rows = Vec::new();
         for chunk in list.chunks(CHUNK_ROWS_MAX) {
             let mut padded = chunk.to_vec();
+            // A repeated value does not change the result of `IN`, and keeps the number of prepared
+            // statements small.
             padded.resize(chunk.len().next_power_of_two(), chunk[0].clone());
             let text = text.replace("?*", &vec!["?"; padded.len()].join(","));
             rows.append(&mut self.query(&text, &padded)?);

@@ -35,6 +35,7 @@ pub(crate) async fn connect(path: &Path) -> Result<SqliteConnection> {
         .statement_cache_capacity(STATEMENTS_CACHED)
         .row_buffer_size(1024)
         .pragma("synchronous", "FULL")
+        // Otherwise erased bytes would stay in the free parts of the file.
         .pragma("secure_delete", "ON")
         // Temporary files would have private bytes that no erasure reaches.
         .pragma("temp_store", "MEMORY")
@@ -70,6 +71,7 @@ pub(crate) fn identify(path: &Path) -> Result<Option<FileIdentity>> {
 /// nothing that looks like damage.
 pub(crate) fn create(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let _creating = lock_file(path, "creation")?;
+    // Another process may have created it while this one waited for the lock.
     if identify(path)?.is_some() {
         return Ok(());
     }

@@ -9,7 +9,7 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::units::TimeMs;
 
 use crate::filter::matching_models;
-use crate::search::{self, RecordRow};
+use crate::search::{self, RecordRow, SortOrder};
 use crate::sql::{Sql, SqlRow};
 use crate::{DAY_MS, Database, Filter, RecordState, Result, damaged, response_of};
 
@@ -129,7 +129,7 @@ impl Database {
     pub fn overview(&self) -> Result<Overview> {
         self.read(|sql| {
             let all = Filter::default();
-            let newest = search::page_before(sql, &all, None, 1)?;
+            let newest = search::page(sql, &all, SortOrder::NewestFirst, None, 1)?;
             let Some((last, proof)) = search::with_proofs(sql, newest)?.pop() else {
                 return Ok(Overview::default());
             };
@@ -213,7 +213,9 @@ fn count_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
 }
 
 fn first_time(sql: &mut Sql, filter: &Filter) -> Result<Option<TimeMs>> {
-    Ok(search::page(sql, filter, None, 1)?.first().map(|found| found.record.time))
+    Ok(search::page(sql, filter, SortOrder::OldestFirst, None, 1)?
+        .first()
+        .map(|found| found.record.time))
 }
 
 /// All rows of `models`, by their ids.

@@ -83,6 +83,7 @@ impl Client {
     #[must_use]
     pub fn with_checkpoint(self, source: CheckpointSource) -> Self {
         let trust = Arc::new(Trust::new(self.trust.state_dir.clone(), Some(source)));
+        // What was verified under the old source of trust must not count as verified under the new one.
         Self { trust, certified: Arc::default(), params: Arc::default(), ..self }
     }
 

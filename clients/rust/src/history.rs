@@ -107,7 +107,9 @@ impl Mirror {
         for old in BTreeSet::from_iter([self.published, in_folder].into_iter().flatten()) {
             check_extends(&client.transport, old, checkpoint)?;
         }
+        // The tiles come first, so that a reader never finds a checkpoint whose tiles are missing.
         let tiles_written = self.write_tiles(client, checkpoint)?;
+        // Set before the write, which can fail after readers have seen the file.
         self.published = Some(checkpoint);
         write(&self.dir.join(CHECKPOINT_FILE), seal(checkpoint)?.as_bytes())?;
         // A reader may hold any earlier checkpoint. C2SP lets it fall back to a full tile, but not to a wider

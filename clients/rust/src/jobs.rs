@@ -25,6 +25,7 @@ use palisade_protocol::output_grant::OutputGrant;
 use palisade_protocol::units::{Amount, Fuel, TimeMs};
 use palisade_requests::Request;
 
+pub use self::attempts::PriorCosts;
 pub(crate) use self::batch::count_of;
 pub use self::fuel::TrialRun;
 pub(crate) use self::notices::Notices;
@@ -157,6 +158,7 @@ impl Client {
     pub fn confirm(&self, job: &Job) -> Result<Option<EndedJob>> {
         match job.status.is_finished().then(|| self.proven_at(&self.transport, &job.id)) {
             Some(Ok(proven)) => EndedJob::new(proven, job.clone()).map(Some),
+            // A lie is reported. Any other error only leaves the description unconfirmed.
             Some(Err(problem)) if problem.code == ErrorCode::ProofFalse => Err(problem),
             _ => Ok(None),
         }
@@ -171,6 +173,7 @@ impl Client {
         match self.transport.on_any_node(|node| self.proven_at(node, id)) {
             Err(problem) if problem.code == ErrorCode::JobNotDecided => {
                 let job = optional(self.transport.job(&id.to_string()))?;
+                // A job that was decided in the newest block has no proof until the next header.
                 if job.is_some_and(|job| job.status.is_finished()) {
                     self.wait_for_statement(id)
                 } else {
@@ -229,6 +232,7 @@ impl Client {
             match ask(&node) {
                 Ok(answer) => return Ok(answer),
                 Err(problem) => {
+                    // Later requests then begin at another node, instead of waiting for this one again.
                     if problem.code == ErrorCode::ApiUnreachable {
                         node.fail_over();
                     }
@@ -259,6 +263,8 @@ impl Client {
     }
 }
 
+/// Converts an error about a job that may be paid for, so that it does not suggest submitting the job
+/// again.
 fn in_doubt(job: &JobId, problem: Problem) -> Problem {
     match Exit::of(problem.exit_code) {
         Exit::Usage | Exit::NotFound | Exit::Unavailable | Exit::Rejected => {

@@ -102,6 +102,8 @@ impl Client {
             return Ok(());
         }
         self.member_of(address)?;
+        // Only success is cached, so an account that becomes a member is accepted at once. The chain
+        // refuses one that has left.
         lock(&self.members.accounts).insert(address);
         Ok(())
     }

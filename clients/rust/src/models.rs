@@ -191,6 +191,7 @@ impl ModelHandle {
             decode_canonical(&transport.model(root)?.manifest).map_err(|error| {
                 Problem::new(ErrorCode::ApiBadRequest, format!("manifest: {error}"))
             })?;
+        // The manifest has the hashes of the file, so this check makes a download from any node safe.
         if manifest.root() != *root {
             refuse!(ErrorCode::ApiBadRequest, "the node sent the wrong manifest for {root}");
         }
@@ -249,6 +250,7 @@ impl ModelHandle {
             if chunk.is_empty() {
                 refuse!(ErrorCode::BlobMissing, "the node sent {offset} of {size} bytes of {hash}");
             }
+            // Each chunk is checked before it is written, so a node cannot fill the disk with other bytes.
             if chunk.len() > CHUNK_BYTES || sha256(&chunk) != *expected {
                 return Err(wrong());
             }

@@ -55,7 +55,10 @@ impl Client {
         let deadline = self.next_header_deadline();
         loop {
             let claim = node.params()?;
-            if let (Some(_), Some(proof)) = (difference(&claim, &params), &claim.proof) {
+            // A claim that agrees with what is known needs no proof.
+            if difference(&claim, &params).is_some()
+                && let Some(proof) = &claim.proof
+            {
                 match self.follow_through(node, &proof.light_block) {
                     Ok(()) => params = self.params_in(proof)?,
                     Err(_) => drop(self.catch_up()?),
@@ -69,6 +72,7 @@ impl Client {
                     "the node cannot prove its value of the parameter {name}"
                 )));
             }
+            // A change in the newest block can be proven only with the next header.
             std::thread::sleep(self.time_of_blocks(1));
         }
     }

@@ -77,6 +77,7 @@ impl Client {
     ) -> Result<(SignedTx, Inclusion)> {
         let chain = &self.genesis.chain_id;
         let (payment, inclusion) = self.pay(wallet, |slot| {
+            // The body may depend on the nonce, so it is built for each rejected transaction's own.
             for earlier in slot.rejected {
                 if earlier.tx.body() == Some(body(earlier.tx.nonce)?) {
                     return Ok(Payment::of(earlier.tx.clone()));
@@ -99,6 +100,8 @@ impl Client {
             let payment = self.send(wallet, &mut sign)?.payment;
             match self.follow(&payment)? {
                 TxOutcome::Included(found) => return Ok((payment, require_applied(&found)?)),
+                // A committed block has used the nonce, so this transaction can never be included, and a
+                // new one is safe.
                 TxOutcome::Replaced(other) => {
                     let nonce = payment.tx.nonce;
                     self.transport.progress(&format!("{other} used nonce {nonce}: signing again"));

@@ -56,6 +56,7 @@ impl Transport {
             if self.node_count() > 1 {
                 self.progress(&naming_node(&node, problem.clone()).detail);
             }
+            // After progress, the nodes that have failed get another turn, for the rest of the period.
             if fetch.accepted.reached() != reached {
                 errors.clear();
             }

@@ -46,6 +46,8 @@ const TURNS: u32 = 18;
 const UNPAID_UPLOAD_BYTES_MAX: u64 = 8 << 20;
 /// Name of the folder in the state directory that has the lock files of registrations.
 const LOCKS_DIR: &str = "registering";
+/// The speed at which validators are expected to fetch a model, which lengthens a turn.
+const FETCH_BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// The models that jobs can name, and when each needs another look. The key is the root, with the account if
 /// its jobs need a deposit.
@@ -106,8 +108,10 @@ pub(crate) struct PushRequest<'a> {
 impl PushPurpose {
     /// The cost of a deposit on a model with this many `bytes`, while other models take `others`.
     fn cost(self, others: u64, bytes: u64, validators: usize, params: &Params) -> Result<PushCost> {
-        let prices = [others, 0].map(|others| params.model_price(others, bytes, validators));
-        let [Some(expected), Some(if_empty)] = prices else {
+        let expected = params.model_price(others, bytes, validators);
+        // `others` is a node's word, so the default limit follows from a price that does not depend on it.
+        let if_empty = params.model_price(0, bytes, validators);
+        let (Some(expected), Some(if_empty)) = (expected, if_empty) else {
             refuse!(
                 ErrorCode::ModelRegistryFull,
                 "a model of {bytes} bytes does not fit: other models take {others} of {} bytes",
@@ -145,7 +149,8 @@ fn scaled(price: ModelPrice, numerator: u64, denominator: u64) -> ModelPrice {
 }
 
 fn price_too_high(subject: &str, amount: Amount, limit: Amount) -> Problem {
-    let [amount, limit] = [amount, limit].map(|one| format_pal(one.0));
+    let amount = format_pal(amount.0);
+    let limit = format_pal(limit.0);
     let text = format!("the model's {subject} {amount}, but the limit leaves {limit} for that");
     Problem::new(ErrorCode::ModelPriceTooHigh, text)
         .hint("Nothing was paid. To accept the price: palisade model push MODEL --max-price AMOUNT")
@@ -186,6 +191,7 @@ impl Client {
         model: &ModelHandle,
         order: PushOrder,
     ) -> Result<Registration> {
+        // A node could name any root for the listing, and have this wallet pay for storing that model.
         if let Some(name) = model.listing.as_ref().filter(|_| model.file.is_empty()) {
             let text = format!("only a node says that {name} is the model {}", model.root());
             return Err(Problem::new(ErrorCode::Usage, text).hint(
@@ -211,6 +217,7 @@ impl Client {
     /// account, or as [`Self::transact`].
     pub fn remove_model(&self, wallet: &Wallet, root: Digest) -> Result<Inclusion> {
         let removed = self.include(wallet, &TxBody::RemoveModel(RemoveModel { model: root }));
+        // Also after an error, because the removal may have been included.
         self.forget_readiness(root);
         removed
     }
@@ -358,6 +365,7 @@ impl Client {
         // The number of validators decides which part of the price is the fee, so it is not a node's word.
         let validators = self.catch_up()?.set().len();
         let bytes = model.manifest.file.size;
+        // A model that is stored already is part of the registry's bytes, and must not raise its own price.
         let own = entry.size.map_or(0, |_| counted_bytes(bytes));
         purpose.cost(entry.registry_bytes.saturating_sub(own), bytes, validators, params).map(Some)
     }
@@ -448,6 +456,7 @@ impl Client {
             };
             let needed = cost.expected.total().saturating_add(job_price);
             let balance = node.account(&account)?.balance;
+            // The transaction has a fee of its own, so an equal balance is too little.
             if balance <= needed {
                 return Err(self.lacks_funds(&account, balance, subject, needed));
             }
@@ -456,6 +465,8 @@ impl Client {
         let only_waits = cost.is_none() && model.file.is_empty();
         if entry.state != ModelState::Ready && !only_waits {
             let node = node.signed_by(wallet, self.genesis.chain_id);
+            // The node gets a chance to refuse the model before the fee is paid. A large one is uploaded
+            // afterwards.
             if is_large(model) {
                 model.upload().offer(&node)?;
             } else {
@@ -520,7 +531,8 @@ impl Client {
         let root = model.root();
         let transport = &self.transport;
         let short_turn = transport.timeouts().retry / TURNS;
-        let turn = short_turn + Duration::from_secs(model.manifest.file.size >> 20);
+        let fetch_time = Duration::from_secs(model.manifest.file.size / FETCH_BYTES_PER_SECOND);
+        let turn = short_turn + fetch_time;
         let mut turns = 1;
         let mut turn_start = Stopwatch::start();
         let task = Task::bytes("validators are fetching the model", model.manifest.file.size);

@@ -246,6 +246,7 @@ impl HistorySource {
     /// quotes the source, which may be a forger's.
     pub fn path(&self, index: u64, checkpoint: &Checkpoint) -> Result<HistoryPath> {
         let size = checkpoint.size;
+        // The index is compared too, because the true path of another leaf leads to the same checkpoint.
         let is_true =
             |path: &HistoryPath| path.index == index && path.checkpoint() == Some(*checkpoint);
         for files in self.open()? {

@@ -45,6 +45,8 @@ const IDLE_CONNECTIONS: usize = 10;
 /// A connection is not used again after this time without a request. Nodes close it after 15 s, and
 /// a request must not be on its way then.
 const IDLE_AGE_MAX: Duration = Duration::from_secs(10);
+/// The pause before a rate-limited request is sent again.
+const RATE_LIMIT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Time limits of a [`Transport`].
 #[derive(Clone, Copy, Debug)]
@@ -278,6 +280,7 @@ impl Transport {
             let response = response.map_err(|error| self.transport_problem(&error))?;
             let status = response.status().as_u16();
             let mut bytes = Vec::new();
+            // One byte more than the limit tells a file that is too long from one that just fits.
             let mut body = response.into_body().into_reader().take(bytes_max + 1);
             body.read_to_end(&mut bytes).map_err(|error| self.transport_problem(&error.into()))?;
             if status != 429 {
@@ -375,6 +378,7 @@ impl Transport {
             let position = self.position();
             let url = self.nodes.url(position);
             let permit = self.in_flight[position].admit(self.timeouts().connect);
+            // `send` signs anew each time, because a node accepts each signature only once.
             let response = send(url)?.map_err(|error| self.transport_problem(&error))?;
             if let Some(Ok(id)) = response.headers().get(auth::NODE_HEADER).map(|id| id.to_str()) {
                 self.nodes.set_id(url, id);
@@ -386,13 +390,14 @@ impl Transport {
                 return Ok(body);
             }
             let problem = parse_problem(status, &body, url);
-            if problem.code == ErrorCode::AuthNode && std::mem::take(&mut may_sign_again) {
+            if problem.code == ErrorCode::AuthNode && may_sign_again {
+                may_sign_again = false;
                 continue;
             }
             if problem.code != ErrorCode::ApiRate || deadline.passed() {
                 return Err(problem);
             }
-            std::thread::sleep(Duration::from_millis(250));
+            std::thread::sleep(RATE_LIMIT_PAUSE);
         }
     }
 

@@ -68,6 +68,8 @@ impl Client {
             let mut old = Vec::new();
             let recent = self.transport.on_any_node(|node| {
                 let (block, value) = self.ask_and_follow(node, &ask)?;
+                // Valid signatures do not show that a block is the newest, so its height and age are
+                // checked too.
                 if block.header.height >= known && age(block.header.time_ms) <= age_max {
                     return Ok((block.header, value));
                 }
@@ -77,12 +79,15 @@ impl Client {
             Ok::<_, Problem>((recent, old.into_iter().max_by_key(|(header, _)| header.height)))
         };
         let (mut recent, mut old) = ask_all()?;
+        // No node's blocks lead on from the trusted header. Only the checkpoint source can bridge that.
         if let Some(stuck) = recent.as_ref().err().filter(|it| it.code == ErrorCode::ProofFalse) {
             match self.ask_source(&stuck.detail) {
                 Ok(_) => (recent, old) = ask_all()?,
                 Err(problem) => recent = Err(problem),
             }
         }
+        // If no node has a recent block, the chain may have stopped, and the newest verified one is the
+        // best there is.
         recent.or_else(|problem| match problem.code {
             ErrorCode::ProofFalse => old.ok_or_else(|| checkpoint_needed(problem.detail)),
             _ => old.ok_or(problem),
@@ -133,6 +138,7 @@ impl Client {
             Some(_) => "the trusted header is older than the unbonding period",
             None => "the client has no trusted header yet",
         };
+        // `ask_source` takes this lock again.
         drop(held);
         self.ask_source(reason)
     }
@@ -163,6 +169,7 @@ impl Client {
     }
 
     fn advance(&self, held: &mut Option<TrustedHeader>, new: TrustedHeader) {
+        // Trust only moves forward. An older header would bring back validators that have retired.
         if held.as_ref().is_none_or(|old| new.height() > old.height()) {
             self.update_cache(held.as_ref(), &new);
             *held = Some(new);
@@ -179,6 +186,7 @@ impl Client {
         let mut held = lock(&self.trust.header);
         let mut header = held.clone().unwrap_or(loaded);
         let result = step(&mut header);
+        // Also after an error: a step may have verified some headers before it failed.
         self.advance(&mut held, header);
         result.map_err(|error| false_proof(format!("the node's header is not proven: {error}")))
     }
@@ -224,6 +232,7 @@ impl Client {
             refuse!(ErrorCode::HistoryUnknown, "the proven history has {} blocks", history.size);
         }
         let path = node.history_path(index, history.size)?;
+        // The index is compared too, because the true path of another leaf would pass.
         let prefix = path.prefix_of(&history).filter(|_| path.index == index);
         Ok((path, prefix.ok_or_else(|| false_proof("the node's path in the history is false"))?))
     }
@@ -252,6 +261,8 @@ impl Client {
 
     pub(crate) fn check_committed(&self, node: &Transport, header: &Header) -> Result<()> {
         let height = header.height;
+        // The next header names the committed block as its parent. If that header cannot be verified, as
+        // when its signers have retired, the trusted history proves the block instead.
         let committed = match optional(node.light_block(Some(height.next())))? {
             Some(next) if self.follow_through(node, &next).is_ok() => next.header.parent,
             _ => {

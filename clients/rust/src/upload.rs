@@ -25,6 +25,8 @@ const CONNECTIONS_MAX: usize = 8;
 /// The slowest verification that the client waits for.
 const ASSEMBLY_BYTES_PER_SECOND: u64 = 8 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// An upload may be resumed once more for each time that its file has this many chunks.
+const CHUNKS_PER_RESUMPTION: usize = 64;
 
 /// A file with its manifest.
 pub(crate) struct Upload<'a> {
@@ -97,11 +99,12 @@ impl<'a> Upload<'a> {
         let mut connections = self.model.map_or(1, |_| CONNECTIONS_MAX);
         let mut rounds_left = ATTEMPTS * chunks.div_ceil(MISSING_CHUNKS_MAX);
         let mut assembly_end = None;
-        let mut resumptions_left = ATTEMPTS + chunks / 64;
+        let mut resumptions_left = ATTEMPTS + chunks / CHUNKS_PER_RESUMPTION;
         loop {
             let sent_before = sending.sent;
             let outcome = match self.offer(node) {
                 Ok(missing) if missing.is_empty() => break,
+                // A node could otherwise ask for the same chunks for ever.
                 Ok(missing) if rounds_left == 0 || sending.sent >= ATTEMPTS * chunks => {
                     let left = missing.len();
                     refuse!(
@@ -120,7 +123,10 @@ impl<'a> Upload<'a> {
                 connections = self.model.map_or(1, |_| CONNECTIONS_MAX.min(2 * connections));
                 continue;
             };
-            resumptions_left -= usize::from(sending.sent > sent_before);
+            // Progress renews the patience, so only this count ends an upload that keeps being interrupted.
+            if sending.sent > sent_before {
+                resumptions_left -= 1;
+            }
             let may_wait = match problem.code {
                 ErrorCode::BlobAssembling => {
                     sending.patience = Deadline::after(node.timeouts().file);
@@ -155,6 +161,7 @@ impl<'a> Upload<'a> {
     fn locate(&self, missing: &[Digest]) -> Result<Vec<(u64, Digest)>> {
         let offsets = (0..self.digest.size).step_by(CHUNK_BYTES);
         let offsets: BTreeMap<&Digest, u64> = self.digest.chunks.iter().zip(offsets).collect();
+        // The list is the node's, so it is cut to the length of the file.
         let listed = missing.iter().take(self.digest.chunks.len()).rev();
         let found = listed.map(|hash| Some((*offsets.get(hash)?, *hash)));
         let found: Option<_> = found.collect();

@@ -102,7 +102,9 @@ impl Verifier {
         let early = self.checkpoints.iter().zip(&trusted).find(|(source, trusted)| {
             source.literal().is_none() && trusted.checkpoint.size <= proof.path().index
         });
-        if let (Report::Proven(_), Some((source, Trusted { checkpoint, .. }))) = (&report, early) {
+        if matches!(report, Report::Proven(_))
+            && let Some((source, Trusted { checkpoint, .. })) = early
+        {
             let detail = format!("{source} has only {} blocks", checkpoint.size);
             source_errors.push(Problem::new(ErrorCode::HistoryUnknown, detail));
             report = Failure::EarlyCheckpoint { size: proof.checkpoint().size }.into();
@@ -120,6 +122,8 @@ impl Verifier {
         loop {
             let checkpoint = source.fetch()?;
             let deadline = deadline.get_or_insert(Deadline::after(LAG_TIMEOUT));
+            // The index is the sender's word, so only a small lag is waited for. `None` means that the
+            // checkpoint has the job.
             let lag = index.checked_sub(checkpoint.size);
             if lag.is_none_or(|lag| lag >= LAG_BLOCKS_MAX) || deadline.passed() {
                 return Ok(checkpoint);

@@ -100,6 +100,8 @@ impl SignatureParams {
         };
         let base64url = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         let valid_nonce = nonce.len() == NONCE_CHARS && nonce.chars().all(base64url);
+        // This also checks the chain and the tag, which were skipped above, and refuses other spellings of
+        // a number.
         (valid_nonce && params.encode(chain) == text).then_some(params)
     }
 }

@@ -3,6 +3,17 @@
 //! The server, the explorer, the SDK and the testnet all use these types, so that they cannot
 //! disagree about a field.
 //!
+//! Every error is a [`Problem`] with a stable code, by which a client tells its cause:
+//! ```
+//! use palisade_api::{ErrorCode, Problem};
+//!
+//! let body = Problem::new(ErrorCode::TxExpired, "its last height was 120").to_json_line();
+//! let received: Problem = serde_json::from_str(&body)?;
+//! assert_eq!(received.code, ErrorCode::TxExpired);
+//! assert_eq!(received.code.as_str(), "tx.expired");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+//!
 //! [`endpoints`] lists the public routes with their response types, from which [`openapi`] is
 //! generated. The types have a module for each subject. Reading one fails if a member is missing or
 //! an id is malformed; members that this release does not know are ignored in responses.

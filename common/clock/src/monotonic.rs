@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+/// The pause between two calls of the condition in [`poll`].
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// Reads the monotonic clock.
 #[must_use]
 pub fn now() -> Instant {
@@ -73,7 +76,7 @@ pub fn poll<T>(timeout: Duration, mut condition: impl FnMut() -> Option<T>) -> O
         if deadline.passed() {
             return None;
         }
-        std::thread::park_timeout(Duration::from_millis(100).min(deadline.remaining()));
+        std::thread::park_timeout(POLL_INTERVAL.min(deadline.remaining()));
     }
 }
 

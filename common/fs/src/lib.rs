@@ -3,6 +3,17 @@
 //! A file that is overwritten in place is left half written by a crash or a full disk. [`replace`]
 //! writes a temporary file beside it and renames that, so the path has either its old or its new
 //! content at every instant.
+//!
+//! ```
+//! use palisade_fs::{Access, replace};
+//!
+//! let dir = tempfile::tempdir()?;
+//! let path = dir.path().join("height");
+//! replace(&path, b"1", Access::Private)?;
+//! replace(&path, b"2", Access::Private)?;
+//! assert_eq!(std::fs::read(&path)?, b"2");
+//! # Ok::<(), std::io::Error>(())
+//! ```
 #![forbid(unsafe_code)]
 
 use std::fs::{self, File};
@@ -53,6 +64,7 @@ fn write_and_rename(
     // created and that root must not follow.
     drop(fs::remove_file(&temporary));
     create(&temporary, bytes, access)
+        // The content is durable before it gets the name, or a power cut could leave an empty file there.
         .and_then(|file| sync(&file))
         .and_then(|()| fs::rename(&temporary, path))
         .inspect_err(|_| drop(fs::remove_file(&temporary)))
@@ -86,6 +98,8 @@ fn temporary_for(path: &Path) -> PathBuf {
 
 fn create(path: &Path, bytes: &[u8], access: Access) -> io::Result<File> {
     let mode = if access == Access::Shared { 0o666 } else { 0o600 };
+    // `create_new` follows no symlink, and the mode is set at creation, so nobody can open the file before
+    // it is private.
     let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     if let Access::PrivateTo { user, group } = access {
         drop(fchown(&file, Some(user), Some(group)));

@@ -75,6 +75,8 @@ impl Connections {
         let (id, evicted) = match &self.limits.admission {
             Admission::Always => open.table.register_always(peer, now),
             Admission::ByNetwork { per_network_max, trusted_proxies } => {
+                // A listener on IPv6 sees an IPv4 client under a mapped address, so both sides are made
+                // canonical.
                 let is_proxy =
                     trusted_proxies.iter().any(|proxy| proxy.to_canonical() == peer.to_canonical());
                 open.table.register(peer, (!is_proxy).then_some(*per_network_max), now)?
@@ -149,6 +151,8 @@ impl ConnectionHandle {
     /// Closes the connection without a response. The handler's future is dropped while it awaits this.
     pub async fn close(&self) {
         self.connections.lock().close([self.id]);
+        // The abort takes effect when the task next yields. The handler must not go on to answer before
+        // that.
         std::future::pending::<()>().await;
     }
 

@@ -65,6 +65,8 @@ pub(crate) async fn serve(
             }
         }
     };
+    // hyper answers a malformed request with an error, which the client should get. After any other failure
+    // there is no response to protect.
     if ended.is_err_and(|error| !error.is_parse()) {
         return;
     }

@@ -1,8 +1,24 @@
 //! The HTTP/1.1 listener of the node, the gateway, the worker and the signer. hyper parses requests;
 //! this crate decides which connections are served, and for how long.
 //!
+//! ```no_run
+//! use std::net::TcpListener;
+//! use std::sync::Arc;
+//!
+//! use palisade_http::{Body, Connections, Limits, Listener, Socket, StatusCode, response};
+//!
+//! let socket = Socket::Tcp(TcpListener::bind("127.0.0.1:8080")?, None);
+//! let listener = Listener::new(socket, Connections::new(Limits::default()));
+//! let server = listener.start(Arc::new(|head, _body| {
+//!     let text = format!("you asked for {}\n", head.uri.path());
+//!     Box::pin(async move { response(StatusCode::OK, "text/plain", Body::new(text)) })
+//! }))?;
+//! server.join();
+//! # Ok::<(), std::io::Error>(())
+//! ```
+//!
 //! ```text
-//! Listener -> Connections: admits or evicts -> TLS -> hyper -> Handler(Request, RequestBody) -> Response
+//! Listener -> Connections: admits or evicts -> TLS -> hyper -> Handler(RequestHead, IncomingBody) -> Response
 //! ```
 //! Reading order: [`Limits`], `listener`, `exchange`, `connections`.
 //!

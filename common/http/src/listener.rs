@@ -154,8 +154,12 @@ impl ServerContext {
         let limits = self.connections.limits();
         let mut tasks = JoinSet::new();
         loop {
+            // An evicted connection leaves the table at once, but keeps its socket until its task ends.
+            // Counting tasks bounds the open files.
             let has_capacity = tasks.len() < limits.connections_max + CLOSING_MAX;
             tokio::select! {
+                // Stopping and freeing ended tasks come before accepting, so that a flood cannot starve
+                // them.
                 biased;
                 () = stopping(&self.is_stopping) => break,
                 Some(_) = tasks.join_next() => {}
@@ -167,6 +171,7 @@ impl ServerContext {
                 },
             }
         }
+        // New clients are refused from here on, instead of waiting in the backlog.
         drop(acceptor);
         let all_ended = async { while tasks.join_next().await.is_some() {} };
         if tokio::time::timeout(limits.stop_timeout, all_ended).await.is_err() {
@@ -213,6 +218,7 @@ impl ServerContext {
 
     fn admit_unix(self, mut socket: UnixStream) -> Option<ConnectionTask> {
         let peer = Peer { uid: Some(socket.peer_cred().ok()?.uid()), ..Peer::default() };
+        // The clients of a unix socket have no address, and count as one network.
         let (connection, eviction) = self.connections.register(Ipv4Addr::LOCALHOST.into())?;
         let serving = async move { self.serve(&mut socket, peer, connection.handle()).await };
         Some(Abortable::new(serving, eviction).map(drop).boxed())

@@ -62,6 +62,8 @@ impl IncomingBody {
     /// # Errors
     /// If the connection ends early, or a chunked body is malformed.
     pub async fn next_piece(&mut self) -> io::Result<Option<Bytes>> {
+        // Progress is reported only after a whole portion, so that a byte now and then does not keep the
+        // connection alive.
         if self.bytes_until_progress == 0 {
             self.connection.set(Activity::Reading);
             self.bytes_until_progress = self.connection.limits().progress_bytes;

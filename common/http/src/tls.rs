@@ -50,6 +50,7 @@ impl AsyncRead for TlsStream<'_> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         ready!(Pin::new(&mut self.0).poll_read(cx, buffer))?;
+        // The read has completed, so rustls was not merely collecting a handshake message.
         self.renew_limit();
         Poll::Ready(Ok(()))
     }

@@ -23,6 +23,10 @@ use crate::format::{KEY_FILE_BYTES_MAX, KeyLabel, Keystore};
 
 /// Ends the name of a file that is being erased.
 const ERASED_EXTENSION: &str = "erased";
+/// The longest genesis file that is read from something without a known length, such as a pipe.
+const PIPED_GENESIS_BYTES_MAX: u64 = 64 << 20;
+/// The longest name of a key, which is part of a file name.
+const NAME_BYTES_MAX: usize = 64;
 
 /// A key file that was read but not decrypted.
 #[derive(Clone, Debug)]
@@ -105,6 +109,7 @@ fn with_path(path: &Path, mut problem: Problem) -> Problem {
 pub fn check_mode(path: &Path) -> Result<(), Problem> {
     let meta = fs::metadata(path).map_err(|error| io_problem("read", path, &error))?;
     let mode = meta.permissions().mode() & 0o777;
+    // A pipe or a terminal stores nothing, so its mode does not matter.
     if meta.is_file() && mode & 0o077 != 0 {
         return Err(Problem::new(
             ErrorCode::KeyMode,
@@ -132,6 +137,7 @@ pub fn read_private(path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
 
 fn read_opened(opened: io::Result<File>, path: &Path, max: u64) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
+    // One byte more than the limit tells a file that is too long from one that just fits.
     let read = opened.and_then(|file| file.take(max.saturating_add(1)).read_to_end(&mut bytes));
     read.map_err(|error| io_problem("read", path, &error))?;
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > max {
@@ -158,7 +164,7 @@ pub fn read_genesis_file(path: &Path) -> Result<Vec<u8>, Problem> {
         let text = format!("{} is longer than {GENESIS_BYTES_MAX} bytes", path.display());
         return Err(Problem::new(ErrorCode::ConfigInvalid, text));
     }
-    read_user_file(path, length.max(64 << 20), ErrorCode::ConfigInvalid)
+    read_user_file(path, length.max(PIPED_GENESIS_BYTES_MAX), ErrorCode::ConfigInvalid)
 }
 
 /// Writes a file with mode 0600 durably and atomically.
@@ -182,6 +188,7 @@ pub fn erase(path: &Path) -> Result<(), Problem> {
         marked.push(format!(".{ERASED_EXTENSION}"));
         fs::rename(&path, marked).map_err(|error| io_problem("erase", &path, &error))?;
     }
+    // The new names must be durable before the first byte is overwritten.
     sync_dir(dir)?;
     finish_erasing(dir)
 }
@@ -191,6 +198,7 @@ pub fn finish_erasing(dir: &Path) -> Result<(), Problem> {
     let is_marked = |path: &PathBuf| path.extension().is_some_and(|ext| ext == ERASED_EXTENSION);
     for path in paths_in(dir)?.into_iter().filter(is_marked) {
         let overwrite = || -> io::Result<()> {
+            // A symlink must not lead to another file being overwritten, and a named pipe must not block.
             let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK;
             let mut file = OpenOptions::new().write(true).custom_flags(flags).open(&path)?;
             let length = file.metadata()?.len().min(KEY_FILE_BYTES_MAX);
@@ -221,8 +229,8 @@ fn paths_in(dir: &Path) -> Result<Vec<PathBuf>, Problem> {
 /// Checks the name of a key, which becomes part of a file name.
 pub fn check_name(name: &str) -> Result<(), Problem> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    if name.is_empty() || name.len() > 64 || !name.chars().all(is_allowed) {
-        let text = format!("{name:?}: a name has 1 to 64 letters, digits, - or _");
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_allowed) {
+        let text = format!("{name:?}: a name has 1 to {NAME_BYTES_MAX} letters, digits, - or _");
         return Err(
             Problem::new(ErrorCode::Usage, text).hint("palisade keys new --role ROLE --name NAME")
         );
@@ -294,6 +302,7 @@ pub fn list(keys: &Path) -> Result<Vec<KeyFile>, Problem> {
 impl KeyFile {
     /// Decrypts the key, unless it is marked as moved to another host.
     pub fn decrypt(&self, password: &[u8]) -> Result<SecretKey, Problem> {
+        // If two hosts signed with one consensus key, their validator could be slashed for double signing.
         if self.label.moved {
             return Err(Problem::new(ErrorCode::KeyMoved, self.path.display()));
         }

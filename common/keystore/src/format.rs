@@ -18,6 +18,10 @@ type Aes128Ctr = ctr::Ctr128BE<aes::Aes128>;
 
 /// Maximum size of a key file.
 pub const KEY_FILE_BYTES_MAX: u64 = 16 << 10;
+/// The only version of Web3 Secret Storage that is read and written.
+const VERSION: u32 = 3;
+/// The only cipher that this version requires.
+const CIPHER: &str = "aes-128-ctr";
 
 /// The JSON content of a key file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -106,14 +110,14 @@ impl Keystore {
         let mac = mac(&derived, &ciphertext);
         Ok(Self {
             crypto: Some(Crypto {
-                cipher: "aes-128-ctr".to_owned(),
+                cipher: CIPHER.to_owned(),
                 cipherparams: CipherParams { iv: hex::encode(iv) },
                 ciphertext: hex::encode(ciphertext),
                 kdf,
                 mac: hex::encode(mac),
             }),
             id: uuid(random()?),
-            version: 3,
+            version: VERSION,
             palisade: Some(label),
         })
     }
@@ -121,7 +125,7 @@ impl Keystore {
     /// The file that stands for a consensus key at a remote signer. It has only a label.
     pub fn remote(key: &PublicKey) -> Result<Self, Problem> {
         let label = KeyLabel::of_public(KeyRole::Consensus, key.to_string());
-        Ok(Self { crypto: None, id: uuid(random()?), version: 3, palisade: Some(label) })
+        Ok(Self { crypto: None, id: uuid(random()?), version: VERSION, palisade: Some(label) })
     }
 
     pub const fn is_remote(&self) -> bool {
@@ -141,9 +145,12 @@ impl Keystore {
         let store: Self = serde_json::from_slice(bytes)
             .map_err(|error| malformed(&format!("not a version 3 key file: {error}")))?;
         let is_consensus = store.palisade.as_ref().is_some_and(|it| it.role == KeyRole::Consensus);
-        if store.version != 3
-            || !store.crypto.as_ref().map_or(is_consensus, |it| it.cipher == "aes-128-ctr")
-        {
+        let has_known_cipher = match &store.crypto {
+            Some(crypto) => crypto.cipher == CIPHER,
+            // Only a consensus key can be at a remote signer.
+            None => is_consensus,
+        };
+        if store.version != VERSION || !has_known_cipher {
             return Err(malformed("only version 3 with aes-128-ctr is supported"));
         }
         Ok(store)
@@ -170,6 +177,8 @@ impl Keystore {
         apply_keystream(&derived, &iv, secret.as_mut());
         let key = SecretKey::from_bytes(&secret)
             .map_err(|_| malformed("the secret is not a valid secp256k1 key"))?;
+        // The MAC covers neither the label nor the iv. A changed iv would decrypt to another valid key,
+        // which only this comparison reveals.
         self.check_label(&key)?;
         Ok(key)
     }

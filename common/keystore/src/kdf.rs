@@ -22,6 +22,11 @@ const SALT_BYTES_MAX: usize = 64;
 pub(crate) const LOG_N_DEFAULT: u8 = 17;
 /// log2 of scrypt's N for development keys, which are public anyway.
 pub(crate) const LOG_N_DEV: u8 = 12;
+/// scrypt's block size `r` and parallelization `p` for new key files, as RFC 7914 suggests them.
+const SCRYPT_R: u32 = 8;
+const SCRYPT_P: u32 = 1;
+/// The unit of scrypt's block size (RFC 7914).
+const SCRYPT_BLOCK_BYTES: u64 = 128;
 
 /// Key derivation function of a key file, with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +58,13 @@ pub enum Kdf {
 impl Kdf {
     /// Returns the scrypt parameters for a new key file, with a cost of `2^log_n`.
     pub(crate) fn scrypt(log_n: u8, salt: &[u8; 32]) -> Self {
-        Self::Scrypt { dklen: DERIVED_BYTES, n: 1 << log_n, r: 8, p: 1, salt: hex::encode(salt) }
+        Self::Scrypt {
+            dklen: DERIVED_BYTES,
+            n: 1 << log_n,
+            r: SCRYPT_R,
+            p: SCRYPT_P,
+            salt: hex::encode(salt),
+        }
     }
 
     /// Derives the key after checking that the parameters are within the limits.
@@ -61,6 +72,7 @@ impl Kdf {
         match self {
             Self::Scrypt { dklen, n, r, p, salt } => {
                 check_scrypt(*dklen, *n, *r, *p)?;
+                // `n` is a power of two, as just checked.
                 let log_n = u8::try_from(n.trailing_zeros()).unwrap_or(u8::MAX);
                 let params = scrypt::Params::new(log_n, *r, *p).map_err(|_| {
                     Problem::new(ErrorCode::KeyMalformed, "impossible scrypt parameters")
@@ -81,8 +93,10 @@ impl Kdf {
 
 fn check_scrypt(dklen: u32, n: u64, r: u32, p: u32) -> Result<(), Problem> {
     // The table has 128 * n * r bytes and the buffer 128 * p * r (RFC 7914); the limit is for each.
-    let memory =
-        n.max(u64::from(p)).checked_mul(u64::from(r)).and_then(|size| size.checked_mul(128));
+    let memory = n
+        .max(u64::from(p))
+        .checked_mul(u64::from(r))
+        .and_then(|size| size.checked_mul(SCRYPT_BLOCK_BYTES));
     if memory.is_none_or(|bytes| bytes > SCRYPT_BYTES_MAX) || p > SCRYPT_P_MAX {
         return Err(Problem::new(ErrorCode::KeyBomb, format!("scrypt with n {n}, r {r}, p {p}")));
     }

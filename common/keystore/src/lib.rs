@@ -4,6 +4,22 @@
 //! are generated on their host and never derived from a mnemonic, so that restoring a backup cannot
 //! create a second signer. Wallet keys (for a client's account) and operator keys (for the account
 //! that owns a validator) are derived from a mnemonic.
+//!
+//! A key is derived, encrypted and decrypted like this. [`file`](mod@file) stores the result.
+//! ```
+//! use palisade_keystore::format::{KeyLabel, Keystore};
+//! use palisade_keystore::{KeyRole, dev, mnemonic};
+//!
+//! let key = mnemonic::derive(dev::MNEMONIC, KeyRole::Wallet, 0)?;
+//! // A development key is public, and so gets a cheap encryption.
+//! let label = KeyLabel { dev: true, ..KeyLabel::new(KeyRole::Wallet, &key) };
+//! let text = Keystore::encrypt(&key, b"password", label)?.to_text();
+//!
+//! let stored = Keystore::parse(text.as_bytes())?;
+//! assert_eq!(stored.decrypt(b"password")?.public(), key.public());
+//! assert!(stored.decrypt(b"another").is_err());
+//! # Ok::<(), palisade_api::Problem>(())
+//! ```
 #![forbid(unsafe_code)]
 
 pub mod dev;

@@ -78,6 +78,7 @@ fn prompt(text: &str) -> Result<Zeroizing<Vec<u8>>, Problem> {
     let read = stdin.lock().read_line(&mut line);
     drop(writeln!(stderr));
     termios::tcsetattr(&stdin, termios::SetArg::TCSANOW, &original).map_err(terminal_problem)?;
+    // Checked only now, so that a failed read does not leave the terminal without echo.
     read.map_err(terminal_problem)?;
     Ok(Zeroizing::new(line.trim_end_matches(['\r', '\n']).as_bytes().to_vec()))
 }

@@ -61,6 +61,7 @@ impl SignerClient {
     /// Asks for a signature, and verifies it.
     pub fn sign(&mut self, chain: ChainId, message: Signable) -> Result<Signature, Problem> {
         match self.ask(&SignerRequest::Sign(chain, message))? {
+            // A faulty signer must not make the node send a message that its peers would refuse.
             SignerResponse::Signed(signature)
                 if Signed { message, signature }.verify(&chain).is_ok() =>
             {

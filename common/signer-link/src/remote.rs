@@ -99,6 +99,7 @@ impl RemoteSigner {
             self.shared.newest_height.fetch_max(point.height.0, Ordering::Relaxed);
         }
         let order = SignOrder { message, expiry: Deadline::after(TIMEOUT), reply: Box::new(reply) };
+        // The caller is an actor, which must not wait for a slow signer.
         if let Err(TrySendError::Full(order) | TrySendError::Disconnected(order)) =
             self.orders.try_send(order)
         {

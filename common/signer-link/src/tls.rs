@@ -118,6 +118,7 @@ impl TlsKey {
                 self.0.clone(),
             )));
         config.alpn_protocols = vec![ALPN.to_vec()];
+        // A resumed session would skip the check of the pinned key.
         config.resumption = Resumption::disabled();
         Ok(config.into())
     }

@@ -5,6 +5,16 @@
 //!
 //! Commands print text from nodes, models and proofs, which must not control the terminal. Everything
 //! therefore passes through [`Text`], which escapes control characters and is the only way to add colour.
+//!
+//! ```
+//! use palisade_terminal::{GOOD, Task, Text};
+//!
+//! let task = Task::items("checking proofs", 3);
+//! task.set(3);
+//! drop(task);
+//! palisade_terminal::print(&Text::default().styled(GOOD, "Proven").plain(": 3 proofs"))?;
+//! # Ok::<(), std::io::Error>(())
+//! ```
 #![forbid(unsafe_code)]
 
 mod task;

@@ -171,9 +171,9 @@ pub struct ModelTotals {
     pub errors: u64,
 }
 
-/// A job of which the exports do not show everything. Ranges are of the positions of its requests.
+/// What a finding says about any job: which it is, when it was decided, who sent it, and its model.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct IncompleteJob {
+pub struct JobFacts {
     #[serde(serialize_with = "text")]
     pub job: JobId,
     pub time_ms: u64,
@@ -183,6 +183,13 @@ pub struct IncompleteJob {
     pub model: Digest,
     #[serde(serialize_with = "optional_text")]
     pub listing: Option<ListingName>,
+}
+
+/// A job of which the exports do not show everything. Ranges are of the positions of its requests.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct IncompleteJob {
+    #[serde(flatten)]
+    pub facts: JobFacts,
     /// The number of its requests; `None` if no proof tells it, and so the whole job is missing.
     pub requests: Option<u32>,
     pub missing: Vec<Range<u32>>,
@@ -194,15 +201,8 @@ pub struct IncompleteJob {
 /// A job whose model the auditor has neither approved nor ignored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct UnapprovedJob {
-    #[serde(serialize_with = "text")]
-    pub job: JobId,
-    pub time_ms: u64,
-    #[serde(serialize_with = "text")]
-    pub client: Address,
-    #[serde(serialize_with = "text")]
-    pub model: Digest,
-    #[serde(serialize_with = "optional_text")]
-    pub listing: Option<ListingName>,
+    #[serde(flatten)]
+    pub facts: JobFacts,
     pub outcome: String,
     /// The number of its requests, if a proof tells it.
     pub requests: Option<u32>,

@@ -128,11 +128,13 @@ impl PeriodCheck {
         }
         let last = page.path.index;
         let expected = self.progress.next.unwrap_or(first);
+        // A page can be true and still leave out blocks before it.
         if !(first..=last).contains(&expected) {
             return Err(PeriodError::NotNext { first, expected });
         }
 
         let mut progress = self.progress;
+        // Nothing precedes the first block, so no earlier time is needed to prove the start.
         progress.has_start |= expected == 0;
         let mut statements = Vec::new();
         for (index, block) in (first..=last).zip(page.blocks) {
@@ -140,6 +142,7 @@ impl PeriodCheck {
                 continue;
             }
             progress.next = Some(index.saturating_add(1));
+            // A block without a time has no statements, so it can hide no job.
             let Some(time) = block.time_ms() else { continue };
             if progress.reached.is_some_and(|reached| time <= reached) {
                 return Err(PeriodError::TimeGoesBack { index });

@@ -133,6 +133,8 @@ impl RecordReader {
 impl KnownJob {
     /// `None` unless the line is a valid proof of a request of this job, in the usual layout.
     fn disclosure_in(&self, line: &[u8]) -> Option<Disclosure> {
+        // A line that ends with the same bytes has the same statement, path and model, which were
+        // checked already.
         let request_part = line.trim_ascii_end().strip_suffix(self.line_end.as_bytes())?;
         let disclosure = Disclosure::parse(request_part)?;
         disclosure.check(self.output_root).ok().map(|()| disclosure)

@@ -10,7 +10,8 @@ use palisade_primitives::digest::Digest;
 use super::cases::{ATTEMPTS_LISTED_MAX, DifferingCase};
 use super::findings::{
     AuditFindings, AuditTotals, AuditVerdict, AuditedEntry, EntryStatus, Excerpt, IncompleteJob,
-    LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel, UnapprovedJob, increment,
+    JobFacts, LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel, UnapprovedJob,
+    increment,
 };
 use super::period::ProvenPeriod;
 use super::record::{
@@ -121,12 +122,15 @@ impl AuditTally {
             Ok(claim) => claim,
             Err(failure) => return self.reject(place, failure),
         };
+        // A line is matched by the hash of its whole statement, which the period's pages have
+        // proven. So its own path and checkpoint need no trust.
         match (self.audited.position_of(&job.statement), request) {
             (Some(position), Some(request)) => self.mark_proven(position, request, place),
             (Some(_), None) => increment(&mut self.findings.lines.without_request),
             (None, _) if !self.is_in_scope(&job) => {
                 increment(&mut self.findings.lines.outside_scope);
             }
+            // All statements of that time are known, and this is none of them.
             (None, _) if self.period.covers(job.time, job.block_index) => {
                 self.reject(place, Failure::NotInHistory);
             }
@@ -144,6 +148,8 @@ impl AuditTally {
     fn reject(&mut self, place: LineLocation, failure: Failure) {
         increment(&mut self.findings.rejected_lines.count);
         self.rejected.insert(place, failure);
+        // Keeping the earliest lines makes the list independent of the order in which threads
+        // deliver them.
         if self.rejected.len() > LISTED_MAX {
             self.rejected.pop_last();
         }
@@ -452,14 +458,20 @@ impl AuditedModel {
 }
 
 impl AuditedJob {
-    fn incomplete(&self, entries: &[AuditedEntry<'_>]) -> IncompleteJob {
+    fn facts(&self) -> JobFacts {
         let SelectedJob { id, time, kind, .. } = &self.selected;
-        IncompleteJob {
+        JobFacts {
             job: *id,
             time_ms: time.0,
             client: kind.client,
             model: kind.model,
             listing: kind.listing.clone(),
+        }
+    }
+
+    fn incomplete(&self, entries: &[AuditedEntry<'_>]) -> IncompleteJob {
+        IncompleteJob {
+            facts: self.facts(),
             requests: self.request_count,
             missing: ranges_with(EntryStatus::Missing, entries),
             redacted: ranges_with(EntryStatus::Redacted, entries),
@@ -469,15 +481,10 @@ impl AuditedJob {
     }
 
     fn unapproved(&self, entries: &[AuditedEntry<'_>]) -> UnapprovedJob {
-        let SelectedJob { id, time, kind, .. } = &self.selected;
         let references = entries.iter().filter_map(|entry| entry.reference);
         UnapprovedJob {
-            job: *id,
-            time_ms: time.0,
-            client: kind.client,
-            model: kind.model,
-            listing: kind.listing.clone(),
-            outcome: kind.outcome.clone(),
+            facts: self.facts(),
+            outcome: self.selected.kind.outcome.clone(),
             requests: self.request_count,
             references: references.take(REFERENCES_LISTED_MAX).map(str::to_owned).collect(),
         }

@@ -316,7 +316,14 @@ fn statements(folder: &mut VectorFolder) {
     add("expired", |of| without_result(of, "expired", 0), "inconclusive").says("gave no answer.");
     add("run-aborted", |of| without_result(of, "run_aborted", 1_000), "inconclusive");
     add("leap-day", |of| of.time_ms.0 = 1_835_481_599_999, "proven").says("on 29 February 2028,");
-    add("contested-below-half", |of| (of.is_contested, of.total_power) = (true, 1_499), "proven");
+    add(
+        "contested-below-half",
+        |of| {
+            of.is_contested = true;
+            of.total_power = 1_499;
+        },
+        "proven",
+    );
     add("large-numbers", |of| (of.time_ms.0, of.total_power) = (u64::MAX, 1 << 53), "proven");
 
     let mut hostile = SampleJob::tensors(vec![floats(HOSTILE, &[1.0])], floats("../../x", &[0.27]))

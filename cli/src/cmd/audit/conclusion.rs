@@ -370,9 +370,9 @@ impl AuditConclusion<'_> {
 
     fn incomplete(&self, job: &IncompleteJob, detail: String) -> JobFinding {
         JobFinding {
-            time: time(job.time_ms),
-            id: short(&job.job),
-            model: self.model_name(&job.model),
+            time: time(job.facts.time_ms),
+            id: short(&job.facts.job),
+            model: self.model_name(&job.facts.model),
             detail,
             quoted_references: Vec::new(),
         }
@@ -384,9 +384,9 @@ impl AuditConclusion<'_> {
             |count| counted(count.into(), "request"),
         );
         JobFinding {
-            time: time(job.time_ms),
-            id: short(&job.job),
-            model: self.model_name(&job.model),
+            time: time(job.facts.time_ms),
+            id: short(&job.facts.job),
+            model: self.model_name(&job.facts.model),
             detail,
             quoted_references: job.references.iter().map(|text| quoted(text)).collect(),
         }

@@ -207,8 +207,8 @@ impl<'a> DescribedJob<'a> {
             tx: IncludedTx::new("palisade.job-submit/1", &job.tx, inclusion),
             job: job.id.to_string(),
             job_id: job.id.to_string(),
-            model_fee: job.model_fee().to_string(),
-            model_deposit: job.model_deposit().to_string(),
+            model_fee: job.prior_costs.model_fee().to_string(),
+            model_deposit: job.prior_costs.model_deposit().to_string(),
             plan: self.plan(&job.quote),
         }
     }

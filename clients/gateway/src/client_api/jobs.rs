@@ -312,12 +312,12 @@ fn submitted(sent: &SentJob, max_price: Option<Amount>) -> HttpResponse {
         SentJob::New(job) => (job.id, Some(job)),
         SentJob::Earlier(id) => (*id, None),
     };
-    let model_fee_max = new.map_or(Amount::ZERO, |job| job.model_fee_max());
+    let costs = new.map(|job| job.prior_costs).unwrap_or_default();
     let body = JobSubmitted {
         job: id.to_string(),
-        model_fee: new.map_or(0, |job| job.model_fee().saturating_add(job.model_tx_fee()).0),
-        model_deposit: new.map_or(0, |job| job.model_deposit().0),
-        max_price: max_price.map(|limit| limit.saturating_sub(model_fee_max).0),
+        model_fee: costs.model_fee().saturating_add(costs.model_tx_fee()).0,
+        model_deposit: costs.model_deposit().0,
+        max_price: max_price.map(|limit| limit.saturating_sub(costs.model_fee_max()).0),
         is_fuel_guessed: new.is_some_and(|job| job.quote.is_fuel_guessed),
     };
     HttpResponse::json(&body).with_status(202).of_job(id)

@@ -38,7 +38,10 @@ pub(crate) fn decoded_bytes_max(json: &[u8], streamed: Option<&str>) -> Result<u
                 streamed_at.get_or_insert(depth);
             }
             b',' => values += weight,
-            b'[' | b'{' => (depth, containers) = (depth + 1, containers + weight),
+            b'[' | b'{' => {
+                depth += 1;
+                containers += weight;
+            }
             b']' | b'}' => depth = depth.saturating_sub(1),
             _ => continue,
         }

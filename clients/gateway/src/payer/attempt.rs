@@ -83,6 +83,8 @@ impl Attempt {
         calls: Arc<StoredCalls>,
         identity: RetryIdentity,
     ) -> Self {
+        // Read before the wait: an attempt that arrived before the answer was delivered is a retry, even if
+        // its turn comes afterwards.
         let arrived = wall();
         Self {
             guard: Arc::new(call_locks.wait(identity.name).await),
@@ -120,8 +122,12 @@ impl Attempt {
         let Some(origin) = origin else { return Delivery::default() };
         let calls = self.calls;
         let Some(refusal) = refusal else {
+            // The call ends only when its answer is written. A client that hangs up before then gets the
+            // same answer with its retry.
             return Delivery::new(move || calls.end(&origin, CallEnd::Delivered(wall())));
         };
+        // A retry would pay for the same failure, so the error is replayed. After any other refusal the
+        // call stays open, and a retry continues it.
         if refusal.is_paid_failure() {
             calls.end(&origin, CallEnd::Failed(wall()));
         }

@@ -48,6 +48,8 @@ const REREADS_MAX: usize = 8;
 const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
 /// As [`OPEN_JOB_WAIT`], for a job that a node has rejected, and whose nonce the retry could not get.
 const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
+/// After this many rereads, a call stops sharing jobs.
+const SHARED_REREADS_MAX: usize = REREADS_MAX / 2;
 
 #[derive(Clone)]
 pub(crate) struct Call<'a> {
@@ -104,6 +106,7 @@ impl<'a> Call<'a> {
             key: identity.key(&gateway.payer.client.genesis().chain_id, served.key),
             is_idempotent: identity.has_idempotency_key,
             fingerprint: identity.fingerprint(served.key),
+            // If this is a retry, `reread` replaces the salt and the time by those of the first attempt.
             salt: random()?,
             created: palisade_clock::wall(),
         };
@@ -160,6 +163,7 @@ impl<'a> Call<'a> {
         self,
         requests: Vec<Request>,
     ) -> Result<(Vec<FinishedRequest>, Amount)> {
+        // Without this check, asking for the result of a forgotten call would pay for a new job.
         if self.history.claims.is_empty() {
             let text =
                 "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
@@ -178,6 +182,8 @@ impl<'a> Call<'a> {
         let work = self.prepare(requests, |fault| !fault.concerns_result()).await?;
         let may_run =
             |claim: &&Claim| claim.requests.start == 0 && claim.state != JobState::Rejected;
+        // An earlier attempt has paid for the first request, so its job is reported instead of a second
+        // one.
         if let Some(claim) = self.history.claims.iter().rfind(may_run) {
             self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
             return Ok(SentJob::Earlier(claim.job));
@@ -189,6 +195,8 @@ impl<'a> Call<'a> {
         order.on_submitted = Some(sender);
         let gateway = self.gateway.clone();
         let origin = self.origin;
+        // The order outlives this HTTP request. Its task holds the lock of the call, so that the attempt
+        // which collects the result waits for it.
         let guard = attempt.guard.clone();
         let running = tokio::spawn(async move {
             let result = run_order(&gateway, order).await.result;
@@ -201,6 +209,7 @@ impl<'a> Call<'a> {
         });
         match submitted.await {
             Ok(job) => Ok(SentJob::New(Box::new(job))),
+            // The sender was dropped, so the order has ended before a node had its job.
             Err(error) => match running.await.map_err(task_ended)? {
                 Some(failure) => Err(failure.refusal),
                 None => Err(task_ended(error)),
@@ -243,11 +252,14 @@ impl<'a> Call<'a> {
     ) -> Result<PaidResponses> {
         let mut rereads = 0;
         loop {
+            // An open job may still answer some requests, so what is left to pay for is known only once all
+            // have ended.
             Box::pin(self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT)).await?;
             let count = work.requests.len();
             let read =
                 CallProgress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
             let progress = Box::pin(read).await?;
+            // A reread finds the same jobs again, which must not be counted twice.
             if rereads == 0 {
                 self.gateway.metrics.joined.inc_by(progress.costs.len() as u64);
             }
@@ -261,7 +273,7 @@ impl<'a> Call<'a> {
             rereads += 1;
             self.reread().await?;
             // The last tries are alone, so that a call never fails because of the claims of others.
-            let is_unlucky = payment == PaymentMode::Shared && rereads > REREADS_MAX / 2;
+            let is_unlucky = payment == PaymentMode::Shared && rereads > SHARED_REREADS_MAX;
             if failure.remedy == Remedy::RunAlone || is_unlucky {
                 payment = PaymentMode::Alone;
             }
@@ -303,6 +315,7 @@ impl<'a> Call<'a> {
         {
             return Err(refusal.into());
         }
+        // A fuel limit that the caller has set is never raised.
         let may_raise_limits = !has_ended && self.terms.fuel_limit.is_none();
         let needs_job = |at: &usize| match &progress.finished[*at] {
             Some(finished) => may_raise_limits && finished.exceeded_limit().is_some(),
@@ -318,6 +331,7 @@ impl<'a> Call<'a> {
             }
             let paid = self.pay(work, &progress, positions.clone(), payment).await;
             let paid = paid.map_err(|mut failure| {
+                // Even if this attempt has signed nothing, the caller learns of a job that was charged.
                 let earlier = progress.costs.keys().next().map(|job| RequestId::from(*job));
                 failure.refusal.id = failure.refusal.id.or(earlier);
                 failure
@@ -354,6 +368,8 @@ impl<'a> Call<'a> {
             return self.note_timing(outcome);
         }
         let mut terms = self.terms;
+        // `max_price` covers all attempts at a request, so what earlier jobs have cost is deducted. The
+        // dearest request decides.
         let spent = share.positions.iter().map(|at| progress.spent[*at]).max().unwrap_or_default();
         terms.max_price = terms.max_price.map(|limit| limit.saturating_sub(spent));
         // The SDK would begin with the estimate that was too low.
@@ -382,6 +398,7 @@ impl<'a> Call<'a> {
             return self.note_timing(run_order(self.gateway, orders.remove(0)).await);
         }
         let gateway = self.gateway.clone();
+        // All orders are priced first, so that a call which exceeds a limit pays for none of them.
         let quoted = blocking::on_nodes(move || quote_all(&gateway, orders)).await??;
         let mut waiting = quoted.into_iter().enumerate();
         let start = |(at, order)| async move { (at, run_quoted(self.gateway, order).await) };
@@ -390,6 +407,7 @@ impl<'a> Call<'a> {
         let mut results = BTreeMap::new();
         while let Some((at, outcome)) = running.next().await {
             results.insert(at, self.note_timing(outcome));
+            // After a failure the call has no complete answer, so further jobs would be paid for in vain.
             if results.values().all(Result::is_ok) {
                 running.extend(waiting.next().map(start));
             }

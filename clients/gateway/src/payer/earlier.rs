@@ -62,6 +62,8 @@ impl CallProgress {
         // For the position of a request: its last response, that job's fee, and the cost of its earlier jobs.
         let mut answered = BTreeMap::new();
         for claim in &history.claims {
+            // Such a job has no proven cost yet. It also stays out of `costs`, so the database still treats
+            // it as a rival of any new job.
             if matches!(claim.state, JobState::Open | JobState::Rejected) {
                 continue;
             }
@@ -69,7 +71,9 @@ impl CallProgress {
             let indices = claim.requests.clone().zip(claim.first_index..);
             for (at, index) in indices.take_while(|(at, _)| *at < requests) {
                 let spent = progress.spent[at];
+                // Each request counts the cost of its whole job, because the chain does not divide it.
                 progress.spent[at] = spent.saturating_add(claim.cost);
+                // Claims come oldest first, so a later answer clears an earlier failure.
                 progress.failures[at] = (claim.state == JobState::Failed).then(|| claim.clone());
                 if claim.state == JobState::Answered {
                     answered.insert(at, (RequestId { job: claim.job, index }, claim.fee, spent));
@@ -79,6 +83,8 @@ impl CallProgress {
         let ids = answered.values().map(|(id, ..)| *id).collect();
         let proofs = ProofSource::of(origin, history).proofs(gateway, ids, memory.clone()).await?;
         for ((at, (_, fee, earlier_cost)), proof) in answered.into_iter().zip(proofs) {
+            // An erased or expired record still has a proof, without the response. That is an error, and no
+            // reason to pay again.
             let proof = proof.filter(|proof| proof.response().is_some());
             let proof = proof.ok_or_else(|| origin.answer_gone())?;
             progress.finished[at] =
@@ -172,6 +178,8 @@ fn download(
     let mut proofs = vec![None; ids.len()];
     for job in ids.iter().map(|id| id.job).collect::<BTreeSet<_>>() {
         let proven = payer.on_any_node(|| payer.client.proven_job(&job).map_err(explain))?;
+        // The size comes from the proven statement, so memory is reserved before the download, and not on a
+        // node's word.
         memory.reserve(proven.statement().run.map_or(0, |run| run.output_bytes as usize))?;
         let result =
             payer.on_any_node(|| payer.client.result(&proven, &payer.wallet).map_err(explain))?;
@@ -179,7 +187,9 @@ fn download(
         for (id, proof) in ids.iter().zip(&mut proofs).filter(|(id, _)| id.job == job) {
             let answer = answers.get(id.index as usize);
             *proof = answer.map(|answer| answer.proof_without_request()).transpose()?;
-            proof.iter().for_each(|proof| lock(&payer.unstored).add(proof));
+            if let Some(proof) = proof {
+                lock(&payer.unstored).add(proof);
+            }
         }
     }
     Ok(proofs)
@@ -190,6 +200,7 @@ impl Recoveries {
     pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<()> {
         let check = {
             let mut checks = lock(&self.0);
+            // A finished check is not shared, because the job may have ended since.
             checks.retain(|_, check| check.upgrade().is_some_and(|check| !check.initialized()));
             let check: Arc<_> = checks.get(&job).and_then(Weak::upgrade).unwrap_or_default();
             checks.insert(job, Arc::downgrade(&check));
@@ -209,6 +220,7 @@ impl Recoveries {
 /// Returns whether the job is closed.
 fn recover(gateway: &Gateway, job: JobId) -> Result<bool> {
     let payer = &gateway.payer;
+    // Its sender, or another replica, may have closed it meanwhile.
     let Some(open) = payer.database.open_job(&job)? else { return Ok(true) };
     let recover = || payer.client.recover_job(&payer.wallet, &open).map_err(|it| payer.explain(it));
     let is_closed = payer.on_any_node(recover).map_err(|refusal| refusal.of_job(job))?;

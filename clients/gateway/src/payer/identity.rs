@@ -34,6 +34,7 @@ impl RetryIdentity {
             name: if key.is_empty() { content } else { hash_all([key]) },
             has_idempotency_key: !key.is_empty(),
             content,
+            // The first attempt has the count 0.
             is_marked_retry: matches!(header("x-stainless-retry-count"), [b'1'..=b'9', ..]),
         }
     }
@@ -47,6 +48,8 @@ impl RetryIdentity {
     /// The key of the call in the database. Without an `Idempotency-Key`, an equal body is another call
     /// once the name in it stands for another model.
     pub(super) fn key(&self, chain: &ChainId, model: Digest) -> [u8; 32] {
+        // With a key, the model is left out, so that a key which is reused for another model finds the
+        // first call and is refused by its fingerprint.
         let model = if self.has_idempotency_key { Digest::ZERO } else { model };
         sha256([*chain.as_bytes(), self.name.0, model.0].as_flattened()).0
     }

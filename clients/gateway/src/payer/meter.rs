@@ -68,7 +68,8 @@ pub(super) fn check_request_limit(total: Amount, limit: Amount) -> Result<()> {
     if total <= limit {
         return Ok(());
     }
-    let [total, limit] = [total, limit].map(|amount| format_pal(amount.0));
+    let total = format_pal(total.0);
+    let limit = format_pal(limit.0);
     let text = format!("this request would lock {total}, and --request-limit is {limit}");
     Err(HttpRefusal::new(RefusalCode::RequestLimit, text))
 }
@@ -78,7 +79,9 @@ pub(super) fn check_daily_limit(amount: Amount, free: Amount, limit: Amount) -> 
     if amount <= free {
         return Ok(());
     }
-    let [amount, free, limit] = [amount, free, limit].map(|amount| format_pal(amount.0));
+    let amount = format_pal(amount.0);
+    let free = format_pal(free.0);
+    let limit = format_pal(limit.0);
     let text = format!(
         "this request would lock {amount}, and {free} of the --daily-limit of {limit} is neither \
          spent nor locked"
@@ -104,7 +107,11 @@ impl MeterState {
 
     fn count(&mut self, budget: &CallBudget, nonce: u64, cost_max: Amount) -> Result<()> {
         let before = self.by_nonce.get(&nonce).copied().unwrap_or_default();
+        // A cheaper transaction with the same nonce frees nothing, because the dearer one may still be
+        // included.
         let added = cost_max.saturating_sub(before);
+        // The budget has counted the quoted price already. It is asked first, so that a refusal changes
+        // nothing here.
         budget.add(added.saturating_sub(self.quoted))?;
         self.quoted = self.quoted.saturating_sub(added);
         self.by_nonce.insert(nonce, before.max(cost_max));
@@ -151,6 +158,7 @@ impl Meter {
 
     fn note_committed(&self, payment: &NewPayment<'_>) {
         let mut state = lock(&self.state);
+        // A rejected transaction is committed again when it is repeated, but was signed only once.
         if !state.committed.insert(payment.tx.id) {
             return;
         }
@@ -199,7 +207,10 @@ impl AccountLock for MeteredLock<'_> {
     }
 
     fn commit(&mut self, change: &Change<'_>) -> Result<(), Problem> {
+        // A change without a payment only marks or removes transactions, which no limit may prevent.
         let Some(payment) = &change.payment else { return self.inner.commit(change) };
+        // The limit is checked first, because anybody may send a committed transaction. The amount stays
+        // counted if the commit fails, since it may have taken effect all the same.
         self.meter.allow(payment)?;
         self.inner.commit(change)?;
         self.meter.note_committed(payment);

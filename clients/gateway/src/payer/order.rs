@@ -110,6 +110,8 @@ struct JobCost {
 
 impl From<HttpRefusal> for OrderFailure {
     fn from(refusal: HttpRefusal) -> Self {
+        // Another attempt, perhaps at another replica, has a job for these requests, and this one was not
+        // sent.
         let is_claimed =
             matches!(refusal.code, RefusalCode::Sdk { code: ErrorCode::RecordsClaimed, .. });
         Self { refusal, remedy: if is_claimed { Remedy::Reread } else { Remedy::None } }
@@ -157,6 +159,7 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
         }
         let price = quote.price.saturating_add(fee_for(TX_BYTES, 1));
         total = total.saturating_add(price);
+        // All orders name the same model, whose fee is paid once.
         model_fee = model_fee.max(quote.model_fee);
         priced.push((order, price));
     }
@@ -169,6 +172,7 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
     if priced.len() > 1 || model_fee > Amount::ZERO {
         let limit = payer.limits.daily;
         let free = limit.saturating_sub(payer.spent_today()?);
+        // Checked twice, so that the error mentions the model's fee only if that is the cause.
         check_daily_limit(total, free, limit)?;
         check_daily_limit(total.saturating_add(model_fee), free, limit)
             .map_err(with_model_fee_note)?;
@@ -221,6 +225,7 @@ impl QuotedOrder {
         let on_submitted = order.on_submitted.take();
         let running = RunningOrder { gateway, order: &order, meter: &meter };
         let result = running.run(on_submitted).map_err(|mut failure| {
+            // A committed job may be paid for whatever the error says, so the caller gets its id.
             failure.refusal.id = failure.refusal.id.or(meter.last_job().map(Into::into));
             failure
         });
@@ -246,8 +251,11 @@ impl RunningOrder<'_> {
         let order = self.order.for_sdk(self.gateway, &requests);
         let submit = || client.submit(&payer.wallet, &order).map_err(|it| self.explain(it));
         let mut open = payer.on_any_node(submit)?;
+        // The node is noted before the wait, so that a failure leaves that one, and not a node to which another
+        // thread has failed over meanwhile. With a single node there is no other to try.
         let mut nodes = client.transport().each_node();
-        let node = nodes.next().filter(|_| nodes.next().is_some());
+        let current = nodes.next();
+        let node = if nodes.next().is_some() { current } else { None };
         match (self.wait(&mut open, on_submitted), node) {
             (Ok((result, jobs)), _) => Ok(self.conclude(&result, &jobs)?),
             // The job is still open in the database, and another node may tell the truth about it.
@@ -266,9 +274,11 @@ impl RunningOrder<'_> {
     ) -> Result<(OrderResult, Vec<JobCost>)> {
         let explain = |problem| self.explain(problem);
         if let Some(sender) = on_submitted {
+            // No node has confirmed the transaction, so only a block shows that the job exists.
             if !open.job().is_accepted {
                 open.wait_for_block().map_err(explain)?;
             }
+            // The receiver may be gone. The job is committed, so the order goes on without it.
             drop(sender.send(open.job().clone()));
         }
         let mut jobs = Vec::new();
@@ -279,7 +289,10 @@ impl RunningOrder<'_> {
             let cost = end.cost().saturating_add(fee);
             log_finished(&end, cost);
             jobs.push(JobCost { id: end.job(), fee, cost });
-            if let (Some(memory), Some(run)) = (&self.order.memory, end.statement().run) {
+            // `finish` downloads the output, so its memory is reserved first.
+            if let Some(memory) = &self.order.memory
+                && let Some(run) = end.statement().run
+            {
                 memory.reserve(run.output_bytes as usize)?;
             }
             if let Some(result) = open.finish(&end).map_err(explain)? {
@@ -291,9 +304,10 @@ impl RunningOrder<'_> {
     fn conclude(&self, result: &OrderResult, jobs: &[JobCost]) -> Result<PaidResponses> {
         let payer = &self.gateway.payer;
         let last = result.last_job();
+        let costs = last.prior_costs();
         let model_price = ModelPrice {
-            fee: last.model_fee().saturating_add(last.model_tx_fee()),
-            deposit: last.model_deposit(),
+            fee: costs.model_fee().saturating_add(costs.model_tx_fee()),
+            deposit: costs.model_deposit(),
         };
         let with_costs = |proof: Proof| {
             let earlier = jobs.iter().take_while(|job| job.id != proof.statement().job).count();
@@ -306,6 +320,7 @@ impl RunningOrder<'_> {
         payer.metrics.count_responses(result);
         let finished = result.answers().map(|answer| Ok(with_costs(answer.proof()?)));
         let finished = finished.collect::<Result<Vec<_>>>()?;
+        // The database has neither half of these proofs, so a retry is answered from memory.
         if self.order.storage() == Persistence::Unstored {
             let mut unstored = lock(&payer.unstored);
             for one in &finished {

@@ -65,6 +65,7 @@ impl CallOrigin {
     ) -> Result<CallHistory> {
         let (call, end, claims) = match stored {
             Some(StoredCall::Known { call, end, claims }) => (call, end, claims),
+            // A key promises that the call is paid for once, and an erasure does not end that promise.
             Some(StoredCall::Erased) if self.call.is_idempotent => return Err(self.answer_gone()),
             Some(StoredCall::Erased) | None => return Ok(CallHistory::default()),
         };
@@ -73,8 +74,12 @@ impl CallOrigin {
                         key for each new request";
             return Err(HttpRefusal::new(RefusalCode::IdempotencyKeyReused, text));
         }
+        // `call == self.call` holds when this attempt reads the database again after it has joined or
+        // stored the call.
         if call.is_idempotent || call == self.call || arrival.is_retry(end, retry_window) {
             self.call = call;
+            // The first job decides where the answers are, even if this replica has another default for
+            // `store`.
             self.storage = claims.first().map_or(self.storage, |claim| claim.storage);
             return Ok(CallHistory { end, claims });
         }
@@ -96,10 +101,12 @@ impl Arrival {
     fn is_retry(self, end: Option<CallEnd>, window: Duration) -> bool {
         let is_within_window = |at: TimeMs| self.time < at.saturating_add(TimeMs(in_ms(window)));
         match end {
+            // Nobody has received an answer or a paid failure yet.
             None => true,
             Some(CallEnd::Failed(at)) => is_within_window(at),
             // A proxy may have lost the answer, which only the client can know.
             Some(CallEnd::Delivered(at)) if self.is_marked_retry => is_within_window(at),
+            // An equal request that arrives after the answer asks for a new one.
             Some(CallEnd::Delivered(at)) => self.time < at,
         }
     }

@@ -56,6 +56,7 @@ impl OutputMemory {
 
     fn beyond_expected(&self, bytes: usize) -> usize {
         let mut expected = lock(&self.expected);
+        // The jobs of a call use up one estimate together, and only what exceeds it is reserved again.
         let unexpected = bytes.saturating_sub(*expected);
         *expected = expected.saturating_sub(bytes);
         self.copies * unexpected

@@ -35,6 +35,9 @@ const GATHERING_TIME_MAX: Duration = Duration::from_millis(150);
 /// the last of its records is written.
 const REQUESTS_MAX: usize = 256;
 const INPUT_BYTES_MAX: usize = 1 << 20;
+/// The eighths of a short job's work that the requests of a shared job may take. The rest is left for fetching
+/// the input.
+const FUEL_EIGHTHS: u64 = 7;
 
 #[derive(Default)]
 pub(super) struct Queues(Mutex<BTreeMap<Digest, mpsc::UnboundedSender<(QueuedCall, BatchSize)>>>);
@@ -121,8 +124,10 @@ impl BatchSize {
             requests: requests.len(),
             input_bytes: requests.iter().map(bytes).fold(0, usize::saturating_add),
             fuel: fuel.fold(Fuel::ZERO, Fuel::saturating_add),
-            // A shared job is a short job. An eighth of its work is left for fetching the input.
-            fuel_max: Fuel((params.short_work_max.0 / 8 * 7).saturating_sub(card.fuel.setup)),
+            // A shared job is a short job.
+            fuel_max: Fuel(
+                (params.short_work_max.0 / 8 * FUEL_EIGHTHS).saturating_sub(card.fuel.setup),
+            ),
         };
         size.plus(size).map(|_| size)
     }
@@ -193,11 +198,14 @@ async fn batch_calls<T>(
             biased;
             next = queue.recv() => {
                 let Some((call, size)) = next else { return };
-                total = total.plus(size).unwrap_or_else(|| {
-                    let permit = JobPermit { running: RunningJob::new(&load, total), submitting: None };
-                    send(std::mem::take(&mut calls), permit);
-                    size
-                });
+                if let Some(sum) = total.plus(size) {
+                    total = sum;
+                } else {
+                    // The job is full, so it starts at once, and this call begins the next.
+                    let running = RunningJob::new(&load, total);
+                    send(std::mem::take(&mut calls), JobPermit { running, submitting: None });
+                    total = size;
+                }
                 if calls.is_empty() {
                     gathering_end.set(sleep(GATHERING_TIME_MAX));
                 }
@@ -227,11 +235,14 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermi
     let order = Order { served, shares, terms: Terms::default(), memory: None, on_submitted };
     let JobPermit { running, submitting } = permit;
     let let_next_submit = async move {
+        // This also resolves if the order fails before a node has its job.
         drop(submitted.await);
         drop(submitting);
     };
     let (outcome, ()) = tokio::join!(run_order(&gateway, order), let_next_submit);
     drop(running);
+    // A call that had the job to itself was run as an order of its own, so running it alone again would not
+    // help.
     if replies.len() == 1 {
         drop(replies.remove(0).0.send(outcome));
         return;
@@ -246,6 +257,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermi
             }
             Err(failure) => Err(share_of_failure(failure, first)),
         };
+        // A call that is gone loses nothing: its responses are in the database.
         drop(reply.send(OrderOutcome { result, timing: outcome.timing.clone() }));
         first += count;
     }

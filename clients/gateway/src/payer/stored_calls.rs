@@ -63,6 +63,7 @@ impl StoredCalls {
         self.has_lookups.notify_one();
         let mut stored = found.await.map_err(task_ended)??;
         if let Some(StoredCall::Known { call, end: end @ None, .. }) = &mut stored {
+            // Calls without an idempotency key can share a key, and only the salt tells them apart.
             *end = ends.into_iter().find(|(salt, _)| *salt == call.salt).map(|(_, end)| end);
         }
         Ok(stored)
@@ -124,6 +125,7 @@ impl StoredCalls {
     pub(super) async fn write_ends_for_ever(&self) {
         loop {
             self.has_ends.notified().await;
+            // The ends stay in memory meanwhile, where `find` sees them.
             while let Err(refusal) = self.write_ends().await {
                 tracing::warn!("cannot record that calls have ended: {}", refusal.message);
                 tokio::time::sleep(PAUSE_AFTER_ERROR).await;
@@ -140,6 +142,7 @@ impl StoredCalls {
         let database = self.database.clone();
         blocking::on_database(move || database.end_calls(&ends)).await??;
         let mut unwritten = lock(&self.unwritten_ends);
+        // Only those that were written are removed, because others may have been added meanwhile.
         for id in &ids {
             unwritten.remove(id);
         }

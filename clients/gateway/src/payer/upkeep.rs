@@ -124,6 +124,7 @@ impl Payer {
         }
         let account = self.account();
         self.metrics.balance.set(self.client.transport().account(&account)?.balance.0 as f64);
+        // The nonce is proven, so that a lying node cannot raise the alarm.
         let next_nonce = self.client.proven_nonce(&account)?;
         let chain = self.client.genesis().chain_id;
         let foreign = gauge(self.database.foreign_nonces(&chain, &account, next_nonce)?);

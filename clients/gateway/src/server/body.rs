@@ -17,12 +17,14 @@ pub(super) async fn read(
     memory: &Reservation,
 ) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
+    // A chunked body announces no length, so it is assumed to be the longest allowed.
     let expected = body.remaining().unwrap_or(bytes_max);
     if expected > bytes_max {
         return Err(HttpRefusal::too_large(bytes_max));
     }
     read_beyond(&mut body, UNRESERVED_BYTES, &mut bytes).await?;
     if bytes.len() > UNRESERVED_BYTES {
+        // The wait for memory is not the client's fault, so its connection must not count as stalled.
         body.pause();
         memory.add_body(expected).await?;
         bytes.reserve_exact(expected.saturating_sub(bytes.len()));

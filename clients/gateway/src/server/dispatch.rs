@@ -199,12 +199,14 @@ impl RequestDispatcher {
         let is_form = route.is_some_and(|route| matches!(route.handler, Handler::Form(_)));
         let header = http.headers.get(AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
         let needs_header = !is_public && !is_form;
+        // This comes before the error for an unknown path, so only a caller with a token gets that.
         let caller = needs_header.then(|| self.authenticate(http, header)).transpose()?;
         match route.map(|route| (*route, &route.handler)) {
             Some((_, Handler::Live)) => Ok(health::live()),
             Some((_, Handler::Ready)) => health::ready(self.gateway.clone(), &self.readiness).await,
             Some((route, Handler::Task { run, body_bytes_max })) => {
                 let caller = caller.expect("only probes and forms need no header");
+                // The body is read last, so that a caller who may not use the route takes no memory.
                 self.access.authorize(&caller, route)?;
                 let body = self.read_body(http, body, *body_bytes_max).await?;
                 self.run((http, caller), body, (target, route), unsent, run.clone()).await
@@ -246,6 +248,8 @@ impl RequestDispatcher {
         body: IncomingBody,
         bytes_max: usize,
     ) -> Result<ReadBody> {
+        // The limit on a body and its share of the memory budget count the bytes as they arrive, which
+        // compression would defeat.
         if http.headers.get(CONTENT_ENCODING).is_some_and(|encoding| encoding != "identity") {
             return Err(HttpRefusal::unsupported(
                 "Content-Encoding",
@@ -268,6 +272,7 @@ impl RequestDispatcher {
         handler: Arc<HandlerFn>,
     ) -> Result<HttpResponse> {
         let gateway = self.gateway.clone();
+        // Taken before the wait for an earlier attempt, so that waiting retries are bounded too.
         let permit = self.request_permits.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| HttpRefusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
@@ -287,6 +292,7 @@ impl RequestDispatcher {
             let fault = request.fault.get().copied().flatten();
             let histogram = &gateway.metrics.phase_seconds;
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
+            // From here on the request holds only its response, until that is sent.
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
             let delivery = request.finish(result.as_ref().err());
             (result, PendingDelivery { delivery, memory: Some(memory), server_timing, fault })

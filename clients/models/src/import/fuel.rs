@@ -116,7 +116,9 @@ fn terms_of_scoring([one, three]: [u64; 2]) -> [FuelTerm; 2] {
 
 fn unknowns(task: Task, tokens_max: u32) -> Vec<FuelCoefficient> {
     let unit = u16::try_from(tokens_max / 5).unwrap_or(u16::MAX).clamp(1, 32);
-    let [short, middle, long] = [unit, 2 * unit, 4 * unit];
+    let short = unit;
+    let middle = 2 * unit;
+    let long = 4 * unit;
     let curvature = vec![(1, [1, long]), (-3, [1, middle]), (2, [1, short])];
     let slope = |from, to| vec![(1, to), (-1, from)];
     let unknown = |products, differences| FuelCoefficient { products, differences };

@@ -9,7 +9,6 @@ use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Amount;
 use palisade_requests::{RequestError, Response};
@@ -23,9 +22,9 @@ use crate::registry::{PushCost, PushPurpose, PushRequest};
 use crate::transport::POLL_INTERVAL;
 use crate::{Client, JobEnding, JobInput, Result, Wallet};
 
-/// What an order has spent before its current job.
+/// What an order has spent before one of its jobs: on its model, and on its earlier jobs.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Attempts {
+pub struct PriorCosts {
     /// Set once it has pushed its model. It does so only once, however often nodes say that it has to.
     pub(super) push: Option<PushCost>,
     /// The fee of the transaction that has pushed it.
@@ -34,17 +33,40 @@ pub(crate) struct Attempts {
     pub(super) cost: Amount,
 }
 
-impl Attempts {
-    pub(super) fn model_price(&self) -> ModelPrice {
-        self.push.unwrap_or_default().expected
+impl PriorCosts {
+    /// The fee that the order has paid to push its model, computed from a node's figures.
+    #[must_use]
+    pub fn model_fee(&self) -> Amount {
+        self.push.unwrap_or_default().expected.fee
     }
 
-    pub(super) fn model_fee_max(&self) -> Amount {
+    /// The most that the model's fee can have been. This counts against the order's `max_price`.
+    #[must_use]
+    pub fn model_fee_max(&self) -> Amount {
         self.push.unwrap_or_default().max.fee
     }
 
+    /// The deposit that the order has locked for its model, computed like the fee. It is returned, and so
+    /// is no cost.
+    #[must_use]
+    pub fn model_deposit(&self) -> Amount {
+        self.push.unwrap_or_default().expected.deposit
+    }
+
+    /// The fee of the transaction with which the order has pushed its model, or zero.
+    #[must_use]
+    pub const fn model_tx_fee(&self) -> Amount {
+        self.push_tx_fee
+    }
+
+    /// The proven cost of the order's earlier jobs.
+    #[must_use]
+    pub const fn earlier_jobs(&self) -> Amount {
+        self.cost
+    }
+
     pub(super) fn spent(&self) -> Amount {
-        self.cost.saturating_add(self.model_price().fee)
+        self.cost.saturating_add(self.model_fee())
     }
 
     /// What is left of the order's limit. The model's fee is not proven, so its maximum counts.
@@ -77,7 +99,7 @@ pub(super) struct OrderState<'a> {
     pub(super) first_job: Option<JobId>,
     /// The requests of the current job.
     pub(super) batch: Arc<Batch<'a>>,
-    pub(super) attempts: Attempts,
+    pub(super) prior_costs: PriorCosts,
     responses: Responses,
     /// The time spent on making the model ready since the last job was signed.
     pub(super) distribution: Duration,
@@ -91,7 +113,7 @@ impl<'a> OrderState<'a> {
             order,
             first_job: None,
             batch: Arc::new(Batch::first(&order)?),
-            attempts: Attempts::default(),
+            prior_costs: PriorCosts::default(),
             responses: Responses::default(),
             distribution: Duration::ZERO,
         })
@@ -102,20 +124,21 @@ impl<'a> OrderState<'a> {
             Some(self.wallet.address()),
             &self.order,
             &self.batch,
-            &self.attempts,
+            &self.prior_costs,
         )
     }
 
     pub(super) fn make_ready(&mut self, job_price: Amount) -> Result<()> {
-        if self.attempts.push.is_some() {
+        // A node could otherwise make one order push its model again and again.
+        if self.prior_costs.push.is_some() {
             return Ok(());
         }
-        let purpose = self.attempts.push_for(&self.order, job_price);
+        let purpose = self.prior_costs.push_for(&self.order, job_price);
         let request = PushRequest { wallet: self.wallet, model: self.order.model, purpose };
         let started = palisade_clock::now();
         if let Some((cost, tx)) = self.client.make_ready(request)? {
-            self.attempts.push = Some(cost);
-            self.attempts.push_tx_fee = tx.fee;
+            self.prior_costs.push = Some(cost);
+            self.prior_costs.push_tx_fee = tx.fee;
         }
         self.distribution += started.elapsed();
         Ok(())
@@ -132,7 +155,7 @@ impl<'a> OrderState<'a> {
             _ => Amount::ZERO,
         };
         let lacks_model = |it: &Problem| is_not_admitted(it) && it.code != ErrorCode::JobQueueFull;
-        let mut deadline = None::<Deadline>;
+        let mut deadline: Option<Deadline> = None;
         loop {
             match client.send_again(payment) {
                 Err(problem)
@@ -144,7 +167,9 @@ impl<'a> OrderState<'a> {
                 client.transport.fail_over();
                 std::thread::sleep(POLL_INTERVAL);
             }
-            if self.attempts.push.is_none() {
+            if self.prior_costs.push.is_none() {
+                // Otherwise `make_ready` would rely on the cached answer, which the refusal has just
+                // contradicted.
                 client.forget_readiness(self.order.model.root());
                 self.make_ready(job_price)?;
             }
@@ -155,8 +180,8 @@ impl<'a> OrderState<'a> {
     /// Adds to the error of a refused job what was spent before, and the fee that a full queue asks for.
     pub(super) fn explain_refusal(&self, mut problem: Problem) -> Problem {
         self.client.forget_prices();
-        if self.attempts.spent() > Amount::ZERO {
-            let spent = format_pal(self.attempts.spent().0);
+        if self.prior_costs.spent() > Amount::ZERO {
+            let spent = format_pal(self.prior_costs.spent().0);
             problem.detail += &format!("; the model's fee and earlier attempts have cost {spent}");
         }
         if problem.code == ErrorCode::JobQueueFull
@@ -182,7 +207,7 @@ impl<'a> OrderState<'a> {
     /// Downloads the responses of the current job, closes it in the journal, counts its cost, and learns
     /// from it.
     pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<JobInput>) -> Result<()> {
-        let job = job.with_model(&self.order.model.manifest)?.after(self.attempts);
+        let job = job.with_model(&self.order.model.manifest)?.after(self.prior_costs);
         check_listing(self.order.model, job.statement())?;
         let download = || self.client.result(&job, self.wallet)?.with_requests(input);
         let output = job
@@ -190,10 +215,12 @@ impl<'a> OrderState<'a> {
             .then(download)
             .transpose()
             .map_err(|problem| in_doubt(&job.job(), problem))?;
+        // The job is closed before its responses are returned, so that no caller acts on an answer that is
+        // not recorded.
         let ending = output.as_ref().map_or(JobEnding::Failed(&job), JobEnding::Answered);
         let closed = self.client.journal.close_job(&job.job(), ending);
         closed.map_err(|problem| not_stored(&job.job(), &problem))?;
-        self.attempts.cost = self.attempts.cost.saturating_add(job.cost());
+        self.prior_costs.cost = self.prior_costs.cost.saturating_add(job.cost());
         let Responses { result, needs } = &mut self.responses;
         let limits = job.statement().limits;
         let result = result.get_or_insert_with(|| OrderResult::new(job.clone()));
@@ -204,6 +231,7 @@ impl<'a> OrderState<'a> {
                 result.push(output, &self.batch.positions);
             }
             None if job.is_out_of_fuel() => self.batch.note_exhaustion(limits, needs),
+            // Higher limits cure no other failure, so no further job is paid for.
             None => needs.clear(),
         }
         result.last = job;
@@ -246,6 +274,7 @@ impl<'a> OrderState<'a> {
     fn plan_resubmission(&mut self, result: &OrderResult) -> Result<Option<Quote>> {
         let order = &self.order;
         let needs = &self.responses.needs;
+        // A fuel limit that the caller has set is never raised.
         if needs.is_empty() || order.fuel_limit.is_some() {
             return Ok(None);
         }

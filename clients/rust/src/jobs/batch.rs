@@ -73,6 +73,7 @@ impl Client {
         while !requests.is_empty() {
             let needs =
                 requests.iter().map(|request| (request, Need::estimate(request, card.as_ref())));
+            // A request that fits no job gets a part of its own, so the loop always advances.
             parts.extend(
                 requests.split_off(..count_fitting(needs, card.as_ref(), fuel, &params).max(1)),
             );
@@ -222,6 +223,8 @@ impl<'a> Batch<'a> {
         let needs = self.needs.iter().map(|need| u128::from(need.fuel().0));
         let total: u128 = needs.clone().sum();
         needs.map(move |need| {
+            // This rounds down, so the shares never exceed the job's limit together. No need is zero, so
+            // neither is `total`.
             let fuel = Fuel(u64::try_from(available * need / total).unwrap_or(u64::MAX));
             RequestLimits { fuel, ..equal }
         })

@@ -38,6 +38,12 @@ pub(super) const GROWTH: u64 = 4;
 const EXTRA_TOKENS_PERCENT_MAX: u64 = 200;
 /// English text has fewer tokens than this part of its estimate.
 const LIKELY_TOKENS_PERCENT: u64 = 75;
+/// The margin on measured fuel or tokens is this part of them: a quarter.
+const MARGIN_DIVISOR: u64 = 4;
+/// The percentage of the extra tokens that remains after each job whose texts had fewer.
+const EXTRA_TOKENS_KEPT_PERCENT: u64 = 75;
+/// An estimate from an input of another size is a guess if the larger exceeds this percentage of the smaller.
+const NEAR_SIZE_PERCENT_MAX: u128 = 125;
 
 /// Runs a job on this machine, in a program that contains the engine.
 pub trait TrialRun: Sync {
@@ -169,6 +175,7 @@ impl FuelPolicy {
         } else if let Some(run) = result.statement().run
             && !result.responses.iter().any(is_error)
         {
+            // A request with an error may have stopped early, so its job would teach too low a figure.
             self.with(batch, |history| history.record(shapes_of(batch), run.fuel));
         }
     }
@@ -193,9 +200,9 @@ impl FuelHistory {
     /// Notes that a text had this part of its estimated tokens. The effect of one odd text fades, so that it
     /// cannot make all later jobs reserve too much.
     fn record_tokens(&mut self, percent: u64) {
-        let extra = if percent > 100 { percent + percent / 4 - 100 } else { 0 };
-        self.extra_tokens_percent =
-            extra.min(EXTRA_TOKENS_PERCENT_MAX).max(self.extra_tokens_percent * 3 / 4);
+        let extra = if percent > 100 { percent + percent / MARGIN_DIVISOR - 100 } else { 0 };
+        let faded = self.extra_tokens_percent * EXTRA_TOKENS_KEPT_PERCENT / 100;
+        self.extra_tokens_percent = extra.min(EXTRA_TOKENS_PERCENT_MAX).max(faded);
     }
 
     fn fuel_of(&self, shapes: &Shapes) -> Option<Fuel> {
@@ -227,12 +234,14 @@ impl FuelHistory {
         let below = points.clone().filter(|(other, _)| *other <= size).max();
         let above = points.filter(|(other, _)| *other >= size);
         let above = above.min_by_key(|&(other, fuel)| (other, Reverse(fuel)));
-        let are_far = |smaller: u128, larger: u128| 4 * larger > 5 * smaller;
+        let are_far = |smaller: u128, larger: u128| 100 * larger > NEAR_SIZE_PERCENT_MAX * smaller;
         let (fuel, is_guess) = match (below, above) {
             (Some((low, low_fuel)), Some((high, high_fuel))) if low < high => {
                 ((low_fuel * (high - size) + high_fuel * (size - low)) / (high - low), false)
             }
             (_, Some((high, fuel))) => (fuel, are_far(size, high)),
+            // Beyond the largest known input, fuel is assumed to grow with the square of the size up to
+            // twice that size, and linearly from there.
             (Some((low, fuel)), None) => {
                 ((fuel * size / low).saturating_mul(size.min(2 * low)) / low, are_far(low, size))
             }
@@ -254,7 +263,7 @@ impl FuelBounds {
 
     /// Adds a quarter, but never so much that a short job becomes a long one.
     fn with_margin(self, fuel: Fuel) -> Fuel {
-        let limit = fuel.saturating_add(Fuel(fuel.0 / 4));
+        let limit = fuel.saturating_add(Fuel(fuel.0 / MARGIN_DIVISOR));
         self.fit(if fuel <= self.short { limit.min(self.short) } else { limit })
     }
 

@@ -99,7 +99,8 @@ impl Notices {
         let mut tables = lock(&self.0);
         match tables.streams.get_mut(&account) {
             Some(stream) => {
-                (stream.height, stream.unused_at) = (height, Deadline::after(UNUSED_MAX))
+                stream.height = height;
+                stream.unused_at = Deadline::after(UNUSED_MAX);
             }
             None => self.open(&mut tables, transport.pinned(), account, height),
         }

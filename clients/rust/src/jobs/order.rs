@@ -13,9 +13,8 @@ use std::time::Duration;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::digest::JobId;
-use palisade_protocol::units::Amount;
 
-use super::attempts::{Attempts, OrderState, is_underpriced};
+use super::attempts::{OrderState, PriorCosts, is_underpriced};
 use super::pending::{JobEnd, NotRun, PendingJob};
 use super::{JobOrder, OrderResult, Quote, in_doubt};
 use crate::payments::{Payment, TxOutcome, expired, is_not_admitted, require_applied};
@@ -41,7 +40,8 @@ pub struct SubmittedJob {
     pub distribution: Duration,
     /// Whether a node has confirmed that it has the transaction. Otherwise waiting sends it again.
     pub is_accepted: bool,
-    attempts: Attempts,
+    /// What its order has spent before it.
+    pub prior_costs: PriorCosts,
 }
 
 /// An order whose current job has not been closed. If it is dropped, that job still runs and is paid for,
@@ -63,36 +63,6 @@ struct CurrentJob<'a> {
 }
 
 impl SubmittedJob {
-    /// As [`ProvenJob::model_fee`].
-    #[must_use]
-    pub fn model_fee(&self) -> Amount {
-        self.attempts.model_price().fee
-    }
-
-    /// The most that the model's fee can have been. This counts against the order's `max_price`.
-    #[must_use]
-    pub fn model_fee_max(&self) -> Amount {
-        self.attempts.model_fee_max()
-    }
-
-    /// As [`ProvenJob::model_deposit`].
-    #[must_use]
-    pub fn model_deposit(&self) -> Amount {
-        self.attempts.model_price().deposit
-    }
-
-    /// As [`ProvenJob::model_tx_fee`].
-    #[must_use]
-    pub const fn model_tx_fee(&self) -> Amount {
-        self.attempts.push_tx_fee
-    }
-
-    /// The cost of the order's earlier jobs.
-    #[must_use]
-    pub const fn earlier_cost(&self) -> Amount {
-        self.attempts.cost
-    }
-
     /// Converts an error that occurred while waiting for this job. If its exit code suggests that
     /// nothing has happened, it becomes `job.in_doubt`: a caller that tried again would pay for a
     /// second job.
@@ -190,7 +160,7 @@ impl OpenOrder<'_> {
         loop {
             let CurrentJob { pending, woken, .. } = &mut self.current;
             match pending.wait(self.state.client, woken, &mut on_report) {
-                Ok(JobEnd::Proven(proven)) => return Ok(proven.after(self.state.attempts)),
+                Ok(JobEnd::Proven(proven)) => return Ok(proven.after(self.state.prior_costs)),
                 Ok(JobEnd::NotRun(not_run)) => self.replace_job(not_run)?,
                 Err(_) if pending.take_refusal() => self.send_again()?,
                 Err(problem) => return Err(pending.explain(problem)),
@@ -205,6 +175,8 @@ impl OpenOrder<'_> {
     /// `job.in_doubt` or `proof.false` if the responses cannot be had or stored, and the job is still open.
     /// As [`Client::submit`] for a further job. `usage` if `end` is not that of the current, open job.
     pub fn finish(&mut self, end: &ProvenJob) -> Result<Option<OrderResult>> {
+        // Closing a job twice, or the wrong one, would count its cost again and could pay for a further
+        // job.
         if end.job() != self.job().id || self.current.is_closed {
             refuse!(ErrorCode::Usage, "job {} is not the open job of this order", end.job());
         }
@@ -229,7 +201,7 @@ impl OpenOrder<'_> {
     fn send_again(&mut self) -> Result<()> {
         self.state.send_again(&self.current.payment)?;
         // This may have pushed the model.
-        self.current.job.attempts = self.state.attempts;
+        self.current.job.prior_costs = self.state.prior_costs;
         Ok(())
     }
 
@@ -240,9 +212,12 @@ impl OpenOrder<'_> {
             NotRun::Replaced(other) => Some(other),
             NotRun::Expired | NotRun::Refused(_) => None,
         };
+        // Closed first, so that the job does not stay open if no other can be signed in its place.
         self.state.client.journal.close_job(id, JobEnding::Void { replaced_by })?;
         self.current.is_closed = true;
         match not_run {
+            // Another payment of the account has taken the nonce. Nothing was paid for this job, and a new
+            // nonce may succeed.
             NotRun::Replaced(_) => {}
             NotRun::Expired if self.renewals < RENEWALS_MAX => self.renewals += 1,
             NotRun::Expired => return Err(expired(tx)),
@@ -273,7 +248,9 @@ impl<'a> OrderState<'a> {
         let mut is_nonce_taken = false;
         let sent = client.send(self.wallet, |slot| {
             let (id, payment) = prepared.sign(client, slot);
+            // Only a rejected transaction that is repeated can have a lower nonce than the free one.
             is_nonce_taken = payment.tx.nonce < slot.nonce;
+            // This subscribes before the job is sent, so that its notice cannot be missed.
             let pending = PendingJob::new(client, id, Some(payment.clone()), &wake);
             signed = Some((pending, payment.clone()));
             Ok(payment)
@@ -295,6 +272,7 @@ impl<'a> OrderState<'a> {
             }
             Err(problem) => return Err(self.explain_refusal(problem)),
         };
+        // No node is known to have the job, so no notice may ever come. The check sends it again.
         if !is_accepted {
             pending.check_at_once();
         }
@@ -306,7 +284,7 @@ impl<'a> OrderState<'a> {
             positions: self.batch.positions.clone(),
             distribution: std::mem::take(&mut self.distribution),
             is_accepted,
-            attempts: self.attempts,
+            prior_costs: self.prior_costs,
         };
         Ok(CurrentJob { job, payment, pending, woken, is_closed: false })
     }

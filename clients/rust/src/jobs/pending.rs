@@ -91,7 +91,9 @@ impl<'a> PendingJob<'a> {
             second_opinions: 0,
             check_at: Deadline::after(Duration::ZERO),
         };
-        if let (Some(account), Some(payment)) = (job.account, &job.payment) {
+        if let Some(account) = job.account
+            && let Some(payment) = &job.payment
+        {
             let signed_at = payment.tx.valid_from(&client.genesis.params).previous();
             client.notices.listen(&client.transport, account, signed_at);
             job.schedule_check(client);
@@ -161,14 +163,17 @@ impl<'a> PendingJob<'a> {
         let node = client.transport.pinned();
         let has_notice = self.has_notice();
         self.is_notice_used |= has_notice;
-        let end = match has_notice.then(|| self.proven_at(client, &node)) {
-            Some(Ok(job)) => Some(JobEnd::Proven(Box::new(job))),
-            _ => self.check(client, &node, on_report)?,
+        // A notice may be early or false, so one without a statement only leads to the usual check.
+        let end = if has_notice && let Ok(job) = self.proven_at(client, &node) {
+            Some(JobEnd::Proven(Box::new(job)))
+        } else {
+            self.check(client, &node, on_report)?
         };
         match (&end, self.account) {
             (Some(JobEnd::Proven(_)), Some(account)) => {
                 client.notices.record_announcement(account, has_notice || self.has_notice());
                 if let Some(payment) = &self.payment {
+                    // The job's id covers its nonce, so its statement proves that this nonce is used.
                     client.drop_rivals(&payment.tx, || true);
                 }
             }
@@ -227,6 +232,7 @@ impl<'a> PendingJob<'a> {
         if give_up_at.passed() || problem.code == ErrorCode::CheckpointNeeded {
             return Err(problem);
         }
+        // The node may have invented the job, so the next check follows its transaction again.
         self.is_included = self.payment.is_none();
         node.fail_over();
         Ok(None)
@@ -238,6 +244,7 @@ impl<'a> PendingJob<'a> {
         if others == 0 || !self.second_opinion_at.passed() {
             return None;
         }
+        // The other nodes take turns, so that a second faulty one cannot confirm the first for ever.
         let other = node.node_after(1 + self.second_opinions % others).with_short_timeout();
         self.second_opinions += 1;
         self.second_opinion_at = Self::next_opinion(client);

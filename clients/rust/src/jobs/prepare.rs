@@ -87,6 +87,8 @@ impl<'a> PreparedJob<'a> {
             let is_alike = (&spec.model, &spec.listing, &spec.params, spec.input.file_bytes)
                 == (&own.model, &own.listing, &own.params, own.input.file_bytes)
                 && (spec.fuel_limit == own.fuel_limit || !self.is_fuel_limit_given);
+            // Only the root of the earlier input is known. The requests are equal if they give that root
+            // with the earlier secret.
             let input = is_alike.then(|| self.files.batch.input(&secret, spec.limits()).ok())?;
             let input = Arc::new(input.filter(|input| input.root() == spec.input_root())?);
             let files = JobFiles { input, ..self.files.clone() };
@@ -109,6 +111,8 @@ impl<'a> OrderState<'a> {
         let account = self.wallet.address();
         let batch = Arc::clone(&self.batch);
         client.check_access(account)?;
+        // The quote comes before the model is pushed, so that an order which exceeds its limit does not pay
+        // the model's fee.
         let quote = self.quote()?;
         self.make_ready(quote.price)?;
         let spec = spec_of(&batch, quote.fuel_limit, &client.params()?);

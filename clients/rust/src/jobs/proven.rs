@@ -15,7 +15,7 @@ use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{AttestedRun, Statement};
 use palisade_protocol::units::Amount;
 
-use super::attempts::Attempts;
+use super::attempts::PriorCosts;
 use crate::transport::{EncodedStatement, decode_hex};
 use crate::trust::false_proof;
 use crate::{Client, JobResult, Result, Transport, lock, not_proven};
@@ -38,7 +38,8 @@ impl Client {
         let accept = |proof| ProvenJob { phases, ..ProvenJob::new(proof) };
         let proof = Proof::new(decode_hex(&statement)?, decode_hex(&path)?).map_err(false_proof)?;
         let Statement { job, chain, .. } = proof.statement();
-        if (job, chain) != (id, &self.genesis.chain_id) {
+        // A true statement of another job or chain would pass all the checks below.
+        if job != id || *chain != self.genesis.chain_id {
             refuse!(
                 ErrorCode::ProofFalse,
                 "the node's statement is for job {job} on chain {chain}"
@@ -51,6 +52,7 @@ impl Client {
         }
         let block = decode_hex(&light_block)?;
         if self.step(|trusted| trusted.follow(&block)).is_ok() {
+            // The signatures prove the header, and only this comparison ties the statement to it.
             if block.header.history != proof.checkpoint() {
                 refuse!(
                     ErrorCode::ProofFalse,
@@ -64,6 +66,8 @@ impl Client {
         drop(certified);
         // Other validators have signed it: later or earlier ones, or a forger with retired keys.
         drop(self.follow_through(node, &block));
+        // Whether or not that has succeeded, the statement is accepted only with a path into the history of
+        // the trusted header.
         let path = match self.trusted_path(node, proof.path().index) {
             Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
             found => Some(found?.0),
@@ -83,17 +87,17 @@ impl Client {
 #[derive(Clone, Debug)]
 pub struct ProvenJob {
     proof: Proof,
-    attempts: Attempts,
+    prior_costs: PriorCosts,
     phases: Option<Phases>,
 }
 
 impl ProvenJob {
     fn new(proof: Proof) -> Self {
-        Self { proof, attempts: Attempts::default(), phases: None }
+        Self { proof, prior_costs: PriorCosts::default(), phases: None }
     }
 
-    pub(super) fn after(self, attempts: Attempts) -> Self {
-        Self { attempts, ..self }
+    pub(super) fn after(self, prior_costs: PriorCosts) -> Self {
+        Self { prior_costs, ..self }
     }
 
     /// What the chain has recorded: client, model, input, outcome and attesters.
@@ -133,28 +137,16 @@ impl ProvenJob {
         self.statement().cost_max
     }
 
-    /// The fee that the call which ran this job has paid to push its model, computed from a node's figures.
+    /// What its order has spent before it. All is zero if the job was found by its id.
     #[must_use]
-    pub fn model_fee(&self) -> Amount {
-        self.attempts.model_price().fee
+    pub const fn prior_costs(&self) -> PriorCosts {
+        self.prior_costs
     }
 
-    /// The deposit that this call has locked for the model, likewise. It is returned, and so is no cost.
-    #[must_use]
-    pub fn model_deposit(&self) -> Amount {
-        self.attempts.model_price().deposit
-    }
-
-    /// The fee of the transaction with which this call has pushed the model, or zero.
-    #[must_use]
-    pub const fn model_tx_fee(&self) -> Amount {
-        self.attempts.push_tx_fee
-    }
-
-    /// [`Self::cost`], [`Self::model_fee`], and the cost of the order's earlier jobs.
+    /// [`Self::cost`], the model's fee, and the cost of the order's earlier jobs.
     #[must_use]
     pub fn total_cost(&self) -> Amount {
-        self.cost().saturating_add(self.attempts.spent())
+        self.cost().saturating_add(self.prior_costs.spent())
     }
 
     pub(super) fn is_out_of_fuel(&self) -> bool {

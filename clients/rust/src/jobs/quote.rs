@@ -19,7 +19,7 @@ use palisade_protocol::manifest::{ManifestRef, ModelKind};
 use palisade_protocol::params::{Access, Lane, Params};
 use palisade_protocol::units::{Amount, Fuel, Height};
 
-use super::attempts::Attempts;
+use super::attempts::PriorCosts;
 use super::batch::Batch;
 use super::fuel::limit_max;
 use super::{EXPIRY_BLOCKS, JobOrder};
@@ -28,6 +28,8 @@ use crate::{Client, Result, lock};
 
 /// Time for which a node's price is used for further jobs of the same size.
 const PRICE_AGE_MAX: Duration = Duration::from_secs(10);
+/// The shortest expiry. It counts from the current height, and a job starts in a later block.
+const EXPIRY_BLOCKS_MIN: u64 = 2;
 
 /// Prices by fuel limit, root of the model and length of the input.
 pub(super) type Prices = Mutex<BTreeMap<(Fuel, Digest, u64), (JobPrice, Deadline)>>;
@@ -92,12 +94,12 @@ impl Client {
     /// `model.not_registered` or `model.no_deposit` if the model would have to be pushed and lacks its file,
     /// and the errors of its trial run and of [`ModelHandle::check_requests`](crate::ModelHandle::check_requests).
     pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
-        self.quote_next(None, order, &Batch::first(order)?, &Attempts::default())
+        self.quote_next(None, order, &Batch::first(order)?, &PriorCosts::default())
     }
 
     /// As [`Self::quote`], for an order that this account will pay for.
     pub fn quote_for(&self, account: Address, order: &JobOrder<'_>) -> Result<Quote> {
-        self.quote_next(Some(account), order, &Batch::first(order)?, &Attempts::default())
+        self.quote_next(Some(account), order, &Batch::first(order)?, &PriorCosts::default())
     }
 
     pub(super) fn quote_next(
@@ -105,7 +107,7 @@ impl Client {
         account: Option<Address>,
         order: &JobOrder<'_>,
         batch: &Batch<'_>,
-        attempts: &Attempts,
+        prior_costs: &PriorCosts,
     ) -> Result<Quote> {
         let params = self.params()?;
         check(order, &params)?;
@@ -115,10 +117,11 @@ impl Client {
         let offer = self.node_price(&spec, &params)?;
         let mut priority_fee = match order.priority_fee {
             PriorityFee::Fixed(fee) => fee,
+            // It is chosen below, from what the job and the model leave of the limit.
             PriorityFee::Auto => Amount::ZERO,
         };
         let mut base = with_spare_seat(offer.max_price, &spec, &params);
-        if let Some(budget) = attempts.budget(order)
+        if let Some(budget) = prior_costs.budget(order)
             && base.saturating_add(priority_fee) > budget
         {
             // With too high a price, one node could stop a job that the others would accept.
@@ -133,16 +136,19 @@ impl Client {
                 );
             }
         }
-        let push = match attempts.push {
+        let push = match prior_costs.push {
+            // An order pushes its model at most once.
             Some(_) => PushCost::default(),
             None => {
-                let purpose = attempts.push_for(order, base.saturating_add(priority_fee));
+                let purpose = prior_costs.push_for(order, base.saturating_add(priority_fee));
                 self.model_cost(account, order.model, purpose)?
             }
         };
         if order.priority_fee == PriorityFee::Auto {
             let others = base.saturating_add(push.max.fee);
-            let most = attempts.budget(order).map_or(base, |budget| budget.saturating_sub(others));
+            // The suggestion is not proven, so it is capped.
+            let most =
+                prior_costs.budget(order).map_or(base, |budget| budget.saturating_sub(others));
             priority_fee = offer.priority_fee.min(most);
         }
         Ok(Quote {
@@ -185,6 +191,7 @@ impl Client {
         if price.max_price < least(self.trusted()?) {
             price.max_price = price.max_price.max(least(self.catch_up()?));
         }
+        // With too high a price, one node could lock any amount in escrow.
         price.max_price = price.max_price.min(params.price_min(spec, seats_max(params)));
         let mut prices = lock(prices);
         prices.retain(|_, (_, until)| !until.passed());
@@ -225,8 +232,12 @@ fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     order.model.check_size(params)?;
     for (name, value, min, max) in [
         ("fuel limit", order.fuel_limit.map(|fuel| fuel.0), 1, limit_max(params).0),
-        // The expiry counts from the current height, and a job starts in a later block.
-        ("expiry", order.expiry_blocks, 2, params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX)),
+        (
+            "expiry",
+            order.expiry_blocks,
+            EXPIRY_BLOCKS_MIN,
+            params.scaled_blocks(JOB_EXPIRY_BLOCKS_MAX),
+        ),
     ] {
         if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
             let text = format!("{name} {value}: {min} to {max} allowed");

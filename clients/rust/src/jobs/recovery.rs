@@ -21,6 +21,7 @@ impl Client {
     pub fn recover_job(&self, wallet: &Wallet, job: &OpenJob) -> Result<bool> {
         let id = job.id;
         let chain = &self.genesis.chain_id;
+        // The id is computed again, so that a damaged row cannot make the client send or close another job.
         let Some(tx) = SignedTx::decode(chain, &job.tx).filter(|tx| tx.job_id(chain) == Some(id))
         else {
             refuse!(ErrorCode::RecordsDamaged, "the stored transaction of job {id} is damaged");
@@ -30,6 +31,7 @@ impl Client {
             refuse!(ErrorCode::AuthRole, "only its client {account} can finish job {id}");
         }
         let input = || job.input.clone().map(|bundle| Arc::new(JobInput::from_bundle(bundle)));
+        // The statement is tried first, because it needs no old block, which nodes may have pruned.
         let no_statement = match self.ask_each(|node| self.proven_at(node, &id)) {
             Ok(proven) => return self.close_ended(wallet, &proven, input()).map(|()| true),
             Err(errors) => most_informative(errors.into_iter().map(|(_, problem)| problem)),
@@ -47,6 +49,7 @@ impl Client {
             }
             ProvenState::Expired => self.close_void(job, &tx, None),
             ProvenState::Replaced(other) => self.close_void(job, &tx, Some(other)),
+            // No block records that the ledger has refused a transaction, so two nodes must say so.
             ProvenState::Included if self.is_failure_confirmed(&tx) => {
                 self.close_void(job, &tx, None)
             }

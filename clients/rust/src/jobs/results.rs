@@ -259,6 +259,7 @@ impl OrderResult {
         };
         let detail = format!("{}; {}", problem.detail, obstacle.detail);
         match Exit::of(obstacle.exit_code) {
+            // The resubmission may be paid for, so its code must win: the other would invite a retry.
             Exit::InDoubt | Exit::CheckFailed => Problem { detail, ..obstacle },
             _ => Problem { detail, ..problem },
         }
@@ -282,16 +283,16 @@ impl OrderResult {
         self.last.total_cost()
     }
 
-    /// As [`ProvenJob::model_fee`].
+    /// As [`PriorCosts::model_fee`](super::PriorCosts::model_fee).
     #[must_use]
     pub fn model_fee(&self) -> Amount {
-        self.last.model_fee()
+        self.last.prior_costs().model_fee()
     }
 
-    /// As [`ProvenJob::model_deposit`].
+    /// As [`PriorCosts::model_deposit`](super::PriorCosts::model_deposit).
     #[must_use]
     pub fn model_deposit(&self) -> Amount {
-        self.last.model_deposit()
+        self.last.prior_costs().model_deposit()
     }
 }
 

@@ -36,6 +36,8 @@ impl Client {
     pub(super) fn view(&self, account: &Address) -> Result<AccountView> {
         let (header, nonce) = self.ask_newest(self.state_proof_age_max(), |node| {
             let proof = node.account_proof(account)?;
+            // The root is only the node's word here. `ask_newest` verifies the light block before the nonce
+            // is used.
             let root = &proof.light_block.header.state_root;
             let record = proof.record.as_deref();
             let path = decode_canonical(&proof.path).ok();

@@ -47,6 +47,8 @@ impl AccountView {
 
     /// Whether the transaction is in no block, and never will be.
     pub(super) fn proves_expired(&self, tx: &SignedTx) -> bool {
+        // The view covers the blocks below its height, so it must be above the last valid one. If the nonce
+        // is used, this very transaction may have used it.
         self.height > tx.valid_until && self.nonce <= tx.nonce
     }
 
@@ -62,6 +64,7 @@ pub(super) fn free_nonce(view: &AccountView, sent: &[SignedTx]) -> Option<u64> {
     let used: BTreeSet<u64> =
         sent.iter().map(|tx| tx.nonce).filter(|nonce| *nonce >= view.nonce).collect();
     let mut accepted = view.nonce..view.nonce.saturating_add(NONCE_AHEAD_MAX);
+    // The lowest gap is filled first, because later transactions wait for it.
     accepted.find(|nonce| !used.contains(nonce))
 }
 

@@ -106,6 +106,7 @@ impl Follower {
                 return Ok(Some(outcome));
             }
             Ok(None) => {
+                // A turn belongs to one node, and begins anew if another thread has failed over.
                 self.turn.take_if(|(whose, _)| whose != url);
                 let turn = || (url.to_owned(), Deadline::after(node.timeouts().retry / TURNS));
                 if self.turn.get_or_insert_with(turn).1.passed() {
@@ -169,6 +170,7 @@ impl Client {
             let result = node.tx(&tx.id.to_string()).ok().and_then(|found| found.result);
             matches!(result, Some(TransactionResult::Failed { .. }))
         });
+        // A URL that is listed twice is still one node.
         claimants.map(|node| node.url().to_owned()).collect::<BTreeSet<_>>().len() > 1
     }
 
@@ -180,16 +182,19 @@ impl Client {
         match (found.status, found.height) {
             (TransactionStatus::Pending, _) => return Ok(None),
             (TransactionStatus::Included, Some(height)) => {
+                // A node could otherwise report a payment as made, and drop it.
                 self.check_included(node, tx, height)?;
                 return Ok(Some(TxOutcome::Included(found)));
             }
             _ => node.check_ready()?,
         };
+        // The node does not know the transaction, which proves nothing. The proven nonce decides.
         let view = self.view(&tx.signer.address())?;
         if view.proves_expired(tx) {
             return Ok(Some(TxOutcome::Expired));
         }
         if view.nonce <= tx.nonce {
+            // The nonce is still free, so the same bytes are sent again. They can be included only once.
             return self.send_to(node, payment).map(|()| None);
         }
         Ok(Some(match self.find_spender(node, tx, view.height.previous())? {

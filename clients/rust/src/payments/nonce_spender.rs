@@ -32,7 +32,12 @@ impl Client {
         let mut is_linked = true;
         while height <= tip.min(tx.valid_until) {
             let block = node.canonical_block(height)?;
-            is_linked &= parent.replace(block.id().0).is_none_or(|id| id == block.header.parent);
+            // Only the last block is proven to be committed. The links extend that proof to those before it, any
+            // of which a node could otherwise replace by one without the transaction.
+            if parent.is_some_and(|id| id != block.header.parent) {
+                is_linked = false;
+            }
+            parent = Some(block.id().0);
             if let Some(id) = spender_in(&block.body, &self.genesis.chain_id, tx) {
                 self.check_committed(node, &block.header)?;
                 return Ok(Some((height, id)));
@@ -69,6 +74,8 @@ impl Client {
             refuse!(ErrorCode::ProofFalse, "block {height} does not have transaction {}", tx.id);
         }
         self.follow_through(node, &light).or_else(|_| self.check_committed(node, &block.header))?;
+        // Dropping a rival allows its payment to be signed again, so that needs the stronger proof of a
+        // later header.
         self.drop_rivals(tx, || self.check_certified(&block).is_ok());
         Ok(())
     }

@@ -98,11 +98,16 @@ impl Client {
             self.transport.progress("retrying a rejected payment with its original transaction");
         }
         self.transport.progress(&format!("transaction {}", payment.tx.id));
+        // No node sees the transaction before the journal has it. After a crash in between, the next
+        // command sends the same bytes.
         let mut sent = self.commit(sent, &payment)?;
 
         // If its nonce is used, only the blocks can tell the outcome of an earlier transaction.
-        let is_accepted =
-            payment.tx.nonce >= view.nonce && self.offer_or_reject(&mut sent, &payment)?;
+        let is_accepted = if payment.tx.nonce < view.nonce {
+            false
+        } else {
+            self.offer_or_reject(&mut sent, &payment)?
+        };
         if !is_accepted {
             self.accounts.forget_view(&wallet.address());
         }
@@ -117,10 +122,12 @@ impl Client {
         let tx = &payment.tx;
         let problem = match sent.add(tx, Some(payment.to_new_payment(self))) {
             Ok(()) => return Ok(sent),
+            // The journal has refused the payment, for example for a limit, and has changed nothing.
             Err(problem) if (400..500).contains(&problem.status) => return Err(problem),
             Err(problem) => problem,
         };
         drop(sent);
+        // Locking again reads the journal, and so shows whether the commit has taken effect.
         match self.lock_account(&tx.signer.address()) {
             Ok(sent) if sent.has(&tx.id) => Ok(sent),
             Ok(_) => Err(problem),
@@ -293,6 +300,8 @@ impl Client {
                 // not told so and may still wait for it, so the same payment again is not a retry.
                 sent.remove(&[payment.tx.id])?;
             }
+            // Each transaction is sent once, so a node that repeats its claim cannot keep this loop
+            // running.
             lowest = claimed.saturating_add(1);
         }
     }

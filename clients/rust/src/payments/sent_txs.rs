@@ -117,6 +117,7 @@ impl Client {
         let copy = match known {
             Some(copy) if copy.revision == journal.revision() => copy,
             outdated => {
+                // Another process may have paid, so the nonce has to be proven again.
                 self.accounts.forget_view(account);
                 AccountCopy::read(&mut *journal, chain, outdated.unwrap_or_default())?
             }
@@ -203,6 +204,7 @@ impl SentTxs<'_> {
     /// Stores a transaction durably, which must happen before it is sent. `payment` is `None` if the same
     /// call has committed it before.
     pub(super) fn add(&mut self, tx: &SignedTx, payment: Option<NewPayment<'_>>) -> Result<()> {
+        // The copy changes only after the commit, so it never has a transaction that the journal lacks.
         self.commit(Change { stored: vec![to_stored(tx)], removed: Vec::new(), payment })?;
         self.copy.remove(&tx.id);
         self.copy.txs.push(tx.clone());
@@ -244,6 +246,7 @@ impl SentTxs<'_> {
     /// If a commit takes effect although it fails, the next lock finds another revision, and reads again.
     fn commit(&mut self, mut change: Change<'_>) -> Result<()> {
         let is_stored = |id: &TxId| change.stored.iter().any(|tx| tx.id == *id);
+        // A pruned transaction that this change stores again must stay.
         change.removed.extend(self.copy.pruned.iter().filter(|id| !is_stored(id)));
         self.journal.commit(&change)?;
         self.copy.revision = self.journal.revision();

@@ -19,6 +19,10 @@ use palisade_protocol::light_client::TrustedHeader;
 use crate::{Client, Result};
 
 pub(crate) const TRUSTED_DIR: &str = "trusted";
+/// The file is written at most once in this time, unless the validators change.
+const WRITE_INTERVAL_MS: u64 = 60_000;
+/// The length of the SHA-256 that follows the header.
+const CHECKSUM_BYTES: u64 = 32;
 
 impl Client {
     fn cache_file(&self) -> PathBuf {
@@ -29,7 +33,9 @@ impl Client {
 
     /// `None` if the file is missing or damaged.
     pub(super) fn read_cache(&self) -> Option<TrustedHeader> {
-        let file = read_limited(&self.cache_file(), TrustedHeader::BYTES_MAX as u64 + 32).ok()?;
+        let file =
+            read_limited(&self.cache_file(), TrustedHeader::BYTES_MAX as u64 + CHECKSUM_BYTES)
+                .ok()?;
         let (bytes, _) = file.split_last_chunk().filter(|(bytes, sum)| sha256(bytes).0 == **sum)?;
         let header: TrustedHeader = decode_canonical(bytes).ok()?;
         (header.chain() == self.genesis.chain_id).then_some(header)
@@ -38,7 +44,7 @@ impl Client {
     /// Writes a header if its set has changed, and otherwise once a minute. A failure is only
     /// reported, because it must not cost the result of a job that is paid for.
     pub(super) fn update_cache(&self, old: Option<&TrustedHeader>, new: &TrustedHeader) {
-        let minute = |header: &TrustedHeader| header.time_ms().0 / 60_000;
+        let minute = |header: &TrustedHeader| header.time_ms().0 / WRITE_INTERVAL_MS;
         let old = old.filter(|old| old.height().0 > 0);
         let is_due = old.is_none_or(|old| old.set() != new.set() || minute(old) != minute(new));
         if is_due && let Err(problem) = self.write_cache(new) {
@@ -53,6 +59,7 @@ impl Client {
         let _lock = File::create(file.with_extension("lock"))
             .and_then(|lock_file| lock_file.lock().map(|()| lock_file))
             .map_err(|error| Problem::new(ErrorCode::StorageFailed, error))?;
+        // Another process may have saved a newer header, which must not be replaced by an older one.
         if self.read_cache().is_some_and(|saved| saved.height() >= header.height()) {
             return Ok(());
         }

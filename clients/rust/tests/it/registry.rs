@@ -131,7 +131,7 @@ fn a_full_registry_names_the_command_that_frees_space() {
 fn a_job_uses_the_deposit_of_others_and_a_push_makes_one_that_a_removal_returns() {
     let net = TwoNodes::start();
     let client = net.client(&[&net.nodes[0]]);
-    assert_eq!(run(&client).proven().model_deposit(), Amount::ZERO);
+    assert_eq!(run(&client).proven().prior_costs().model_deposit(), Amount::ZERO);
     assert_eq!(net.included().len(), 1);
 
     let model = example_model("demo/echo");
@@ -167,7 +167,10 @@ fn a_dropped_model_is_pushed_again_by_a_client_that_has_its_file() {
     let refused = run_without_file().unwrap_err();
     assert_eq!(refused.code, ErrorCode::ModelNotRegistered);
     assert!(refused.hint.contains("palisade model push FILE"), "{}", refused.hint);
-    assert_eq!(run(&client).proven().model_deposit(), first.proven().model_deposit());
+    assert_eq!(
+        run(&client).proven().prior_costs().model_deposit(),
+        first.proven().prior_costs().model_deposit()
+    );
     assert_eq!(net.included().len(), 2 + 3, "two registrations and three jobs");
 }
 

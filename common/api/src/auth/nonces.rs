@@ -55,6 +55,7 @@ impl UsedNonces {
     /// Checks that a signature is not expired and its nonce is unused.
     pub fn check(&self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
         let SignatureParams { created, expires, key, .. } = signature.params;
+        // The client chooses both times. Their limits bound how long a nonce has to be remembered.
         let is_current = created <= now + CLOCK_SKEW_SECONDS_MAX
             && expires > created
             && expires <= created.saturating_add(LIFETIME_SECONDS)
@@ -77,6 +78,8 @@ impl UsedNonces {
     /// Records the nonce of a verified signature as used. Of several requests with the same nonce,
     /// only the first succeeds.
     pub fn take(&mut self, signature: &ParsedSignature, now: u64) -> Result<(), Problem> {
+        // Checked again, because another request may have taken the nonce while this signature was
+        // verified.
         self.check(signature, now)?;
         if self.last_cleanup.saturating_add(CLEANUP_SECONDS) <= now {
             self.remove_expired(now);
@@ -87,6 +90,7 @@ impl UsedNonces {
         if nonces.used.len() > allowed
             && let Some((created, _)) = nonces.used.pop_first()
         {
+            // The forgotten nonce could be replayed, so all signatures up to its second are refused.
             nonces.complete_from = created + 1;
         } else {
             self.count += 1;

@@ -32,6 +32,10 @@ const SMALL_NETWORK_GRACE: Duration = Duration::from_secs(5);
 const STALL_AGE: Duration = Duration::from_secs(1);
 /// Interval at which overdue connections are closed.
 pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
+/// A network is spared in favour of one that has more than this many times its connections.
+const SMALL_NETWORK_FACTOR: usize = 2;
+/// The thirds of the table that authenticated connections may fill.
+const AUTHENTICATED_THIRDS: usize = 2;
 
 /// What a connection is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,14 +112,16 @@ impl TrackedConnection {
         !self.closing
             && match self.activity {
                 Activity::Opening | Activity::Idle => idle >= IDLE_AGE_MIN,
+                // The delay is the server's, and not the client's.
                 Activity::Queued | Activity::Serving => false,
+                // An event stream is silent between events, so that is no sign of a stall.
                 Activity::Reading | Activity::Sending => !self.is_stream && idle >= STALL_AGE,
             }
     }
 
     /// Whether [`SMALL_NETWORK_GRACE`] protects it against a network with `rival_size` connections.
     fn is_spared(&self, sizes: &BTreeMap<IpAddr, usize>, rival_size: usize, now: Instant) -> bool {
-        sizes.get(&self.network).is_some_and(|size| 2 * size < rival_size)
+        sizes.get(&self.network).is_some_and(|size| SMALL_NETWORK_FACTOR * size < rival_size)
             && now.saturating_duration_since(self.last_progress) < SMALL_NETWORK_GRACE
     }
 
@@ -132,6 +138,7 @@ impl TrackedConnection {
             Activity::Queued | Activity::Serving => limits.handler_timeout,
             Activity::Reading | Activity::Sending => limits.stall_timeout,
         };
+        // A client that reads just enough to count as progress could otherwise hold its response for hours.
         let is_response_late = self.activity == Activity::Sending
             && !self.is_stream
             && now.saturating_duration_since(self.response_start) > limits.response_timeout;
@@ -214,7 +221,7 @@ impl ConnectionTable {
         let is_new = !self.rows.get(&id).filter(|row| !row.closing)?.is_authenticated;
         let others = || self.live().filter(|(_, row)| row.is_authenticated);
         let mut evicted = None;
-        if is_new && others().count() >= self.capacity * 2 / 3 {
+        if is_new && others().count() >= self.capacity * AUTHENTICATED_THIRDS / 3 {
             let waiting = others().filter(|(_, row)| row.activity != Activity::Serving);
             let slowest = *waiting.min_by_key(|(_, row)| row.last_progress)?.0;
             self.mark_closing(slowest);
@@ -260,6 +267,8 @@ impl ConnectionTable {
     /// made no progress for the longest time, so that many addresses cannot lock it out.
     fn find_active(&self, own_count: usize, now: Instant) -> Option<u64> {
         match self.find_in_largest_network(now, |_| true)? {
+            // With a difference of one, the two networks would only swap roles, and evict each other in
+            // turn.
             (size, id) if size > own_count + 1 => Some(id),
             _ if own_count > 0 => None,
             _ => self.find_in_largest_network(now, |row| !row.is_stream).map(|(_, id)| id),
@@ -316,6 +325,7 @@ impl ConnectionTable {
         let Some(row) = self.rows.get_mut(&id) else {
             return;
         };
+        // Progress within a response does not restart its timeout.
         if row.activity != Activity::Sending {
             row.response_start = now;
         }
@@ -344,6 +354,7 @@ impl ConnectionTable {
         if bytes <= row.reserved.map_or(UNBUDGETED_BYTES_MAX, |(_, reserved)| reserved) {
             return Some(Vec::new());
         }
+        // The new reservation replaces the old one, so the connection does not compete with itself.
         row.reserved = None;
         let network = row.network;
         let held = |row: &TrackedConnection| {
@@ -378,6 +389,7 @@ impl ConnectionTable {
         if needed > budget.bytes {
             return None;
         }
+        // Connections are closed only now that it is certain to make enough room.
         for other in &evicted {
             self.mark_closing(*other);
         }
