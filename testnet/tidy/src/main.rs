@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod actors;
+mod bindings;
 mod dashboards;
 mod edges;
 mod hooks;
@@ -15,6 +16,7 @@ mod links;
 mod lints;
 mod orphans;
 mod promises;
+mod tokens;
 mod tree;
 
 use tree::{Tree, Violation};
@@ -24,7 +26,7 @@ type Check = fn(&Tree) -> Vec<Violation>;
 
 /// The rules by name. `edges` and `orphans` are checked separately, because they ask Cargo, and
 /// `dashboards` has its own test.
-const RULES: [(&str, Check); 11] = [
+const RULES: [(&str, Check); 12] = [
     ("actix stays in actors and node", actors::actix_only_in_actors_and_node),
     ("actix's send family stays in the mailbox", actors::sends_only_in_mailbox),
     ("workflows are pure", actors::workflows_are_pure),
@@ -36,6 +38,7 @@ const RULES: [(&str, Check); 11] = [
     ("documented installs are pinned", installs::pip_installs_are_pinned),
     ("only tests use hooks", hooks::only_tests_use_hooks),
     ("the modules of net are layers", layers::net_imports_lower_layers),
+    ("one binding a statement", bindings::one_binding_a_statement),
 ];
 
 #[test]
@@ -55,7 +58,7 @@ fn the_tree_is_tidy() {
 /// rule.
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
-    let fixtures: [(&str, &str, &str); 13] = [
+    let fixtures: [(&str, &str, &str); 14] = [
         ("the modules of net are layers", "net/src/wire/x.rs", "use crate::gossip::Gossip;\n"),
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
@@ -92,6 +95,7 @@ fn each_fixture_violates_exactly_one_rule() {
         ),
         ("documented installs are pinned", "examples/x.py", "pip install onnx\n"),
         ("documented installs are pinned", "x.md", "`pip install -c .ci/requirements.txt none`\n"),
+        ("one binding a statement", "node/src/x.rs", "fn f() { let (a, b) = (x, y); }\n"),
         ("only tests use hooks", "node/src/x.rs", "fn f() { SimulatedKeyScope::enter(); }\n"),
     ];
     for (expected, path, text) in fixtures {
