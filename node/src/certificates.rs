@@ -51,6 +51,8 @@ impl Authority {
         }
         private_dir(&home.tls_dir())?;
         let key = KeyPair::generate()?;
+        // The certificate marks the authority as existing, so it is written last. An interrupted
+        // run can then be repeated.
         write_private(&file.with_extension("key"), key.serialize_pem().as_bytes())?;
         write_private(&file, authority_certificate(AUTHORITY_NAME, &key)?.pem().as_bytes())?;
         Ok(Self { dir: home.tls_dir(), key })
@@ -77,6 +79,8 @@ impl Authority {
     pub fn issue_client(&self, role: ClientRole) -> Result<IssuedCertificate> {
         let mut params = params_valid_for(LEAF_DAYS, Vec::new())?;
         params.subject_alt_names = vec![SanType::URI(role.uri().try_into()?)];
+        // The same authority signs the server's certificate. This keeps a client from posing as the
+        // server.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.issue(role.name(), params)
     }

@@ -40,6 +40,10 @@ const HOST_RATE: ConnectionRate = ConnectionRate { per_second: 5, burst: 20 };
 const PEER_CONNECTIONS_MAX: u32 = 8;
 /// Maximum number of open connections from one host to the public API ports.
 const CLIENT_CONNECTIONS_MAX: u32 = 16;
+/// From RFC 8415, section 7.2.
+const DHCPV6_CLIENT_PORT: u16 = 546;
+/// Netfilter's priority `raw`, which comes before connection tracking at -200.
+const RAW_PRIORITY: i32 = -300;
 
 type Ports = BTreeSet<ServicePort>;
 
@@ -152,13 +156,18 @@ fn banned(peer_ports: &Ports) -> RuleChain {
             [RuleExpression::for_ports(peer_ports), banned, RuleExpression::verdict("drop")];
         Rule::new("bans of the node", parts)
     };
+    // Configured peers come first, so that no ban of their address cuts the node off from them.
     let mut rules = accept_allowed();
     if !peer_ports.is_empty() {
         rules.extend(FAMILIES.iter().map(ban));
     }
     RuleChain {
         name: "banned",
-        hook: Some(NetfilterHook { name: "prerouting", priority: ("raw", -300), policy: "accept" }),
+        hook: Some(NetfilterHook {
+            name: "prerouting",
+            priority: ("raw", RAW_PRIORITY),
+            policy: "accept",
+        }),
         rules,
     }
 }
@@ -198,7 +207,7 @@ fn input(
     }
     if let Some(kept_ports) = kept_ports {
         // The host needs ICMP and the DHCPv6 client port to keep its network configuration.
-        let dhcp = Ports::from([ServicePort { protocol: "udp", port: 546 }]);
+        let dhcp = Ports::from([ServicePort { protocol: "udp", port: DHCPV6_CLIENT_PORT }]);
         let icmp = RuleExpression::of_protocols(&["icmp", "ipv6-icmp"]);
         rules.extend([
             Rule::new("ICMP", [icmp, accept()]),

@@ -1,6 +1,27 @@
 //! A Palisade node as a library: its configuration and home directory, its HTTP server and
 //! explorer, and the composition of actors, storage, network and sandbox into one process.
 //!
+//! A node lives in a *home*: a folder with its genesis, keys, data and the file `node.toml`.
+//! [`run::run`] starts one from its home, and returns when it stops. The other modules serve the
+//! commands that prepare or repair a home. For example, this changes a setting, keeps the operator's
+//! comment, and loads the result as a node does when it starts:
+//!
+//! ```
+//! use palisade_node::config::edit::edit;
+//! use palisade_node::config::load::merge;
+//!
+//! let text = "[sandbox]\nslots = 2 # one for each core\n";
+//! let text = edit(text, |config| config.sandbox.slots = 4)?;
+//! assert_eq!(text, "[sandbox]\nslots = 4 # one for each core\n");
+//!
+//! let environment = [("PALISADE__NODE__MONIKER".to_owned(), "alice".to_owned())];
+//! let (config, _origins) = merge(&text, "node.toml", &environment)?;
+//! assert_eq!(config.sandbox.slots, 4);
+//! assert_eq!(config.node.moniker, "alice");
+//! # Ok::<(), palisade_api::Problem>(())
+//! ```
+//!
+//! The parts of a running node:
 //! ```text
 //! run -> actors, storage, net, sandbox
 //!     -> history -> server -> pages        read state, submit transactions

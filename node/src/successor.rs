@@ -72,6 +72,7 @@ impl<'a> StoppedChain<'a> {
         };
         let mut state =
             State::from_leaves(&chain.genesis, image.leaves).map_err(|e| unusable(&e))?;
+        // The successor's balances come from this state, so a damaged one must not be used.
         if image.meta.is_none_or(|meta| meta.root != state.root()) {
             return Err(unusable(&"it does not match its root").into());
         }
@@ -116,6 +117,7 @@ impl<'a> StoppedChain<'a> {
         let height = self.state.height();
         let signed =
             StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &self.lock).export();
+        // A vote at a height shows that the block before it was committed.
         let reached = signed.map_or(height, |signed| signed.point.height.previous());
         if reached <= height {
             return Ok(());
@@ -172,6 +174,8 @@ impl<'a> StoppedChain<'a> {
         successor: &ChainGenesis,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Adoption> {
+        // The file is not trusted. Only its name and its choice of validators are taken, and the id
+        // that follows from them and from our own state must be its id. That covers every balance.
         let founders = &successor.genesis.validators;
         let rows = self.state.validators.iter();
         let gone =
@@ -200,6 +204,8 @@ impl<'a> StoppedChain<'a> {
         let data = self.home.data_dir();
         let failed = |error| Problem::from_storage_error(&error);
         let old_data = old_data_dir(self.home, &self.chain);
+        // If it exists, an interrupted run has moved the data, and `data` is already that of the
+        // successor.
         if !old_data.exists() {
             std::fs::rename(&data, &old_data).map_err(failed)?;
         }
@@ -225,6 +231,7 @@ impl<'a> StoppedChain<'a> {
             keys.iter().find(|it| it.label.role == KeyRole::Consensus && !it.label.moved)
             && !data.join(SIGN_STATE).exists()
         {
+            // Signatures are bound to a chain's id, so the key has signed nothing on the successor.
             crate::keys::create_sign_state(
                 self.home,
                 &self.lock,

@@ -21,6 +21,9 @@ use palisade_protocol::digest::{Digest, sha256};
 
 use crate::run::HaltFile;
 
+/// The permission bits with which the node's user can run a binary that root owns.
+const OTHERS_READ_EXECUTE: u32 = 0o005;
+
 /// The inode of a file, and the time of its last change in seconds and nanoseconds.
 type FileVersion = (u64, i64, i64);
 
@@ -54,7 +57,9 @@ impl Installation {
 
     /// SHA-256 of the next binary; `None` if there is none that can be read and executed.
     pub fn next_hash(&self) -> Option<Digest> {
-        let file = fs::metadata(self.next()).ok().filter(|file| file.mode() & 0o005 == 0o005)?;
+        let file = fs::metadata(self.next())
+            .ok()
+            .filter(|file| file.mode() & OTHERS_READ_EXECUTE == OTHERS_READ_EXECUTE)?;
         let version = (file.ino(), file.ctime(), file.ctime_nsec());
         let mut hashed = self.hashed.lock().unwrap_or_else(PoisonError::into_inner);
         if hashed.is_none_or(|(known, _)| known != version) {
@@ -69,6 +74,7 @@ impl Installation {
         binary: &[u8],
         check: impl FnOnce(&Path) -> Result<(), Problem>,
     ) -> Result<(), Problem> {
+        // The file gets the name that `switch` looks for only when it is complete and checked.
         let copy = self.binary.with_added_extension("partial");
         let write = || {
             let mut file = File::create(&copy)?;
@@ -89,6 +95,8 @@ impl Installation {
     /// # Errors
     /// `upgrade.needed` if the installed one cannot start, and the next one is missing or not approved.
     pub fn switch(&self, home: &Home) -> Result<Option<Digest>, Problem> {
+        // A halt file of another binary is left over from before a switch, and says nothing about
+        // this one.
         let is_of_installed = |halt: &HaltFile| {
             hash_of(&self.binary).is_ok_and(|hash| Some(hash.to_string()) == halt.binary)
         };

@@ -5,9 +5,12 @@
 //! testnet has taken the slot since then.
 
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use anyhow::Result;
-use palisade_pool::access::PoolAuthority;
+use palisade_node::config::Config;
+use palisade_node::config::edit::edit;
+use palisade_pool::access::{BrokerAddress, PoolAuthority};
 
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::error;
@@ -29,12 +32,13 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     };
     net.plan.slot = slot.number();
     for node in &mut net.plan.nodes {
-        node.p2p = with_slot(&node.p2p, slot.number());
+        move_multiaddress(&mut node.p2p, slot.number());
         let path = net.dir.home(&node.name).join("node.toml");
-        // An unreadable configuration is skipped here. The node reports it when it starts.
+        // An unreadable or invalid configuration is skipped here. The node reports it when it starts.
         let old = fs::read_to_string(&path).unwrap_or_default();
-        let new = with_slot(&old, slot.number());
-        if new != old {
+        if let Ok(new) = edit(&old, |config| move_config(config, slot.number()))
+            && new != old
+        {
             write_atomically(&path, new.as_bytes()).map_err(error::from_io)?;
         }
         // The credentials of a pool name its broker's address.
@@ -50,29 +54,67 @@ pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     Ok(slot)
 }
 
-/// Replaces the address slot in all multiaddresses of a text, and in the address of the broker.
-fn with_slot(text: &str, slot: u8) -> String {
-    let mut text = text.to_owned();
-    for prefix in ["/ip4/127", "broker = \"127"] {
-        for old in SLOTS {
-            text = text.replace(&format!("{prefix}.{old}."), &format!("{prefix}.{slot}."));
-        }
+/// Moves the addresses of the node, of its peers and of its broker to `slot`.
+fn move_config(config: &mut Config, slot: u8) {
+    let net = &mut config.net;
+    let lists = [&mut net.listen, &mut net.persistent, &mut net.sentries];
+    for address in lists.into_iter().chain(&mut net.announce).flatten() {
+        move_multiaddress(address, slot);
     }
-    text
+    if let Some(workers) = &mut config.workers
+        && let Some(broker) = broker_in_slot(&workers.broker, slot)
+    {
+        workers.broker = broker;
+    }
+}
+
+fn move_multiaddress(address: &mut String, slot: u8) {
+    if let Some((ip, rest)) = address.strip_prefix("/ip4/").and_then(|it| it.split_once('/'))
+        && let Some(ip) = ip.parse().ok().and_then(|ip| ip_in_slot(ip, slot))
+    {
+        *address = format!("/ip4/{ip}/{rest}");
+    }
+}
+
+/// `None` if the broker is in no slot.
+fn broker_in_slot(broker: &BrokerAddress, slot: u8) -> Option<BrokerAddress> {
+    let socket: SocketAddrV4 = broker.to_string().parse().ok()?;
+    SocketAddrV4::new(ip_in_slot(*socket.ip(), slot)?, socket.port()).to_string().parse().ok()
+}
+
+/// `None` if the address is in no slot, like `127.0.0.1` or that of another host.
+fn ip_in_slot(ip: Ipv4Addr, slot: u8) -> Option<Ipv4Addr> {
+    let [first, old_slot, third, fourth] = ip.octets();
+    let is_in_slot = ip.is_loopback() && SLOTS.contains(&old_slot);
+    is_in_slot.then_some(Ipv4Addr::new(first, slot, third, fourth))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn config_in_slot(slot: u8) -> String {
+        format!(
+            r#"[node]
+moniker = "/ip4/127.77.1.1/"
+
+[net]
+listen = ["/ip4/127.{slot}.1.1/udp/8640/quic-v1"] # not /ip4/127.77.9.9/tcp/1
+announce = ["/ip4/127.{slot}.1.2/tcp/1"]
+sentries = ["/ip4/127.{slot}.77.1/tcp/1"]
+persistent = ["/ip4/127.{slot}.2.1/tcp/1", "/ip4/127.0.0.1/tcp/77", "/ip4/10.77.0.1/tcp/1"]
+
+[workers]
+broker = "127.{slot}.1.1:4222"
+"#
+        )
+    }
+
     #[test]
-    fn only_addresses_of_testnets_are_replaced() {
-        let text = "a = \"/ip4/127.77.1.1/udp/8640\"\nb = \"/ip4/127.99.77.1/tcp/1\"\n\
-                    c = \"/ip4/127.0.0.1/tcp/77\"\n";
-        let moved = "a = \"/ip4/127.80.1.1/udp/8640\"\nb = \"/ip4/127.80.77.1/tcp/1\"\n\
-                     c = \"/ip4/127.0.0.1/tcp/77\"\n";
-        assert_eq!(with_slot(text, 80), moved);
-        assert_eq!(with_slot(moved, 80), moved);
-        assert_eq!(with_slot("broker = \"127.77.2.1:1\"", 80), "broker = \"127.80.2.1:1\"");
+    fn only_addresses_of_testnets_are_moved() {
+        for old_slot in [77, 80] {
+            let moved = edit(&config_in_slot(old_slot), |config| move_config(config, 80));
+            assert_eq!(moved.unwrap(), config_in_slot(80));
+        }
     }
 }

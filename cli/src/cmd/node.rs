@@ -12,7 +12,7 @@ use palisade_actors::byzantine::{NoProfiles, Profiles};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file;
-use palisade_node::config::checkpoint::with_checkpoint;
+use palisade_node::config::edit::edit;
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::NodeHome as _;
 use palisade_node::run::{self, InheritedSockets, RunOptions};
@@ -278,7 +278,9 @@ pub(super) fn edit_config<'a>(
     checkpoint: Option<&Checkpoint>,
 ) -> Result<(&'a Path, String)> {
     let edited = loaded.file.as_deref().and_then(|path| {
-        Some((path, with_checkpoint(&std::fs::read_to_string(path).ok()?, checkpoint)?))
+        let text = std::fs::read_to_string(path).ok()?;
+        let checkpoint = checkpoint.map(Checkpoint::to_string);
+        Some((path, edit(&text, |config| config.node.checkpoint = checkpoint).ok()?))
     });
     let problem =
         Problem::new(ErrorCode::ConfigInvalid, "node.checkpoint cannot be changed in the file");

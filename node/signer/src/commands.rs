@@ -128,6 +128,7 @@ fn manage_keys(
             Err(Problem::new(ErrorCode::SignerRefused, format!("{key} has signed the last vote"))
                 .hint("Wait until its successor votes. If the validator no longer uses this signer, add --force."))
         }
+        // A key that has not voted may be the next key of a rotation that the chain has accepted.
         KeysCommand::Erase { key, force } if !force && !retired.contains(&key) && keys.list()?.contains(&key) => {
             Err(Problem::new(ErrorCode::SignerRefused, format!("{key} is not retired, and may be about to vote"))
                 .hint("Run palisade signer status on the node. If it calls this key neither current nor next, add --force."))
@@ -153,6 +154,7 @@ fn set_floor(
     });
     let refuse =
         |text: String, hint: &str| Err(Problem::new(ErrorCode::SignerRefused, text).hint(hint));
+    // Not even `--lower` goes below a vote, because the key could then sign twice at that height.
     if floor < voted {
         let hint =
             format!("Give at least that height. If the chain has not reached it, {AFTER_BREAK_IN}");

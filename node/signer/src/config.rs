@@ -11,6 +11,7 @@ use palisade_signer_link::tls::Identity;
 use serde::{Deserialize, Deserializer};
 
 const FILE_BYTES_MAX: u64 = 64 << 10;
+const DEFAULT_METRICS_PORT: u16 = 9617;
 
 /// The settings of a signer. Paths are relative to its home directory.
 #[derive(Deserialize)]
@@ -37,7 +38,7 @@ pub(crate) struct TokenConfig {
 }
 
 fn default_metrics() -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, 9617).into()
+    (Ipv4Addr::LOCALHOST, DEFAULT_METRICS_PORT).into()
 }
 
 fn chain_id<'de, D: Deserializer<'de>>(from: D) -> Result<Option<ChainId>, D::Error> {

@@ -13,6 +13,7 @@ pub(crate) fn switch_to(home: &Path) -> Result<(), Problem> {
     };
     let user = Uid::from_raw(owner.uid());
     let group = Gid::from_raw(owner.gid());
+    // The user changes last, because only root may change the groups.
     setgroups(&groups_of(user).unwrap_or_default())
         .and_then(|()| setgid(group))
         .and_then(|()| setuid(user))

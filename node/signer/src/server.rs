@@ -27,6 +27,8 @@ use crate::service::SigningService;
 /// A further connection evicts the oldest handshake, so idle connections cannot keep a node out.
 const HANDSHAKES_MAX: usize = 256;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Number of open connections of nodes. Each has one request at a time, so this also bounds the
+/// queue.
 const AUTHENTICATED_MAX: usize = 64;
 /// Limit of waiting for a request and answering it. An idle node sends one every ten seconds.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,13 +40,14 @@ type QueuedSignerRequest = (Identity, SignerRequest, oneshot::Sender<SignerRespo
 struct NodeAcceptor {
     acceptor: TlsAcceptor,
     permits: Arc<Semaphore>,
-    orders: mpsc::Sender<QueuedSignerRequest>,
+    requests: mpsc::Sender<QueuedSignerRequest>,
     metrics: Metrics,
 }
 
 /// Serves until an error. A signal may end the process at any instant.
 pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Problem> {
     let metrics = Metrics::new().map_err(internal)?;
+    // Nothing listens before the sign-state is locked and the keys have opened.
     let mut service = SigningService::open(home, config, metrics.clone())?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -52,10 +55,10 @@ pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Prob
     let (listener, address) = runtime.block_on(bind("listen", config.listen))?;
     let (scrapes, metrics_address) = runtime.block_on(bind("metrics", config.metrics))?;
     scrapes.into_std().and_then(|socket| metrics.serve(socket)).map_err(internal)?;
-    let (orders, mut queue) = mpsc::channel(AUTHENTICATED_MAX);
+    let (requests, mut queue) = mpsc::channel(AUTHENTICATED_MAX);
     let acceptor = key.server_config(config.nodes.clone())?.into();
     let permits = Arc::new(Semaphore::new(AUTHENTICATED_MAX));
-    runtime.spawn(NodeAcceptor { acceptor, permits, orders, metrics }.accept(listener));
+    runtime.spawn(NodeAcceptor { acceptor, permits, requests, metrics }.accept(listener));
     let chain = config.chain.map(tracing::field::display);
     tracing::info!(%address, %metrics_address, identity = %key.identity(), chain, "signer_started");
     // `Type=notify` of systemd; see sd_notify(3).
@@ -63,6 +66,8 @@ pub(crate) fn run(home: &Path, config: &Config, key: &TlsKey) -> Result<(), Prob
         UnixDatagram::unbound().and_then(|it| it.send_to(b"READY=1", socket)).ok();
     }
     while let Some((node, request, reply)) = queue.blocking_recv() {
+        // Sending fails if the connection has timed out. The node can ask again for a vote that was
+        // signed.
         drop(reply.send(service.answer(node, request)?));
     }
     Err(internal("the listener has stopped"))
@@ -83,6 +88,7 @@ impl NodeAcceptor {
         let mut handshakes = VecDeque::<JoinHandle<()>>::new();
         loop {
             let Ok((socket, _)) = listener.accept().await else {
+                // An error such as a lack of file descriptors would recur at once.
                 sleep(ACCEPT_RETRY).await;
                 continue;
             };
@@ -105,7 +111,9 @@ impl NodeAcceptor {
                 self.metrics.failed_handshakes.inc();
                 // Anybody can cause these, so they are logged ever less often.
                 let count = self.metrics.failed_handshakes.get();
-                if let (true, Ok(from)) = (count.is_power_of_two(), socket.peer_addr()) {
+                if count.is_power_of_two()
+                    && let Ok(from) = socket.peer_addr()
+                {
                     tracing::warn!(%from, %error, count, "handshake_failed");
                 }
                 // Closing with unread data would reset the connection, and the node could miss the alert.
@@ -119,22 +127,22 @@ impl NodeAcceptor {
 
     async fn serve(self, mut stream: TlsStream<TcpStream>) {
         let (socket, tls) = stream.get_ref();
-        let (Some([key, ..]), Ok(from), Ok(_permit)) =
-            (tls.peer_certificates(), socket.peer_addr(), self.permits.try_acquire())
-        else {
-            return;
-        };
+        let Some([key, ..]) = tls.peer_certificates() else { return };
+        let Ok(from) = socket.peer_addr() else { return };
+        // The permit is taken after the handshake, so only listed nodes can use the permits up.
+        let Ok(_permit) = self.permits.try_acquire() else { return };
         let node = Identity::of(key);
         tracing::info!(%node, %from, "node_connected");
         while let Ok(Ok(())) = timeout(EXCHANGE_TIMEOUT, self.exchange(node, &mut stream)).await {}
     }
 
     async fn exchange(&self, node: Identity, stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
+        // The length has 16 bits, so a node can make the signer allocate at most 64 KiB.
         let mut bytes = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut bytes).await?;
         let request = wire::decode(&bytes).map_err(io::Error::other)?;
         let (reply, response) = oneshot::channel();
-        self.orders.send((node, request, reply)).await.map_err(io::Error::other)?;
+        self.requests.send((node, request, reply)).await.map_err(io::Error::other)?;
         stream.write_all(&wire::frame(&response.await.map_err(io::Error::other)?)).await?;
         stream.flush().await
     }

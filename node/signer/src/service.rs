@@ -21,6 +21,7 @@ use crate::keys::{self, KeyBackend};
 use crate::metrics::Metrics;
 use crate::sign_state::{self, SignRecord, SignRecordFile};
 
+/// How long a node's status shows that its last vote was refused.
 const REFUSAL_KEPT: Duration = Duration::from_secs(60);
 /// The end of every hint whose cause may be a thief. The signer does not know the chain's height, so only the
 /// operator can tell.
@@ -57,6 +58,7 @@ impl SigningService {
         self.refusals.retain(|_, (_, expiry)| !expiry.passed());
         let is_vote =
             matches!(request, SignerRequest::Sign(_, message) if message.point().is_some());
+        // Only another vote clears a refusal. The status request that is meant to show it must not.
         let earlier = if is_vote { self.refusals.remove(&node.0) } else { None };
         let response = match request {
             SignerRequest::Status => self.status(node).map(SignerResponse::Status),
@@ -66,11 +68,15 @@ impl SigningService {
         };
         self.metrics.height.set(i64::try_from(self.height().0).unwrap_or(i64::MAX));
         response.or_else(|problem| {
+            // After a failed write, the watermark in memory may be ahead of the one on disk, and a
+            // repeated request would get the stored signature although it is not durable.
             if matches!(problem.code, ErrorCode::StorageFailed | ErrorCode::KeyPassword) {
                 return Err(problem);
             }
             self.metrics.refusals.inc();
             let refusal = SignerRefusal { reason: problem.detail, remedy: problem.hint };
+            // The reason names the height, so it differs each time. Comparing the remedy logs a
+            // lasting cause only once.
             if earlier.is_none_or(|(earlier, _)| earlier.remedy != refusal.remedy) {
                 tracing::warn!(%node, reason = refusal.reason, remedy = refusal.remedy, "request_refused");
             }
@@ -115,14 +121,19 @@ impl SigningService {
             Some(state) if served == Some(chain) => state,
             // A founder proves its key before the genesis, and with it the chain's id, exists.
             None if matches!(message, Signable::Possession { .. }) => return sign(),
+            // The watermark protects only the chain that it belongs to.
             _ => return Err(other_chain(served, chain)),
         };
+        // A message without a position in consensus cannot conflict with a vote.
         let Some(mark) = message.mark(&chain) else { return sign() };
         let admitted = record.guard.admit(node.0, mark, palisade_clock::wall());
         let admitted = admitted.map_err(|error| explain(error, record.voted))?;
+        // A node that has lost the answer asks again, and gets the same signature.
         if let Some(signature) = admitted.stored() {
             return Ok(signature);
         }
+        // The key signs first, so a token that fails leaves the watermark where it was. The
+        // signature stays in this process until the record is durable.
         let signature = sign()?;
         record.add_vote(key, admitted.signed(signature));
         file.store(record)?;

@@ -17,6 +17,7 @@ use palisade_protocol::units::Height;
 
 const FORMAT: &[u8] = b"palisade-signer/sign-state/1";
 const FILE_BYTES_MAX: u64 = 4_096;
+/// Number of keys that a record remembers. An older one no longer counts as retired.
 const KEYS_MAX: usize = 8;
 
 #[derive(Clone, Encode, Decode)]
@@ -62,6 +63,7 @@ impl SignRecordFile {
             }
         })?;
         file::private_dir(&home.join("sign-state"))?;
+        // This makes the new folder durable. Syncing a file inside it would not.
         lock.sync_all().map_err(failed)?;
         Ok(Self { chain, path: path(home, chain), _lock: lock })
     }
@@ -82,6 +84,7 @@ fn path(home: &Path, chain: ChainId) -> PathBuf {
     home.join("sign-state").join(chain.to_string())
 }
 
+/// Covers the chain's id, so the file of another chain counts as damaged if it is copied here.
 fn checksum(chain: ChainId, record: &[u8]) -> Digest {
     sha256(&[FORMAT, chain.as_ref(), record].concat())
 }
@@ -99,6 +102,8 @@ pub(crate) fn find(home: &Path, chain: ChainId) -> Result<Option<SignRecord>, Pr
     Ok(intact.and_then(|(_, bytes)| decode_canonical(bytes).ok()))
 }
 
+/// As [`find`], but a missing record is an error. Starting from an empty one would let the key sign
+/// again at heights where it has voted.
 pub(crate) fn read(home: &Path, chain: ChainId) -> Result<SignRecord, Problem> {
     find(home, chain)?.ok_or_else(|| {
         let text = format!("{} is missing or damaged", path(home, chain).display());

@@ -25,6 +25,12 @@ pub(crate) const SLOTS_MAX: u16 = 16;
 /// Valid values of `sandbox.uid_base`. Ids below 1000 belong to the system. Slot `n` runs its jobs
 /// as `uid_base + n`, so the upper bound leaves ids for all slots.
 const UID_BASE_RANGE: std::ops::RangeInclusive<u32> = 1_000..=u32::MAX - 1_000;
+/// Valid values of `net.uplink`, in bytes per second. The network keeps the rate in 32 bits.
+const UPLINK_BYTES_RANGE: std::ops::RangeInclusive<u64> = 1 << 20..=2 << 30;
+/// Valid values of `storage.snapshot_interval`, in blocks.
+const SNAPSHOT_INTERVAL_RANGE: std::ops::RangeInclusive<u64> = 10..=100_000;
+/// The least `sandbox.memory`.
+const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
 pub(super) type CheckResult = Result<(), InvalidValue>;
 
@@ -82,12 +88,12 @@ impl Config {
         }
         check_ports_differ(&self.api, metrics, &self.net.listen)?;
         check_factors(&self.limits)?;
-        if !(1 << 20..=2 << 30).contains(&self.net.uplink.0) {
+        if !UPLINK_BYTES_RANGE.contains(&self.net.uplink.0) {
             let text = format!("{}, 1MiB to 2GiB allowed", self.net.uplink);
             return Err(InvalidValue::new("net.uplink", text));
         }
         let interval = self.storage.snapshot_interval;
-        if !(10..=100_000).contains(&interval) {
+        if !SNAPSHOT_INTERVAL_RANGE.contains(&interval) {
             let text = format!("{interval}, 10 to 100000 allowed");
             return Err(InvalidValue::new("storage.snapshot_interval", text));
         }
@@ -110,7 +116,8 @@ impl Config {
             let text = format!("{slots}, {SLOTS_MIN} to {SLOTS_MAX} allowed");
             return Err(InvalidValue::new("sandbox.slots", text));
         }
-        if (1..128 << 20).contains(&self.sandbox.memory.0) {
+        // Zero stands for all memory of the host.
+        if (1..MEMORY_BYTES_MIN).contains(&self.sandbox.memory.0) {
             let text = format!("{}, at least 128MiB needed", self.sandbox.memory);
             return Err(InvalidValue::new("sandbox.memory", text));
         }

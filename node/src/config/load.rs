@@ -194,7 +194,7 @@ fn override_value(table: &mut Table, key: (&str, &str), value: &str) -> Result<C
     Err(first_error.unwrap_or_default())
 }
 
-fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> Problem {
+pub(super) fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> Problem {
     let position = match error.span() {
         Some(span) => position_at(text, name, span.start),
         None => name.to_owned(),

@@ -7,13 +7,14 @@
 //! The doc comments of the fields are the text of `docs/reference/configuration.md`.
 
 pub mod check;
-pub mod checkpoint;
+pub mod edit;
 pub mod load;
 mod roles;
 pub mod values;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use palisade_actors::agreement::snapshot_schedule::SNAPSHOT_INTERVAL;
 use palisade_executor::{Capacity, Resources};
@@ -27,6 +28,14 @@ use palisade_storage::blocks::BlockRetention;
 use serde::{Deserialize, Serialize};
 pub use values::Size;
 use values::{GIB, Period, StatementRetention};
+
+const DEFAULT_API_PORT: u16 = 8645;
+const DEFAULT_METRICS_PORT: u16 = 9464;
+/// Bytes per second: 100 Mbit/s, the least that a validator needs.
+const DEFAULT_UPLINK: Size = Size(12 << 20);
+/// The first user id of jobs, far above those of ordinary users.
+const DEFAULT_UID_BASE: u32 = 700_000;
+const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// All local settings of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -279,6 +288,8 @@ pub struct StorageSection {
 impl StorageSection {
     /// Which blocks to keep; `None` keeps all.
     pub fn blocks_kept(&self, params: &Params) -> Option<BlockRetention> {
+        // The chain's periods are a lower bound, so that no setting prunes blocks about which
+        // evidence can still be brought.
         let blocks = params.evidence_age_blocks.saturating_add(params.unbonding_blocks);
         let needed_ms = blocks.saturating_mul(BASE_BLOCK_INTERVAL.0);
         let wanted_ms = self.block_retention.0.as_secs().saturating_mul(1_000);
@@ -381,7 +392,7 @@ impl ApiSection {
 impl Default for ApiSection {
     fn default() -> Self {
         Self {
-            listen: loopback(8645),
+            listen: loopback(DEFAULT_API_PORT),
             certificate: None,
             private_key: None,
             allow_plain: false,
@@ -396,7 +407,7 @@ impl Default for ApiSection {
 
 impl Default for MetricsSection {
     fn default() -> Self {
-        Self { listen: loopback(9464), allow_plain: false }
+        Self { listen: loopback(DEFAULT_METRICS_PORT), allow_plain: false }
     }
 }
 
@@ -413,8 +424,7 @@ impl Default for NetSection {
             sentries: Vec::new(),
             private_peer_ids: Vec::new(),
             exempt: Vec::new(),
-            // 100 Mbit/s, the least that a validator needs.
-            uplink: Size(12 << 20),
+            uplink: DEFAULT_UPLINK,
         }
     }
 }
@@ -432,7 +442,7 @@ impl Default for SandboxSection {
             threads: 0,
             memory: Size(0),
             allow_degraded: Vec::new(),
-            uid_base: 700_000,
+            uid_base: DEFAULT_UID_BASE,
         }
     }
 }
@@ -462,9 +472,9 @@ impl Default for StorageSection {
         Self {
             blobs: Size(96 * GIB),
             reserve: Size(2 * GIB),
-            output_retention: Period(std::time::Duration::from_secs(24 * 3_600)),
+            output_retention: Period(DAY),
             // The default evidence age (14 days) and unbonding period (21 days) fit into it.
-            block_retention: Period(std::time::Duration::from_secs(36 * 24 * 3_600)),
+            block_retention: Period(36 * DAY),
             statement_retention: StatementRetention::Auto,
             archive: false,
             snapshot_interval: SNAPSHOT_INTERVAL,
@@ -504,7 +514,7 @@ mod tests {
         };
         let mut storage = StorageSection::default();
         assert_eq!(storage.blocks_kept(&params), hours(36 * 24));
-        storage.block_retention.0 = std::time::Duration::from_secs(1);
+        storage.block_retention.0 = Duration::from_secs(1);
         assert_eq!(storage.blocks_kept(&params), hours(210));
         storage.archive = true;
         assert_eq!(storage.blocks_kept(&params), None);

@@ -36,7 +36,7 @@ pub fn rows(
             KEYS_NEEDED_AND_REMEDY,
         )),
     }
-    if let (Ok(chain), true) = (&chain, is_validator) {
+    if is_validator && let Ok(chain) = &chain {
         rows.push(sign_state(home, chain));
     }
     rows.push(tier(config, sandbox));

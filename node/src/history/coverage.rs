@@ -23,6 +23,8 @@ impl ChainHistory {
     ) -> Result<(T, Heights), Problem> {
         let before = self.covers()?;
         let found = query(before)?;
+        // Pruning may have removed rows during the query. Blocks that were indexed meanwhile may
+        // not have been read.
         Ok((found, Heights { from: before.from.max(self.first_height()), ..before }))
     }
 

@@ -88,6 +88,7 @@ fn add_new_blocks(
             return false;
         }
     }
+    // Published only after the wait, because responses claim that the index covers this height.
     history.indexed_height.send_replace(newest.height);
     true
 }

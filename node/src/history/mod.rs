@@ -42,7 +42,7 @@ use tokio::sync::watch;
 
 pub(crate) use follow::start;
 pub(crate) use light_blocks::state_proof;
-pub(crate) use turns::ProposerTurns;
+pub(crate) use turns::{ProposerTurns, TURNS_KEPT};
 
 /// How long a request waits for the index to reach a height. Only an overloaded disk needs longer.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(2);

@@ -55,6 +55,8 @@ pub(super) fn run(
         };
         state = apply(&state, &stored, &mut rows)?;
         if rows.len() >= BATCH_ROWS {
+            // The index stays marked as incomplete until the last batch, so a restart repeats the
+            // rebuild.
             write_rows(history, std::mem::take(&mut rows), last)?;
         }
         if last_logged.elapsed() >= LOG_INTERVAL {

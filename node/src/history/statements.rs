@@ -90,6 +90,7 @@ impl ChainHistory {
         if let Some(head) = self.snapshot().state.jobs.get(&job) {
             return Ok(head.decided);
         }
+        // A job that has left the state is only in the index, on disk.
         let reader = self.statements.readers.acquire().await;
         let history = self.clone();
         let head = reader.run(move || last_record(&history.job(&job)?)).await?;

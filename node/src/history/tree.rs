@@ -101,6 +101,7 @@ impl ChainHistory {
     async fn wait_for_size(&self, size: u64) -> Result<(), Problem> {
         let is_near = size <= self.size().saturating_add(BLOCKS_AHEAD_MAX);
         let reached = self.wait_for_block(|snapshot| snapshot.state.history().size() >= size);
+        // A size far ahead fails at once, so that it cannot make a request wait.
         if is_near && reached.await.is_some() {
             return Ok(());
         }

@@ -9,7 +9,8 @@ use palisade_actors::snapshot::ChainSnapshot;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::Round;
 
-const TURNS_KEPT: u32 = 20;
+/// Number of a validator's newest turns that are remembered.
+pub(crate) const TURNS_KEPT: u32 = 20;
 
 /// A validator's last turns since this node started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,8 +52,11 @@ pub(super) fn record(turns: &mut BTreeMap<ValidatorId, ProposerTurns>, snapshot:
     let Some(roster) = before.roster(header.height) else {
         return;
     };
+    // The size of the set bounds the work, however many rounds the height has taken.
     let rounds = (0..header.build_round.0).take(roster.set().len());
     let earlier: Vec<_> = rounds.filter_map(|it| Some(roster.proposer(Round(it))?.id)).collect();
+    // The proposers of earlier rounds have missed their turn. Only those that signed the commit are
+    // known to have been running.
     for voter in certificate.signatures.iter().filter_map(|it| before.key_holder(&it.signer)) {
         if voter != header.builder && earlier.contains(&voter) {
             add(voter, true);

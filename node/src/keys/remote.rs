@@ -83,6 +83,7 @@ pub fn start(
 
 /// The key at `signer` for which a file stands.
 pub fn open(file: &KeyFile, signer: Option<&RemoteSigner>) -> Result<ConsensusKey, Problem> {
+    // The same check as for a local key: after an export, another host votes with it.
     if file.label.moved {
         return Err(Problem::new(ErrorCode::KeyMoved, file.path.display()));
     }

@@ -42,6 +42,7 @@ fn next_dir(keys: &Path) -> PathBuf {
 /// and one key file would overwrite the other.
 fn lock_next_keys() -> MutexGuard<'static, ()> {
     static NEXT_KEYS: Mutex<()> = Mutex::new(());
+    // The mutex guards no data, so a panic cannot have left any half changed.
     NEXT_KEYS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -101,6 +102,8 @@ pub fn replace(keys: &Path, role: KeyRole) -> Result<(), Problem> {
     let Some(next) = find_next(keys, role)? else {
         return Ok(());
     };
+    // The old key is erased first. A role that has a next key and no current one tells `resume`
+    // that this step was interrupted.
     if let Some(current) = find(keys, role)? {
         file::erase(&current.path)?;
     }
@@ -132,6 +135,8 @@ pub(crate) fn abandon_if_expired(
 fn remove_empty_next_dir(keys: &Path) -> Result<(), Problem> {
     let dir = next_dir(keys);
     if file::list(&dir)?.is_empty() {
+        // The folder may not exist. If it cannot be removed, `resume` tries again at the next
+        // start.
         drop(fs::remove_dir_all(dir));
     }
     Ok(())
@@ -197,6 +202,7 @@ impl KeyFolder {
     /// records `until`, the last height at which the rotation transaction is valid.
     pub(crate) fn next_key(&self, role: KeyRole, until: Height) -> Result<SecretKey, Problem> {
         let _guard = lock_next_keys();
+        // A second key must not replace the first, which a pending transaction may still register.
         let key = match find_next(&self.path, role)? {
             Some(next) => self.decrypt(&next)?,
             None => self.create_next_key(role)?,
@@ -213,6 +219,7 @@ impl KeyFolder {
         is_unused: impl Fn(&PublicKey) -> bool,
     ) -> Result<ConsensusKey, Problem> {
         const ROLE: KeyRole = KeyRole::Consensus;
+        // The running node can sign only through the signer with which it has started.
         if remote::endpoint(&self.path)? != self.signer.as_ref().map(RemoteSigner::endpoint) {
             return Err(Problem::new(
                 ErrorCode::SignerUnreachable,
@@ -221,11 +228,14 @@ impl KeyFolder {
             .hint("Restart the node, and repeat the command."));
         }
         let Some(signer) = &self.signer else { return Ok(self.next_key(ROLE, until)?.into()) };
+        // The signer is asked before the lock is taken, so a slow one does not hold the lock.
         let offered =
             SignerClient::new(signer.endpoint(), &remote::tls_key(&self.path)?)?.status(None)?.keys;
         let _guard = lock_next_keys();
         let key = match find_next(&self.path, ROLE)? {
             Some(next) if offered.contains(&next.public()?) => next.public()?,
+            // The signer lacks the next key, but a pending transaction may still register it, so no
+            // other can take its place yet.
             Some(next) => return Err(unfinished(&self.path, &next)?),
             None => {
                 let key = offered.into_iter().find(is_unused).ok_or_else(|| {

@@ -175,6 +175,7 @@ fn parse_exported(bytes: &[u8]) -> Result<Option<ExportedKey>, String> {
     let store = Keystore::parse(value.to_string().as_bytes()).map_err(|error| error.detail)?;
     let public = sign_state.identity.public_key.to_string();
     let label = store.palisade.as_ref();
+    // Another key's watermark would not keep this key from signing twice.
     if label.is_none_or(|label| label.public_key != public) {
         return Err("public_key: key and sign-state do not belong together".to_owned());
     }

@@ -41,6 +41,8 @@ pub fn export(home: &Home, key: &KeyFile, to: &Path) -> Result<SignStateExport> 
     if to.exists() {
         refuse!(ErrorCode::FileExists, "{}", to.display());
     }
+    // The lock shows that the node is stopped, so the key signs nothing after the state that is
+    // exported.
     let lock = home.lock()?;
     // The export omits the pending keys of an unfinished rotation, which the new host would need.
     rotation::check_finished(&home.keys_dir())?;
@@ -88,6 +90,7 @@ pub fn import(
         Some(key) if key.public()? == public_key => (Some(key), None),
         other_key => (None, other_key),
     };
+    // A key that is not marked as moved may be the only copy, and the import would erase it.
     if let Some(other_key) = other_key.filter(|key| !key.label.moved) {
         let text = format!("{} is a different consensus key", other_key.path.display());
         return Err(Problem::new(ErrorCode::KeyExists, text)
@@ -122,6 +125,7 @@ pub fn import(
     }
     let merged = state.import(sign_state).map_err(from_sign_state_error)?;
     if let Some(other_key) = other_key {
+        // The old key goes before the new one is added, so the home never has two consensus keys.
         file::erase(&other_key.path)?;
     }
     match same_key {

@@ -26,6 +26,8 @@ pub(super) fn start(keys_dir: PathBuf, node: NodeHandle) -> Result<()> {
         loop {
             if rotation::is_unfinished(&keys_dir) {
                 let state = snapshots.borrow_and_update().state.clone();
+                // The node keeps running, because it has both keys. The next block repeats the
+                // attempt.
                 if let Err(error) = finish(&keys_dir, &node, &state) {
                     tracing::error!(error = %format!("{error:#}"), "rotation_not_finished");
                 }

@@ -78,6 +78,7 @@ pub(crate) fn record(home: &Home, fatal: &Fatal) {
     let written = serde_json::to_vec(&halt)
         .map_err(|error| Problem::new(ErrorCode::Internal, error))
         .and_then(|bytes| write_private(&home.halt_file(), &bytes));
+    // The disk may be the reason for the halt. The exit code and stderr still report it.
     if let Err(problem) = written {
         tracing::error!(detail = %problem.detail, "halt_note_failed");
     }

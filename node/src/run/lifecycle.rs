@@ -85,10 +85,13 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         file::private_dir(&dir)?;
     }
     let lock = home.lock()?;
+    // Only the holder of the lock removes the file, so a second start cannot erase the reason of a
+    // node that is just halting.
     halt::HaltFile::remove(home);
     let registry = Registry::new();
     let (keys, key_folder) =
         decrypt_keys(home, options.password_file.as_deref(), &config, &chain, &registry)?;
+    // An HTTP port that is taken ends the start here, before the validator signs anything.
     let sockets = Sockets::open(options.inherited_sockets, &config)?;
     let (backend, pool, host) = if let Some(workers) = &config.workers {
         let (pool, host) = open_pool(home, workers, &registry)?;
@@ -296,17 +299,22 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
     notify::ready();
     let fatal_error = signals.wait(node, certificate.as_deref());
     notify::stopping();
-    let exit = fatal_error.as_ref().map_or(Exit::Ok, |fatal| {
+    let mut exit = Exit::Ok;
+    // The reason is recorded before the shutdown, during which the process may be killed.
+    if let Some(fatal) = &fatal_error {
         halt::record(home, fatal);
         shared.halted.store(true, Ordering::SeqCst);
         shared.metrics.set_halted(fatal.reason.name());
-        Exit::of(fatal.reason.exit_code())
-    });
+        exit = Exit::of(fatal.reason.exit_code());
+    }
     if exit == Exit::Upgrade {
+        // All validators stop at this height, so a peer that lacks the last block could not get it
+        // later.
         std::thread::sleep(halt::HANDOVER_TIME);
     }
     shut_down(node);
-    // This follows the shutdown, at which storage renews its record.
+    // Another host may be signing with this key, so the next start must not skip the doppelganger
+    // check. This follows the shutdown, at which storage renews its record.
     if matches!(exit, Exit::Doppelganger | Exit::OwnEvidence) {
         palisade_storage::sign::presence::forget(home.root());
     }

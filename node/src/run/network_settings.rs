@@ -16,6 +16,8 @@ use crate::config::{Config, LimitsSection, NodeRole};
 
 /// Shortest time without a new block after which a node looks for other peers.
 const STALL_LIMIT_MIN: Duration = Duration::from_secs(5);
+/// The same limit in block intervals of an idle chain, whose pauses must not count as a stall.
+const STALL_IDLE_INTERVALS: u32 = 3;
 
 /// Builds the network settings. `peer_key` is the node's libp2p identity.
 pub(super) fn net_config(
@@ -77,7 +79,7 @@ pub(super) fn net_config(
     settings.ip_exempt = exempt?;
     settings.uplink_bytes_per_second = u32::try_from(config.net.uplink.0).unwrap_or(u32::MAX);
     let idle = Duration::from_millis(chain.genesis.params.idle_block_interval_ms.0);
-    settings.stall_limit = Some(STALL_LIMIT_MIN.max(idle.saturating_mul(3)));
+    settings.stall_limit = Some(STALL_LIMIT_MIN.max(idle.saturating_mul(STALL_IDLE_INTERVALS)));
     let interval = chain.genesis.params.block_interval_ms;
     settings.limits = net_limits(&config.limits, interval);
     Ok(settings)
@@ -91,6 +93,8 @@ fn net_limits(factors: &LimitsSection, interval: TimeMs) -> palisade_net::RateLi
     let mut limits = palisade_net::RateLimits::default();
     let tx = factors.tx_factor;
     let consensus = factors.consensus_factor;
+    // Rounded up, so that the limits never fall short of the rate of blocks. A slower chain keeps
+    // the defaults.
     let scale = BASE_BLOCK_INTERVAL.0.div_ceil(interval.0.max(1));
     let scale = u32::try_from(scale).unwrap_or(u32::MAX);
     let scaled = consensus.saturating_mul(scale);

@@ -38,6 +38,8 @@ use crate::server::HostInfo;
 
 /// Name of the wallet that signs the passes of a node. The node opens no other wallet.
 const PASS_WALLET: &str = "pass";
+/// The part of an account's upload quota that is for manifests and small files.
+const UPLOAD_EXTRA_BYTES: u64 = 4 << 20;
 
 /// The keys that the running node signs with.
 pub(super) struct HotKeys {
@@ -67,6 +69,7 @@ pub(super) fn decrypt_keys(
         let Some(key) = key else {
             return Ok(None);
         };
+        // A development key has no password, and anybody may be able to derive it.
         if key.label.dev && !chain.genesis.is_local() {
             let name = &chain.genesis.chain_name;
             refuse!(ErrorCode::KeyDev, "{} on chain {name}", key.path.display());
@@ -90,6 +93,8 @@ pub(super) fn decrypt_keys(
     let pass_wallet = decrypt(key_files.iter().find(is_pass_wallet))?;
     let mut keys = NodeKeyring { pass_wallet, ..NodeKeyring::default() };
     if is_validator {
+        // The next keys are loaded too, because the chain may have switched to them while the node
+        // was off.
         let next = |role| rotation::find_next(&home.keys_dir(), role);
         keys.session = decrypt(current(KeyRole::Session))?;
         keys.next_session = decrypt(next(KeyRole::Session)?.as_ref())?;
@@ -105,6 +110,8 @@ pub(super) fn decrypt_keys(
                 home.keys_dir().display()
             );
             let problem = Problem::new(ErrorCode::KeyUnknown, text);
+            // A sign-state shows that this home has had a consensus key. New keys would not be
+            // those of its validator, so the hint must not suggest creating any.
             return Err(match home.data_dir().join(SIGN_STATE).exists() {
                 true => problem
                     .hint("If a key is lost, follow docs/operations/recovery.md#my-host-died.")
@@ -252,14 +259,15 @@ pub fn segment_sizes(config: &Config, genesis: &Genesis) -> SegmentSizes {
     let Some(kept) = config.storage.blocks_kept(&genesis.params) else {
         return sizes.for_retention(u64::MAX);
     };
+    // The fewest blocks that the period can have, which is on an idle chain.
     let idle_blocks = kept.time.0 / genesis.params.idle_block_interval_ms.0;
     sizes.for_retention(kept.blocks.max(idle_blocks))
 }
 
-/// What one account may upload before a job or deposit names it: the largest model and input, and 4 MiB for
-/// manifests and small files.
+/// What one account may upload before a job or deposit names it: the largest model and input, and
+/// [`UPLOAD_EXTRA_BYTES`].
 pub(crate) const fn upload_quota_bytes(params: &Params) -> u64 {
-    params.model_bytes_max.saturating_add(params.input_bytes_max).saturating_add(4 << 20)
+    params.model_bytes_max.saturating_add(params.input_bytes_max).saturating_add(UPLOAD_EXTRA_BYTES)
 }
 
 /// Converts a failure to open the storage to a [`Problem`], keeping the failure's exit code.

@@ -25,6 +25,7 @@ pub struct InheritedSockets {
 /// this process opens any file.
 pub fn inherited_sockets() -> InheritedSockets {
     let count = std::env::var("LISTEN_FDS").ok().and_then(|text| text.parse::<usize>().ok());
+    // The variables are inherited, so they may describe a parent's descriptors.
     let for_other_process =
         std::env::var("LISTEN_PID").is_ok_and(|pid| pid != std::process::id().to_string());
     let Some(count) = count.filter(|count| *count > 0 && !for_other_process) else {

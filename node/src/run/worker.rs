@@ -51,6 +51,7 @@ pub fn default_worker_slots() -> u16 {
 /// Runs a worker until it is stopped by a signal.
 pub fn run_worker(options: &WorkerOptions) -> Result<Exit> {
     check(&options.sandbox, &options.log)?;
+    // Ignores SIGHUP, whose default action would end the process with its runs.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
     log::install(options.log.format, options.color, &options.log.filter, options.verbose);
     forbid_core_dumps()?;

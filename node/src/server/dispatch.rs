@@ -45,6 +45,8 @@ const TARGET_BYTES_MAX: usize = 2 << 10;
 /// Delay of the response to a rate-limited request. A connection has one request at a time, so this
 /// bounds the work that a client can cause by ignoring the limit.
 const RATE_LIMIT_DELAY: Duration = Duration::from_millis(250);
+/// The `Retry-After` of a status 429 whose cause does not tell how long to wait.
+const RETRY_AFTER_SECONDS: u64 = 1;
 /// By how much a response may have grown when its handler runs a second time.
 const RESPONSE_GROWTH_BYTES: usize = 4 << 10;
 
@@ -62,7 +64,9 @@ struct Rejection {
 
 impl From<Problem> for Rejection {
     fn from(problem: Problem) -> Self {
-        Self { retry_after: (problem.status == 429).then_some(1), problem, allow: None }
+        let is_rate_limited = problem.status == StatusCode::TOO_MANY_REQUESTS.as_u16();
+        let retry_after = is_rate_limited.then_some(RETRY_AFTER_SECONDS);
+        Self { problem, retry_after, allow: None }
     }
 }
 
@@ -103,6 +107,8 @@ pub(crate) async fn dispatch(
             Err(_) => response::error(&RESPONSES.exhausted(), &id, None, ErrorFormat::Json),
         }
     });
+    // The label is the route's pattern. The path itself would let a client create any number of
+    // series.
     shared.metrics.count_request(
         request.method.as_str(),
         route.map_or("none", |route| route.path),
@@ -164,20 +170,25 @@ async fn handle(
     check_rate_limit(found.as_ref().ok().map(|(route, _)| *route), client, shared)?;
     check_target(&request.uri, headers)?;
     let host = check_host(request, shared, listener)?;
+    // An unknown path is reported only here, so that it costs a token, and tells nothing to a page
+    // that has failed the check of `Host`.
     let (route, path_params) = found?;
     let admin_role = role_of_connection(request, listener)?;
     check_scope(route, shared)?;
+    // A halted node is still up only to report why. Its state may be the one that has diverged.
     if route.class != CostClass::Health && shared.halted.load(Ordering::SeqCst) {
         return Err(Problem::new(ErrorCode::NodeStopping, "it has halted").into());
     }
     browser::check_origin(route, headers, &host)?;
     let signature = signature::parse(signing(route, request), headers, shared)?;
     let length = body::content_length(route, headers)?;
-    let signer = signature.as_ref().map(|signature| {
+    let mut signer = None;
+    if let Some(signature) = &signature {
         signature::check_authority(&host, client, shared)?;
-        authenticate(signature, route, request, &host, shared)
-    });
-    let caller = authorize(route, admin_role, signer.transpose()?)?;
+        signer = Some(authenticate(signature, route, request, &host, shared)?);
+    }
+    let caller = authorize(route, admin_role, signer)?;
+    // Anonymous clients have a budget of their own, so their slow bodies cannot hold up uploads.
     let budget = if caller.key.is_some() { SIGNED_BODIES } else { UNSIGNED_BODIES };
     let body = body::read(length, budget, payload, connection).await?;
     if let Some(signature) = &signature {
@@ -201,15 +212,19 @@ async fn handle(
         connection: connection.cloned(),
     };
     let response = call_handler(route, shared, || api_request(body)).await?;
+    // A transaction that the node knows already gets status 200, so repeating one earns no credits.
     let is_admitted = route.class == CostClass::Tx && response.status() == StatusCode::ACCEPTED;
-    if let Some(client) = client.filter(|_| is_admitted) {
+    if is_admitted && let Some(client) = client {
         shared.rate_limits.credit(client);
     }
     let Err(bytes) = try_reserve(&response, connection) else { return Ok(response) };
     // A response never waits for memory, because it would have that memory meanwhile. It is made
     // again when memory is free.
     drop(response);
-    if let Some(connection) = connection.filter(|_| route.method == Method::GET) {
+    // Only a `GET` can run twice. Any other handler has had its effect.
+    if route.method == Method::GET
+        && let Some(connection) = connection
+    {
         connection.reserve(RESPONSES, bytes + RESPONSE_GROWTH_BYTES).await?;
         let response = call_handler(route, shared, || api_request(Vec::new())).await?;
         if try_reserve(&response, Some(connection)).is_ok() {
@@ -352,6 +367,8 @@ fn authenticate(
     shared: &ApiState,
 ) -> Result<Caller, Rejection> {
     let signer = signature.verify(request, route.listener, host, shared)?;
+    // The account's token is taken after the verification, so nobody can use up the limit of
+    // another by naming its key.
     if let Some(account) = signer.account() {
         let taken = shared.rate_limits.take_account(route.class, &account);
         taken.map_err(Rejection::rate_limited)?;

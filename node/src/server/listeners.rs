@@ -109,6 +109,8 @@ fn start_servers(shared: &Arc<ApiState>, listeners: Listeners) -> Result<Vec<Ser
             }))
     };
     let public = shared.budgets.connections.clone();
+    // Each listener counts its own connections, so a flood of the API locks out neither operators
+    // nor Prometheus.
     let private =
         || connections::for_tcp(connections::PRIVATE_MAX, &shared.config, &shared.chain.genesis);
     let mut servers = vec![

@@ -15,6 +15,9 @@ use super::access::roles::Caller;
 const QUERY_NUMBER_MAX: u64 = i64::MAX.unsigned_abs();
 /// A parsed parameter needs a hundred bytes, however short it is.
 const QUERY_PARAMETERS_MAX: usize = 16;
+/// Rows of a page of a list, without and with `?limit`.
+const PAGE_ROWS_DEFAULT: u64 = 20;
+const PAGE_ROWS_MAX: usize = 100;
 
 /// A validated request, as route handlers get it.
 #[derive(Clone, Debug)]
@@ -75,10 +78,10 @@ impl ApiRequest {
         self.query_number(key, 0)
     }
 
-    /// Number of rows to list: `?limit`, clamped to `1..=100`; 20 by default.
+    /// Number of rows to list: `?limit`, clamped to between 1 and [`PAGE_ROWS_MAX`].
     pub(crate) fn page_limit(&self) -> Result<usize, Problem> {
-        let limit = self.query_number("limit", 20)?.clamp(1, 100);
-        Ok(usize::try_from(limit).unwrap_or(100))
+        let limit = self.query_number("limit", PAGE_ROWS_DEFAULT)?;
+        Ok(usize::try_from(limit).unwrap_or(PAGE_ROWS_MAX).clamp(1, PAGE_ROWS_MAX))
     }
 
     /// Parses the body as JSON.

@@ -56,6 +56,7 @@ pub fn run(
     })?;
     let trial = execute(&genesis, config, scratch)
         .map_err(|error| Problem::new(ErrorCode::UpgradeTrialFailed, format!("{error:#}")))?;
+    // Without a replayed block, no header has confirmed a root that this release has computed.
     if trial.replayed_through == trial.loaded {
         return Err(Problem::new(
             ErrorCode::CheckSync,
@@ -92,6 +93,7 @@ fn load(genesis: &Genesis, data: &Path, blocks: &BlockReader) -> Result<State> {
     let tip = blocks.tip().map_or(Height::ZERO, |tip| tip.height);
     let store = SnapshotStore::open(&data.join(SNAPSHOTS), genesis.chain_id, ByteLen(0));
     let mut manifests = store.manifests();
+    // A snapshot is of use only if the block after it is still kept.
     manifests.retain(|manifest| manifest.height.next() >= blocks.first());
     let old_enough = manifests.iter().find(|it| it.height.plus(REPLAYED_BLOCKS_MIN) <= tip);
     let oldest = manifests.last().filter(|_| blocks.first() > Height(1));
@@ -103,6 +105,8 @@ fn load(genesis: &Genesis, data: &Path, blocks: &BlockReader) -> Result<State> {
     let leaves =
         store.leaves(manifest).map_while(|leaf| leaf.map_err(|error| unreadable = Err(error)).ok());
     let state = State::from_leaves(genesis, leaves);
+    // A read error cuts the leaves short, so it is reported before the error that follows from
+    // that.
     unreadable?;
     let state = state?;
     ensure!(state.root() == manifest.root, "the root of snapshot {} differs", manifest.height);

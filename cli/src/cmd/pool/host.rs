@@ -7,6 +7,7 @@ use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{read_private, write_private};
 use palisade_node::config::WorkersSection;
+use palisade_node::config::edit::edit;
 use palisade_node::config::load::CONFIG_BYTES_MAX;
 use palisade_pool::access::{BrokerAddress, PoolAuthority, PoolMember, probe};
 
@@ -34,9 +35,9 @@ pub(super) fn new_config(context: &Context, broker: &BrokerAddress) -> Result<Op
             Err(Problem::new(ErrorCode::ConfigInvalid, text).hint(hint).into())
         }
         None => {
-            let text = format!("{}\n[workers]\nbroker = \"{broker}\"\n", str::from_utf8(&bytes)?);
             loaded.check(Some(&context.home.chain()?.genesis.chain_name))?;
-            Ok(Some(text))
+            let workers = loaded.config.workers;
+            Ok(Some(edit(str::from_utf8(&bytes)?, |config| config.workers = workers)?))
         }
     }
 }

@@ -27,6 +27,8 @@ impl FileBackend {
     }
 
     fn find(&mut self, key: &PublicKey) -> Result<&(SecretKey, PathBuf), Problem> {
+        // `keys new` and `keys erase` run in another process. An erased key must stop signing
+        // although it is still in memory.
         if !self.open.contains_key(key) || self.open.values().any(|(_, path)| !path.exists()) {
             self.list()?;
         }

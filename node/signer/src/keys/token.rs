@@ -82,6 +82,7 @@ impl Pkcs11Token {
         slots.retain(|slot| {
             self.library.get_token_info(*slot).is_ok_and(|it| it.label() == self.label)
         });
+        // With several matches, the PIN could use up an attempt of the wrong token.
         let [slot] = slots[..] else {
             return Err(failed(format!("{} tokens have the label {:?}", slots.len(), self.label)));
         };
@@ -119,6 +120,7 @@ impl Pkcs11Token {
         if let Some(Ok(done)) = self.login.as_mut().map(&work) {
             return Ok(done);
         }
+        // The old session is closed before `log_in` initialises the library again.
         self.login = None;
         work(self.login.insert(self.log_in()?))
     }
@@ -171,6 +173,7 @@ impl KeyBackend for Pkcs11Token {
             let id = palisade_keystore::format::random::<16>()?;
             let both = [Token(true), Label(LABEL.to_vec()), Id(id.to_vec())];
             let public = [&both[..], &[EcParams(SECP256K1.to_vec()), Verify(true)]].concat();
+            // The token never reveals the private key, not even wrapped in another key.
             let secrecy = [Private(true), Sensitive(true), Extractable(false)];
             let private =
                 [&both[..], &secrecy, &[Sign(true), Derive(false), Decrypt(false), Unwrap(false)]]
@@ -185,6 +188,7 @@ impl KeyBackend for Pkcs11Token {
     fn erase(&mut self, key: &PublicKey) -> Result<(), Problem> {
         self.with_login(|login| {
             let KeyHandles { public, private } = login.pair(key)?;
+            // The private key goes first, so an interruption leaves only the harmless half.
             [private, public]
                 .into_iter()
                 .try_for_each(|it| login.session.destroy_object(it))

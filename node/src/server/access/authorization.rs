@@ -39,6 +39,7 @@ pub(crate) fn role_of_connection(
     if let Some(role) = certificate_role(request) {
         return Ok(Some(role));
     }
+    // Only the unix socket reports a user. These two can read the node's keys anyway.
     let node_uid = nix::unistd::geteuid().as_raw();
     match request.peer.uid {
         Some(uid) if [node_uid, ROOT_UID].contains(&uid) => Ok(Some(CallerRole::Operator)),
@@ -90,6 +91,7 @@ pub(crate) fn roles_of(
     let is_key = |text: &String| text.parse::<PublicKey>().is_ok_and(|other| other == *key);
     let is_listed = |keys: &[String]| keys.iter().any(is_key);
     let api = &shared.config.api;
+    // Only the configuration makes an operator. Nothing on the chain gives access to this host.
     if listener == ListenerKind::Admin {
         let role = is_listed(&api.operators).then_some(CallerRole::Operator);
         return role.into_iter().collect();
@@ -99,6 +101,7 @@ pub(crate) fn roles_of(
     if snapshot.state.key_holder(key).is_some() && !is_session_key {
         return Vec::new();
     }
+    // A key costs nothing to make, so a signature alone proves no role.
     let has_account = snapshot.state.accounts.contains(&key.address());
     let roles = [
         (CallerRole::Client, has_account),
@@ -149,5 +152,6 @@ pub(crate) fn record_change(
     let path = path.get(..AUDITED_PATH_BYTES_MAX).unwrap_or(path);
     let subject = format!("{} {path}", request.method);
     let audit = shared.node.audit();
+    // The digest identifies the body, and keeps the size of a record fixed.
     audit.record(&actor, "admin_request", subject, sha256(body));
 }

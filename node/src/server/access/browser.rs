@@ -19,6 +19,7 @@ const PREFLIGHTED_TYPES: [&str; 2] = ["application/json", "application/octet-str
 
 /// Rejects a state-changing request from a page of another site. `host` is its `Host` header.
 pub(crate) fn check_origin(route: &Route, headers: &HeaderMap, host: &str) -> Result<(), Problem> {
+    // A `GET` changes nothing, and the browser keeps its response from the other site.
     if route.method == Method::GET {
         return Ok(());
     }

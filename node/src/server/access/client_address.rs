@@ -9,6 +9,8 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// The address for which a request is rate-limited. This is `peer`, the remote address of the
 /// connection, unless `peer` is one of the `trusted` proxies and forwards another address.
 pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> IpAddr {
+    // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`. Both forms must count as one
+    // address.
     let peer = peer.to_canonical();
     let is_trusted =
         |address: &IpAddr| trusted.iter().any(|proxy| proxy.to_canonical() == *address);
@@ -25,6 +27,7 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, trusted: &[IpAddr]) -> I
     let mut client = peer;
     for text in lines.iter().rev().flat_map(|line| line.rsplit(',')) {
         let Ok(address) = text.trim().parse::<IpAddr>() else {
+            // Skipping a malformed entry would reach those that the client has written itself.
             return peer;
         };
         client = address.to_canonical();

@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use palisade_http::uri::Authority;
 
 fn name_of(host: &str) -> Option<String> {
+    // The parser accepts `user@host` and reports only the host, so the name checked would not be
+    // the whole header.
     let authority: Authority = host.parse().ok().filter(|_| !host.contains('@'))?;
     Some(authority.host().to_owned())
 }

@@ -27,6 +27,7 @@ pub(crate) struct RequestSignature<'a> {
 
 /// The value of a header that must occur exactly once.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, Problem> {
+    // With two values, a proxy and this server could each use another one.
     let mut values = headers.get_all(name).iter();
     match (values.next(), values.next()) {
         (Some(value), None) => value
@@ -59,6 +60,8 @@ pub(crate) fn parse<'a>(
         signature: header(headers, "signature")?.to_owned(),
     };
     let parsed = ParsedSignature::parse(&signature_headers, &shared.chain.id)?;
+    // Each process knows only the nonces that it has seen, so a request for another node or an
+    // earlier run could be a replay.
     if header(headers, auth::NODE_HEADER)? != shared.node_id {
         return Err(Problem::new(ErrorCode::AuthNode, format!("this is {}", shared.node_id)));
     }

@@ -60,6 +60,7 @@ pub(crate) fn byzantine(
 
 /// `POST /v1/admin/invitation`: a new key with which a newcomer can sign passes for three weeks.
 pub(crate) fn invitation(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<InvitationKey, Problem> {
+    // An open chain asks for no passes.
     if shared.chain.genesis.params.access == Access::Open {
         return Ok(InvitationKey { schema: InvitationKeySchema, key: String::new() });
     }
@@ -122,6 +123,7 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
         return Err(Problem::new(ErrorCode::parse(TxError::NotOperator.code()), text));
     }
     let next_height = snapshot.height.next();
+    // Checked before a key is created, so a rotation that the chain would refuse leaves no files.
     let allowed = state.check_rotation_rate(validator_id, next_height);
     allowed.map_err(|error| Problem::new(ErrorCode::parse(error.code()), error))?;
     let sync = SyncReport::new(shared, &snapshot);
@@ -144,7 +146,10 @@ fn prepare_rotation(shared: &ApiState, body: &RotationRequest) -> Result<Rotatio
         }
         let after = |blocks| next_height.plus(state.params().scaled_blocks(blocks));
         let valid_until = body.valid_until.map_or(after(ROTATION_BLOCKS), Height);
+        // No transaction is valid for longer. A later height would only keep a refused key on disk.
         let valid_until = valid_until.min(after(VALID_UNTIL_BLOCKS_MAX));
+        // Each key is on disk and in the running node before its proof is returned, so the chain
+        // never expects a key with which the node cannot sign.
         let folder = &shared.key_folder;
         let (member, NewKey { key: public, proof }) = if role == KeyRole::Consensus {
             let key =

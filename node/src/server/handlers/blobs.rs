@@ -62,6 +62,7 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
     let blobs = shared.node.storage().blobs().clone();
     blobs.set_upload_quota(quota);
     let receipt = run_blocking(move || blobs.upload_chunk(sender, key, &bytes)).await;
+    // Only a chunk that a registered model lacked is free, so repeating one earns no requests.
     if receipt.map_err(upload_problem)? == ChunkReceipt::Paid
         && let Some((client, account)) = request.client.zip(request.caller.account())
     {
@@ -74,6 +75,8 @@ pub(crate) async fn put(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult
 pub(crate) async fn get(shared: Arc<ApiState>, request: ApiRequest) -> ApiResult {
     let key: Digest = request.parse_param(0, ErrorCode::BlobMissing)?;
     let offset = request.query_number("offset", 0)?;
+    // On a members' chain, only validators get weights. The check precedes the look-up, so the
+    // answer does not tell which files the node has.
     if !may_read_models(&shared.snapshot().state, &[]) {
         return Err(Problem::new(
             ErrorCode::ModelPrivate,

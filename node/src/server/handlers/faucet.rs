@@ -17,6 +17,7 @@ use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 use crate::server::response::DocumentReply;
 
+/// What one request pays.
 const AMOUNT: Amount = Amount::pal(10);
 /// Number of blocks after which the faucet's transaction expires.
 const VALID_BLOCKS: u64 = 100;

@@ -22,6 +22,8 @@ pub(crate) async fn output(shared: Arc<ApiState>, request: ApiRequest) -> ApiRes
     let id: JobId = request.parse_param(0, ErrorCode::JobUnknown)?;
     let grant = parse_grant(request.output_grant.as_deref(), &id)?;
     let output = shared.node.find_output(grant).await.map_err(output_problem)?;
+    // The memory is reserved after the grant is accepted, so strangers cannot hold it, and before
+    // the download fills it.
     if let Some(connection) = &request.connection {
         let bytes = usize::try_from(output.bytes()).unwrap_or(usize::MAX);
         connection.reserve(OUTPUTS, bytes).await?;
@@ -36,6 +38,8 @@ fn parse_grant(header: Option<&str>, job: &JobId) -> Result<OutputGrant, Problem
     let grant = hex::decode(header).ok().and_then(|bytes| decode_canonical(&bytes).ok());
     let grant: OutputGrant =
         grant.ok_or_else(|| problem(ErrorCode::AuthForm, "is not a grant in hex"))?;
+    // Only the grant is passed on, so the response could otherwise be the output of a job that the
+    // path does not name.
     if grant.job != *job {
         return Err(problem(ErrorCode::AuthRole, "is for another job"));
     }

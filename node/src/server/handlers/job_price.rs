@@ -60,6 +60,8 @@ fn spec_of(body: &PriceRequest, params: &Params) -> Result<JobSpec, Problem> {
         input: ManifestRef::new(body.input_bytes, Digest::ZERO),
         input_proof: Digest::ZERO,
         params: JobParams { out_bytes, ..JobParams::of(params) },
+        // A limit is a multiple of `FUEL_STEP`. Rounding down would price less fuel than the client
+        // needs.
         fuel_limit: body.fuel_limit.rounded_up(),
         max_price: Amount::ZERO,
         priority_fee: Amount::ZERO,

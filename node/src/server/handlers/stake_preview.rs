@@ -100,6 +100,8 @@ fn judge_quorum(
             );
             (Quorum::Lost, Some(reason))
         }
+        // Too few blocks have passed to call a validator offline, or this node is not synced and
+        // sees no current votes.
         _ => (Quorum::Undecided, None),
     }
 }

@@ -45,6 +45,8 @@ pub(crate) async fn submit(
 ) -> Result<DocumentReply<TransactionId>, Problem> {
     let signed = decode_tx(&request.body)?;
     if let TxBody::SubmitJob(submit) = &signed.message.body {
+        // The signer is not verified yet. That is enough to refuse, and the mempool verifies what
+        // passes.
         check_member(signed.message.signer.address(), &shared)?;
         if is_new_and_valid(&shared, &signed).await? {
             check_input_stored(&shared, submit.spec.input_root())?;
@@ -109,6 +111,7 @@ async fn is_pending(shared: &ApiState, signed: &Signed<Tx>) -> bool {
 }
 
 fn check_input_stored(shared: &ApiState, root: Digest) -> Result<(), Problem> {
+    // Renewing keeps other uploads from evicting the input before a block has pinned it.
     if shared.node.storage().blobs().renew_input(root) {
         return Ok(());
     }
@@ -136,10 +139,13 @@ async fn admission_reply(
     let document = |id| TransactionId { schema: TransactionIdSchema, id };
     match result {
         AdmissionResult::Admitted(id) => {
+            // Only a new transaction earns credits. One that is known pays no second fee.
             shared.rate_limits.credit_account(account);
             Ok(DocumentReply::Accepted(document(id)))
         }
         AdmissionResult::Known(id) => Ok(DocumentReply::Ok(document(id))),
+        // The nonce may have been used by this very transaction. An error would make its client
+        // believe that it has not paid.
         AdmissionResult::Refused { code, .. }
             if ErrorCode::parse(code) == ErrorCode::TxStaleNonce
                 && find_included(shared, &id).await?.is_some() =>
@@ -202,6 +208,7 @@ pub(crate) async fn show(
             let job = submitted_job(&shared.chain.id, tx.message());
             return Ok(describe(id, TransactionStatus::Pending, None, job));
         }
+        // A block may have taken it from the mempool since the first look at the index.
         included = find_included(&shared, &id).await?;
     }
     let Some(tx) = included else {
@@ -209,6 +216,7 @@ pub(crate) async fn show(
         let covers = Some(Heights { from: from.map_err(index_problem)?, through });
         return Ok(Transaction { covers, ..describe(id, TransactionStatus::Unknown, None, None) });
     };
+    // A failed transaction is in a block, but has created no job.
     let job = match tx.failure {
         Some(_) => None,
         None => included_job(&shared, id).await,

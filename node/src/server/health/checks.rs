@@ -40,7 +40,7 @@ use palisade_storage::blobs::capacity_for_models;
 use super::presence::SetPresence;
 use super::sync_state::SyncReport;
 use crate::config::NodeRole;
-use crate::history::ProposerTurns;
+use crate::history::{ProposerTurns, TURNS_KEPT};
 use crate::server::api_state::ApiState;
 use crate::server::handlers::validators::{joining, passed_over_seconds};
 
@@ -58,6 +58,10 @@ const AHEAD_MS_MIN: i64 = 10_000;
 
 /// Tolerated lead of the chain's time. No header gets further ahead while the validators' clocks are right.
 const CHAIN_TIME_AHEAD_MS_MAX: u64 = 5_000;
+/// Number of consecutive missed turns to propose at which the check `turns` fails.
+const MISSES_IN_A_ROW: u32 = 3;
+/// Age of blocks at their commit from which that check names the clock as a possible cause.
+const REPORTED_BLOCK_AGE_MS_MIN: i64 = 1_000;
 
 /// Properties of this host, determined when the node starts.
 #[derive(Clone, Debug)]
@@ -624,15 +628,16 @@ fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, S
 /// cannot tell a clock that is a few seconds ahead from slow rounds. `wait_seconds` is for how much longer the
 /// validator is passed over.
 fn check_turns(turns: ProposerTurns, offset_ms: i64, wait_seconds: u64) -> (bool, String) {
-    let newest = turns.missed_of_last(3);
-    let missed = turns.missed_of_last(20);
-    let ok = newest < 3 && (newest == 0 || missed < 10);
+    let newest = turns.missed_of_last(MISSES_IN_A_ROW);
+    let missed = turns.missed_of_last(TURNS_KEPT);
+    // Old misses alone do not fail the check, so it passes soon after their cause is gone.
+    let ok = newest < MISSES_IN_A_ROW && (newest == 0 || missed < TURNS_KEPT / 2);
     let mut detail = format!("missed {missed} of its last {} turns while it voted", turns.count);
     if wait_seconds > 0 {
         detail += &format!("; proposes again in {} min", wait_seconds.div_ceil(60));
     }
     // A block is always a little old when it is committed, which says nothing against the clock.
-    if !ok && offset_ms <= -1_000 {
+    if !ok && offset_ms <= -REPORTED_BLOCK_AGE_MS_MIN {
         let seconds = offset_ms.unsigned_abs() / 1_000;
         detail += &format!("; by this clock, blocks are {seconds} s old when they are committed");
     }

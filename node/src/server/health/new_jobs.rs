@@ -39,7 +39,7 @@ impl ApiState {
         let mut was_short = false;
         loop {
             let too_little = self.free_disk().filter(|free| free.0 < reserve.0);
-            if let Some(free) = too_little.filter(|_| !was_short) {
+            if !was_short && let Some(free) = too_little {
                 tracing::warn!(free_bytes = free.0, %reserve, "disk_short");
             }
             was_short = too_little.is_some();

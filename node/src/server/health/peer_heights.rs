@@ -16,6 +16,7 @@ use palisade_protocol::validators::ValidatorSet;
 /// one of these peers is honest. If all peers together have less power, returns the highest tip
 /// that more than half of the peers claim or exceed, which peers without stake can falsify.
 pub(crate) fn credible_tip(peers: &[PeerInfo], set: &ValidatorSet) -> Height {
+    // A validator can have several peers, such as its sentries. Its power counts once.
     let mut claims = BTreeMap::<ValidatorId, Height>::new();
     for peer in peers {
         if let Some(validator) = peer.validator {
@@ -41,6 +42,7 @@ pub(crate) fn can_know_tip(
     own: Option<ValidatorId>,
 ) -> bool {
     let power = reachable_power(peers, set, own);
+    // Multiplying in 128 bits avoids both an overflow and the rounding of a division.
     u128::from(power) * 3 > u128::from(set.total_power()) || has_sentry(peers)
 }
 

@@ -183,7 +183,9 @@ impl SyncReport {
                 format!("its peers refuse this node, because {refusal}"),
             );
         }
-        if let (SyncState::Behind, Some(oldest)) = (&self.state, self.pruned_below) {
+        if matches!(self.state, SyncState::Behind)
+            && let Some(oldest) = self.pruned_below
+        {
             let height = self.height;
             let detail =
                 format!("this node is at height {height}, and its peers begin at {oldest}");

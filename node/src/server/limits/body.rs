@@ -22,6 +22,7 @@ const KIB: usize = 1 << 10;
 /// Returns the declared length of the body in bytes, after checking the route's size limit and the
 /// content type.
 pub(crate) fn content_length(route: &Route, headers: &HeaderMap) -> Result<usize, Problem> {
+    // Memory is reserved before the body is read, so its length must be known.
     if headers.contains_key(TRANSFER_ENCODING) {
         let text = "Transfer-Encoding is not supported; send a Content-Length";
         return Err(Problem::new(ErrorCode::ApiLengthRequired, text));
@@ -59,6 +60,8 @@ pub(crate) async fn read(
     let start = palisade_clock::now();
     let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {
+        // A client that trickles its body loses its reserved memory early, and not only at the
+        // timeout.
         let extension = Duration::from_secs(u64::try_from(bytes.len() / KIB).unwrap_or(0));
         let deadline = start + BODY_TIMEOUT.min(GRACE_PERIOD + extension);
         let chunk = match timeout_at(Instant::from_std(deadline), body.next_piece()).await {

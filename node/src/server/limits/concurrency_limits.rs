@@ -16,6 +16,14 @@ use crate::server::routes::{ListenerKind, Route};
 /// A request that has waited this long for a permit is rejected.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
+// Handlers of each class that run at once. One of the first two classes can hold several copies of
+// a block.
+const READ_HANDLERS_MAX: usize = 8;
+const HEAVY_HANDLERS_MAX: usize = 4;
+const TX_HANDLERS_MAX: usize = 64;
+const BLOB_HANDLERS_MAX: usize = 16;
+const TILE_HANDLERS_MAX: usize = 2;
+
 /// A semaphore for each cost class, so that downloads do not delay transactions.
 #[derive(Debug)]
 pub(crate) struct ConcurrencyLimits {
@@ -28,13 +36,12 @@ pub(crate) struct ConcurrencyLimits {
 
 impl Default for ConcurrencyLimits {
     fn default() -> Self {
-        // A handler of the first two classes can hold several copies of a block.
         Self {
-            read: Semaphore::new(8),
-            heavy: Semaphore::new(4),
-            tx: Semaphore::new(64),
-            blob: Semaphore::new(16),
-            tile: Semaphore::new(2),
+            read: Semaphore::new(READ_HANDLERS_MAX),
+            heavy: Semaphore::new(HEAVY_HANDLERS_MAX),
+            tx: Semaphore::new(TX_HANDLERS_MAX),
+            blob: Semaphore::new(BLOB_HANDLERS_MAX),
+            tile: Semaphore::new(TILE_HANDLERS_MAX),
         }
     }
 }
@@ -49,6 +56,8 @@ impl ConcurrencyLimits {
             // Operators do not wait behind public requests, nor reads from memory behind disk reads.
             _ if route.listener != ListenerKind::Public => return Ok(None),
             CostClass::Read if route.is_sync => return Ok(None),
+            // Jobs and streams would hold a permit while they wait, and a probe must be answered
+            // under load.
             CostClass::Job | CostClass::Sse | CostClass::Health => return Ok(None),
             CostClass::Read => &self.read,
             CostClass::Heavy => &self.heavy,

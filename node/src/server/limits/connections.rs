@@ -38,6 +38,7 @@ pub(crate) fn for_tcp(connections_max: usize, config: &Config, genesis: &Genesis
 
 /// The connections of the admin socket, which only the node's own user can reach.
 pub(crate) fn for_admin_socket() -> Connections {
+    // `dispatch` has its own time limits for handlers, and allows a change more time than a read.
     let handler_timeout = std::time::Duration::MAX;
     Connections::new(Limits { connections_max: PUBLIC_MAX, handler_timeout, ..Limits::default() })
 }

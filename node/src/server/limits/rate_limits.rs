@@ -54,6 +54,51 @@ pub(crate) enum CostClass {
     Health,
 }
 
+impl CostClass {
+    /// The limit of one IP address. `docs/reference/api.md` states it to clients.
+    const fn rate_per_address(self) -> RequestRate {
+        match self {
+            Self::Read => RequestRate { per_second: 20, burst: 60 },
+            Self::Heavy => RequestRate { per_second: 5, burst: 10 },
+            Self::Tx => RequestRate { per_second: 10, burst: 20 },
+            Self::Blob => RequestRate { per_second: 8, burst: 32 },
+            Self::Tile => RequestRate { per_second: 128, burst: 256 },
+            Self::Job => RequestRate { per_second: 8, burst: 32 },
+            Self::Sse => RequestRate { per_second: 1, burst: 4 },
+            Self::Health => RequestRate { per_second: 10, burst: 30 },
+        }
+    }
+
+    /// The limit of one account, from all its addresses together.
+    const fn rate_per_account(self) -> RequestRate {
+        match self {
+            Self::Read => RequestRate { per_second: 40, burst: 120 },
+            Self::Heavy => RequestRate { per_second: 10, burst: 20 },
+            Self::Tx => RequestRate { per_second: 5, burst: 20 },
+            Self::Blob => RequestRate { per_second: 16, burst: 64 },
+            Self::Tile => RequestRate { per_second: 256, burst: 512 },
+            Self::Job => RequestRate { per_second: 16, burst: 64 },
+            Self::Sse => RequestRate { per_second: 2, burst: 8 },
+            Self::Health => RequestRate { per_second: 10, burst: 30 },
+        }
+    }
+}
+
+/// A token bucket: the requests that it regains each second, and those that it holds when full.
+#[derive(Clone, Copy)]
+struct RequestRate {
+    per_second: u32,
+    burst: u32,
+}
+
+impl RequestRate {
+    fn quota(self, factor: u32) -> Quota {
+        let scaled =
+            |number: u32| NonZeroU32::new(number.saturating_mul(factor)).unwrap_or(NonZeroU32::MIN);
+        Quota::per_second(scaled(self.per_second)).allow_burst(scaled(self.burst))
+    }
+}
+
 type Limiter<K, C> =
     RateLimiter<K, DefaultKeyedStateStore<K>, C, NoOpMiddleware<<C as Clock>::Instant>>;
 
@@ -78,16 +123,6 @@ pub(crate) struct RateLimits<C: Clock = DefaultClock> {
     accounts: ClassLimiters<Address, C>,
 }
 
-fn quota(per_second: u32, burst: u32, factor: u32) -> Quota {
-    let scaled =
-        |number: u32| NonZeroU32::new(number.saturating_mul(factor)).unwrap_or(NonZeroU32::MIN);
-    Quota::per_second(scaled(per_second)).allow_burst(scaled(burst))
-}
-
-fn new_limiter<K: Clone + Eq + Hash, C: Clock + Clone>(quota: Quota, clock: &C) -> Limiter<K, C> {
-    RateLimiter::new(quota, DefaultKeyedStateStore::default(), clock.clone())
-}
-
 /// Takes one token. The error is the number of seconds until the next one.
 fn take<K: Clone + Eq + Hash, C: Clock>(limiter: &Limiter<K, C>, key: &K) -> Result<(), u64> {
     limiter.check_key(key).map_err(|not_until| {
@@ -98,6 +133,26 @@ fn take<K: Clone + Eq + Hash, C: Clock>(limiter: &Limiter<K, C>, key: &K) -> Res
 }
 
 impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
+    fn new(clock: &C, quota_of: impl Fn(CostClass) -> Quota) -> Self
+    where
+        C: Clone,
+    {
+        let limiter = |class| -> Limiter<K, C> {
+            RateLimiter::new(quota_of(class), DefaultKeyedStateStore::default(), clock.clone())
+        };
+        Self {
+            read: limiter(CostClass::Read),
+            heavy: limiter(CostClass::Heavy),
+            tx: limiter(CostClass::Tx),
+            blob: limiter(CostClass::Blob),
+            tile: limiter(CostClass::Tile),
+            job: limiter(CostClass::Job),
+            sse: limiter(CostClass::Sse),
+            health: limiter(CostClass::Health),
+            credits: Mutex::default(),
+        }
+    }
+
     const fn limiter(&self, class: CostClass) -> &Limiter<K, C> {
         match class {
             CostClass::Read => &self.read,
@@ -125,6 +180,8 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
 
     fn credit(&self, key: K, requests: u32) {
         let mut credits = self.credits();
+        // Halving drops the keys with the fewest credits first, and so keeps those that have paid
+        // most.
         while credits.len() > CREDITED_KEYS_MAX {
             credits.retain(|_, left| {
                 *left /= 2;
@@ -172,39 +229,19 @@ impl RateLimits {
 impl<C: Clock + Clone> RateLimits<C> {
     fn with_clock(clock: &C, is_local: bool, tx_factor: u32) -> Self {
         let factor = if is_local { LOCAL_FACTOR } else { 1 };
-        let tx_factor = factor.saturating_mul(tx_factor);
-        let by_ip = |per_second, burst| new_limiter(quota(per_second, burst, factor), clock);
-        let by_account = |per_second, burst| new_limiter(quota(per_second, burst, factor), clock);
-        // The arguments are the requests per second and the burst size. Two closures are needed
-        // because the key types differ.
+        let quota = |class, rate: RequestRate| match class {
+            CostClass::Tx => rate.quota(factor.saturating_mul(tx_factor)),
+            _ => rate.quota(factor),
+        };
         Self {
-            ips: ClassLimiters {
-                read: by_ip(20, 60),
-                heavy: by_ip(5, 10),
-                tx: new_limiter(quota(10, 20, tx_factor), clock),
-                blob: by_ip(8, 32),
-                tile: by_ip(128, 256),
-                job: by_ip(8, 32),
-                sse: by_ip(1, 4),
-                health: by_ip(10, 30),
-                credits: Mutex::default(),
-            },
-            accounts: ClassLimiters {
-                read: by_account(40, 120),
-                heavy: by_account(10, 20),
-                tx: new_limiter(quota(5, 20, tx_factor), clock),
-                blob: by_account(16, 64),
-                tile: by_account(256, 512),
-                job: by_account(16, 64),
-                sse: by_account(2, 8),
-                health: by_account(10, 30),
-                credits: Mutex::default(),
-            },
+            ips: ClassLimiters::new(clock, |class| quota(class, class.rate_per_address())),
+            accounts: ClassLimiters::new(clock, |class| quota(class, class.rate_per_account())),
         }
     }
 
     /// Takes a token of an IP address. The error is the number of seconds until the next token.
     pub(crate) fn take(&self, class: CostClass, client: IpAddr) -> Result<(), u64> {
+        // An IPv6 client has a whole /64, so a limit for each address would be none.
         self.ips.take(class, &network_of(client))
     }
 
