@@ -226,7 +226,9 @@ impl BanTable {
         if self.bans.len() < BANS_MAX || self.bans.contains_key(peer) {
             return;
         }
-        let oldest = self.bans.values().min_by_key(|ban| ban.since_ms).map(|ban| ban.peer);
+        // The operator's bans go last. Otherwise a banned peer could free itself with enough throwaway identities.
+        let oldest = self.bans.values().min_by_key(|ban| (ban.reason == OPERATOR, ban.since_ms));
+        let oldest = oldest.map(|ban| ban.peer);
         if let Some(oldest) = oldest {
             self.bans.remove(&oldest);
         }
@@ -324,10 +326,13 @@ mod tests {
         let mut table = BanTable::default();
         let first = PeerId::random();
         table.refuse(first, "overflow", 1);
+        let banned_by_operator = PeerId::random();
+        table.ban(banned_by_operator, OPERATOR, 0);
         for since in 0..BANS_MAX as u64 {
             table.refuse(PeerId::random(), "overflow", 2 + since);
         }
         assert_eq!(table.all().len(), BANS_MAX);
         assert!(!table.is_banned(&first, 2));
+        assert!(table.is_banned(&banned_by_operator, 2));
     }
 }
