@@ -238,15 +238,24 @@ pub fn check_name(name: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Returns the path for a new key in the directory `keys`. Fails if that file already exists.
-fn new_key_path(keys: &Path, role: KeyRole, name: &str) -> Result<PathBuf, Problem> {
+/// Writes a key file into the directory `keys`, and returns its path. Fails if that file already exists.
+fn write_new_key(
+    keys: &Path,
+    name: &str,
+    role: KeyRole,
+    store: &Keystore,
+) -> Result<PathBuf, Problem> {
     check_name(name)?;
     private_dir(keys)?;
+    // Without the lock, two commands could both find the name free, and the second would destroy the first's key.
+    let directory = File::open(keys).map_err(|error| io_problem("open", keys, &error))?;
+    directory.lock().map_err(|error| io_problem("lock", keys, &error))?;
     let path = keys.join(format!("{role}-{name}.json"));
-    match path.exists() {
-        true => Err(Problem::new(ErrorCode::KeyExists, format!("{} exists", path.display()))),
-        false => Ok(path),
+    if path.exists() {
+        return Err(Problem::new(ErrorCode::KeyExists, format!("{} exists", path.display())));
     }
+    write_private(&path, store.to_text().as_bytes())?;
+    Ok(path)
 }
 
 /// Encrypts and writes a new key.
@@ -257,16 +266,13 @@ pub fn create(
     password: &[u8],
     label: KeyLabel,
 ) -> Result<PathBuf, Problem> {
-    let path = new_key_path(keys, label.role, name)?;
-    let store = Keystore::encrypt(key, password, label)?;
-    write_private(&path, store.to_text().as_bytes())?;
-    Ok(path)
+    let role = label.role;
+    write_new_key(keys, name, role, &Keystore::encrypt(key, password, label)?)
 }
 
 /// Writes a key that is encrypted already.
 pub fn add(keys: &Path, name: &str, role: KeyRole, store: &Keystore) -> Result<(), Problem> {
-    let path = new_key_path(keys, role, name)?;
-    write_private(&path, store.to_text().as_bytes())
+    write_new_key(keys, name, role, store).map(drop)
 }
 
 /// Reads a key file without decrypting it. The file may come from another tool and have no label.
@@ -417,6 +423,25 @@ mod tests {
         load(&link).unwrap();
         std::os::unix::fs::chown(home.path(), Some(12_345), None).unwrap();
         assert_eq!(load(&link).unwrap_err().code, ErrorCode::FileUnreadable);
+    }
+
+    #[test]
+    fn only_one_of_several_writers_gets_a_name() {
+        const WRITERS: usize = 8;
+        let home = tempfile::tempdir().unwrap();
+        let key = SecretKey::from_bytes(&[3; 32]).unwrap();
+        let store = Keystore::encrypt(&key, b"", label(&key)).unwrap();
+        let start = std::sync::Barrier::new(WRITERS);
+        let write = || {
+            start.wait();
+            add(home.path(), "a", KeyRole::Wallet, &store)
+        };
+        let refusals: Vec<ErrorCode> = std::thread::scope(|scope| {
+            let writers = [(); WRITERS].map(|()| scope.spawn(write));
+            let results = writers.into_iter().map(|writer| writer.join().unwrap());
+            results.filter_map(Result::err).map(|problem| problem.code).collect()
+        });
+        assert_eq!(refusals, [ErrorCode::KeyExists; WRITERS - 1]);
     }
 
     #[test]
