@@ -61,7 +61,7 @@ x-validator: &validator
   depends_on:
     setup: { condition: service_completed_successfully }
   healthcheck:
-    test: [CMD, /usr/local/bin/palisade, health, --ready]
+    test: [CMD, /usr/local/bin/palisade, status, --probe, ready]
     interval: 3s
     timeout: 5s
     retries: 40
@@ -77,8 +77,8 @@ services:
     network_mode: none
     command:
       - testnet
-      - init
-      - --dir=/net
+      - up
+      - --files-only=/net
       - --if-missing
       - --names=alice,bob,carol,dave
       - --addr=10.77.1.11,10.77.1.12,10.77.1.13,10.77.1.14
@@ -137,16 +137,14 @@ services:
     volumes: ["dave:/home/palisade"]
 
   # Pays for one job and follows it to its end. More of them:
-  #   docker compose run --rm client job submit --watch --model … --input …
+  #   docker compose run --rm client run MODEL INPUT
   client:
     <<: *sealed
     entrypoint: [/usr/local/bin/palisade, --home=/net/clients/client, --api=http://10.77.3.11:8645]
     command:
-      - job
-      - submit
-      - --watch
-      - --model=/examples/digits/digits.onnx
-      - --input=/examples/digits/samples/digit-00.npy
+      - run
+      - /examples/digits/digits.onnx
+      - /examples/digits/samples/digit-00.npy
     healthcheck: { disable: true }
     restart: "no"
     environment: *recording
@@ -238,7 +236,7 @@ services:
     command:
       - |
         broker=$${PALISADE__WORKERS__BROKER:?run Compose with --env-file deploy/docker/workers.env}
-        [ -e pool/workers/compose.pem ] || palisade pool add compose --dir pool --broker "$$broker"
+        [ -e pool/workers/compose.pem ] || palisade node pool --add compose --dir pool --broker "$$broker"
         cp -p pool/broker/* /pool/broker
         cp -p pool/workers/compose.pem /pool/worker
     restart: "no"
@@ -269,6 +267,7 @@ services:
     <<: *sealed
     profiles: [workers]
     command:
+      - node
       - worker
       - --credentials=/pool/worker/compose.pem
       - --cache=/home/palisade/cache

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::global_options::Global;
+use crate::shared_options::SharedOption;
 
 /// Sends a `POST` request with a JSON body. A request over TLS is signed by `signer`, or by the
 /// user's wallet if `signer` is `None`.
@@ -50,13 +51,13 @@ pub(crate) fn false_response(detail: impl std::fmt::Display) -> Problem {
 /// A client for the admin listener that `--admin-api` names; `None` without that option.
 fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
     let global = &context.global;
-    global.check_help_lists("admin-api");
+    global.check_help_lists(SharedOption::AdminApi);
     if global.admin_api.is_none() {
         return Ok(None);
     }
     if global.cert.is_none() {
         let problem = Problem::new(ErrorCode::Usage, "--admin-api needs --cert");
-        let hint = "Create a certificate on the node's host: palisade certs client operator";
+        let hint = "Create a certificate on the node's host: palisade node certs --client operator";
         return Err(problem.hint(hint).into());
     }
     let global = Global { api: global.admin_api.clone(), ..global.clone() };
@@ -71,7 +72,7 @@ fn with_remote_hint(problem: Problem) -> Problem {
         // The node closes connections with a certificate that it does not accept.
         ErrorCode::ApiUnreachable => {
             "Check the node's api.admin_listen and its firewall. --cert must be issued by the node's own CA and \
-             expires after 90 days. Create a new one with palisade certs client operator"
+             expires after 90 days. Create a new one with palisade node certs --client operator"
         }
         ErrorCode::AuthRole => {
             "Changes need an operator's certificate, and the node's api.operators must list the signing key: \

@@ -4,12 +4,10 @@
 use std::ffi::OsString;
 
 use clap::{Parser, Subcommand};
-use serde::Serialize;
 
 use crate::client::checkpoint::WithCheckpoint;
 use crate::cmd;
 use crate::global_options::Global;
-use crate::output::{Format, Output};
 
 /// The parser. Its help texts are shown through [`crate::help`].
 #[derive(Parser, Debug)]
@@ -26,8 +24,9 @@ pub(crate) enum Command {
     /// Get a model's verified answer from the network.
     ///
     /// Imports and registers the model if necessary, pays for a job, verifies the answer, and records it
-    /// with its proof in the database. On an open chain, the model becomes public.
-    Run(Box<cmd::job::run::RunArgs>),
+    /// with its proof in the database. Only the nodes that handle the job see requests and answers. On an open
+    /// chain, the model becomes public. After Ctrl-C the job continues, and `palisade job watch` resumes waiting.
+    Run(Box<cmd::run::RunArgs>),
     /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),
     /// Create, import and export keys.
@@ -35,11 +34,11 @@ pub(crate) enum Command {
     Keys(cmd::keys::KeysCommand),
     /// Propose changes to the chain, vote on them, or pause jobs.
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
-    /// Admit, fund and expel members, and manage their wallets.
+    /// Invite, admit, fund and expel members, and manage their wallets.
     Member(WithCheckpoint<cmd::member::MemberCommand>),
-    /// Pay validators to run a model, and follow your jobs.
+    /// Show, follow and cancel jobs, and save their proofs.
     Job(WithCheckpoint<cmd::job::JobCommand>),
-    /// Import models, try them on this machine, and publish them.
+    /// Import, list, publish and remove models.
     Model(WithCheckpoint<cmd::model::ModelCommand>),
     /// Serve verified answers to OpenAI clients and others.
     ///
@@ -47,21 +46,15 @@ pub(crate) enum Command {
     /// Protocol. Every answer is a paid job, and is verified before it is returned. Without a home, this
     /// uses the testnet in the working directory and its development account.
     Gateway(Box<cmd::gateway::GatewayArgs>),
-    /// Show balances, transactions and earnings, or send PAL.
+    /// Show balances, send PAL, and sign transactions offline.
     Account(WithCheckpoint<cmd::account::AccountCommand>),
-    /// Request funds from the faucet of a local chain.
-    Faucet(cmd::account::FaucetArgs),
-    /// Sign a transaction offline, send it, or check its status.
-    Tx(WithCheckpoint<cmd::tx::TxCommand>),
-    /// Inspect or report evidence of double signing.
-    Evidence(WithCheckpoint<cmd::evidence::EvidenceCommand>),
     /// Find, show, save, export and erase recorded decisions.
     #[command(subcommand)]
     Decisions(cmd::decisions::DecisionsCommand),
     /// Inspect, migrate and back up the database of decisions.
     #[command(subcommand)]
     Database(cmd::database::DatabaseCommand),
-    /// Download the proof of a job, and prepare it for its recipient.
+    /// Prepare a proof for its recipient.
     #[command(subcommand)]
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
@@ -72,12 +65,7 @@ pub(crate) enum Command {
     /// models, and cases that got differing decisions. The records of the period come from any node: that of
     /// --api, else of your home, else of --checkpoint. They are verified against the checkpoint.
     Audit(Box<cmd::audit::AuditArgs>),
-    /// Write the static web site at which recipients check proofs.
-    ///
-    /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has
-    /// no data of clients. It also keeps proofs verifiable when no node is left: see `verify --history`.
-    Site(cmd::site::SiteArgs),
-    /// Inspect blocks, validators, parameters, slashes and checkpoints.
+    /// Inspect the chain, publish its history, or create a genesis.
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
     #[command(flatten)]
@@ -96,28 +84,6 @@ pub(crate) enum Command {
 pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
     let wants_json = crate::usage::raw_value(args, "--output") == Some("json");
     error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
-}
-
-#[derive(Serialize)]
-struct Version {
-    schema: &'static str,
-    version: &'static str,
-    features: Vec<&'static str>,
-}
-
-/// Prints the version and the enabled cargo features as JSON.
-pub(crate) fn print_version() {
-    let version = env!("CARGO_PKG_VERSION");
-    let features = [
-        cfg!(not(node)).then_some("client-only"),
-        cfg!(all(node, feature = "byzantine")).then_some("byzantine"),
-        cfg!(feature = "test-hooks").then_some("test-hooks"),
-        cfg!(feature = "rehearsal").then_some("rehearsal"),
-    ];
-    let features = features.into_iter().flatten().collect();
-    let document = Version { schema: "palisade.version/1", version, features };
-    let output = Output { format: Format::Json, quiet: false };
-    output.document(&document, || version.to_owned());
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Estimates a job by running its requests [on this machine](crate::local).
 //!
-//! `palisade job submit` and `palisade model run` call it. The main result is the job's [`Fuel`]:
-//! a deterministic measure of computational cost, comparable to gas.
+//! `palisade run` calls it before it pays for tensors, and with `--local`. The main result is the job's
+//! [`Fuel`]: a deterministic measure of computational cost, comparable to gas.
 
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_protocol::job::{JobSecret, Outcome};

@@ -1,11 +1,12 @@
 //! Command-line options that every `palisade` command accepts. Commands read them from
-//! `Context::global`, and [`crate::help`] says which command uses which.
+//! `Context::global`, and [`crate::shared_options`] says which command uses which.
 
 use std::path::PathBuf;
 
 use clap::Args;
 
 use crate::output::Format;
+use crate::shared_options::{self, SharedOption};
 
 /// Options of every command.
 #[derive(Args, Clone, Debug)]
@@ -66,22 +67,22 @@ pub(crate) struct Global {
     /// Do not show progress.
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// The running command, such as `job submit`.
+    /// The words of the running command, such as `job` and `show`.
     #[arg(skip)]
-    pub(crate) command: Option<String>,
+    pub(crate) command: Vec<String>,
 }
 
 impl Global {
     /// Called by code that depends on an option, so that tests find a command whose help lacks it.
     /// Only they set the variable: a gap in the help must not stop a user's command.
-    pub(crate) fn check_help_lists(&self, option: &str) {
-        if let Some(command) = &self.command
-            && std::env::var_os("PALISADE_TEST_HELP").is_some()
-        {
-            let is_option = |name: &&str| name.trim_start_matches('!') == option;
+    pub(crate) fn check_help_lists(&self, option: SharedOption) {
+        if std::env::var_os("PALISADE_TEST_HELP").is_some() {
+            let command: Vec<&str> = self.command.iter().map(String::as_str).collect();
             debug_assert!(
-                crate::help::shared_options(command).iter().any(is_option),
-                "palisade {command} uses --{option}: add it to USES in help.rs"
+                shared_options::is_expected(&command, option),
+                "palisade {} uses --{}: add it to USES in shared_options.rs",
+                command.join(" "),
+                option.name()
             );
         }
     }

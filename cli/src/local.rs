@@ -1,4 +1,4 @@
-//! Runs a model on this machine: for an import, `model run`, a trial before a job, `verify --rerun` or an audit.
+//! Runs a model on this machine: for an import, `run --local`, a trial before a job, `verify --rerun` or an audit.
 //!
 //! Its graph, tokenizer and chat template are somebody else's programs, so they run in the sandbox that
 //! validators use. Only a host that cannot have a sandbox runs them in this process, and says so. A sandbox
@@ -61,7 +61,7 @@ pub(crate) fn check_host(model: &ModelHandle) -> Result<()> {
     palisade_runner::check_memory(model.manifest.file.size).map_err(|error| {
         Problem::new(ErrorCode::CheckMemory, error).hint(
             "Use a host with more memory, or a smaller model. To submit a job without a run on this \
-             machine: palisade job submit --no-estimate.",
+             machine: palisade run --no-trial.",
         )
     })?;
     palisade_runner::check_cpu_features()
@@ -192,8 +192,8 @@ fn declined(reason: DeclineReason, remark: &str) -> Problem {
     let text = format!("this host could not finish the run ({name}): {remark}");
     match reason {
         DeclineReason::UnsupportedCpu => Problem::new(ErrorCode::CheckModels, text).hint(
-            "Use ARM64, or x86-64 with AVX2 and FMA (palisade doctor). To submit a job without a run on this \
-             machine: palisade job submit --no-estimate.",
+            "Use ARM64, or x86-64 with AVX2 and FMA (palisade node check). To submit a job without a run on this \
+             machine: palisade run --no-trial.",
         ),
         _ => Problem::new(ErrorCode::ModelRefused, text),
     }

@@ -22,11 +22,18 @@ mod global_options;
 mod help;
 mod lifetime;
 mod local;
+#[cfg(all(test, node))]
+mod mentions;
 #[cfg(node)]
 mod modes;
 mod output;
 #[cfg(all(test, node))]
 mod reference;
+mod release;
+mod shared_options;
+mod suggestions;
+#[cfg(node)]
+mod temp_dir;
 mod usage;
 
 use std::ffi::OsString;
@@ -48,7 +55,7 @@ fn main() -> ExitCode {
     let cli = match usage::parse(&args) {
         Ok(cli) => cli,
         Err(error) if cli::asks_for_json_version(&error, &args) => {
-            cli::print_version();
+            release::print_version();
             return ExitCode::SUCCESS;
         }
         Err(error) => return usage::report(&error, &args),

@@ -11,6 +11,7 @@ use palisade_node::config::{Config, WorkersSection};
 use serde_json::Value;
 
 use crate::help;
+use crate::shared_options::OUTPUT;
 
 /// What follows this line in a page is written by hand, and is kept.
 const END: &str = "\n<!-- End of the generated part. -->\n";
@@ -59,8 +60,8 @@ fn command_section(command: &Command, parent: &str) -> String {
         .get_arguments()
         .partition(|arg| arg.get_help_heading() == Some(help::SHARED_HEADING));
     text += &argument_table(own.into_iter());
-    let names =
-        shared.into_iter().filter_map(Arg::get_long).filter(|it| !help::OUTPUT.contains(it));
+    let shared = shared.into_iter().filter(|arg| !help::is_among(arg, OUTPUT));
+    let names = shared.filter_map(Arg::get_long);
     let names: Vec<String> = names.map(|name| format!("`--{name}`")).collect();
     if !names.is_empty() {
         text += &format!("\n[Shared options](#shared-options): {}.\n", names.join(", "));
@@ -105,9 +106,9 @@ fn configuration() {
         "# Configuration\n\nA node reads `node.toml` in its home directory; unknown keys are errors. \
          The environment variable `PALISADE__SECTION__KEY` overrides the file, as in \
          `PALISADE__API__LISTEN=127.0.0.1:9000`, and command line options override both. The \
-         parameters of the chain are not settings: they are in the genesis file.\n\n`palisade config \
-         default` prints a file with the defaults, `palisade config check` checks yours, and \
-         `palisade config show --origins` prints the values in effect.\n",
+         parameters of the chain are not settings: they are in the genesis file.\n\n`palisade node print \
+         default-config` prints a file with the defaults, `palisade node check --config-only` checks yours, and \
+         `palisade node print config --origins` prints the values in effect.\n",
     );
     let structs = documented_fields(include_str!("../../node/src/config/mod.rs"));
     let workers = Some(WorkersSection::new("broker".parse().unwrap()));

@@ -3,21 +3,21 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory as _, FromArgMatches as _};
 use palisade_api::{ErrorCode, Problem};
 
 use crate::cli::Cli;
-use crate::cmd::job::references;
-use crate::help;
+use crate::cmd::run::references;
 use crate::output::{Format, Output, set_color};
+use crate::{help, suggestions};
 
 /// Parses the command line. In `palisade verify *` or `palisade audit *`, the sender of an archive chooses
 /// the arguments: a file called `--checkpoint=…` must not give trust, and an error must not repeat a name
 /// that spells a verdict.
 pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     let checks_foreign_files =
-        || matches!(command_of(args).as_str(), "palisade verify" | "palisade audit");
+        || matches!(&command_of(args)[..], [command] if command == "verify" || command == "audit");
     let is_planted = |arg: &OsString| {
         arg.as_encoded_bytes().starts_with(b"-") && std::fs::symlink_metadata(arg).is_ok()
     };
@@ -30,25 +30,46 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
         let is_word = |arg: &OsString| arg.as_encoded_bytes().iter().all(u8::is_ascii_graphic);
         let may_quote =
             !error.use_stderr() || args.iter().skip(1).all(is_word) || !checks_foreign_files();
-        if may_quote { error } else { clap::Error::new(error.kind()) }
+        if may_quote { with_suggestions(error, args) } else { clap::Error::new(error.kind()) }
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-    cli.global.command = Some(path.clone().map(|(name, _)| name).collect::<Vec<_>>().join(" "));
+    cli.global.command = path.clone().map(|(name, _)| name.to_owned()).collect();
     if let Some((_, command)) = path.last() {
         references::check_quoted(command)?;
     }
     Ok(cli)
 }
 
+/// Replaces what clap suggests for an unknown command; see [`crate::suggestions`].
+fn with_suggestions(mut error: clap::Error, args: &[OsString]) -> clap::Error {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand) else {
+        return error;
+    };
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return error;
+    }
+    let parent = command_of(args);
+    let parent: Vec<&str> = parent.iter().map(String::as_str).collect();
+    let commands = suggestions::commands_for(&Cli::command(), &parent, word);
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.remove(ContextKind::Suggested);
+    if !commands.is_empty() {
+        let commands: Vec<String> = commands.iter().map(|it| format!("`palisade {it}`")).collect();
+        let tip = format!("did you mean {}?", commands.join(" or "));
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
 /// Prints help and version on stdout. Prints an error on stderr, and ends it like that of any command.
 pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
     set_color(raw_value(args, "--color").and_then(|it| it.parse().ok()).unwrap_or_default());
     let output = Output { format: Format::Human, quiet: false };
-    let command = command_of(args);
+    let command = [vec!["palisade".to_owned()], command_of(args)].concat();
     // clap returns a help text as an error.
     let help = |flag: Option<&str>| {
-        help::command().try_get_matches_from(command.split(' ').chain(flag)).err()
+        help::command().try_get_matches_from(command.iter().map(String::as_str).chain(flag)).err()
     };
     let printed = match error.kind() {
         _ if args.len() <= 1 => help::overview().print_help(),
@@ -66,7 +87,7 @@ pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
                 output.notice(message.trim_end());
             }
             let problem = Problem::new(ErrorCode::Usage, one_line(&message))
-                .hint(format!("{command} --help"));
+                .hint(format!("{} --help", command.join(" ")));
             return ExitCode::from(output.problem_code(&problem).code());
         }
     };
@@ -96,12 +117,12 @@ fn one_line(text: &str) -> String {
     words.join(" ")
 }
 
-/// The command that the arguments name, such as `palisade job submit`.
-fn command_of(args: &[OsString]) -> String {
+/// The words of the command that the arguments name, such as `job` and `show`.
+fn command_of(args: &[OsString]) -> Vec<String> {
     let mut root = Cli::command().disable_help_subcommand(true);
     root.build();
     let mut command = &root;
-    let mut names = vec![root.get_name().to_owned()];
+    let mut names = Vec::new();
     let mut words = args.iter().skip(1).filter_map(|arg| arg.to_str());
     while let Some(word) = words.next() {
         if word == "--" {
@@ -124,7 +145,7 @@ fn command_of(args: &[OsString]) -> String {
         names.push(found.get_name().to_owned());
         command = found;
     }
-    names.join(" ")
+    names
 }
 
 /// Whether an option takes the next argument as its value.
@@ -156,23 +177,23 @@ mod tests {
     #[test]
     fn hint_names_the_used_command() {
         for (line, expected) in [
-            ("palisade", "palisade"),
-            ("palisade fly", "palisade"),
-            ("/usr/bin/palisade job", "palisade job"),
-            ("palisade job submit --modle x", "palisade job submit"),
-            ("palisade job fly submit", "palisade job"),
-            ("palisade --output json job list", "palisade job list"),
-            ("palisade --output=json -v job list", "palisade job list"),
-            ("palisade --home job status --x", "palisade status"),
-            ("palisade job --home x cancel", "palisade job cancel"),
-            ("palisade testnet fault murder bob", "palisade testnet fault"),
-            ("palisade account transfer job list", "palisade account transfer"),
-            ("palisade testnet wait --timeout", "palisade testnet wait"),
-            ("palisade help job list", "palisade job list"),
-            ("palisade -- job", "palisade"),
+            ("palisade", ""),
+            ("palisade fly", ""),
+            ("/usr/bin/palisade job", "job"),
+            ("palisade job show --modle x", "job show"),
+            ("palisade job fly show", "job"),
+            ("palisade --output json job list", "job list"),
+            ("palisade --output=json -v job list", "job list"),
+            ("palisade --home job status --x", "status"),
+            ("palisade job --home x cancel", "job cancel"),
+            ("palisade testnet fault murder bob", "testnet fault"),
+            ("palisade account transfer job list", "account transfer"),
+            ("palisade testnet wait --timeout", "testnet wait"),
+            ("palisade help job list", "job list"),
+            ("palisade -- job", ""),
         ] {
             let args: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-            assert_eq!(command_of(&args), expected, "{line}");
+            assert_eq!(command_of(&args).join(" "), expected, "{line}");
         }
     }
 }

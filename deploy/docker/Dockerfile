@@ -19,7 +19,7 @@ USER 10001:10001
 ENTRYPOINT ["/usr/local/bin/palisade"]
 CMD ["node", "run"]
 # 8640 peers (TCP and UDP), 8645 API, 9464 metrics: all on loopback until told otherwise.
-HEALTHCHECK --interval=5s --timeout=5s --start-period=120s CMD ["/usr/local/bin/palisade", "health", "--ready"]
+HEALTHCHECK --interval=5s --timeout=5s --start-period=120s CMD ["/usr/local/bin/palisade", "status", "--probe", "ready"]
 
 FROM base AS prebuilt
 ARG BINARIES=target/x86_64-unknown-linux-gnu/release

@@ -6,7 +6,7 @@
 # SUITE and TESTBED are the sandbox's integration tests and their launcher. `.ci/run containers`
 # builds all three and calls this script.
 #
-# 1 the image builds from the binary alone; 2 `doctor` in a default container says what is missing,
+# 1 the image builds from the binary alone; 2 `node check` in a default container says what is missing,
 # and the demo passes there without a flag (BINARY needs the default features for that);
 # 3 every attack is blocked, and 4 the sandbox's own suite passes, in a container started exactly as
 # docker-compose.yml says; 5 `up` brings four validators past height 20 and a paid job; 6 with the profile
@@ -63,13 +63,13 @@ cp "$binary" "$context/palisade"
 docker build --quiet --file deploy/docker/Dockerfile --target prebuilt --build-arg BINARIES=. \
     --tag "$project" "$context" >/dev/null
 
-step "doctor in a default container"
+step "node check in a default container"
 code=0
-said=$(docker run --rm "$project" doctor --sandbox) || code=$?
-[ "$code" = 8 ] || fail "doctor ended with $code in a default container, 8 was expected: $said"
+said=$(docker run --rm "$project" node check --sandbox) || code=$?
+[ "$code" = 8 ] || fail "node check ended with $code in a default container, 8 was expected: $said"
 for word in 'fail .*container' 'fail .*namespaces' seccomp=deploy/seccomp-palisade.json \
-    apparmor=unconfined 'sandbox container-profile'; do
-    grep -q -e "$word" <<<"$said" || fail "doctor does not say \`$word\`: $said"
+    apparmor=unconfined 'node print container-profile'; do
+    grep -q -e "$word" <<<"$said" || fail "node check does not say \`$word\`: $said"
 done
 
 step "the demo in a default container"
@@ -81,7 +81,7 @@ grep '^8 of 8 facts hold' <<<"$said" || fail "demo: $said"
 for profile in runner native; do
     step "every attack, as a $profile job, sealed as composed"
     sealed -e 'PALISADE__SANDBOX__ALLOW_DEGRADED=["cgroup"]' setup \
-        sandbox attack all --profile "$profile" --output json >"$context/attacks.json"
+        node check --attacks "$profile" --output json >"$context/attacks.json"
     blocked=$(grep -o '"blocked":true' "$context/attacks.json" | wc -l)
     if [ "$blocked" -lt 60 ] || grep -q '"blocked":false' "$context/attacks.json"; then
         fail "attacks as $profile: $(cat "$context/attacks.json")"
@@ -124,7 +124,7 @@ client=$("${compose[@]}" -p "$project" ps -q client)
 timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(docker logs "$client" 2>&1 | tail -20)"
 [ "$(docker inspect -f '{{.State.ExitCode}}' "$client")" = 0 ] ||
     fail "the job was not paid: $(docker logs "$client" 2>&1 | tail -20)"
-docker logs "$client" 2>&1 | grep -E '^(cost|attested by|output label)'
+docker logs "$client" 2>&1 | grep -E '^label | run by '
 
 step "its proof verifies against the checkpoint of a node"
 sealed --no-deps client decisions export >"$context/proof.json" || fail "the job is not recorded"
@@ -169,7 +169,7 @@ for count in 1 3; do
 done
 # A job does not call every validator.
 deadline=$((SECONDS + 240))
-until grep '^attested by.*alice' "$context/job" 2>/dev/null; do
+until grep ' run by .*alice' "$context/job" 2>/dev/null; do
     [ $SECONDS -lt $deadline ] || fail "alice has attested no job: $(status alice)"
     with_workers run --rm -T --no-deps client >"$context/job" 2>&1 || fail "job: $(cat "$context/job")"
 done

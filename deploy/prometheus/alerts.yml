@@ -155,7 +155,7 @@ groups:
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: A remote signer refuses, or cannot be reached.
-          description: "{{ $labels.instance }} does not vote. palisade signer status names the cause."
+          description: "{{ $labels.instance }} does not vote. palisade status --signer names the cause."
           runbook_url: http://127.0.0.1:8645/runbooks#signer-failing
       - alert: PalisadeSlashHeld
         expr: palisade_validator_held_slash_upal > 0 or increase(palisade_seats_contradicted_total[10m]) > 0
@@ -169,7 +169,7 @@ groups:
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: An upgrade has passed, and a node is not prepared.
-          description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade upgrade prepare."
+          description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade node upgrade."
           runbook_url: http://127.0.0.1:8645/runbooks#upgrade-unprepared
       # The checks that have no alert of their own, unless a more urgent one explains them. A held slash
       # explains no other check, because the validator keeps working.
@@ -338,7 +338,7 @@ groups:
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: New jobs are paused.
-          description: "The guardian or the validators suspect an incident. palisade gov status shows until when."
+          description: "The guardian or the validators suspect an incident. palisade gov show prints until when."
           runbook_url: http://127.0.0.1:8645/runbooks#jobs-paused
       - alert: PalisadePeerSlashHeld
         expr: palisade_slashing_held > 0 unless palisade_validator_held_slash_upal > 0

@@ -123,7 +123,7 @@ palisade-signer identity
 systemd-analyze verify --man=no /lib/systemd/system/palisade*
 for unit in palisade palisade-broker palisade-gateway palisade-worker palisade-signer; do test "$(systemctl is-enabled $unit)" = disabled; done
 test -s /usr/share/palisade/verify.html
-palisade testnet init --dir /net --names alice --addr 127.0.0.1 --keys random
+palisade testnet up --files-only /net --names alice --addr 127.0.0.1 --keys random
 export PALISADE_HOME=/net/nodes/alice
 $(sed -n 's/^ExecStart=//p' /lib/systemd/system/palisade.service) &
 until palisade status --output json | grep -qE '"height":([3-9]|[1-9][0-9])'; do kill -0 $! && sleep 0.5 || exit; done

@@ -43,11 +43,7 @@ impl Authority {
     pub fn create(home: &Home) -> Result<Self> {
         let file = home.authority_file();
         if file.exists() {
-            let file = file.display();
-            refuse!(
-                ErrorCode::FileExists,
-                "{file}; use palisade certs rotate to keep this authority"
-            );
+            refuse!(ErrorCode::FileExists, "{}", file.display());
         }
         private_dir(&home.tls_dir())?;
         let key = KeyPair::generate()?;
@@ -120,7 +116,7 @@ fn read_names(path: &Path) -> Result<Vec<String>, Problem> {
     let names: Result<Vec<String>, String> = text.lines().map(parse_host).collect();
     names.map_err(|error| {
         let text = format!("{}: {error}", path.display());
-        Problem::new(ErrorCode::TlsCertificate, text).hint("palisade certs rotate --name HOST")
+        Problem::new(ErrorCode::TlsCertificate, text).hint("palisade node certs --name HOST")
     })
 }
 

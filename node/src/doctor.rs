@@ -1,4 +1,4 @@
-//! The checks of `palisade doctor`: whether a host and its configuration are fit to run a node.
+//! The checks of `palisade node check`: whether a host and its configuration are fit to run a node.
 //! Each check yields a [`CheckRow`] with its finding, requirement and remedy.
 
 pub mod certificates;

@@ -1,4 +1,4 @@
-//! Generates the nftables rules that `palisade net firewall` prints, from the node's configuration
+//! Generates the nftables rules that `palisade node print firewall` prints, from the node's configuration
 //! alone. Packets pass through these chains:
 //!
 //! ```text

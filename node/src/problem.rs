@@ -14,7 +14,7 @@ pub fn from_sandbox_error(error: &SandboxError) -> Problem {
 }
 
 /// Converts a sign-state error to a [`Problem`]. A sign-state without any valid slot counts as
-/// missing, so its hint suggests `sign-state init`. Errors without a code of their own, such as a
+/// missing, so its hint suggests `node sign-state --init-at`. Errors without a code of their own, such as a
 /// damaged log or a newer file format, become `storage.failed` but keep their exit code.
 pub fn from_sign_state_error(error: SignStateError) -> Problem {
     let exit = error.exit().and_then(|exit| Exit::from_code(exit.code()));

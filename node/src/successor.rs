@@ -1,4 +1,4 @@
-//! Continues a chain that has stopped for good, for `palisade genesis export` and `adopt`.
+//! Continues a chain that has stopped for good, for `palisade chain genesis export` and `adopt`.
 //! [`State::successor_genesis`] says what becomes of the money.
 
 use std::collections::BTreeSet;

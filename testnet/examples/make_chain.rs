@@ -1,7 +1,7 @@
 //! Writes a long chain into the home of a testnet node, without running consensus:
 //!
 //! ```text
-//! palisade testnet init -d net --nodes 1 --genesis-time-ms 1700000000000
+//! palisade testnet up --files-only net --nodes 1 --genesis-time-ms 1700000000000
 //! cargo run --release -p palisade-testnet --example make_chain -- --net net --node alice --blocks 100000
 //! palisade --home net/nodes/alice node run
 //! ```
@@ -18,7 +18,7 @@ use palisade_testnet::files::NetDir;
 /// Write a long, valid chain into the home of a node that has none.
 #[derive(Parser)]
 struct Args {
-    /// Folder of a testnet with development keys, from `palisade testnet init`.
+    /// Folder of a testnet with development keys, from `palisade testnet up --files-only`.
     #[arg(long)]
     net: PathBuf,
     /// Name of the node whose home gets the chain.

@@ -65,7 +65,7 @@ impl AddressSlot {
     ///
     /// # Errors
     /// If another testnet holds the slot, or `number` is not a slot: it is 0 for a testnet with
-    /// addresses from `testnet init --addr`.
+    /// addresses from `testnet up --files-only --addr`.
     pub fn acquire(number: u8, dir: &NetDir) -> Result<Self> {
         if !SLOTS.contains(&number) {
             let detail = format!(

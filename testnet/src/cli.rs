@@ -50,7 +50,7 @@ pub(crate) const DEFAULT_NODES: usize = 4;
 /// Selects a testnet in the nearest folder `palisade-testnet`.
 #[derive(Debug, Clone, Args)]
 pub struct NetArgs {
-    /// Name of the testnet, as given to `testnet up --name`.
+    /// Name of the testnet, if this folder has several.
     #[arg(long, default_value = "default")]
     pub name: String,
 }
@@ -59,7 +59,7 @@ pub struct NetArgs {
 #[derive(Debug, Clone, Subcommand)]
 pub enum TestnetCommand {
     /// Start four validators and a gateway. An existing testnet is resumed.
-    Up(UpArgs),
+    Up(Box<UpArgs>),
     /// Stop a testnet, and keep its data.
     Down {
         #[command(flatten)]
@@ -69,74 +69,42 @@ pub enum TestnetCommand {
         purge: bool,
     },
     /// Show the state and the address of each node and of the gateway.
-    Status {
-        #[command(flatten)]
-        net_args: NetArgs,
-        /// Print again after every change until interrupted.
-        #[arg(long)]
-        watch: bool,
-    },
-    /// List your running testnets, in all folders.
-    List,
+    Status(StatusArgs),
     /// Print the variables for OpenAI's clients: eval "$(palisade testnet env)".
     Env {
         #[command(flatten)]
         net_args: NetArgs,
     },
-    /// Print the addresses of all nodes.
-    #[command(hide = true)]
-    Endpoints {
-        #[command(flatten)]
-        net_args: NetArgs,
-    },
-    /// Print the development accounts; `--output json` adds their keys, which are public.
-    Accounts {
-        #[command(flatten)]
-        net_args: NetArgs,
-    },
     /// Print the logs of the nodes, the gateway, brokers and workers.
     Logs(LogsArgs),
-    /// Wait until an expression is true, or fail with exit code 4.
+    /// Wait until expressions are true, or fail with exit code 4.
     Wait {
         #[command(flatten)]
         net_args: NetArgs,
-        /// Expression to wait for, such as `height > 20 && agree`.
-        expression: String,
-        /// Maximum time to wait, such as `60s` or `2m`.
+        /// Expressions to wait for, one after the other, such as `height > 20 && agree`.
+        #[arg(required = true, value_name = "EXPRESSION")]
+        expressions: Vec<String>,
+        /// Maximum time to wait for all of them, such as `2m`. With `0s`, each is checked once.
         #[arg(long, default_value = "60s")]
         timeout: String,
     },
-    /// Check expressions; exit with code 8 if one is not true.
-    #[command(hide = true)]
-    Assert {
-        #[command(flatten)]
-        net_args: NetArgs,
-        /// Expressions to check, such as `none(slashed, honest)`.
-        #[arg(required = true)]
-        expressions: Vec<String>,
-        /// Total time to wait for them to become true, one after the other, such as `10s`.
-        #[arg(long, default_value = "0s")]
-        timeout: String,
-    },
-    /// Submit jobs from the development account client-0.
-    #[command(hide = true)]
-    Submit(SubmitArgs),
-    /// Switch a node to byzantine behaviour, or back to normal.
-    Byzantine {
-        #[command(flatten)]
-        net_args: NetArgs,
-        /// Name of the node, such as `dave`.
-        node: String,
-        /// Byzantine profile (docs/reference/manifest.md lists them), or `off`.
-        profile: String,
-        /// First height at which the node misbehaves.
-        #[arg(long, default_value_t = 0)]
-        from_height: u64,
-    },
-    /// Kill, pause or restart a process, or disturb the links between nodes.
+    /// Kill, pause or restart a process, disturb the links between nodes, or make a node cheat.
     Fault(FaultArgs),
-    /// Write the files of a testnet without starting it, for nodes in containers.
-    Init(InitArgs),
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct StatusArgs {
+    #[command(flatten)]
+    pub net_args: NetArgs,
+    /// Print again after every change until interrupted.
+    #[arg(long)]
+    pub watch: bool,
+    /// List your running testnets, in all folders.
+    #[arg(long, conflicts_with_all = ["name", "watch", "accounts"])]
+    pub all: bool,
+    /// List the development accounts; `--output json` adds their keys, which are public.
+    #[arg(long, conflicts_with = "watch")]
+    pub accounts: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -160,6 +128,8 @@ pub enum FaultKind {
     Loss,
     /// Undo all faults of the nodes' links.
     Heal,
+    /// Make one node misbehave, with `--profile double-vote`.
+    Byzantine,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -178,6 +148,12 @@ pub struct FaultArgs {
     /// the nodes.
     #[arg(long = "for")]
     pub duration: Option<String>,
+    /// How a `byzantine` node misbehaves (docs/reference/manifest.md lists the profiles), or `off`.
+    #[arg(long, required_if_eq("kind", "byzantine"), conflicts_with_all = ["by", "duration"])]
+    pub profile: Option<String>,
+    /// First height at which a `byzantine` node misbehaves.
+    #[arg(long, value_name = "HEIGHT", default_value_t = 0, requires = "profile", conflicts_with_all = ["by", "duration"])]
+    pub from_height: u64,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -242,41 +218,41 @@ pub struct UpArgs {
     #[arg(long)]
     pub monitoring: bool,
     /// Fund an account at genesis, as ADDRESS:AMOUNT in PAL, such as `pal1…:1000`.
-    #[arg(long)]
+    #[arg(long, value_name = "ADDRESS:AMOUNT")]
     pub fund: Vec<String>,
     /// Run jobs even if this sandbox layer is unavailable: cgroup, landlock-abi or namespaces. The
     /// last two are always allowed here.
     #[arg(long, value_name = "NAME")]
     pub allow_degraded: Vec<String>,
+    #[command(flatten)]
+    pub files: FilesOnlyArgs,
 }
 
+/// The options of `testnet up --files-only`. It also uses `--nodes`, `--workers` and `--access`.
 #[derive(Debug, Clone, Args)]
-pub struct InitArgs {
-    /// Folder to write the testnet to.
-    #[arg(short = 'd', long)]
-    pub dir: PathBuf,
-    /// Number of nodes, with the default names alice, bob, carol and so on.
-    #[arg(long, default_value_t = DEFAULT_NODES, conflicts_with = "names")]
-    pub nodes: usize,
-    /// Names of the nodes, separated by commas.
-    #[arg(long, value_delimiter = ',')]
+#[command(next_help_heading = "Options for nodes in containers")]
+#[group(requires = "files_only", conflicts_with_all = [
+    "name", "file", "block_time", "idle_block_time", "fresh", "detach", "temporary", "listen", "no_gateway",
+    "gateway_port", "api_port", "metrics_port", "netns", "doppelganger_check", "monitoring", "fund",
+    "allow_degraded",
+])]
+pub struct FilesOnlyArgs {
+    /// Write the files of a testnet to this folder, and start nothing. With --workers, each node's pool is in
+    /// `nodes/NAME/pool`, and its broker listens on port 8642 of the node's address.
+    #[arg(long, value_name = "DIR")]
+    pub files_only: Option<PathBuf>,
+    /// Names of the nodes, separated by commas; by default alice, bob, carol and so on.
+    #[arg(long, value_delimiter = ',', conflicts_with = "nodes")]
     pub names: Vec<String>,
     /// IPv4 addresses of the nodes, separated by commas; `127.77.<i>.1` by default.
     #[arg(long, value_delimiter = ',')]
     pub addr: Vec<String>,
-    /// Give each node a pool with certificates for this many workers, 0 to 32, in `nodes/NAME/pool`.
-    /// Its broker listens on port 8642 of the node's address.
-    #[arg(long, value_name = "COUNT")]
-    pub workers: Option<u8>,
     /// Source of the node keys.
     #[arg(long, value_enum, default_value_t = KeysFrom::Dev)]
     pub keys: KeysFrom,
     /// Name of the chain in its genesis.
     #[arg(long, default_value = "palisade-local-1")]
     pub chain_name: String,
-    /// Who may validate, submit jobs and get weights.
-    #[arg(long, value_enum, default_value_t = Access::Open)]
-    pub access: Access,
     /// With random keys: also create a funded client home, `clients/NAME`.
     #[arg(long, value_name = "NAME")]
     pub client: Option<String>,
@@ -315,24 +291,6 @@ pub struct LogsArgs {
     pub event: Option<String>,
 }
 
-#[derive(Debug, Clone, Args)]
-pub struct SubmitArgs {
-    #[command(flatten)]
-    pub net_args: NetArgs,
-    /// Model: `demo/echo`, `demo/spin`, `demo/digits`, or an `.onnx` file.
-    #[arg(long, default_value = "demo/digits")]
-    pub model: String,
-    /// Input as a `.npy` file; the model's example by default.
-    #[arg(long)]
-    pub input: Vec<PathBuf>,
-    /// Number of jobs, submitted one after the other.
-    #[arg(long, default_value_t = 1)]
-    pub count: u32,
-    /// Wait until each job has finished.
-    #[arg(long)]
-    pub watch: bool,
-}
-
 impl TestnetCommand {
     /// Runs the command.
     ///
@@ -341,24 +299,18 @@ impl TestnetCommand {
     /// error exits with code 1.
     pub fn run(self, context: &Context) -> Result<()> {
         match self {
-            Self::Up(args) => cmd::up::run(&args, context),
-            Self::Init(args) => cmd::init::run(&args, context),
+            Self::Up(args) => match &args.files.files_only {
+                Some(folder) => cmd::files_only::run(&args, folder, context),
+                None => cmd::up::run(&args, context),
+            },
             Self::Down { net_args, purge } => cmd::down::run(&net_args, purge, context),
-            Self::Status { net_args, watch } => cmd::status::run(&net_args, watch, context),
-            Self::List => cmd::list::run(context),
+            Self::Status(args) if args.all => cmd::list::run(context),
+            Self::Status(args) if args.accounts => cmd::files::accounts(&args.net_args, context),
+            Self::Status(args) => cmd::status::run(&args, context),
             Self::Env { net_args } => cmd::files::env(&net_args, context),
-            Self::Endpoints { net_args } => cmd::files::endpoints(&net_args, context),
-            Self::Accounts { net_args } => cmd::files::accounts(&net_args, context),
             Self::Logs(args) => cmd::logs::run(&args, context),
-            Self::Wait { net_args, expression, timeout } => {
-                cmd::assert::wait(&net_args, &expression, &timeout, context)
-            }
-            Self::Assert { net_args, expressions, timeout } => {
-                cmd::assert::assert(&net_args, &expressions, &timeout, context)
-            }
-            Self::Submit(args) => cmd::submit::run(&args, context),
-            Self::Byzantine { net_args, node, profile, from_height } => {
-                cmd::fault::byzantine(&net_args, &node, &profile, from_height, context)
+            Self::Wait { net_args, expressions, timeout } => {
+                cmd::wait::run(&net_args, &expressions, &timeout, context)
             }
             Self::Fault(args) => cmd::fault::fault(&args, context),
         }

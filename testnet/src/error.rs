@@ -38,7 +38,7 @@ pub(crate) fn io_failure(kind: ErrorKind, detail: impl Display) -> Problem {
 /// The files of a testnet could not be written, because the disk is full.
 pub(crate) fn disk_full(detail: impl Display) -> Problem {
     let hint = "free disk space, then start again: `palisade testnet up --fresh`, or \
-                `testnet init` into an empty folder";
+                `testnet up --files-only` into an empty folder";
     unavailable(detail, hint)
 }
 
@@ -65,12 +65,6 @@ pub(crate) fn needs_byzantine_feature(operation: &str) -> Problem {
 /// The user has named something that does not exist.
 pub(crate) fn not_found(detail: impl Display, hint: impl Into<String>) -> Problem {
     Problem::new(ErrorCode::TestnetNotFound, detail).hint(hint)
-}
-
-/// An assertion is not true.
-pub(crate) fn assertion(detail: impl Display) -> Problem {
-    Problem::new(ErrorCode::TestnetFalse, detail)
-        .hint("see `palisade testnet status` and `palisade testnet logs`")
 }
 
 /// The manifest or an argument is invalid.

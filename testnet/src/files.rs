@@ -40,7 +40,7 @@ impl NetDir {
         let found = if running_pid(self)?.is_some() { self.read("endpoints.json")? } else { None };
         found.ok_or_else(|| {
             let detail = format!("testnet `{}` is not running", self.name());
-            let hint = "`palisade testnet up --detach` starts it, and `palisade testnet list` shows \
+            let hint = "`palisade testnet up --detach` starts it, and `palisade testnet status --all` shows \
                         those of other folders";
             error::unavailable(detail, hint).into()
         })
@@ -82,7 +82,7 @@ impl NetDir {
         self.home(node).join("pool")
     }
 
-    /// Path of the home directory of a client that `testnet init --client` has created.
+    /// Path of the home directory of a client that `testnet up --files-only --client` has created.
     #[must_use]
     pub fn client(&self, name: &str) -> PathBuf {
         self.0.join("clients").join(name)

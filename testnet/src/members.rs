@@ -3,7 +3,7 @@
 //! | member | account | wallets |
 //! |---|---|---|
 //! | `alice.example`, and so on for each node | the node's operator | |
-//! | `bank.example` | `client-0` | `client-2`, `client-3`, and the client of `testnet init --client` |
+//! | `bank.example` | `client-0` | `client-2`, `client-3`, and the client of `testnet up --files-only --client` |
 //! | `audit.example` | `client-1` | |
 //!
 //! The faucet belongs to no member.

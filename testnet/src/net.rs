@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use palisade_api::Problem;
-use palisade_api::status::Readiness;
 use palisade_clock::poll;
 use palisade_sdk::{Timeouts, Transport, TransportOptions};
 use palisade_terminal::Task;
@@ -32,9 +31,6 @@ use crate::view::LiveView;
 const UP_TIMEOUT: Duration = Duration::from_secs(75);
 /// Maximum time until a testnet has stopped.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Maximum time until one node of a running testnet is ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum time for a request to a node.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -183,28 +179,10 @@ impl Net {
         let sandbox = running.find_map(|report| connect(&report.api).ok()?.sandbox().ok())?;
         match sandbox.closed_because {
             Some(reason) => Some(format!(
-                "warning: the nodes decline all jobs: {reason}; see `palisade doctor --sandbox`"
+                "warning: the nodes decline all jobs: {reason}; see `palisade node check --sandbox`"
             )),
             None => palisade_node::run::tier_warning(&sandbox.tier),
         }
-    }
-
-    /// Returns a client for the first node that is ready.
-    ///
-    /// # Errors
-    /// A [`Problem`] if no node becomes ready, or the testnet does not run.
-    pub(crate) fn ready_api(&self) -> Result<Transport> {
-        let reports = self.nodes()?;
-        let running = reports.into_iter().filter(|report| report.state == NodeState::Running);
-        let apis: Vec<Transport> =
-            running.map(|report| connect(&report.api)).collect::<Result<_, _>>()?;
-        let ready = || apis.iter().find(|api| api.get::<Readiness>("/readyz").is_ok()).cloned();
-        poll(READY_TIMEOUT, ready).ok_or_else(|| {
-            let detail = format!("no node of `{}` is ready", self.plan.name);
-            let hint = "`palisade testnet status` lists the nodes, and \
-                        `palisade testnet fault resume` restarts a killed one";
-            error::unavailable(detail, hint).into()
-        })
     }
 
     /// Creates a view of the current state of the testnet.
@@ -215,7 +193,7 @@ impl Net {
         Ok(LiveView::new(&self.dir, &self.plan, self.nodes()?, &self.byzantine_nodes()?))
     }
 
-    /// Nodes that `testnet byzantine` has ever switched to a profile. Profiles from the manifest
+    /// Nodes that `testnet fault byzantine` has ever switched to a profile. Profiles from the manifest
     /// are in the plan instead.
     ///
     /// # Errors
@@ -278,7 +256,7 @@ fn sandbox_tier(worker: SocketAddr) -> Option<String> {
 /// The error for a folder without a testnet.
 #[must_use]
 pub(crate) fn no_net_error(dir: &NetDir) -> Problem {
-    let hint = "`palisade testnet up` creates one, and `palisade testnet list` shows those of other folders";
+    let hint = "`palisade testnet up` creates one, and `palisade testnet status --all` shows those of other folders";
     error::not_found(format!("no testnet in {}", dir.path().display()), hint)
 }
 

@@ -1,5 +1,5 @@
 //! Lock on a testnet, so that only one process at a time creates, starts or removes it.
-//! `testnet init` does not take it, so nothing stops that command from writing into a folder that
+//! `testnet up --files-only` does not take it, so nothing stops that command from writing into a folder that
 //! another one is creating or removing.
 //!
 //! The lock file is next to the testnet's folder, because the folder itself can be removed. A

@@ -1,8 +1,7 @@
-//! Runs commands of the `palisade` binary in child processes, as a user would. The demo and
-//! `testnet submit` submit their jobs this way, because the binary
-//! measures the fuel of a job in its sandbox.
+//! Runs commands of the `palisade` binary in child processes, as a user would. The demo submits its
+//! jobs this way, because the binary measures the fuel of a job in its sandbox.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, anyhow};
@@ -11,7 +10,6 @@ use palisade_protocol::digest::JobId;
 use palisade_sdk::testnet::DATABASE_FILE;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use crate::files::NetDir;
 
@@ -28,15 +26,7 @@ fn command_error(arguments: &[&str], stderr: &[u8]) -> anyhow::Error {
     }
 }
 
-/// A job that `palisade job submit` has submitted.
-#[derive(Debug)]
-pub struct CliSubmission {
-    pub id: JobId,
-    /// The whole output of the command, to be passed on.
-    pub document: Value,
-}
-
-/// The part of the output of `palisade job submit` that is the same with and without `--watch`.
+/// The part of the output of `palisade run --no-wait` that the demo reads.
 #[derive(Debug, Deserialize)]
 struct SubmitOutput {
     /// Id of the job.
@@ -117,38 +107,26 @@ impl PalisadeCli {
         }
     }
 
-    /// Submits a job. With `watch`, waits for its end, which the returned document then describes.
+    /// Pays for a job with these arguments of `palisade run`, and does not wait for it.
     ///
     /// # Errors
     /// If the job is not accepted.
-    pub fn submit(&self, model: &Path, inputs: &[PathBuf], watch: bool) -> Result<CliSubmission> {
-        self.submit_with(model, inputs, watch, &[])
+    pub fn submit(&self, arguments: &[&str]) -> Result<JobId> {
+        let output: SubmitOutput = self.json(&[&["run", "--no-wait"], arguments].concat())?;
+        Ok(output.job.parse()?)
     }
 
-    /// As [`Self::submit`], with additional command line flags.
+    /// As [`Self::submit`], for one request with these tensors.
     ///
     /// # Errors
-    /// As [`Self::submit`].
-    pub fn submit_with(
-        &self,
-        model: &Path,
-        inputs: &[PathBuf],
-        watch: bool,
-        flags: &[&str],
-    ) -> Result<CliSubmission> {
-        let model = model.display().to_string();
-        let inputs: Vec<String> = inputs.iter().map(|path| path.display().to_string()).collect();
-        let mut arguments = vec!["job", "submit", "--model", &model];
-        for input in &inputs {
-            arguments.extend(["--input", input]);
-        }
-        if watch {
-            arguments.push("--watch");
-        }
+    /// If the job is not accepted.
+    pub fn submit_tensors(&self, model: &str, inputs: &[PathBuf], flags: &[&str]) -> Result<JobId> {
+        let inputs: Vec<String> =
+            inputs.iter().map(|path| format!("--input={}", path.display())).collect();
+        let mut arguments = vec![model];
+        arguments.extend(inputs.iter().map(String::as_str));
         arguments.extend(flags);
-        let document: Value = self.json(&arguments)?;
-        let id = SubmitOutput::deserialize(&document)?.job.parse()?;
-        Ok(CliSubmission { id, document })
+        self.submit(&arguments)
     }
 }
 
@@ -161,14 +139,14 @@ mod tests {
         let line = "noise\n{\"type\":\"/v1/problems/api.unreachable\",\"title\":\"t\",\
                     \"status\":503,\"code\":\"api.unreachable\",\"detail\":\"d\",\
                     \"hint\":\"h\",\"exit_code\":4}\n";
-        let error = command_error(&["job", "submit"], line.as_bytes());
+        let error = command_error(&["job", "show"], line.as_bytes());
         let error = error.downcast_ref::<Problem>().unwrap();
         assert_eq!((error.exit_code, error.code.as_str()), (4, "api.unreachable"));
         assert_eq!((&*error.detail, &*error.hint), ("d", "h"));
         for noise in ["", "thread panicked\n"] {
-            let error = command_error(&["job", "submit"], noise.as_bytes());
+            let error = command_error(&["job", "show"], noise.as_bytes());
             assert!(!error.is::<Problem>());
-            assert!(error.to_string().contains("palisade job submit"), "{error}");
+            assert!(error.to_string().contains("palisade job show"), "{error}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub struct NetPlan {
     /// Chain id as 64 hexadecimal digits.
     pub chain_id: String,
     /// Second byte of all p2p addresses, see [`crate::address_slot`]. It is 0 if the addresses come
-    /// from `testnet init --addr`. The nodes of such a testnet are started by other means, such as
+    /// from `testnet up --files-only --addr`. The nodes of such a testnet are started by other means, such as
     /// Docker Compose; `testnet up` refuses it.
     pub slot: u8,
     #[serde(default)]

@@ -1,6 +1,6 @@
 //! What a testnet with workers needs before it starts: `nats-server`, and the certificates of each
-//! node's pool. The files are those of `palisade pool add`, so the `pool`
-//! commands work on a testnet's nodes too.
+//! node's pool. The files are those of `palisade node pool --add`, so that command
+//! works on a testnet's nodes too.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;

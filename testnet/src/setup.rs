@@ -130,7 +130,7 @@ impl<'a> NetSetup<'a> {
     pub fn write(&self) -> Result<NetPlan> {
         if self.dir.file("plan.json").exists() {
             let detail = format!("{} already contains a testnet", self.dir.path().display());
-            let hint = "`testnet up --fresh` replaces it, `testnet init --if-missing` leaves it";
+            let hint = "`testnet up --fresh` replaces it, `testnet up --files-only --if-missing` leaves it";
             return Err(error::config(detail, hint).into());
         }
         let NetFiles { nodes, accounts, client, genesis, chain_id } = self.prepare_files()?;

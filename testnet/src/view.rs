@@ -55,7 +55,7 @@ pub struct LiveView<'a> {
 type RequestKey = (String, TypeId, String);
 
 impl<'a> LiveView<'a> {
-    /// Creates a new view. `byzantine_nodes` are the nodes that `testnet byzantine` has switched to
+    /// Creates a new view. `byzantine_nodes` are the nodes that `testnet fault byzantine` has switched to
     /// a profile. The byzantine nodes of the plan are added to them.
     #[must_use]
     pub fn new(

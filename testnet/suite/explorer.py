@@ -115,23 +115,22 @@ def api(palisade, tmp_path_factory):
     model = shutil.copy(DIGITS / "digits.onnx", tmp_path_factory.mktemp("model") / f"{HOSTILE}.onnx")
     palisade("model", "publish", model, LISTING.split("/")[1], "--key", "client-1", "--yes")
     palisade("run", LISTING, DIGITS / "samples/digit-01.npy")
-    job = ["--model", model, "--input", DIGITS / "samples/digit-00.npy"]
-    palisade("testnet", "submit", "--name", "browser", *job, "--watch")
-    net = palisade("testnet", "endpoints", "--name", "browser")
+    palisade("run", model, DIGITS / "samples/digit-00.npy")
+    url = palisade("testnet", "status", "--name", "browser")["nodes"][0]["api"]
     outsider = tmp_path_factory.mktemp("outsider")
     password = outsider / "password"
     genesis = outsider / "genesis.toml"
     password.write_text("explorer")
     password.chmod(0o600)
-    with urllib.request.urlopen(net["api"] + "/v1/genesis") as response:
+    with urllib.request.urlopen(url + "/v1/genesis") as response:
         genesis.write_bytes(response.read())
-    home = ["--home", outsider / "home", "--password-file", password, "--api", net["api"]]
-    palisade(*home, "init", "--chain", genesis, "--genesis-hash", net["chain_id"], "--role", "validator")
+    home = ["--home", outsider / "home", "--password-file", password, "--api", url]
+    palisade(*home, "init", "--chain", genesis, "--genesis-hash", palisade("status")["chain_id"], "--role", "validator")
     for role in ["consensus", "session", "peer", "operator"]:
         key = palisade(*home, "keys", "new", "--role", role)
     palisade("account", "transfer", key["address"], "200PAL")
-    palisade(*home, "validator", "join", "--self-bond", "100PAL", "--moniker", HOSTILE, "--yes")
-    return net["api"]
+    palisade(*home, "join", "--self-bond", "100PAL", "--moniker", HOSTILE, "--yes")
+    return url
 
 
 @pytest.fixture(scope="module")
@@ -155,7 +154,7 @@ def banners(palisade, api, browser):
     browser.get(api)
     browser.execute_script("window.isSamePage = true")
     before = banner()
-    palisade("testnet", "byzantine", "--name", "browser", "dave", "double-vote")
+    palisade("testnet", "fault", "--name", "browser", "byzantine", "dave", "--profile", "double-vote")
     WebDriverWait(browser, 60).until(lambda _: banner() != before)
     return before, banner(), browser.execute_script("return window.isSamePage")
 
@@ -163,7 +162,7 @@ def banners(palisade, api, browser):
 @pytest.fixture(scope="module")
 def links(palisade, api, banners):
     """A link to a page of each kind that shows one thing."""
-    palisade("--home", "palisade-testnet/browser/nodes/alice", "gov", "propose", "params", "seat_base=15000")
+    palisade("--home", "palisade-testnet/browser/nodes/alice", "gov", "propose", "--set", "seat_base=15000")
     found = {}
     for page in ["/jobs", "/jobs/", "/validators", "/proposals"]:
         with urllib.request.urlopen(api + found.get(page, page)) as response:
@@ -353,7 +352,7 @@ def test_the_nodes_verifier_takes_the_checkpoint_from_the_node(palisade, browser
         banner = (By.CSS_SELECTOR, ".banner:not(.checking)")
         return WebDriverWait(browser, 30).until(lambda _: browser.find_element(*banner)).get_attribute("class").split()
 
-    palisade("proof", "fetch", links["/jobs/"].removeprefix("/jobs/"), "--to", tmp_path / "proof.json")
+    palisade("job", "watch", links["/jobs/"].removeprefix("/jobs/"), "--proof", tmp_path / "proof.json")
     browser.get_log("browser")
     assert "proven" in verdict(tmp_path / "proof.json")
     assert api.removeprefix("http://") in browser.find_element(By.ID, "source").get_attribute("textContent")

@@ -14,7 +14,7 @@ import time
 import local_net
 
 DIGITS = local_net.ROOT / "examples/digits"
-JOB = ["job", "submit", "--model", DIGITS / "digits.onnx", "--input", DIGITS / "samples/digit-00.npy", "--watch"]
+JOB = ["run", DIGITS / "digits.onnx", "--input", DIGITS / "samples/digit-00.npy"]
 # Longer than the blocks that follow a job, and no multiple of a block interval.
 PAUSE_SECONDS = 7.3
 

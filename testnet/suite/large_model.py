@@ -2,7 +2,7 @@
 
 The model has the shape of a published one, and random weights. It is imported, pushed to a default
 testnet and asked through the gateway, and the answer's proof is verified. With --local it runs
-through `palisade model run` instead. No process may need 500 MiB beside the weights that it loads.
+through `palisade run --local` instead. No process may need 500 MiB beside the weights that it loads.
 """
 
 import argparse
@@ -165,7 +165,7 @@ class Run:
 
     def locally(self):
         prompt = " ".join(f"w{token}" for token in PROMPT)
-        ran = self.palisade("model run", "model", "run", NAME, f"--prompt={prompt}", f"--max-tokens={ANSWER_TOKENS}")
+        ran = self.palisade("run --local", "run", "--local", NAME, f"--prompt={prompt}", f"--max-tokens={ANSWER_TOKENS}")
         assert ran["results"][0]["response"]["tokens"] == ANSWER_TOKENS, ran
         print({key: ran[key] for key in ("fuel", "cpu_ms", "memory_bytes", "seat_price")})
 

@@ -29,6 +29,7 @@ from schemathesis.cli import schemathesis as command_line
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCUMENT = ROOT / "docs/reference/openapi.json"
+DIGITS = ROOT / "examples/digits"
 # As in property tests, what fails is what changed. Search with other seeds.
 SEED = 27592086009721293890420229516373696996
 SIGNED_OPERATIONS = ["putChunk", "putManifest"]
@@ -106,16 +107,16 @@ def main():
     program = given.palisade.resolve()
 
     def palisade(*args):
-        command = [program, "--quiet", "--output", "json", "testnet", *args]
+        command = [program, "--quiet", "--output", "json", *args]
         return json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout or "null")
 
     with tempfile.TemporaryDirectory() as work:
         os.chdir(work)
-        net = palisade("up", "--detach", "--no-gateway", "--idle-block-time", "1s")
+        net = palisade("testnet", "up", "--detach", "--no-gateway", "--idle-block-time", "1s")
         try:
-            palisade("submit", "--watch")
-            palisade("byzantine", "dave", "double-vote")
-            palisade("wait", "tombstoned(dave)")
+            palisade("run", DIGITS / "digits.onnx", DIGITS / "samples/digit-00.npy")
+            palisade("testnet", "fault", "byzantine", "dave", "--profile", "double-vote")
+            palisade("testnet", "wait", "tombstoned(dave)")
             read_with_generated_client(net["api"])
             accounts = json.loads(pathlib.Path("palisade-testnet/default/accounts.json").read_text())["accounts"]
             (secret,) = (row["private_key"] for row in accounts if row["name"] == "client-0")
@@ -125,7 +126,7 @@ def main():
             settings = ["--config-file", str(ROOT / "schemathesis.toml")]
             command_line([*settings, "run", str(DOCUMENT), "--url", net["api"], *extent])
         finally:
-            palisade("down")
+            palisade("testnet", "down")
 
 
 if __name__ == "__main__":

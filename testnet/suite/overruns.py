@@ -36,8 +36,8 @@ node = { alice = {}, bob = {}, carol = {}, dave = {} }
 
 
 def spin(net, fuel):
-    options = ["--engine=probe", "--probe-attack=spin", f"--fuel-limit={fuel}", "--key=client-1"]
-    return net.json("job", "submit", *options)["job"]
+    options = ["--probe-attack", "spin", f"--fuel-limit={fuel}", "--key=client-1"]
+    return net.json("run", "--no-wait", *options)["job"]
 
 
 def ended(net, job):

@@ -164,7 +164,7 @@ class Chain:
     def found(self):
         founder, *newcomers = self.firms
         founded = founder.run("found", "aurora-1", "--name", founder.name, "--address", founder.host.address)
-        invitation = re.search(r"palisade-invite:\S+", founder.run("invite"))[0]
+        invitation = re.search(r"palisade-invite:\S+", founder.run("member", "invite"))[0]
         joins = [firm.start("join", invitation, "--name", firm.name) for firm in newcomers]
         applications = [application_of(*join) for join in joins]
         # The commands are paused, so that nobody is active before the founder's vote alone has admitted all.
@@ -190,8 +190,8 @@ class Chain:
         founder.run("init", "--chain", "127.0.0.1:8640", "--genesis-hash", genesis_hash, "--role", "client", home="wallet")
         wallet = re.search(r"pal1\w+", founder.run("keys", "new", "--role", "wallet", home="wallet"))[0]
         founder.run("account", "transfer", wallet, "1000PAL")
-        founder.run("member", "wallet", "add", wallet)
-        founder.run("member", "wallet", "accept", founder.name, home="wallet")
+        founder.run("member", "wallet", "--add", wallet)
+        founder.run("member", "wallet", "--accept", founder.name, home="wallet")
         founder.run("model", "import", idle_cost.DIGITS / "digits.onnx", "--name", "digits", home="wallet")
         options = ["--model", "digits", "--token-file", "secret", "--daily-limit", "900PAL"]
         gateway, log = founder.start("gateway", *options, home="wallet")

@@ -220,7 +220,7 @@ def run(palisade, folder, model, inputs, chosen):
     for name, array in inputs.items():
         np.save(folder / f"{name}.npy", array)
         options += ["--input", f"{name}={folder / name}.npy"]
-    palisade("job", "submit", "--model", folder / "model.onnx", *options, "--watch", "--output-dir", folder / "out")
+    palisade("run", folder / "model.onnx", *options, "--output-dir", folder / "out")
     return {path.stem: np.load(path) for path in (folder / "out").glob("*.npy")}
 
 

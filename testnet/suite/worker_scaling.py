@@ -61,7 +61,7 @@ class Pool:
         self.workers = []
         (self.files,) = net.folder.glob(f"*/*/nodes/{node['name']}/pool")
         self.group = stack.enter_context(Group(own_group() / f"palisade-scaling-{os.getpid()}-{node['name']}"))
-        net.palisade("pool", "add", "replica", "--dir", self.files)
+        net.palisade("node", "pool", "--add", "replica", "--dir", self.files)
         os.kill(broker["pid"], signal.SIGHUP)
 
     def resize(self, count):
@@ -70,7 +70,7 @@ class Pool:
         while len(self.workers) < count:
             name = f"{self.node['name']}-{len(self.workers)}"
             group = self.stack.enter_context(Group(self.group.path / name))
-            worker = [self.net.program, "worker", "--slots", "2", "--threads", "1"]
+            worker = [self.net.program, "node", "worker", "--slots", "2", "--threads", "1"]
             worker += ["--credentials", self.files / "workers/replica.pem", "--cache", self.net.folder / name]
             worker += ["--log-filter", "warn", "--metrics", self.metrics_address(len(self.workers))]
             process = self.stack.enter_context(subprocess.Popen(group.launcher() + worker))

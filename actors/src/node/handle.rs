@@ -285,7 +285,7 @@ impl NodeHandle {
         })
     }
 
-    /// Lets a draining node finish, so that `drain` and an immediate stop cost it no seats.
+    /// Lets a draining node finish, so that `node drain` and an immediate stop cost it no seats.
     fn finish_drain(&self) {
         let began = palisade_clock::now();
         while self.host_problems().contains(&UnavailableReason::Drained)

@@ -68,7 +68,7 @@ impl StakingEffects {
             Intent::Activate => self.activate(snapshot),
             Intent::ActivationBlocked(problem) => {
                 let hint = if problem == UnavailableReason::NoWorkers {
-                    "this validator gets voting power only when a worker is ready: start `palisade worker`; if one runs, read its log"
+                    "this validator gets voting power only when a worker is ready: start `palisade node worker`; if one runs, read its log"
                 } else {
                     "this validator gets voting power only when its host can run jobs: see `palisade status --why`"
                 };

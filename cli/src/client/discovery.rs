@@ -40,7 +40,7 @@ pub(super) fn known_nodes(global: &Global, home: &Home) -> Result<Vec<String>> {
         let detail =
             format!("no testnet runs in {}, and there is no --api and no home", dir.display());
         let hint = "Start one with `palisade testnet up --detach`, or select a node with --api. \
-                    `palisade testnet list` shows the testnets of other folders.";
+                    `palisade testnet status --all` shows the testnets of other folders.";
         return Err(Problem::new(ErrorCode::ApiUnreachable, detail).hint(hint).into());
     }
     Ok(palisade_sdk::testnet::node_urls(&dir)?)

@@ -27,6 +27,7 @@ use super::discovery::{default_source, genesis_file, known_nodes, local_chain};
 use super::records;
 use crate::global_options::Global;
 use crate::output::{Output, from_error};
+use crate::shared_options::SharedOption;
 
 /// Hint for a home without the operator's key. A new key would have neither money nor a validator.
 const OPERATOR_KEY_HINT: &str = "Run the command in the home that has the operator's key, which \
@@ -183,11 +184,27 @@ impl NodeClient {
     /// The key of the user's own account. This is the wallet; if the home has only an operator key,
     /// it is that key, whose account receives the validator's earnings.
     pub(crate) fn account_key(&self, chain: &ChainGenesis) -> Result<Wallet> {
-        let role = match self.find_key(KeyRole::Wallet)? {
+        self.signer(chain, self.account_role()?)
+    }
+
+    /// The address of [`Self::account_key`]. It is in the label of the key file, and so needs no password.
+    pub(crate) fn account_address(&self, chain: &ChainGenesis) -> Result<Address> {
+        let role = self.account_role()?;
+        let is_local = chain.genesis.is_local();
+        let Some(key_file) = self.find_key(role)? else {
+            return Ok(self.dev_wallet(role, is_local)?.address());
+        };
+        if key_file.label.dev && !is_local {
+            refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
+        }
+        Ok(key_file.public()?.address())
+    }
+
+    fn account_role(&self) -> Result<KeyRole> {
+        Ok(match self.find_key(KeyRole::Wallet)? {
             None if self.find_key(KeyRole::Operator)?.is_some() => KeyRole::Operator,
             _ => KeyRole::Wallet,
-        };
-        self.signer(chain, role)
+        })
     }
 
     /// The key of a member's account. That of a validator is its operator key, even if the home has a wallet.
@@ -230,7 +247,7 @@ impl NodeClient {
     /// Finds the home's only key file of a role, or the one that `--key` names; `None` if there is
     /// none.
     fn find_key(&self, role: KeyRole) -> Result<Option<file::KeyFile>> {
-        self.global.check_help_lists("key");
+        self.global.check_help_lists(SharedOption::Key);
         let key_name = self.global.key.as_deref();
         let mut matching = file::list(&self.home.keys_dir())?;
         matching.retain(|key_file| {
@@ -292,7 +309,7 @@ impl NodeClient {
 }
 
 /// HTTPS trusts only the authorities of `--ca`, or else the system's and the one that
-/// `palisade certs init` created in the home.
+/// `palisade node certs` created in the home.
 pub(crate) fn tls(global: &Global, home: &Home) -> Tls {
     let home_authority = || Some(home.authority_file()).filter(|path| path.exists());
     Tls {
@@ -315,7 +332,7 @@ pub(crate) fn decrypt(key: &file::KeyFile, global: &Global, home: &Home) -> Resu
 
 /// The file from `--password-file`, else the one in the home's configuration.
 fn password_file(global: &Global, home: &Home) -> Result<Option<PathBuf>> {
-    global.check_help_lists("password-file");
+    global.check_help_lists(SharedOption::PasswordFile);
     if global.password_file.is_some() || !home.config_file().exists() {
         return Ok(global.password_file.clone());
     }

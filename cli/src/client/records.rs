@@ -15,13 +15,14 @@ use palisade_terminal::notice;
 
 use crate::cmd::decisions::actor;
 use crate::global_options::Global;
+use crate::shared_options::SharedOption;
 
 /// A testnet has copies of its genesis file in its folder, in `client`, and in homes such as `nodes/alice`.
 const TESTNET_LEVELS_MAX: usize = 3;
 /// The sender of a younger job is probably still waiting for it, so its output would be downloaded twice.
 const ABANDONED_AGE_MIN: Duration = Duration::from_secs(10);
 
-/// The option `--keep` of commands that pay for jobs. It is not global, because `demo` and `net firewall`
+/// The option `--keep` of commands that pay for jobs. It is not global, because `demo` and `node print firewall`
 /// have options of that name.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct KeepArg {
@@ -99,7 +100,7 @@ fn ask_for_retention(location: &str) -> Result<Option<Retention>> {
 /// The database that `--database` or its variable names, else that of the testnet which has this genesis
 /// file, else the user's own. It is not connected yet.
 pub(crate) fn open(global: &Global, genesis_file: Option<&Path>) -> Result<Database> {
-    global.check_help_lists("database");
+    global.check_help_lists(SharedOption::Database);
     if let Some(text) = global.database.clone().or_else(|| variable("PALISADE_DATABASE")) {
         let of_environment = || variable("PALISADE_DATABASE_PASSWORD_FILE").map(PathBuf::from);
         let password_file = global.database_password_file.clone().or_else(of_environment);

@@ -55,7 +55,7 @@ fn operator_key_replaces_a_missing_wallet_for_account_commands_only() {
     assert_eq!([None, Some("main")].map(account_key), [wallet; 2]);
 }
 
-/// Goal: on the node's host, which has no operator key, the hint of `palisade validator join`
+/// Goal: on the node's host, which has no operator key, the hint of `palisade join`
 /// points to the operator's home. It does not suggest a new key, whose account would have no funds.
 #[test]
 fn missing_operator_key_hint_points_to_another_home() {

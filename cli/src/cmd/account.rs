@@ -1,6 +1,6 @@
-//! `palisade account …` and `palisade faucet`: balances, transactions and transfers.
+//! `palisade account …`: balances, transfers, and transactions that are signed offline.
 
-mod earnings;
+mod broadcast;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -16,32 +16,28 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::{Inclusion, SignedTx};
 use serde::Serialize;
 
-use super::Context;
 use super::chain::list_lines;
 use super::sender::{SenderArgs, SendingAccount};
+use super::{Context, unsigned};
 use crate::client::node_client::NodeClient;
 use crate::output::as_text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AccountCommand {
-    /// Show an account's balance and nonce.
+    /// Show an account's balance and nonce, or its transactions.
     Show {
         /// An address, or a development account such as client-0; your own account by default.
         account: Option<String>,
-    },
-    /// List the transactions that an account sent or that changed its balance, newest first.
-    Txs {
-        /// An address, or a development account such as client-0; your own account by default.
-        account: Option<String>,
+        /// List the transactions that the account sent or that changed its balance, newest first.
+        #[arg(long)]
+        transactions: bool,
         /// Maximum number of transactions, up to 100.
-        #[arg(long, default_value_t = 20)]
+        #[arg(long, default_value_t = 20, requires = "transactions")]
         limit: u8,
         /// Continue the list after this transaction, that is, show only older ones.
-        #[arg(long, value_name = "ID")]
+        #[arg(long, value_name = "ID", requires = "transactions")]
         after: Option<TxId>,
     },
-    /// Export the earnings and slashes of an operator as CSV, summed by day.
-    Earnings(earnings::EarningsArgs),
     /// Send PAL to another account.
     Transfer {
         /// Address of the recipient, or a development account such as client-1.
@@ -52,12 +48,15 @@ pub(crate) enum AccountCommand {
         #[command(flatten)]
         sender: SenderArgs,
     },
-}
-
-#[derive(clap::Args, Debug)]
-pub(crate) struct FaucetArgs {
-    /// Address to fund; your own account by default.
-    account: Option<String>,
+    /// Request funds from the faucet of a local chain.
+    Faucet {
+        /// Address to fund; your own account by default.
+        account: Option<String>,
+    },
+    /// Show a transaction that was written with --unsigned, and sign it. Needs no network.
+    Sign(unsigned::SignArgs),
+    /// Send a transaction that `account sign` has signed. Needs no key.
+    Broadcast(broadcast::BroadcastArgs),
 }
 
 fn parse_positive_amount(text: &str) -> Result<u64, String> {
@@ -71,17 +70,22 @@ fn parse_positive_amount(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
-    let node = context.node_client()?;
+    let node = || context.node_client();
     match command {
-        AccountCommand::Show { account } => show(context, &node, account.as_deref()),
-        AccountCommand::Txs { account, limit, after } => {
+        AccountCommand::Show { account, transactions: false, .. } => {
+            show(context, &node()?, account.as_deref())
+        }
+        AccountCommand::Show { account, transactions: true, limit, after } => {
+            let node = node()?;
             let address = address_of(&node, account.as_deref())?;
             list_txs(context, &node, &address, *limit, *after)
         }
-        AccountCommand::Earnings(args) => earnings::run(context, &node, args),
         AccountCommand::Transfer { to, amount, sender } => {
-            transfer(context, &node, sender, to, *amount)
+            transfer(context, &node()?, sender, to, *amount)
         }
+        AccountCommand::Faucet { account } => faucet(context, &node()?, account.as_deref()),
+        AccountCommand::Sign(args) => unsigned::sign(context, args),
+        AccountCommand::Broadcast(args) => broadcast::run(context, args),
     }
 }
 
@@ -89,8 +93,7 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
 /// chains, such as `client-0`). `None` selects the user's own account.
 pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Address> {
     let Some(account) = account else {
-        let chain = node.chain()?;
-        return Ok(node.account_key(&chain)?.address());
+        return node.account_address(&node.chain()?);
     };
     if let Some(index) = dev::wallet_index(account) {
         if !node.chain()?.genesis.is_local() {
@@ -133,7 +136,9 @@ fn list_txs(
         let lines = list_lines(&page.txs, format_tx);
         match page.after {
             None => lines,
-            Some(last) => format!("{lines}\nnext: palisade account txs {address} --after {last}"),
+            Some(last) => format!(
+                "{lines}\nnext: palisade account show {address} --transactions --after {last}"
+            ),
         }
     });
     Ok(Exit::Ok)
@@ -198,9 +203,8 @@ struct IncludedPayment<'a> {
 }
 
 /// Requests funds from the faucet of a local chain and waits for the transfer.
-pub(crate) fn faucet(context: &Context, args: &FaucetArgs) -> Result<Exit> {
-    let node = context.node_client()?;
-    let address = address_of(&node, args.account.as_deref())?;
+fn faucet(context: &Context, node: &NodeClient, account: Option<&str>) -> Result<Exit> {
+    let address = address_of(node, account)?;
     let payment = node.transport.faucet(&address)?;
     let height = node.transport.wait_for_inclusion(&payment.id)?.height.0;
     context.output.document(&IncludedPayment { payment: &payment, height }, || {

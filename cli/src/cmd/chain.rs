@@ -1,116 +1,129 @@
-//! `palisade chain …`: prints chain state, parameters, blocks and validators. Other commands also
-//! use [`key_value_lines`] and [`list_lines`] to print API responses as text.
+//! `palisade chain …`: shows the chain, publishes its history, and creates its genesis. Other commands also
+//! use [`labelled_lines`] and [`list_lines`] to print API responses as text.
+
+#[cfg(node)]
+pub(crate) mod genesis;
+pub(super) mod show;
+mod site;
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
-use palisade_api::blocks::Block;
-use palisade_api::chain::ChainParams;
-use palisade_api::duration::{format_blocks, format_duration};
-use palisade_api::evidence::Slash;
+use palisade_api::evidence::{Evidence, Slash, SlashList};
 use palisade_api::validators::{Validator, ValidatorState};
-use palisade_api::{ErrorCode, Exit, printable, refuse};
-use palisade_home::ChainGenesis;
-use palisade_protocol::digest::ChainId;
+use palisade_api::{Exit, printable};
 use palisade_protocol::history::Checkpoint;
-use palisade_protocol::params::Params;
-use palisade_protocol::units::Height;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::Context;
 use crate::client::node_client::NodeClient;
-use crate::output::from_error;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ChainCommand {
-    /// Show height, state root and the distribution of the money supply.
-    Show,
-    /// Show who has access to the chain, and its current parameters.
-    Params,
-    /// Show a block, by default the latest.
-    Block {
-        /// Height of the block, or at least the first 8 digits of its id. A decimal number is read
-        /// as a height.
-        block: Option<String>,
-    },
-    /// Print a checkpoint for verifying proofs. It is checked against the validators' signatures.
+    /// Show the state of the chain, its parameters, a block or a transaction.
+    ///
+    /// Without arguments it shows height, state root and the distribution of the money supply. The status of a
+    /// transaction is what the node reports.
+    Show(show::ShowArgs),
+    /// Print a checkpoint for verifying proofs or starting a node. It is checked against the validators' signatures.
     Checkpoint {
         /// Number of blocks that it covers; by default all that the newest header covers.
         #[arg(long, value_name = "N")]
         size: Option<u64>,
+        /// Read the newest checkpoint from the files of this home's node, which need not run. No signature is
+        /// checked.
+        #[arg(long, conflicts_with = "size")]
+        #[cfg(node)]
+        offline: bool,
     },
     /// List the validators with their state, stake and last vote.
     Validators,
-    /// List the penalties that were taken from validators' stake.
-    Slashes,
+    /// List the penalties that were taken from validators' stake, and the evidence of double signing.
+    Slashes {
+        /// Show only this piece of evidence, given by its id or at least the first 8 digits.
+        evidence: Option<String>,
+    },
+    /// Write the static web site at which recipients check proofs.
+    ///
+    /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has
+    /// no data of clients. It also keeps proofs verifiable when no node is left: see `verify --history`.
+    Site(site::SiteArgs),
+    /// Create the genesis file of a new or a restarted chain.
+    #[cfg(node)]
+    #[command(subcommand)]
+    Genesis(genesis::GenesisCommand),
 }
 
 pub(crate) fn run(context: &Context, command: &ChainCommand) -> Result<Exit> {
-    let node = context.node_client()?;
     let output = context.output;
     match command {
-        ChainCommand::Show => {
-            let chain = node.transport.chain()?;
-            local_chain(&node, chain.chain_id)?;
-            output.document(&chain, || chain_lines(&chain));
+        ChainCommand::Show(args) => return show::run(context, args),
+        #[cfg(node)]
+        ChainCommand::Checkpoint { offline: true, .. } => {
+            print_checkpoint(context, &stored_checkpoint(context)?);
         }
-        ChainCommand::Params => print_params(context, &node)?,
-        ChainCommand::Block { block } => {
-            let block = checked_block(context, &node, block.as_deref())?;
-            output.document(&block, || key_value_lines(&block));
-        }
-        ChainCommand::Checkpoint { size } => {
+        ChainCommand::Checkpoint { size, .. } => {
+            let node = context.node_client()?;
             print_checkpoint(context, &node.client(&node.chain()?).checkpoint(*size)?);
         }
         ChainCommand::Validators => {
+            let node = context.node_client()?;
             let list = node.transport.validators()?;
             output.document(&list, || validator_list(&node, &list.validators));
         }
-        ChainCommand::Slashes => {
-            let list = node.transport.slashes()?;
-            context.note_pruning(list.covers);
-            output.document(&list, || list_lines(&list.slashes, slash_line));
+        ChainCommand::Slashes { evidence: None } => print_slashes(context)?,
+        ChainCommand::Slashes { evidence: Some(id) } => {
+            let item = context.node_client()?.transport.evidence(id)?;
+            output.document(&item, || key_value_lines(&item));
         }
+        ChainCommand::Site(args) => return site::run(context, args),
+        #[cfg(node)]
+        ChainCommand::Genesis(command) => return genesis::run(context, command),
     }
     Ok(Exit::Ok)
 }
 
-/// The output of `chain params`.
+/// The output of `chain slashes`.
 #[derive(Serialize)]
-struct ParamsDocument {
-    access: &'static str,
+struct SlashesDocument {
     #[serde(flatten)]
-    values: ChainParams,
+    list: SlashList,
+    evidence: Vec<Evidence>,
 }
 
-fn print_params(context: &Context, node: &NodeClient) -> Result<()> {
-    let mut values = ChainParams { proof: None, ..node.transport.params()? };
-    let access = match local_chain(node, node.status()?.chain_id)? {
-        Some(chain) => {
-            let verified = node.client(&chain).params()?.entries().into_iter();
-            values.params = verified.map(|(name, value)| (name.to_owned(), value)).collect();
-            chain.genesis.params.access
+fn print_slashes(context: &Context) -> Result<()> {
+    let node = context.node_client()?;
+    let list = node.transport.slashes()?;
+    let evidence = node.transport.evidence_list()?.evidence;
+    context.note_pruning(list.covers);
+    let document = SlashesDocument { list, evidence };
+    context.output.document(&document, || {
+        let slashes = list_lines(&document.list.slashes, slash_line);
+        if document.evidence.is_empty() {
+            return slashes;
         }
-        None => node.transport.members()?.access,
-    };
-    // A node of another release may have other parameters.
-    let known = Params::from_entries(values.params.iter().map(|(name, value)| (&**name, *value)));
-    let lines = values.params.iter().map(|(name, &value)| {
-        let period = match &known {
-            Ok(params) if name.ends_with("_blocks") || name.ends_with("_blocks_max") => {
-                format!(" ({} on an idle chain)", format_blocks(value, params))
-            }
-            _ if name.ends_with("_ms") || name.ends_with("_ms_min") => {
-                format!(" ({})", format_duration(value))
-            }
-            _ => String::new(),
-        };
-        format!("\n{:<24} {value}{period}", printable(name))
+        let evidence = list_lines(&document.evidence, evidence_line);
+        format!("{slashes}\n\nevidence of double signing:\n{evidence}")
     });
-    let text = format!("{:<24} {}{}", "access", access.name(), lines.collect::<String>());
-    context.output.document(&ParamsDocument { access: access.name(), values }, || text);
     Ok(())
+}
+
+/// The newest checkpoint in the files of this home's node.
+#[cfg(node)]
+fn stored_checkpoint(context: &Context) -> Result<Checkpoint> {
+    use palisade_api::{ErrorCode, Problem};
+    use palisade_storage::history;
+    use palisade_storage::paths::HISTORY;
+
+    // This fails for a directory that is no home.
+    context.home.chain()?;
+    let tiles = context.home.data_dir().join(HISTORY);
+    let checkpoint = history::checkpoint_in(&tiles).ok_or_else(|| {
+        Problem::new(ErrorCode::HistoryMissing, "this home has no tiles, or they have gaps")
+            .hint("Ask the running node: palisade status.")
+    })?;
+    Ok(checkpoint)
 }
 
 /// The output of `chain checkpoint`.
@@ -120,54 +133,14 @@ struct CheckpointDocument {
     checkpoint: String,
 }
 
-pub(super) fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
+fn print_checkpoint(context: &Context, checkpoint: &Checkpoint) {
     let checkpoint = checkpoint.to_string();
     let document = CheckpointDocument { schema: "palisade.chain-checkpoint/1", checkpoint };
     context.output.document(&document, || document.checkpoint.clone());
 }
 
-/// The chain of the home or the testnet, which must be the one that the node says it is on. `None`
-/// if there is no local genesis file.
-fn local_chain(node: &NodeClient, theirs: ChainId) -> Result<Option<ChainGenesis>> {
-    match node.chain() {
-        Ok(chain) if chain.id == theirs => Ok(Some(chain)),
-        Ok(ChainGenesis { id, .. }) => {
-            refuse!(
-                ErrorCode::ChainOther,
-                "the node is on chain {theirs}, this command is for {id}"
-            )
-        }
-        Err(error) if from_error(&error).code == ErrorCode::HomeMissing => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Fetches a block by height or id, or the newest. Its ids are computed from its encoding, and with
-/// a local genesis its commit certificate is verified. A node that is syncing or has pruned blocks
-/// may lack the proof; that is reported on stderr. `round` and `signers` are the node's word.
-fn checked_block(context: &Context, node: &NodeClient, wanted: Option<&str>) -> Result<Block> {
-    let block = match wanted.map(|text| (text, text.parse())) {
-        Some((_, Ok(height))) => node.transport.block(Height(height))?,
-        Some((id, Err(_))) => node.transport.block_by_id(id)?,
-        None => node.transport.block(node.status()?.height)?,
-    };
-    let chain_id = node.status()?.chain_id;
-    let chain = local_chain(node, chain_id)?;
-    let contents = node.transport.block_contents(&block, &chain_id)?;
-    if let Some(chain) = chain
-        && let Err(problem) = node.client(&chain).check_certified(&contents)
-    {
-        if matches!(problem.code, ErrorCode::ProofFalse | ErrorCode::ApiBadRequest) {
-            return Err(problem.into());
-        }
-        let warning = "warning: the node gives no proof that this block was committed";
-        context.output.progress(&format!("{warning}: {}", problem.code));
-    }
-    Ok(block)
-}
-
 /// Formats the members of a document as lines of `key value`, with control characters escaped.
-pub(crate) fn key_value_lines(document: &impl Serialize) -> String {
+fn key_value_lines(document: &impl Serialize) -> String {
     fn lines(value: &Value) -> Vec<String> {
         let members = value.as_object().into_iter().flatten().filter(|(key, _)| *key != "schema");
         let member_lines = |(key, value): (&String, &Value)| {
@@ -195,20 +168,6 @@ pub(crate) fn list_lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String 
         return "none".to_owned();
     }
     items.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-fn chain_lines(chain: &palisade_api::chain::Chain) -> String {
-    let mut lines = vec![
-        ("chain_name", chain.chain_name.clone()),
-        ("chain_id", chain.chain_id.to_string()),
-        ("height", chain.height.to_string()),
-        ("block_id", chain.block_id.to_string()),
-        ("state_root", chain.state_root.to_string()),
-    ];
-    let totals = [("total", chain.total), ("genesis_supply", chain.genesis_supply)];
-    let amounts = chain.compartments.entries().into_iter().chain(totals);
-    lines.extend(amounts.map(|(name, amount)| (name, format_pal(amount.0))));
-    labelled_lines(&lines)
 }
 
 /// Formats lines of `label value`, with control characters escaped.
@@ -254,4 +213,8 @@ fn slash_line(row: &Slash) -> String {
     let amount = format_pal(row.amount.0);
     let validator = row.validator.to_text();
     format!("{:>8} {:<16} {amount:>14} {validator}", row.height.0, row.offence)
+}
+
+fn evidence_line(row: &Evidence) -> String {
+    format!("{:>8} {:<16} {} {}", row.height.0, row.kind, row.validator.to_text(), row.id)
 }

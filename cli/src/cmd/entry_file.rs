@@ -1,4 +1,4 @@
-//! The file with the signed registration of a founder, which `genesis entry` or `tx sign` writes.
+//! The file with the signed registration of a founder, which `chain genesis entry` or `account sign` writes.
 
 use anyhow::Result;
 use palisade_protocol::signed::Signed;

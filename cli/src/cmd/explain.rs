@@ -30,47 +30,47 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "limits_too_low",
         "Outcome: every request exceeded its limit of fuel or response bytes",
-        "Submit the job without --fuel-limit, or ask for fewer outputs: palisade job submit.",
+        "Submit the job without --fuel-limit, or ask for fewer outputs: palisade run.",
     ),
     (
         "cancelled",
         "The client withdrew the job while it was queued. Its price is refunded",
-        "Submit it again: palisade job submit.",
+        "Submit it again: palisade run.",
     ),
     (
         "input_refused",
         "Outcome: the input is not a list of requests, or their limits exceed those of the job",
-        "Submit the job with palisade job submit, which writes the input.",
+        "Submit the job with palisade run, which writes the input.",
     ),
     (
         "fuel_exhausted",
         "Outcome: the run needs more fuel than the job's limit",
-        "Submit the job without --fuel-limit: palisade job submit then computes the limit.",
+        "Submit the job without --fuel-limit: palisade run then computes the limit.",
     ),
     (
         "engine_refused",
         "Outcome: the engine does not support this model",
-        "palisade model run FILE names the reason; docs/reference/models.md says what runs.",
+        "palisade run --local MODEL INPUT names the reason; docs/reference/models.md says what runs.",
     ),
     (
         "input_not_shown",
         "Outcome: the client did not prove that it has the input",
-        "Submit the job with palisade job submit, which adds the proof.",
+        "Submit the job with palisade run, which adds the proof.",
     ),
     (
         "cpu_limit",
         "A seat blamed the job: its load or run used up the processor time that it had paid for",
-        "palisade model run FILE shows how long the model takes; submit it with a higher --fuel-limit.",
+        "palisade run --local MODEL INPUT shows how long the model takes; submit it with a higher --fuel-limit.",
     ),
     (
         "memory_limit",
         "A seat blamed the job: its load or run reached the job's memory limit",
-        "Use a smaller batch; palisade model run FILE shows the memory that a run needs.",
+        "Use a smaller batch; palisade run --local MODEL INPUT shows the memory that a run needs.",
     ),
     (
         "sandbox_violation",
         "A seat blamed the job: its load or run did something that the sandbox forbids",
-        "If palisade model run FILE fails too, report it with the model.",
+        "If palisade run --local MODEL INPUT fails too, report it with the model.",
     ),
     (
         "crashed",
@@ -95,7 +95,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "cpu_floor",
         "A seat declined: its processor cannot run models",
-        "For its operator: use a processor with AVX2 and FMA (palisade doctor).",
+        "For its operator: use a processor with AVX2 and FMA (palisade node check).",
     ),
     (
         "unavailable",
@@ -107,7 +107,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "A seat had the time and bandwidth for the input, but did not get it. If as much voting \
          power says so as a result needs, the client pays the base price, the bytes and a \
          tenth of the fuel limit for each seat of the first call",
-        "Run palisade job submit again, through a node that has peers and stays up until the job is final.",
+        "Repeat palisade run, through a node that has peers and stays up until the job is final.",
     ),
     (
         "superseded",
@@ -123,42 +123,42 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "false_seal",
         "A seat attested the right result, but its seal shows that it has not run the job. It is not \
          paid, and is slashed as for a wrong result",
-        "For its operator: palisade job explain JOB, and install an unmodified release.",
+        "For its operator: palisade job show JOB, and install an unmodified release.",
     ),
     (
         "dropped",
         "A seat no longer counts, because its holder was removed from the members",
-        "palisade gov list shows the proposal that has removed it.",
+        "palisade gov show prints the proposal that has removed it.",
     ),
     (
         "run_aborted",
         "The job failed: the sandboxes of as much voting power as a result needs stopped its load \
          or run. Its client pays for the whole work and the load, for each seat of the first call",
-        "palisade job explain JOB names the limit, and palisade model run FILE tries the model for free.",
+        "palisade job show JOB names the limit, and palisade run --local MODEL INPUT tries the model for free.",
     ),
     (
         "displaced",
         "The queue was full, and a job that ranks higher took the place of this one. Its price and its \
          priority fee are refunded",
-        "Submit it again later, or with palisade job submit --priority-fee auto.",
+        "Submit it again later, or with palisade run --priority-fee auto.",
     ),
     (
         "not_attested",
         "The job failed: too few validators attested the same result. Its price is refunded, and \
          nobody is slashed",
-        "Submit it again; palisade job explain JOB shows what each seat did.",
+        "Submit it again; palisade job show JOB shows what each seat did.",
     ),
     (
         "upgrade",
         "The job failed: it still ran in the last block before an upgrade. Its price is refunded",
-        "Submit it again: palisade job submit.",
+        "Submit it again: palisade run.",
     ),
     (
         "contested",
         "Two attestations of a job differ, so further validators are called. For as long as any are \
          left, an answer needs more than half of the voting power on an open chain. On a members' \
          chain it always needs more than two thirds",
-        "palisade job explain JOB shows who attested what.",
+        "palisade job show JOB shows who attested what.",
     ),
     (
         "expired",
@@ -177,7 +177,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
         "held_slash",
         "A validator attested a wrong result, or one that it had copied. Until the hold ends, it is \
          called after the others, and then it loses a part of its stake. It keeps its vote",
-        "For its operator: palisade job explain JOB, and palisade doctor to test the engine.",
+        "For its operator: palisade job show JOB, and palisade node check to test the engine.",
     ),
 ];
 

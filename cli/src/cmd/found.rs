@@ -13,9 +13,10 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 
-use super::genesis::PaceArgs;
+use super::chain::genesis::PaceArgs;
+use super::member::invite;
 use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
-use super::{Context, invite, net_address, status};
+use super::{Context, net_address, status};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct FoundArgs {
@@ -92,7 +93,7 @@ const fn access(args: &FoundArgs) -> Access {
     if args.open { Access::Open } else { Access::Members }
 }
 
-/// The rules of the preset `network`, as `palisade genesis new` writes them.
+/// The rules of the preset `network`, as `palisade chain genesis new` writes them.
 fn rules(args: &FoundArgs) -> Result<String> {
     let params = args.pace.apply(Params { access: access(args), ..Params::network() })?;
     let rules = founding::RulesTemplate {

@@ -5,7 +5,9 @@ mod propose;
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
-use palisade_api::governance::{Action, Deadline, Governance, Proposal, ProposalDetails};
+use palisade_api::governance::{
+    Action, Deadline, Governance, Proposal, ProposalDetails, ProposalList,
+};
 use palisade_api::members::MemberList;
 use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, refuse};
@@ -15,6 +17,7 @@ use palisade_protocol::governance::ProposalState;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::tx::{Pause, TxBody, Vote};
 use palisade_protocol::units::Amount;
+use serde::Serialize;
 
 use super::Context;
 use super::chain::{labelled_lines, list_lines};
@@ -29,8 +32,9 @@ pub(crate) enum GovCommand {
     /// Propose a change, on which the validators then vote. Signed with the operator's key.
     ///
     /// If the same action is already proposed, this is a yes vote on that proposal.
-    #[command(subcommand)]
-    Propose(propose::ProposeCommand),
+    #[command(override_usage = "palisade gov propose [OPTIONS] \
+        <--set|--upgrade|--guardian|--cancel-upgrade|--cancel-slashes|--pause|--resume>")]
+    Propose(Box<propose::ProposeArgs>),
     /// Cast or change the vote of this home's validator. Signed with the operator's key.
     Vote {
         /// Number of the proposal.
@@ -44,15 +48,12 @@ pub(crate) enum GovCommand {
         #[command(flatten)]
         sender: SenderArgs,
     },
-    /// Show what a proposal changes, who has voted, and when it is decided.
+    /// Show the protocol version, a coming upgrade, the pause, the guardian, and the proposals, newest first.
     Show {
-        /// Number of the proposal.
-        id: u64,
+        /// Number of a proposal: show what it changes, who has voted, and when it is decided.
+        #[arg(value_name = "PROPOSAL")]
+        id: Option<u64>,
     },
-    /// List the proposals, newest first.
-    List,
-    /// Show the protocol version, a coming upgrade, the pause and the guardian.
-    Status,
     /// Ask for a pause of new jobs, as one of the guardian's addresses. Signed with the wallet's key.
     ///
     /// The pause begins when enough addresses have requested it. A guardian can pause only once.
@@ -63,7 +64,7 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
     let node = &context.node_client()?;
     let output = context.output;
     match command {
-        GovCommand::Propose(command) => return propose::run(context, node, command),
+        GovCommand::Propose(args) => return propose::run(context, node, args),
         GovCommand::Vote { id, choice, yes, sender } => {
             let proposal = node.transport.proposal(*id)?.proposal;
             if !proposal.state.is_open() {
@@ -80,21 +81,12 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
             SendingAccount::with_role(context, node, sender, KeyRole::Operator)?
                 .send_one(SCHEMA, &body)?;
         }
-        GovCommand::Show { id } => {
+        GovCommand::Show { id: Some(id) } => {
             let details = node.transport.proposal(*id)?;
             let text = proposal_lines(node, &details)?;
             output.document(&details, || text);
         }
-        GovCommand::List => {
-            let list = node.transport.proposals()?;
-            let members = node.transport.members()?;
-            let line = |row: &Proposal| proposal_line(node, &members, row, &list.proposals);
-            output.document(&list, || list_lines(&list.proposals, line));
-        }
-        GovCommand::Status => {
-            let governance = node.transport.governance()?;
-            output.document(&governance, || status_lines(&governance));
-        }
+        GovCommand::Show { id: None } => print_overview(context, node)?,
         GovCommand::Pause(sender) => {
             SendingAccount::with_role(context, node, sender, KeyRole::Wallet)?
                 .send_one(SCHEMA, &TxBody::Pause(Pause))?;
@@ -105,6 +97,27 @@ pub(crate) fn run(context: &Context, command: &GovCommand) -> Result<Exit> {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The output of `gov show` without a proposal.
+#[derive(Serialize)]
+struct OverviewDocument {
+    #[serde(flatten)]
+    list: ProposalList,
+    governance: Governance,
+}
+
+fn print_overview(context: &Context, node: &NodeClient) -> Result<()> {
+    let list = node.transport.proposals()?;
+    let governance = node.transport.governance()?;
+    let members = node.transport.members()?;
+    let document = OverviewDocument { list, governance };
+    context.output.document(&document, || {
+        let all = &document.list.proposals;
+        let proposals = list_lines(all, |row| proposal_line(node, &members, row, all));
+        format!("{}\n\nproposals:\n{proposals}", status_lines(&document.governance))
+    });
+    Ok(())
 }
 
 pub(super) fn describe_deadline(deadline: &Deadline) -> String {

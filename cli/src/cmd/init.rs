@@ -30,7 +30,7 @@ use crate::global_options::Global;
 #[derive(clap::Args, Debug)]
 pub(crate) struct InitArgs {
     /// Genesis file of the chain, or where to get it: a node's HOST:PORT for peers, the URL of its API, or a
-    /// line from `palisade invite`, which also has the hash, a checkpoint and peers.
+    /// line from `palisade member invite`, which also has the hash, a checkpoint and peers.
     #[arg(long, value_name = "FILE|ADDRESS|INVITATION")]
     chain: PathBuf,
     /// Expected hash of the genesis file, from somebody you trust. The node that sends the file need not be
@@ -76,7 +76,7 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     let (config, next) = configure(context, &args.role, &chain, checkpoint, peers)?;
     home.create(&chain.bytes)?;
     #[cfg(node)]
-    super::invite::store_key(home, start.key.as_ref())?;
+    super::member::invite::store_key(home, start.key.as_ref())?;
     file::write_private(&home.config_file(), config.as_bytes())?;
     let document = NewHome {
         schema: "palisade.init/1",
@@ -85,7 +85,8 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
         chain_name: &chain.genesis.chain_name,
     };
     context.output.document(&document, || {
-        format!("home {} for {}\nnext: {next}", home.root().display(), chain.genesis.chain_name)
+        let name = &chain.genesis.chain_name;
+        format!("created the home {} for the chain {name}\nnext: {next}", home.root().display())
     });
     Ok(Exit::Ok)
 }
@@ -140,9 +141,9 @@ pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<ChainGenesis> 
 
 fn check_hash(chain: ChainGenesis, hash: &ChainId) -> Result<ChainGenesis> {
     if chain.id != *hash {
-        let text = format!("--genesis-hash {hash} but the file has {}", chain.id);
+        let text = format!("--genesis-hash is {hash}, but the file has the hash {}", chain.id);
         let hint =
-            "Get the file and its hash again; palisade genesis check FILE shows its content.";
+            "Get the file and its hash again; palisade chain genesis check FILE shows its content.";
         return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
     }
     Ok(chain)

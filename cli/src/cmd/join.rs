@@ -11,14 +11,17 @@
 
 pub(super) mod models;
 pub(super) mod obstacle;
+mod register;
 
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::ArgGroup;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::governance::Action;
 use palisade_api::members::MemberList;
 use palisade_api::status::SyncStatus;
+use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::ChainGenesis;
 use palisade_keystore::file;
@@ -37,11 +40,12 @@ use palisade_terminal::Task;
 use serde::Serialize;
 
 use self::obstacle::Obstacle;
-use super::invite::{self, Invitation};
+use self::register::RegisterArgs;
 use super::member::application::Application;
+use super::member::invite::{self, Invitation};
 use super::member::warnings;
 use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
-use super::{Context, member, node, registration, status, validator};
+use super::{Context, member, node, registration, status};
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
@@ -50,14 +54,29 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RENEW_AFTER_MS: u64 = 60_000;
 
 #[derive(clap::Args, Debug)]
+#[command(group = ArgGroup::new("sets_up_host")
+    .args(["name", "address", "listen"])
+    .multiple(true)
+    .requires("invitation"))]
+#[command(group = ArgGroup::new("only_registers")
+    .args(["moniker", "yes", "unsigned", "from", "valid_for", "checkpoint"])
+    .multiple(true)
+    .conflicts_with_all(["invitation", "sets_up_host", "pass_only"]))]
 pub(crate) struct JoinArgs {
-    /// The line that `palisade invite` has printed, from a member that you trust.
-    invitation: String,
+    /// The line that `palisade member invite` has printed, from a member that you trust.
+    invitation: Option<String>,
     #[command(flatten)]
     host: HostArgs,
     /// Initial stake, such as 20000PAL; the chain's minimum by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     self_bond: Option<u64>,
+    /// Only let this home's node into a members' chain for three weeks. The node may be running.
+    ///
+    /// Use it for a full node whose invitation has expired, or a home that was restored with new keys.
+    #[arg(long, requires = "invitation", conflicts_with_all = ["sets_up_host", "self_bond"])]
+    pass_only: bool,
+    #[command(flatten)]
+    register: RegisterArgs,
 }
 
 #[derive(Serialize)]
@@ -68,9 +87,45 @@ struct JoinApplicationDocument {
 }
 
 pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
-    let invitation = args.invitation.parse::<Invitation>()?;
+    match &args.invitation {
+        Some(line) if args.pass_only => invite::use_for_passes(context, line),
+        Some(line) => set_up_and_register(context, args, &line.parse::<Invitation>()?),
+        None => register::run(context, &args.register, args.self_bond),
+    }
+}
+
+/// The stake that was asked for, or else the minimum. `command` is for the hint if it is too low.
+fn initial_bond(
+    node: &NodeClient,
+    chain: &ChainGenesis,
+    asked_upal: Option<u64>,
+    command: &str,
+) -> Result<Amount> {
+    let mut params = chain.genesis.params.clone();
+    params.self_bond_min = member::minimum_bond(node)?;
+    let bond = asked_upal.unwrap_or(params.self_bond_min.0);
+    registration::check_self_bond(bond, &params, command)?;
+    Ok(Amount(bond))
+}
+
+/// Warns if `--self-bond` is not the stake of a validator that is already registered.
+fn warn_of_unused_bond(context: &Context, validator: &Validator, asked_upal: Option<u64>) {
+    if asked_upal.is_some_and(|asked| asked != validator.stake.0) {
+        context.output.notice(&format!(
+            "warning: --self-bond has no effect, because the validator is registered, with a stake of {}; \
+             change that with palisade validator bond or palisade validator unbond",
+            format_pal(validator.stake.0)
+        ));
+    }
+}
+
+fn set_up_and_register(
+    context: &Context,
+    args: &JoinArgs,
+    invitation: &Invitation,
+) -> Result<Exit> {
     let service = ServiceManager::find(context)?;
-    let chain = own_chain(context, &invitation)?;
+    let chain = own_chain(context, invitation)?;
     let genesis = &chain.genesis;
     context.output.progress(&format!("{}, hash {}", genesis.chain_name, chain.id));
     let name = match genesis.params.access {
@@ -90,7 +145,7 @@ pub(crate) fn run(context: &Context, args: &JoinArgs) -> Result<Exit> {
     if let (Access::Members, Some(operator)) = (genesis.params.access, &setup.operator) {
         invite_own_node(context, &chain, operator)?;
     }
-    renew_checkpoint(context, service, &invitation)?;
+    renew_checkpoint(context, service, invitation)?;
     setup.start_node(&chain, &config)?;
 
     let node = context.node_client()?;
@@ -192,7 +247,11 @@ impl JoiningValidator<'_> {
         let mut syncing = None;
         loop {
             let status = self.node.status()?;
-            if status.validator.is_some() {
+            if let Some(id) = status.validator {
+                if self.bond.is_some() {
+                    let validator = transport.validator(&id.to_text())?.validator;
+                    warn_of_unused_bond(self.context, &validator, self.bond);
+                }
                 return Ok(());
             }
             status::check_fit_to_register(&status)?;
@@ -204,7 +263,8 @@ impl JoiningValidator<'_> {
                     output.progress(&describe_members(&transport.members()?));
                 }
                 self.check_name(key.public().address())?;
-                let bond = self.bond()?;
+                let bond =
+                    initial_bond(self.node, self.chain, self.bond, "palisade join INVITATION")?;
                 let obstacle = Obstacle::find(self.node, &status, key.public().address(), bond)?;
                 // The first warning leaves time to add memory. The vote can take days, in which the models change.
                 if is_first_sync || obstacle.is_none() {
@@ -237,14 +297,6 @@ impl JoiningValidator<'_> {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-    }
-
-    fn bond(&self) -> Result<Amount> {
-        let mut params = self.chain.genesis.params.clone();
-        params.self_bond_min = member::minimum_bond(self.node)?;
-        let bond = self.bond.unwrap_or(params.self_bond_min.0);
-        registration::check_self_bond(bond, &params, "palisade join INVITATION")?;
-        Ok(Amount(bond))
     }
 
     /// Fails if the account is a member under another name than the one that the user has given.
@@ -300,7 +352,7 @@ impl JoiningValidator<'_> {
         if members.access == Access::Members {
             context.output.progress(&describe_money(&members));
         }
-        context.output.progress(&validator::describe_risks(self.chain, self_bond.0));
+        context.output.progress(&register::describe_risks(self.chain, self_bond.0));
         let sent = self.node.transact(self.chain, &wallet, |nonce| {
             let registrant = Registrant { chain: self.chain.id, operator: wallet.address(), nonce };
             let body = registration::fetch(context, Some(&wallet), &registrant)
@@ -326,7 +378,7 @@ impl JoiningValidator<'_> {
 
 fn no_operator_key() -> Problem {
     Problem::new(ErrorCode::KeyUnknown, "the node runs, but this home has no operator key").hint(
-        "If the key is offline, register with palisade validator join --unsigned FILE \
+        "If the key is offline, register with palisade join --unsigned FILE \
          (docs/operations/manual-setup.md). Otherwise run palisade keys new --role operator, and repeat this \
          command.",
     )

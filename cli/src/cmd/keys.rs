@@ -10,7 +10,8 @@ mod validator;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::Subcommand;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Subcommand, ValueEnum};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, Keystore};
@@ -23,20 +24,23 @@ use super::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
-    /// Create the keys that a validator's node signs with: consensus, session and peer.
-    ///
-    /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
-    /// After `palisade signer connect`, the consensus key is that of the signer.
-    #[cfg(node)]
-    Init,
-    /// Create a key. For wallets and operators, 24 words are shown once as a backup.
+    /// Create a key, or all keys of a node. For wallets and operators, 24 words are shown once as a backup.
     New {
         /// Role of the key, which determines what it may sign.
         #[arg(long, value_enum)]
-        role: KeyRole,
+        #[cfg_attr(node, arg(required_unless_present = "node"))]
+        #[cfg_attr(not(node), arg(required = true))]
+        role: Option<KeyRole>,
         /// Name of the key within its role.
         #[arg(long, default_value = "main")]
         name: String,
+        /// Create the keys that a validator's node signs with: consensus, session and peer.
+        ///
+        /// Keys that exist are kept. In a home with a genesis, a new consensus key gets its sign-state.
+        /// After `palisade node signer IP:PORT`, the consensus key is that of the signer.
+        #[arg(long, conflicts_with_all = ["role", "name"])]
+        #[cfg(node)]
+        node: bool,
     },
     /// Import a key from a mnemonic, a version 3 key file or a raw private key.
     Import {
@@ -86,13 +90,21 @@ pub(crate) enum KeysCommand {
     Export {
         /// Name of the key, as `keys list` prints it.
         name: String,
-        /// Role of the key: `wallet`, `operator` or `consensus`.
-        #[arg(long, value_enum, default_value = "wallet")]
+        /// Role of the key.
+        #[arg(long, value_parser = export_role_parser(), default_value = "wallet")]
         role: KeyRole,
         /// File to write the encrypted key to; it must not exist.
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
+}
+
+/// Lists only the roles that can be exported. It accepts the others, so that [`export`] can say what to do instead.
+fn export_role_parser() -> impl TypedValueParser<Value = KeyRole> {
+    let values = KeyRole::value_variants().iter().filter_map(|role| {
+        Some(role.to_possible_value()?.hide(matches!(role, KeyRole::Session | KeyRole::Peer)))
+    });
+    PossibleValuesParser::new(values).try_map(|name| <KeyRole as ValueEnum>::from_str(&name, false))
 }
 
 #[derive(Serialize)]
@@ -142,8 +154,9 @@ pub(crate) fn run(context: &Context, command: &KeysCommand) -> Result<Exit> {
     }
     match command {
         #[cfg(node)]
-        KeysCommand::Init => validator::init(context),
-        KeysCommand::New { role, name } => new(context, *role, name),
+        KeysCommand::New { node: true, .. } => validator::create_node_keys(context),
+        KeysCommand::New { role: Some(role), name, .. } => new(context, *role, name),
+        KeysCommand::New { role: None, .. } => refuse!(ErrorCode::Usage, "--role is missing"),
         KeysCommand::Import {
             role,
             name,

@@ -22,7 +22,7 @@ struct ManPages<'a> {
     pages: &'a [String],
 }
 
-/// Writes a page for each command, such as `palisade-job-submit.1`.
+/// Writes a page for each command, such as `palisade-job-watch.1`.
 pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
     let dir = &args.dir;
     std::fs::create_dir_all(dir).map_err(|error| write_problem(dir, &error))?;

@@ -1,15 +1,17 @@
-//! `palisade member …`: admits and expels members, grants them money, and manages their wallets.
+//! `palisade member …`: invites, admits and expels members, grants them money, and manages their wallets.
 
 pub(crate) mod application;
 mod ballot;
+#[cfg(node)]
+pub(super) mod invite;
 mod vote;
 pub(super) mod warnings;
 
 use anyhow::Result;
-use clap::Subcommand;
-use palisade_api::Exit;
+use clap::{ArgGroup, Subcommand};
 use palisade_api::amount::format_pal;
 use palisade_api::members::{Member, MemberList};
+use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::Address;
 use palisade_protocol::names::MemberName;
@@ -30,6 +32,20 @@ use crate::output::as_text;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberCommand {
+    /// Print an invitation with which others can join this chain.
+    #[cfg(node)]
+    Invite(invite::InviteArgs),
+    /// Print an application for membership, signed with a key of this home. It needs no node.
+    ///
+    /// Use it for a member without a node, or to give a member a new account after its key was lost or stolen.
+    /// `palisade join` prints the application of a new validator.
+    Apply {
+        /// The member's name, such as audit.example.
+        name: MemberName,
+        /// Also apply for the right to validate. The operator's key then signs.
+        #[arg(long)]
+        validator: bool,
+    },
     /// Vote to admit an applicant. Signed with the operator's key.
     ///
     /// It shows who applies, proposes the admission unless somebody has, and votes yes. The applicant is a
@@ -48,59 +64,43 @@ pub(crate) enum MemberCommand {
     Grant(vote::GrantArgs),
     /// List the members with their accounts, validators and wallets, and show the treasury.
     List,
-    /// Print an application for membership, signed with a key of this home. It needs no node.
-    ///
-    /// Use it for a member without a node, or to give a member a new account after its key was lost or stolen.
-    /// `palisade join` prints the application of a new validator.
-    Apply {
-        /// The member's name, such as audit.example.
-        name: MemberName,
-        /// Also apply for the right to validate. The operator's key then signs.
-        #[arg(long)]
-        validator: bool,
-    },
     /// Let further accounts submit jobs under a member's name.
-    #[command(subcommand)]
-    Wallet(WalletCommand),
+    ///
+    /// The member adds the wallet, which then accepts. Either can remove it.
+    Wallet(WalletArgs),
 }
 
-#[derive(Subcommand, Debug)]
-pub(crate) enum WalletCommand {
-    /// Invite an account to become a wallet of this member. Signed with the member's account.
-    Add {
-        /// Address of the wallet.
-        address: String,
-        #[command(flatten)]
-        sender: SenderArgs,
-    },
-    /// Accept a member's offer. Signed with the wallet's key.
-    Accept {
-        /// The member that has added this wallet.
-        member: MemberName,
-        #[command(flatten)]
-        sender: SenderArgs,
-    },
-    /// Remove a wallet or withdraw an offer. Signed with the member's account, or by the wallet that leaves.
-    Remove {
-        /// Address of the wallet.
-        address: String,
-        #[command(flatten)]
-        sender: SenderArgs,
-    },
+#[derive(clap::Args, Debug)]
+#[command(group(ArgGroup::new("change").required(true).args(["add", "accept", "remove"])))]
+pub(crate) struct WalletArgs {
+    /// Offer this account to become a wallet of your member. Signed with the member's account.
+    #[arg(long, value_name = "ADDRESS")]
+    add: Option<String>,
+    /// Accept the offer of this member. Signed with the wallet's key.
+    #[arg(long, value_name = "MEMBER")]
+    accept: Option<MemberName>,
+    /// Remove this wallet, or withdraw the offer. Signed with the member's account, or by the wallet that leaves.
+    #[arg(long, value_name = "ADDRESS")]
+    remove: Option<String>,
+    #[command(flatten)]
+    sender: SenderArgs,
 }
 
 pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
-    let node = &context.node_client()?;
+    let node = || context.node_client();
     match command {
-        MemberCommand::Admit(args) => vote::admit(context, node, args),
-        MemberCommand::Expel(args) => vote::expel(context, node, args),
-        MemberCommand::Grant(args) => vote::grant(context, node, args),
+        #[cfg(node)]
+        MemberCommand::Invite(args) => invite::run(context, args),
+        MemberCommand::Admit(args) => vote::admit(context, &node()?, args),
+        MemberCommand::Expel(args) => vote::expel(context, &node()?, args),
+        MemberCommand::Grant(args) => vote::grant(context, &node()?, args),
         MemberCommand::List => {
-            let list = node.transport.members()?;
+            let list = node()?.transport.members()?;
             context.output.document(&list, || list_text(&list));
             Ok(Exit::Ok)
         }
         MemberCommand::Apply { name, validator } => {
+            let node = node()?;
             let chain = node.chain()?;
             let wallet = match validator {
                 true => node.signer(&chain, KeyRole::Operator)?,
@@ -110,7 +110,7 @@ pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
             print_application(context, &application);
             Ok(Exit::Ok)
         }
-        MemberCommand::Wallet(command) => change_wallet(context, node, command),
+        MemberCommand::Wallet(args) => change_wallet(context, &node()?, args),
     }
 }
 
@@ -178,31 +178,33 @@ fn print_application(context: &Context, application: &Application) {
     ));
 }
 
-fn change_wallet(context: &Context, node: &NodeClient, command: &WalletCommand) -> Result<Exit> {
+fn change_wallet(context: &Context, node: &NodeClient, args: &WalletArgs) -> Result<Exit> {
     let members = node.transport.members()?;
-    let as_member =
-        |args| SendingAccount::new(context, node, args, |chain| node.member_key(chain, &members));
-    let (sender, body, text) = match command {
-        WalletCommand::Add { address, sender } => {
+    let as_member = || {
+        SendingAccount::new(context, node, &args.sender, |chain| node.member_key(chain, &members))
+    };
+    let (sender, body, text) = match (&args.add, &args.accept, &args.remove) {
+        (Some(address), ..) => {
             let wallet = address_of(node, Some(address))?;
-            let sender = as_member(sender)?;
+            let sender = as_member()?;
             let name = members.owner_of(&sender.address()).map_or("MEMBER", |it| it.name.as_str());
             let text = format!(
                 "{wallet} can now become a wallet; it needs money for fees (palisade account transfer)\n\
-                 next, where its key is: palisade member wallet accept {name}"
+                 next, where its key is: palisade member wallet --accept {name}"
             );
             (sender, TxBody::AddWallet(AddWallet { wallet }), text)
         }
-        WalletCommand::Accept { member, sender } => {
-            let sender = SendingAccount::with_role(context, node, sender, KeyRole::Wallet)?;
+        (_, Some(member), _) => {
+            let sender = SendingAccount::with_role(context, node, &args.sender, KeyRole::Wallet)?;
             let text = format!("{} is a wallet of {member}", sender.address());
             (sender, TxBody::AcceptWallet(AcceptWallet { member: member.clone() }), text)
         }
-        WalletCommand::Remove { address, sender } => {
+        (.., Some(address)) => {
             let wallet = address_of(node, Some(address))?;
             let text = format!("{wallet} is no longer a wallet; its money remains its own");
-            (as_member(sender)?, TxBody::RemoveWallet(RemoveWallet { wallet }), text)
+            (as_member()?, TxBody::RemoveWallet(RemoveWallet { wallet }), text)
         }
+        (None, None, None) => refuse!(ErrorCode::Usage, "--add, --accept or --remove is missing"),
     };
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         context

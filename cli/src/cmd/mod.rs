@@ -3,28 +3,17 @@
 
 pub(crate) mod account;
 pub(crate) mod audit;
-#[cfg(node)]
-pub(crate) mod certs;
 pub(crate) mod chain;
 pub(crate) mod completions;
-#[cfg(node)]
-pub(crate) mod config;
 pub(crate) mod database;
 pub(crate) mod decisions;
-#[cfg(node)]
-pub(crate) mod doctor;
 mod entry_file;
-pub(crate) mod evidence;
 pub(crate) mod explain;
 #[cfg(node)]
 pub(crate) mod found;
 pub(crate) mod gateway;
-#[cfg(node)]
-pub(crate) mod genesis;
 pub(crate) mod gov;
 pub(crate) mod init;
-#[cfg(node)]
-pub(crate) mod invite;
 pub(crate) mod job;
 #[cfg(node)]
 pub(crate) mod join;
@@ -33,43 +22,28 @@ pub(crate) mod man;
 pub(crate) mod member;
 pub(crate) mod model;
 #[cfg(node)]
-pub(crate) mod net;
-#[cfg(node)]
 mod net_address;
 #[cfg(node)]
 pub(crate) mod node;
 #[cfg(node)]
 pub(crate) mod operator;
-#[cfg(node)]
-pub(crate) mod pool;
 pub(crate) mod proof;
 mod quorum;
 #[cfg(node)]
 mod registration;
-#[cfg(node)]
-pub(crate) mod sandbox;
+pub(crate) mod run;
 mod sender;
 #[cfg(node)]
 mod setup;
-#[cfg(node)]
-pub(crate) mod sign_state;
-#[cfg(node)]
-pub(crate) mod signer;
-pub(crate) mod site;
 mod stake_preview;
 #[cfg(node)]
 pub(crate) mod status;
 #[cfg(node)]
 pub(crate) mod testnet;
-pub(crate) mod tx;
 mod unsigned;
-#[cfg(node)]
-pub(crate) mod upgrade;
 #[cfg(node)]
 pub(crate) mod validator;
 pub(crate) mod verify;
-#[cfg(node)]
-pub(crate) mod worker;
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
@@ -89,6 +63,7 @@ use crate::client::node_client::NodeClient;
 use crate::client::records;
 use crate::global_options::Global;
 use crate::output::Output;
+use crate::shared_options::SharedOption;
 
 /// Global options, home directory and output format of a command.
 #[derive(Clone, Debug)]
@@ -150,7 +125,7 @@ impl Context {
 
     /// Creates a client for the node that the options or the home select.
     pub(crate) fn node_client(&self) -> Result<NodeClient> {
-        self.global.check_help_lists("api");
+        self.global.check_help_lists(SharedOption::Api);
         Ok(NodeClient::new(&self.global, &self.home)?.with_checkpoint(self.checkpoint.clone()))
     }
 }
@@ -158,7 +133,7 @@ impl Context {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
     match command {
-        Command::Run(args) => job::run::run(context, &args),
+        Command::Run(args) => run::run(context, &args),
         Command::Init(args) => init::run(context, &args),
         Command::Keys(command) => keys::run(context, &command),
         Command::Gov(group) => run_group(context, &group, gov::run),
@@ -167,15 +142,11 @@ pub(crate) fn run(command: Command, context: &Context) -> Result<Exit> {
         Command::Model(group) => run_group(context, &group, model::run),
         Command::Gateway(args) => gateway::run(context, &args),
         Command::Account(group) => run_group(context, &group, account::run),
-        Command::Faucet(args) => account::faucet(context, &args),
-        Command::Tx(group) => run_group(context, &group, tx::run),
-        Command::Evidence(group) => run_group(context, &group, evidence::run),
         Command::Decisions(command) => decisions::run(context, &command),
         Command::Database(command) => database::run(context, &command),
         Command::Proof(command) => proof::run(context, &command),
         Command::Verify(args) => verify::run(context, &args),
         Command::Audit(args) => audit::run(context, &args),
-        Command::Site(args) => site::run(context, &args),
         Command::Chain(group) => run_group(context, &group, chain::run),
         #[cfg(node)]
         Command::Operator(command) => operator::run(command, context),

@@ -1,11 +1,10 @@
-//! `palisade model …`: imports models, runs them locally, and pushes, lists and removes them.
+//! `palisade model …`: imports, lists, pushes, publishes and removes models.
 
 mod card;
 mod import;
 pub(super) mod listings;
 mod registry;
 mod remove;
-mod run;
 mod source;
 
 use anyhow::Result;
@@ -25,39 +24,37 @@ use super::Context;
 pub(crate) enum ModelCommand {
     /// Import a model from Hugging Face or a folder, and give it a name on this machine.
     Import(import::ImportArgs),
-    /// List the names of imported models.
-    Names,
-    /// Forget the name of an imported model, and delete its files on this machine unless it has another.
-    Forget {
-        /// Name of the model, or the root of one that has lost its name to a later import.
-        name: String,
+    /// List the models of the network, those that members have listed, or your imports.
+    ///
+    /// By default it lists the models that are registered or that the node stores, with their deposits and last use.
+    List {
+        /// List the names of the models that are imported on this machine. Needs no node.
+        #[arg(long, conflicts_with = "listed")]
+        local: bool,
+        /// List the names under which members vouch for models, as the node reports them.
+        #[arg(long)]
+        listed: bool,
     },
-    /// Run a model on this machine as a validator would, without a node or a chain.
-    Run(Box<run::RunArgs>),
-    /// Upload a model, pay its fee and deposit, and wait until jobs can use it.
-    ///
-    /// A job does this by itself if necessary. Validators store the model for as long as somebody has a deposit on
-    /// it. A model that is not listed is dropped after a long time without a job, and its deposits are returned.
-    Push(registry::PushArgs),
-    /// Take back your deposit on a model, and withdraw your member's listings of it.
-    ///
-    /// The deposit returns once the model's open jobs have ended. Unless somebody else has a deposit on the model,
-    /// new jobs are refused at once. Only the member's account can remove a model that it has listed.
-    Remove(remove::RemoveArgs),
-    /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name it.
-    ///
-    /// It pushes the model first, unless your member has a deposit on it. It also restores a listing that was
-    /// withdrawn or suspended. If the member's account is offline, push the model with one of its wallets first.
-    Publish(listings::PublishArgs),
-    /// Show the models that members have listed, as the node reports them.
-    Listings,
-    /// List the models that are registered or that the node stores, with their deposits and last use.
-    List,
     /// Show task, inputs, outputs, licence, origin, deposits and holders of a model.
     Show {
         /// An .onnx file, the name of an imported model, a member's listing, or the root of a model that the node stores.
         model: String,
     },
+    /// Upload a model, pay its fee and deposit, and wait until jobs can use it.
+    ///
+    /// A job does this by itself if necessary. Validators store the model for as long as somebody has a deposit on
+    /// it. A model that is not listed is dropped after a long time without a job, and its deposits are returned.
+    Push(registry::PushArgs),
+    /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name it.
+    ///
+    /// It pushes the model first, unless your member has a deposit on it. It also restores a listing that was
+    /// withdrawn or suspended. If the member's account is offline, push the model with one of its wallets first.
+    Publish(listings::PublishArgs),
+    /// Take back your deposit on a model and withdraw its listings, or delete an import.
+    ///
+    /// The deposit returns once the model's open jobs have ended. Unless somebody else has a deposit on the model,
+    /// new jobs are refused at once. Only the member's account can remove a model that it has listed.
+    Remove(remove::RemoveArgs),
 }
 
 /// The output of `model show`.
@@ -76,15 +73,13 @@ struct ShowDocument {
 
 pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
     match command {
-        ModelCommand::Run(args) => return run::run(context, args),
         ModelCommand::Import(args) => return import::import(context, args),
-        ModelCommand::Names => return Ok(import::names(context)),
-        ModelCommand::Forget { name } => return import::forget(context, name),
+        ModelCommand::List { local: true, .. } => return Ok(import::names(context)),
         ModelCommand::Remove(args) => return remove::run(context, args),
         ModelCommand::Publish(args) => return listings::publish(context, args),
-        ModelCommand::Listings => listings::list(context)?,
+        ModelCommand::List { listed: true, .. } => listings::list(context)?,
         ModelCommand::Push(args) => registry::push(context, args)?,
-        ModelCommand::List => registry::list(context)?,
+        ModelCommand::List { .. } => registry::list(context)?,
         ModelCommand::Show { model } => show(context, model)?,
     }
     Ok(Exit::Ok)

@@ -1,7 +1,17 @@
-//! `palisade node …`: runs a node ([`palisade_node::run`]), and backs up, restores or resets its data
-//! ([`palisade_storage::maintenance`]). [`audit_log`] checks its audit log.
+//! `palisade node …`: runs a node ([`palisade_node::run`]), and has the commands that only its operator needs.
 
 mod audit_log;
+mod backup;
+mod certs;
+mod check;
+mod config;
+mod drain;
+mod pool;
+mod print;
+pub(super) mod sign_state;
+pub(super) mod signer;
+mod upgrade;
+mod worker;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -9,24 +19,16 @@ use std::sync::{Arc, Mutex};
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::{ChainGenesis, Home};
-use palisade_keystore::file;
 use palisade_node::config::edit::edit;
 use palisade_node::config::load::LoadedConfig;
-use palisade_node::home::NodeHome as _;
 use palisade_node::run::{self, InheritedSockets, RunOptions};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::PublicKey;
-use palisade_sdk::CheckpointSource;
-use palisade_storage::maintenance::{self, StoppedData};
-use palisade_storage::paths::{HISTORY, SIGN_STATE};
-use palisade_storage::{HomeLock, history};
 use palisade_terminal::Task;
-use serde::Serialize;
 
 use super::Context;
-use super::init::fetch_checkpoint;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -36,38 +38,70 @@ pub(crate) enum NodeCommand {
         #[arg(long, value_name = "PID", hide = true)]
         die_with: Option<u32>,
     },
-    /// Copy what is safe to restore: genesis, configuration, blocks, snapshots, history and audit log. The node may be running.
+    /// Check whether this host and its configuration are fit to run a node.
     ///
-    /// The backup has neither keys nor the sign-state, so it cannot lead to double signing.
+    /// Each check that fails says what is needed, and how to get there. The host can be checked before it
+    /// has a home.
+    Check(check::CheckArgs),
+    /// Print the configuration, firewall rules or a seccomp profile.
+    Print(print::PrintArgs),
+    /// Take no new jobs, and wait until the node can be stopped.
+    ///
+    /// The node keeps voting meanwhile.
+    Drain(drain::DrainArgs),
+    /// Try the next release, and prepare this host to switch to it.
+    ///
+    /// Checks the binary against the upgrade that has passed, tries it on a copy of this node's data, and puts it
+    /// beside the installed one. The node keeps running. Its systemd unit switches at the upgrade's height.
+    ///
+    /// In the trial, the release reads the configuration, loads a snapshot and executes the blocks after it. It
+    /// then executes empty blocks by its own protocol. The copy is made in TMPDIR, and deleted afterwards.
+    Upgrade(upgrade::UpgradeArgs),
+    /// Copy the node's data and configuration, even while it runs.
+    ///
+    /// The backup has the genesis, configuration, blocks, snapshots, history and audit log. It has neither keys
+    /// nor the sign-state, so it cannot lead to double signing.
     Backup {
         /// Directory to create for the backup.
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
     },
-    /// Replace the blocks and snapshots of a stopped node by those of a backup, or create a home from it.
+    /// Replace the data of a stopped node, from a backup or from its peers.
     ///
-    /// Keys and sign-state stay as they are. The former blocks are kept as a backup in data/former.
-    Restore {
-        /// Directory that `palisade node backup` has written.
-        #[arg(value_name = "DIR")]
-        backup: PathBuf,
-    },
-    /// Print the newest checkpoint in this home, from which another node can start, as SIZE:ROOT.
-    Checkpoint,
-    /// Remove the state, blocks and snapshots of a stopped node, so that it gets them from its peers again.
-    ///
-    /// Keys and sign-state stay as they are. The former blocks are kept as a backup in data/former.
-    Reset {
-        /// Recent checkpoint, or the URL of a node that you trust to give one, to start from a snapshot.
-        /// It is needed if the peers have pruned the first blocks, and is written to the configuration.
-        #[arg(long, value_name = "SIZE:ROOT|URL")]
-        checkpoint: Option<CheckpointSource>,
-    },
+    /// State, blocks and snapshots are replaced. Keys and sign-state stay as they are. The former blocks are
+    /// kept as a backup in data/former.
+    Restore(backup::RestoreArgs),
     /// Check that the node's audit log was not changed.
     ///
     /// Checks every record, checkpoint and signature, and compares the log with the chain. Files are only
     /// read. The validator's anchor comes from the home's node, or from the node that --api names.
     Audit(audit_log::AuditLogArgs),
+    /// List, add and revoke a validator's workers, or renew their credentials.
+    ///
+    /// Without options, lists the node, the broker and the workers, and when their certificates expire.
+    Pool(pool::PoolArgs),
+    /// Run a validator's jobs on this host, as one of its workers.
+    ///
+    /// A worker needs no home directory and cannot sign transactions. After SIGTERM or SIGINT it finishes its jobs
+    /// and exits. A second signal stops it at once, and other workers take over.
+    Worker(worker::WorkerArgs),
+    /// Issue a TLS certificate for the node's API or an administrator.
+    ///
+    /// The first use creates a certificate authority in the home's `tls` folder. A later one issues a new
+    /// certificate and key from that authority, so clients need no change. You need that only to change the
+    /// names or the key, because a running node renews its certificate by itself.
+    Certs(certs::CertsArgs),
+    /// Connect the node to a remote signer, which keeps its consensus key.
+    ///
+    /// Without an address, prints this node's identity, which the signer must list. It is created at the first
+    /// use. With an address, checks that the signer accepts this node, and uses it from the node's next start
+    /// on. `palisade keys new --node` and `palisade validator rotate` then take the consensus key from the signer.
+    Signer(signer::SignerArgs),
+    /// Show or create the record that prevents double signing.
+    ///
+    /// Shows the last height and round that were signed, and the number of recent attestations. The node must be
+    /// stopped.
+    SignState(sign_state::SignStateArgs),
 }
 
 /// Sockets inherited from the service manager, taken before any other file is opened.
@@ -86,16 +120,21 @@ pub(super) fn inherited_sockets() -> InheritedSockets {
     INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default()
 }
 
-pub(crate) fn run(context: &Context, command: &NodeCommand) -> Result<Exit> {
+pub(crate) fn run(context: &Context, command: NodeCommand) -> Result<Exit> {
     match command {
-        NodeCommand::Run { die_with } => run_node(context, *die_with),
-        NodeCommand::Backup { to } => back_up(context, &Home::at(to)),
-        NodeCommand::Restore { backup } => restore(context, &Home::at(backup)),
-        NodeCommand::Audit(args) => audit_log::run(context, args),
-        NodeCommand::Checkpoint => print_checkpoint(context),
-        NodeCommand::Reset { checkpoint } => {
-            reset(context, fetch_checkpoint(context, checkpoint.as_ref())?.as_ref())
-        }
+        NodeCommand::Run { die_with } => run_node(context, die_with),
+        NodeCommand::Check(args) => check::run(context, &args),
+        NodeCommand::Print(args) => print::run(context, &args),
+        NodeCommand::Drain(args) => drain::run(context, &args),
+        NodeCommand::Upgrade(args) => upgrade::run(context, &args),
+        NodeCommand::Backup { to } => backup::back_up(context, &Home::at(&to)),
+        NodeCommand::Restore(args) => backup::restore(context, &args),
+        NodeCommand::Audit(args) => audit_log::run(context, &args),
+        NodeCommand::Pool(args) => pool::run(context, &args),
+        NodeCommand::Worker(args) => worker::run(context, args),
+        NodeCommand::Certs(args) => certs::run(context, &args),
+        NodeCommand::Signer(args) => signer::run(context, &args),
+        NodeCommand::SignState(args) => sign_state::run(context, &args),
     }
 }
 
@@ -116,160 +155,10 @@ fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
     run::run(&context.home, options)
 }
 
-#[derive(Serialize)]
-struct Copied {
-    schema: &'static str,
-    dir: String,
-    bytes: u64,
-}
-
-/// A backup is laid out like a home. Its genesis is written last, and shows that it is complete.
-fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
-    let chain = context.home.chain()?;
-    let loaded = context.checked_config()?;
-    let dir = backup.root().display().to_string();
-    if backup.root().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        refuse!(ErrorCode::FileExists, "{dir} is not empty");
-    }
-    file::private_dir(backup.root())?;
-    let copied =
-        maintenance::back_up(&context.home.data_dir(), &backup.data_dir(), &mut progress());
-    let bytes = copied.map_err(|error| Problem::from_storage_error(&error))?;
-    if let Some(config) = &loaded.file {
-        copy_config(config, backup)?;
-    }
-    file::write_private(&backup.genesis_file(), &chain.bytes)?;
-    let text = format!("{} MiB written to {dir}, without keys and sign-state", bytes >> 20);
-    context.output.document(&Copied { schema: "palisade.backup/1", dir, bytes }, || text);
-    Ok(Exit::Ok)
-}
-
-fn restore(context: &Context, backup: &Home) -> Result<Exit> {
-    let home = &context.home;
-    let dir = backup.root().display().to_string();
-    if !backup.genesis_file().exists() || backup.keys_dir().exists() {
-        let problem =
-            Problem::new(ErrorCode::FileUnreadable, format!("{dir} is not a complete backup"));
-        return Err(problem.hint("Name a directory that palisade node backup has written.").into());
-    }
-    let chain = backup.chain()?;
-    if !home.genesis_file().exists() {
-        home.create(&chain.bytes)?;
-    } else if home.chain()?.id != chain.id {
-        refuse!(ErrorCode::ConfigChain, "{dir} is of another chain: {}", chain.genesis.chain_name);
-    }
-    let lock = home.lock()?;
-    if context.checked_config()?.file.is_none() && backup.config_file().exists() {
-        copy_config(&backup.config_file(), home)?;
-    }
-    let (data, kept) = remove_chain_data(context, &chain, &lock)?;
-    let restored = data.restore(&backup.data_dir(), &mut progress());
-    let height =
-        restored.map_err(|error| Problem::from_storage_error(&error))?.unwrap_or_default().0;
-    let next = match (home.peer_id()?, data.dir.join(SIGN_STATE).exists()) {
-        (None, _) => "palisade keys init for new keys, or import those of a validator that moves",
-        (Some(_), true) => "palisade node run",
-        (Some(_), false) => "palisade doctor",
-    };
-    let text = format!(
-        "blocks up to height {height} restored from {dir}{}\nnext: {next}",
-        describe(&kept)
-    );
-    context
-        .output
-        .document(&RestoreDocument { schema: "palisade.restore/1", height, kept }, || text);
-    Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct RestoreDocument {
-    schema: &'static str,
-    height: u64,
-    kept: Option<BlockBackup>,
-}
-
-/// The blocks that a node had before, as a backup.
-#[derive(Serialize)]
-struct BlockBackup {
-    dir: String,
-    height: u64,
-}
-
-fn describe(kept: &Option<BlockBackup>) -> String {
-    kept.as_ref().map_or_else(String::new, |BlockBackup { dir, height }| {
-        format!("\n{dir} is a backup of the former blocks: delete it once the node has passed height {height}")
-    })
-}
-
-fn remove_chain_data<'a>(
-    context: &Context,
-    chain: &ChainGenesis,
-    lock: &'a HomeLock,
-) -> Result<(StoppedData<'a>, Option<BlockBackup>)> {
-    palisade_node::run::HaltFile::remove(&context.home);
-    let segments = run::segment_sizes(&context.checked_config()?.config, &chain.genesis);
-    let data = StoppedData { dir: context.home.data_dir(), chain: chain.id, segments, lock };
-    // It is within the data directory, which may be a volume of its own.
-    let kept = Home::at(data.dir.join("former"));
-    let height =
-        data.reset(&kept.data_dir()).map_err(|error| Problem::from_storage_error(&error))?;
-    if height.is_some() {
-        file::write_private(&kept.genesis_file(), &chain.bytes)?;
-    }
-    let dir = kept.root().display().to_string();
-    Ok((data, height.map(|height| BlockBackup { dir, height: height.0 })))
-}
-
-fn copy_config(from: &Path, to: &Home) -> Result<()> {
-    let text = std::fs::read(from).map_err(|error| Problem::from_storage_error(&error))?;
-    Ok(file::write_private(&to.config_file(), &text)?)
-}
-
 /// Shows how many bytes have been copied, until the function is dropped.
 pub(super) fn progress() -> impl FnMut(u64) {
     let task = Task::new("working on the chain's data");
     move |bytes| task.detail(format!("{} MiB copied", bytes >> 20))
-}
-
-fn print_checkpoint(context: &Context) -> Result<Exit> {
-    // This fails for a directory that is no home.
-    context.home.chain()?;
-    let tiles = context.home.data_dir().join(HISTORY);
-    let checkpoint = history::checkpoint_in(&tiles).ok_or_else(|| {
-        Problem::new(ErrorCode::HistoryMissing, "this home has no tiles, or they have gaps")
-            .hint("Ask the running node: palisade status.")
-    })?;
-    super::chain::print_checkpoint(context, &checkpoint);
-    Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct Reset {
-    schema: &'static str,
-    checkpoint: Option<String>,
-    kept: Option<BlockBackup>,
-}
-
-fn reset(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
-    let home = &context.home;
-    let loaded = context.checked_config()?;
-    let chain = home.chain()?;
-    let lock = home.lock()?;
-    if checkpoint.is_some() || loaded.config.node.checkpoint.is_some() {
-        let (path, text) = edit_config(&loaded, checkpoint)?;
-        std::fs::write(path, text).map_err(|error| Problem::from_storage_error(&error))?;
-    }
-    let (_, kept) = remove_chain_data(context, &chain, &lock)?;
-    let checkpoint = checkpoint.map(Checkpoint::to_string);
-    let start = checkpoint
-        .as_ref()
-        .map_or("genesis".to_owned(), |at| format!("a snapshot that is verified by {at}"));
-    let text = format!(
-        "keys and sign-state are kept; the node starts from {start}{}\nnext: palisade node run",
-        describe(&kept)
-    );
-    context.output.document(&Reset { schema: "palisade.reset/1", checkpoint, kept }, || text);
-    Ok(Exit::Ok)
 }
 
 /// The path of the configuration file, and its text with this checkpoint.

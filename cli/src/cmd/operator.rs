@@ -6,11 +6,9 @@ use palisade_api::Exit;
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::home::NodeHome as _;
 
-use super::{
-    Context, certs, config, doctor, found, genesis, invite, join, net, node, pool, run_group,
-    sandbox, sign_state, signer, status, testnet, upgrade, validator, worker,
-};
+use super::{Context, found, join, node, run_group, status, testnet, validator};
 use crate::client::checkpoint::WithCheckpoint;
+use crate::shared_options::SharedOption;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum OperatorCommand {
@@ -19,60 +17,25 @@ pub(crate) enum OperatorCommand {
     /// Creates the keys and the genesis, starts the node, and prints an invitation. It can be interrupted and
     /// repeated.
     Found(found::FoundArgs),
-    /// Print an invitation with which others can join this chain.
-    Invite(invite::InviteArgs),
     /// Make this host a validator of the chain to which you are invited.
     ///
     /// Creates the keys, starts the node, and prints your application. It bonds the stake once the members
     /// have voted and the money is there, which on a members' chain comes with the vote. The node then fetches the
     /// models, and gets voting power. The command can be interrupted and repeated.
+    ///
+    /// Without an invitation, it only registers a node that you have set up by hand, which also works with an
+    /// operator key that is offline. If this home lacks the node's keys, it registers the node that it reaches
+    /// through the admin socket or --admin-api.
     Join(join::JoinArgs),
-    /// Create the genesis file of a new or a restarted chain.
-    #[command(subcommand)]
-    Genesis(genesis::GenesisCommand),
-    /// Run a node, and back up, restore, reset or check its data.
+    /// Run, check and maintain a node and its workers.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Run a validator's jobs on this host, as one of its workers.
-    ///
-    /// A worker needs no home directory and cannot sign transactions. After SIGTERM or SIGINT it finishes its jobs
-    /// and exits. A second signal stops it at once, and other workers take over.
-    Worker(worker::WorkerArgs),
     /// Show whether the node is in sync and able to earn.
-    Status(status::StatusArgs),
-    /// Check liveness or readiness and report it as an exit code.
-    Health(status::HealthArgs),
-    /// Check whether this host can run a validator.
-    Doctor(doctor::DoctorArgs),
-    /// Print or check a node's configuration.
-    #[command(subcommand)]
-    Config(config::ConfigCommand),
-    /// Inspect or create the record that prevents double signing.
-    #[command(subcommand)]
-    SignState(sign_state::SignStateCommand),
-    /// Keep the consensus key in a remote signer.
-    #[command(subcommand)]
-    Signer(signer::SignerCommand),
-    /// Register a validator, and manage its stake and keys.
-    Validator(WithCheckpoint<validator::ValidatorCommand>),
-    /// Try the next release, and prepare this host to switch to it.
-    #[command(subcommand)]
-    Upgrade(upgrade::UpgradeCommand),
-    /// List peers and bans, or generate firewall rules.
-    #[command(subcommand)]
-    Net(net::NetCommand),
-    /// Issue TLS certificates for the node's API and its administrators.
-    #[command(subcommand)]
-    Certs(certs::CertsCommand),
-    /// Add and remove a validator's workers.
-    Pool(pool::PoolArgs),
-    /// Try out the sandbox that runs jobs, or print its rules.
-    #[command(subcommand)]
-    Sandbox(sandbox::SandboxCommand),
-    /// Take no new jobs, and wait until the node can be stopped.
     ///
-    /// The node keeps voting meanwhile.
-    Drain(net::DrainArgs),
+    /// The options also show a validator as the chain has it, the node's peers, and its remote signer.
+    Status(status::StatusArgs),
+    /// Manage a validator's stake, keys and earnings.
+    Validator(WithCheckpoint<validator::ValidatorCommand>),
     /// Start and manage a test network on this machine.
     #[command(subcommand)]
     Testnet(palisade_testnet::cli::TestnetCommand),
@@ -83,24 +46,10 @@ pub(crate) enum OperatorCommand {
 pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
     match command {
         OperatorCommand::Found(args) => found::run(context, &args),
-        OperatorCommand::Invite(args) => invite::run(context, &args),
         OperatorCommand::Join(args) => join::run(context, &args),
-        OperatorCommand::Genesis(command) => genesis::run(context, &command),
-        OperatorCommand::Node(command) => node::run(context, &command),
-        OperatorCommand::Worker(args) => worker::run(context, args),
+        OperatorCommand::Node(command) => node::run(context, command),
         OperatorCommand::Status(args) => status::run(context, &args),
-        OperatorCommand::Health(args) => status::health(context, &args),
-        OperatorCommand::Doctor(args) => doctor::run(context, &args),
-        OperatorCommand::Config(command) => config::run(context, &command),
-        OperatorCommand::SignState(command) => sign_state::run(context, &command),
-        OperatorCommand::Signer(command) => signer::run(context, &command),
         OperatorCommand::Validator(group) => run_group(context, &group, validator::run),
-        OperatorCommand::Upgrade(command) => upgrade::run(context, &command),
-        OperatorCommand::Net(command) => net::run(context, &command),
-        OperatorCommand::Certs(command) => certs::run(context, &command),
-        OperatorCommand::Pool(args) => pool::run(context, &args),
-        OperatorCommand::Sandbox(command) => sandbox::run(context, &command),
-        OperatorCommand::Drain(args) => net::drain(context, &args),
         OperatorCommand::Testnet(command) => testnet::run(context, command),
         OperatorCommand::Demo(command) => testnet::demo(context, command),
     }
@@ -109,7 +58,7 @@ pub(super) fn run(command: OperatorCommand, context: &Context) -> Result<Exit> {
 impl Context {
     /// Loads the configuration and checks it, also against the home's chain if there is one.
     pub(crate) fn checked_config(&self) -> Result<LoadedConfig> {
-        self.global.check_help_lists("config");
+        self.global.check_help_lists(SharedOption::Config);
         let loaded = self.home.load_config(self.global.config.as_deref())?;
         let has_chain = self.home.genesis_file().exists();
         let chain = has_chain.then(|| self.home.chain()).transpose()?;

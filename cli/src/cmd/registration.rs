@@ -1,6 +1,6 @@
 //! Creates the registration of a validator: its peer id, and its consensus and session public
-//! keys with proofs of possession. `palisade validator join` sends it to a running chain;
-//! `palisade genesis` puts it into an entry for a new genesis file.
+//! keys with proofs of possession. `palisade join` sends it to a running chain;
+//! `palisade chain genesis` puts it into an entry for a new genesis file.
 
 use std::os::unix::net::UnixStream;
 
@@ -147,7 +147,7 @@ pub(super) fn check_self_bond(
 }
 
 /// Decrypts the home's key of a role. `--key` selects among several operator keys; of several hot
-/// keys, the first by file name is used, as in the running node. Only `genesis entry` opens the
+/// keys, the first by file name is used, as in the running node. Only `chain genesis entry` opens the
 /// operator key this way, so the hint for a missing one speaks of the entry.
 pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
     let name = context.global.key.as_deref().filter(|_| role == KeyRole::Operator);
@@ -165,7 +165,7 @@ pub(super) fn open_key(context: &Context, role: KeyRole) -> Result<SecretKey> {
             ),
             KeyRole::Wallet => new_key,
             _ => format!(
-                "palisade keys init creates all three keys of a node; {new_key} only this one."
+                "palisade keys new --node creates all three keys of a node; {new_key} only this one."
             ),
         };
         return Err(Problem::new(ErrorCode::KeyUnknown, text).hint(hint).into());

@@ -26,7 +26,7 @@ const NAME_THE_SIGNER: &str = "Name the account that will sign: --from ADDRESS."
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct SenderArgs {
-    /// Send nothing, and write the transaction to this file, for `palisade tx sign` on the machine
+    /// Send nothing, and write the transaction to this file, for `palisade account sign` on the machine
     /// that has the key.
     #[arg(long, value_name = "FILE")]
     unsigned: Option<PathBuf>,

@@ -170,7 +170,9 @@ impl<'a> ValidatorSetup<'a> {
         }
         if missing.contains(&KeyRole::Consensus) && remote::endpoint(&home.keys_dir())?.is_some() {
             let problem = Problem::new(ErrorCode::Usage, "this home has a remote signer");
-            return Err(problem.hint("Run palisade keys init, and repeat this command.").into());
+            return Err(problem
+                .hint("Run palisade keys new --node, and repeat this command.")
+                .into());
         }
         if !missing.is_empty() {
             file::private_dir(&home.run_dir())?;

@@ -1,12 +1,15 @@
-//! `palisade status` shows the state of a node; `palisade health` reports it as an exit code.
+//! `palisade status`: shows the state of a node, its validator, its peers or its signer.
+
+mod peers;
+mod probe;
+pub(super) mod validator;
 
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::ArgGroup;
 use palisade_api::pool::{Worker, WorkerPool};
-use palisade_api::status::{
-    Check, CheckScope, GovernanceStatus, Liveness, Readiness, Status, StatusSchema,
-};
+use palisade_api::status::{Check, CheckScope, GovernanceStatus, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::KeyRole;
@@ -15,11 +18,11 @@ use palisade_node::config::NodeRole;
 use palisade_node::doctor::{self, DoctorVerdict};
 use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
-use palisade_sdk::{faulty_node, parse_response};
+use palisade_sdk::faulty_node;
 use palisade_terminal::{GOOD, Task, Text, WARNING};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 
+use self::probe::HealthProbe;
 use super::gov::describe_deadline;
 use super::join::models::ModelProgress;
 use super::join::obstacle::{self, Obstacle};
@@ -33,6 +36,7 @@ use crate::output::Format;
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(clap::Args, Debug)]
+#[command(group = ArgGroup::new("subject").conflicts_with_all(["check", "why", "watch", "until"]))]
 pub(crate) struct StatusArgs {
     /// Exit with code 8 if a check fails: this node cannot earn all its rewards, or another validator is missing.
     #[arg(long)]
@@ -46,6 +50,19 @@ pub(crate) struct StatusArgs {
     /// Wait until the node is synced, or can earn. Exit with code 8 if the operator has to act first.
     #[arg(long, value_enum, value_name = "STATE", conflicts_with_all = ["check", "watch"])]
     until: Option<Goal>,
+    /// Show a validator's state, stake, earnings and held slashes, and its next step. Give its id or the name
+    /// of its member; by default it is this node's own.
+    #[arg(long, value_name = "ID", group = "subject")]
+    validator: Option<Option<String>>,
+    /// List the node's peers, and those that it has banned.
+    #[arg(long, group = "subject")]
+    peers: bool,
+    /// Show the keys of the remote signer, and the last height that it has signed. The node need not run.
+    #[arg(long, group = "subject")]
+    signer: bool,
+    /// For supervisors: print only `ok`, or exit with code 4.
+    #[arg(long, value_enum, value_name = "STATE", group = "subject")]
+    probe: Option<HealthProbe>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -76,18 +93,35 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 18] = [
     ErrorCode::CheckWorkers,
 ];
 
-#[derive(clap::Args, Debug)]
-#[group(required = true, multiple = false)]
-pub(crate) struct HealthArgs {
-    /// Check that all actors of the node respond.
-    #[arg(long)]
-    live: bool,
-    /// Check that the node is in sync and has peers and a recent block.
-    #[arg(long)]
-    ready: bool,
+pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
+    check_node_is_meant(context, args)?;
+    match (&args.validator, args.probe) {
+        (Some(id), _) => validator::run(context, id.as_deref()),
+        (None, Some(kind)) => probe::run(context, kind),
+        (None, None) if args.peers => peers::run(context),
+        (None, None) if args.signer => super::node::signer::show_status(context),
+        (None, None) => show_node(context, args),
+    }
 }
 
-pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
+/// Refuses to answer for this home's node when `--admin-api` names another one.
+fn check_node_is_meant(context: &Context, args: &StatusArgs) -> Result<(), Problem> {
+    if context.global.admin_api.is_none() {
+        return Ok(());
+    }
+    let asks_public_api = args.probe.is_some() || args.validator == Some(None);
+    let hint = if args.signer {
+        "Run the command on that node's host."
+    } else if asks_public_api && context.global.api.is_none() {
+        "Name that node's public API: --api URL."
+    } else {
+        return Ok(());
+    };
+    let text = "--probe, --validator and --signer do not ask the node that --admin-api names";
+    Err(Problem::new(ErrorCode::Usage, text).hint(hint))
+}
+
+fn show_node(context: &Context, args: &StatusArgs) -> Result<Exit> {
     if context.global.api.is_none() && context.home.is_starting() {
         let text =
             "the node is starting; its log shows whether it replays blocks or waits for a snapshot";
@@ -458,11 +492,11 @@ fn next_step(status: &Status) -> &str {
     match failing.and_then(|check| check.fix.as_deref()) {
         Some(fix) => fix,
         None if !is_healthy(status) => "palisade status --why",
-        None if !status.governance.proposals_to_vote.is_empty() => "vote: palisade gov list",
+        None if !status.governance.proposals_to_vote.is_empty() => "vote: palisade gov show",
         None if status.can_earn => {
-            "keep the node running; palisade validator status shows its earnings"
+            "keep the node running; palisade status --validator shows its earnings"
         }
-        None => "keep the node running; palisade net peers shows its connections",
+        None => "keep the node running; palisade status --peers shows its connections",
     }
 }
 
@@ -485,7 +519,7 @@ fn governance_lines(governance: &GovernanceStatus) -> impl Iterator<Item = Strin
     let upgrade = governance.upgrade.iter().map(|upgrade| {
         if governance.upgrade_unprepared {
             format!(
-                "warning: not prepared for the upgrade to {upgrade}: palisade upgrade prepare FILE"
+                "warning: not prepared for the upgrade to {upgrade}: palisade node upgrade FILE"
             )
         } else {
             format!("prepared for protocol {} from height {}", upgrade.protocol, upgrade.height)
@@ -516,52 +550,6 @@ fn watch(context: &Context, node: &NodeClient, args: &StatusArgs) -> Result<Exit
         }
         std::thread::sleep(WATCH_INTERVAL);
     }
-}
-
-#[derive(Serialize)]
-struct HealthDocument<T> {
-    schema: &'static str,
-    ok: bool,
-    answer: T,
-}
-
-/// Checks liveness or readiness; the exit code is the result.
-pub(crate) fn health(context: &Context, args: &HealthArgs) -> Result<Exit> {
-    match args.live {
-        true => probe(context, "/livez", |answer: &Liveness| (answer.ok, &answer.failing)),
-        false => probe(context, "/readyz", |answer: &Readiness| (answer.ok, &answer.failing)),
-    }
-}
-
-/// Requests a health route. `verdict` returns the members `ok` and `failing` of its response.
-fn probe<T: Serialize + DeserializeOwned>(
-    context: &Context,
-    path: &str,
-    verdict: fn(&T) -> (bool, &[String]),
-) -> Result<Exit> {
-    let node = context.node_client()?;
-    let (status, body) = node.transport.get_any_status(path)?;
-    // This call fails if the node at the address belongs to another home.
-    node.status()?;
-    check_has_started(context)?;
-    // These routes send the same document with every status.
-    let first_failing = match parse_response::<T>(200, &body, node.transport.url()) {
-        Ok(answer) if status == 200 && verdict(&answer).0 => {
-            let document = HealthDocument { schema: "palisade.health/1", ok: true, answer };
-            context.output.document(&document, || "ok".to_owned());
-            return Ok(Exit::Ok);
-        }
-        Ok(answer) => verdict(&answer).1.first().cloned(),
-        Err(problem) if status == 200 => return Err(problem.into()),
-        Err(_) => None,
-    };
-    // The first failing check determines the hint, but the exit code is always `Unavailable`. The
-    // checks of `/livez` have no codes of their own.
-    let code = first_failing.and_then(|name| ErrorCode::find(&format!("check.{name}")));
-    let body = printable(&String::from_utf8_lossy(&body));
-    let detail = format!("{path} responded with status {status}: {body}");
-    let problem = Problem::new(code.unwrap_or(ErrorCode::ApiOverloaded), detail);
-    Err(problem.exit(Exit::Unavailable).into())
 }
 
 #[cfg(test)]
@@ -603,7 +591,7 @@ mod tests {
         assert_eq!((problem.code, problem.exit_code), (ErrorCode::CheckQuiesce, 8));
         assert_eq!(
             (problem.detail.as_str(), problem.hint.as_str()),
-            ("drained", "palisade drain --off")
+            ("drained", "palisade node drain --off")
         );
         // A node of another release can have checks that this one does not know.
         let unknown = first_failing_check(Some(ErrorCode::parse("check.new")), &[]);

@@ -1,5 +1,5 @@
 //! The file of an unsigned transaction, which carries it to a machine without a network, and
-//! `palisade tx sign`, which shows it there in words and signs it.
+//! `palisade account sign`, which shows it there in words and signs it.
 //!
 //! The machine that wrote the file may be compromised. So the words come from the bytes that are
 //! signed, and the file has no description of its own.
@@ -94,7 +94,7 @@ impl UnsignedFile {
         write_new(path, (serde_json::to_string_pretty(self)? + "\n").as_bytes())?;
         let file = path.display().to_string();
         let text = format!(
-            "{file} is not signed yet\nnext, where the key of {} is: palisade tx sign {file} --to FILE",
+            "{file} is not signed yet\nnext, where the key of {} is: palisade account sign {file} --to FILE",
             self.new_operator.as_ref().unwrap_or(&self.from)
         );
         context
@@ -176,7 +176,7 @@ pub(super) fn sign(context: &Context, args: &SignArgs) -> Result<Exit> {
     let (text, next) = match (is_entry, txs.as_slice()) {
         (false, _) => (
             signed_lines(txs, &key, &chain),
-            format!("palisade tx send {file} --wait, at any node"),
+            format!("palisade account broadcast {file} --wait, at any node"),
         ),
         (true, [Tx { body: TxBody::RegisterValidator(body), .. }]) => {
             let entry = founding::sign_entry(name, body.clone(), &key);

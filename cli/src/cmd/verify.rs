@@ -284,7 +284,7 @@ pub(super) fn read(path: &Path) -> Result<Result<Proof, Failure>, Problem> {
 }
 
 /// Divides `JOB[-INDEX]`.
-pub(super) fn split_id(id: &str) -> Result<(String, Option<u32>), String> {
+fn split_id(id: &str) -> Result<(String, Option<u32>), String> {
     let Some((job, index)) = id.split_once('-') else { return Ok((id.to_owned(), None)) };
     let index = index.parse().map_err(|_| "expected the number of a request after the hyphen")?;
     Ok((job.to_owned(), Some(index)))
@@ -307,7 +307,7 @@ fn read_text(path: &Path) -> Result<String, Problem> {
 }
 
 /// Reads `[NAME=]FILE`. The first `=` always ends the name: if the file system decided, as for
-/// `job submit`, a sender's file called `x=mine.npy` would replace the recipient's.
+/// `run`, a sender's file called `x=mine.npy` would replace the recipient's.
 fn expected_input(text: &str, proof: &Proof) -> Result<Tensor, Problem> {
     let inputs = proof.inputs().unwrap_or_default();
     let (name, path) = match (text.split_once('='), &inputs[..]) {

@@ -14,8 +14,8 @@ use palisade_sandbox::{
 use palisade_sdk::{ModelHandle, Result};
 
 use super::MeasuredUsage;
-use crate::cmd::sandbox::TempDir;
 use crate::output::Output;
+use crate::temp_dir::TempDir;
 
 /// The limits for trying a tokenizer and its chat template at an import. They allow for an emulator.
 const INSPECTION_CPU_MS: u64 = 60_000;

@@ -201,7 +201,7 @@ impl HttpRefusal {
         };
         let end = JobStatus::describe(outcome);
         let cost = format_pal(cost.0);
-        let text = format!("the job {end}; {cost} was charged{advice}: palisade job explain {job}");
+        let text = format!("the job {end}; {cost} was charged{advice}: palisade job show {job}");
         Self::new(RefusalCode::JobFailed { reason, status }, text).of_job(job)
     }
 

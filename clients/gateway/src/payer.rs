@@ -190,7 +190,7 @@ impl Payer {
             }
             ErrorCode::MemberRequired => {
                 format!(
-                    "; a member can add the gateway's account: palisade member wallet add {}",
+                    "; a member can add the gateway's account: palisade member wallet --add {}",
                     self.account()
                 )
             }

@@ -461,7 +461,7 @@ fn unknown_cursor() -> HttpRefusal {
 }
 
 fn not_found() -> HttpRefusal {
-    let text = "the database has no record with this id; palisade proof fetch ID asks a node for a \
+    let text = "the database has no record with this id; palisade job watch ID --proof FILE asks a node for a \
                 proof without the request";
     HttpRefusal::new(RefusalCode::ProofNotFound, text)
 }

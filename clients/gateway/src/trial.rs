@@ -65,11 +65,11 @@ impl TrialRun for TrialRunner {
                 refuse!(
                     ErrorCode::InputRefused,
                     "measuring its fuel needs more than {} MiB in the gateway; send \
-                     parameters.fuel_limit, which palisade model run measures",
+                     parameters.fuel_limit, which palisade run --local measures",
                     bytes_max >> 20
                 );
             }
-            refuse!(ErrorCode::InputRefused, "{error}; palisade model run shows the details");
+            refuse!(ErrorCode::InputRefused, "{error}; palisade run --local shows the details");
         }
         Ok(fuel)
     }

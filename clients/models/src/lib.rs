@@ -27,7 +27,7 @@
 //! charges. Weights are streamed. A name is an alias for a root on this machine, and never comes from a
 //! node. It never has the form of a member's listing, so neither can pose as the other.
 //!
-//! An import never runs a graph, a tokenizer or a template itself, but only through its caller's [`Engine`].
+//! An import never runs a graph, a tokenizer or a template itself, but only through its caller's [`ImportEngine`].
 #![forbid(unsafe_code)]
 
 mod engine;

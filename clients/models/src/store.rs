@@ -254,9 +254,9 @@ fn damaged(path: &Path) -> Problem {
 fn unknown(name: &str) -> Problem {
     Problem::new(ErrorCode::ModelUnknown, format!("no model {name:?} is imported on this machine"))
         .hint(
-            "palisade model import OWNER/NAME imports one from Hugging Face, and palisade model names \
+            "palisade model import OWNER/NAME imports one from Hugging Face, and palisade model list --local \
              lists your imports. To run a model of the network, name its whole root, or its listing: palisade \
-             model listings. To push or publish one, you need its file.",
+             model list --listed. To push or publish one, you need its file.",
         )
 }
 

@@ -145,18 +145,18 @@ class AuditedChain(Net):
     def _job_that_expires(self) -> Iterator[None]:
         """The only validator takes no job meanwhile. The job expires within a day's blocks."""
         node = f"--home={self.genesis.parent}/nodes/alice"
-        self.run(node, "drain", "--force")
+        self.run(node, "node", "drain", "--force")
         row = ROWS.iloc[0].to_json()
-        self.refunded = self.run("job", "submit", f"--model={CREDIT}", row, "--expiry=1000")["job"]
+        self.refunded = self.run("run", "--no-wait", CREDIT, row, "--expiry=1000")["job"]
         yield
-        self.run(node, "drain", "--off")
+        self.run(node, "node", "drain", "--off")
 
     def _change_wallet(self) -> None:
-        accounts = self.run("testnet", "accounts")["accounts"]
+        accounts = self.run("testnet", "status", "--accounts")["accounts"]
         self.addresses = {account["name"]: account["address"] for account in accounts}
-        self.run("member", "wallet", "remove", self.addresses["client-2"])
-        self.run("member", "wallet", "add", self.addresses["faucet"])
-        self.run("--key=faucet", "member", "wallet", "accept", BANK)
+        self.run("member", "wallet", "--remove", self.addresses["client-2"])
+        self.run("member", "wallet", "--add", self.addresses["faucet"])
+        self.run("--key=faucet", "member", "wallet", "--accept", BANK)
         with self._branch("faucet") as branch:
             self.by_new_wallet = self._decide(branch, "new wallet").proof.job
 

@@ -236,7 +236,7 @@ def responses(model: Model, data: Any) -> list[Any]:
     table = model._card["table"]
     rows = rows_of(data, [column["name"] for column in table["columns"]], table.get("ignored", ()))
     requests = "".join(json.dumps({"task": "table", "row": row}) + "\n" for row in rows)
-    command = [str(find_binary()), "--output=json", "model", "run", model.name, "--requests=-"]
+    command = [str(find_binary()), "--output=json", "run", "--local", model.name, "--requests=-"]
     results = json.loads(subprocess.check_output(command, input=requests, text=True))["results"]
     return [result["response"] for result in results]
 

@@ -52,5 +52,5 @@ def test_the_api_needs_no_library(net: Net, client: Client) -> None:
     job = client.run(ECHO, [1]).proof.job
     chain, block, newest = run_example("http_api.py", net.url, options="-IS")
     assert chain == ["chain", net.get("/v1/status")["chain_id"]]
-    assert net.run("chain", "block", block[1])["id"] == block[2]
+    assert net.run("chain", "show", block[1])["id"] == block[2]
     assert newest[:2] == ["job", job]

@@ -54,7 +54,7 @@ def test_a_wallet_asks_a_model_whose_file_it_lacks(members: Net) -> None:
 
 def test_the_command_line_needs_no_trial_run(members: Net) -> None:
     image = EXAMPLES / "digits/samples/digit-00.npy"
-    job = members.run("job", "submit", "--model", LISTING, "--input", image, "--watch")
+    job = members.run("run", LISTING, image)
     for shown in (job, members.run("job", "show", job["job"])):
         assert (shown["client_name"], shown["listing"]) == ("bank.example", LISTING)
         assert all(name.endswith(".example") for name in shown["attester_names"])
@@ -132,5 +132,5 @@ def test_only_a_members_account_lists_and_only_once(members: Net) -> None:
     ]:
         assert error_of(members, *arguments, "--yes") == code
     assert error_of(members, *publish, ECHO, "unconfirmed") == "usage"
-    listings = members.run("model", "listings")["listings"]
+    listings = members.run("model", "list", "--listed")["listings"]
     assert [each["name"] for each in listings] == [LISTING, "audit.example/echo"]

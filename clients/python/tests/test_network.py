@@ -35,7 +35,7 @@ def test_a_stock_rfc_6962_library_confirms_the_history(net: Net, client: Client)
     proof = client.run(ECHO, [1]).proof
     net.wait_for_blocks(3)
     size, root = net.read("/v1/history/checkpoint").decode().strip().split(":")
-    block = bytes.fromhex(net.run("chain", "block", proof.height)["id"])
+    block = bytes.fromhex(net.run("chain", "show", proof.height)["id"])
     index = proof.height - 1
     # The job is alone in its block, so its statement's hash is the root of the block's results.
     leaf = block + merkle._hash_leaf(b64decode(json.loads(proof.to_bytes())["statement"]))

@@ -162,7 +162,7 @@ def test_only_the_owner_of_a_local_gateway_injects_faults(net: Net, tmp_path: Pa
     with pytest.raises(PalisadeError, match="wrong_role"):
         inject(net.gateway_url, token)
     chain = ["--nodes=1", "--keys=random", "--chain-name=real-1", "--client=carl"]
-    net.run("testnet", "init", f"--dir={tmp_path}/real", *chain)
+    net.run("testnet", "up", f"--files-only={tmp_path}/real", *chain)
     options = [f"--home={tmp_path}/real/clients/carl", f"--database={tmp_path}/records.db"]
     with (
         net.gateway(*options, f"--api={net.url}", "--all-models", "--daily-limit=1PAL") as real,
@@ -202,7 +202,7 @@ run_command("model", "import", {echo!r}, "--name=collected")
 
 def test_models_and_decisions(palisade_net, palisade_client):
     assert palisade_client.model(palisade_net.model("mine")).outputs != ("y",)
-    run_command("model", "forget", "mine")
+    run_command("model", "remove", "--local", "mine")
     name = palisade_net.model(Path("digits.onnx"))
     result = palisade_client.run(name, [1], reference="a test's case")
     assert (name, result.outputs["y"]) == ("digits", 1)

@@ -176,7 +176,7 @@ def real_client(tmp_path: Path) -> Iterator[Callable[..., Client]]:
     # Every node has the same port for its peers, so this one needs an address of its own.
     address = f"127.76.{port // 256}.{port % 256}"
     chain = ["--names=alice", "--keys=random", "--chain-name=real-1", "--client=carl"]
-    run_command("testnet", "init", f"--dir={tmp_path}/real", f"--addr={address}", *chain)
+    run_command("testnet", "up", f"--files-only={tmp_path}/real", f"--addr={address}", *chain)
     (wallet,) = tmp_path.glob("real/clients/carl/keys/wallet-*.json")
     password = (tmp_path / "real/clients/carl/password").read_text()
     # A copy, because a testnet's own genesis would choose that testnet's database.

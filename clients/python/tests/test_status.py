@@ -88,7 +88,7 @@ def run_jobs(net: Net) -> History:
         headers = {"Authorization": f"Bearer {token.strip()}"}
         metrics = read(Request(f"{url}/metrics", headers=headers))
     texts = ["--text=apples", "--text=" + "a " * 70]
-    mixed = command(net, "job", "submit", "--model=posts", *texts, "--watch")
+    mixed = command(net, "run", "posts", *texts)
     wait_until(lambda: [job["payment"] for job in net.get("/v1/jobs")["jobs"]] == ["settled"] * 4)
     return History(net, succeeded.proof, trapped.value, out_of_fuel.value, mixed, metrics)
 
@@ -150,7 +150,6 @@ def test_the_commands_have_the_status(history: History) -> None:
     status = "failed: every request was answered with an error (requests_failed)"
     for arguments, code in [
         (["job", "show", job], 0),
-        (["job", "explain", job], 0),
         (["--key=client-5", "job", "watch", job], 7),
     ]:
         done = command(net, *arguments)
@@ -177,7 +176,7 @@ def test_every_node_counts_the_failed_jobs(history: History) -> None:
 
 def test_failed_requests_are_counted_by_those_who_see_them(history: History) -> None:
     net = history.net
-    assert "1 of 2 requests failed" in history.mixed.stdout, history.mixed
+    assert history.mixed.stdout.count("no answer: ") == 1, history.mixed
     at_gateway = counts(history.gateway_metrics, "palisade_gateway_job_requests_total")
     assert dict(at_gateway) == {"succeeded": 1, "failed model_trap": 1}
     mixed, _, trapped, _ = net.get("/v1/jobs")["jobs"]

@@ -67,7 +67,7 @@ impl fmt::Debug for JobInput {
 impl ModelHandle {
     /// Reads an ONNX file with its external data. The model is named after the file.
     ///
-    /// This does not check that validators can run the model; `palisade model run` does.
+    /// This does not check that validators can run the model; `palisade run --local` does.
     ///
     /// # Errors
     /// `model.refused` if the file is malformed or too large, or a job cannot supply its inputs.

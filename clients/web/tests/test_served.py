@@ -77,9 +77,9 @@ def testnet(palisade, tmp_path):
 def test_a_real_node_decides_proofs(page, testnet, tmp_path):
     digits = REPOSITORY / "examples/digits"
     file = tmp_path / "proof.json"
-    job = ["--model", digits / "digits.onnx", "--input", digits / "samples/digit-00.npy"]
-    testnet("job", "submit", *job, "--watch", "--proof", file)
-    api = testnet("testnet", "endpoints")["api"]
+    job = [digits / "digits.onnx", "--input", digits / "samples/digit-00.npy"]
+    testnet("run", *job, "--proof", file)
+    api = testnet("testnet", "status")["nodes"][0]["api"]
     # The command waits until this node has the job's block.
     wanted = testnet("verify", file, "--checkpoint", api, "--model", digits / "digits.onnx")
     address = f"{api}/verify?from=mail#top"

@@ -1,4 +1,4 @@
-"""The files of `palisade site` on a plain web server, for the page, the command and a monitor."""
+"""The files of `palisade chain site` on a plain web server, for the page, the command and a monitor."""
 
 import json
 import os
@@ -33,7 +33,7 @@ class Member:
         self.folder = folder
         self.site = folder / "www/proofs"
         self.key = folder / "site.key"
-        self.publish = ["site", self.site, "--key-file", self.key]
+        self.publish = ["chain", "site", self.site, "--key-file", self.key]
 
     def command(self, *arguments):
         return [self.palisade, "--quiet", "--output", "json", *arguments]
@@ -88,8 +88,7 @@ def member(palisade, tmp_path_factory):
             member.run("model", "push", model)
             for key, listing in [("client-1", AUDITED), ("client-0", POSING)]:
                 member.run("--key", key, "model", "publish", model, listing, "--yes")
-                job = ["--model", listing, "--input", sample]
-                member.run("job", "submit", *job, "--watch", "--proof", member.proof(listing))
+                member.run("run", listing, sample, "--proof", member.proof(listing))
             last = ProofFile(member.proof(POSING).read_bytes()).checkpoint.size
             member.wait_beyond(max(last, TILE_WIDTH))
         yield member
@@ -187,7 +186,7 @@ def test_go_accepts_the_checkpoint_and_the_tiles(member, served, tmp_path):
 def test_a_new_key_for_an_old_site_is_announced(member, served, tmp_path):
     copy, _ = served
     old = (copy / "verifier-key.txt").read_text().strip()
-    update = ["site", copy, "--origin", ORIGIN, "--key-file", tmp_path / "new.key"]
+    update = ["chain", "site", copy, "--origin", ORIGIN, "--key-file", tmp_path / "new.key"]
     first = member.attempt(*update)
     second = member.attempt(*update)
     assert (first.returncode, second.returncode) == (0, 0)
@@ -201,10 +200,10 @@ def test_the_key_stays_private_and_never_contradicts_itself(member, tmp_path):
     assert names == ["checkpoint", "index.html", "tile", "verifier-key.txt"]
     inside = ["--origin", ORIGIN, "--key-file", tmp_path / "link/keys/site.key"]
     (tmp_path / "link").symlink_to(member.site)
-    assert member.refusal("site", member.site, *inside) == "usage"
+    assert member.refusal("chain", "site", member.site, *inside) == "usage"
     assert member.refusal(*member.publish, "--origin", "bank.example") == "usage"
     (tmp_path / "index.html").write_text("Welcome")
-    assert member.refusal("site", tmp_path, "--key-file", member.key) == "file.exists"
+    assert member.refusal("chain", "site", tmp_path, "--key-file", member.key) == "file.exists"
     with member.watching():
         member.wait_beyond(member.size())
         assert member.refusal(*member.publish) == "lock.held"
@@ -212,5 +211,5 @@ def test_the_key_stays_private_and_never_contradicts_itself(member, tmp_path):
     # A copy of the key has signed another history. Even an empty folder must not get this one.
     key = shutil.copy(member.key, tmp_path / "other.key")
     (tmp_path / "other.key.checkpoint").write_text(f"1:{'0' * 64}")
-    assert member.refusal("site", tmp_path / "new", "--key-file", key) == "chain.other"
+    assert member.refusal("chain", "site", tmp_path / "new", "--key-file", key) == "chain.other"
     assert not list((tmp_path / "new").iterdir())

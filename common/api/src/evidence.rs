@@ -87,7 +87,7 @@ pub struct EvidenceMessages {
     #[schema(value_type = wire::Hash)]
     pub id: EvidenceId,
     pub kind: EvidenceKind,
-    /// Signed message, as `palisade evidence submit` takes it.
+    /// Signed message, as a transaction that reports evidence contains it.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub first: Vec<u8>,

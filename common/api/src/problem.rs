@@ -102,13 +102,13 @@ fn storage_hint(detail: &str) -> Option<&'static str> {
     const HINTS: [(&[&str], &str); 3] = [
         (
             &["No space left", "quota exceeded", "File too large", "of disk space are free"],
-            "Free space on the volume, then repeat the command; nothing was lost. palisade doctor shows the free space.",
+            "Free space on the volume, then repeat the command; nothing was lost. palisade node check shows the free space.",
         ),
         (
             &["Input/output error", "Read-only file system", "Structure needs cleaning"],
             "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/recovery.md#my-host-died.",
         ),
-        (&["Too many open files"], "Raise the limit of open files; palisade doctor shows it."),
+        (&["Too many open files"], "Raise the limit of open files; palisade node check shows it."),
     ];
     let found = HINTS.iter().find(|(causes, _)| causes.iter().any(|cause| detail.contains(cause)));
     found.map(|(_, hint)| *hint)
@@ -170,7 +170,7 @@ mod tests {
             (edquot, "Free space"),
             (eio, "is failing"),
             (erofs, "is failing"),
-            (enoent, "palisade node reset"),
+            (enoent, "palisade node restore --from-peers"),
         ];
         for (errno, expected) in table {
             let problem = Problem::from_storage_error(&std::io::Error::from_raw_os_error(errno));

@@ -72,7 +72,7 @@ impl Home {
         self.root.join("keys")
     }
 
-    /// Directory for the certificates that `palisade certs` creates.
+    /// Directory for the certificates that `palisade node certs` creates.
     pub fn tls_dir(&self) -> PathBuf {
         self.root.join("tls")
     }

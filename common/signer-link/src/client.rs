@@ -103,7 +103,7 @@ impl SignerClient {
         };
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(_)) => problem("it has another identity")
-                .hint("Run palisade-signer identity on its host, and give that to palisade signer connect."),
+                .hint("Run palisade-signer identity on its host, and give that to palisade node signer IP:PORT --identity."),
             Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {
                 let hint = format!("Add \"{}\" to nodes in its signer.toml, and restart the signer.", self.own);
                 problem("it does not accept this node").hint(hint)

@@ -15,11 +15,11 @@ images:
 node:
   # Set it to false if the node runs outside the cluster.
   enabled: true
-  # Starts the pod without the node, for commands that need a stopped node, such as `palisade node reset`.
+  # Starts the pod without the node, for commands that need a stopped node, such as `palisade node restore --from-peers`.
   maintenance: false
   # How the pod creates a home directory with new keys, if its volume has none.
   init:
-    # A line from `palisade invite`, or anything else that `palisade init --chain` takes.
+    # A line from `palisade member invite`, or anything else that `palisade init --chain` takes.
     chain: ""
     # The name of the validator; that of the release by default.
     moniker: ""
@@ -140,7 +140,7 @@ broker:
 worker:
   # If it is not set, a new release has one, and an upgrade keeps the number. Autoscaling ignores it.
   replicas: null
-  # The Secret whose entry `worker.pem` is a file from `palisade pool add`; RELEASE-worker by default.
+  # The Secret whose entry `worker.pem` is a file from `palisade node pool --add`; RELEASE-worker by default.
   secret: ""
   # Keeps workers off every host that runs a Palisade node or broker. It needs at least two hosts.
   separateHosts: true
@@ -151,7 +151,7 @@ worker:
   cacheGiB: 32
   # A volume source instead of the host's disk, such as {ephemeral: …}. Pods cannot share a cache.
   cacheVolume: {}
-  # Further options of `palisade worker`, such as [--slots=4].
+  # Further options of `palisade node worker`, such as [--slots=4].
   extraArgs: []
   # Time to finish the running jobs. Those that take longer start again on another worker.
   terminationGracePeriodSeconds: 900

@@ -3,7 +3,7 @@
 
     tokens.py --palisade PALISADE --cache FOLDER [--model REPOSITORY] [--runs N]
 
-Needs PyTorch and the packages of `.ci/builder-requirements.txt`. `palisade model run` runs the imported
+Needs PyTorch and the packages of `.ci/builder-requirements.txt`. `palisade run --local` runs the imported
 model. onnxruntime runs its own builder's export with weights of the same width, and updates its KV cache in
 place, as onnxruntime-genai does. FOLDER keeps the models for the next time.
 
@@ -44,16 +44,16 @@ def exported(model, bits, cache):
 def ours(given, bits):
     """Gives a function that generates `limit` tokens, and returns nanoseconds of CPU and the fuel."""
 
-    def model(*arguments, text=None):
-        command = [given.palisade, "model", *arguments, "--output=json"]
+    def palisade(*arguments, text=None):
+        command = [given.palisade, *arguments, "--output=json"]
         env = os.environ | {"XDG_DATA_HOME": str(given.cache.resolve())}
         return json.loads(subprocess.check_output(command, env=env, input=text, text=True))
 
-    root = model("import", given.model, f"--precision=int{bits}")["root"]
+    root = palisade("model", "import", given.model, f"--precision=int{bits}")["root"]
 
     def run(prompt, limit, form=None):
         request = {"task": "generation", "prompt": {"tokens": prompt}, "max_tokens": limit}
-        report = model("run", root, "--requests=-", text=json.dumps(request | {"format": form}))
+        report = palisade("run", "--local", root, "--requests=-", text=json.dumps(request | {"format": form}))
         assert report["results"][0]["response"]["tokens"] == limit, "the answer has ended early"
         return report["cpu_ms"] * 1e6, report["fuel"]
 

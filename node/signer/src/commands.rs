@@ -131,7 +131,7 @@ fn manage_keys(
         // A key that has not voted may be the next key of a rotation that the chain has accepted.
         KeysCommand::Erase { key, force } if !force && !retired.contains(&key) && keys.list()?.contains(&key) => {
             Err(Problem::new(ErrorCode::SignerRefused, format!("{key} is not retired, and may be about to vote"))
-                .hint("Run palisade signer status on the node. If it calls this key neither current nor next, add --force."))
+                .hint("Run palisade status --signer on the node. If it calls this key neither current nor next, add --force."))
         }
         KeysCommand::Erase { key, .. } => {
             keys.erase(&key)?;

@@ -50,11 +50,11 @@ impl Expiry {
             API => "a running node renews a certificate of its own authority, and loads any other once you \
                     replace the file; its log says why it has not"
                 .to_owned(),
-            AUTHORITY => "delete the folder tls, run palisade certs init, restart the node, and give \
+            AUTHORITY => "delete the folder tls, run palisade node certs, restart the node, and give \
                           clients the new ca.pem"
                 .to_owned(),
             role => format!(
-                "palisade certs client {role}, and hand out the new files; or delete tls/{role}.pem if \
+                "palisade node certs --client {role}, and hand out the new files; or delete tls/{role}.pem if \
                  nobody needs it"
             ),
         }

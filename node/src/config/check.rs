@@ -1,6 +1,6 @@
 //! Validates configuration values, also in combination and against the chain.
 //!
-//! `config check` and the start of a node use the same checks. An [`InvalidValue`] names its key;
+//! `node check --config-only` and the start of a node use the same checks. An [`InvalidValue`] names its key;
 //! [`super::load::LoadedConfig`] knows the line where it was written.
 
 use std::net::{IpAddr, SocketAddr};
@@ -163,7 +163,7 @@ impl Config {
     fn check_admin_listener(&self, listen: SocketAddr, is_local_chain: bool) -> CheckResult {
         let key = "api.admin_listen";
         if self.api.certificate.is_none() {
-            let text = "needs certificate and private_key: palisade certs init creates them";
+            let text = "needs certificate and private_key: palisade node certs creates them";
             return Err(InvalidValue::new(key, text.to_owned()));
         }
         for (section, other) in [("api", self.api.listen), ("metrics", self.metrics.listen)] {

@@ -1,5 +1,5 @@
 //! Loads a [`Config`] from a file and the environment. Errors name the line or variable at fault.
-//! Also generates the commented file that `palisade config default` prints.
+//! Also generates the commented file that `palisade node print default-config` prints.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -205,7 +205,7 @@ pub(super) fn toml_problem(text: &str, name: &str, error: &toml::de::Error) -> P
     )
 }
 
-/// The commented file that `config default` prints. Parsing it gives the defaults.
+/// The commented file that `node print default-config` prints. Parsing it gives the defaults.
 pub fn commented_default() -> String {
     let values = toml::to_string(&Config::default()).unwrap_or_default();
     let mut text = String::from(
@@ -231,17 +231,17 @@ pub fn commented_default() -> String {
     text + WORKERS_SECTION
 }
 
-// Commented-out examples for `config default`. Their keys have no default value, so the serialized
+// Commented-out examples for `node print default-config`. Their keys have no default value, so the serialized
 // defaults do not contain them.
 const CHECKPOINT_KEY: &str = "# Recent checkpoint at which a new node starts; get it from somebody you trust.\n\
                               # checkpoint = \"SIZE:ROOT\"\n";
 const TLS_KEYS: &str = "# Set both files to serve the API over TLS, and the metrics too if off loopback.\n\
-                        # palisade certs init creates the files.\n\
+                        # palisade node certs creates the files.\n\
                         # certificate = \"tls/server.pem\"\n# private_key = \"tls/server.key\"\n\
-                        # Administration over TLS, for clients with a certificate from palisade certs client.\n\
+                        # Administration over TLS, for clients with a certificate from palisade node certs --client.\n\
                         # admin_listen = \"127.0.0.1:8646\"\n";
 
-const WORKERS_SECTION: &str = "\n# Runs jobs on workers instead of this host. The first palisade pool add sets this.\n\
+const WORKERS_SECTION: &str = "\n# Runs jobs on workers instead of this host. The first palisade node pool --add sets this.\n\
                                # [workers]\n# broker = \"10.0.0.5:4222\"\n\
                                # credentials = \"pool/node.pem\"\n# hosts_max = 256\n";
 
@@ -249,7 +249,7 @@ const ANNOUNCE_KEY: &str = "# Addresses announced to peers; by default the liste
                             list announces none.\n\
                             # announce = [\"/ip4/203.0.113.7/udp/8640/quic-v1\"]\n";
 
-/// The comment that `config default` prints above a `key = value` line, if the key has one.
+/// The comment that `node print default-config` prints above a `key = value` line, if the key has one.
 fn comment_of(line: &str) -> Option<&'static str> {
     let key = line.split([' ', '=']).next()?;
     Some(match key {

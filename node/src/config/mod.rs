@@ -232,7 +232,7 @@ pub struct WorkersSection {
     /// Address of the NATS broker, as `HOST:PORT`; required. The host must be a name in the broker's certificate.
     pub broker: BrokerAddress,
     /// File with the node's certificate and key for the broker, relative to the home directory. The
-    /// first `palisade pool add` creates it.
+    /// first `palisade node pool --add` creates it.
     #[serde(default = "WorkersSection::default_credentials")]
     pub credentials: PathBuf,
     /// Limits the capacity that the validator declares to the chain, and so how many jobs it gets
@@ -262,7 +262,7 @@ impl WorkersSection {
 #[serde(default, deny_unknown_fields)]
 pub struct StorageSection {
     /// Maximum size of all models and uploaded inputs together. A validator needs a third more than the
-    /// chain's `registry_bytes_max`; `palisade doctor` shows the exact size.
+    /// chain's `registry_bytes_max`; `palisade node check` shows the exact size.
     pub blobs: Size,
     /// Disk space to keep free, because a failed write stops the node. With less, the node sets its
     /// validator unavailable for jobs and writes no snapshots.

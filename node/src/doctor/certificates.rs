@@ -1,4 +1,4 @@
-//! Checks of `palisade doctor` for the TLS certificates of the API.
+//! Checks of `palisade node check` for the TLS certificates of the API.
 
 use palisade_pool::access::x509;
 

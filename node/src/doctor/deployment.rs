@@ -1,4 +1,4 @@
-//! Checks of `palisade doctor --profile deploy`: rows D1 to D11 of docs/security/checklists.md.
+//! Checks of `palisade node check --profile deploy`: rows D1 to D11 of docs/security/checklists.md.
 //! Items that a program cannot check are listed as manual.
 
 use std::collections::BTreeSet;
@@ -79,7 +79,7 @@ fn with_row_number(mut row: CheckRow) -> CheckRow {
 
 fn genesis(chain: &Result<ChainGenesis, Problem>, expected: Option<&ChainId>) -> CheckRow {
     let needed = "the digest agreed out of band";
-    let remedy = "palisade doctor --profile deploy --genesis-hash HEX";
+    let remedy = "palisade node check --profile deploy --genesis-hash HEX";
     let (verdict, found) = match (chain, expected) {
         (Err(problem), _) => (DoctorVerdict::Fail, problem.detail.clone()),
         (Ok(chain), None) => (DoctorVerdict::Manual, chain.id.to_string()),
@@ -149,7 +149,7 @@ fn keys(home: &Home, chain: &ChainGenesis, is_validator: bool) -> CheckRow {
 /// signing.
 fn sign_state(home: &Home, chain: &ChainGenesis) -> CheckRow {
     let needed = "present, and locked by the node that signs";
-    let remedy = "palisade sign-state init --floor 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died";
+    let remedy = "palisade node sign-state --init-at 0 for a key that has never signed; else docs/operations/recovery.md#my-host-died";
     let row =
         |verdict, found: String| CheckRow::new("D3 sign-state", verdict, found, (needed, remedy));
     let keys = file::list(&home.keys_dir()).unwrap_or_default();
@@ -182,12 +182,13 @@ fn sign_state(home: &Home, chain: &ChainGenesis) -> CheckRow {
 /// than the node, which runs ONNX jobs without a control group even if `cgroup` is not listed.
 fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
     let needed = "every attack is blocked, tier full";
-    let remedy = "palisade doctor --sandbox; or name the missing layer in sandbox.allow_degraded";
+    let remedy =
+        "palisade node check --sandbox; or name the missing layer in sandbox.allow_degraded";
     if config.workers.is_some() {
         return CheckRow::manual(
             "D4 sandbox",
             needed,
-            "palisade doctor --sandbox on each worker's host",
+            "palisade node check --sandbox on each worker's host",
         );
     }
     let failing = sandbox.iter().find(|row| row.verdict == DoctorVerdict::Fail);
@@ -218,7 +219,7 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
 fn listeners(config: &Config, chain: Option<&ChainGenesis>) -> CheckRow {
     let needed =
         "API and metrics on loopback, with a certificate, or behind a proxy that terminates TLS";
-    let remedy = "palisade config check; api.listen, metrics.listen";
+    let remedy = "palisade node check --config-only; api.listen, metrics.listen";
     if let Err(invalid) = config.check(chain.map(|chain| chain.genesis.chain_name.as_str())) {
         let found = format!("{}: {}", invalid.key, invalid.text);
         return CheckRow::new("D5 binds", DoctorVerdict::Fail, found, (needed, remedy));

@@ -1,4 +1,4 @@
-//! Host checks of `palisade doctor`: processor, engine, ports, file descriptors, clock, disk and memory.
+//! Host checks of `palisade node check`: processor, engine, ports, file descriptors, clock, disk and memory.
 //! They also work before the node's home directory exists.
 
 use std::io;
@@ -128,7 +128,7 @@ pub fn upgrade(home: &Home, status: Option<Status>) -> Option<CheckRow> {
             }
         };
     let needed = "the new binary, or the node stops before that height";
-    let remedy = "palisade upgrade prepare FILE";
+    let remedy = "palisade node upgrade FILE";
     Some(CheckRow::new("upgrade", verdict, found, (needed, remedy)))
 }
 
@@ -146,7 +146,7 @@ fn ports(home: &Home, config: &Config) -> Vec<CheckRow> {
     for text in &config.net.listen {
         let Some((address, transport)) = parse_multiaddr(text) else {
             let needed = "/ip4/A.B.C.D/udp/PORT/quic-v1 or …/tcp/PORT";
-            let remedy = "palisade config check";
+            let remedy = "palisade node check --config-only";
             rows.push(CheckRow::new("port peers", DoctorVerdict::Fail, text, (needed, remedy)));
             continue;
         };

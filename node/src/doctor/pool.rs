@@ -1,4 +1,4 @@
-//! Checks of `palisade doctor` for a node with workers. They replace those of the sandbox.
+//! Checks of `palisade node check` for a node with workers. They replace those of the sandbox.
 
 use palisade_api::pool::WorkerPool;
 use palisade_api::printable;
@@ -67,7 +67,7 @@ pub fn certificates(expiry_seconds: u64, now_seconds: u64) -> CheckRow {
     let found =
         format!("the certificate of node or broker {verb} on {}", x509::date(expiry_seconds));
     let needed = format!("another {RENEWAL_DAYS} days");
-    let remedy = "palisade pool renew, then copy each new file to its host";
+    let remedy = "palisade node pool --renew, then copy each new file to its host";
     CheckRow::new("pool certificates", verdict, found, (&needed, remedy))
 }
 
@@ -99,7 +99,7 @@ fn workers(pool: &WorkerPool) -> CheckRow {
     } else {
         DoctorVerdict::of(has_slots)
     };
-    let start = "start palisade worker; if one runs, its log says what is wrong";
+    let start = "start palisade node worker; if one runs, its log says what is wrong";
     let remedy = printable(problem.as_deref().unwrap_or(start));
     let needed = "at least one worker, and none that is refused or misses its seats";
     CheckRow::new("workers", verdict, summary(pool), (needed, &remedy))

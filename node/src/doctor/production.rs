@@ -1,4 +1,4 @@
-//! Checks of `palisade doctor --profile production` for a running validator: its status, and rows
+//! Checks of `palisade node check --profile production` for a running validator: its status, and rows
 //! P1 to P10 of docs/security/checklists.md. Items that a program cannot check are listed as manual.
 
 use palisade_api::printable;
@@ -20,7 +20,7 @@ pub fn rows(
         CheckRow::manual(
             "P2 exposure",
             "only the p2p port is reachable from outside",
-            "scan the host from another one; palisade config check; palisade net firewall",
+            "scan the host from another one; palisade node check --config-only; palisade node print firewall",
         ),
         CheckRow::manual(
             "P3 backups",
@@ -60,7 +60,7 @@ pub fn rows(
         CheckRow::manual(
             "P10 guardian",
             "it has another month, and different people hold its keys",
-            "palisade gov status",
+            "palisade gov show",
         ),
     ]
 }

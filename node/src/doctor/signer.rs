@@ -19,9 +19,12 @@ pub fn row(home: &Home, node: Option<&Status>) -> Option<CheckRow> {
     });
     let needed = "it answers, serves this chain, and signs this node's votes";
     Some(match found {
-        Ok(found) => {
-            CheckRow::new("signer", DoctorVerdict::Pass, found, (needed, "palisade signer status"))
-        }
+        Ok(found) => CheckRow::new(
+            "signer",
+            DoctorVerdict::Pass,
+            found,
+            (needed, "palisade status --signer"),
+        ),
         Err(problem) => {
             CheckRow::new("signer", DoctorVerdict::Fail, problem.detail, (needed, &problem.hint))
         }

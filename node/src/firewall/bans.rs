@@ -1,4 +1,4 @@
-//! Generates the `nft` commands that `palisade net firewall --bans` prints. They replace the
+//! Generates the `nft` commands that `palisade node print firewall --bans` prints. They replace the
 //! contents of the `banned` sets in a loaded firewall with the node's current bans.
 
 use std::collections::BTreeMap;

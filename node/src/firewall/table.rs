@@ -63,7 +63,7 @@ impl Firewall {
     /// Renders the table as input for `nft -f`. Loading it atomically replaces an existing table.
     pub fn to_text(&self) -> String {
         let mut lines = vec![
-            "# Made by `palisade net firewall`: make and load it again after a change of node.toml."
+            "# Made by `palisade node print firewall`: make and load it again after a change of node.toml."
                 .to_owned(),
             format!("table inet {TABLE}"),
             // Deleting fails if there is no table, so the line before declares an empty one.

@@ -16,7 +16,7 @@ const FILE_BYTES_MAX: u64 = 1_024;
 /// Who has issued an invitation. A home keeps the newest of each.
 #[derive(Clone, Copy, Debug)]
 pub enum Inviter {
-    /// The member that has run `palisade invite`.
+    /// The member that has run `palisade member invite`.
     Member,
     /// The node's own operator, whose invitation counts from its admission on.
     Operator,

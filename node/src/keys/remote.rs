@@ -40,7 +40,7 @@ pub fn endpoint(keys: &Path) -> Result<Option<SignerEndpoint>, Problem> {
     }
     toml::from_slice(&file::read_private(&path, ENDPOINT_BYTES_MAX)?).map(Some).map_err(|error| {
         Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
-            .hint("palisade signer connect writes this file.")
+            .hint("palisade node signer IP:PORT --identity HEX writes this file.")
     })
 }
 

@@ -147,7 +147,7 @@ fn proof(job: &Job) -> Markup {
                 "This page is only the word of this node. Anybody can fetch a proof of how the job "
                 "ended. Requests and responses are not on the chain, so ask the client for their proofs."
             }
-            pre { "palisade proof fetch " (job.id) " --to proof.json" }
+            pre { "palisade job watch " (job.id) " --proof ." }
             p {
                 a href="/verify" { "Verify the file in your browser" } ", or with a "
                 a href="/#checkpoint" { "checkpoint" } " from a node that you trust:"

@@ -116,7 +116,7 @@ pub(super) fn decrypt_keys(
                 true => problem
                     .hint("If a key is lost, follow docs/operations/recovery.md#my-host-died.")
                     .exit(Exit::SignState),
-                false => problem.hint("palisade keys init"),
+                false => problem.hint("palisade keys new --node"),
             }
             .into());
         }
@@ -280,7 +280,7 @@ fn store_problem(error: &OpenError) -> anyhow::Error {
         (OpenError::Sign(SignStateError::OtherKey { .. }), _) => {
             Problem::new(ErrorCode::SignStateOtherKey, error)
         }
-        (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error).hint("Put the genesis of this data back. palisade genesis adopt moves a home to a successor."),
+        (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error).hint("Put the genesis of this data back. palisade chain genesis adopt moves a home to a successor."),
         _ => Problem::from_storage_error(error),
     };
     problem.exit(exit).into()

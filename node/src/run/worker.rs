@@ -1,4 +1,4 @@
-//! Implements `palisade worker`: opens the cache and the sandbox, and runs a worker until SIGTERM or
+//! Implements `palisade node worker`: opens the cache and the sandbox, and runs a worker until SIGTERM or
 //! SIGINT. The first signal lets it finish its runs, and a second one stops it at once.
 
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use crate::server;
 pub struct WorkerOptions {
     /// Overrides the address in `credentials`.
     pub broker: Option<BrokerAddress>,
-    /// The file that `palisade pool add` has written.
+    /// The file that `palisade node pool --add` has written.
     pub credentials: PathBuf,
     /// The only directory to which the worker writes.
     pub cache: PathBuf,
@@ -86,7 +86,7 @@ async fn start(options: &WorkerOptions) -> Result<Worker> {
     let connection = BrokerConnection::worker(options.broker.as_ref(), &options.credentials).await;
     let (connection, name) = connection.map_err(|error| {
         Problem::new(ErrorCode::ConfigInvalid, error).hint(
-            "--credentials names the file that palisade pool add NAME writes on the node's host.",
+            "--credentials names the file that palisade node pool --add NAME writes on the node's host.",
         )
     })?;
     let cache = open_cache(&options.cache)?;
@@ -123,7 +123,7 @@ fn check(sandbox: &SandboxSection, log: &LogSection) -> Result<(), Problem> {
     config.check(None).map_err(|invalid| {
         let key = invalid.key.trim_start_matches("sandbox.").split('[').next().unwrap_or_default();
         let text = format!("--{}: {}", key.replace(['.', '_'], "-"), invalid.text);
-        Problem::new(invalid.code, text).hint("palisade worker --help")
+        Problem::new(invalid.code, text).hint("palisade node worker --help")
     })
 }
 
@@ -147,8 +147,8 @@ fn open_cache(dir: &Path) -> Result<ModelCache, Problem> {
 fn open_engine(section: &SandboxSection, dir: PathBuf) -> Result<(Arc<dyn Engine>, MemoryPolicy)> {
     let (sandbox, _) = Sandbox::open(sandbox_settings(section, dir)?).map_err(|error| {
         Problem::new(ErrorCode::SandboxTierTooLow, error).hint(
-            "Run palisade doctor --sandbox on this host. A container needs the seccomp profile that \
-             palisade sandbox container-profile prints. A worker takes sandbox.allow_degraded as --allow-degraded.",
+            "Run palisade node check --sandbox on this host. A container needs the seccomp profile that \
+             palisade node print container-profile prints. A worker takes sandbox.allow_degraded as --allow-degraded.",
         )
     })?;
     let memory = match sandbox.tier().has(Degradation::Cgroup) {

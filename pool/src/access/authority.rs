@@ -114,7 +114,8 @@ impl PoolAuthority {
         // An operator may keep the authority elsewhere, and only the node's file here.
         if own.join(MEMBERS_FILE).exists() || dir.join("node.pem").exists() {
             let text = format!("{} already holds a pool", dir.display());
-            let hint = "Leave out --broker. palisade pool renew changes the broker's address.";
+            let hint =
+                "Leave out --broker. palisade node pool --renew changes the broker's address.";
             return Err(Problem::new(ErrorCode::FileExists, text).hint(hint));
         }
         let key = KeyPair::generate().map_err(internal)?;
@@ -132,7 +133,7 @@ impl PoolAuthority {
     /// Opens the pool in `dir`.
     pub fn open(dir: &Path) -> Result<Self, Problem> {
         let own = dir.join(AUTHORITY_DIR);
-        let hint = "Create a pool with palisade pool add NAME --broker HOST, or give --dir.";
+        let hint = "Create a pool with palisade node pool --add NAME --broker HOST, or give --dir.";
         let lock = lock(&own).map_err(|problem| problem.hint(hint))?;
         let members = read(&own.join(MEMBERS_FILE), |text| toml::from_str(text).ok())?;
         let key = read(&own.join(KEY_FILE), |text| KeyPair::from_pem(text).ok())?;
@@ -148,7 +149,8 @@ impl PoolAuthority {
     pub fn add(&mut self, name: &WorkerName) -> Result<(), Problem> {
         if self.members.workers.contains_key(name) {
             let text = format!("the pool already has a worker {name}");
-            let hint = format!("Choose another name, or first run palisade pool revoke {name}.");
+            let hint =
+                format!("Choose another name, or first run palisade node pool --revoke {name}.");
             return Err(Problem::new(ErrorCode::KeyExists, text).hint(hint));
         }
         self.issue_worker(name, getrandom::u32().map_err(internal)?)?;
@@ -161,7 +163,7 @@ impl PoolAuthority {
         if self.members.workers.remove(name).is_none() {
             let problem =
                 Problem::new(ErrorCode::KeyUnknown, format!("the pool has no worker {name}"));
-            return Err(problem.hint("palisade pool list shows its workers."));
+            return Err(problem.hint("palisade node pool shows its workers."));
         }
         // The broker's configuration is what revokes the worker, so it is saved even if the file
         // below cannot be removed.

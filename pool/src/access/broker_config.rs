@@ -15,7 +15,7 @@ pub(super) fn render<'a>(
     let mut users = node_user();
     users.extend(workers.map(|(name, enrollment)| worker_user(name, enrollment)));
     format!(
-        r#"# The commands of `palisade pool` overwrite this file.
+        r#"# `palisade node pool` overwrites this file.
 # Run `nats-server -c nats.conf` in this folder, and send it SIGHUP after a change.
 # Do not pass --store_dir: version 2.9 then refuses to reload, and revoked workers keep their access.
 listen: "{listen}"

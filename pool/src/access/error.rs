@@ -10,8 +10,8 @@ use super::{BrokerAddress, PoolMember};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessError {
     #[error(
-        "the credentials in {file} cannot be used ({cause}); copy the file that palisade pool \
-         add wrote, and let this user read it"
+        "the credentials in {file} cannot be used ({cause}); copy the file that palisade node pool \
+         --add wrote, and let this user read it"
     )]
     Credentials { file: PathBuf, cause: String },
     #[error(
@@ -25,18 +25,18 @@ pub enum AccessError {
     )]
     WrongMember { file: PathBuf, found: PoolMember },
     #[error(
-        "the certificate in {file} expired on {}; run palisade pool renew, and copy the new file there",
+        "the certificate in {file} expired on {}; run palisade node pool --renew, and copy the new file there",
         date(*.expiry)
     )]
     Expired { file: PathBuf, expiry: u64 },
     #[error(
-        "the pool's authority expired on {}; create a new pool with palisade pool add --broker",
+        "the pool's authority expired on {}; create a new pool with palisade node pool --add NAME --broker",
         date(*.expiry)
     )]
     AuthorityExpired { expiry: u64 },
     #[error(
         "a certificate of the pool is not valid yet; correct the clock of this host, or that of the \
-         host that issued it and run palisade pool renew"
+         host that issued it and run palisade node pool --renew"
     )]
     NotYetValid,
     #[error(
@@ -50,13 +50,13 @@ pub enum AccessError {
     )]
     NotABroker { broker: BrokerAddress },
     #[error(
-        "the broker's certificate is not valid for {host}; use a name that palisade pool list \
-         shows, or run palisade pool renew --broker-name {host} and reload the broker with its new \
+        "the broker's certificate is not valid for {host}; use a name that palisade node pool \
+         shows, or run palisade node pool --renew --broker-name {host} and reload the broker with its new \
          files"
     )]
     BrokerName { host: String },
     #[error(
-        "the certificate of the broker at {broker} expired on {}; run palisade pool renew, and \
+        "the certificate of the broker at {broker} expired on {}; run palisade node pool --renew, and \
          reload the broker with its new files",
         date(*.expiry)
     )]
@@ -68,7 +68,7 @@ pub enum AccessError {
     OtherAuthority { broker: BrokerAddress },
     #[error(
         "the broker at {broker} does not list this certificate; if it is new, reload the broker \
-         with the current nats.conf, and if it was revoked, issue another with palisade pool add"
+         with the current nats.conf, and if it was revoked, issue another with palisade node pool --add"
     )]
     NotListed { broker: BrokerAddress },
     #[error(

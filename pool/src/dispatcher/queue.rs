@@ -55,7 +55,7 @@ async fn maintain(connection: BrokerConnection, report: watch::Sender<Option<Str
         }
         let problem = match timeout(INTERVAL, Box::pin(create_if_missing(&context))).await {
             Ok(created) => created.err().map(|error| {
-                format!("the broker cannot create the queue of seats ({error}); start it with the nats.conf that palisade pool add wrote")
+                format!("the broker cannot create the queue of seats ({error}); start it with the nats.conf that palisade node pool --add wrote")
             }),
             Err(_) => Some("the broker does not answer; check its host, and restart it".to_owned()),
         };

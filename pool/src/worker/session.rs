@@ -26,7 +26,9 @@ pub(super) enum NotReady {
     Starting,
     #[error("the worker finishes its runs, and then exits")]
     Draining,
-    #[error("{0}; check that this host has the node's release, and run palisade doctor --sandbox")]
+    #[error(
+        "{0}; check that this host has the node's release, and run palisade node check --sandbox"
+    )]
     Engine(EngineStatus),
     #[error(transparent)]
     Link(LinkError),
@@ -182,7 +184,7 @@ mod tests {
         let mut session = session();
         assert_eq!(session.heartbeat(Vec::new(), &ModelLengths::new()).unwrap().conformance, None);
         let text = session.problem().unwrap().to_string();
-        assert!(text.contains("no Landlock") && text.contains("palisade doctor"), "{text}");
+        assert!(text.contains("no Landlock") && text.contains("palisade node check"), "{text}");
     }
 
     #[test]

@@ -27,7 +27,7 @@ fn the_keys_of_a_pool_are_private_and_never_overwritten_by_mistake() {
 
     fs::copy(&paths[2], &paths[0]).unwrap();
     assert_eq!(PoolAuthority::open(dir.path()).unwrap_err().code, ErrorCode::TlsCertificate);
-    assert!(PoolAuthority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool add"));
+    assert!(PoolAuthority::open(&dir.path().join("none")).unwrap_err().hint.contains("pool --add"));
 }
 
 #[test]

@@ -32,8 +32,8 @@ fn assert_message(pool: &TestPool, file: &str, cause: &str, remedy: &str) {
 #[test]
 fn wrong_credentials_and_addresses_name_their_remedy() {
     let mut pool = TestPool::new();
-    assert_message(&pool, "missing", "cannot be used", "palisade pool add");
-    assert_message(&pool, "broker", "not those of a node", "palisade pool add");
+    assert_message(&pool, "missing", "cannot be used", "palisade node pool --add");
+    assert_message(&pool, "broker", "not those of a node", "palisade node pool --add");
     assert_message(&pool, "workers/a", "certificate of worker a", "node.pem");
     let whole = std::fs::read_to_string(pool.file("node")).unwrap();
     for (part, cause) in [
@@ -42,7 +42,7 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
         (whole.rsplit_once("-----END").unwrap().0, "no certificate of the authority"),
     ] {
         std::fs::write(pool.file("part"), part).unwrap();
-        assert_message(&pool, "part", cause, "palisade pool add");
+        assert_message(&pool, "part", cause, "palisade node pool --add");
     }
     pool.address = format!("{HOST}:1").parse().unwrap();
     assert_message(&pool, "node", "cannot be reached", "workers.broker");
@@ -53,7 +53,7 @@ fn wrong_credentials_and_addresses_name_their_remedy() {
     assert_message(&pool, "node", "not a NATS broker with TLS", "nats.conf");
 
     expire_node(&pool);
-    assert_message(&pool, "node", "expired on", "palisade pool renew");
+    assert_message(&pool, "node", "expired on", "palisade node pool --renew");
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn long_a_broker_with_a_wrong_certificate_is_refused_with_the_remedy() {
     pool.reissue("broker", expired(HOST));
     check("expired on", "reload the broker");
     pool.reissue("broker", x509::params_valid_for(9, vec!["other".to_owned()]).unwrap());
-    check("not valid for", "pool renew --broker-name 127.0.93.1");
+    check("not valid for", "pool --renew --broker-name 127.0.93.1");
     std::fs::copy(pool.file("workers/a"), pool.file("broker")).unwrap();
     check("handshake", "folder broker");
     std::fs::copy(TestPool::new().file("broker"), pool.file("broker")).unwrap();

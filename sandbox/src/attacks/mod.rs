@@ -1,6 +1,6 @@
 //! The attack suite: what a hostile job could try, and which outcomes count as blocked.
 //!
-//! The self-test, `palisade doctor`, `palisade sandbox attack` and the tests use the same table. Attacks run
+//! The self-test, `palisade node check --attacks` and the tests use the same table. Attacks run
 //! inside a job. In [`Profile::Runner`], they run after [`seal`](crate::seal) has installed the
 //! second seccomp filter, as the code of a compromised ONNX runner would.
 //!

@@ -67,7 +67,7 @@ impl Cgroups {
         }
     }
 
-    /// Version of the control groups in use, for the output of `doctor`.
+    /// Version of the control groups in use, for the output of `node check`.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Cgroups::None => "none",

@@ -1,6 +1,6 @@
 //! Detects whether this process runs inside a container, and how the container engine restricts it.
 //!
-//! `palisade doctor` reports the result, because these restrictions can block the sandbox's setup.
+//! `palisade node check` reports the result, because these restrictions can block the sandbox's setup.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ pub(crate) struct Container {
     /// Whether a seccomp filter is active.
     pub(crate) filtered: bool,
     /// The AppArmor profile, if there is one. An SELinux label appears in the same file,
-    /// `/proc/self/attr/current`, so it counts as a profile in [`detect`], and `palisade doctor`
+    /// `/proc/self/attr/current`, so it counts as a profile in [`detect`], and `palisade node check`
     /// prints it as "AppArmor".
     pub(crate) profile: Option<String>,
 }

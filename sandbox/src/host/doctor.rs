@@ -1,4 +1,4 @@
-//! Host checks for `palisade doctor`: each reports what the host has, what the sandbox needs, and
+//! Host checks for `palisade node check`: each reports what the host has, what the sandbox needs, and
 //! the remedy.
 
 use std::fs;
@@ -27,7 +27,7 @@ impl CheckVerdict {
     }
 }
 
-/// One host check, a row in the output of `palisade doctor`.
+/// One host check, a row in the output of `palisade node check`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostCheck {
     /// Name of the check, such as `kernel`.
@@ -70,7 +70,7 @@ pub fn doctor(config: &SandboxConfig) -> Vec<HostCheck> {
 /// Engine options that let jobs run inside a container, as in docs/operations/containers.md.
 const CONTAINER_OPTIONS: &str = "docker run --security-opt seccomp=deploy/seccomp-palisade.json --security-opt \
                      apparmor=unconfined --security-opt no-new-privileges --cap-drop ALL, as \
-                     docker-compose.yml does; `palisade sandbox container-profile` prints that \
+                     docker-compose.yml does; `palisade node print container-profile` prints that \
                      file; never --privileged";
 
 /// Reports the container, whose seccomp filter can block the system calls that set up the sandbox.

@@ -1,4 +1,4 @@
-//! What this host supports: isolation tiers, the self-test, and the checks of `palisade doctor`.
+//! What this host supports: isolation tiers, the self-test, and the checks of `palisade node check`.
 
 pub(crate) mod container;
 pub(crate) mod doctor;

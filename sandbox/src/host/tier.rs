@@ -85,7 +85,7 @@ impl Tier {
             Degradation::Cgroup => None,
             Degradation::LandlockAbi => Some("Landlock scopes (upgrade to Linux 6.12)"),
             Degradation::Namespaces => Some(
-                "user namespaces (`palisade doctor --sandbox` names the AppArmor profile, Docker \
+                "user namespaces (`palisade node check --sandbox` names the AppArmor profile, Docker \
                  options or sysctl that enable them)",
             ),
         };

@@ -1,4 +1,4 @@
-//! Finds the setting that explains why a trial job could not use namespaces, for `doctor`.
+//! Finds the setting that explains why a trial job could not use namespaces, for `node check`.
 
 use std::fs;
 use std::path::Path;

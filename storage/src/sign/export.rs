@@ -1,7 +1,7 @@
 //! Export, import and creation of the sign-state while the node is stopped.
 //!
 //! The sign-state records what a validator has signed, to prevent double signing (see
-//! [`crate::sign`]). `palisade sign-state` and `palisade keys` use this module, for example to move
+//! [`crate::sign`]). `palisade node sign-state` and `palisade keys` use this module, for example to move
 //! a consensus key to another host. [`StoppedSignState::new`] requires the lock of the home
 //! directory as proof that no node is running there.
 //!

@@ -23,8 +23,8 @@ use crate::record::log::LogError;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SignStateError {
-    /// No slot is valid; `sign-state init --floor HEIGHT` makes one.
-    #[error("no valid sign-state in {path}; run `sign-state init --floor HEIGHT`")]
+    /// No slot is valid; `node sign-state --init-at HEIGHT` makes one.
+    #[error("no valid sign-state in {path}; run `node sign-state --init-at HEIGHT`")]
     Missing { path: PathBuf },
     /// A sign-state exists already; it is never overwritten.
     #[error("a sign-state already exists in {path}")]

@@ -1,5 +1,5 @@
 //! Measures jobs as a client of the Rust SDK sees them: from the submission to the verified statement
-//! and outputs. The model is `demo/digits`, a small classifier of handwritten digits, so the results
+//! and outputs. The model is `digits`, a small classifier of handwritten digits, so the results
 //! show the cost of the protocol and not that of inference.
 
 use std::collections::BTreeMap;
@@ -53,9 +53,7 @@ struct Customer {
 impl Customer {
     /// Runs some jobs that are not measured, with which the validators fetch the model.
     fn of(net: BenchNet) -> Result<Self> {
-        let digits =
-            palisade_testnet::models::ExampleModel::by_name("demo/digits").context("no digits")?;
-        let (file, inputs) = digits.write(&net.file("models"))?;
+        let (file, inputs) = palisade_testnet::models::DIGITS.write(&net.file("models"))?;
         let model = ModelHandle::read(file)?;
         let requests = [model.read_request(&inputs[0])?];
         let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));

@@ -5,6 +5,7 @@
 use palisade_api::ErrorCode;
 use palisade_fixtures::cli::Cli;
 use palisade_fixtures::cluster::Cluster;
+use palisade_fixtures::paths::example;
 use palisade_fixtures::sandbox::ALLOW_DEGRADED;
 
 #[test]
@@ -45,7 +46,11 @@ fn warnings_without_namespaces(allow_degraded: Option<&str>, then: &str) -> Vec<
 #[test]
 #[ignore = "needs user namespaces"]
 fn without_namespaces_a_testnet_warns_once_and_runs_jobs() {
-    let warnings = warnings_without_namespaces(None, "palisade testnet submit --watch");
+    let model = example("demo/echo.onnx");
+    let input = example("demo/echo-x.npy");
+    // The client has a warning of its own, for its trial run.
+    let job = format!("palisade run \"{}\" \"{}\" 2>run.log", model.display(), input.display());
+    let warnings = warnings_without_namespaces(None, &job);
     assert!(
         matches!(&warnings[..], [line] if line.contains("without user namespaces")),
         "{warnings:?}"

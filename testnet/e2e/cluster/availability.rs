@@ -87,7 +87,7 @@ fn start_net() -> Cluster {
 
 fn drain(net: &Cluster, node: &str, flags: &[&str]) {
     let home = net.file(&format!("nodes/{node}"));
-    net.cli.json(&[&["--home", arg(&home), "drain"], flags].concat());
+    net.cli.json(&[&["--home", arg(&home), "node", "drain"], flags].concat());
 }
 
 fn two_drained_validators_are_passed_over(jobs: &JobSubmitter<'_>) {
@@ -122,7 +122,7 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) -> u64 {
     let net = jobs.net;
     let dead = "dave";
     // It must die with an open seat: once it has missed a turn to propose, it gets none.
-    net.testnet("byzantine", &[dead, "silent-seat"]);
+    net.testnet("fault", &["byzantine", dead, "--profile", "silent-seat"]);
     let mut ids = Vec::new();
     let mut seats = 0;
     while seats == 0 {

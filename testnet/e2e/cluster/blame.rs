@@ -55,9 +55,7 @@ fn kill_probes(pid: u32) {
 #[test]
 fn a_runner_that_is_killed_from_outside_costs_nothing() {
     let net = Cluster::with_jobs("killed");
-    let id = net
-        .submit(&["--engine", "probe", "--probe-attack", "sleep", "--fuel-limit", "500000000"])
-        .id;
+    let id = net.submit(&["--probe-attack", "sleep", "--fuel-limit", "500000000"]).id;
     net.wait_for_start(&id);
     net.wait_until("the end of the job", || {
         NAMES.iter().for_each(|node| kill_probes(net.endpoint(node).pid.unwrap()));

@@ -26,7 +26,7 @@ fn read_balances(net: &Cluster) -> Balances {
 }
 
 fn enable_profile(net: &Cluster, profile: &str) {
-    let response = net.testnet("byzantine", &[FAULTY, profile]);
+    let response = net.testnet("fault", &["byzantine", FAULTY, "--profile", profile]);
     assert_eq!(
         (response["node"].as_str(), response["profile"].as_str()),
         (Some(FAULTY), Some(profile))
@@ -34,7 +34,7 @@ fn enable_profile(net: &Cluster, profile: &str) {
 }
 
 fn disable_profile(net: &Cluster) {
-    net.testnet("byzantine", &[FAULTY, "off"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "off"]);
 }
 
 /// Waits until a node sees the faulty validator in a state.
@@ -99,7 +99,7 @@ fn check_equivocation(net: &Cluster, profile: &str, offence: Offence) {
         assert_eq!(slash.offence, offence, "{node}");
         assert_eq!(slash.amount.0, amount, "{node}");
         assert_eq!(slash.burned.0, amount - reward, "{node}");
-        let evidence = net.ask(node, &["evidence", "list"]);
+        let evidence = net.ask(node, &["chain", "slashes"]);
         let evidence = list(&evidence["evidence"]);
         assert_eq!(evidence.len(), 1, "{node}: {evidence:?}");
         assert_eq!(evidence[0]["validator"], net.validator_id(FAULTY), "{node}");
@@ -165,7 +165,7 @@ fn flooding_validator_is_rate_limited() {
     enable_profile(&net, "flood");
     for node in HONEST {
         net.wait_until(&format!("{node} limits {FAULTY}"), || {
-            let peers = net.ask(node, &["net", "peers"]);
+            let peers = net.ask(node, &["status", "--peers"]);
             let mut rows = list(&peers["peers"]).iter();
             let row = rows.find(|row| row["validator"] == *faulty);
             row.is_some_and(|row| row["state"] == "open" && number(&row["rate_limited"]) > 0)
@@ -175,7 +175,7 @@ fn flooding_validator_is_rate_limited() {
     disable_profile(&net);
     assert_honest_nodes_agree(&net);
     for node in HONEST {
-        let peers = net.ask(node, &["net", "peers"]);
+        let peers = net.ask(node, &["status", "--peers"]);
         assert!(list(&peers["bans"]).is_empty(), "{node} banned a validator: {peers}");
     }
     net.assert_no_penalties(&HONEST);

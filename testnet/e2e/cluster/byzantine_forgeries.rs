@@ -25,18 +25,18 @@ fn forged_evidence_only_costs_its_fee() {
     let operator = net.validators("alice")[FAULTY].operator.to_string();
     let before = net.balance("alice", &operator);
     let from = net.height("alice");
-    net.testnet("byzantine", &[FAULTY, "forged-evidence"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "forged-evidence"]);
     net.wait_until("two false reports in blocks", || {
         txs_in_faulty_blocks(&net, from + 1..net.height("alice") + 1).len() >= 2
     });
-    net.testnet("byzantine", &[FAULTY, "off"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "off"]);
     // A block that was already being built can still contain forged evidence.
     let last = net.height("alice") + 6;
     net.wait(&format!("height >= {last}"));
     let forged = txs_in_faulty_blocks(&net, from + 1..last + 1);
     for id in &forged {
         for node in ["alice", "bob", FAULTY] {
-            let result = net.ask(node, &["tx", "show", id])["result"].clone();
+            let result = net.ask(node, &["chain", "show", id])["result"].clone();
             assert_eq!(result["applied"], false, "{node}: {result}");
             let code = text(&result["code"]).to_owned();
             assert!(code.starts_with("evidence."), "{node}: {result}");
@@ -57,7 +57,7 @@ fn forged_evidence_only_costs_its_fee() {
 fn invalid_proposals_are_not_committed() {
     let net = Cluster::up("invalid-proposal");
     net.wait("height >= 3 && agree");
-    net.testnet("byzantine", &[FAULTY, "invalid-proposal"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "invalid-proposal"]);
     // Blocks proposed before the switch are committed within two heights.
     let from = net.height("alice") + 3;
     let mut to = from;
@@ -66,7 +66,7 @@ fn invalid_proposals_are_not_committed() {
         let mut rounds = (from..=to).map(|height| net.block("alice", height).round.0);
         rounds.any(|round| round > 0)
     });
-    net.testnet("byzantine", &[FAULTY, "off"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "off"]);
     let faulty = net.validator_id(FAULTY);
     for height in from..=to {
         let block = net.block("alice", height);

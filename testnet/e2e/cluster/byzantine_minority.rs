@@ -16,7 +16,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     let net = Cluster::with_network_rules("minority", "", &[]);
     let client = Client::new(&net, "client-0");
     let digits = JobFiles::digits(&net);
-    net.testnet("byzantine", &["dave", "empty-blocks"]);
+    net.testnet("fault", &["byzantine", "dave", "--profile", "empty-blocks"]);
     let since = net.height("dave") + 2;
     let run_honest_job = || {
         let job = net.wait_until_settled(&[client.submit_digits(&digits)]).remove(0);
@@ -34,7 +34,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     run_honest_job();
 
     for node in ["bob", "carol"] {
-        net.testnet("byzantine", &[node, "silent-seat"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "silent-seat"]);
     }
     net.wait_until("an honest validator is silent", || {
         attacker.upload_and_submit(&digits.clone().with_new_secret(), DIGITS_FUEL).unwrap();
@@ -43,7 +43,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
             .any(|row| row.availability.state == AvailabilityState::Silent)
     });
     for node in ["bob", "carol"] {
-        net.testnet("byzantine", &[node, "off"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "off"]);
     }
     run_honest_job();
     for node in ["alice", "bob", "carol"] {
@@ -90,10 +90,10 @@ fn a_third_that_lies_is_outvoted_and_slashed_while_one_of_six_is_drained() {
     net.wait("height >= 2 && agree && all(signing, validators)");
     let client = Client::new(&net, "client-0");
     let digits = JobFiles::digits(&net);
-    net.cli.json(&["--home", arg(&net.file("nodes/dave")), "drain"]);
+    net.cli.json(&["--home", arg(&net.file("nodes/dave")), "node", "drain"]);
     net.wait_for_availability("dave", AvailabilityState::Drained);
     for liar in liars {
-        net.testnet("byzantine", &[liar, "wrong-result"]);
+        net.testnet("fault", &["byzantine", liar, "--profile", "wrong-result"]);
     }
 
     // Nine of ten first calls have a liar.

@@ -19,7 +19,7 @@ const MISSED_HEIGHTS: u64 = 70;
 fn restart_node_during(profile: &'static str) -> (Cluster, u64, u64) {
     let net = Cluster::up(profile);
     net.wait("height >= 3 && agree");
-    net.testnet("byzantine", &[FAULTY, profile]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", profile]);
     let first = net.height("alice") + 1;
     net.testnet("fault", &["kill", RESTARTED]);
     net.wait(&format!("height(alice) >= {}", first + MISSED_HEIGHTS));

@@ -37,7 +37,7 @@ fn job_with_seat(net: &Cluster, digits: &JobFiles, node: &str) -> Job {
 fn wrong_result_is_outvoted_and_slashed_after_the_hold() {
     let net = Cluster::without_reward_pool("wrong-result");
     let digits = JobFiles::digits(&net);
-    net.testnet("byzantine", &[FAULTY, "wrong-result"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "wrong-result"]);
     let balance = net.operator_balance(FAULTY);
     let job = &job_with_seat(&net, &digits, FAULTY);
     assert!(job.contested, "{job:?}");
@@ -94,9 +94,9 @@ fn copied_and_silent_seats_are_unpaid_and_a_copy_is_slashed() {
     let net = Cluster::with_network_rules("lazy", genesis, &[]);
     let digits = JobFiles::digits(&net);
 
-    net.testnet("byzantine", &["carol", "copy-attestation"]);
+    net.testnet("fault", &["byzantine", "carol", "--profile", "copy-attestation"]);
     let job = &job_with_seat(&net, &digits, "carol");
-    net.testnet("byzantine", &["carol", "off"]);
+    net.testnet("fault", &["byzantine", "carol", "--profile", "off"]);
     let copy = seat_of(job, "carol").unwrap();
     assert_eq!((&copy.answer, copy.paid.0), (&job.answer, 0), "{job:?}");
     assert_eq!(net.wait_for_event(job, "Missed")["validator"], copy.validator.to_text());
@@ -104,7 +104,7 @@ fn copied_and_silent_seats_are_unpaid_and_a_copy_is_slashed() {
     let held: Vec<_> = held.iter().map(|slash| (slash.offence, slash.job)).collect();
     assert_eq!(held, [(Offence::FalseSeal, Some(job.id))]);
 
-    net.testnet("byzantine", &[FAULTY, "silent-seat"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "silent-seat"]);
     let job = job_with_seat(&net, &digits, FAULTY);
     // The seat that replaces the silent one earns its reward.
     let reward = net.seat_reward(&job, digits.bundle.len());
@@ -113,7 +113,7 @@ fn copied_and_silent_seats_are_unpaid_and_a_copy_is_slashed() {
     net.wait_for_availability(FAULTY, AvailabilityState::Silent);
     net.assert_no_penalties(&["alice"]);
     net.assert_no_peer_incidents(&HONEST);
-    net.testnet("byzantine", &[FAULTY, "off"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "off"]);
     net.wait_for_availability(FAULTY, AvailabilityState::Available);
 }
 
@@ -129,7 +129,7 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
         net.wait_until_settled(&ids)
     };
 
-    net.testnet("byzantine", &[FAULTY, "other-engine"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "other-engine"]);
     net.wait_for_availability(FAULTY, AvailabilityState::NotConforming);
     let home = net.file(&format!("nodes/{FAULTY}"));
     let status = net.cli.run(&["--home", arg(&home), "status", "--check"]);
@@ -140,7 +140,7 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
         assert!(!job.contested, "{job:?}");
     }
 
-    net.testnet("byzantine", &[FAULTY, "other-engine-unchecked"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "other-engine-unchecked"]);
     net.wait_for_availability(FAULTY, AvailabilityState::Available);
     // Once in 4,096 times, the faulty validator is in none of twelve first calls.
     let has_seat = |job: &Job| first_call(job).contains(&FAULTY);
@@ -163,7 +163,7 @@ fn another_engine_takes_no_seats_or_is_one_offence() {
 
     // It is called last, in a dispute in which the honest validators have only half of the power. Its
     // second wrong result adds no slash.
-    net.testnet("byzantine", &["carol", "wrong-result"]);
+    net.testnet("fault", &["byzantine", "carol", "--profile", "wrong-result"]);
     let job = job_with_seat(&net, &digits, "carol");
     assert!(job.contested, "{job:?}");
     let last = job.seats.last().unwrap();

@@ -12,7 +12,7 @@ const BATCHES: usize = 2;
 #[test]
 fn jobs_settle_despite_a_peer_that_delays_files() {
     let net = Cluster::with_jobs("slow-files");
-    net.testnet("byzantine", &[FAULTY, "slow-files"]);
+    net.testnet("fault", &["byzantine", FAULTY, "--profile", "slow-files"]);
     let client = Client::new(&net, "client-0");
     let digits = JobFiles::digits(&net);
     let mut file = digits.file.clone();

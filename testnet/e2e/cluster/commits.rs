@@ -16,7 +16,8 @@ const FIRST_COMMIT_MAX: Duration = Duration::from_secs(5);
 #[test]
 fn four_validators_commit_the_same_blocks() {
     let net = Cluster::up("commits");
-    let endpoints = net.testnet("endpoints", &[]);
+    let file = std::fs::read(net.file("endpoints.json")).unwrap();
+    let endpoints: serde_json::Value = serde_json::from_slice(&file).unwrap();
     assert_eq!(endpoints["schema"], "palisade.endpoints/1");
     assert_eq!(endpoints["name"], "commits");
     let nodes = list(&endpoints["nodes"]);
@@ -63,7 +64,7 @@ fn transfer_is_exact_on_every_node() {
     for node in NAMES {
         assert_eq!(net.balance(node, "client-0"), sender_before - 1_500_000 - fee, "{node}");
         assert_eq!(net.balance(node, "client-1"), receiver_before + 1_500_000, "{node}");
-        let shown = net.ask(node, &["tx", "show", text(&sent["tx"])]);
+        let shown = net.ask(node, &["chain", "show", text(&sent["tx"])]);
         assert_eq!(shown["status"], "included", "{node}");
         assert_eq!(number(&shown["height"]), height, "{node}");
         // Half of each transaction fee is burned.

@@ -4,9 +4,9 @@
 
 use std::process::Stdio;
 
-use palisade_api::ErrorCode;
-use palisade_fixtures::cli::{CommandOutput, list, parse, text};
+use palisade_fixtures::cli::{CommandOutput, arg, parse, text};
 use palisade_fixtures::cluster::Cluster;
+use palisade_fixtures::paths::example;
 
 #[test]
 fn damaged_testnet_can_be_used_and_stopped() {
@@ -17,7 +17,7 @@ fn damaged_testnet_can_be_used_and_stopped() {
     let plan = net.file("plan.json");
     let contents = std::fs::read(&plan).unwrap();
     std::fs::write(&plan, &contents[..contents.len() / 2]).unwrap();
-    for args in [&["status"][..], &["submit"], &["fault", "kill", "bob"]] {
+    for args in [&["status"][..], &["fault", "kill", "bob"]] {
         let message = net.try_testnet(args[0], &args[1..]).assert_error(4, "testnet.unavailable");
         assert!(message.contains("plan.json"), "{message}");
     }
@@ -48,16 +48,14 @@ fn create_twice_concurrently() -> Cluster {
     net
 }
 
-/// With the first node down, `testnet submit` uses another node, and invalid commands fail with
-/// proper errors. Leaves alice down.
+/// With the first node down, `run` uses another node, and a fault that does not apply fails with
+/// a proper error. Leaves alice down.
 fn jobs_go_to_a_node_that_is_ready(net: &Cluster) {
     net.testnet("fault", &["kill", "alice"]);
-    let quiet = net.try_testnet("submit", &["--model", "demo/echo", "--quiet"]);
-    assert_eq!((quiet.code, quiet.stderr.as_str()), (0, ""));
-    assert_eq!(list(&quiet.document["jobs"]).len(), 1, "{}", quiet.document);
-    let unknown = net.try_testnet("submit", &["--model", "demo/nope"]);
-    assert!(unknown.code != 0 && unknown.code != 1, "{}", unknown.stderr);
-    assert_ne!(unknown.error_code(), Some(ErrorCode::Internal), "{}", unknown.stderr);
+    let model = example("demo/echo.onnx");
+    let input = example("demo/echo-x.npy");
+    let accepted = net.cli.json(&["--net", "damage", "run", "--no-wait", arg(&model), arg(&input)]);
+    assert!(accepted["job"].is_string(), "{accepted}");
     net.try_testnet("fault", &["pause", "alice"]).assert_error(4, "testnet.unavailable");
 }
 

@@ -105,10 +105,11 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     let model = example("digits/digits.onnx");
     let input = example("digits/samples/digit-00.npy");
     cli.json(&["model", "import", arg(&model)]);
-    let api = forward(&parse::<Endpoints>(&cli.json(&["testnet", "endpoints"])).api);
+    let status = cli.json(&["testnet", "status"]);
+    let api = forward(status["nodes"][0]["api"].as_str().unwrap());
     std::thread::scope(|scope| {
         scope.spawn(|| classify_digit(&gateway, "digits"));
-        let job = ["--api", &api, "job", "submit", "--model", arg(&model), "--input", arg(&input)];
+        let job = ["--api", &api, "run", "--no-wait", arg(&model), "--input", arg(&input)];
         let output = cli.command(&job).current_dir(cli.path("src/app")).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     });
@@ -125,7 +126,7 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
 #[test]
 fn a_real_chain_accepts_only_its_own_address() {
     let cli = Cli::new();
-    let init = "testnet init -d net --nodes 1 --keys random --chain-name aurora-1";
+    let init = "testnet up --files-only net --nodes 1 --keys random --chain-name aurora-1";
     cli.json(&Vec::from_iter(init.split(' ')));
     let dir = tempfile::tempdir().unwrap();
     fs::rename(cli.path("net"), dir.path().join("net")).unwrap();
@@ -199,7 +200,7 @@ fn a_testnet_is_listed_until_its_folder_is_deleted() {
     fs::remove_dir(cli.path("src")).unwrap();
     assert_eq!(fs::read_to_string(cli.path("palisade-testnet/.gitignore")).unwrap(), "*\n");
     let is_listed = || {
-        let document = elsewhere.json(&["testnet", "list"]);
+        let document = elsewhere.json(&["testnet", "status", "--all"]);
         list(&document["testnets"]).iter().any(|row| row["folder"] == net.folder)
     };
     assert!(is_listed());

@@ -1,4 +1,4 @@
-//! Goal: valid evidence of double signing, submitted from the command line, slashes the validator
+//! Goal: valid evidence of double signing, reported by a client, slashes the validator
 //! once and halts its node. Invalid evidence is rejected with a specific code. Method: the
 //! development keys are public, so the test signs conflicting votes of a validator for a round that
 //! was never reached.
@@ -9,8 +9,10 @@ use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::Cluster;
 use palisade_protocol::digest::{BlockId, ChainId, sha256};
 use palisade_protocol::envelope::seal_vote;
+use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
+use palisade_protocol::tx::{SubmitEvidence, TxBody};
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::{Vote, VoteKind};
 use palisade_testnet::home::{KeySource, NodeKeys};
@@ -32,13 +34,15 @@ pub(crate) fn vote(key: &SecretKey, chain: &ChainId, height: u64, block: &str) -
     hex::encode(seal_vote(&Signed::sign(vote, key, chain)))
 }
 
-/// Runs `palisade evidence submit` with two hex-encoded messages.
+/// Reports two hex-encoded votes, and waits until a block has the report.
 pub(crate) fn submit(net: &Cluster, first: &str, second: &str) -> CommandOutput {
-    let files = [net.cli.path("first"), net.cli.path("second")];
-    for (file, message) in files.iter().zip([first, second]) {
-        std::fs::write(file, message).unwrap();
-    }
-    net.try_ask("alice", &["evidence", "submit", arg(&files[0]), arg(&files[1])])
+    let a = hex::decode(first).unwrap();
+    let b = hex::decode(second).unwrap();
+    let body = TxBody::SubmitEvidence(SubmitEvidence { kind: EvidenceKind::DoubleVote, a, b });
+    let client = Client::new(net, "client-0");
+    let file = net.cli.path("report");
+    std::fs::write(&file, client.sign(client.tx(body))).unwrap();
+    net.try_ask("alice", &["account", "broadcast", arg(&file), "--wait"])
 }
 
 /// Description, two messages, and the expected error code.
@@ -51,10 +55,15 @@ fn invalid_pairs(dave: &SecretKey, unregistered: &SecretKey, chain: &ChainId) ->
     let foreign = vote(dave, &ChainId::of_genesis(b"another chain"), 2, "other");
     let future = 1_000_000;
     vec![
-        ("not hex", "zz".to_owned(), one.clone(), "evidence.rejected"),
-        ("one vote twice", one.clone(), one.clone(), "evidence.rejected"),
-        ("two heights", one.clone(), vote_for(dave, 3, "other"), "evidence.rejected"),
-        ("two signers", one.clone(), vote_for(unregistered, 2, "other"), "evidence.rejected"),
+        ("not a vote", "00".to_owned(), one.clone(), "evidence.not_contradicting"),
+        ("one vote twice", one.clone(), one.clone(), "evidence.not_contradicting"),
+        ("two heights", one.clone(), vote_for(dave, 3, "other"), "evidence.not_contradicting"),
+        (
+            "two signers",
+            one.clone(),
+            vote_for(unregistered, 2, "other"),
+            "evidence.not_contradicting",
+        ),
         ("another chain", one.clone(), foreign, "evidence.not_contradicting"),
         (
             "unregistered key",
@@ -107,10 +116,10 @@ fn valid_evidence_is_slashed_once() {
         duplicate.stderr
     );
 
-    let listed = net.ask("alice", &["evidence", "list"]);
+    let listed = net.ask("alice", &["chain", "slashes"]);
     let id = text(&list(&listed["evidence"])[0]["id"]).to_owned();
     for digits in [8, 64] {
-        let shown = net.ask("alice", &["evidence", "show", &id[..digits]]);
+        let shown = net.ask("alice", &["chain", "slashes", &id[..digits]]);
         assert_eq!(shown["id"], id);
         assert_eq!(shown["validator"], net.validator_id("dave"));
     }

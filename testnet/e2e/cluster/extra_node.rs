@@ -32,7 +32,8 @@ impl ExtraNode {
     /// Starts the node of a `palisade` command that names a home, and waits until it is in sync.
     pub(crate) fn run(net: &Cluster, command: Command) -> Self {
         let node = Self::spawn(net, command);
-        let is_ready = || net.cli.run(&["--api", &node.api, "health", "--ready"]).code == 0;
+        let is_ready =
+            || net.cli.run(&["--api", &node.api, "status", "--probe", "ready"]).code == 0;
         net.wait_until("the new node is in sync", is_ready);
         node
     }

@@ -12,7 +12,7 @@ fn parallel_first_jobs_succeed_and_pay_one_deposit() {
     let net = Cluster::with_jobs("first-use");
     let model = example("digits/digits.onnx");
     let input = example("digits/samples/digit-00.npy");
-    let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&input)];
+    let submit = ["run", "--no-wait", arg(&model), "--input", arg(&input)];
     let jobs = std::thread::scope(|scope| {
         let commands = [(); 3].map(|()| scope.spawn(|| net.ask("alice", &submit)));
         commands.map(|command| command.join().unwrap())

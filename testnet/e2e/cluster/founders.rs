@@ -29,7 +29,7 @@ const BOOTNODE: Ipv4Addr = Ipv4Addr::new(11, 6, 0, 1);
 /// a copy of ada's home that dials bob.
 const SETUP_SCRIPT: &str = r#"
 set -eu
-palisade genesis new --name aurora-1 --access open
+palisade chain genesis new --name aurora-1 --access open
 for rule in "idle_block_interval_ms = 500" "propose_timeout_ms = 500" \
     "vote_timeout_ms = 200" "rebroadcast_timeout_ms = 900"; do
     sed -i "s/^${rule% = *} = .*/$rule/" rules.toml
@@ -39,14 +39,14 @@ enter() {
     for role in operator consensus session peer; do
         palisade --home $1 --password-file password keys new --role $role > $1-$role.txt
     done
-    palisade --home $1 --password-file password genesis entry rules.toml \
+    palisade --home $1 --password-file password chain genesis entry rules.toml \
         --moniker $1.example --self-bond 10000PAL --to $1.json
 }
 for founder in "$@"; do enter $founder & done
 palisade --home boot --password-file password keys new --role peer > boot-peer.txt
 wait
-palisade genesis build rules.toml "${@/%/.json}" --force
-hash=$(palisade genesis hash genesis.toml)
+palisade chain genesis build rules.toml "${@/%/.json}" --force
+hash=$(palisade chain genesis check --hash genesis.toml)
 init() {
     palisade --home $1 init --chain genesis.toml --genesis-hash $hash --moniker $1 \
         --listen /ip4/0.0.0.0/udp/8640/quic-v1 "${@:2}"
@@ -55,7 +55,7 @@ init boot --role seed
 read -r _ _ peer _ < boot-peer.txt
 for founder in "$@"; do
     init $founder --role validator --peer /dns4/boot.example.org/udp/8640/quic-v1/p2p/$peer
-    palisade --home $founder sign-state init --floor 0
+    palisade --home $founder node sign-state --init-at 0
 done
 cp -r ada backup
 read -r _ _ peer _ < bob-peer.txt
@@ -141,7 +141,7 @@ impl FoundedNetwork {
         self.wait(&["status"], |status| status["height"].as_u64() > Some(next));
         let took = clock.elapsed();
         // Each block contains the hash of its parent, so all earlier blocks are equal too.
-        let blocks = self.ask(&["chain", "block", &next.to_string()]);
+        let blocks = self.ask(&["chain", "show", &next.to_string()]);
         let id = &blocks[0]["id"];
         let is_same = |block: &Value| id.is_string() && block["id"] == *id;
         assert!(blocks.iter().all(is_same), "{blocks:#?}");
@@ -161,7 +161,7 @@ fn kill(node: &mut Child) {
     drop(node.wait());
 }
 
-/// Whether the output of `net peers` lists all other founders.
+/// Whether the output of `status --peers` lists all other founders.
 fn has_all_other_founders(peers: &Value) -> bool {
     let peers = peers["peers"].as_array().into_iter().flatten();
     let validators = peers.filter(|peer| peer["role"] == "validator");
@@ -193,7 +193,7 @@ fn disturb_the_network() -> [Duration; 4] {
     let (hosts, socket) = Hosts::new(&ADDRESSES);
     name_server::start(socket, || BOOTNODE);
     let mut network = FoundedNetwork::create(hosts);
-    network.wait(&["net", "peers"], has_all_other_founders);
+    network.wait(&["status", "--peers"], has_all_other_founders);
     // Kill the bootnode, which was started last.
     kill(network.nodes.last_mut().unwrap());
 
@@ -218,7 +218,7 @@ fn disturb_the_network() -> [Duration; 4] {
     assert!(advanced.is_none(), "blocks without a quorum");
     network.hosts.heal();
     let after_split = network.wait_for_recovery();
-    network.wait(&["net", "peers"], has_all_other_founders);
+    network.wait(&["status", "--peers"], has_all_other_founders);
 
     // A second node with ada's keys, on the bootnode's host, must halt before it signs anything.
     network.start(FOUNDERS.len(), "backup");

@@ -43,7 +43,7 @@ fn the_suggested_priority_fee_passes_a_flood_that_fills_the_queue() {
     };
     let set_profile = |profile| {
         for node in ["alice", "bob", "carol", "dave"] {
-            net.testnet("byzantine", &[node, profile]);
+            net.testnet("fault", &["byzantine", node, "--profile", profile]);
         }
     };
     let find = |id: &String| {

@@ -32,7 +32,7 @@ fn invalid_transactions_change_nothing() {
     // A client that got no response can send the same transaction again.
     assert_eq!(client.send(&used).status, 200, "sent twice");
     net.wait_until("the inclusion of a transfer", || {
-        net.ask("alice", &["tx", "show", &id])["status"] == "included"
+        net.ask("alice", &["chain", "show", &id])["status"] == "included"
     });
     assert_eq!(client.send(&used).status, 200, "sent after its inclusion");
     let funds_before = funds(&net);
@@ -150,11 +150,11 @@ fn high_s(bytes: &[u8]) -> Vec<u8> {
 fn cli_reports_the_same_errors(net: &Cluster, client: &Client) {
     let file = net.cli.path("tx.bin");
     std::fs::write(&file, stale_tx(client)).unwrap();
-    net.try_ask("alice", &["tx", "send", arg(&file)]).assert_error(5, "tx.stale_nonce");
+    net.try_ask("alice", &["account", "broadcast", arg(&file)]).assert_error(5, "tx.stale_nonce");
     std::fs::write(&file, b"noise").unwrap();
-    net.try_ask("alice", &["tx", "send", arg(&file)]).assert_error(5, "tx.malformed");
+    net.try_ask("alice", &["account", "broadcast", arg(&file)]).assert_error(5, "tx.malformed");
     let unknown = "0".repeat(64);
-    net.try_ask("alice", &["tx", "show", &unknown]).assert_error(3, "tx.unknown");
+    net.try_ask("alice", &["chain", "show", &unknown]).assert_error(3, "tx.unknown");
     net.try_ask("alice", &["job", "show", &unknown]).assert_error(3, "job.unknown");
     let too_much = ["account", "transfer", "client-1", "100000000PAL"];
     net.try_ask("alice", &too_much).assert_error(5, "tx.insufficient_balance");
@@ -200,14 +200,14 @@ fn invalid_manifests_are_reported_with_line() {
 #[test]
 fn invalid_configuration_is_reported_with_line() {
     let cli = Cli::new();
-    let written = cli.json(&["testnet", "init", "-d", "net", "--nodes", "1"]);
+    let written = cli.json(&["testnet", "up", "--files-only", "net", "--nodes", "1"]);
     assert_eq!(written["nodes"][0]["name"], "alice");
     let home = cli.path("net/nodes/alice");
     let file = home.join("node.toml");
     let valid = std::fs::read_to_string(&file).unwrap();
     let check = |text: &str| {
         std::fs::write(&file, text).unwrap();
-        cli.run(&["--home", arg(&home), "config", "check"])
+        cli.run(&["--home", arg(&home), "node", "check", "--config-only"])
     };
     assert_eq!(check(&valid).code, 0);
 
@@ -264,15 +264,15 @@ fn invalid_names_and_arguments_are_rejected() {
         ("up", &["--detach", "--listen", "192.0.2.77"], config, "0.0.0.0"),
         ("up", &["--temporary"], config, "would be deleted"),
         ("env", &[], unavailable, "--no-gateway"),
-        ("byzantine", &["dave", "double-vot"], config, "`double-vote`"),
-        ("byzantine", &["davee", "flood"], not_found, "dave"),
+        ("fault", &["byzantine", "dave", "--profile", "double-vot"], config, "`double-vote`"),
+        ("fault", &["byzantine", "davee", "--profile", "flood"], not_found, "dave"),
         ("fault", &["kill", "erin"], not_found, node_list),
         ("fault", &["kill"], config, node_list),
         ("fault", &["delay", "bob"], config, "--by 80ms"),
         ("fault", &["delay", "bob", "--by", "5%"], config, "like 80ms"),
         ("fault", &["restart", "bob", "--for", "1s"], config, "cannot be undone"),
         ("fault", &["disconnect", "bob"], unavailable, "up --netns"),
-        ("assert", &["jaild(bob)"], config, "jailed"),
+        ("wait", &["agree", "jaild(bob)"], config, "jailed"),
         ("wait", &["height >"], config, "height >"),
     ];
     for (verb, args, (exit, code), reason) in cases {
@@ -281,7 +281,8 @@ fn invalid_names_and_arguments_are_rejected() {
     }
     net.try_testnet("wait", &["height > 1000000", "--timeout", "1s"])
         .assert_error(4, "testnet.timeout");
-    net.try_testnet("assert", &["height > 1000000"]).assert_error(8, "testnet.false");
+    let second_is_false = net.try_testnet("wait", &["up(bob)", "!up(bob)", "--timeout", "1s"]);
+    assert!(second_is_false.assert_error(4, "testnet.timeout").contains("`!up(bob)`"));
     let unknown = net.cli.run(&["testnet", "status", "--name", "nobody"]);
     unknown.assert_error(3, "testnet.not_found");
     let model = net.try_ask("alice", &["model", "show", "no-such-model"]);

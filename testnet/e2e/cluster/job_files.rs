@@ -117,7 +117,7 @@ fn an_output_comes_through_a_full_node(net: &Cluster, own_node: &ExtraNode) -> V
     let array = echo_array(8 << 10);
     std::fs::write(&input, npy::write(&array).unwrap()).unwrap();
     let model = example("demo/echo.onnx");
-    let submit = ["job", "submit", "--model", arg(&model), "--input", arg(&input), "--watch"];
+    let submit = ["run", arg(&model), "--input", arg(&input)];
     let ran =
         net.try_ask_at(&own_node.api, &[&submit[..], &["--output-dir", arg(&folder)]].concat());
     assert_eq!(ran.code, 0, "{}", ran.stderr);
@@ -133,7 +133,7 @@ fn statement_and_output_outlive_the_record(net: &Cluster, own_node: &ExtraNode, 
 
     let file = net.cli.path("fetched.json");
     for api in [&own_node.api, &net.api("bob")] {
-        let fetched = net.try_ask_at(api, &["proof", "fetch", id, "--to", arg(&file)]);
+        let fetched = net.try_ask_at(api, &["job", "watch", id, "--proof", arg(&file)]);
         assert_eq!(fetched.code, 0, "{api}: {}", fetched.stderr);
         let proof = palisade_sdk::read_proof(&file).unwrap();
         assert!(proof.outputs().unwrap()[0].elements == echo_array(8 << 10).elements, "{api}");
@@ -211,7 +211,7 @@ fn accomplices_get_no_result(net: &Cluster) {
     // An input of this size is not pushed to the seats.
     let files = JobFiles::read("demo/echo.onnx", echo_array(SMALL_INPUT_BYTES_MAX));
     let clients = ACCOMPLICES.map(|node| {
-        net.testnet("byzantine", &[node, "accomplice"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "accomplice"]);
         let client = Client::at(net, "client-3", node);
         client.upload_files(&files).unwrap();
         client

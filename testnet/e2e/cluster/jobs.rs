@@ -25,13 +25,13 @@ fn label_of(sample: &str) -> u64 {
     line.trim().parse().unwrap()
 }
 
-/// The values of the output tensor `name` in the JSON output of `job submit --watch`.
+/// The values of the output tensor `name` in the JSON output of `run`.
 fn tensor<'a>(job: &'a Value, name: &str) -> &'a [Value] {
     let found = list(&job["results"][0]["outputs"]).iter().find(|output| output["name"] == name);
     list(&found.unwrap_or_else(|| panic!("no output {name}: {job}"))["values"])
 }
 
-/// Runs an example model with `job submit --watch`, checks the payments and returns the JSON
+/// Runs an example model with `run`, checks the payments and returns the JSON
 /// output.
 fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     let input_bytes = JobFiles::read(model, read_array(&example(input)).unwrap()).bundle.len();
@@ -39,13 +39,10 @@ fn run_job(net: &Cluster, model: &str, input: &str, folder: &Path) -> Value {
     let input = example(input);
     let before = net.balance("alice", "client-0");
     let args = [
-        "job",
-        "submit",
-        "--model",
+        "run",
         arg(&model),
         "--input",
         arg(&input),
-        "--watch",
         "--max-price",
         "5PAL",
         "--output-dir",
@@ -82,7 +79,7 @@ fn models_run_and_seats_are_paid() {
     let id = text(&job["id"]);
     let file = folder.join("again.json");
     for id_arg in [id.to_uppercase().as_str(), &id[..8]] {
-        let args = ["proof", "fetch", id_arg, "--to", arg(&file)];
+        let args = ["job", "watch", id_arg, "--proof", arg(&file)];
         assert_eq!(net.ask("alice", &args)["job"], id);
     }
     net.assert_holds(&["jobs(succeeded) == 3", "jobs(failed) == 0", "supply_conserved"]);
@@ -113,14 +110,13 @@ fn assert_payments(net: &Cluster, job: &Job, input_bytes: usize, before: u64) {
     }
 }
 
-/// The file that `job submit --proof` saves verifies offline, and not with a changed byte.
+/// The file that `run --proof` saves verifies offline, and not with a changed byte.
 #[test]
 fn the_saved_proof_verifies_offline() {
     let net = Cluster::with_jobs("proof");
     let model = example("digits/digits.onnx");
     let image = example("digits/samples/digit-02.npy");
-    let submit =
-        ["job", "submit", "--model", arg(&model), "--input", arg(&image), "--proof=p.json"];
+    let submit = ["run", arg(&model), "--input", arg(&image), "--proof=p.json"];
     let job = net.ask("alice", &submit);
     let file = net.cli.path(text(&job["results"][0]["proof"]));
     let size = read_proof(&file).unwrap().checkpoint().size.to_string();
@@ -238,8 +234,7 @@ fn long_a_spinning_model_is_stopped_and_charged() {
 fn assert_contained(net: &Cluster, attacks: &[(&str, &str, &[&str])]) {
     let params = net.genesis().params;
     for &(attack, fuel, reasons) in attacks {
-        let submitted =
-            net.submit(&["--engine", "probe", "--probe-attack", attack, "--fuel-limit", fuel]);
+        let submitted = net.submit(&["--probe-attack", attack, "--fuel-limit", fuel]);
         let job = net.wait_for_job(&submitted.id);
         assert_eq!(job.reason, Some(FailureReason::RunAborted), "{job:?}");
         let declined: Vec<&str> =
@@ -300,8 +295,7 @@ fn broken_models_end_in_a_signed_outcome() {
     let bad = net.cli.path("bad.onnx");
     std::fs::write(&bad, b"this is no model at all").unwrap();
     let image = example("digits/samples/digit-00.npy");
-    let output =
-        net.try_ask("alice", &["job", "submit", "--model", arg(&bad), "--input", arg(&image)]);
+    let output = net.try_ask("alice", &["run", arg(&bad), "--input", arg(&image)]);
     output.assert_error(5, "model.refused");
     let output = net.try_ask("alice", &["model", "push", arg(&bad)]);
     output.assert_error(5, "model.refused");

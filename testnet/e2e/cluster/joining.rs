@@ -18,7 +18,7 @@ palisade --home host init $genesis --role validator --moniker eve \
 for role in consensus session peer; do
     palisade --home host --password-file password keys new --role $role
 done
-palisade --home host sign-state init --floor 0
+palisade --home host node sign-state --init-at 0
 palisade --home desk init $genesis --role client
 palisade --home desk --password-file password keys new --role operator
 rmdir desk/run
@@ -40,18 +40,18 @@ fn an_operator_joins_and_leaves_from_another_host() {
     let is_paid =
         || run_as_operator(&["account", "show", address]).document["balance"] == "200000000";
     net.wait_until("the new node knows of the transfer", is_paid);
-    let joined = run_as_operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
+    let joined = run_as_operator(&["join", "--self-bond", "100PAL", "--yes"]);
     assert_eq!(joined.code, 0, "{}", joined.stderr);
     let is_signing = || run_as_operator(&["status"]).document["signing"] == true;
     net.wait_until("the new validator votes", is_signing);
-    let shown = run_as_operator(&["validator", "status"]).document;
+    let shown = run_as_operator(&["status", "--validator"]).document;
     assert_eq!(shown["id"], joined.document["validator"]);
     assert_eq!(shown["operator"], address);
     assert_eq!(shown["moniker"], "eve", "the moniker comes from the node's config");
 
     let left = run_as_operator(&["validator", "unbond", "100PAL"]);
     assert_eq!(left.code, 0, "{}", left.stderr);
-    let has_left = || run_as_operator(&["validator", "status"]).document["state"] == "unbonding";
+    let has_left = || run_as_operator(&["status", "--validator"]).document["state"] == "unbonding";
     net.wait_until("the new validator has left", has_left);
 }
 

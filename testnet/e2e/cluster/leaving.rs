@@ -34,7 +34,7 @@ fn status_suggests_the_next_command_after_unbonding() {
     // Joining again with the old keys fails with the reason and a hint.
     let operator = net.validators("alice")[LEAVER].operator.to_string();
     net.ask("alice", &["account", "transfer", &operator, "200PAL"]);
-    let join = ["validator", "join", "--self-bond", "100PAL", "--yes"];
+    let join = ["join", "--self-bond", "100PAL", "--yes"];
     let message = run(&join).assert_error(5, "staking.key_taken");
     assert!(message.contains("palisade --home NEW init"), "{message}");
 }

@@ -88,8 +88,8 @@ fn kill_the_supervisor() -> Duration {
     // The next command reports that the net is down, and it can be started again.
     let status = net.try_testnet("status", &[]);
     status.assert_error(4, "testnet.unavailable");
-    let endpoints = net.try_testnet("endpoints", &[]);
-    endpoints.assert_error(4, "testnet.unavailable");
+    let variables = net.try_testnet("env", &[]);
+    assert!(variables.assert_error(4, "testnet.unavailable").contains("is not running"));
     net.start_again(&[]);
     net.wait("height >= 3 && agree && none(slashed, validators)");
     took

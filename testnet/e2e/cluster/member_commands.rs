@@ -71,7 +71,7 @@ fn members_admit_an_applicant_and_the_treasury_pays_each_grant_once() {
     assert_eq!(succeeds(at(&net, "alice", &["member", "admit", line])).document, first.document);
     assert_eq!(nonce(), before);
 
-    let proposals = || parse::<ProposalList>(&net.ask("alice", &["gov", "list"])).proposals;
+    let proposals = || parse::<ProposalList>(&net.ask("alice", &["gov", "show"])).proposals;
     let admit = ["member", "admit", line, "--yes"];
     wait_for_all(&net, "alice");
     assert_eq!(succeeds(at(&net, "bob", &admit)).document["passed"], false);
@@ -114,9 +114,9 @@ fn an_expulsion_needs_a_quorum_of_those_who_stay() {
     let written = succeeds(at(&net, "alice", &[&expel[..], &["--unsigned", "unsigned"]].concat()));
     assert_contains(&written.stderr, "with 3 validators, each can stop the chain");
     let signed =
-        succeeds(at(&net, "alice", &["tx", "sign", "unsigned", "--to", "signed", "--yes"]));
+        succeeds(at(&net, "alice", &["account", "sign", "unsigned", "--to", "signed", "--yes"]));
     assert_contains(&signed.stderr, "propose to expel dave.example");
-    succeeds(at(&net, "alice", &["tx", "send", "signed", "--wait"]));
+    succeeds(at(&net, "alice", &["account", "broadcast", "signed", "--wait"]));
     for (node, passed) in [("bob", false), ("carol", true), ("alice", true)] {
         let voted = succeeds(at(&net, node, &expel));
         assert_eq!(voted.document["passed"], passed, "{node}");
@@ -133,14 +133,15 @@ fn an_expulsion_needs_a_quorum_of_those_who_stay() {
     let again = at(&net, "alice", &["member", "admit", &apply("dave.example"), "--yes"]);
     assert_contains(&succeeds(again).stderr, "was EXPELLED by proposal");
     wait_for_all(&net, "alice");
-    let id = parse::<ProposalList>(&net.ask("bob", &["gov", "list"])).proposals[0].id.to_string();
+    let id = parse::<ProposalList>(&net.ask("bob", &["gov", "show"])).proposals[0].id.to_string();
     let unconfirmed = at(&net, "bob", &["gov", "vote", &id, "yes"]);
     assert_contains(&unconfirmed.assert_error(2, "usage"), "confirm with --yes");
     assert_contains(&unconfirmed.stderr, "was EXPELLED by proposal");
 
     // A successor has the members that remain, and one that is left out no longer validates.
     net.testnet("fault", &["kill", "alice"]);
-    let export = ["genesis", "export", "--name", "palisade-local-2", "--without", "carol.example"];
+    let export =
+        ["chain", "genesis", "export", "--name", "palisade-local-2", "--without", "carol.example"];
     let successor = succeeds(at(&net, "alice", &[&export[..], &["--force"]].concat())).document;
     assert_eq!(successor["access"], "members");
     let rows = list(&successor["members"]).iter();
@@ -164,24 +165,24 @@ fn a_wallet_is_added_with_its_consent_and_can_leave() {
         net.try_ask("alice", &[&["--key", "faucet", "member", "wallet"], args].concat())
     };
     let wallets = || member(&net, "alice.example").unwrap().wallets;
-    as_wallet(&["accept", "alice.example"]).assert_error(5, "member.no_offer");
-    succeeds(at(&net, "alice", &["member", "wallet", "add", &address, "--unsigned", "unsigned"]));
+    as_wallet(&["--accept", "alice.example"]).assert_error(5, "member.no_offer");
+    succeeds(at(&net, "alice", &["member", "wallet", "--add", &address, "--unsigned", "unsigned"]));
     let signed =
-        succeeds(at(&net, "alice", &["tx", "sign", "unsigned", "--to", "signed", "--yes"]));
+        succeeds(at(&net, "alice", &["account", "sign", "unsigned", "--to", "signed", "--yes"]));
     assert_contains(&signed.stderr, &format!("let {address} submit jobs"));
-    succeeds(at(&net, "alice", &["tx", "send", "signed", "--wait"]));
+    succeeds(at(&net, "alice", &["account", "broadcast", "signed", "--wait"]));
     assert_eq!(wallets(), []);
-    succeeds(as_wallet(&["accept", "alice.example"]));
+    succeeds(as_wallet(&["--accept", "alice.example"]));
     assert_eq!(wallets(), [address.parse().unwrap()]);
 
     let page = |path: &str| net.sdk().transport().get_text(path).unwrap();
     wait_for_all(&net, "alice");
     assert_contains(&page(&format!("/accounts/{address}")), ">alice.example</bdi>");
     assert_contains(&page("/members"), "Only members may validate");
-    assert_eq!(net.ask("alice", &["chain", "params"])["access"], "members");
+    assert_eq!(net.ask("alice", &["chain", "show", "--params"])["access"], "members");
 
-    let by_other = at(&net, "bob", &["member", "wallet", "remove", &address]);
+    let by_other = at(&net, "bob", &["member", "wallet", "--remove", &address]);
     by_other.assert_error(5, "member.unknown_wallet");
-    succeeds(as_wallet(&["remove", &address]));
+    succeeds(as_wallet(&["--remove", &address]));
     assert_eq!(wallets(), []);
 }

@@ -47,7 +47,7 @@ fn parallel_submissions_of_one_large_new_model_all_succeed() {
     let model = net.cli.path("large.onnx");
     let input = example("digits/samples/digit-00.npy");
     std::fs::write(&model, padded_digits(8).file).unwrap();
-    let submit = || net.submit(&["--model", arg(&model), "--input", arg(&input)]).id;
+    let submit = || net.submit(&[arg(&model), "--input", arg(&input)]).id;
     let jobs = std::thread::scope(|scope| {
         [(); 3].map(|()| scope.spawn(submit)).map(|it| it.join().unwrap())
     });
@@ -91,7 +91,7 @@ fn long_the_first_job_of_a_large_model_over_a_slow_uplink_blames_nobody() {
     let model = net.cli.path("large.onnx");
     let input = example("digits/samples/digit-00.npy");
     std::fs::write(&model, padded_digits(12).file).unwrap();
-    let submitted = net.submit(&["--model", arg(&model), "--input", arg(&input)]);
+    let submitted = net.submit(&[arg(&model), "--input", arg(&input)]);
     let job = net.wait_until_settled(&[submitted.id]).remove(0);
     assert_eq!(job.answer.unwrap().outcome, Outcome::Ok, "{job:?}");
     assert!(

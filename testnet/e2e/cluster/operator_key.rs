@@ -36,7 +36,7 @@ fn new_key(net: &Cluster, name: &str) -> String {
 /// The sum of the CSV's amounts of one kind, in upal.
 fn exported(net: &Cluster, account: &str, period: &[&str], kind: &str) -> u64 {
     let api = net.api("alice");
-    let args = [&["--api", &api, "account", "earnings", account], period].concat();
+    let args = [&["--api", &api, "validator", "earnings", account], period].concat();
     let output = run(&net.cli.path(""), &args);
     assert!(output.status.success(), "{output:?}");
     let csv = stdout(&output);
@@ -57,22 +57,22 @@ fn the_operator_key_is_replaced_and_no_earning_is_lost() {
     let before = net.validators("alice")["bob"].clone();
     let second = new_key(&net, "second");
 
-    at_host(&net, &format!("validator replace-operator {second} --yes"))
+    at_host(&net, &format!("validator update --operator {second} --yes"))
         .assert_error(3, "key.unknown");
     let alice = net.validators("alice")["alice"].operator;
-    at_host(&net, &format!("validator replace-operator {alice} --unsigned asked"))
+    at_host(&net, &format!("validator update --operator {alice} --unsigned asked"))
         .assert_error(5, "staking.operator_taken");
-    succeeds(at_host(&net, &format!("validator replace-operator {second} --unsigned asked")));
-    at_host(&net, "tx sign asked --to signed --yes").assert_error(3, "key.unknown");
-    succeeds(at_desk(&net, "tx sign asked --to accepted --yes"));
-    let shown = succeeds(at_host(&net, "tx sign accepted --to signed --yes")).stderr;
+    succeeds(at_host(&net, &format!("validator update --operator {second} --unsigned asked")));
+    at_host(&net, "account sign asked --to signed --yes").assert_error(3, "key.unknown");
+    succeeds(at_desk(&net, "account sign asked --to accepted --yes"));
+    let shown = succeeds(at_host(&net, "account sign accepted --to signed --yes")).stderr;
     assert!(shown.contains(&format!("with all its stake, to {second}")), "{shown}");
-    succeeds(at_host(&net, "tx send signed --wait"));
+    succeeds(at_host(&net, "account broadcast signed --wait"));
     at_host(&net, "validator bond 1PAL").assert_error(5, "staking.not_operator");
     succeeds(at_desk(&net, "validator bond 1PAL"));
 
     let third = new_key(&net, "third");
-    succeeds(at_desk(&net, &format!("validator replace-operator {third} --yes")));
+    succeeds(at_desk(&net, &format!("validator update --operator {third} --yes")));
     let bob = || net.validators("alice")["bob"].clone();
     assert_eq!((bob().id, bob().operator.to_string()), (before.id, third.clone()));
     assert_eq!(bob().stake.0, before.stake.0 + 1_000_000);

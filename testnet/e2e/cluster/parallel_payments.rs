@@ -56,13 +56,12 @@ fn pay(cli: &Cli, is_job: bool) {
     let model = example("digits/digits.onnx");
     let input = example("digits/samples/digit-00.npy");
     let job = [
-        "job",
-        "submit",
-        "--model",
+        "run",
+        "--no-wait",
         arg(&model),
         "--input",
         arg(&input),
-        "--no-estimate",
+        "--no-trial",
         "--fuel-limit",
         "100000000",
     ];

@@ -13,7 +13,7 @@ fn testnet(cli: &Cli, args: &[&str]) -> CommandOutput {
 /// Creates a working directory with the files of a testnet named `here`, without starting it.
 fn init_testnet() -> Cli {
     let cli = Cli::new();
-    let init = ["testnet", "init", "-d", "palisade-testnet/here", "--nodes", "1"];
+    let init = ["testnet", "up", "--files-only", "palisade-testnet/here", "--nodes", "1"];
     assert_eq!(cli.json(&init)["schema"], "palisade.testnet-init/1");
     cli
 }
@@ -70,9 +70,8 @@ fn errors_name_the_damaged_file() {
     }
     for command in [
         &["status"][..],
-        &["accounts"],
+        &["status", "--accounts"],
         &["wait", "agree"],
-        &["submit"],
         &["fault", "kill", "alice"],
         &["up", "--detach"],
     ] {
@@ -94,7 +93,7 @@ fn init_rejects_invalid_settings() {
         &["--nodes", "1", "--addr", "example.org"],
         &["--genesis-time-ms", "18446744073709551615"],
     ] {
-        testnet(&cli, &[&["init", "-d", "net"], invalid_args].concat())
+        testnet(&cli, &[&["up", "--files-only", "net"], invalid_args].concat())
             .assert_error(78, "testnet.config");
         assert!(!cli.path("net").exists(), "{invalid_args:?}");
     }

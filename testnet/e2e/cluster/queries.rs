@@ -27,7 +27,7 @@ fn running_testnet_answers_queries() {
 
 /// With one of four validators down, the check fails, but the node stays ready and keeps earning.
 fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
-    let peers = net.ask("alice", &["net", "peers"]);
+    let peers = net.ask("alice", &["status", "--peers"]);
     assert!(
         peers["peers"].as_array().unwrap().iter().any(|it| it["name"] == "bob.example"),
         "{peers}"
@@ -42,9 +42,11 @@ fn status_names_a_validator_that_does_not_vote(net: &Cluster) {
         message.contains("bob.example does not vote; one more loss stops the chain"),
         "{message}"
     );
-    let by_name = net.ask("alice", &["validator", "status", "bob.example"]);
+    let by_name = net.ask("alice", &["status", "--validator", "bob.example"]);
     assert_eq!(by_name["id"], net.validator_id("bob"));
-    net.wait_until("alice is ready", || net.try_ask("alice", &["health", "--ready"]).code == 0);
+    net.wait_until("alice is ready", || {
+        net.try_ask("alice", &["status", "--probe", "ready"]).code == 0
+    });
     assert_eq!(net.ask("alice", &["status", "--until", "earning"])["can_earn"], true);
 }
 
@@ -68,18 +70,20 @@ fn transfer(net: &Cluster) -> Value {
 
 fn transactions_are_found_by_id_prefix(net: &Cluster, id: &str) {
     for digits in [8, 12, 64] {
-        let found = net.ask("alice", &["tx", "show", &id[..digits]]);
+        let found = net.ask("alice", &["chain", "show", &id[..digits]]);
         assert_eq!((found["id"].as_str(), found["status"].as_str()), (Some(id), Some("included")));
     }
-    let upper_case = net.ask("alice", &["tx", "show", &id[..10].to_uppercase()]);
+    let upper_case = net.ask("alice", &["chain", "show", &id[..10].to_uppercase()]);
     assert_eq!(upper_case["id"], id);
-    for (invalid, word) in [(&id[..7], "first 8"), ("not-an-id", "first 8"), ("00000000", "begins")]
+    for (invalid, word) in
+        [("abcdef0", "first 8"), ("not-an-id", "first 8"), ("00000000", "begins")]
     {
-        let message = net.try_ask("alice", &["tx", "show", invalid]).assert_error(3, "tx.unknown");
+        let message =
+            net.try_ask("alice", &["chain", "show", invalid]).assert_error(3, "tx.unknown");
         assert!(message.contains(word), "{invalid}: {message}");
     }
     for invalid in ["0000000", "../../v1/status", "00000000"] {
-        net.try_ask("alice", &["evidence", "show", invalid]).assert_error(3, "evidence.unknown");
+        net.try_ask("alice", &["chain", "slashes", invalid]).assert_error(3, "evidence.unknown");
     }
 }
 

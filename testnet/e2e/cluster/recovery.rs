@@ -35,13 +35,13 @@ fn next_signed_height(net: &Cluster, from: u64) -> u64 {
 }
 
 fn assert_no_evidence_or_slash(net: &Cluster) {
-    let evidence = net.ask("alice", &["evidence", "list"]);
+    let evidence = net.ask("alice", &["chain", "slashes"]);
     assert!(list(&evidence["evidence"]).is_empty(), "{evidence}");
     net.assert_holds(&["none(slashed, validators)", "all(up, validators)", "agree"]);
 }
 
 /// A node that has lost its data does not vote until the chain has passed its last-signed
-/// watermark, which the operator sets with `sign-state init --floor`.
+/// watermark, which the operator sets with `node sign-state --init-at`.
 #[test]
 fn node_waits_until_its_last_signed_height() {
     let net = Cluster::up("floor");
@@ -52,9 +52,9 @@ fn node_waits_until_its_last_signed_height() {
     let sign_state = net.cli.json(&[
         "--home",
         arg(&home),
+        "node",
         "sign-state",
-        "init",
-        "--floor",
+        "--init-at",
         &watermark.to_string(),
     ]);
     assert_eq!(number(&sign_state["height"]), watermark);
@@ -102,7 +102,7 @@ fn assert_serves_every_block(net: &Cluster, tip: u64) {
     for height in 1..=tip {
         let height_arg = height.to_string();
         net.wait_until(&format!("block {height} of {tip}"), || {
-            net.try_ask(VICTIM, &["chain", "block", &height_arg]).code == 0
+            net.try_ask(VICTIM, &["chain", "show", &height_arg]).code == 0
         });
         let [own, other] = [VICTIM, "alice"].map(|node| net.block(node, height));
         assert_eq!(own.id, other.id, "at {height}");

@@ -20,34 +20,31 @@ fn jobs_that_cannot_succeed_cost_nothing() {
     assert_eq!(account(), before);
 }
 
-/// Runs `palisade job <verb>` for the example model with this input and these flags.
-fn run_job_command(net: &Cluster, verb: &str, input: &str, flags: &[&str]) -> CommandOutput {
+/// Runs `palisade run` for the example model with this input and these flags.
+fn run_digits(net: &Cluster, input: &str, flags: &[&str]) -> CommandOutput {
     let model = example("digits/digits.onnx");
-    let args = ["job", verb, "--model", arg(&model), "--input", input];
+    let args = ["run", arg(&model), "--input", input];
     net.try_ask("alice", &[&args, flags].concat())
 }
 
 fn assert_invalid_limits_are_rejected(net: &Cluster) {
     let image = net.cli.path("batch.npy");
     std::fs::write(&image, palisade_sdk::npy::write(&digit_batch(16)).unwrap()).unwrap();
-    for (verb, flags) in
-        [("submit", ["--expiry", "1"]), ("estimate", ["--fuel-limit", "4000000001"])]
-    {
-        let message = run_job_command(net, verb, arg(&image), &flags).assert_error(2, "usage");
+    for flags in [["--expiry", "1", "--no-wait"], ["--fuel-limit", "4000000001", "--estimate"]] {
+        let message = run_digits(net, arg(&image), &flags).assert_error(2, "usage");
         assert!(message.contains(&format!(" {}: ", flags[1])), "{message}");
     }
-    let estimate = run_job_command(net, "estimate", arg(&image), &[]).document;
+    let estimate = run_digits(net, arg(&image), &["--estimate"]).document;
     let price = number(&estimate["max_price"]);
     for (limit, code) in [(price - 1, "job.price_limit"), (price, "model.price_too_high")] {
         let flags = ["--max-price", &format!("{limit}upal")];
-        run_job_command(net, "submit", arg(&image), &flags).assert_error(5, code);
+        run_digits(net, arg(&image), &flags).assert_error(5, code);
     }
     let too_little_fuel = palisade_protocol::limits::FUEL_STEP.to_string();
-    let ran = run_job_command(net, "submit", arg(&image), &["--fuel-limit", &too_little_fuel]);
+    let ran = run_digits(net, arg(&image), &["--fuel-limit", &too_little_fuel]);
     let message = ran.assert_error(7, "job.hopeless");
     assert!(message.contains(&format!("its limit is {too_little_fuel}")), "{message}");
-    let estimate =
-        run_job_command(net, "estimate", arg(&image), &["--fuel-limit", &too_little_fuel]);
+    let estimate = run_digits(net, arg(&image), &["--estimate", "--fuel-limit", &too_little_fuel]);
     assert_eq!(estimate.code, 0, "{}", estimate.stderr);
     assert_eq!(estimate.document["outcome"], "fuel_exhausted");
 }
@@ -69,13 +66,12 @@ fn assert_invalid_inputs_are_rejected(net: &Cluster) {
         b"\x80\x04pickle".to_vec(),
     ] {
         std::fs::write(&path, bytes).unwrap();
-        run_job_command(net, "submit", arg(&path), &[]).assert_error(5, "input.refused");
+        run_digits(net, arg(&path), &[]).assert_error(5, "input.refused");
     }
     let unknown_input = format!("nobody={}", example("digits/samples/digit-00.npy").display());
-    let message =
-        run_job_command(net, "submit", &unknown_input, &[]).assert_error(5, "input.refused");
+    let message = run_digits(net, &unknown_input, &[]).assert_error(5, "input.refused");
     assert!(message.contains("f32[0..") && message.contains("8, 8]"), "{message}");
-    run_job_command(net, "submit", "nowhere.npy", &[]).assert_error(3, "file.unreadable");
+    run_digits(net, "nowhere.npy", &[]).assert_error(3, "file.unreadable");
 }
 
 fn assert_unwritable_output_dir_is_rejected(net: &Cluster) {
@@ -83,9 +79,8 @@ fn assert_unwritable_output_dir_is_rejected(net: &Cluster) {
     let file = net.cli.path("file");
     std::fs::write(&file, b"").unwrap();
     let output_dir = file.join("out");
-    let flags = ["--watch", "--output-dir", arg(&output_dir)];
-    let message =
-        run_job_command(net, "submit", arg(&image), &flags).assert_error(76, "storage.failed");
+    let flags = ["--output-dir", arg(&output_dir)];
+    let message = run_digits(net, arg(&image), &flags).assert_error(76, "storage.failed");
     assert!(message.contains(arg(&output_dir)), "{message}");
 }
 
@@ -93,7 +88,7 @@ fn assert_oversized_transactions_are_rejected(net: &Cluster) {
     let file = net.cli.path("long.bin");
     for length in [33 << 10, 40_000, 70_000] {
         std::fs::write(&file, vec![1; length]).unwrap();
-        let ran = net.try_ask("alice", &["tx", "send", arg(&file)]);
+        let ran = net.try_ask("alice", &["account", "broadcast", arg(&file)]);
         ran.assert_error(5, "tx.too_long");
     }
 }

@@ -62,7 +62,7 @@ fn a_validator_outside_a_full_set_is_waiting_and_its_operator_is_told() {
     net.ask("alice", &["account", "transfer", address, "300PAL"]);
     let is_paid = || operator(&["account", "show", address]).document["balance"] == "300000000";
     net.wait_until("the new node knows of the transfer", is_paid);
-    let joined = operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
+    let joined = operator(&["join", "--self-bond", "100PAL", "--yes"]);
     assert_contains(&joined.stderr, "warning: eve would be waiting");
     let eve = || net.validators("alice").remove("eve");
     net.wait_until("eve waits", || eve().is_some_and(|row| row.state == ValidatorState::Waiting));

@@ -28,17 +28,9 @@ fn workers_run_paid_jobs_and_a_killed_one_loses_none() {
 
     let model = example("demo/spin.onnx");
     let input = example("demo/spin-x.npy");
-    let job = [
-        "--model",
-        arg(&model),
-        "--input",
-        arg(&input),
-        "--no-estimate",
-        "--fuel-limit",
-        "2000000000",
-    ];
+    let job = [arg(&model), "--input", arg(&input), "--no-trial", "--fuel-limit", "2000000000"];
     let proof = net.cli.path("proof.json");
-    net.ask("alice", &[&["job", "submit", "--watch", "--proof", arg(&proof)], &job[..]].concat());
+    net.ask("alice", &[&["run", "--proof", arg(&proof)], &job[..]].concat());
     net.ask("alice", &["verify", arg(&proof), "--model", arg(&model), "--checkpoint", &alice.api]);
     assert_eq!(pool_metric("results_total"), 1.0);
     let of_node = running(&process_tree(alice.pid.unwrap().into()));

@@ -150,20 +150,20 @@ fn commands_administer_a_node_on_another_host() {
         let options = ["--admin-api", &admin, "--ca", &ca, "--cert", &cert];
         node.node.client(&[&options[..], args].concat())
     };
-    let peers = send("auditor", &["net", "peers"]);
+    let peers = send("auditor", &["status", "--peers"]);
     assert_eq!(peers.status.code(), Some(0), "{peers:?}");
     // No job runs without the only validator, so it takes --force.
-    let drained = send("operator", &["drain", "--force"]);
+    let drained = send("operator", &["node", "drain", "--force"]);
     assert_eq!(drained.status.code(), Some(0), "{drained:?}");
     let drained: Value = serde_json::from_str(&stdout(&drained)).unwrap();
     assert_eq!(drained["quiet"], true);
 
-    assert_fails(&send("auditor", &["drain"]), "auth.role", 6);
-    let with_other_key = send("operator", &["--key", "client-1", "drain"]);
+    assert_fails(&send("auditor", &["node", "drain"]), "auth.role", 6);
+    let with_other_key = send("operator", &["--key", "client-1", "node", "drain"]);
     assert_fails(&with_other_key, "auth.role", 6);
-    let problem = assert_fails(&send("server", &["net", "peers"]), "api.unreachable", 4);
+    let problem = assert_fails(&send("server", &["status", "--peers"]), "api.unreachable", 4);
     let hint = &problem.hint;
     assert!(hint.contains("--cert"), "{problem}");
-    let without_certificate = node.node.client(&["--admin-api", &admin, "drain"]);
+    let without_certificate = node.node.client(&["--admin-api", &admin, "node", "drain"]);
     assert_fails(&without_certificate, "usage", 2);
 }

@@ -31,14 +31,14 @@ fn days_left(node: &SingleNode) -> f64 {
 }
 
 fn doctor_row(dir: &Path) -> String {
-    let report = stdout(&in_home(dir, "doctor", 0));
+    let report = stdout(&in_home(dir, "node check", 0));
     report.lines().find(|line| line.contains("tls api")).expect(&report).to_owned()
 }
 
 fn home_with_certificate(days_ago: i64) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    assert!(in_home(dir.path(), "certs init --name node.example", days_ago).status.success());
+    assert!(in_home(dir.path(), "node certs --name node.example", days_ago).status.success());
     dir
 }
 
@@ -52,7 +52,7 @@ fn a_certificate_of_the_nodes_authority_is_renewed() {
     assert!(in_home(dir, &over_tls, 0).status.success());
 
     // The same while it runs.
-    let rotated = in_home(dir, "certs rotate", 80);
+    let rotated = in_home(dir, "node certs", 80);
     assert!(rotated.status.success(), "{rotated:?}");
     let is_renewed = || doctor_row(dir).starts_with("pass").then_some(());
     palisade_clock::poll(Duration::from_secs(120), is_renewed).expect("a renewal");

@@ -38,13 +38,12 @@ fn every_command_has_a_manual_page() {
     let pages: serde_json::Value = serde_json::from_str(&stdout(&output)).unwrap();
     let pages = pages["pages"].as_array().unwrap();
     assert!(pages.len() > 60, "{} pages", pages.len());
-    for name in ["palisade.1", "palisade-job-submit.1", "palisade-testnet-up.1"] {
+    for name in ["palisade.1", "palisade-job-watch.1", "palisade-testnet-up.1"] {
         let path = dir.path().join("pages/man1").join(name);
         let page = std::fs::read_to_string(&path).unwrap();
         assert!(page.starts_with(".ie") || page.contains(".TH "), "{name}: {page}");
     }
-    let page =
-        std::fs::read_to_string(dir.path().join("pages/man1/palisade-job-submit.1")).unwrap();
+    let page = std::fs::read_to_string(dir.path().join("pages/man1/palisade-job-watch.1")).unwrap();
     assert!(page.contains("password") && !page.contains("verbose"), "{page}");
     let hidden = dir.path().join("pages/man1/palisade-__runner.1");
     assert!(!hidden.exists(), "a hidden mode is documented");

@@ -8,14 +8,14 @@ use palisade_fixtures::node;
 #[test]
 fn misspelt_key_is_reported_with_line() {
     let dir = tempfile::tempdir().unwrap();
-    let text = stdout(&run(dir.path(), &["config", "default"]));
+    let text = stdout(&run(dir.path(), &["node", "print", "default-config"]));
     let file = dir.path().join("node.toml");
     std::fs::write(&file, &text).unwrap();
-    let checked = run(dir.path(), &["--config", "node.toml", "config", "check"]);
+    let checked = run(dir.path(), &["--config", "node.toml", "node", "check", "--config-only"]);
     assert_eq!(checked.status.code(), Some(0));
 
     std::fs::write(&file, text.replace("moniker =", "moniker_ =")).unwrap();
-    let output = run(dir.path(), &["--config", "node.toml", "config", "check"]);
+    let output = run(dir.path(), &["--config", "node.toml", "node", "check", "--config-only"]);
     let problem = assert_fails(&output, "config.invalid", 78);
     let detail = &problem.detail;
     let line = text.lines().position(|line| line.starts_with("moniker =")).unwrap() + 1;
@@ -29,13 +29,18 @@ fn misspelt_key_is_reported_with_line() {
 fn invalid_environment_variables_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = palisade(dir.path());
-    let output =
-        command.args(["config", "check"]).env("PALISADE__API__PORT", "1").output().unwrap();
+    let output = command
+        .args(["node", "check", "--config-only"])
+        .env("PALISADE__API__PORT", "1")
+        .output()
+        .unwrap();
     let problem = assert_fails(&output, "config.invalid", 78);
     assert!(problem.detail.starts_with("PALISADE__API__PORT"), "{problem}");
 
     let mut command = palisade(dir.path());
-    command.args(["--output", "json", "config", "show"]).env("PALISADE__NODE__MONIKER", "zoe");
+    command
+        .args(["--output", "json", "node", "print", "config"])
+        .env("PALISADE__NODE__MONIKER", "zoe");
     let shown: serde_json::Value =
         serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
     assert_eq!(shown["config"]["node"]["moniker"], "zoe");
@@ -47,7 +52,11 @@ fn plaintext_off_loopback_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     for variable in ["PALISADE__API__LISTEN", "PALISADE__METRICS__LISTEN"] {
         let mut command = palisade(dir.path());
-        let output = command.args(["config", "check"]).env(variable, "0.0.0.0:9").output().unwrap();
+        let output = command
+            .args(["node", "check", "--config-only"])
+            .env(variable, "0.0.0.0:9")
+            .output()
+            .unwrap();
         assert_fails(&output, "config.plain", 78);
     }
 }
@@ -63,7 +72,7 @@ fn replace_config_line(dir: &Path, from: &str, to: &str) -> usize {
     changed.lines().position(|line| line == to).unwrap() + 1
 }
 
-/// Goal: `config check` reports the same errors as `node run`, with the line at fault.
+/// Goal: `node check --config-only` reports the same errors as `node run`, with the line at fault.
 #[test]
 fn check_and_start_report_the_same_errors() {
     // The valid line, its invalid replacement, and the expected error code.
@@ -87,8 +96,9 @@ fn check_and_start_report_the_same_errors() {
         node::make_home(dir.path());
         let line = replace_config_line(dir.path(), from, to);
         let mut details = Vec::new();
-        for verb in [["config", "check"], ["node", "run"]] {
-            let output = run(dir.path(), &["--home", "net/nodes/alice", verb[0], verb[1]]);
+        for command in [&["check", "--config-only"][..], &["run"]] {
+            let output =
+                run(dir.path(), &[&["--home", "net/nodes/alice", "node"], command].concat());
             let problem = assert_fails(&output, code, 78);
             let detail = problem.detail;
             assert!(detail.contains(&format!("node.toml:{line}:")), "{detail}");
@@ -102,7 +112,7 @@ fn check_and_start_report_the_same_errors() {
 #[test]
 fn missing_home_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let check = |home: &str| run(dir.path(), &["--home", home, "config", "check"]);
+    let check = |home: &str| run(dir.path(), &["--home", home, "node", "check", "--config-only"]);
     let problem = assert_fails(&check("nowhere"), "home.missing", 3);
     assert_contains(&problem.hint, "palisade init");
     assert_contains(&problem.detail, "nowhere");

@@ -69,7 +69,7 @@ fn old_and_new_host() -> [tempfile::TempDir; 2] {
     make_home(old.path());
     std::fs::remove_dir_all(home(old.path()).join("data")).unwrap();
     copy_dir(old.path(), new.path());
-    let made = expect_json(&run_in_home(old.path(), &["sign-state", "init", "--floor", "7"]));
+    let made = expect_json(&run_in_home(old.path(), &["node", "sign-state", "--init-at", "7"]));
     assert_eq!((&made["height"], &made["step"]), (&7.into(), &"precommit".into()));
     [old, new]
 }
@@ -79,7 +79,7 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
     let [old, new] = old_and_new_host();
     let key_file = home(new.path()).join("keys/consensus-alice.json");
     std::fs::remove_file(&key_file).unwrap();
-    assert_fails(&run_in_home(new.path(), &["sign-state", "show"]), "key.unknown", 3);
+    assert_fails(&run_in_home(new.path(), &["node", "sign-state"]), "key.unknown", 3);
     let file = new.path().join("moved.json");
     let to = file.to_str().unwrap();
     let exported = expect_json(&export(old.path(), to));
@@ -102,7 +102,7 @@ fn exported_consensus_key_signs_on_the_new_host_only() {
     let key = consensus_key(new.path());
     assert_eq!((&key["moved"], &key["public_key"]), (&false.into(), &imported["public_key"]));
     assert_fails(
-        &run_in_home(new.path(), &["sign-state", "init", "--floor", "9"]),
+        &run_in_home(new.path(), &["node", "sign-state", "--init-at", "9"]),
         "sign_state.exists",
         75,
     );
@@ -136,7 +136,7 @@ fn copied_key_file_stays_marked_as_moved_until_the_import() {
 #[test]
 fn last_signed_watermark_never_decreases() {
     let [old, new] = old_and_new_host();
-    expect_json(&run_in_home(new.path(), &["sign-state", "init", "--floor", "12"]));
+    expect_json(&run_in_home(new.path(), &["node", "sign-state", "--init-at", "12"]));
     let file = new.path().join("lower.json");
     let to = file.to_str().unwrap();
     expect_json(&export(old.path(), to));
@@ -145,15 +145,15 @@ fn last_signed_watermark_never_decreases() {
         (&imported["sign_state"]["height"], &imported["raised"]),
         (&12.into(), &false.into())
     );
-    let shown = expect_json(&run_in_home(new.path(), &["sign-state", "show"]));
+    let shown = expect_json(&run_in_home(new.path(), &["node", "sign-state"]));
     assert_eq!(shown, imported["sign_state"]);
 }
 
 #[test]
 fn invalid_exports_change_nothing() {
     let [old, new] = old_and_new_host();
-    expect_json(&run_in_home(new.path(), &["sign-state", "init", "--floor", "3"]));
-    let show = || expect_json(&run_in_home(new.path(), &["sign-state", "show"]));
+    expect_json(&run_in_home(new.path(), &["node", "sign-state", "--init-at", "3"]));
+    let show = || expect_json(&run_in_home(new.path(), &["node", "sign-state"]));
     let before = show();
     let file = new.path().join("wrong.json");
     let to = file.to_str().unwrap();
@@ -183,7 +183,7 @@ fn invalid_exports_change_nothing() {
         assert_eq!(show(), before, "{code}");
     }
     assert_fails(&import(new.path(), "nowhere.json"), "file.unreadable", 3);
-    let init = ["sign-state", "init", "--floor", "18446744073709551615"];
+    let init = ["node", "sign-state", "--init-at", "18446744073709551615"];
     assert_eq!(run_in_home(new.path(), &init).status.code(), Some(2));
 }
 
@@ -224,7 +224,7 @@ fn a_rotated_key_returns_to_a_host_that_it_left() {
     let move_back = |floor: &str| {
         // The directory does not exist yet in the first call.
         drop(std::fs::remove_dir_all(home(new.path()).join("data")));
-        let init = ["sign-state", "init", "--floor", floor];
+        let init = ["node", "sign-state", "--init-at", floor];
         expect_json(&run_in_home(new.path(), &init));
         let file = new.path().join(format!("{floor}.json"));
         expect_json(&export(new.path(), file.to_str().unwrap()));
@@ -239,7 +239,7 @@ fn a_rotated_key_returns_to_a_host_that_it_left() {
         let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
         assert!(!text.contains(old_key.as_str().unwrap()), "the old key is not erased");
     }
-    let shown = expect_json(&run_in_home(old.path(), &["sign-state", "show"]));
+    let shown = expect_json(&run_in_home(old.path(), &["node", "sign-state"]));
     assert_eq!(shown["public_key"], key);
 }
 
@@ -262,12 +262,12 @@ fn keys_of_a_running_node_are_locked() {
     expect_json(&export(old.path(), to));
     let lock = HomeLock::acquire(&home(old.path())).unwrap();
     for output in [
-        run_in_home(old.path(), &["sign-state", "show"]),
+        run_in_home(old.path(), &["node", "sign-state"]),
         export(old.path(), "x"),
         import(old.path(), to),
     ] {
         assert_fails(&output, "lock.held", 75);
     }
     drop(lock);
-    expect_json(&run_in_home(old.path(), &["sign-state", "show"]));
+    expect_json(&run_in_home(old.path(), &["node", "sign-state"]));
 }

@@ -143,7 +143,7 @@ fn prebuilt_image_pulls_nothing() {
 #[test]
 fn printed_seccomp_profile_is_the_shipped_one() {
     let dir = tempfile::tempdir().unwrap();
-    let printed = run(dir.path(), &["sandbox", "container-profile"]);
+    let printed = run(dir.path(), &["node", "print", "container-profile"]);
     assert_eq!(printed.status.code(), Some(0));
     assert_eq!(stdout(&printed), read_repo_file(PROFILE));
 }

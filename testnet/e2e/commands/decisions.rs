@@ -268,7 +268,5 @@ fn only_a_retention_period_creates_a_database() {
 
     office.text(&["database", "retention", "10y"]);
     assert_eq!(office.json(&["database", "retention"])["retention"], "10y");
-    assert_contains(&office.text(&["database", "status"]), "retention  10y\nrecords    0\n");
-    assert_contains(&office.text(&["database", "migrate"]), "already");
     assert_contains(&office.text(&["decisions", "log"]), "set the retention period");
 }

@@ -177,7 +177,7 @@ fn full_disk_halts_the_node_without_data_loss() {
     disk.exec("rm data/filler");
     disk.start_node();
     let api = disk.wait_for_api();
-    let block = disk.client(&api, &["chain", "block", &height]);
+    let block = disk.client(&api, &["chain", "show", &height]);
     let txs = block["txs"].as_array().unwrap();
     assert!(txs.contains(&tx), "{tx} is not in {block}");
     let grown = poll(TIMEOUT, || {

@@ -1,4 +1,4 @@
-//! Goal: `doctor` finds problems of a host before a validator is started, with remedies. Method: a
+//! Goal: `node check` finds problems of a host before a validator is started, with remedies. Method: a
 //! valid home with one fault at a time.
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,10 +12,10 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use serde_json::Value;
 
-/// Runs `doctor` on the validator's home, and returns its JSON report and exit code. If checks
+/// Runs `node check` on the validator's home, and returns its JSON report and exit code. If checks
 /// failed (exit code 8), asserts that the error names each of them.
 fn run_doctor(dir: &Path, extra_args: &[&str]) -> (Value, Option<i32>) {
-    let mut args = vec!["--home", "net/nodes/alice", "--output", "json", "doctor"];
+    let mut args = vec!["--home", "net/nodes/alice", "--output", "json", "node", "check"];
     args.extend(extra_args);
     let output = run(dir, &args);
     let text = stdout(&output);
@@ -140,4 +140,37 @@ fn an_engine_with_another_digest_than_the_genesis_fails() {
     assert_eq!((code, &row["verdict"]), (Some(8), &Value::from("fail")));
     assert_contains(text(&row["found"]), &own);
     assert_contains(text(&row["found"]), &other);
+}
+
+#[test]
+fn a_host_is_checked_before_it_has_a_home() {
+    let dir = tempfile::tempdir().unwrap();
+    let (document, _) = run_doctor(dir.path(), &[]);
+    assert_eq!(row(&document, "configuration")["found"], "no file, all defaults");
+    assert!(!dir.path().join("net").exists());
+}
+
+#[test]
+fn an_invalid_setting_fails_its_row() {
+    let dir = tempfile::tempdir().unwrap();
+    node::make_home(dir.path());
+    assert_eq!(row(&run_doctor(dir.path(), &[]).0, "configuration")["verdict"], "pass");
+    let file = node::home(dir.path()).join("node.toml");
+    let valid = std::fs::read_to_string(&file).unwrap();
+    let invalid = valid.replace("persistent = []", "persistent = [\"/ip4/127.0.0.1/tcp/1\"]");
+    std::fs::write(&file, invalid).unwrap();
+    let (document, code) = run_doctor(dir.path(), &[]);
+    assert_eq!(code, Some(8));
+    assert_contains(text(&row(&document, "configuration")["found"]), "net.persistent");
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn every_attack_is_blocked() {
+    let dir = tempfile::tempdir().unwrap();
+    node::make_home(dir.path());
+    let (document, code) = run_doctor(dir.path(), &["--attacks"]);
+    assert_eq!(code, Some(0), "{document}");
+    let attacks = document["attacks"].as_array().unwrap();
+    assert_eq!(attacks.len(), palisade_sandbox::attacks::Attack::all().count());
 }

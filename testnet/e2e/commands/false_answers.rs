@@ -13,14 +13,11 @@ use palisade_clock::poll;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, run_line, stdout};
 use palisade_fixtures::node::{SingleNode, client, home};
 use palisade_protocol::codec::encode;
-use palisade_protocol::digest::{Address, ChainId, Digest, ValidatorId};
-use palisade_protocol::envelope::seal_vote;
+use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::evidence::{EvidenceKind, evidence_id};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{HostKeys, Registrant};
 use palisade_protocol::units::{Amount, Height, Round};
-use palisade_protocol::vote::{Vote, VoteKind};
 use serde_json::{Value, json};
 
 /// Reads an HTTP request, and returns the lines of its head and its body.
@@ -94,29 +91,41 @@ fn incomplete_answers_and_answers_about_something_else_are_errors() {
     let other_hash = json!("ab".repeat(32));
     let second = node.json("/v1/blocks/2");
     let third = node.json("/v1/blocks/3");
-    let by_id = format!("chain block {}", second["id"].as_str().unwrap());
+    let by_id = format!("chain show {}", second["id"].as_str().unwrap());
     let other_proof = node.json("/v1/light-blocks/2");
     // The command, the path, the JSON pointer that is replaced (`null` removes the member), its
     // new value, and a part of the expected error.
     let cases = [
         ("account show", "/v1/accounts", "/balance", Value::Null, "balance"),
         ("account show", "/v1/accounts", "/address", other_account.clone(), "different account"),
-        ("account txs", "/v1/accounts", "/address", other_account.clone(), "different account"),
-        ("faucet", "/v1/faucet", "/to", other_account, "different account"),
+        (
+            "account show --transactions",
+            "/v1/accounts",
+            "/address",
+            other_account.clone(),
+            "different account",
+        ),
+        ("account faucet", "/v1/faucet", "/to", other_account, "different account"),
         ("status --check", "/v1/status", "/can_earn", Value::Null, "can_earn"),
-        ("health --ready", "/readyz", "/ok", Value::Null, "ok"),
+        ("status --probe ready", "/readyz", "/ok", Value::Null, "ok"),
         ("chain show", "/v1/chain", "/chain_id", other_hash.clone(), "is on chain abab"),
-        ("chain params", "/v1/chain/params", "/params/self_bond_min", json!(1), "self_bond_min"),
-        ("chain block 2", "/v1/blocks/2", "", third.clone(), "different block"),
+        (
+            "chain show --params",
+            "/v1/chain/params",
+            "/params/self_bond_min",
+            json!(1),
+            "self_bond_min",
+        ),
+        ("chain show 2", "/v1/blocks/2", "", third.clone(), "different block"),
         (by_id.as_str(), "/v1/blocks/", "", third, "different block"),
-        ("chain block 2", "/v1/blocks/2", "/id", other_hash.clone(), "differs from the block"),
-        ("chain block 2", "/v1/blocks/2", "/txs", json!([other_hash]), "differs from the block"),
-        ("chain block 2", "/v1/light-blocks/3", "", other_proof, "different"),
+        ("chain show 2", "/v1/blocks/2", "/id", other_hash.clone(), "differs from the block"),
+        ("chain show 2", "/v1/blocks/2", "/txs", json!([other_hash]), "differs from the block"),
+        ("chain show 2", "/v1/light-blocks/3", "", other_proof, "different"),
         ("chain validators", "/v1/validators", "/validators", Value::Null, "validators"),
-        ("validator status", "/v1/validators/", "/id", other_validator, "different validator"),
-        ("validator status", "/v1/status", "/validator", json!("../status"), "malformed"),
+        ("status --validator", "/v1/validators/", "/id", other_validator, "different validator"),
+        ("status --validator", "/v1/status", "/validator", json!("../status"), "malformed"),
         ("chain slashes", "/v1/slashes", "/slashes", Value::Null, "slashes"),
-        ("net peers", "/v1/peers", "/bans", Value::Null, "bans"),
+        ("status --peers", "/v1/peers", "/bans", Value::Null, "bans"),
     ];
     for (line, path, pointer, value, expected) in cases {
         let honest = ask(&node, &proxy(&node, path, |_| {}), line.trim_end_matches(" --check"));
@@ -143,7 +152,7 @@ fn the_id_of_evidence_is_computed_from_the_offence() {
             "reporter": Address([7; 20]).to_string(),
         });
         let url = proxy(&node, "/v1/evidence/", move |answer| *answer = item.clone());
-        ask(&node, &url, &format!("evidence show {asked}"))
+        ask(&node, &url, &format!("chain slashes {asked}"))
     };
     assert!(show(&id[..8], 5).status.success());
     let problem = assert_fails(&show(&id, 6), "api.bad_request", 2);
@@ -164,10 +173,10 @@ fn text_from_a_node_cannot_control_the_terminal() {
         ("status", "/v1/status", "/moniker", json!(TEXT)),
         ("status --why", "/v1/status", "/checks", check),
         ("chain show", "/v1/chain", "/chain_name", json!(TEXT)),
-        ("chain params", "/v1/chain/params", "/params", json!({TEXT: 1})),
+        ("chain show --params", "/v1/chain/params", "/params", json!({TEXT: 1})),
         ("chain validators", "/v1/validators", "/validators/0/moniker", json!(TEXT)),
-        ("validator status", "/v1/validators/", "/peer_id", json!(TEXT)),
-        ("net peers", "/v1/peers", "/bans", ban),
+        ("status --validator", "/v1/validators/", "/peer_id", json!(TEXT)),
+        ("status --peers", "/v1/peers", "/bans", ban),
     ] {
         let url = proxy(&node, path, move |answer| {
             *answer.pointer_mut(pointer).unwrap() = value.clone();
@@ -246,7 +255,7 @@ fn keys_from_a_node_are_checked_before_the_operator_signs() {
         assert_signed_nothing(&output, "api.bad_request", 2, reason);
     }
     for (moniker, shift, reason) in [("a", 1, "does not prove"), ("\x1b", 0, "invalid moniker")] {
-        let join = "validator join --self-bond 1000PAL --yes";
+        let join = "join --self-bond 1000PAL --yes";
         let output = administer(&node, join, move |registrant| {
             let registrant = registrant.unwrap();
             let keys = HostKeys { consensus: &key(1), session: &key(2) };
@@ -262,26 +271,8 @@ fn keys_from_a_node_are_checked_before_the_operator_signs() {
     }
     let output = administer(
         &node,
-        "drain --force",
+        "node drain --force",
         |_| json!({"schema": "palisade.quiesce/1", "quiet": false, "drained": false}),
     );
     assert_contains(&assert_fails(&output, "api.bad_request", 2).detail, "is not draining");
-}
-
-#[test]
-fn evidence_with_a_false_signature_is_not_paid_for() {
-    let node = ready_node();
-    let other_chain = ChainId::of_genesis(b"another chain");
-    for (file, block) in
-        [("a", None), ("b", Some(palisade_protocol::digest::BlockId(Digest([1; 32]))))]
-    {
-        let height = Height(2);
-        let round = Round(0);
-        let signer = key(1).public();
-        let vote = Vote { kind: VoteKind::Prevote, height, round, block, signer };
-        let sealed = seal_vote(&Signed::sign(vote, &key(1), &other_chain));
-        std::fs::write(node.dir.path().join(file), hex::encode(sealed)).unwrap();
-    }
-    let output = node.client(&["evidence", "submit", "a", "b"]);
-    assert_signed_nothing(&output, "evidence.not_contradicting", 5, "signature");
 }

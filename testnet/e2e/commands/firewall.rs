@@ -1,4 +1,4 @@
-//! Goal: `palisade net firewall` prints the nftables rules in `tests/data/firewall`, and these
+//! Goal: `palisade node print firewall` prints the nftables rules in `tests/data/firewall`, and these
 //! rules have their intended effect. Method: load them in new network namespaces.
 
 use std::fs::File;
@@ -63,7 +63,7 @@ fn load_rules(nft_args: &str, rules: &str) -> String {
 }
 
 fn print_rules(dir: &Path, args: &[&str]) -> String {
-    let output = run(dir, &[&["--home", "home", "net", "firewall"], args].concat());
+    let output = run(dir, &[&["--home", "home", "node", "print", "firewall"], args].concat());
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{args:?}: {stderr}");
     stdout(&output)
@@ -102,10 +102,10 @@ fn ports_without_a_fixed_number_are_refused() {
     let dir = tempfile::tempdir().unwrap();
     let config = "[net]\nlisten = [\"/ip4/127.0.0.1/tcp/0\"]\n";
     std::fs::write(dir.path().join("node.toml"), config).unwrap();
-    let output = run(dir.path(), &["--config", "node.toml", "net", "firewall"]);
+    let output = run(dir.path(), &["--config", "node.toml", "node", "print", "firewall"]);
     let problem = assert_fails(&output, "config.invalid", 78);
     assert!(problem.detail.contains("net.listen"));
-    let without_keep = run(dir.path(), &["net", "firewall", "--lockdown"]);
+    let without_keep = run(dir.path(), &["node", "print", "firewall", "--lockdown"]);
     assert_fails(&without_keep, "usage", 2);
 }
 

@@ -16,7 +16,7 @@ const LOCAL_GENESIS: &str = include_str!("../../../clients/rust/tests/data/genes
 const PEER: &str =
     "/ip4/203.0.113.7/udp/8640/quic-v1/p2p/16Uiu2HAmPLe7Mzm8TsYUubgCAW1aJoeFScxrLj8ppHFivPo97bUZ";
 
-/// Writes the entry file of a founder whose keys are derived from `seed`, as `genesis entry` would.
+/// Writes the entry file of a founder whose keys are derived from `seed`, as `chain genesis entry` would.
 /// Returns the file name.
 fn write_entry(dir: &Path, seed: u8) -> String {
     let [operator, consensus, session] =
@@ -36,13 +36,13 @@ fn write_entry(dir: &Path, seed: u8) -> String {
     name
 }
 
-/// Runs `genesis build` on `rules.toml` and these entry files.
+/// Runs `chain genesis build` on `rules.toml` and these entry files.
 fn build<'a>(
     dir: &Path,
     entries: impl IntoIterator<Item = &'a String>,
     to: &'a str,
 ) -> std::process::Output {
-    let mut args = vec!["genesis", "build", "rules.toml"];
+    let mut args = vec!["chain", "genesis", "build", "rules.toml"];
     args.extend(entries.into_iter().map(String::as_str));
     args.extend(["--to", to]);
     run(dir, &args)
@@ -59,7 +59,7 @@ fn replace_in_rules(dir: &Path, from: &str, to: &str) {
 fn all_founders_build_the_same_genesis() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let new = ["genesis", "new", "--name", CHAIN_NAME];
+    let new = ["chain", "genesis", "new", "--name", CHAIN_NAME];
     assert_eq!(run(dir, &new).status.code(), Some(0));
     assert_fails(&run(dir, &new), "file.exists", 5);
     let entries: Vec<String> = (1..=4).map(|seed| write_entry(dir, seed)).collect();
@@ -90,9 +90,9 @@ fn all_founders_build_the_same_genesis() {
     // Every founder builds the same file, and `check` shows the same summary.
     let other = build(dir, entries.iter().rev(), "other.toml");
     assert_eq!(other.status.code(), Some(0));
-    let hash = |file| stdout(&run(dir, &["genesis", "hash", file]));
+    let hash = |file| stdout(&run(dir, &["chain", "genesis", "check", "--hash", file]));
     assert_eq!(hash("genesis.toml"), hash("other.toml"));
-    let checked = stdout(&run(dir, &["genesis", "check", "other.toml"]));
+    let checked = stdout(&run(dir, &["chain", "genesis", "check", "other.toml"]));
     assert!(checked.contains(hash("genesis.toml").trim()), "{checked}");
     assert!(checked.contains("--genesis-hash"), "{checked}");
 }
@@ -115,7 +115,9 @@ fn an_open_chain_that_one_account_could_take_over_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         assert!(
-            run_line(dir, &format!("genesis new --name {CHAIN_NAME} {flags}")).status.success()
+            run_line(dir, &format!("chain genesis new --name {CHAIN_NAME} {flags}"))
+                .status
+                .success()
         );
         let entries: Vec<String> = (1..=founders).map(|seed| write_entry(dir, seed)).collect();
         let built = build(dir, &entries, "genesis.toml");
@@ -127,10 +129,10 @@ fn an_open_chain_that_one_account_could_take_over_is_refused() {
         assert_contains(&assert_fails(&built, "config.invalid", 78).detail, &risk);
         assert!(!dir.join("genesis.toml").exists());
         let forced =
-            run_line(dir, &format!("genesis build rules.toml {} --force", entries.join(" ")));
+            run_line(dir, &format!("chain genesis build rules.toml {} --force", entries.join(" ")));
         assert!(forced.status.success(), "{forced:?}");
         // The other founders are told too.
-        assert_contains(&stdout(&run_line(dir, "genesis check genesis.toml")), &risk);
+        assert_contains(&stdout(&run_line(dir, "chain genesis check genesis.toml")), &risk);
     }
 }
 
@@ -138,18 +140,19 @@ fn an_open_chain_that_one_account_could_take_over_is_refused() {
 fn invalid_entries_and_rules_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let wrong = run(dir, &["genesis", "new", "--name", "Aurora 1"]);
+    let wrong = run(dir, &["chain", "genesis", "new", "--name", "Aurora 1"]);
     assert_fails(&wrong, "config.invalid", 78);
     assert!(!dir.join("rules.toml").exists());
-    assert_eq!(run(dir, &["genesis", "new", "--name", CHAIN_NAME]).status.code(), Some(0));
-    let low_bond = run_line(dir, "genesis entry rules.toml --self-bond 1000PAL");
+    assert_eq!(run(dir, &["chain", "genesis", "new", "--name", CHAIN_NAME]).status.code(), Some(0));
+    let low_bond = run_line(dir, "chain genesis entry rules.toml --self-bond 1000PAL");
     let problem = assert_fails(&low_bond, "tx.inapplicable", 5);
     assert_contains(&problem.hint, "rules.toml --self-bond 10000PAL");
     let address = SecretKey::from_bytes(&[1; 32]).unwrap().public().address();
     let offline = format!("--self-bond 10000PAL --unsigned entry.unsigned --from {address}");
-    let nameless = run_line(dir, &format!("genesis entry rules.toml --moniker ada {offline}"));
+    let nameless =
+        run_line(dir, &format!("chain genesis entry rules.toml --moniker ada {offline}"));
     assert_contains(&assert_fails(&nameless, "usage", 2).hint, "--moniker NAME");
-    let keyless = run_line(dir, "genesis entry rules.toml --self-bond 10000PAL");
+    let keyless = run_line(dir, "chain genesis entry rules.toml --self-bond 10000PAL");
     let problem = assert_fails(&keyless, "key.unknown", 3);
     assert_contains(&problem.hint, "--unsigned FILE --from ADDRESS");
     let good = write_entry(dir, 1);
@@ -193,7 +196,7 @@ fn summary_names_the_start_and_the_next_command() {
     let dir = tempfile::tempdir().unwrap();
     let summary = |genesis: &str| {
         std::fs::write(dir.path().join("g.toml"), genesis).unwrap();
-        stdout(&run(dir.path(), &["genesis", "check", "g.toml"]))
+        stdout(&run(dir.path(), &["chain", "genesis", "check", "g.toml"]))
     };
     let local = summary(LOCAL_GENESIS);
     assert!(local.contains("--role validator --entries"), "{local}");
@@ -205,7 +208,7 @@ fn summary_names_the_start_and_the_next_command() {
     assert!(public.contains("no block comes before it"), "{public}");
 }
 
-/// Goal: `init` and `config check` warn if the node listens only on loopback and can never have peers.
+/// Goal: `init` and `node check --config-only` warn if the node listens only on loopback and can never have peers.
 #[test]
 fn loopback_only_listener_is_warned_about() {
     let dir = tempfile::tempdir().unwrap();
@@ -225,7 +228,7 @@ fn loopback_only_listener_is_warned_about() {
         assert_eq!(output.status.code(), Some(0), "{output:?}");
         let has_warning = String::from_utf8_lossy(&output.stderr).contains("net.listen");
         assert_eq!(has_warning, warned, "{net}");
-        let checked = run_line(dir.path(), &format!("--home {home} config check"));
+        let checked = run_line(dir.path(), &format!("--home {home} node check --config-only"));
         let has_warning = stdout(&checked).contains("net.listen");
         assert_eq!(has_warning, warned, "{net}");
     }

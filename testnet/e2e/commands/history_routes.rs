@@ -112,9 +112,9 @@ fn a_successor_proves_a_period_that_began_on_its_predecessor() {
         let output = run_line(dir.path(), &format!("--home net/nodes/alice {line}"));
         assert!(output.status.success(), "{line}: {output:?}");
     };
-    succeeds("genesis export --name palisade-local-2");
+    succeeds("chain genesis export --name palisade-local-2");
     let hash = ChainId::of_genesis(&std::fs::read(dir.path().join("successor.toml")).unwrap());
-    succeeds(&format!("genesis adopt successor.toml --genesis-hash {hash}"));
+    succeeds(&format!("chain genesis adopt successor.toml --genesis-hash {hash}"));
 
     let node = SingleNode::start_in(dir, &[]);
     let api = connect(&node);

@@ -59,11 +59,11 @@ fn commands_do_not_use_a_foreign_node() {
     let new = ["--password-file", "password", "keys", "new", "--role", "peer"];
     assert_eq!(run("net/nodes/alice", &new).status.code(), Some(0));
 
-    for args in [&["status", "--check"][..], &["validator", "status"], &["net", "peers"]] {
+    for args in [&["status", "--check"][..], &["status", "--validator"], &["status", "--peers"]] {
         let problem = assert_fails(&run("net/nodes/alice", args), "api.unreachable", 4);
         assert_contains(&problem.detail, "is not running");
     }
-    let listed = run("net/nodes/alice", &["doctor", "--profile", "production"]);
+    let listed = run("net/nodes/alice", &["node", "check", "--profile", "production"]);
     let listed = stdout(&listed);
     assert!(listed.contains("is not running"), "{listed}");
     let other_url = format!("http://{}", other.api);
@@ -120,7 +120,7 @@ fn occupied_port_is_reported() {
 #[test]
 fn foreign_address_is_not_an_occupied_port() {
     let dir = tempfile::tempdir().unwrap();
-    let init = "testnet init -d net --names alice --keys random --addr 192.0.2.1";
+    let init = "testnet up --files-only net --names alice --keys random --addr 192.0.2.1";
     let mut made = palisade(dir.path());
     made.args(init.split(' '));
     made.args(["--chain-name", "palisade-elsewhere-1"]);

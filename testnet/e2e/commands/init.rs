@@ -71,7 +71,7 @@ fn isolated_nodes_are_warned() {
     assert_eq!(made.status.code(), Some(0));
     let printed = String::from_utf8_lossy(&made.stderr);
     assert!(printed.contains("warning") && printed.contains("net.listen"), "{printed}");
-    let checked = run(dir.path(), &["--home", "h", "config", "check"]);
+    let checked = run(dir.path(), &["--home", "h", "node", "check", "--config-only"]);
     let printed = stdout(&checked);
     assert!(printed.contains("net.listen") && printed.contains("ok: "), "{printed}");
 }
@@ -93,6 +93,13 @@ fn development_account_is_named() {
     assert!(default_key.contains("development account client-0"), "{default_key}");
     let explicit_key = stderr_with("--key client-1 ");
     assert!(!explicit_key.contains("development account"), "{explicit_key}");
+
+    // The address of a wallet is read without its password.
+    crate::key_files::write_password_file(dir.path(), 0o600);
+    let created = run_line(dir.path(), "--home h --password-file pw keys new --role wallet");
+    assert!(created.status.success(), "{created:?}");
+    let own_key = stderr_with("");
+    assert!(!own_key.contains("development account"), "{own_key}");
 }
 
 #[test]

@@ -22,7 +22,7 @@ use serde_json::Value;
 
 use crate::verify::names_in;
 
-const SUBMIT: &str = "job submit --model digits.onnx --input four.npy";
+const RUN: &str = "run digits.onnx --input four.npy";
 
 fn copy_examples(dir: &Path) {
     for (name, source) in [
@@ -56,7 +56,7 @@ fn node_with_proof() -> (SingleNode, Proof) {
     let node = SingleNode::start();
     copy_examples(node.dir.path());
     assert_eq!(
-        client(&node, &format!("{SUBMIT} --proof proof.json"))["results"][0]["proof"],
+        client(&node, &format!("{RUN} --proof proof.json"))["results"][0]["proof"],
         "proof.json"
     );
     let proof = read_proof(&node.dir.path().join("proof.json")).unwrap();
@@ -194,33 +194,56 @@ fn a_rerun_has_a_verdict_of_its_own() {
 fn saving_a_proof_never_loses_an_input() {
     let (node, first) = node_with_proof();
     let saved = |name: &Value| read_proof(&node.dir.path().join(text(name))).unwrap();
-    let submitted = client(&node, SUBMIT);
+    let submitted = client(&node, &format!("{RUN} --no-wait"));
     let second = text(&submitted["job"]);
     // Only the database that has recorded the job has its request.
     let watch = format!("job watch {second} --proof .");
     let name = &client(&node, &format!("--database other.db {watch}"))["results"][0]["proof"];
     assert_eq!(*name, format!("./proof-{second:.12}-0.json"));
     assert!(saved(name).inputs().is_none());
-    client(&node, &format!("proof fetch {second}"));
+    client(&node, &watch);
     assert_eq!(saved(name).inputs(), first.inputs());
 
-    for command in [format!("{SUBMIT} --proof"), format!("proof fetch {second} --to")] {
+    for command in [format!("{RUN} --proof"), format!("job watch {second} --proof")] {
         let args: Vec<_> = command.split_whitespace().chain(["proof.json"]).collect();
         assert_eq!(problem(&node.client(&args)).code.as_str(), "file.exists");
     }
 
     let job = first.statement().job.to_string();
     assert_eq!(
-        saved(&client(&node, &format!("--database other.db proof fetch {job}"))["file"]),
+        saved(&client(&node, &format!("--database other.db job watch {job}-0 --proof ."))["proof"]),
         first
     );
     assert_eq!(
-        problem(&node.client(&["proof", "fetch", &format!("{job}-1")])).code.as_str(),
+        problem(&node.client(&["job", "watch", &format!("{job}-1")])).code.as_str(),
         "usage"
     );
-    let public =
-        saved(&client(&node, &format!("--key client-5 proof fetch {job} --to public"))["file"]);
-    assert_eq!((public.model(), public.inputs(), public.outputs()), (first.model(), None, None));
+    for option in ["--key=client-5", "--no-answers"] {
+        let public =
+            saved(&client(&node, &format!("job watch {job} {option} --proof public"))["proof"]);
+        assert_eq!(
+            (public.model(), public.inputs(), public.outputs()),
+            (first.model(), None, None)
+        );
+    }
+
+    fs::write(node.dir.path().join("keystore"), "{}").unwrap();
+    for (command, file) in [
+        (format!("job watch {job} --proof"), "keystore"),
+        ("proof redact proof.json --to".to_owned(), "keystore"),
+        (format!("job watch {second} --proof"), "public"),
+        (format!("job watch {job} --no-answers --proof"), "proof.json"),
+    ] {
+        let contents = || fs::read(node.dir.path().join(file)).unwrap();
+        let before = contents();
+        let args: Vec<_> = command.split_whitespace().chain([file]).collect();
+        assert_eq!(problem(&node.client(&args)).code.as_str(), "file.exists", "{command}");
+        assert_eq!(contents(), before, "{command}");
+    }
+    for wait in [None, Some("--wait")] {
+        let args: Vec<_> = ["chain", "show", &job].into_iter().chain(wait).collect();
+        assert_eq!(problem(&node.client(&args)).hint, format!("palisade job show {job}"));
+    }
 }
 
 #[test]
@@ -230,9 +253,10 @@ fn a_site_proves_and_updates_a_proof_after_the_node_is_gone() {
     let dir = dir.path();
     let own = proof.checkpoint();
     fs::write(dir.join("proof.json"), proof.to_bytes()).unwrap();
-    let mirror = format!("site {0}/tiles --origin a.example --key-file {0}/key", dir.display());
+    let mirror =
+        format!("chain site {0}/tiles --origin a.example --key-file {0}/key", dir.display());
     let earlier = client(&node, &mirror);
-    client(&node, &format!("{SUBMIT} --watch --checkpoint {own}"));
+    client(&node, &format!("{RUN} --checkpoint {own}"));
     let later = client(&node, &mirror);
     assert_ne!(earlier["checkpoint"], later["checkpoint"]);
     assert_eq!(

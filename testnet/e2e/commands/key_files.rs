@@ -8,7 +8,7 @@ use palisade_fixtures::command::{assert_contains, assert_fails, palisade, run_li
 use palisade_fixtures::node::{home, make_home};
 
 /// Writes the password file `pw` with these permissions.
-fn write_password_file(dir: &Path, mode: u32) {
+pub(crate) fn write_password_file(dir: &Path, mode: u32) {
     let path = dir.join("pw");
     std::fs::write(&path, "secret\n").unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();

@@ -38,14 +38,14 @@ fn long_a_chain_with_a_million_accounts_has_a_successor() {
     }
     std::fs::write(&file, genesis).unwrap();
     std::fs::remove_dir_all(home(dir.path()).join("data")).unwrap();
-    succeeds(dir.path(), "sign-state init --floor 0");
+    succeeds(dir.path(), "node sign-state --init-at 0");
     let dir = start(dir).into_stopped();
 
-    succeeds(dir.path(), "genesis export --name palisade-local-2");
+    succeeds(dir.path(), "chain genesis export --name palisade-local-2");
     let successor = std::fs::read(dir.path().join("successor.toml")).unwrap();
     assert!(successor.len() > 64 << 20);
     let hash = ChainId::of_genesis(&successor);
-    succeeds(dir.path(), &format!("genesis adopt successor.toml --genesis-hash {hash}"));
+    succeeds(dir.path(), &format!("chain genesis adopt successor.toml --genesis-hash {hash}"));
     let node = start(dir);
     assert_eq!(node.json(&format!("/v1/accounts/{}", account(ACCOUNTS - 1)))["balance"], "1");
     let peak_mib = node.memory_mib("VmHWM");

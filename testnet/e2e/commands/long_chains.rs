@@ -100,7 +100,7 @@ fn assert_accounts_list_their_transactions(node: &SingleNode, blocks: u64) {
     assert_eq!(newest["error"], Value::Null);
     let to = newest["to"].as_str().unwrap();
     let limit = ["--limit", "1"];
-    let output = node.client(&[&["account", "txs", to][..], &limit].concat());
+    let output = node.client(&[&["account", "show", "--transactions", to][..], &limit].concat());
     let received: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(received["txs"], json!([newest]));
 }
@@ -187,7 +187,7 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
     let export = |node: &SingleNode, through: &str| {
         let operator = node.account("operator-alice").0.public().address().to_string();
         node.client(&[
-            "account",
+            "validator",
             "earnings",
             &operator,
             "--from",
@@ -272,7 +272,7 @@ fn make_joining_home(dir: &Path, server: &SingleNode, height: u64) -> String {
     std::fs::write(&password, "secret").unwrap();
     std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600)).unwrap();
     let json = ["--home", "net/nodes/alice", "--output", "json"];
-    let peers = run(server.dir.path(), &[&json[..], &["net", "peers"]].concat());
+    let peers = run(server.dir.path(), &[&json[..], &["status", "--peers"]].concat());
     let peers: Value = serde_json::from_slice(&peers.stdout).unwrap();
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let address = text(&peers["listening"][0]);

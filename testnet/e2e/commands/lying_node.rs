@@ -115,7 +115,6 @@ fn an_honest_node_yields_outputs_and_a_proof() {
     let output = job["results"][0]["outputs"][0]["name"].as_str().unwrap();
     assert!(setup.path(&format!("out/{output}.npy")).exists());
     assert_eq!(setup.json(&["job", "show", &setup.job])["verified"], true);
-    assert_eq!(setup.json(&["proof", "fetch", &setup.job])["job"], setup.job);
 }
 
 /// Goal: a job is reported in a few lines, and what it saves suffices to show input and answer.
@@ -124,11 +123,12 @@ fn a_submitted_job_can_be_shown_with_the_saved_proof() {
     let setup = LyingNodeSetup::new();
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
-    let files = ["--model", &model, "--input", &input];
-    let submit = ["job", "submit", "--proof=proof.json", "--no-estimate", "--fuel-limit", "1000"];
-    let printed = stdout(&setup.run(&[&submit[..], &files].concat()));
+    let submitted =
+        setup.json(&["run", &model, &input, "--no-wait", "--no-trial", "--fuel-limit", "1000"]);
+    let job = submitted["job"].as_str().unwrap();
+    let printed = stdout(&setup.run(&["job", "watch", job, "--proof=proof.json"]));
     let starts: Vec<_> = printed.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(starts, ["submitted", "output", "attested", "cost", "proof", "next:"], "{printed}");
+    assert_eq!(starts, ["output", "attested", "cost", "proof", "next:"], "{printed}");
 
     let mut verify: Vec<&str> = printed.lines().last().unwrap().split(' ').skip(2).collect();
     verify.extend(["--input", &input]);
@@ -148,7 +148,7 @@ fn a_run_on_a_stopped_chain_warns_and_can_be_continued() {
     setup.node.lie("/statement", |_, _| fake_node::problem(ErrorCode::JobNotDecided));
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
-    let run = ["run", &model, "--input", &input, "--no-estimate", "--fuel-limit", "1000"];
+    let run = ["run", &model, "--input", &input, "--no-trial", "--fuel-limit", "1000"];
     let mut child = setup.command(&run).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
     let mut missing = vec!["waiting for the job", "the chain has stopped: too few validators vote"];
@@ -181,7 +181,7 @@ fn a_job_that_cannot_be_recovered_does_not_stop_other_payments() {
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
     std::fs::write(setup.path("offset"), "-60000").unwrap();
-    let mut submit = setup.command(&["job", "submit", "--no-estimate", "--model", &model, &input]);
+    let mut submit = setup.command(&["run", "--no-wait", "--no-trial", &model, &input]);
     let submitted = submit.env(OFFSET_FILE_VARIABLE, setup.path("offset")).output().unwrap();
     assert!(submitted.status.success(), "{submitted:?}");
 
@@ -193,16 +193,16 @@ fn a_job_that_cannot_be_recovered_does_not_stop_other_payments() {
 }
 
 #[test]
-fn a_watched_job_that_runs_out_of_fuel_is_followed_by_another() {
+fn a_job_that_runs_out_of_fuel_is_followed_by_another() {
     let setup = LyingNodeSetup::new();
     setup.node.state().chain.lock().fuel.0 = 400_000_000;
     let [model, input] =
         ["demo/echo.onnx", "demo/echo-x.npy"].map(|name| example_file(name).display().to_string());
-    let submit =
-        ["job", "submit", "--watch", "--no-estimate", "--model", &model, "--input", &input];
-    let printed = stdout(&setup.run(&submit));
-    assert_eq!(printed.matches("submitted ").count(), 2, "{printed}");
-    assert_contains(&printed, "PAL for earlier attempts\nproof verified");
+    let printed = stdout(&setup.run(&["run", &model, &input, "--no-trial", "--output=jsonl"]));
+    assert_eq!(printed.matches("palisade.job-submit/1").count(), 2, "{printed}");
+    let last: Value = serde_json::from_str(printed.lines().last().unwrap()).unwrap();
+    let amount = |member: &str| last[member].as_str().unwrap().parse::<u64>().unwrap();
+    assert!(amount("total_cost") > amount("cost") + amount("model_fee"), "{last}");
 }
 
 #[test]
@@ -212,21 +212,18 @@ fn a_true_proof_of_another_job_fails_the_command() {
     let reason = format!("statement is for job {}", setup.job);
     let other = contested().job().to_string();
     setup.assert_no_result(&other, "proof.false", 8, &reason);
-    for command in [["proof", "fetch"], ["job", "show"], ["job", "explain"]] {
-        setup.assert_refused(&[command[0], command[1], &other], "proof.false", 8, &reason);
-    }
+    setup.assert_refused(&["job", "show", &other], "proof.false", 8, &reason);
 
     let model = example_file("demo/echo.onnx");
     let input = example_file("demo/echo-x.npy");
-    let mut submit = vec!["job", "submit", "--model", model.to_str().unwrap()];
-    submit.extend(["--input", input.to_str().unwrap(), "--no-estimate", "--fuel-limit", "1000"]);
-    submit.extend(["--expiry", "50", "--watch"]);
+    let mut submit = vec!["run", model.to_str().unwrap()];
+    submit.extend(["--input", input.to_str().unwrap(), "--no-trial", "--fuel-limit", "1000"]);
+    submit.extend(["--expiry", "50"]);
     let output = setup.run(&submit);
     assert_eq!(output.status.code(), Some(8), "{}", problem(&output));
     assert_contains(&problem(&output).detail, &reason);
     assert_contains(&problem(&output).hint, "Do not submit it again");
-    let printed = stdout(&output);
-    assert!(printed.starts_with("submitted ") && printed.lines().count() == 1, "{printed}");
+    assert_eq!(stdout(&output), "");
     setup.assert_nothing_written();
 }
 
@@ -246,7 +243,6 @@ fn forged_outputs_fail_the_command() {
     *forged.last_mut().unwrap() ^= 1;
     setup.node.replace("/output", 200, &forged);
     setup.assert_no_result(&setup.job, "proof.false", 8, "the output is not");
-    setup.assert_refused(&["proof", "fetch", &setup.job], "proof.false", 8, "the output is not");
 }
 
 #[test]
@@ -254,8 +250,22 @@ fn withheld_outputs_fail_the_command_of_their_client() {
     let setup = LyingNodeSetup::new();
     setup.node.lie("/output", |_, _| fake_node::problem(ErrorCode::BlobMissing));
     setup.assert_no_result(&setup.job, "blob.missing", 3, "");
-    let watched = setup.json(&["--key", "client-5", "job", "watch", &setup.job]);
-    assert_eq!((&watched["status"], &watched["results"]), (&json!("succeeded"), &json!([])));
+    for option in ["--key=client-5", "--no-answers"] {
+        let watched = setup.json(&["job", "watch", &setup.job, option]);
+        assert_eq!((&watched["status"], &watched["results"]), (&json!("succeeded"), &json!([])));
+    }
+}
+
+#[test]
+fn a_proof_is_saved_although_the_node_does_not_describe_the_job() {
+    let setup = LyingNodeSetup::new();
+    let job = setup.job.clone();
+    setup.node.lie("/jobs/", move |path, response| {
+        if path.ends_with(&job) { fake_node::problem(ErrorCode::JobUnknown) } else { response }
+    });
+    let watched = setup.json(&["job", "watch", &setup.job, "--proof=proof.json"]);
+    assert_eq!((&watched["job"], &watched["seats"]), (&json!(setup.job), &Value::Null));
+    assert!(read_proof(&setup.path("work/proof.json")).unwrap().response().is_some());
 }
 
 #[test]
@@ -269,7 +279,6 @@ fn a_forged_certificate_fails_the_command() {
     forged.light_block.header.history = path.checkpoint().unwrap();
     setup.node.replace("/statement", 200, &serde_json::to_vec(&forged).unwrap());
     setup.assert_no_result(&setup.job, "proof.false", 8, "history");
-    setup.assert_refused(&["proof", "fetch", &setup.job], "proof.false", 8, "history");
 }
 
 #[test]
@@ -309,7 +318,7 @@ fn the_id_of_a_sent_transaction_is_computed_locally() {
     let body = TxBody::CancelJob(CancelJob { job: JobId::ZERO });
     let tx = SignedTx::sign(&genesis().chain_id, &wallet.key, 0, Height(1), 200, body);
     std::fs::write(setup.path("tx"), &tx.bytes).unwrap();
-    let send = ["tx", "send", "../tx"];
+    let send = ["account", "broadcast", "../tx"];
     let id = tx.id.to_string();
     assert_eq!(setup.json(&send)["id"], id);
     setup.node.edit("palisade.tx-submit/1", |sent| sent["id"] = json!(Digest::ZERO.to_string()));
@@ -324,7 +333,7 @@ fn a_node_cannot_say_what_a_name_stands_for() {
     setup.node.edit("palisade.model/1", |model| model["licence"] = json!("forged"));
     assert_eq!(setup.json(&["model", "show", &root])["licence"], "NOASSERTION");
     for name in ["echo", &root[..12]] {
-        for command in [&["model", "show", name][..], &["job", "estimate", "--model", name]] {
+        for command in [&["model", "show", name][..], &["run", "--estimate", name]] {
             setup.assert_refused(command, "model.unknown", 3, "is imported on this machine");
         }
     }

@@ -46,9 +46,25 @@ fn each_grant_is_paid_once() {
     assert_eq!(proposals(&node), 3);
     assert_eq!(treasury(), before - balance(&node));
     assert_contains(&shown(&node, "member list"), "the treasury has ");
-    assert_contains(&shown(&node, "gov list"), "grant eve.example 5 PAL from the treasury");
+    assert_contains(&shown(&node, "gov show"), "grant eve.example 5 PAL from the treasury");
     let too_much = as_operator(&node, &format!("member grant eve.example {before}upal --yes"));
     assert_contains(&too_much.assert_error(5, "gov.bad_action"), "the treasury has");
+
+    for (action, reason) in [
+        ("--set nope=1", "cannot change nope"),
+        ("--set seat_base=1", "one proposal can set it to"),
+        ("--guardian client-1", "different addresses"),
+        ("--resume", "not paused"),
+    ] {
+        for sender in ["", " --unsigned unsigned"] {
+            let refused = as_operator(&node, &format!("gov propose {action}{sender}"));
+            assert_contains(&refused.assert_error(5, "gov.bad_action"), reason);
+        }
+    }
+    std::fs::write(node.dir.path().join("reasons"), "other reasons").unwrap();
+    succeeds(as_operator(&node, "gov propose --pause"));
+    let repeated = as_operator(&node, "gov propose --pause --text reasons --unsigned unsigned");
+    assert_contains(&repeated.stderr, "--text has no effect, because proposal 4");
 }
 
 #[test]
@@ -58,11 +74,11 @@ fn a_late_vote_after_an_expulsion_is_refused_with_the_reason() {
     succeeds(as_operator(&node, &format!("{admit} --grant 1PAL --yes")));
     // Only the first of the file's two transactions is sent, which leaves a proposal without a vote.
     succeeds(as_operator(&node, "member grant eve.example 9PAL --yes --unsigned unsigned"));
-    succeeds(as_operator(&node, "tx sign unsigned --to signed --yes"));
+    succeeds(as_operator(&node, "account sign unsigned --to signed --yes"));
     let file = node.dir.path().join("signed");
     let signed = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, signed.lines().next().unwrap()).unwrap();
-    succeeds(as_operator(&node, "tx send signed --wait"));
+    succeeds(as_operator(&node, "account broadcast signed --wait"));
     succeeds(as_operator(&node, "member expel eve.example --yes"));
 
     let reason = "proposal 3 passed first, to expel eve.example";

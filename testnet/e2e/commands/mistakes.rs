@@ -32,7 +32,8 @@ fn mistakes_are_explained_and_cost_nothing() {
     for line in ["model import demo/tiny-classifier --name=posts", "model push posts"] {
         assert!(node.client(&Vec::from_iter(line.split(' '))).status.success(), "{line}");
     }
-    let account = || stdout(&node.client(&["account", "txs"])).matches("\"kind\"").count();
+    let account =
+        || stdout(&node.client(&["account", "show", "--transactions"])).matches("\"kind\"").count();
     assert_eq!(account(), 1);
 
     let mut failures = Vec::new();

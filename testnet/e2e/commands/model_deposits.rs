@@ -47,9 +47,9 @@ pub(crate) fn shown(node: &SingleNode, line: &str) -> String {
 /// Signs the file `unsigned` with the operator's key and sends it. Returns what the signer was shown.
 #[track_caller]
 pub(crate) fn sign_and_send(node: &SingleNode) -> String {
-    let signed = as_operator(node, "tx sign unsigned --to signed --yes");
+    let signed = as_operator(node, "account sign unsigned --to signed --yes");
     assert_eq!(signed.code, 0, "{}", signed.stderr);
-    succeeds(as_operator(node, "tx send signed --wait"));
+    succeeds(as_operator(node, "account broadcast signed --wait"));
     for file in ["unsigned", "signed"] {
         std::fs::remove_file(node.dir.path().join(file)).unwrap();
     }
@@ -83,7 +83,7 @@ fn a_model_is_published_withdrawn_and_published_again() {
     assert_eq!(removed["returned"], true);
     let fee = number(&removed["fee"]);
     assert_eq!(balance(), before + deposit - fee);
-    assert_contains(&shown(&node, "model listings"), "(withdrawn)");
+    assert_contains(&shown(&node, "model list --listed"), "(withdrawn)");
     as_client(&node, ASK_BY_NAME).assert_error(5, "listing.withdrawn");
     // A listing that is not in force still names its model.
     audit("model remove audit.example/echo --yes").assert_error(5, "model.no_deposit");
@@ -100,8 +100,8 @@ fn an_offline_account_lists_and_withdraws_what_its_wallet_has_pushed() {
     let refused = as_operator(&node, publish).assert_error(5, "model.no_deposit");
     assert_contains(&refused, "palisade model push demo/echo.onnx with a wallet of alice.example");
 
-    succeeds(as_operator(&node, "member wallet add faucet"));
-    succeeds(wallet("member wallet accept alice.example"));
+    succeeds(as_operator(&node, "member wallet --add faucet"));
+    succeeds(wallet("member wallet --accept alice.example"));
     let pushed = succeeds(wallet("model push demo/echo.onnx"));
     let root = text(&pushed["root"]);
     assert_contains(&shown(&node, &format!("model show {root}")), "unless it gets a job");
@@ -126,8 +126,8 @@ fn forgetting_an_import_leaves_its_deposit() {
     succeeds(as_client(&node, "model import demo/tiny-classifier --name posts"));
     let pushed = succeeds(as_client(&node, "model push posts"));
     assert_eq!(succeeds(as_client(&node, "model push posts"))["tx"], Value::Null);
-    succeeds(as_client(&node, "model forget posts"));
-    assert_eq!(succeeds(as_client(&node, "model names"))["models"], json!([]));
+    succeeds(as_client(&node, "model remove --local posts"));
+    assert_eq!(succeeds(as_client(&node, "model list --local"))["models"], json!([]));
     // Without a listing there is nothing to confirm.
     let removed = succeeds(as_client(&node, &format!("model remove {}", text(&pushed["root"]))));
     assert_eq!(removed["model_deposit"], pushed["model_deposit"]);

@@ -1,4 +1,4 @@
-//! Goal: `palisade model run` runs a model without a node.
+//! Goal: `palisade run --local` runs a model without a node.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ fn model_runs_without_a_node() {
     let model = format!("{EXAMPLES}/echo.onnx");
     let input = format!("x={EXAMPLES}/echo-x.npy");
     let args =
-        ["model", "run", &model, "--input", &input, "--output-dir", "out", "--output", "json"];
+        ["run", "--local", &model, "--input", &input, "--output-dir", "out", "--output", "json"];
     let output = run(dir.path(), &args);
     assert!(output.status.success(), "{output:?}");
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -25,7 +25,7 @@ fn model_runs_without_a_node() {
     let input_bytes = std::fs::read(Path::new(EXAMPLES).join("echo-x.npy")).unwrap();
     assert!(std::fs::read(path).unwrap().ends_with(&input_bytes[input_bytes.len() - 8..]));
 
-    let without_input = run(dir.path(), &["model", "run", &model]);
+    let without_input = run(dir.path(), &["run", "--local", &model]);
     let stderr = String::from_utf8_lossy(&without_input.stderr).into_owned();
     assert!(!without_input.status.success() && stderr.contains("input.refused"), "{stderr}");
 }
@@ -37,7 +37,7 @@ fn outputs_can_be_chosen_and_errors_list_them() {
     let model = format!("{EXAMPLES}/wide.onnx");
     let input = format!("{EXAMPLES}/spin-x.npy");
     let run_with = |options: &[&str]| {
-        run(dir.path(), &[&["model", "run", &model, "--input", &input], options].concat())
+        run(dir.path(), &[&["run", "--local", &model, "--input", &input], options].concat())
     };
     let too_large = r#""y" 4, "wide" 20000000"#;
     let unknown = r#"unknown output "z"; the model has "y", "wide""#;

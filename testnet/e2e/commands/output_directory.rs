@@ -26,7 +26,7 @@ fn unwritable_output_directory_is_reported_first() {
     std::fs::write(&file, b"").unwrap();
     let output_dir = file.join("out");
     let out = output_dir.to_str().unwrap();
-    let submit = ["job", "submit", "--model", "m", "--output-dir", out];
+    let submit = ["run", "m", "--output-dir", out];
     for verb in [&submit[..], &["job", "watch", "ab12", "--output-dir", out]] {
         let output = run(dir.path(), &[&["--api", UNREACHABLE_API], verb].concat());
         assert_eq!(output.status.code(), Some(76));
@@ -41,7 +41,7 @@ fn full_output_disk_is_reported_first() {
     let full = dir.path().join("full");
     std::fs::create_dir(&full).unwrap();
     let script = "mount -t tmpfs -o size=16k full full && echo mounted && exec \"$PALISADE\" --api \
-                  \"$NOBODY\" job submit --watch --model m --output-dir \"$PWD/full\"";
+                  \"$NOBODY\" run m --output-dir \"$PWD/full\"";
     let mut command = Command::new("unshare");
     if !nix::unistd::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);

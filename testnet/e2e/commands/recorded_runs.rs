@@ -86,7 +86,7 @@ fn answers_are_recorded_and_no_file_is_written_unasked() {
     assert!(printed.ends_with(" · recorded as 2027-114\n"), "{printed}");
     let printed = stdout(&user.run(&format!("run ../table.onnx {ROW}")));
     let (_, id) = printed.trim_end().split_once(" · recorded as ").unwrap();
-    user.run(&format!("job submit --watch --model ../table.onnx {ROW} --reference 2027-115"));
+    user.run(&format!("run ../table.onnx {ROW} --reference 2027-115"));
     user.run(&format!("job watch {id}"));
     assert!(names_in(&user.path("work")).is_empty());
     for name in ["2027-114", "2027-115", id] {
@@ -154,8 +154,7 @@ fn answers_as_csv_have_no_formulas() {
 fn a_job_that_nobody_has_waited_for_is_recorded_later() {
     let user = User::new();
     let submit = |reference: &str| {
-        let job =
-            user.json(&format!("job submit --model ../table.onnx {ROW} --reference {reference}"));
+        let job = user.json(&format!("run --no-wait ../table.onnx {ROW} --reference {reference}"));
         text(&job["job"]).to_owned()
     };
     user.run(&format!("job watch {} --proof .", submit("watched")));
@@ -176,7 +175,7 @@ fn a_job_that_nobody_has_waited_for_is_recorded_later() {
 #[test]
 fn a_case_in_an_open_job_is_pointed_out_and_not_decided_again() {
     let user = User::new();
-    let submit = format!("job submit --model ../table.onnx {ROW} --reference open");
+    let submit = format!("run --no-wait ../table.onnx {ROW} --reference open");
     let job = text(&user.json(&submit)["job"]).to_owned();
     let watch = format!("palisade job watch {job}");
     let stderr = |output: Output| String::from_utf8(output.stderr).unwrap();
@@ -229,7 +228,8 @@ fn the_option_selects_the_database_before_the_variable_and_the_testnet() {
 #[test]
 fn the_first_job_on_a_real_chain_needs_a_period() {
     let cli = Cli::new();
-    let init = "testnet init -d net --nodes 1 --keys random --chain-name aurora-1 --client carl";
+    let init =
+        "testnet up --files-only net --nodes 1 --keys random --chain-name aurora-1 --client carl";
     cli.json(&Vec::from_iter(init.split(' ')));
     let dir = tempfile::tempdir().unwrap();
     fs::rename(cli.path("net"), dir.path().join("net")).unwrap();
@@ -243,7 +243,10 @@ fn the_first_job_on_a_real_chain_needs_a_period() {
     let run = format!("run ../table.onnx {ROW}");
     let refused = user.command(&run).output().unwrap();
     assert_contains(&assert_fails(&refused, "records.retention", 78).hint, "--keep");
-    assert_eq!(stdout(&user.run("--output=json account txs")).matches("\"kind\"").count(), 0);
+    assert_eq!(
+        stdout(&user.run("--output=json account show --transactions")).matches("\"kind\"").count(),
+        0
+    );
     // Other transactions ask nothing.
     user.run("model push ../table.onnx");
 

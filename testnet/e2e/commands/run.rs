@@ -54,7 +54,7 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     assert_contains(receipt, " PAL model fee + ");
     assert!(receipt.ends_with(" PAL deposit · run by alice.example · proof.json"), "{receipt}");
 
-    let root = &stdout(&run_line(dir, "model names"))[..64];
+    let root = &stdout(&run_line(dir, "model list --local"))[..64];
     let stored = dir.join(format!("xdg/palisade/models/{root}/model.onnx"));
     let inode = stored.metadata().unwrap().ino();
     let second = run(&node, &["model", "-", "--proof=."], b"pears\n");
@@ -84,7 +84,7 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     let renamed =
         fs::read_to_string(&config).unwrap().replace(&format!("{label:?}"), "\"renamed\"");
     fs::write(config, renamed).unwrap();
-    assert_contains(&stdout(&run_line(dir, "model run model pears")), "renamed");
+    assert_contains(&stdout(&run_line(dir, "run --local model pears")), "renamed");
 }
 
 #[test]

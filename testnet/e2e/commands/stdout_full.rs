@@ -29,8 +29,8 @@ fn full_stdout_is_an_error() {
         "explain all",
         "explain all --output json",
         "--version",
-        "job submit --help",
-        "testnet init -d net --nodes 1",
+        "run --help",
+        "testnet up --files-only net --nodes 1",
     ] {
         let output = run(args, full_device());
         let problem = problem(&output);
@@ -47,7 +47,7 @@ fn full_stdout_is_an_error() {
 #[test]
 fn full_stdout_and_stderr_do_not_panic() {
     let dir = tempfile::tempdir().unwrap();
-    for args in ["explain all", "testnet init -d net --nodes 1"] {
+    for args in ["explain all", "testnet up --files-only net --nodes 1"] {
         let status = palisade(dir.path())
             .args(args.split(' '))
             .stdout(full_device())

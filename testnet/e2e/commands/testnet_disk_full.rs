@@ -46,7 +46,7 @@ resize 4m
 up
 resize 1g
 up --fresh
-"$PALISADE" --output json testnet assert --name small 'height >= 1 && agree' >out 2>err
+"$PALISADE" --output json testnet wait --timeout 0s --name small 'height >= 1 && agree' >out 2>err
 echo "$? $(tail -n 1 err)"
 "$PALISADE" --output json testnet down --name small >out 2>err
 echo "$? $(tail -n 1 err)"

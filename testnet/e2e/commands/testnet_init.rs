@@ -1,4 +1,4 @@
-//! Goal: `testnet init` creates a complete testnet for containers only once, protects its keys, and
+//! Goal: `testnet up --files-only` creates a complete testnet for containers only once, protects its keys, and
 //! rejects invalid settings. Method: run it with options like those in docker-compose.yml.
 
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,7 @@ use palisade_fixtures::command::{
     assert_contains, assert_fails, palisade, problem, run, run_line, stdout,
 };
 
-const INIT: &str = "testnet init -d net --names alice --if-missing";
+const INIT: &str = "testnet up --files-only net --names alice --if-missing";
 
 fn is_owner_only(path: &Path) -> bool {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o077 == 0
@@ -49,7 +49,7 @@ fn development_testnet_has_no_extra_clients() {
     let output = run_line(dir.path(), &format!("{INIT} --client carl"));
     assert_eq!(output.status.code(), Some(78));
     let hint = problem(&output).hint;
-    assert!(hint.contains("palisade testnet accounts"), "{hint}");
+    assert!(hint.contains("palisade testnet status --accounts"), "{hint}");
     assert!(!dir.path().join("net").exists(), "something was written");
 }
 
@@ -71,7 +71,7 @@ fn invalid_addresses_are_rejected() {
     // The home is also valid with the settings that docker-compose.yml adds in the environment.
     let mut command = palisade(dir.path());
     command
-        .args(["--home", "net/nodes/alice", "config", "check"])
+        .args(["--home", "net/nodes/alice", "node", "check", "--config-only"])
         .env("PALISADE__METRICS__LISTEN", "10.77.2.11:9464")
         .env("PALISADE__METRICS__ALLOW_PLAIN", "true")
         .env("PALISADE__API__LISTEN", "0.0.0.0:8645")

@@ -41,18 +41,15 @@ fn testnet_commands_reject_paths_as_names() {
     let dir = tempfile::tempdir().unwrap();
     let work = make_work_dir(dir.path());
     let before = tree(dir.path());
-    let commands: [&[&str]; 13] = [
+    let commands: [&[&str]; 10] = [
         &["up", "--detach"],
         &["up", "--detach", "--fresh"],
         &["down", "--purge"],
         &["status"],
-        &["endpoints"],
-        &["accounts"],
+        &["status", "--accounts"],
         &["logs"],
         &["wait", "agree"],
-        &["assert", "agree"],
-        &["submit"],
-        &["byzantine", "alice", "off"],
+        &["fault", "byzantine", "alice", "--profile", "off"],
         &["fault", "kill", "alice"],
         &["up", "--detach", "-f", "net.toml"],
     ];
@@ -99,12 +96,12 @@ fn init_rejects_invalid_names_and_numbers() {
         &["--nodes", "65"],
         &[&random[..], &["../../victim"]].concat(),
     ] {
-        let args = [&["testnet", "init", "-d", "net"], invalid].concat();
+        let args = [&["testnet", "up", "--files-only", "net"], invalid].concat();
         assert_fails(&run(&work, &args), "testnet.config", 78);
         assert_eq!(tree(dir.path()), before, "{invalid:?}");
     }
-    // With valid names, `init` writes the testnet to the given directory, but only once.
-    let valid = ["testnet", "init", "-d", "net", "--names", "ann,bo-2"];
+    // With valid names, `--files-only` writes the testnet to the given directory, but only once.
+    let valid = ["testnet", "up", "--files-only", "net", "--names", "ann,bo-2"];
     assert_eq!(run(&work, &valid).status.code(), Some(0));
     assert!(work.join("net/nodes/bo-2/node.toml").exists());
     let problem = assert_fails(&run(&work, &valid), "testnet.config", 78);

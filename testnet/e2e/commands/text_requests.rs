@@ -34,7 +34,7 @@ fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
     let other = other.path();
     std::os::unix::fs::symlink(dir.join("net"), other.join("net")).unwrap();
     let mut submit = client(other, &api);
-    submit.args(["--key=client-1", "job", "submit", "--model", &root, "--output-dir=out"]);
+    submit.args(["--key=client-1", "run", &root, "--output-dir=out"]);
     submit.args(["--text=apples", "--text", &"a ".repeat(70), "--text=pears"]);
     // A download or a trial run would need a temporary folder.
     let output = submit.env("TMPDIR", "/nowhere").output().unwrap();
@@ -47,7 +47,8 @@ fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
     assert_ne!(apples["response"], pears["response"]);
 
     for (result, own, foreign) in [(apples, "apples", "pears"), (pears, "pears", "apples")] {
-        let alone = run_line(dir, &format!("--output=json model run tiny-classifier --text={own}"));
+        let alone =
+            run_line(dir, &format!("--output=json run --local tiny-classifier --text={own}"));
         assert_eq!(result["response"], document(&alone)["results"][0]["response"]);
         let proof = text(&result["proof"]);
         let file = std::fs::read_to_string(other.join(proof)).unwrap();
@@ -62,7 +63,7 @@ fn a_user_without_the_model_gets_an_answer_and_a_proof_for_each_text() {
 fn options_and_lines_of_json_make_the_same_requests() {
     let dir = tempfile::tempdir().unwrap();
     import(dir.path(), "tiny-chat");
-    let run = |options: &str| run_line(dir.path(), &format!("model run tiny-chat {options}"));
+    let run = |options: &str| run_line(dir.path(), &format!("run --local tiny-chat {options}"));
     let messages = json!([{"role": "system", "content": "a"}, {"role": "user", "content": "b"}]);
     let chat = json!({
         "task": "generation",
@@ -79,7 +80,7 @@ fn options_and_lines_of_json_make_the_same_requests() {
         assert_eq!(alone["results"][0]["response"]["type"], "generation");
         assert_eq!(alone["results"][0], lines["results"][index]);
     }
-    assert_contains(&stdout(&run("--text=b --choice=yes")), "| yes\nchose yes, the only allowed");
+    assert!(stdout(&run("--text=b --choice=yes")).starts_with("yes\n"));
     let long = format!("--prompt={} --max-tokens=4 --truncate", "a".repeat(70));
     assert_contains(&stdout(&run(&long)), "the input was shortened to 60 tokens");
 }
@@ -98,7 +99,7 @@ fn nothing_that_a_user_asks_for_is_ignored() {
         ("--requests=lines --text=a", "cannot be used with"),
         ("--truncate", "there is no input"),
     ] {
-        let output = run_line(dir.path(), &format!("model run tiny-classifier {options}"));
+        let output = run_line(dir.path(), &format!("run --local tiny-classifier {options}"));
         assert_contains(&problem(&output).detail, why);
     }
 }
@@ -110,13 +111,11 @@ fn no_command_runs_a_model_outside_the_sandbox() {
     let dir = node.dir.path();
     let api = format!("http://{}", node.api);
     std::os::unix::fs::symlink(example("demo"), dir.join("demo")).unwrap();
-    document(&node.client(&["job", "list"]));
+    document(&node.client(&["run", "demo/echo.onnx", "demo/echo-x.npy", "--proof=proof.json"]));
     for line in [
         "model import ./demo/tiny-chat",
-        "model run tiny-chat --text=a",
-        &format!(
-            "--home=client --api={api} job submit --model=demo/echo.onnx --input=demo/echo-x.npy --output-dir=."
-        ),
+        "run --local tiny-chat --text=a",
+        &format!("--home=client --api={api} run demo/echo.onnx demo/echo-x.npy --estimate"),
         &format!("verify proof.json --checkpoint={api} --model=demo/echo.onnx --rerun"),
     ] {
         let output = run_line(dir, line);

@@ -22,15 +22,20 @@ const TLS_ENV: [(&str, &str); 2] = [
     ("PALISADE__API__PRIVATE_KEY", "tls/server.key"),
 ];
 
-fn certs(dir: &Path, verb: &str) -> Output {
-    run(dir, &["--home", "net/nodes/alice", "certs", verb])
+fn certs(dir: &Path) -> Output {
+    run(dir, &["--home", "net/nodes/alice", "node", "certs"])
 }
 
 fn start_with_tls() -> SingleNode {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
-    assert_fails(&certs(dir.path(), "init"), "file.exists", 5);
+    assert_eq!(certs(dir.path()).status.code(), Some(0));
+    let read = |name: &str| std::fs::read(home(dir.path()).join("tls").join(name)).unwrap();
+    let authority = read("ca.pem");
+    let first_key = read("server.key");
+    assert_eq!(certs(dir.path()).status.code(), Some(0));
+    assert_eq!(read("ca.pem"), authority, "clients would need another authority");
+    assert_ne!(read("server.key"), first_key);
     SingleNode::start_in(dir, &TLS_ENV)
 }
 
@@ -50,12 +55,12 @@ fn certificates_belong_to_the_owner_of_the_home() {
     let home = home(dir.path());
     let owner = 12_345;
     chown(&home, Some(owner), Some(owner)).unwrap();
-    for verb in ["init", "rotate"] {
-        assert_eq!(certs(dir.path(), verb).status.code(), Some(0));
+    for issue in ["first", "second"] {
+        assert_eq!(certs(dir.path()).status.code(), Some(0));
         let files = std::fs::read_dir(home.join("tls")).unwrap();
         let paths = files.map(|file| file.unwrap().path());
         for path in paths.chain([home.join("tls")]) {
-            assert_eq!(path.metadata().unwrap().uid(), owner, "{verb}: {path:?}");
+            assert_eq!(path.metadata().unwrap().uid(), owner, "{issue}: {path:?}");
         }
     }
     for name in ["names", "ca.key"] {
@@ -63,7 +68,7 @@ fn certificates_belong_to_the_owner_of_the_home() {
         let elsewhere = dir.path().join(name);
         std::fs::rename(&file, &elsewhere).unwrap();
         symlink(&elsewhere, &file).unwrap();
-        let problem = assert_fails(&certs(dir.path(), "rotate"), "file.unreadable", 3);
+        let problem = assert_fails(&certs(dir.path()), "file.unreadable", 3);
         assert_contains(&problem.detail, name);
         std::fs::rename(&elsewhere, &file).unwrap();
     }
@@ -76,7 +81,7 @@ fn certificates_belong_to_the_owner_of_the_home() {
 fn unreadable_certificate_is_named() {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
+    assert_eq!(certs(dir.path()).status.code(), Some(0));
     let tls = home(dir.path()).join("tls");
     std::fs::set_permissions(&tls, Permissions::from_mode(0o0)).unwrap();
     let mut command = palisade(dir.path());
@@ -89,7 +94,7 @@ fn unreadable_certificate_is_named() {
             env!("CARGO_BIN_EXE_palisade"),
         ]);
     }
-    let check = ["--home", "net/nodes/alice", "config", "check"];
+    let check = ["--home", "net/nodes/alice", "node", "check", "--config-only"];
     let output = command.args(check).envs(TLS_ENV).output().unwrap();
     std::fs::set_permissions(&tls, Permissions::from_mode(0o700)).unwrap();
     let problem = assert_fails(&output, "storage.denied", 76);
@@ -102,7 +107,7 @@ fn unreadable_certificate_is_named() {
 fn invalid_certificate_stops_the_node_gracefully() {
     let dir = tempfile::tempdir().unwrap();
     make_home(dir.path());
-    assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
+    assert_eq!(certs(dir.path()).status.code(), Some(0));
     let home = home(dir.path());
     std::fs::write(home.join("tls/server.pem"), b"no certificate").unwrap();
     let mut command = palisade(dir.path());
@@ -161,11 +166,11 @@ fn certificate_is_reloaded_without_restart() {
     // `status` also fails while the node is not ready.
     let succeeds = || poll(Duration::from_secs(60), || (status() == Some(0)).then_some(()));
     assert!(succeeds().is_some(), "commands trust the certificate authority of their home");
-    assert_eq!(certs(dir, "rotate").status.code(), Some(0));
+    assert_eq!(certs(dir).status.code(), Some(0));
 
     // After changing the authority, clients trust only the new certificate.
     std::fs::remove_dir_all(home(dir).join("tls")).unwrap();
-    assert_eq!(certs(dir, "init").status.code(), Some(0));
+    assert_eq!(certs(dir).status.code(), Some(0));
     assert_eq!(status(), Some(4), "the node still serves the old certificate");
     node.signal(Signal::SIGHUP);
     assert!(succeeds().is_some(), "the node never served the new certificate");
@@ -243,11 +248,11 @@ fn tls_connections_cost_bounded_memory() {
 #[test]
 fn metrics_off_loopback_use_tls() {
     let dir = tempfile::tempdir().unwrap();
-    let init = "testnet init -d net --names alice --keys random --addr 127.0.0.1";
+    let init = "testnet up --files-only net --names alice --keys random --addr 127.0.0.1";
     let mut init: Vec<&str> = init.split(' ').collect();
     init.extend(["--chain-name", "palisade-elsewhere-1"]);
     assert_eq!(run(dir.path(), &init).status.code(), Some(0));
-    assert_eq!(certs(dir.path(), "init").status.code(), Some(0));
+    assert_eq!(certs(dir.path()).status.code(), Some(0));
     let listeners = [
         ("PALISADE__NET__LISTEN", "[\"/ip4/127.0.0.1/tcp/0\"]"),
         ("PALISADE__API__LISTEN", "127.0.0.1:0"),

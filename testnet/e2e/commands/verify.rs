@@ -89,6 +89,14 @@ impl VerifyCase {
     }
 }
 
+/// The command line that verifies a case, in a folder that has the vectors' `proofs`.
+pub(crate) fn command_line(name: &str) -> String {
+    let case = case(name);
+    let quote = |option: String| if option.contains(' ') { format!("'{option}'") } else { option };
+    let options: Vec<String> = case.options().into_iter().map(quote).collect();
+    format!("verify {} {}", case.proof, options.join(" "))
+}
+
 /// The names in a folder, in alphabetical order.
 pub(crate) fn names_in(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).unwrap();
@@ -169,16 +177,7 @@ fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
 #[test]
 fn the_text_shows_answers_scores_and_marks() {
     for (name, part) in [
-        ("chat", "the model “judge” answered:\n  | Yes\n"),
-        ("chat", "time        2027-01-01 00:00:00 UTC"),
         ("choices", "98.00 % | Yes\n  Also allowed\n    | No\n"),
-        ("decision", "Case | application 2027-114\nProven: on 1 January 2027, bank.example asked"),
-        (
-            "decision",
-            "decision:\n  | declined\nThe score for | bad\n  was 31 %, and the limit is 30 %.",
-        ),
-        ("decision", "  2. | months\n     was           | 48\n     compared with | 18\n"),
-        ("decision", "     was           (missing)\n"),
         ("decision-by-value", "The model gives no reasons for this decision.\n"),
         ("numbers-after-hebrew", "| \u{200e}Debt and income ״ \u{200e}900, 52000\n"),
         ("table-three-decimals", "| income: 52.1250\n"),
@@ -291,7 +290,7 @@ fn a_testnet_beside_the_file_gives_no_trust() {
     fs::write(testnet.join("endpoints.json"), endpoints).unwrap();
     fs::write(testnet.join("genesis.toml"), GENESIS).unwrap();
     // Other commands do trust that folder. This one also fills the cache of a paying client.
-    let fetched = run_line(dir.path(), &format!("proof fetch {}", agreed().job()));
+    let fetched = run_line(dir.path(), &format!("job watch {} --proof proof.json", agreed().job()));
     assert!(fetched.status.success(), "{fetched:?}");
 
     let mut verify = palisade(dir.path());

@@ -1,4 +1,4 @@
-//! Creates byzantine profiles by name, when `palisade testnet byzantine` or a manifest tells a node
+//! Creates byzantine profiles by name, when `palisade testnet fault byzantine` or a manifest tells a node
 //! to misbehave.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! `testnet fault` and `testnet byzantine`: fault injection into a running testnet.
+//! `testnet fault`: fault injection into a running testnet.
 //!
-//! `fault` asks the supervisor, the parent process of all nodes, to kill, pause or restart nodes or
-//! to disturb their network links. `byzantine` tells a node through its admin socket to misbehave
+//! The supervisor, the parent process of all nodes, is asked to kill, pause or restart nodes or to disturb
+//! their network links. For the fault `byzantine`, a node is told through its admin socket to misbehave
 //! according to a profile of [`crate::byzantine`].
 
 use anyhow::Result;
@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::{parse_duration, print_document};
 use crate::byzantine::PROFILE_NAMES;
-use crate::cli::{Context, FaultArgs, FaultKind, NetArgs};
+use crate::cli::{Context, FaultArgs, FaultKind};
 use crate::error;
 use crate::expect::nearest;
 use crate::files::NetDir;
@@ -37,6 +37,9 @@ struct ByzantineDocument<'a> {
 }
 
 pub(crate) fn fault(args: &FaultArgs, context: &Context) -> Result<()> {
+    if let Some(profile) = &args.profile {
+        return switch_profile(args, profile, context);
+    }
     let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     for name in &args.nodes {
         net.plan.check_process_name(name)?;
@@ -94,6 +97,12 @@ fn fault_request(args: &FaultArgs, net: &Net) -> Result<ControlRequest, Problem>
         FaultKind::Delay => LinkFault::delay(by),
         FaultKind::Loss => LinkFault::loss(by),
         FaultKind::Heal => Ok(LinkFault::Heal),
+        FaultKind::Byzantine => {
+            return Err(error::config(
+                "`byzantine` needs a profile",
+                "write `--profile double-vote`",
+            ));
+        }
     };
     let fault = fault.map_err(|reason| {
         error::config(format!("--by: {reason}"), "write `--by 80ms` or `--by 5%`")
@@ -124,17 +133,16 @@ fn link_request(
     Ok(ControlRequest::Links { fault, nodes })
 }
 
-pub(crate) fn byzantine(
-    net_args: &NetArgs,
-    node: &str,
-    profile: &str,
-    from_height: u64,
-    context: &Context,
-) -> Result<()> {
+fn switch_profile(args: &FaultArgs, profile: &str, context: &Context) -> Result<()> {
+    let (FaultKind::Byzantine, [node]) = (args.kind, args.nodes.as_slice()) else {
+        let detail = "--profile is only for the fault `byzantine` of one node";
+        return Err(error::config(detail, "write `byzantine dave --profile double-vote`").into());
+    };
     if PROFILE_NAMES.is_empty() {
-        return Err(error::needs_byzantine_feature("`testnet byzantine`").into());
+        return Err(error::needs_byzantine_feature("`testnet fault byzantine`").into());
     }
-    let net = Net::open(NetDir::of(&net_args.name)?)?;
+    let from_height = args.from_height;
+    let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     check_node_exists(&net, node)?;
     let new_profile = (profile != "off").then_some(profile);
     if new_profile.is_some_and(|profile| !PROFILE_NAMES.contains(&profile)) {

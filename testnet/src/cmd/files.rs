@@ -1,4 +1,4 @@
-//! `testnet env`, `endpoints` and `accounts`, which print what the files of a testnet contain.
+//! `testnet env` and `testnet status --accounts`, which print what the files of a testnet contain.
 
 use anyhow::Result;
 
@@ -6,7 +6,7 @@ use super::print_document;
 use crate::cli::{Context, NetArgs};
 use crate::error;
 use crate::files::{Accounts, NetDir};
-use crate::supervisor::{GatewayReport, PoolProcessReport, PoolRole};
+use crate::supervisor::GatewayReport;
 
 pub(crate) fn env(net_args: &NetArgs, context: &Context) -> Result<()> {
     let gateway = NetDir::of(&net_args.name)?.endpoints()?.gateway.ok_or_else(|| {
@@ -35,25 +35,6 @@ pub(super) fn exports(gateway: &GatewayReport) -> [String; 2] {
             format!("export {name}='{}'", value.replace('\'', r"'\''"))
         }
     })
-}
-
-pub(crate) fn endpoints(net_args: &NetArgs, context: &Context) -> Result<()> {
-    let endpoints = NetDir::of(&net_args.name)?.endpoints()?;
-    print_document(context, &endpoints, || {
-        let row = |node: &crate::files::Endpoint| {
-            format!("{:<8} {}  {}  {}", node.name, node.api, node.metrics, node.p2p)
-        };
-        let pools = endpoints.pool_processes.iter().map(pool_row);
-        endpoints.nodes.iter().map(row).chain(pools).collect::<Vec<_>>().join("\n")
-    })
-}
-
-/// The name of a broker with its address, or of a worker with the URL of its metrics.
-fn pool_row(member: &PoolProcessReport) -> String {
-    match member.role {
-        PoolRole::Broker => format!("{:<17} {}", member.name, member.address),
-        PoolRole::Worker => format!("{:<17} http://{}/metrics", member.name, member.address),
-    }
 }
 
 pub(crate) fn accounts(net_args: &NetArgs, context: &Context) -> Result<()> {

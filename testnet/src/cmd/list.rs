@@ -1,4 +1,4 @@
-//! `testnet list`: the running testnets of this user, in whichever folder they were started.
+//! `testnet status --all`: the running testnets of this user, in whichever folder they were started.
 
 use std::ffi::OsStr;
 use std::fs;

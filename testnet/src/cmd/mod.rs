@@ -1,16 +1,15 @@
 //! Implementations of the `palisade testnet` commands, whose arguments are in [`crate::cli`].
 
-pub(crate) mod assert;
 pub(crate) mod down;
 pub(crate) mod fault;
 pub(crate) mod files;
+pub(crate) mod files_only;
 mod foreground;
-pub(crate) mod init;
 pub(crate) mod list;
 pub(crate) mod logs;
 pub(crate) mod status;
-pub(crate) mod submit;
 pub(crate) mod up;
+pub(crate) mod wait;
 
 use std::time::Duration;
 

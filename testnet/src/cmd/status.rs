@@ -7,7 +7,7 @@ use palisade_api::validators::ValidatorState;
 use serde::{Deserialize, Serialize};
 
 use super::print_document;
-use crate::cli::{Context, NetArgs};
+use crate::cli::{Context, StatusArgs};
 use crate::expect::{NetView, TermValue};
 use crate::files::NetDir;
 use crate::net::Net;
@@ -19,6 +19,8 @@ use crate::supervisor::{
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct StatusReport {
     schema: String,
+    /// Absolute path of the testnet's folder.
+    folder: String,
     /// Lowest height of the running honest nodes; `None` if one of them does not answer.
     height: Option<u64>,
     /// Value of the expression `agree`; `None` if a node does not answer.
@@ -125,6 +127,7 @@ fn collect_status(net: &Net) -> Result<StatusReport> {
     });
     Ok(StatusReport {
         schema: "palisade.testnet-status/1".into(),
+        folder: net.dir.path().canonicalize()?.display().to_string(),
         nodes: rows.collect(),
         gateway: processes.gateway,
         pool_processes: processes.pool_processes,
@@ -143,15 +146,15 @@ fn collect_status(net: &Net) -> Result<StatusReport> {
     })
 }
 
-pub(crate) fn run(net_args: &NetArgs, watch: bool, context: &Context) -> Result<()> {
-    let net = Net::open(NetDir::of(&net_args.name)?)?;
+pub(crate) fn run(args: &StatusArgs, context: &Context) -> Result<()> {
+    let net = Net::open(NetDir::of(&args.net_args.name)?)?;
     let mut last = None;
     loop {
         let status = collect_status(&net)?;
         if last.as_ref() != Some(&status) {
             print_document(context, &status, || table(&status))?;
         }
-        if !watch {
+        if !args.watch {
             return Ok(());
         }
         last = Some(status);

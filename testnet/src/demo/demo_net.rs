@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use crate::error;
 use crate::files::{Endpoints, NetDir};
-use crate::models::ExampleModel;
+use crate::models::DIGITS;
 use crate::net::{Net, connect, height};
 use crate::palisade::PalisadeCli;
 
@@ -101,12 +101,10 @@ impl DemoNet {
         })
     }
 
-    /// Submits a job with a built-in model and its example input.
-    pub(super) fn submit(&self, model: &str, flags: &[&str]) -> Result<JobId> {
-        let model = ExampleModel::by_name(model).context("no such model")?;
-        let (file, inputs) = model.write(&self.net.dir.file("models"))?;
-        let watch = false;
-        Ok(self.client.submit_with(&file, &inputs, watch, flags)?.id)
+    /// Submits a job with the built-in model and its example input.
+    pub(super) fn submit_digits(&self) -> Result<JobId> {
+        let (file, inputs) = DIGITS.write(&self.net.dir.file("models"))?;
+        self.client.submit_tensors(&file.display().to_string(), &inputs, &[])
     }
 }
 
@@ -116,7 +114,7 @@ pub(super) fn unexpected_end(job: &Job) -> anyhow::Error {
     anyhow::anyhow!("job {} {}: {reason}", job.id, job.status)
 }
 
-/// The output of `palisade doctor --sandbox`.
+/// The output of `palisade node check --sandbox`.
 #[derive(Deserialize)]
 pub(super) struct SandboxReport {
     /// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
@@ -134,10 +132,10 @@ struct SandboxCheck {
 /// Returns an error if the sandbox of this host is weaker than the configuration of the nodes
 /// allows.
 pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
-    // A placeholder: the nodes do not run yet, and `doctor --sandbox` sends no API request.
+    // A placeholder: the nodes do not run yet, and `node check --sandbox` sends no API request.
     let no_api = "http://127.0.0.1:1";
     let node = PalisadeCli::new(no_api, dir).with_home(dir.home(super::VALIDATORS[0]));
-    let output = node.run(&["doctor", "--sandbox"])?;
+    let output = node.run(&["node", "check", "--sandbox"])?;
     if output.status.success() {
         return Ok(());
     }
@@ -146,6 +144,6 @@ pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
     let failures: Vec<String> =
         failing.map(|row| format!("{}: {}", row.check, row.found)).collect();
     let detail = format!("this host's sandbox cannot run models: {}", failures.join("; "));
-    let hint = "`palisade doctor --sandbox` shows how to fix this";
+    let hint = "`palisade node check --sandbox` shows how to fix this";
     Err(error::unavailable(detail, hint).into())
 }

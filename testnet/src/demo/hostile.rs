@@ -39,8 +39,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let earlier_pids = runner_pids()?;
     let mut ids = Vec::new();
     for attack in ATTACKS {
-        // With the engine `probe`, `job submit` ignores the model and its input.
-        ids.push(demo.submit("demo/echo", &["--engine", "probe", "--probe-attack", attack])?);
+        ids.push(demo.client.submit(&["--probe-attack", attack])?);
     }
     let mut attacks = Vec::new();
     for (attack, id) in ATTACKS.iter().zip(&ids) {
@@ -67,7 +66,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         pids.is_subset(&earlier_pids).then_some(())
     })?;
     check_nobody_punished(demo)?;
-    let tier = demo.client.json::<SandboxReport>(&["doctor", "--sandbox"])?.tier;
+    let tier = demo.client.json::<SandboxReport>(&["node", "check", "--sandbox"])?.tier;
     let detail = format!("tier {tier}: {} attacks contained, nobody slashed", ids.len());
     holds(detail, SandboxFacts { tier, attacks })
 }

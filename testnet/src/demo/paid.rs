@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
-use crate::models::ExampleModel;
+use crate::models::DIGITS;
 
 const LISTING: &str = "audit.example/digits";
 
@@ -82,13 +82,11 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
 
 /// audit.example pushes and lists the model. The client, bank.example, never has its file.
 fn ask_listed_model(demo: &DemoNet) -> anyhow::Result<JobId> {
-    let model = ExampleModel::by_name("demo/digits").context("no such model")?;
-    let (file, inputs) = model.write(&demo.net.dir.file("models"))?;
+    let (file, inputs) = DIGITS.write(&demo.net.dir.file("models"))?;
     let file = file.display().to_string();
     let publish = ["--key", "client-1", "model", "publish", &file, LISTING, "--yes"];
     demo.client.json::<IgnoredAny>(&publish)?;
-    let watch = false;
-    Ok(demo.client.submit_with(LISTING.as_ref(), &inputs, watch, &["--no-estimate"])?.id)
+    demo.client.submit_tensors(LISTING, &inputs, &["--no-trial"])
 }
 
 /// The parts of the report of `palisade verify` that the check needs.
@@ -122,7 +120,7 @@ fn verify_proof(demo: &DemoNet, id: &str) -> anyhow::Result<(Checkpoint, VerifyR
     let file = demo.net.dir.file("proof.json");
     let path = file.display().to_string();
     let fetched = demo.wait("the proof", Duration::from_secs(10), || {
-        let output = demo.client.run(&["proof", "fetch", id, "--to", &path]).ok()?;
+        let output = demo.client.run(&["job", "watch", id, "--proof", &path]).ok()?;
         output.status.success().then_some(())
     });
     fetched.context("the node has no proof")?;

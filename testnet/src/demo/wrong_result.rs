@@ -69,7 +69,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
 /// Submits jobs one after the other until the attestations of one differ.
 fn contested_job(demo: &DemoNet) -> Result<Job> {
     for _ in 0..JOBS_MAX {
-        let job = demo.job_end(&demo.submit("demo/digits", &[])?, Duration::from_secs(30))?;
+        let job = demo.job_end(&demo.submit_digits()?, Duration::from_secs(30))?;
         ensure!(job.status == JobStatus::Succeeded, unexpected_end(&job));
         if job.contested {
             return Ok(job);

@@ -1,6 +1,6 @@
 //! Expression language for conditions on a testnet, such as `height > 10 && !jailed(alice)`.
 //!
-//! `testnet wait` and `testnet assert` use it.
+//! `testnet wait` uses it.
 //! docs/reference/expect.md lists the functions.
 //!
 //! ```text

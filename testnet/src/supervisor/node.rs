@@ -80,7 +80,7 @@ impl NodeProcess {
 
     /// Switches a new process to the planned byzantine profile. The supervisor repeats the call
     /// until the admin socket answers; until then the node is honest. A profile that was set with
-    /// `testnet byzantine` is not in the plan, so it is lost at a restart.
+    /// `testnet fault byzantine` is not in the plan, so it is lost at a restart.
     pub(super) fn apply_profile(&mut self, dir: &NetDir) {
         let Some((profile, height)) = self.plan.byzantine.as_ref().filter(|_| self.profile_pending)
         else {

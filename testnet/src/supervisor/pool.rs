@@ -56,7 +56,7 @@ impl PoolProcess {
         Ok(members)
     }
 
-    /// Whether `palisade pool revoke` has removed the credentials of this worker.
+    /// Whether `palisade node pool --revoke` has removed the credentials of this worker.
     pub(super) fn is_revoked(&self, dir: &NetDir) -> bool {
         self.role == PoolRole::Worker && !self.credentials(dir).exists()
     }
@@ -100,7 +100,7 @@ impl PoolProcess {
     fn worker_command(&self, dir: &NetDir, folder: &Path) -> Command {
         let mut command = tied_command(Path::new(OWN_BINARY), "palisade");
         command
-            .args(["--log-format", "json", "worker", "--slots", WORKER_SLOTS])
+            .args(["--log-format", "json", "node", "worker", "--slots", WORKER_SLOTS])
             .args(["--metrics", &self.address.to_string()])
             .arg("--credentials")
             .arg(self.credentials(dir))

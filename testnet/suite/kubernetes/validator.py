@@ -128,9 +128,9 @@ def pool_has(count):
 
 def pay_for_job():
     """The client verifies the result. The high fuel limit gives a frozen run a distant deadline."""
-    shown = run(f"""{CLIENT} --api {API} job submit --watch --keep 30d --no-estimate \
-        --fuel-limit 50000000000 --model {MODEL} --input examples/demo/spin-x.npy""")
-    assert re.search("attested by.*kube", shown), shown
+    shown = run(f"""{CLIENT} --api {API} run --keep 30d --no-trial \
+        --fuel-limit 50000000000 {MODEL} examples/demo/spin-x.npy""")
+    assert re.search("run by.*kube", shown), shown
 
 
 def write_model():
@@ -142,7 +142,7 @@ def write_model():
 
 
 def found_chain():
-    run(f"""palisade testnet init --dir {WORK}/net --nodes 1 --addr {HOST} \
+    run(f"""palisade testnet up --files-only {WORK}/net --nodes 1 --addr {HOST} \
         --keys random --chain-name kubernetes-1 --client client""")
     with open("founder.log", "w") as log:
         subprocess.Popen(["palisade", "--home", FOUNDER, "node", "run"], stderr=log)
@@ -150,7 +150,7 @@ def found_chain():
 
 def prepare_operator():
     """Sets the variables of the page, and funds the operator."""
-    wait("the founder", lambda: attempt(f"palisade --home {FOUNDER} health --ready").returncode == 0)
+    wait("the founder", lambda: attempt(f"palisade --home {FOUNDER} status --probe ready").returncode == 0)
     api = (FOUNDER / "run/api").read_text().strip()
     os.environ.update(
         INVITATION=run(f"palisade --home {FOUNDER} invite").strip(),
@@ -190,7 +190,7 @@ def install():
     run("cmp /var/lib/kubelet/seccomp/palisade/*.json deploy/seccomp-palisade.json")
 
     follow("4. Register")
-    run(f"{OFFLINE} tx sign $MEDIA/join.unsigned --to $MEDIA/join.signed --yes")
+    run(f"{OFFLINE} account sign $MEDIA/join.unsigned --to $MEDIA/join.signed --yes")
     follow("4. Register")
     say("a paid job runs in a worker pod")
     pay_for_job()

@@ -32,7 +32,7 @@ def test_a_stopped_member_pages_the_others_by_name(net):
         alerting.wait(lambda: prometheus.query(all_present), lambda: prometheus.query("palisade_validator_missing"))
         prometheus.wait_until_quiet()
         assert not prometheus.query('max_over_time(ALERTS{alertname="PalisadeValidatorMissing"}[1h])')
-        assert name in ask("net", "peers").stdout.partition("without a direct connection")[0]
+        assert name in ask("status", "--peers").stdout.partition("without a direct connection")[0]
 
         net.palisade("testnet", "fault", "kill", absent)
         alert = prometheus.wait_for_alert("PalisadeValidatorMissing", severity="critical")
@@ -41,7 +41,7 @@ def test_a_stopped_member_pages_the_others_by_name(net):
         checked = ask("status", "--check")
         assert checked.returncode == 8 and sentence in checked.stderr, checked
         assert sentence in ask("chain", "validators").stdout
-        assert ask("health", "--ready").returncode == 0
+        assert ask("status", "--probe", "ready").returncode == 0
         assert ask("status", "--until", "earning").returncode == 0
 
         net.palisade("testnet", "fault", "resume", absent)

@@ -17,7 +17,7 @@ PAGES = ROOT / "docs/operations"
 DIGITS = ROOT / "examples/digits"
 FOUNDERS = ["ada", "bob", "cyd", "dan"]
 PAL = 1_000_000
-# The exit code of `genesis build` for a chain that one account could take over.
+# The exit code of `chain genesis build` for a chain that one account could take over.
 REFUSED = 78
 
 # The preset `network`, with its long terms shortened.
@@ -242,7 +242,7 @@ class Operator:
     def sign(self, command):
         """Has the transaction of a command signed offline, into the file `tx.signed`."""
         self.host.must(f"rm -f tx.unsigned tx.signed; palisade {command} --unsigned tx.unsigned")
-        return self.offline.type("palisade tx sign tx.unsigned --to tx.signed")
+        return self.offline.type("palisade account sign tx.unsigned --to tx.signed")
 
     def run_release(self, binary):
         self.host.install(binary)
@@ -257,7 +257,7 @@ class Operator:
 
     def join_at(self, other):
         """Starts a new node with an invitation of another operator, whose node is its first peer."""
-        self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade invite"))
+        self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade member invite"))
 
     def checkpoint(self):
         return self.follow("recovery", "Reset", 0).strip()
@@ -285,7 +285,7 @@ def found(site, binary, retention, rules=(), accounts=(), guardian=None, make_si
         last.signer.connect()
     enter(founders, text)
     assert "--force" in first.follow("ceremony", "3. Build the genesis", code=REFUSED)
-    build = "palisade genesis build rules.toml entry-*.json --force"
+    build = "palisade chain genesis build rules.toml entry-*.json --force"
     start(founders, [founder.host.must(build) for founder in founders])
     return founders
 
@@ -310,7 +310,7 @@ def enter(founders, rules):
 
 
 def start(founders, summaries):
-    """Ends a ceremony. `summaries` are what `genesis build` has shown to the founders."""
+    """Ends a ceremony. `summaries` are what `chain genesis build` has shown to the founders."""
     (chain,) = set(map(hash_in, summaries))
     for founder in founders:
         founder.variables["HASH"] = chain

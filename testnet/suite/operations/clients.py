@@ -136,7 +136,7 @@ def pay(checker, palisade, to):
     amount = next(AMOUNTS)
     ran = palisade(f"account transfer {to} {amount}upal")
     if ran.returncode == IN_DOUBT:
-        show = re.search(r"tx show \w+ --wait", ran.stderr)[0]
+        show = re.search(r"chain show \w+ --wait", ran.stderr)[0]
         while ran.returncode in (IN_DOUBT, UNAVAILABLE):
             ran = palisade(show)
     if ran.returncode:
@@ -166,10 +166,10 @@ def change_stake(checker, machine, palisade, operator):
     write = f"validator {command} {amount}upal --from {operator.address} --unsigned stake.unsigned"
     if machine.run(f"rm -f stake.*; {palisade} {write}").returncode:
         return
-    operator.offline.type("palisade tx sign stake.unsigned --to stake.signed")
+    operator.offline.type("palisade account sign stake.unsigned --to stake.signed")
 
     def send():
-        ran = machine.run(f"{palisade} tx send stake.signed --wait --force")
+        ran = machine.run(f"{palisade} account broadcast stake.signed --wait --force")
         return None if ran.returncode in (IN_DOUBT, UNAVAILABLE) else ran
 
     refused = wait("the change of stake", send).returncode

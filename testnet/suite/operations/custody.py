@@ -24,10 +24,10 @@ def assert_votes(ada):
 def new_stake_becomes_active(ada, dan):
     """That takes a heartbeat, which the consensus key signs too."""
     ada.sign(f"account transfer {dan.address} 2000PAL")
-    ada.host.must("palisade tx send tx.signed --wait")
+    ada.host.must("palisade account broadcast tx.signed --wait")
     wait("the money", lambda: book.balance(dan.host, dan.address) > 2_000 * book.PAL)
     dan.sign("validator bond 1000PAL")
-    dan.host.must("palisade tx send tx.signed --wait")
+    dan.host.must("palisade account broadcast tx.signed --wait")
     wait("its power", lambda: int(validators(ada.host)["dan"]["power"]) == 11_000 * book.PAL)
     book.assert_healthy(dan.host)
     assert_votes(ada)
@@ -54,7 +54,7 @@ def the_sign_state_is_lost(ada, dan):
     wait("the check", lambda: "check.signer" in failing(dan.host))
     assert not book.status(dan.host)["signing"]
     assert "PalisadeSignerFailing" in book.alerts_of(dan.host)
-    assert "Connection refused" in dan.host.run("palisade doctor").stdout
+    assert "Connection refused" in dan.host.run("palisade node check").stdout
     assert machine.address not in str(book.status(dan.host)), "the public API names the signer"
     blocks_pass(dan.host, 2)
     dan.signer.follow("If the sign-state is lost", HEIGHT=height(ada.host))
@@ -63,7 +63,7 @@ def the_sign_state_is_lost(ada, dan):
 def the_floor_is_mistyped(ada, dan):
     set_floor = lambda floor: dan.signer.machine.must(f"systemctl stop {UNIT} && {UNIT} floor {floor} && systemctl start {UNIT}")
     set_floor(5_000_000)
-    wait("the remedy", lambda: "--lower" in dan.host.run("palisade signer status 2>&1").stdout)
+    wait("the remedy", lambda: "--lower" in dan.host.run("palisade status --signer 2>&1").stdout)
     set_floor(f"{height(ada.host) + 2} --lower")
 
 
@@ -118,12 +118,12 @@ def a_thief_moves_the_watermark(ada, dan):
     record_a_stolen_vote(signer, dan.variables["HASH"], 1_000_000)
     wait("the remedy in the log", lambda: "already signed at height 1000000" in dan.host.log())
     assert "new signer home and key" in dan.host.log()
-    assert_remedy(dan.host, ["signer status", "status --why", "doctor"])
+    assert_remedy(dan.host, ["status --signer", "status --why", "node check"])
 
     # Dan first tries a new node alone, which adopts the watermark and so never gets a refusal.
     replace_the_node(ada, dan)
     wait("the check", lambda: "check.signer_ahead" in failing(dan.host))
-    assert_remedy(dan.host, ["status --why", "doctor"])
+    assert_remedy(dan.host, ["status --why", "node check"])
 
     dan.host.power_off()
     assert f"erased {signer.key}" in signer.follow("After a break-in")

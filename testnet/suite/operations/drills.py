@@ -23,7 +23,7 @@ from pools import Pool, readiness
 
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:3])
 SELECTED = sys.argv[3:]
-JOB = "job submit --model digits.onnx --input digit-00.npy"
+JOB = "run digits.onnx digit-00.npy"
 
 
 def first_job(ada, *_):
@@ -32,8 +32,10 @@ def first_job(ada, *_):
     shown = ada.follow("ceremony", "5. Pay for a job")
     assert "label i64 [1] = 4" in shown, shown
     book.assert_proven(ada.host, "proof.json", ada.host)
-    ada.variables["OLD_TX"] = re.search(r"transaction (\w{64})", shown)[1]
-    ada.variables["OLD_JOB"] = wait("the index", lambda: get(ada.host, "/v1/jobs")["jobs"])[0]["id"]
+    job = wait("the index", lambda: get(ada.host, "/v1/jobs")["jobs"])[0]["id"]
+    events = get(ada.host, f"/v1/jobs/{job}/events")["events"]
+    ada.variables["OLD_JOB"] = job
+    ada.variables["OLD_TX"] = next(event["tx"] for event in events if event["name"] == "Queued")
 
 
 def offline_key(ada, bob, *_):
@@ -41,12 +43,12 @@ def offline_key(ada, bob, *_):
     shown = bob.follow("offline-key", "Send a transaction", PAYOUT=payout)
     assert f"pay all future earnings of the validator to {payout}" in shown, shown
     assert "10000 PAL" in shown and "null" not in shown, shown
-    job = f"palisade --home wallet {JOB} --watch"
+    job = f"palisade --home wallet {JOB}"
     wait("earnings", lambda: ada.host.type(job) and balance(ada.host, payout) > 10_000)
     old_key = validators(bob.host)["bob"]["consensus_pk"]
     bob.sign("validator rotate")
     bob.send_file("tx.signed", [ada])
-    ada.host.must("palisade tx send tx.signed --wait")
+    ada.host.must("palisade account broadcast tx.signed --wait")
     wait("new keys", lambda: validators(bob.host)["bob"]["consensus_pk"] != old_key)
 
 
@@ -59,16 +61,16 @@ def a_new_operator_key(ada, bob, *_):
     after = validators(bob.host)["bob"]
     assert (after["id"], after["operator"], after["stake"]) == (before["id"], heir, before["stake"]), shown
     ada.sign(f"account transfer {heir} 200PAL")
-    ada.host.must("palisade tx send tx.signed --wait")
+    ada.host.must("palisade account broadcast tx.signed --wait")
     bob.address = bob.variables["OPERATOR"] = heir
     wait("the money", lambda: balance(bob.host, heir) >= 200 * PAL)
     assert "to the stake of this key's validator" in bob.sign("validator bond 100PAL")
-    bob.sign(f"validator payout {heir}")
-    bob.host.must("palisade tx send tx.signed --wait")
+    bob.sign(f"validator update --payout {heir}")
+    bob.host.must("palisade account broadcast tx.signed --wait")
 
 
 def run_job(client):
-    shown = client.host.type(f"palisade --home wallet {JOB} --watch")
+    shown = client.host.type(f"palisade --home wallet {JOB}")
     assert "label i64 [1] = 4" in shown, shown
 
 
@@ -115,14 +117,14 @@ def workers(ada, bob, cyd, dan):
     host.must("systemctl enable --now palisade-firewall")
     # If the broker does not start, the node must keep running jobs itself. The page then repeats the command.
     host.must("install /bin/false /usr/local/bin/nats-server")
-    failed = host.run(f"palisade pool add early --yes --broker {host.address} --listen {host.address}:4222")
+    failed = host.run(f"palisade node pool --add early --yes --broker {host.address} --listen {host.address}:4222")
     assert "cannot be reached" in failed.stderr, failed
     assert "[workers]" not in (host.home / "node.toml").read_text()
     # systemd keeps starting this file, and a running program cannot be overwritten.
     host.must("rm /usr/local/bin/nats-server")
     pool = Pool(bob, size=1)
     # Every job now needs a result of Bob's.
-    each([cyd, dan], lambda it: it.host.must("palisade drain --force"))
+    each([cyd, dan], lambda it: it.host.must("palisade node drain --force"))
     pool.add_worker()
     first, second = pool.workers
     pool.assert_works([first, second], job)
@@ -159,7 +161,7 @@ def workers(ada, bob, cyd, dan):
     pool.follow("The first worker", worker=first)
     pool.assert_works([first], job)
 
-    each([cyd, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
+    each([cyd, dan], lambda it: it.host.must("palisade node drain --off; palisade status --until earning"))
     pool.follow("Remove the pool", worker=first)
     first.power_off()
     host.must("systemctl disable --now palisade-bans.path palisade-firewall")
@@ -182,9 +184,9 @@ def behind_sentries(ada, bob, cyd, dan):
     cyd.host.cut_off([ada.host, bob.host, dan.host])
     restart_with(cyd.host, NET__LISTEN=[], NET__ANNOUNCE=[], NET__PERSISTENT=[], NET__SENTRIES=addresses)
     each([ada.host, cyd.host, *sentries], book.assert_healthy)
-    assert "validator join" not in sentries[0].must("palisade status --why")
+    assert "palisade join" not in sentries[0].must("palisade status --why")
 
-    each([bob, dan], lambda it: it.host.must("palisade drain --force"))
+    each([bob, dan], lambda it: it.host.must("palisade node drain --force"))
     dan.host.must("systemctl stop palisade")
     blocks_pass(ada.host, 10)
     run_job(ada)
@@ -199,14 +201,14 @@ def behind_sentries(ada, bob, cyd, dan):
     assert status(cyd.host)["reason"] == "check.sentries"
     cyd.host.cut_off([])
     restart_with(cyd.host)
-    each([bob, dan], lambda it: it.host.must("palisade drain --off; palisade status --until earning"))
+    each([bob, dan], lambda it: it.host.must("palisade node drain --off; palisade status --until earning"))
 
     restart_with(sentries[1], NODE__ROLE="full")
     book.assert_healthy(sentries[1])
     restart_with(sentries[1], NODE__ROLE="client", NET__LISTEN=[], NET__ANNOUNCE=[])
     book.assert_healthy(sentries[1])
     sentries[1].must("sed -i /^checkpoint/d $PALISADE_HOME/node.toml")
-    restart_with(sentries[1], "health --live", NODE__ROLE="seed", NET__PERSISTENT=[])
+    restart_with(sentries[1], "status --probe live", NODE__ROLE="seed", NET__PERSISTENT=[])
     book.assert_healthy(sentries[1])
     sentries[1].power_off()
 
@@ -236,8 +238,8 @@ def backup_and_restore(*founders):
     ada.host.must("systemctl start palisade")
     assert "check.watermark" in failing(ada.host) and not status(ada.host)["signing"]
     ada.host.must("systemctl stop palisade")
-    assert "had reached" in ada.host.type("palisade genesis export --name other", code=8)
-    assert ada.host.ask("node reset")["kept"]["height"] >= tip
+    assert "had reached" in ada.host.type("palisade chain genesis export --name other", code=8)
+    assert ada.host.ask("node restore --from-peers")["kept"]["height"] >= tip
     assert ada.host.ask("node restore $PALISADE_HOME/data/former")["height"] >= tip
     ada.host.cut_off([])
     ada.follow("recovery", "Restore", BACKUP="backup")
@@ -274,7 +276,7 @@ def pay_during_an_outage(payer, node, peers):
     payer.send_file("tx.signed", [node])
     each(peers, lambda host: host.cut_off([node.host]))
     node.host.cut_off(peers)
-    sent = node.host.ask("tx send tx.signed")["id"]
+    sent = node.host.ask("account broadcast tx.signed")["id"]
     wait("the links to time out", lambda: "check.peers" in failing(node.host))
     each([node.host, *peers], lambda host: host.cut_off([]))
     wait("the payment", lambda: get(payer.host, f"/v1/tx/{sent}")["status"] == "included")
@@ -284,14 +286,14 @@ def pay_during_an_outage(payer, node, peers):
 def host_died(ada, bob, _, dan):
     before = validators(ada.host)["dan"]
     lost = dan.host
-    lost.must("palisade drain")
+    lost.must("palisade node drain")
     blocks_pass(bob.host, 1)
-    assert "drained too" in bob.host.type("palisade drain && palisade drain --off")
+    assert "drained too" in bob.host.type("palisade node drain && palisade node drain --off")
     lost.power_off()
     assert "not voting: dan" in bob.follow("manual-setup", "3. Leave", 0, code=5)
     bob.sign("validator unbond 10000PAL")
-    assert "not voting: dan" in bob.host.type("palisade tx send tx.signed", code=5)
-    wrong_host = f"palisade validator takeover --from {dan.address} --unsigned never"
+    assert "not voting: dan" in bob.host.type("palisade account broadcast tx.signed", code=5)
+    wrong_host = f"palisade validator rotate --takeover --from {dan.address} --unsigned never"
     assert "bob has this node's keys" in bob.host.type(wrong_host, code=5)
 
     dan.prepare_host()
@@ -304,9 +306,9 @@ def host_died(ada, bob, _, dan):
     # The new node lacks the old blocks, and must not say that an old payment can be repeated.
     old = ada.variables["OLD_TX"]
     assert get(dan.host, f"/v1/tx/{old}")["covers"]["from"] > 1
-    assert "Do not pay again" in dan.host.type(f"palisade tx show {old} --wait", code=9)
+    assert "Do not pay again" in dan.host.type(f"palisade chain show {old} --wait", code=9)
     bob.send_file("payout.signed", [dan])
-    assert "Do not pay again" in dan.host.type("palisade tx send payout.signed", code=9)
+    assert "Do not pay again" in dan.host.type("palisade account broadcast payout.signed", code=9)
     book.assert_proven(ada.host, "proof.json", dan.host)
 
     lost.power_on()
@@ -318,7 +320,7 @@ def host_died(ada, bob, _, dan):
 def wiped_data_and_pruned_peers(ada, bob, cyd, _):
     for host in [ada.host, bob.host]:
         wait(
-            "pruning", lambda host=host: "block.pruned" in host.run("palisade chain block 1").stderr
+            "pruning", lambda host=host: "block.pruned" in host.run("palisade chain show 1").stderr
         )
     assert "lacks the earlier ones" in ada.host.type(f"palisade job show {ada.variables['OLD_JOB']}", code=3)
     cyd.host.must("""
@@ -326,7 +328,7 @@ def wiped_data_and_pruned_peers(ada, bob, cyd, _):
         find $PALISADE_HOME/data -mindepth 1 -maxdepth 1 ! -name sign-state -exec rm -r {} +
         systemctl start palisade
     """)
-    assert "node reset --checkpoint" in cyd.host.type("palisade status --until synced", code=8)
+    assert "node restore --from-peers --checkpoint" in cyd.host.type("palisade status --until synced", code=8)
     cyd.follow("recovery", "Reset", 1, CHECKPOINT=ada.checkpoint())
 
 
@@ -363,7 +365,7 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
     bob.host.must("mkdir -m 700 copy; cp -a $PALISADE_HOME/{keys,*.toml} copy; chown -R 0 copy")
     again = "keys import --role consensus --keystore move/consensus.json"
     bob.host.type(f"palisade --home copy {again}", code=75)
-    assert "D3 sign-state" in bob.host.run("palisade --home copy doctor").stderr
+    assert "D3 sign-state" in bob.host.run("palisade --home copy node check").stderr
     # Three of four are up, so no block comes without the vote of the new host.
     cyd.host.power_on()
     bob.follow("recovery", "3. Clean up")
@@ -373,7 +375,7 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
 def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     # The successor chain has to keep this stake.
     ada.sign("validator bond 100PAL")
-    ada.host.must("palisade tx send tx.signed --wait")
+    ada.host.must("palisade account broadcast tx.signed --wait")
     wait("its power", lambda: int(validators(ada.host)["ada"]["power"]) == 10_100 * PAL)
     blocks_pass(ada.host, 2)
     survivors = [ada, bob]
@@ -402,8 +404,8 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     voters = tomllib.loads((ada.media / "successor.toml").read_text())["validator"]
     assert {row["self_bond"] for row in voters} == set(powers.values())
     assert balance(bob.host, dan.address) == before[dan.address] + 10_000 * PAL
-    assert "signature" in ada.host.type("palisade tx send tx.signed", code=5)
-    ada.host.type(f"palisade --home wallet-2 {JOB} --watch --proof successor.json")
+    assert "signature" in ada.host.type("palisade account broadcast tx.signed", code=5)
+    ada.host.type(f"palisade --home wallet-2 {JOB} --proof successor.json")
     for proof in ["proof.json", "successor.json"]:
         book.assert_proven(ada.host, proof, ada.host)
     assert get(bob.host, "/v1/governance")["protocol"] == 2

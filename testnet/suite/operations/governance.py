@@ -22,7 +22,7 @@ from machines import PASSWORD, each, isolated, say, wait
 BINARY, NEXT = (pathlib.Path(path).resolve() for path in sys.argv[1:])
 NEXT_HASH = hashlib.sha256(NEXT.read_bytes()).hexdigest()
 WALLET = "--home wallet --password-file /root/password"
-JOB = f"{WALLET} job submit --model digits.onnx --input digit-00.npy"
+JOB = f"{WALLET} run digits.onnx digit-00.npy"
 FUNDS = 100_000 * PAL
 RULES = {
     "idle_block_interval_ms": 500,
@@ -68,12 +68,12 @@ def stake_and_earnings(ada, *_):
 
 def a_parameter_changes(ada, bob, cyd, _):
     def cost():
-        job = ada.host.ask(f"{JOB} --watch")["job"]
-        ada.host.must(f"palisade {WALLET} proof fetch {job} --to fetched-{job}.json")
+        job = ada.host.ask(JOB)["job"]
+        ada.host.must(f"palisade {WALLET} job watch {job} --proof fetched-{job}.json")
         return int(settled(ada.host, job)["cost"])
 
     # Only the first job pays for loading the model.
-    ada.host.ask(f"{JOB} --watch")
+    ada.host.ask(JOB)
     before = cost()
     ada.follow("governing", "Write a proposal")
     decide(ada, [ada, bob, cyd])
@@ -84,12 +84,12 @@ def a_parameter_changes(ada, bob, cyd, _):
 def the_guardian_pauses(ada, *others):
     pause = lambda: get(ada.host, "/v1/governance")["paused_until"]
     # While three validators are drained, a job stays queued.
-    each(others, lambda it: it.host.must("palisade drain --force"))
-    job = ada.host.ask(JOB)["job"]
+    each(others, lambda it: it.host.must("palisade node drain --force"))
+    job = ada.host.ask(f"{JOB} --no-wait")["job"]
     ada.follow("governing", "Pause")
     assert not pause()
     ada.guardian.must("gov pause")
-    each(others, lambda it: it.host.must("palisade drain --off"))
+    each(others, lambda it: it.host.must("palisade node drain --off"))
     metric_becomes(ada.host, "palisade_governance_paused", 1)
     assert "job.paused" in ada.host.run(f"palisade {JOB}").stderr
     before = balance(ada.host, ada.variables["CLIENT"])
@@ -104,7 +104,7 @@ def a_faulty_engine_costs_nothing(ada, bob, cyd, dan):
 
     def slashes_after_a_job():
         # This limit triggers the fault of that release. The others outvote it.
-        settled(ada.host, ada.host.ask(f"{JOB} --fuel-limit 73000000 --watch")["job"])
+        settled(ada.host, ada.host.ask(f"{JOB} --fuel-limit 73000000")["job"])
         return held()
 
     dan.run_release(NEXT)
@@ -127,17 +127,18 @@ def upgrade(ada, bob, cyd, dan):
     for operator in (ada, bob, dan):
         shutil.copy(NEXT, operator.media / "palisade-next")
     cyd.run_release(NEXT)
+    tried = ada.follow("upgrades", "Try it first")
+    assert "with protocol 2" in tried and NEXT_HASH in tried
     first = height(ada.host) + 130
     ada.follow("upgrades", "1. Propose", HEIGHT=first)
     decide(ada, [ada, bob, dan])
 
-    assert "upgrade.wrong_binary" in bob.host.type("palisade upgrade prepare palisade", code=5)
-    assert "with protocol 2" in ada.follow("upgrades", "Try it first")
+    assert "upgrade.wrong_binary" in bob.host.type("palisade node upgrade palisade", code=5)
     each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
     bob.host.must("echo tampered >> /usr/local/bin/palisade.next")
     for operator, is_unprepared in [(ada, 0), (bob, 1), (cyd, 0)]:
         metric_becomes(operator.host, "palisade_upgrade_unprepared", is_unprepared)
-    for command in ("status", "doctor"):
+    for command in ("status", "node check"):
         assert "not prepared" in bob.host.run(f"palisade {command}").stdout
     ada.host.must("systemctl restart palisade")
     assert installed(ada.host) != NEXT_HASH, "switched early"
@@ -168,8 +169,8 @@ def upgrade(ada, bob, cyd, dan):
 def a_new_node_joins(ada, *_):
     eve = ada.invite("eve", NEXT)
     # It has begun at a snapshot, and now executes the blocks of both protocols.
-    eve.host.must("systemctl stop palisade; palisade node reset; systemctl start palisade")
-    eve.host.must("palisade status --until synced; palisade chain block 1")
+    eve.host.must("systemctl stop palisade; palisade node restore --from-peers; systemctl start palisade")
+    eve.host.must("palisade status --until synced; palisade chain show 1")
     assert status(eve.host)["governance"]["protocol"] == 2
     proofs = list(ada.media.glob("fetched-*.json"))
     assert len(proofs) == 2

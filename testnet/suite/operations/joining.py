@@ -100,7 +100,7 @@ def admit(application, members):
         return
     # The key of a ceremony's founder is offline.
     first.sign(f"member admit {application} --yes")
-    first.host.must("palisade tx send tx.signed --wait")
+    first.host.must("palisade account broadcast tx.signed --wait")
     each(others, lambda it: it.vote(application))
 
 
@@ -184,18 +184,18 @@ def grant_money(member, voters):
 
 def move_the_key_offline(member):
     remedy = "palisade keys export main --role operator"
-    assert remedy in member.host.run("palisade doctor").stdout
+    assert remedy in member.host.run("palisade node check").stdout
     # The password that the service has does not open the key.
     stored = "systemd-creds decrypt /etc/credstore.encrypted/keystore-password"
     member.host.must(f"umask 077; {stored} > stored")
-    payout = f"validator payout {validators(member.host)[member.name]['operator']}"
+    payout = f"validator update --payout {validators(member.host)[member.name]['operator']}"
     assert "key.password" in member.host.run(f"palisade --password-file stored {payout}").stderr
     member.offline = Machine(member.site, f"{member.host}-offline", member.media, networked=False)
     member.offline.install(BINARY)
     member.follow("joining", "Move the operator key offline")
-    assert remedy not in member.host.run("palisade doctor").stdout
+    assert remedy not in member.host.run("palisade node check").stdout
     member.sign(payout)
-    member.host.must("palisade tx send tx.signed --wait")
+    member.host.must("palisade account broadcast tx.signed --wait")
 
 
 def copy_digits(operator):
@@ -220,7 +220,7 @@ def young(site):
     for kind, name in [(Member, "bob"), (MemberWithOnlyOutgoingTcp, "cyd"), (Member, "dan")]:
         join(kind(site, name), members)
         assert "joining_by_blocks" in members[-1].host.log()
-    assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade node checkpoint")
+    assert height(ada.host) < 1_000 and ":" in ada.host.must("palisade chain checkpoint --offline")
     assert "label i64 [1] = 4" in ada.host.type("palisade --home wallet run digits.onnx digit-00.npy")
     # The founder has no part in it.
     grant_money(ada, members[1:])
@@ -236,7 +236,7 @@ def young(site):
     wait("the exit", lambda: "cannot earn: check.left" in members[-1].host.must("palisade status"))
     # Each of the three that are left is needed for every job.
     wait("the smaller set", lambda: validators(ada.host)[members[-1].name]["power"] == "0")
-    assert "--force" in ada.host.type("palisade drain", code=5)
+    assert "--force" in ada.host.type("palisade node drain", code=5)
     move_the_key_offline(members[1])
     book.assert_nobody_is_punished(ada.host)
 
@@ -251,7 +251,7 @@ def pruned(site):
     copy_digits(fay)
     assert "label i64 [1] = 4" in fay.follow("ceremony", "5. Pay for a job")
     block = max(1, int(old_invitation.split(":")[3]))
-    is_pruned = lambda: "block.pruned" in fay.host.run(f"palisade chain block {block}").stderr
+    is_pruned = lambda: "block.pruned" in fay.host.run(f"palisade chain show {block}").stderr
     wait("pruning", is_pruned, 900)
 
     members = [fay]

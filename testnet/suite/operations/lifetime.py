@@ -50,8 +50,8 @@ class Users:
             export XDG_STATE_HOME=$PWD/{home}/state
             palisade --home {home} init --chain genesis.toml --genesis-hash {self.chain} --role client
             cp -p wallet-main.json {home}/keys/
-            palisade --home {home} --api {host.url} {PASSWORD_FILE} job submit --checkpoint {checkpoint} \\
-                --model digits.onnx --input digit-00.npy --watch --proof {proof}
+            palisade --home {home} --api {host.url} {PASSWORD_FILE} run --checkpoint {checkpoint} \\
+                digits.onnx digit-00.npy --proof {proof}
         """)
 
     def verify(self, proof, trust):
@@ -79,7 +79,7 @@ def wait_for_tiles(host):
 
 def change_bond(operator, verb, power_pal):
     operator.sign(f"validator {verb} {ADDED_BOND_PAL}PAL")
-    operator.host.must("palisade tx send tx.signed --wait")
+    operator.host.must("palisade account broadcast tx.signed --wait")
     wait("the new power", lambda: validators(operator.host)[operator.name]["power"] == str(power_pal * PAL))
     blocks_pass(operator.host, 3)
 
@@ -104,7 +104,7 @@ def all_keys_rotate_twelve_times(_users, *founders):
         while len(keys) <= 12:
             with processor:
                 operator.sign("validator rotate")
-            operator.host.must("palisade tx send tx.signed --wait")
+            operator.host.must("palisade account broadcast tx.signed --wait")
             # A validator may rotate four times in an unbonding period.
             blocks_pass(operator.host, book.TERMS["unbonding_blocks"] // 4 + 1)
             wait("the new key", lambda: key() not in keys)
@@ -117,7 +117,7 @@ def all_keys_rotate_twelve_times(_users, *founders):
 def its_block_is_pruned(users, *founders):
     trust = f"--checkpoint {checkpoint_of(founders[0].host)} --history {founders[0].host.url}"
     block = users.machine.ask(f"verify first.json {trust} --model digits.onnx")["job"]["height"]
-    is_pruned = lambda host: "block.pruned" in host.run(f"palisade chain block {block}").stderr
+    is_pruned = lambda host: "block.pruned" in host.run(f"palisade chain show {block}").stderr
     wait("pruning", lambda: all(is_pruned(it.host) for it in founders))
     return founders[0]
 

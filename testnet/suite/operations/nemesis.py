@@ -110,7 +110,7 @@ def main(site, options):
         readers.raise_errors()
         load.raise_errors()
 
-    is_pruned = lambda host: "block.pruned" in host.run("palisade chain block 1").stderr
+    is_pruned = lambda host: "block.pruned" in host.run("palisade chain show 1").stderr
     wait("pruning", lambda: all(map(is_pruned, hosts)))
     tip = clients.finish(checker, load, readers, hosts)
     assert checker.outputs and checker.stakes and len(checker.acknowledged) > len(checker.refused)

@@ -51,7 +51,7 @@ class Signer:
 
     def wait_for_key(self):
         host = self.operator.host
-        wait("the rotation", lambda: f"{self.key} current" in host.run("palisade signer status").stdout)
+        wait("the rotation", lambda: f"{self.key} current" in host.run("palisade status --signer").stdout)
         wait("a vote", lambda: f"{self.key} voting" in self.machine.must("palisade-signer keys list"))
         assert "ciphertext" not in host.must("cat $PALISADE_HOME/keys/consensus-*")
 

@@ -48,7 +48,7 @@ def prove(net, work):
             }
             for model, answer in answers.items():
                 (work / f"{model}.json").write_bytes(gateway.proof(answer.raise_for_status().headers["x-palisade-jobs"]))
-        net.palisade("site", work / "history", "--origin", "test.example", "--key-file", work / "site.key")
+        net.palisade("chain", "site", work / "history", "--origin", "test.example", "--key-file", work / "site.key")
         _, size, root, *_ = (work / "history/checkpoint").read_text().splitlines()
         checkpoint = f"{size}:{base64.b64decode(root).hex()}"
         return [f"verify {model}.json --model {model} --rerun --checkpoint {checkpoint} --history history" for model in answers]

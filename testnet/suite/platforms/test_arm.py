@@ -25,9 +25,9 @@ def boot(work, tmp_path):
 
 def test_all_attacks_are_blocked(boot):
     with boot(*COUNTED_TIME) as guest:
-        assert guest.json("doctor --sandbox")["tier"] == "full"
+        assert guest.json("node check --sandbox")["tier"] == "full"
         for profile in ("runner", "native"):
-            attacks = guest.json(f"sandbox attack all --profile {profile}", None)["attacks"]
+            attacks = guest.json(f"node check --attacks {profile}", None)["attacks"]
             assert len(attacks) > 100 and [it for it in attacks if not it["blocked"]] == []
             print(f"{profile}: {len(attacks)} attacks blocked")
 
@@ -43,9 +43,9 @@ def test_proofs_of_x86_validators_are_reproduced_in_the_sandbox(reruns, boot):
 
 def test_a_validator_conforms_but_takes_no_seats_on_a_slow_processor(boot):
     with boot("-icount", "shift=2,sleep=off") as guest:
-        checks = {row["check"]: row for row in guest.json("doctor", None)["checks"]}
+        checks = {row["check"]: row for row in guest.json("node check", None)["checks"]}
         assert checks["conformance"]["ok"] and not checks["speed"]["ok"], checks
-        guest.json("testnet init --dir net --names alice --addr 127.0.0.1")
+        guest.json("testnet up --files-only net --names alice --addr 127.0.0.1")
         guest.run("palisade --home net/nodes/alice node run 2> log &")
         state = lambda: guest.run("palisade --home net/nodes/alice status --why")[1]
         wait_for(lambda: "this host is too slow" in (shown := state()) and "not_conforming" in shown)
@@ -71,10 +71,10 @@ def test_a_node_follows_the_x86_chain_to_the_same_state_root(net, work, boot):
             guest.run(f"nc -ll -p 8641 -e nc {HOST} 8640 &")
             guest.run("palisade --home arm --password-file password node run 2> log &")
             height = net.json("status")["height"] + 20
-            wait_for(lambda: guest.run(f"palisade --home arm chain block {height}")[0] == 0)
+            wait_for(lambda: guest.run(f"palisade --home arm chain show {height}")[0] == 0)
             own = guest.json("--home arm chain show")
             wait_for(lambda: net.json("status")["height"] > own["height"] + 1)
-            assert own["state_root"] == net.json("chain", "block", str(own["height"] + 1))["state_root"]
+            assert own["state_root"] == net.json("chain", "show", str(own["height"] + 1))["state_root"]
             print(f"state root {own['state_root']} after height {own['height']}")
         finally:
             process.kill()

@@ -29,12 +29,11 @@ def test_a_new_wallet_pays_for_a_job(client, net, work):
     home = ["--home", "desk", "--password-file", "password", "--api", net.api()]
     client.json(*home, "init", "--chain", "genesis.toml", "--genesis-hash", net.chain, "--role", "client")
     net.palisade("account", "transfer", client.json(*home, "keys", "new", "--role", "wallet")["address"], "5PAL")
-    submit = [*home, "job", "--checkpoint", net.api(), "submit", "--input", SAMPLE, "--watch", "--model"]
-    done = client.run(*submit, DIGITS)
+    done = client.run(*home, "run", DIGITS, SAMPLE, "--checkpoint", net.api())
     assert "label i64 [1] = 4" in done.stdout, done
 
 
 def test_a_model_from_the_network_is_not_run_without_a_sandbox(client, net, tmp_path):
     root = net.json("model", "push", DIGITS)["root"]
     client = Palisade(client.program, net.folder, XDG_DATA_HOME=tmp_path)
-    assert client.fails("job", "submit", "--model", root, "--input", SAMPLE)["code"] == "check.sandbox"
+    assert client.fails("run", root, "--input", SAMPLE)["code"] == "check.sandbox"

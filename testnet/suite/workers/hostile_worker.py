@@ -41,7 +41,7 @@ class HostileWorker:
         self.lock = threading.RLock()
         self.stopped = threading.Event()
         self.numbers = itertools.count()
-        net.pool("add", name)
+        net.pool("--add", name)
         address = net.process("alice-broker")["address"]
         wait("the broker to reload", lambda: self.connect(address, net.home / f"pool/workers/{name}.pem"))
         # The node's refusals tell the release and the digest that it wants.

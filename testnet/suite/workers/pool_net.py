@@ -107,17 +107,17 @@ class PoolNet(LocalNet):
         self.palisade("testnet", "fault", *args)
 
     def pool(self, *args):
-        """Runs `palisade pool` for alice, and reloads her broker."""
-        self.palisade("--home", self.home, "pool", *args)
+        """Runs `palisade node pool` for alice, and reloads her broker."""
+        self.palisade("--home", self.home, "node", "pool", *args)
         os.kill(self.process("alice-broker")["pid"], signal.SIGHUP)
 
     @contextlib.contextmanager
     def added_worker(self, name, *options, launcher=()):
         """Runs a further worker of alice, and yields it as a `Worker`."""
-        self.pool("add", name)
+        self.pool("--add", name)
         with socket.create_server(("127.0.0.1", 0)) as free:
             address = f"127.0.0.1:{free.getsockname()[1]}"
-        command = [*launcher, self.program, "worker", "--metrics", address]
+        command = [*launcher, self.program, "node", "worker", "--metrics", address]
         command += ["--credentials", self.home / f"pool/workers/{name}.pem", "--cache", self.folder / name]
         command += [*options, "--allow-degraded", "landlock-abi,namespaces"]
         with subprocess.Popen(command) as worker:

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 
 from local_net import ROOT
-from pool_net import PROGRAM, TIMEOUT_SECONDS, WORKERS, fetch
+from pool_net import ECHO, PROGRAM, TIMEOUT_SECONDS, WORKERS, fetch
 
 
 def test_the_page_of_the_book(new_net, tmp_path):
@@ -31,7 +31,7 @@ def test_the_page_of_the_book(new_net, tmp_path):
 
 def test_a_testnet_resumes_at_other_addresses_without_its_revoked_worker(pair):
     before = pair.json("testnet", "status")["pool_processes"]
-    pair.pool("revoke", WORKERS[1])
+    pair.pool("--revoke", WORKERS[1])
     pair.palisade("testnet", "down")
     assert not [row for row in before if pathlib.Path(f"/proc/{row['pid']}").exists()]
     slot = json.loads((pair.dir / "plan.json").read_text())["slot"]
@@ -42,7 +42,7 @@ def test_a_testnet_resumes_at_other_addresses_without_its_revoked_worker(pair):
         after = pair.json("testnet", "up", "--detach", "--no-gateway", "--monitoring")["pool_processes"]
     assert after[0]["address"] != before[0]["address"]
     assert [row["state"] for row in after] == ["running", "running", "waiting"]
-    pair.palisade("testnet", "submit", "--watch")
+    pair.palisade("run", ECHO, ECHO.with_name("echo-x.npy"))
     assert "Server is ready" in pair.palisade("testnet", "logs", "alice-broker", "--since", "10m")
     with pair.added_worker("later", "--slots", "2"):
         pair.expect("metric(alice, pool_workers) == 2")

@@ -44,7 +44,7 @@ def test_a_revoked_worker_loses_its_seat_and_its_access(pair):
             # A thief would have a copy of the file that the command deletes.
             file = pair.home / f"pool/workers/{worker['name']}.pem"
             copy = file.rename(pair.folder / "stolen")
-            pair.pool("revoke", worker["name"])
+            pair.pool("--revoke", worker["name"])
             copy.rename(file)
             pair.wait_for_log(worker["name"], "if it was revoked")
         assert pair.metric("redeliveries_total") >= 1

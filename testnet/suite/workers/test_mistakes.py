@@ -69,7 +69,7 @@ def test_expired_certificate(pair, member, reporter):
     # Certificates are checked when a connection is made.
     pair.fault("restart", "alice-broker")
     assert_only_alice_loses(pair, client)
-    pair.wait_for_log(reporter, "run palisade pool renew")
+    pair.wait_for_log(reporter, "run palisade node pool --renew")
     # The remedy needs no restart.
-    pair.pool("renew")
+    pair.pool("--renew")
     assert_recovers(pair, client)

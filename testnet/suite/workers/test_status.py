@@ -1,4 +1,4 @@
-"""What `status` and `doctor` say about a pool, and to whom."""
+"""What `status` and `node check` say about a pool, and to whom."""
 
 import json
 
@@ -9,7 +9,7 @@ def test_only_the_operator_sees_the_workers_and_what_is_wrong(pair):
     run = pair.as_operator
 
     def doctor():
-        return {row["check"]: row["verdict"] for row in json.loads(run("doctor", "--output", "json").stdout)["checks"]}
+        return {row["check"]: row["verdict"] for row in json.loads(run("node", "check", "--output", "json").stdout)["checks"]}
 
     def assert_public_status_has_no_details():
         text = fetch(pair.api() + "/v1/status")
@@ -28,7 +28,7 @@ def test_only_the_operator_sees_the_workers_and_what_is_wrong(pair):
         assert "the smallest worker has 128 MiB" in run("status", "--why").stdout
         assert doctor()["memory"] == "fail"
         # The operator forgets to reload the broker.
-        assert run("pool", "revoke", "small").returncode == 0
+        assert run("node", "pool", "--revoke", "small").returncode == 0
         assert doctor()["revocations"] == "fail"
 
     pair.fault("kill", "alice-broker")
@@ -36,4 +36,4 @@ def test_only_the_operator_sees_the_workers_and_what_is_wrong(pair):
     wait("the failing check", lambda: "check.broker" in run("status", "--check").stderr)
     assert_public_status_has_no_details()
     assert doctor()["broker"] == "fail"
-    wait("the node to be ready without its broker", lambda: run("health", "--ready").returncode == 0)
+    wait("the node to be ready without its broker", lambda: run("status", "--probe", "ready").returncode == 0)

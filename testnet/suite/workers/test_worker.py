@@ -12,7 +12,7 @@ WITHOUT_CGROUPS += ['mount -t tmpfs -o ro none /sys/fs/cgroup && exec "$@"', "sh
 
 
 def worker_command(net, cache):
-    command = [net.program, "worker", "--cache", cache]
+    command = [net.program, "node", "worker", "--cache", cache]
     command += ["--credentials", net.home / f"pool/workers/{WORKERS[0]}.pem"]
     return command + ["--slots", "2", "--allow-degraded", "landlock-abi,namespaces"]
 

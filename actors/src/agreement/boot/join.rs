@@ -42,7 +42,7 @@ use snapshot_fetch::{ChunkDownload, ResponseVerdict, SnapshotAction, SnapshotFet
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit for the shutdown of this network, which usually takes less than a second.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
-const HOW_TO_SET: &str = "get the newest checkpoint from somebody you trust, and run: palisade node reset --checkpoint SIZE:ROOT";
+const HOW_TO_SET: &str = "get the newest checkpoint from somebody you trust, and run: palisade node restore --from-peers --checkpoint SIZE:ROOT";
 
 /// Settings for joining the chain by a snapshot.
 pub(crate) struct JoinSettings<'a> {
@@ -370,7 +370,8 @@ impl SnapshotDownloader {
             tracing::warn!(peers, %needed, "snapshot_too_large");
         }
         if let Some((peer, reason)) = self.net.view().refusals.first() {
-            let remedy = "ask a member for an invitation, and run: palisade net pass INVITATION";
+            let remedy =
+                "ask a member for an invitation, and run: palisade join INVITATION --pass-only";
             tracing::warn!(%peer, %reason, remedy, "snapshot_refused");
         }
         match self.fetch.chunks_left() {

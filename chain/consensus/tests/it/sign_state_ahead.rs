@@ -1,5 +1,5 @@
 //! Tests of a node whose sign-state (the last-signed watermark) is ahead of its write-ahead log.
-//! This happens after an import into an empty directory, after `sign-state init`, or when the block
+//! This happens after an import into an empty directory, after `node sign-state --init-at`, or when the block
 //! log has lost its end.
 //!
 //! The node is then silent: it follows the chain without signing through the watermark's height,

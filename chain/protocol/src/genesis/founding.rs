@@ -1,6 +1,6 @@
 //! Creation of a genesis file by its founders, the operators of the first validators. They agree on
 //! a rules file, each signs an entry (like a `gentx` in Cosmos), and anybody can build the genesis
-//! from the rules and entries. The `palisade genesis` commands call this module.
+//! from the rules and entries. The `palisade chain genesis` commands call this module.
 //!
 //! ```text
 //! rules (name, time, parameters) + entries -> genesis.toml

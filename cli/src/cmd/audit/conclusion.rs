@@ -161,7 +161,7 @@ impl AuditConclusion<'_> {
             (totals.unreferenced, "Ask to which cases the decisions without a reference belong."),
             (
                 self.sample.different.len() as u64,
-                "Check this machine with palisade doctor. If it is sound, tell the chain's members \
+                "Check this machine with palisade node check. If it is sound, tell the chain's members \
                  that their validators attested a wrong answer.",
             ),
             (
@@ -199,7 +199,7 @@ impl AuditConclusion<'_> {
         }
         if !self.sample.undecided.is_empty() {
             steps.push(
-                "Check this machine with palisade doctor. If the jobs ran on another engine, use its \
+                "Check this machine with palisade node check. If the jobs ran on another engine, use its \
                  release. --sample 0 audits without a sample."
                     .to_owned(),
             );

@@ -1,15 +1,16 @@
-//! `palisade gov propose …`, with a subcommand for each action.
+//! `palisade gov propose`, with an option for each action.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-use clap::Subcommand;
 use palisade_api::governance::Proposal;
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::read_user_file;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::governance::{Action, Guardian, Upgrade};
+use palisade_protocol::params::Params;
 use palisade_protocol::tx::{Propose, TxBody};
 use palisade_protocol::units::Height;
 use serde::Serialize;
@@ -18,81 +19,230 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::{IncludedTx, address_of};
 use crate::cmd::sender::{SenderArgs, SendingAccount};
+use crate::release::{self, Release};
 
 const TEXT_BYTES_MAX: u64 = 16 << 20;
+/// The ledger lets one proposal multiply or divide a parameter by at most this.
+const PARAM_STEP_FACTOR: u64 = 2;
 
-#[derive(Subcommand, Debug)]
-pub(crate) enum ProposeCommand {
-    /// Change parameters. Each can at most be halved or doubled. Needs over 2/3 of the voting power, and applies after a delay.
-    Params {
-        /// New values in the units of `palisade chain params`, such as seat_base=15000.
-        #[arg(required = true, value_name = "NAME=VALUE", value_parser = parse_change)]
-        changes: Vec<(String, u64)>,
-        #[command(flatten)]
-        args: ProposeArgs,
-    },
-    /// Schedule an upgrade. Needs over 2/3 of the voting power, and applies after a delay.
-    ///
-    /// `upgrade describe` of the new binary prints its values.
-    Upgrade {
-        /// The first block under the new rules. It must come after the vote and the timelock.
-        #[arg(long)]
-        height: u64,
-        /// The new version of the protocol.
-        #[arg(long)]
-        protocol: u32,
-        /// Hash of the new binary; repeat it for each build.
-        #[arg(long, required = true, value_name = "HEX")]
-        sha256: Vec<Digest>,
-        /// Digest of the new engine's conformance vectors.
-        #[arg(long, value_name = "HEX")]
-        conformance: Digest,
-        #[command(flatten)]
-        args: ProposeArgs,
-    },
-    /// Name the guardian, which can pause new jobs once. Needs over 2/3 of the voting power, and applies after a delay.
-    Guardian {
-        /// The two to seven accounts that make up the guardian.
-        #[arg(required = true, value_name = "ADDRESS")]
-        addresses: Vec<String>,
-        /// How many of them must ask for a pause.
-        #[arg(long, default_value_t = 2)]
-        threshold: u8,
-        /// Length of the appointment in blocks; by default the maximum, guardian_blocks_max.
-        #[arg(long)]
-        blocks: Option<u64>,
-        #[command(flatten)]
-        args: ProposeArgs,
-    },
-    /// Cancel the pending upgrade. Needs over half of the voting power.
-    CancelUpgrade(ProposeArgs),
-    /// Cancel pending slashes for wrong results and false seals. Needs over half of the voting power.
-    CancelSlashes {
-        /// Ids of the validators.
-        #[arg(required = true, value_name = "VALIDATOR")]
-        validators: Vec<String>,
-        #[command(flatten)]
-        args: ProposeArgs,
-    },
-    /// Pause new jobs. This replaces the end of a current pause, also with an earlier one.
-    Pause {
-        /// Length of the pause in blocks. The default is pause_blocks, and the maximum is ten times that.
-        #[arg(long)]
-        blocks: Option<u64>,
-        #[command(flatten)]
-        args: ProposeArgs,
-    },
-    /// End the pause. Needs over half of the voting power.
-    Resume(ProposeArgs),
-}
+const RULES: &str =
+    "Changes of the rules (need over 2/3 of the voting power, and apply after a delay)";
+const EMERGENCIES: &str = "Emergencies (need over half of the voting power)";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ProposeArgs {
+    #[command(flatten)]
+    action: ActionArgs,
+    #[command(flatten)]
+    release: ReleaseArgs,
+    /// With --guardian: how many of its accounts must ask for a pause.
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 2,
+        conflicts_with_all = ["set", "upgrade", "cancel_upgrade", "cancel_slashes", "pause", "resume"]
+    )]
+    threshold: u8,
+    /// With --guardian: the length of the appointment, by default the maximum, guardian_blocks_max. With --pause:
+    /// the length of the pause, by default pause_blocks, and at most ten times that.
+    #[arg(long, conflicts_with_all = ["set", "upgrade", "cancel_upgrade", "cancel_slashes", "resume"])]
+    blocks: Option<u64>,
     /// File with the reasons. The proposal has only its SHA-256, so publish the file yourself.
     #[arg(long, value_name = "FILE")]
     text: Option<PathBuf>,
     #[command(flatten)]
     sender: SenderArgs,
+}
+
+#[derive(clap::Args, Debug)]
+#[group(required = true, multiple = false)]
+struct ActionArgs {
+    /// Change parameters, in the units of `palisade chain show --params`, such as seat_base=15000. Each can at
+    /// most be halved or doubled.
+    #[arg(long, num_args = 1.., value_name = "NAME=VALUE", value_parser = parse_change, help_heading = RULES)]
+    set: Vec<(String, u64)>,
+    /// Schedule an upgrade to this binary at --height. The binary is run as your user to read its values. Without
+    /// BINARY, give them with --protocol, --sha256 and --conformance.
+    #[arg(long, value_name = "BINARY", help_heading = RULES)]
+    upgrade: Option<Option<PathBuf>>,
+    /// Name the two to seven accounts of the guardian, which can pause new jobs once.
+    #[arg(long, num_args = 1.., value_name = "ADDRESS", help_heading = RULES)]
+    guardian: Vec<String>,
+    /// Cancel the pending upgrade.
+    #[arg(long, help_heading = EMERGENCIES)]
+    cancel_upgrade: bool,
+    /// Cancel the pending slashes of the validators with these ids, for wrong results and false seals.
+    #[arg(long, num_args = 1.., value_name = "VALIDATOR", help_heading = EMERGENCIES)]
+    cancel_slashes: Vec<String>,
+    /// Pause new jobs. This replaces the end of a current pause, also with an earlier one.
+    #[arg(long, help_heading = EMERGENCIES)]
+    pause: bool,
+    /// End the pause.
+    #[arg(long, help_heading = EMERGENCIES)]
+    resume: bool,
+}
+
+/// The values of `--upgrade`.
+#[derive(clap::Args, Debug)]
+#[group(
+    multiple = true,
+    conflicts_with_all = ["set", "guardian", "cancel_upgrade", "cancel_slashes", "pause", "resume"]
+)]
+struct ReleaseArgs {
+    /// The first block under the new rules. It must come after the vote and the timelock.
+    #[arg(long, help_heading = "Upgrade")]
+    height: Option<u64>,
+    /// Hash of a build of the release other than BINARY; repeat it for each.
+    #[arg(long, value_name = "HEX", help_heading = "Upgrade")]
+    sha256: Vec<Digest>,
+    /// Without BINARY: the new version of the protocol.
+    #[arg(long, help_heading = "Upgrade")]
+    protocol: Option<u32>,
+    /// Without BINARY: the digest of the new engine's conformance vectors.
+    #[arg(long, value_name = "HEX", help_heading = "Upgrade")]
+    conformance: Option<Digest>,
+}
+
+impl ProposeArgs {
+    fn action(&self, context: &Context, node: &NodeClient, params: &Params) -> Result<Action> {
+        let given = &self.action;
+        Ok(if let Some(binary) = &given.upgrade {
+            let upgrade = self.release.upgrade(binary.as_deref())?;
+            warn_if_early(context, node, params, upgrade.height)?;
+            Action::ScheduleUpgrade(upgrade)
+        } else if !given.guardian.is_empty() {
+            let addresses = given.guardian.iter().map(|text| address_of(node, Some(text)));
+            let addresses = addresses.collect::<Result<_>>()?;
+            Action::SetGuardian {
+                guardian: Guardian { addresses, threshold: self.threshold },
+                blocks: self.blocks.unwrap_or(params.guardian_blocks_max),
+            }
+        } else if given.cancel_upgrade {
+            Action::CancelUpgrade
+        } else if !given.cancel_slashes.is_empty() {
+            let ids = given.cancel_slashes.iter().map(|name| find_validator(node, name));
+            Action::CancelSlashes { validators: ids.collect::<Result<_>>()? }
+        } else if given.pause {
+            Action::SetPause { blocks: self.blocks.unwrap_or(params.pause_blocks) }
+        } else if given.resume {
+            Action::SetPause { blocks: 0 }
+        } else {
+            Action::SetParams { changes: given.set.clone() }
+        })
+    }
+}
+
+impl ReleaseArgs {
+    fn upgrade(&self, binary: Option<&Path>) -> Result<Upgrade, Problem> {
+        let usage = |text| Problem::new(ErrorCode::Usage, text).hint("palisade gov propose --help");
+        let height = Height(self.height.ok_or_else(|| usage("--upgrade needs --height"))?);
+        let mut binary_hashes = self.sha256.clone();
+        match (binary, self.protocol, self.conformance) {
+            (Some(binary), None, None) => {
+                let Release { protocol, sha256, conformance } = release::describe(binary)?;
+                binary_hashes.retain(|other| *other != sha256);
+                binary_hashes.insert(0, sha256);
+                Ok(Upgrade { height, protocol, binary_hashes, conformance })
+            }
+            (None, Some(protocol), Some(conformance)) if !binary_hashes.is_empty() => {
+                Ok(Upgrade { height, protocol, binary_hashes, conformance })
+            }
+            _ => Err(usage(
+                "--upgrade needs either a binary, or all of --protocol, --sha256 and --conformance",
+            )),
+        }
+    }
+}
+
+fn warn_if_early(
+    context: &Context,
+    node: &NodeClient,
+    params: &Params,
+    height: Height,
+) -> Result<()> {
+    let timelock = params.timelock_blocks.max(params.timelock_ms.0 / params.block_interval_ms.0);
+    let safe = node.status()?.height.plus(timelock);
+    if height <= safe {
+        context.output.notice(&format!(
+            "warning: the proposal fails unless its timelock ends before height {height}; on a busy chain it \
+             lasts beyond {safe}"
+        ));
+    }
+    Ok(())
+}
+
+/// The proposal of an action that is already open counts as a vote, and its text is dropped.
+fn warn_of_other_text(
+    context: &Context,
+    node: &NodeClient,
+    action: &palisade_api::governance::Action,
+    text_hash: Digest,
+) -> Result<()> {
+    let rows = node.transport.proposals()?.proposals;
+    let open = rows.iter().find(|row| row.state.is_open() && row.action == *action);
+    if let Some(Proposal { id, .. }) = open.filter(|row| row.text_hash != text_hash) {
+        context.output.notice(&format!(
+            "warning: --text has no effect, because proposal {id} has the same action with another text; \
+             this is a yes vote on that proposal"
+        ));
+    }
+    Ok(())
+}
+
+/// Finds the usual mistakes in a proposal that is signed offline. The ledger, which has all the rules, sees it
+/// only after the trip to the machine with the key.
+fn check_before_signing(node: &NodeClient, action: &Action) -> Result<()> {
+    match action {
+        Action::SetParams { changes } => {
+            check_changes(&node.client(&node.chain()?).params()?, changes)?;
+        }
+        Action::SetGuardian { guardian, .. } => {
+            guardian.check().map_err(|reason| Problem::new(ErrorCode::GovBadAction, reason))?;
+        }
+        Action::ScheduleUpgrade(upgrade) => {
+            let governance = node.transport.governance()?;
+            if governance.upgrade.is_some() {
+                refuse!(ErrorCode::GovBadAction, "another upgrade is pending");
+            }
+            let current = governance.protocol;
+            if upgrade.protocol <= current {
+                refuse!(ErrorCode::GovBadAction, "the protocol must be newer than {current}");
+            }
+        }
+        Action::CancelUpgrade if node.transport.governance()?.upgrade.is_none() => {
+            refuse!(ErrorCode::GovBadAction, "no upgrade is pending");
+        }
+        Action::SetPause { blocks: 0 } if node.transport.governance()?.paused_until.is_none() => {
+            refuse!(ErrorCode::GovBadAction, "jobs are not paused");
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn check_changes(params: &Params, changes: &[(String, u64)]) -> Result<()> {
+    let mut named = BTreeSet::new();
+    for (name, new) in changes {
+        let Some(old) = params.get(name).filter(|_| Params::GOVERNED.contains(&name.as_str()))
+        else {
+            let governed = Params::GOVERNED.join(", ");
+            refuse!(ErrorCode::GovBadAction, "a proposal cannot change {name}, only {governed}");
+        };
+        if !named.insert(name) {
+            refuse!(ErrorCode::GovBadAction, "{name} is named twice");
+        }
+        let min = old.div_ceil(PARAM_STEP_FACTOR);
+        let max = old.saturating_mul(PARAM_STEP_FACTOR);
+        // The ledger has other limits for the step from zero.
+        if old > 0 && !(min..=max).contains(new) {
+            refuse!(
+                ErrorCode::GovBadAction,
+                "{name} is {old}, so one proposal can set it to {min} to {max}, not {new}"
+            );
+        }
+    }
+    let checked = params.with_changes(changes).and_then(|changed| changed.check());
+    Ok(checked.map_err(|error| Problem::new(ErrorCode::GovBadAction, error))?)
 }
 
 fn parse_change(text: &str) -> Result<(String, u64)> {
@@ -126,58 +276,21 @@ struct Proposed {
     proposal: Option<u64>,
 }
 
-pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand) -> Result<Exit> {
+pub(super) fn run(context: &Context, node: &NodeClient, args: &ProposeArgs) -> Result<Exit> {
     let params = node.chain()?.genesis.params;
-    let (action, args) = match command {
-        ProposeCommand::Params { changes, args } => {
-            (Action::SetParams { changes: changes.clone() }, args)
-        }
-        &ProposeCommand::Upgrade { height, protocol, ref sha256, conformance, ref args } => {
-            let timelock =
-                params.timelock_blocks.max(params.timelock_ms.0 / params.block_interval_ms.0);
-            let height = Height(height);
-            let safe = node.status()?.height.plus(timelock);
-            if height <= safe {
-                context.output.notice(&format!("warning: the proposal fails unless its timelock ends before height {height}; on a busy chain it lasts beyond {safe}"));
-            }
-            (
-                Action::ScheduleUpgrade(Upgrade {
-                    height,
-                    protocol,
-                    binary_hashes: sha256.clone(),
-                    conformance,
-                }),
-                args,
-            )
-        }
-        ProposeCommand::Guardian { addresses, threshold, blocks, args } => {
-            let addresses = addresses.iter().map(|text| address_of(node, Some(text)));
-            let guardian =
-                Guardian { addresses: addresses.collect::<Result<_>>()?, threshold: *threshold };
-            (
-                Action::SetGuardian {
-                    guardian,
-                    blocks: blocks.unwrap_or(params.guardian_blocks_max),
-                },
-                args,
-            )
-        }
-        ProposeCommand::CancelUpgrade(args) => (Action::CancelUpgrade, args),
-        ProposeCommand::CancelSlashes { validators, args } => {
-            let ids = validators.iter().map(|name| find_validator(node, name));
-            (Action::CancelSlashes { validators: ids.collect::<Result<_>>()? }, args)
-        }
-        ProposeCommand::Pause { blocks, args } => {
-            (Action::SetPause { blocks: blocks.unwrap_or(params.pause_blocks) }, args)
-        }
-        ProposeCommand::Resume(args) => (Action::SetPause { blocks: 0 }, args),
-    };
+    let action = args.action(context, node, &params)?;
     let text =
         args.text.as_ref().map(|file| read_user_file(file, TEXT_BYTES_MAX, ErrorCode::Usage));
     let text_hash = text.transpose()?.map_or(Digest::ZERO, |text| sha256(&text));
     let proposed = palisade_api::governance::Action::from(action.clone());
-    let body = TxBody::Propose(Propose { action, text_hash });
     let sender = SendingAccount::with_role(context, node, &args.sender, KeyRole::Operator)?;
+    if sender.wallet().is_none() {
+        check_before_signing(node, &action)?;
+    }
+    if args.text.is_some() {
+        warn_of_other_text(context, node, &proposed, text_hash)?;
+    }
+    let body = TxBody::Propose(Propose { action, text_hash });
     sender.send(&[&|_| Ok(body.clone())], |tx, included| {
         let mut rows = node.transport.proposals().into_iter().flat_map(|list| list.proposals);
         let row = rows.find(|row| row.action == proposed && row.submitted <= included.height);
@@ -189,7 +302,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, command: &ProposeCommand
             Some(Proposal { id, .. }) => format!(
                 "proposal {id}: {words}\nnext: each operator, this one too, runs palisade gov vote {id} yes"
             ),
-            None => format!("proposed at height {}\nnext: palisade gov list", included.height),
+            None => format!("proposed at height {}\nnext: palisade gov show", included.height),
         };
         let tx = IncludedTx::new(super::SCHEMA, tx, included);
         context.output.document(&Proposed { tx, proposal: row.map(|row| row.id) }, || text);

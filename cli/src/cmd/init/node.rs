@@ -13,8 +13,8 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 
 use super::{ChainSource, check_hash, parse_genesis, required_hash};
-use crate::cmd::genesis::Founder;
-use crate::cmd::invite::{self, Invitation};
+use crate::cmd::chain::genesis::Founder;
+use crate::cmd::member::invite::{self, Invitation};
 use crate::cmd::{Context, net_address};
 
 #[derive(clap::Args, Debug)]
@@ -31,7 +31,7 @@ pub(super) struct RoleArgs {
     /// Peer to stay connected to, or its multiaddress. Without its id, it is asked for that now.
     #[arg(long, value_name = "[ID@]HOST:PORT", value_parser = parse_peer_argument)]
     peer: Vec<String>,
-    /// Entry files from `palisade genesis entry`; their addresses are added as with --peer.
+    /// Entry files from `palisade chain genesis entry`; their addresses are added as with --peer.
     #[arg(long, value_name = "ENTRY", num_args = 1..)]
     entries: Vec<PathBuf>,
 }
@@ -63,16 +63,16 @@ pub(super) fn configure(
     for warning in config.warnings(Some(&chain.genesis)) {
         context.output.progress(&format!("warning: {warning}"));
     }
-    // A founder of the chain has created the node's keys earlier, for `palisade genesis entry`.
+    // A founder of the chain has created the node's keys earlier, for `palisade chain genesis entry`.
     let has_peer_key = context.home.peer_id()?.is_some();
     let next = match args.role {
         NodeRole::Validator if has_peer_key => {
-            "palisade sign-state init --floor 0, then palisade node run"
+            "palisade node sign-state --init-at 0, then palisade node run"
         }
-        NodeRole::Validator => "palisade keys init, then palisade node run",
+        NodeRole::Validator => "palisade keys new --node, then palisade node run",
         NodeRole::Sentry => {
             "palisade keys new --role peer; name its validators in net.private_peer_ids of node.toml, then \
-                 palisade config check"
+                 palisade node check --config-only"
         }
         NodeRole::Client => "palisade keys new --role wallet, or --role peer to run a node",
         _ => "palisade keys new --role peer, then palisade node run",

@@ -1,4 +1,4 @@
-//! Shows responses in words or as JSON: briefly for `run`, and in full for `job` and `model run`.
+//! Shows responses in words or as JSON: briefly for `run`, and in full for `job watch`.
 //!
 //! A model chooses its labels and its text, so they are escaped. In the full form, generated text comes
 //! after `|`, so that it cannot pose as a line of this program.
@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::decision;
 use super::outputs::{self, OutputDocument};
-use super::references::RowName;
+use super::row_name::RowName;
 
 /// The most labels that are printed as text.
 const LABELS_MAX: usize = 10;

@@ -1,4 +1,4 @@
-//! Tells the events of a job as sentences, for `palisade job explain`.
+//! Tells the events of a job as sentences, for `palisade job show`.
 
 use palisade_api::amount::format_pal;
 use palisade_api::events::{

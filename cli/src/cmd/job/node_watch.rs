@@ -18,13 +18,13 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 type OutageIndicator = Mutex<Option<Task>>;
 
 /// Checks the current node on another thread, until this is dropped.
-pub(super) struct NodeWatch {
+pub(in crate::cmd) struct NodeWatch {
     /// The thread has only a weak reference, so the task leaves the screen when the command ends.
     _waiting: Arc<OutageIndicator>,
 }
 
 impl NodeWatch {
-    pub(super) fn start(transport: &Transport) -> Self {
+    pub(in crate::cmd) fn start(transport: &Transport) -> Self {
         let waiting: Arc<OutageIndicator> = Arc::default();
         let shared = Arc::downgrade(&waiting);
         let transport = transport.clone();

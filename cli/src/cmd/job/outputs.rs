@@ -1,4 +1,4 @@
-//! Formats output tensors as text, JSON or `.npy` files, for `palisade job` and `palisade model run`.
+//! Formats output tensors as text, JSON or `.npy` files, for `palisade run` and `palisade job watch`.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -147,7 +147,7 @@ pub(in crate::cmd) fn to_text_with_file(output: &Tensor, file: Option<&str>) -> 
 }
 
 /// As [`to_text`], with advice on how to get an output that is too long to print.
-pub(super) fn to_text_with_advice(output: &Tensor, advice: &str) -> String {
+pub(in crate::cmd) fn to_text_with_advice(output: &Tensor, advice: &str) -> String {
     let text = to_text(output);
     if is_too_long(output) { format!("{text}: {advice}") } else { text }
 }
@@ -211,7 +211,8 @@ pub(in crate::cmd) fn write(
     let path = dir.join(format!("{name}.npy"));
     let file = npy::write(&npy::Array::from(output)).map_err(|error| {
         // A `.npy` file pads all strings to the length of the longest, which can make it too large.
-        let hint = "palisade proof fetch JOB saves the outputs of a job without padding.";
+        let hint =
+            "palisade job watch JOB --proof DIR/ saves the outputs of a job without padding.";
         write_problem(&path, &error).hint(hint)
     })?;
     let written =
@@ -221,7 +222,7 @@ pub(in crate::cmd) fn write(
         match job {
             Some(job) => problem.hint(format!(
                 "Nothing is lost: palisade job watch {job} --output-dir DIR writes the outputs elsewhere, \
-                 and palisade proof fetch {job} downloads the proof with them."
+                 and --proof DIR/ saves the proofs, which contain them."
             )),
             None => problem,
         }
@@ -274,12 +275,8 @@ mod tests {
         let refused = problem(write(home.path(), "b", &tensor(), Some(JobId::ZERO)).unwrap_err());
         assert_eq!(refused.code, ErrorCode::StorageFailed);
         assert!(refused.detail.contains("b.npy"), "{}", refused.detail);
-        for command in [
-            format!("job watch {} --output-dir", JobId::ZERO),
-            format!("proof fetch {}", JobId::ZERO),
-        ] {
-            assert!(refused.hint.contains(&command), "{}", refused.hint);
-        }
+        let command = format!("job watch {} --output-dir", JobId::ZERO);
+        assert!(refused.hint.contains(&command), "{}", refused.hint);
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 2);
     }
 

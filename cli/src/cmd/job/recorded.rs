@@ -1,4 +1,4 @@
-//! What `job watch` and `proof fetch` take from the database about a job that another command has submitted.
+//! What `job watch` takes from the database about a job that another command has submitted.
 
 use anyhow::Result;
 use palisade_api::ErrorCode;
@@ -14,7 +14,7 @@ use crate::client::node_client::NodeClient;
 use crate::cmd::decisions::actor;
 
 /// A job, which the user's database may or may not have.
-pub(in crate::cmd) struct RecordedJob<'a> {
+pub(super) struct RecordedJob<'a> {
     node: &'a NodeClient,
     chain: &'a ChainGenesis,
     id: JobId,
@@ -23,11 +23,7 @@ pub(in crate::cmd) struct RecordedJob<'a> {
 }
 
 impl<'a> RecordedJob<'a> {
-    pub(in crate::cmd) fn find(
-        node: &'a NodeClient,
-        chain: &'a ChainGenesis,
-        id: JobId,
-    ) -> Result<Self> {
+    pub(super) fn find(node: &'a NodeClient, chain: &'a ChainGenesis, id: JobId) -> Result<Self> {
         let database = node.database()?;
         let database = match database.require_existing() {
             Err(problem) if problem.code == ErrorCode::RecordsMissing => None,
@@ -57,7 +53,7 @@ impl<'a> RecordedJob<'a> {
     }
 
     /// Records how the job has ended, if it is open and this user has the key that has paid for it.
-    pub(in crate::cmd) fn close(&self) -> Result<()> {
+    pub(super) fn close(&self) -> Result<()> {
         let open =
             self.database.as_ref().map(|database| database.open_job(&self.id)).transpose()?;
         let Some(open) = open.flatten() else {
@@ -71,10 +67,7 @@ impl<'a> RecordedJob<'a> {
     }
 
     /// The recorded proof of each of these requests, if there is one. The access log gets an entry.
-    pub(in crate::cmd) fn proofs(
-        &self,
-        indices: impl Iterator<Item = u32>,
-    ) -> Result<Vec<Option<Proof>>> {
+    pub(super) fn proofs(&self, indices: impl Iterator<Item = u32>) -> Result<Vec<Option<Proof>>> {
         let Some(database) = &self.database else {
             return Ok(indices.map(|_| None).collect());
         };

@@ -8,15 +8,13 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::private_dir;
 
 use super::outputs;
-use crate::cmd::proof::files;
 
-/// Files to write when a watched job has ended.
+/// Files to write when a job has ended.
 #[derive(clap::Args, Debug)]
-#[command(next_help_heading = "Files")]
 pub(crate) struct SaveArgs {
     /// Directory to write output tensors (.npy) and proofs to.
     #[arg(long, value_name = "DIR")]
-    pub(super) output_dir: Option<PathBuf>,
+    pub(in crate::cmd) output_dir: Option<PathBuf>,
     /// Save the proof in this file. With several requests, or if this is a directory or ends in /, each proof
     /// is saved in it as REFERENCE.json. The database has the proofs in any case.
     #[arg(long, value_name = "FILE|DIR")]
@@ -31,12 +29,8 @@ pub(super) enum ProofTarget<'a> {
 }
 
 impl SaveArgs {
-    pub(super) const fn names_files(&self) -> bool {
-        self.output_dir.is_some() || self.proof.is_some()
-    }
-
     /// The value of `--proof`, unless it is a directory whatever the number of requests.
-    pub(super) fn proof_file(&self) -> Option<&Path> {
+    pub(in crate::cmd) fn proof_file(&self) -> Option<&Path> {
         let is_dir = |path: &Path| path.is_dir() || path.as_os_str().as_bytes().ends_with(b"/");
         self.proof.as_deref().filter(|path| !is_dir(path))
     }
@@ -50,19 +44,14 @@ impl SaveArgs {
     }
 
     /// Fails before a node is asked if the outputs or the proof could not be stored.
-    pub(super) fn check_writable(&self) -> Result<()> {
+    pub(in crate::cmd) fn check_writable(&self) -> Result<()> {
         self.output_dir.as_deref().map(outputs::create_writable_dir).transpose()?;
         self.proof_file()
             .map_or(Ok(()), |file| outputs::create_writable_dir(palisade_fs::parent_dir(file)))
     }
 
-    /// Fails if the proof of a new job would replace one that has a request.
-    pub(super) fn check_replaceable(&self) -> Result<(), Problem> {
-        self.proof_file().map_or(Ok(()), |file| files::check_replaceable(file, None))
-    }
-
     /// Creates the directory of `--proof`, if this many requests need one.
-    pub(super) fn prepare_for(&self, requests: usize) -> Result<()> {
+    pub(in crate::cmd) fn prepare_for(&self, requests: usize) -> Result<()> {
         let (Some(_), Some(ProofTarget::Dir(dir))) = (&self.proof, self.proof_target(requests))
         else {
             return Ok(());

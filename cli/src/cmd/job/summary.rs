@@ -10,24 +10,24 @@ use palisade_api::{Exit, Problem};
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::units::Amount;
 use palisade_sdk::proof::Proof;
-use palisade_sdk::{EndedJob, Request, VerifiedAnswer};
+use palisade_sdk::{EndedJob, ModelHandle, OrderResult, ProvenJob, Request, VerifiedAnswer};
 use palisade_terminal::Task;
 use serde::Serialize;
 
-use super::PaidOrder;
 use super::answer::{self, AnswerDocument, Position};
-use super::references::RowName;
+use super::row_name::RowName;
 use super::save::{ProofTarget, SaveArgs};
 use super::text::{MemberNames, asked_line, attesters_line, cost_line, status_line};
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
-use crate::cmd::proof::{files, public_proof};
+use crate::cmd::proof::files;
 
-/// The output of `job watch`. The id also appears under the two keys of `job submit`.
+/// The output of `run` and `job watch`. The id also appears under the two keys of `run --no-wait`.
 #[derive(Serialize)]
-pub(super) struct WatchDocument {
+pub(in crate::cmd) struct WatchDocument {
+    /// Absent if the node has only the job's statement.
     #[serde(flatten)]
-    report: Job,
+    report: Option<Job>,
     /// Replaces the member of `report`, because it is serialised later.
     schema: &'static str,
     job: String,
@@ -59,8 +59,10 @@ struct ResultDocument {
 }
 
 /// The verified end of a command's last job, and the answers of all its jobs.
-pub(super) struct JobSummary<'a> {
-    job: &'a EndedJob,
+pub(in crate::cmd) struct JobSummary<'a> {
+    proven: &'a ProvenJob,
+    /// The node's description of that job.
+    report: Option<&'a Job>,
     rows: Vec<AnsweredRow<'a>>,
     /// What this command has paid and locked for the model.
     model: ModelPrice,
@@ -83,14 +85,16 @@ impl AnsweredRow<'_> {
 }
 
 /// The files that were written for a job, and the document that names them.
-pub(super) struct SavedFiles {
-    pub(super) document: WatchDocument,
+pub(in crate::cmd) struct SavedFiles {
+    pub(in crate::cmd) document: WatchDocument,
     proofs: Vec<Option<SavedProof>>,
+    /// One for each proof that could not be saved.
+    pub(in crate::cmd) proof_errors: Vec<anyhow::Error>,
 }
 
 impl SavedFiles {
     /// The only proof, or the folder with all of them.
-    pub(super) fn proof_location(&self) -> Option<&Path> {
+    pub(in crate::cmd) fn proof_location(&self) -> Option<&Path> {
         let first = Path::new(&self.proofs.iter().flatten().next()?.path);
         if self.proofs.len() == 1 { Some(first) } else { first.parent() }
     }
@@ -104,8 +108,12 @@ struct SavedProof {
 }
 
 impl<'a> JobSummary<'a> {
-    pub(super) fn of_order(paid: &'a PaidOrder, requests: &'a [Request]) -> Self {
-        let PaidOrder { last_ended: job, result, .. } = paid;
+    /// For an order of this command, of which `job` is the last job.
+    pub(in crate::cmd) fn of_order(
+        job: &'a EndedJob,
+        result: &'a OrderResult,
+        requests: &'a [Request],
+    ) -> Self {
         let model = ModelPrice { fee: result.model_fee(), deposit: result.model_deposit() };
         let earlier =
             result.total_cost().saturating_sub(model.fee).saturating_sub(job.proven().cost());
@@ -114,12 +122,14 @@ impl<'a> JobSummary<'a> {
             request: Some(Cow::Borrowed(request)),
             stored: None,
         };
-        Self { job, rows: result.answers().zip(requests).map(row).collect(), model, earlier }
+        let rows = result.answers().zip(requests).map(row).collect();
+        Self { proven: job.proven(), report: Some(job.report()), rows, model, earlier }
     }
 
     /// For a job that another command has submitted. Each answer comes with the database's proof of it.
     pub(super) fn of_job(
-        job: &'a EndedJob,
+        proven: &'a ProvenJob,
+        report: Option<&'a Job>,
         answers: impl Iterator<Item = (VerifiedAnswer<'a>, Option<Proof>)>,
     ) -> Self {
         let row = |(answer, stored): (_, Option<Proof>)| {
@@ -127,7 +137,8 @@ impl<'a> JobSummary<'a> {
             AnsweredRow { answer, request, stored }
         };
         Self {
-            job,
+            proven,
+            report,
             rows: answers.map(row).collect(),
             model: ModelPrice::default(),
             earlier: Amount::ZERO,
@@ -136,39 +147,46 @@ impl<'a> JobSummary<'a> {
 
     /// `JobFailed` if the statement proves that the job has failed. Otherwise `answered` decides: the SDK's
     /// check that no response is an error.
-    pub(super) fn exit(&self, answered: Result<(), Problem>) -> Result<Exit> {
+    pub(in crate::cmd) fn exit(&self, answered: Result<(), Problem>) -> Result<Exit> {
         let error = answer::first_error(self.rows.iter().map(|row| row.answer.response()));
         match answered {
             Err(problem) if Exit::of(problem.exit_code) != Exit::JobFailed => Err(problem.into()),
             Err(problem) if error.is_some() => Err(answer::with_advice(problem, error).into()),
-            _ if self.job.proven().status().0 == JobStatus::Succeeded => Ok(Exit::Ok),
+            _ if self.proven.status().0 == JobStatus::Succeeded => Ok(Exit::Ok),
             _ => Ok(Exit::JobFailed),
         }
     }
 
-    /// Saves proofs and tensors, and prints the answers.
+    /// Saves proofs and tensors, and prints the answers. Fails if a proof could not be saved.
     pub(super) fn report(
         &self,
         context: &Context,
         node: &NodeClient,
         save: &SaveArgs,
     ) -> Result<()> {
-        let SavedFiles { document, proofs } = self.save(context, node, save)?;
+        let SavedFiles { document, proofs, proof_errors } = self.save(context, node, save)?;
+        if let Some(error) = proof_errors.into_iter().next() {
+            return Err(error);
+        }
         context.output.document(&document, || self.to_text(&document, &proofs));
         Ok(())
     }
 
-    pub(super) fn save(
+    pub(in crate::cmd) fn save(
         &self,
         context: &Context,
         node: &NodeClient,
         save: &SaveArgs,
     ) -> Result<SavedFiles> {
         let _task = Task::new("saving the results");
-        let proven = self.job.proven();
+        let proven = self.proven;
         let id = proven.job().to_string();
         let target = save.proof_target(self.rows.len());
-        let saved = target.map_or_else(Vec::new, |target| self.save_proofs(context, node, target));
+        let mut saved = Vec::new();
+        let mut proof_errors = Vec::new();
+        for proof in target.map_or_else(Vec::new, |target| self.save_proofs(node, target)) {
+            saved.push(proof.map_err(|error| proof_errors.push(error)).ok());
+        }
         if let Some(warning) = saved.iter().flatten().find_map(|proof| proof.warning) {
             context.output.notice(warning);
         }
@@ -188,7 +206,7 @@ impl<'a> JobSummary<'a> {
         let attesters = proven.statement().attesters.iter();
         let document = WatchDocument {
             // A node can understate the cost of a settled job, so the statement's is shown.
-            report: Job { cost: Some(proven.cost()), ..self.job.report().clone() },
+            report: self.report.map(|report| Job { cost: Some(proven.cost()), ..report.clone() }),
             schema: "palisade.job-watch/1",
             job: id.clone(),
             job_id: id,
@@ -205,26 +223,18 @@ impl<'a> JobSummary<'a> {
             results,
             proof: path(0).filter(|_| saved.len() == 1),
         };
-        Ok(SavedFiles { document, proofs: saved })
+        Ok(SavedFiles { document, proofs: saved, proof_errors })
     }
 
-    /// One entry for each answer, or without answers one for the job. A proof that was not saved does not
-    /// fail the command: the result is paid for and recorded.
-    fn save_proofs(
-        &self,
-        context: &Context,
-        node: &NodeClient,
-        target: ProofTarget<'_>,
-    ) -> Vec<Option<SavedProof>> {
+    /// One entry for each answer, or without answers one for the job.
+    fn save_proofs(&self, node: &NodeClient, target: ProofTarget<'_>) -> Vec<Result<SavedProof>> {
         let (file, dir) = match target {
             ProofTarget::File(file) => (Some(file), palisade_fs::parent_dir(file)),
             ProofTarget::Dir(dir) => (None, dir),
         };
-        let write = |proof: Result<Proof, Problem>, file: Option<&Path>| {
-            let saved = proof.map_err(Into::into).and_then(|proof| files::save(proof, file, dir));
-            let warn =
-                |error| context.output.notice(&format!("warning: proof not saved: {error:#}"));
-            saved.map_err(warn).ok().map(|(proof, path)| SavedProof {
+        let write = |proof: Result<Proof, Problem>, file: Option<&Path>| -> Result<SavedProof> {
+            let (proof, path) = files::save(proof?, file, dir)?;
+            Ok(SavedProof {
                 path: path.display().to_string(),
                 description: files::describe(&proof, &path),
                 verify_command: files::verify_command(&proof, &path),
@@ -244,7 +254,7 @@ impl<'a> JobSummary<'a> {
             write(row.proof(), file.as_deref())
         };
         match &self.rows[..] {
-            [] => vec![write(Ok(public_proof(node, self.job.proven())), file)],
+            [] => vec![write(Ok(public_proof(node, self.proven)), file)],
             [only] => vec![write(only.proof(), file)],
             all => all.iter().enumerate().map(write_row).collect(),
         }
@@ -252,7 +262,7 @@ impl<'a> JobSummary<'a> {
 
     fn to_text(&self, document: &WatchDocument, saved: &[Option<SavedProof>]) -> String {
         let WatchDocument { report, results, .. } = document;
-        let proven = self.job.proven();
+        let proven = self.proven;
         let description = |index: usize| match saved.get(index) {
             Some(Some(proof)) => proof.description.clone(),
             _ => "proof verified; --proof FILE saves it".to_owned(),
@@ -265,28 +275,32 @@ impl<'a> JobSummary<'a> {
         if let Some(failed @ 1..) = document.failed_requests.filter(|_| results.len() > 1) {
             lines.push(format!("{failed} of {} requests failed", results.len()));
         }
-        if report.status == JobStatus::Failed {
-            lines.push(status_line(report));
+        if proven.status().0 == JobStatus::Failed {
+            let outcome = || JobStatus::describe(&proven.statement().outcome);
+            lines.push(report.as_ref().map_or_else(outcome, status_line));
         } else if results.is_empty() {
-            lines.push(format!("no outputs: only the job's client {} gets them", report.client));
+            let client = proven.statement().client;
+            lines.push(format!("no outputs were downloaded; only the job's client {client} can"));
         }
         lines.extend(asked_line(proven.statement()));
-        lines.extend(attesters_line(report, Some(&proven.statement().attesters)));
-        let extras = [
-            (self.earlier, "for earlier attempts"),
-            (self.model.fee, "for pushing the model"),
-            (self.model.deposit, "as a deposit on it"),
-        ];
-        let extras = extras.iter().filter(|(amount, _)| amount.0 > 0);
-        let extras: Vec<_> =
-            extras.map(|(amount, why)| format!(", and {} {why}", format_pal(amount.0))).collect();
-        lines.push(format!("cost {}{}", cost_line(report), extras.concat()));
+        if let Some(report) = report {
+            lines.extend(attesters_line(report, Some(&proven.statement().attesters)));
+        }
+        let cost = report.as_ref().map_or_else(|| format_pal(proven.cost().0), cost_line);
+        lines.push(format!("cost {cost}"));
         lines.extend((saved.len() <= 1).then(|| description(0)));
-        lines.push(match (proven.require_outputs(), saved.iter().flatten().next()) {
-            (Err(problem), _) => format!("next: {}", problem.hint),
-            (_, Some(proof)) => format!("next: {}", proof.verify_command),
-            (_, None) => format!("next: palisade proof fetch {}", proven.job()),
-        });
+        let next = match proven.require_outputs() {
+            Err(problem) => Some(problem.hint),
+            Ok(()) => saved.iter().flatten().next().map(|proof| proof.verify_command.clone()),
+        };
+        lines.extend(next.map(|next| format!("next: {next}")));
         lines.join("\n")
     }
+}
+
+/// The proof of a job without its outputs. It names the model if a node still has the manifest.
+fn public_proof(node: &NodeClient, job: &ProvenJob) -> Proof {
+    let model = ModelHandle::find(&node.transport, &job.statement().model_root);
+    let named = model.and_then(|model| job.clone().with_model(&model));
+    named.as_ref().unwrap_or(job).proof().clone()
 }

@@ -145,7 +145,7 @@ pub(super) fn format_list(jobs: &[Job]) -> String {
 }
 
 /// Anybody can choose a moniker that looks like a member's name, so a moniker is marked as such.
-pub(super) fn attester_names(job: &Job, attesters: &[Attester]) -> String {
+pub(in crate::cmd) fn attester_names(job: &Job, attesters: &[Attester]) -> String {
     let name = |attester: &Attester| match &attester.name {
         Some(name) => name.to_string(),
         None => format!("{:?} (not a member)", name_of(job, &attester.validator)),

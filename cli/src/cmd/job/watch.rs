@@ -8,13 +8,17 @@ use std::time::Duration;
 use anyhow::Result;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_home::ChainGenesis;
 use palisade_protocol::digest::JobId;
-use palisade_sdk::{JobResult, ProvenJob, Transport};
+use palisade_sdk::{
+    Client, JobResult, ProvenJob, Transport, VerifiedAnswer, is_withheld, optional,
+};
 use palisade_terminal::Task;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
 
+use super::JobArg;
 use super::node_watch::NodeWatch;
 use super::recorded::RecordedJob;
 use super::save::SaveArgs;
@@ -27,54 +31,124 @@ use crate::output::Output;
 /// How often a waiting command asks whether the chain has stopped.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
+#[derive(clap::Args, Debug)]
+#[command(mut_arg("job", |arg| arg.value_name("JOB[-INDEX]").help(JOB_HELP)))]
+pub(crate) struct WatchArgs {
+    #[command(flatten)]
+    job: JobArg,
+    #[command(flatten)]
+    save: SaveArgs,
+    /// Do not download the answers, even if the job is yours. The proof then has only what is public, and is
+    /// available after the nodes have deleted the answers.
+    #[arg(long, conflicts_with = "output_dir")]
+    no_answers: bool,
+}
+
+const JOB_HELP: &str = "Id of the job, or at least its first 8 digits. The id of an answer, \
+    JOB-INDEX, selects only that request";
+
 /// Runs `job watch`.
-pub(super) fn run(
-    context: &Context,
-    node: &NodeClient,
-    id: JobId,
-    save: &SaveArgs,
-) -> Result<Exit> {
+pub(super) fn run(context: &Context, args: &WatchArgs) -> Result<Exit> {
+    let save = &args.save;
+    save.check_writable()?;
+    let node = context.node_client()?;
+    let id = args.job.full_id(&node.transport)?;
     let chain = node.chain()?;
     let client = node.client(&chain);
     warn_if_chain_stops(context, &node.transport);
     let _node_watch = NodeWatch::start(&node.transport);
+    let recorded = RecordedJob::find(&node, &chain, id)?;
+    let (proven, report) = wait_for_end(context, &client, &recorded, id)?;
+
+    let mut result = None;
+    if !args.no_answers {
+        recorded.close()?;
+        result = download_answers(&node, &chain, &proven, save)?;
+    }
+    let (_, index) = args.job.split();
+    let answers = result.as_ref().map_or(Ok(Vec::new()), |result| select(result, index))?;
+    let stored = recorded.proofs(answers.iter().map(|answer| answer.index()))?;
+    save.prepare_for(answers.len())?;
+    let summary = JobSummary::of_job(&proven, report.as_ref(), answers.iter().copied().zip(stored));
+    summary.report(context, &node, save)?;
+    summary.exit(match (&result, &answers[..], index) {
+        (_, [selected], Some(_)) => selected.require().map(drop),
+        (Some(result), ..) => result.require_answers(),
+        (None, ..) => Ok(()),
+    })
+}
+
+/// Returns the proof of the job's end, and the node's description of the job if it has one.
+fn wait_for_end(
+    context: &Context,
+    client: &Client,
+    recorded: &RecordedJob<'_>,
+    id: JobId,
+) -> Result<(ProvenJob, Option<Job>)> {
     let mut progress = JobProgress::start(context, id);
-    let recorded = RecordedJob::find(node, &chain, id)?;
     recorded.wait_for_block()?;
+    // A node can have the statement of a job that it does not describe. If it has neither, the wait below
+    // reports why.
+    let is_undescribed = || matches!(optional(client.transport().job(&id.to_string())), Ok(None));
+    if is_undescribed()
+        && let Ok(proven) = client.proven_job(&id)
+        // The job may have been included and decided since the first question.
+        && is_undescribed()
+    {
+        return Ok((proven, None));
+    }
     let on_status = |report: &Job, line: &str| context.output.event(report, line);
     let job = client.wait(&id, |report| progress.show(report, on_status))?;
-    drop(progress);
-    let proven = job.proven();
-    recorded.close()?;
-    // Anybody may watch a job, but only its client gets the outputs.
-    let wallet = proven
-        .has_outputs()
-        .then(|| node.client_key(&chain, proven.statement().client))
-        .transpose()?;
-    let (result, stored) = match wallet {
-        Some(Some(wallet)) => {
-            let result = client.result(proven, &wallet)?;
-            let stored = recorded.proofs(result.answers().map(|answer| answer.index()))?;
-            (Some(result), stored)
-        }
-        Some(None) if save.output_dir.is_some() => return Err(not_the_client(proven).into()),
-        _ => (None, Vec::new()),
+    Ok((job.proven().clone(), Some(job.report().clone())))
+}
+
+/// `None` if the job has no answers, or if somebody else is its client.
+fn download_answers(
+    node: &NodeClient,
+    chain: &ChainGenesis,
+    proven: &ProvenJob,
+    save: &SaveArgs,
+) -> Result<Option<JobResult>> {
+    if !proven.has_outputs() {
+        return Ok(None);
+    }
+    let Some(wallet) = node.client_key(chain, proven.statement().client)? else {
+        return if save.output_dir.is_some() {
+            Err(not_the_client(proven).into())
+        } else {
+            Ok(None)
+        };
     };
-    save.prepare_for(stored.len())?;
-    let summary = JobSummary::of_job(&job, result.iter().flat_map(JobResult::answers).zip(stored));
-    summary.report(context, node, save)?;
-    summary.exit(result.as_ref().map_or(Ok(()), JobResult::require_answers))
+    let result = node.client(chain).result(proven, &wallet).map_err(|problem| {
+        if !is_withheld(&problem) {
+            return problem;
+        }
+        let hint = format!("{} With --no-answers, the job is verified without them.", problem.hint);
+        problem.hint(hint)
+    })?;
+    Ok(Some(result))
+}
+
+/// All answers, or the one with this index.
+fn select(result: &JobResult, index: Option<u32>) -> Result<Vec<VerifiedAnswer<'_>>, Problem> {
+    let Some(index) = index else { return Ok(result.answers().collect()) };
+    let answer = result.answers().nth(index as usize).ok_or_else(|| {
+        let last = result.answers().len().saturating_sub(1);
+        Problem::new(ErrorCode::Usage, format!("the job's last request has the index {last}"))
+            .hint("Leave out the index to see all of its answers.")
+    })?;
+    Ok(vec![answer])
 }
 
 /// Shows what a node reports about the job that a command waits for.
-pub(super) struct JobProgress {
+pub(in crate::cmd) struct JobProgress {
     output: Output,
     task: Task,
     last_line: String,
 }
 
 impl JobProgress {
-    pub(super) fn start(context: &Context, job: JobId) -> Self {
+    pub(in crate::cmd) fn start(context: &Context, job: JobId) -> Self {
         hand_over_on_interrupt(context.output, job);
         Self {
             output: context.output,
@@ -84,7 +158,7 @@ impl JobProgress {
     }
 
     /// `on_status` gets each change, with a line that describes it.
-    pub(super) fn show(&mut self, report: &Job, on_status: impl Fn(&Job, &str)) {
+    pub(in crate::cmd) fn show(&mut self, report: &Job, on_status: impl Fn(&Job, &str)) {
         // The SDK replaces a job whose transaction has expired.
         hand_over_on_interrupt(self.output, report.id);
         let line = status_line(report);
@@ -105,7 +179,7 @@ fn not_the_client(proven: &ProvenJob) -> Problem {
 }
 
 /// Warns once if the chain stops before this process ends. A job makes no progress then, and does not expire.
-pub(super) fn warn_if_chain_stops(context: &Context, transport: &Transport) {
+pub(in crate::cmd) fn warn_if_chain_stops(context: &Context, transport: &Transport) {
     let output = context.output;
     let transport = transport.clone();
     std::thread::spawn(move || {

@@ -16,7 +16,8 @@ use palisade_sdk::ModelHandle;
 use palisade_terminal::Task;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::{Context, member, validator};
+use crate::cmd::status::validator::describe_models;
+use crate::cmd::{Context, member};
 
 /// Names the models that this host would stop. The chain can tell only after the registration, when little
 /// time is left, so this goes by the node's configuration, or by the memory of its workers.
@@ -64,7 +65,7 @@ fn warn_of_stop(context: &Context, node: &NodeClient, root: &Digest) {
     context.output.notice(&format!(
         "warning: the model {root}{name} would STOP for all members once this validator is active, because \
          this host lacks the memory for it\n\
-         next: to prevent that, interrupt this command, stop the node, give it more memory (palisade doctor \
+         next: to prevent that, interrupt this command, stop the node, give it more memory (palisade node check \
          says how much), and repeat the command"
     ));
 }
@@ -96,7 +97,7 @@ impl ModelProgress {
                 warn_of_stop(context, node, root);
             }
         }
-        let line = format!("models: {}", validator::describe_models(&joining));
+        let line = format!("models: {}", describe_models(&joining));
         if joining.models_needed > 0 && line != self.last_line {
             context.output.progress(&line);
             self.last_line = line;

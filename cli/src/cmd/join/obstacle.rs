@@ -96,7 +96,7 @@ impl Obstacle {
                 "the operator has a validator with the keys of another host",
             )
             .hint(
-                "If that host is lost: palisade validator takeover (docs/operations/recovery.md#my-host-died).",
+                "If that host is lost: palisade validator rotate --takeover (docs/operations/recovery.md#my-host-died).",
             ),
             Self::NotAdmitted(account) => {
                 let text = format!("the validators have not admitted the account {account}");

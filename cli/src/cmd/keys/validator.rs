@@ -18,9 +18,9 @@ use serde::Serialize;
 
 use super::list;
 use crate::cmd::Context;
-use crate::cmd::sign_state::describe;
+use crate::cmd::node::sign_state::describe;
 
-pub(super) fn init(context: &Context) -> Result<Exit> {
+pub(super) fn create_node_keys(context: &Context) -> Result<Exit> {
     let dir = context.home.keys_dir();
     let mut roles = vec![KeyRole::Consensus, KeyRole::Session, KeyRole::Peer];
     let existing = file::list(&dir)?;

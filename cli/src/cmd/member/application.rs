@@ -56,7 +56,7 @@ impl Application {
         application.key.verify(&application.digest(), &application.signature).map_err(|_| {
             let detail = "the application was changed, or signed for another chain";
             Problem::new(ErrorCode::ApiBadRequest, detail)
-                .hint("Send the applicant an invitation to this chain (palisade invite).")
+                .hint("Send the applicant an invitation to this chain (palisade member invite).")
         })?;
         Ok(application)
     }

@@ -212,7 +212,7 @@ fn find_target(
         (_, None) => return Ok(undecided),
     };
     Err(Problem::new(ErrorCode::GovNotOpen, detail).hint(
-        "Nothing was sent. palisade gov list shows what was decided. To vote on it once more, add --again.",
+        "Nothing was sent. palisade gov show prints what was decided. To vote on it once more, add --again.",
     ))
 }
 

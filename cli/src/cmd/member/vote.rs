@@ -322,7 +322,7 @@ fn check_quorum(node: &NodeClient, leaving: Option<ValidatorId>, args: &RemovalA
     };
     if voting_besides(node, leaving)? == 0 {
         let problem = Problem::new(ErrorCode::GovBadAction, "it would remove the only validator");
-        return Err(problem.hint("Admit another one first: palisade invite.").into());
+        return Err(problem.hint("Admit another one first: palisade member invite.").into());
     }
     if args.force { Ok(()) } else { quorum::check_removal(node, id) }
 }
@@ -389,7 +389,7 @@ fn report(
                 None => "the node has no proposal with this action".to_owned(),
             };
             let problem = Problem::new(ErrorCode::GovNotOpen, detail);
-            return Err(problem.hint("palisade gov list shows what was decided.").into());
+            return Err(problem.hint("palisade gov show prints what was decided.").into());
         }
     };
     let proposal = details.as_ref().map(|details| &details.proposal);

@@ -178,7 +178,7 @@ impl ImportDocument<'_> {
     }
 }
 
-/// The output of `model names` and `model forget`.
+/// The output of `model list --local` and `model remove --local`.
 #[derive(Serialize)]
 struct NamesDocument {
     schema: &'static str,
@@ -278,7 +278,11 @@ pub(super) fn names(context: &Context) -> Exit {
             format!("{}  {}", model.root, with_precision(&model.name, model.precision.as_deref()))
         });
         let lines: Vec<String> = lines.collect();
-        if lines.is_empty() { "none".to_owned() } else { lines.join("\n") }
+        if lines.is_empty() {
+            "no model is imported on this machine".to_owned()
+        } else {
+            lines.join("\n")
+        }
     });
     Exit::Ok
 }
@@ -288,6 +292,6 @@ pub(super) fn forget(context: &Context, name: &str) -> Result<Exit> {
     let models = vec![NameDocument::new(&store, name.to_owned(), &store.root_of(name)?)];
     store.remove(name)?;
     let document = NamesDocument { schema: "palisade.model-forget/1", models };
-    context.output.document(&document, || format!("{name} is forgotten"));
+    context.output.document(&document, || format!("removed {name} from this machine's imports"));
     Ok(Exit::Ok)
 }

@@ -1,4 +1,4 @@
-//! `palisade model publish` and `palisade model listings`: the names that members bind to models.
+//! `palisade model publish` and `palisade model list --listed`: the names that members bind to models.
 
 use std::path::Path;
 
@@ -120,7 +120,7 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
         note_if_not_ready();
     }
     show_policy(context, &node, &args.model, &root)?;
-    // With an offline key, `tx sign` asks.
+    // With an offline key, `account sign` asks.
     if sender.wallet().is_some() {
         context.output.notice(&format!(
             "{} vouches for the model {root}.\n{name} will name it for ever: a listing can be withdrawn, \
@@ -209,7 +209,7 @@ fn push_first(member: &MemberName, model: &str, state: Option<DepositState>) -> 
         ),
     };
     Problem::new(ErrorCode::ModelNoDeposit, text).hint(format!(
-        "First run palisade model push {model} with a wallet of {member} (palisade member wallet add), and \
+        "First run palisade model push {model} with a wallet of {member} (palisade member wallet --add), and \
          then repeat this command."
     ))
 }
@@ -276,7 +276,7 @@ pub(in crate::cmd) fn suggest_listing(context: &Context, transport: &Transport, 
         all.find(|it| it.model == *root && !it.suspended && !it.withdrawn)
     {
         context.output.progress(&format!(
-            "note: this model is listed. With --model {name}, the proof would show that name."
+            "note: this model is listed. With {name} as MODEL, the proof would show that name."
         ));
     }
 }

@@ -1,4 +1,5 @@
-//! `palisade model remove`: takes back a deposit, which withdraws the listings that rest on it.
+//! `palisade model remove`: takes back a deposit, which withdraws the listings that rest on it. With `--local`
+//! it deletes an import.
 
 use std::path::Path;
 
@@ -22,6 +23,10 @@ use crate::cmd::sender::{SenderArgs, SendingAccount};
 pub(crate) struct RemoveArgs {
     /// Name of an imported model, a listing, a root, a folder, or an .onnx file.
     model: String,
+    /// Leave the network alone: forget this name of an import, and delete the model's files on this machine
+    /// unless it has another name. MODEL may be the root of one that has lost its name to a later import.
+    #[arg(long, conflicts_with_all = ["yes", "unsigned", "from", "valid_for"])]
+    local: bool,
     /// Do not ask for confirmation before listings are withdrawn.
     #[arg(long)]
     yes: bool,
@@ -44,6 +49,9 @@ struct RemoveDocument {
 }
 
 pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
+    if args.local {
+        return super::import::forget(context, &args.model);
+    }
     let node = context.node_client()?;
     node.transport.wait_until_ready()?;
     let root = find_root(context, &node, &args.model)?;
@@ -65,7 +73,7 @@ pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
             withdrawn_listings.join(", "),
             member.name
         ));
-        // With an offline key, `tx sign` asks.
+        // With an offline key, `account sign` asks.
         context.confirm(args.yes || sender.wallet().is_none())?;
     }
     // The chain does not pay an account that has left the member since.
@@ -115,7 +123,7 @@ fn check_deposit(
         None => (
             format!("neither {address} nor its member has a deposit on the model {root}"),
             "palisade model list shows who has one, and --key NAME chooses the key that signs. palisade \
-             model forget NAME deletes an import from this machine.",
+             model remove --local NAME deletes an import from this machine.",
         ),
     };
     Err(Problem::new(ErrorCode::ModelNoDeposit, text).hint(hint))

@@ -1,7 +1,8 @@
 //! Saves the proofs of this user's jobs, readable only by this user.
 //!
 //! A saved proof may have the only copy of a request's salt, without which the request can never be
-//! proven. So such a proof is never replaced, and saving it again keeps what was there.
+//! proven. So such a proof is never replaced, and saving it again keeps what was there. Nor is a file replaced
+//! that is no proof.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -65,7 +66,17 @@ pub(in crate::cmd) fn save(
     dir: &Path,
 ) -> Result<(Proof, PathBuf)> {
     if let Some(path) = file {
-        let proof = merged(&proof, path).unwrap_or(proof);
+        let proof = match existing_proof(path)? {
+            None => proof,
+            Some(old) if is_public(&proof) && !is_public(&old) => {
+                return Err(
+                    occupied(path, "discloses a request or a response, unlike this proof").into()
+                );
+            }
+            Some(old) => proof
+                .merged(old)
+                .ok_or_else(|| occupied(path, "is the proof of another request"))?,
+        };
         write(path, &proof)?;
         return Ok((proof, path.to_owned()));
     }
@@ -111,32 +122,50 @@ fn save_as_one_of(proof: Proof, dir: &Path, names: &[String]) -> Result<(Proof, 
         ErrorCode::FileExists,
         format!("other files are named {}", names.join(" and ")),
     )
-    .hint(format!("palisade proof fetch {} --to FILE", proof.id()))
+    .hint(format!("palisade job watch {} --proof FILE", proof.id()))
     .into())
 }
 
 /// Replaces a file atomically, so a failure leaves the old one.
 pub(super) fn write(path: &Path, proof: &Proof) -> Result<(), Problem> {
-    check_replaceable(path, Some(proof))?;
+    check_replaceable(path, proof)?;
     write_private(path, &proof.to_bytes()).map_err(as_file_problem)
 }
 
-/// Fails if the file is a proof with a request that `new` lacks. `None` stands for the proof of a job
-/// that is not submitted yet.
-pub(in crate::cmd) fn check_replaceable(path: &Path, new: Option<&Proof>) -> Result<(), Problem> {
-    let old = path.is_file().then(|| read_proof(path).ok()).flatten();
-    let disclosed = |proof: &Proof| proof.request().map(|_| proof.id());
-    let request = old.as_ref().and_then(disclosed);
-    if request.is_none() || request == new.and_then(disclosed) {
-        return Ok(());
+/// The proof in a file that is to be written; `None` if there is nothing to lose. Fails if the file has
+/// anything else.
+fn existing_proof(path: &Path) -> Result<Option<Proof>, Problem> {
+    if !fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > 0) {
+        return Ok(None);
     }
-    let text = "the file to write is a proof whose request may not be provable without it";
-    Err(Problem::new(ErrorCode::FileExists, text).hint("Name another file, or delete that one."))
+    read_proof(path).map(Some).map_err(|_| occupied(path, "exists, and cannot be read as a proof"))
 }
 
-/// All that `new` and the file disclose; `None` unless the file is a proof of the same request.
+fn occupied(path: &Path, reason: &str) -> Problem {
+    Problem::new(ErrorCode::FileExists, format!("{} {reason}", printable(&path.to_string_lossy())))
+        .hint("Name another file, or delete that one.")
+}
+
+fn is_public(proof: &Proof) -> bool {
+    proof.request().is_none() && proof.response().is_none()
+}
+
+/// Fails if the file is no proof, or one with a request that `new` lacks.
+fn check_replaceable(path: &Path, new: &Proof) -> Result<(), Problem> {
+    let old = existing_proof(path)?;
+    let disclosed = |proof: &Proof| proof.request().map(|_| proof.id());
+    let request = old.as_ref().and_then(disclosed);
+    if request.is_none() || request == disclosed(new) {
+        return Ok(());
+    }
+    Err(occupied(path, "is a proof whose request may not be provable without it"))
+}
+
+/// All that `new` and the file disclose; `None` unless the file is a proof of the same request. A public
+/// proof is never merged into a private one, because the user may pass on the result.
 fn merged(new: &Proof, file: &Path) -> Option<Proof> {
-    new.clone().merged(read_proof(file).ok()?)
+    let old = read_proof(file).ok().filter(|old| !is_public(new) || is_public(old))?;
+    new.clone().merged(old)
 }
 
 /// Says what whoever gets the file can read.

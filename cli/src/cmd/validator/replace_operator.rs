@@ -1,4 +1,4 @@
-//! `palisade validator replace-operator`: gives a validator to another operator key.
+//! `palisade validator update --operator`: gives a validator to another operator key.
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};

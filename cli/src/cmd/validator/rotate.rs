@@ -1,4 +1,4 @@
-//! `palisade validator rotate` and `takeover`: replace the validator's consensus or session key
+//! `palisade validator rotate`: replaces the validator's consensus or session key
 //! with a `RotateKey` transaction, signed with the operator key.
 //!
 //! In a rotation, the validator's running node generates the new keys. In a takeover, they are those of

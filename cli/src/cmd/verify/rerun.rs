@@ -140,21 +140,21 @@ impl NotReproduced {
     pub(super) const fn next_step(self) -> &'static str {
         match self {
             Self::Different => {
-                "Do not rely on this file. palisade doctor checks this machine's engine."
+                "Do not rely on this file. palisade node check tests this machine's engine."
             }
             Self::DifferentFromChain => {
-                "Do not rely on this answer. If palisade doctor finds no fault in this machine's engine, \
+                "Do not rely on this answer. If palisade node check finds no fault in this machine's engine, \
                  keep the file: it shows that validators attested a wrong result."
             }
             Self::OtherEngine { .. } => {
-                "Repeat this with the release for which palisade upgrade describe prints that digest. \
+                "Repeat this with the release for which palisade --version --output json prints that digest. \
                  Get it from a source you trust, not from the sender."
             }
             Self::Withheld => {
                 "Ask the sender for a proof with both, or run palisade verify FILE without --rerun."
             }
             Self::Unfinished => {
-                "Check this machine with palisade doctor, or run palisade verify FILE without --rerun."
+                "Check this machine with palisade node check, or run palisade verify FILE without --rerun."
             }
         }
     }

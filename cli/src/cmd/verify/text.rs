@@ -72,7 +72,7 @@ pub(super) fn next_step(failure: &Failure) -> String {
         }
         Failure::OtherModel => {
             "A root also covers the model's name; --model FILE.onnx accepts any name. For a text \
-             model, --model needs the name of your import: palisade model names"
+             model, --model needs the name of your import: palisade model list --local"
         }
         Failure::OtherListing(_) | Failure::NoListing => "Then: palisade verify FILE --model ROOT",
         _ => "Then: palisade verify FILE",

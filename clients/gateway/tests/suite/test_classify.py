@@ -208,7 +208,7 @@ def test_the_command_line_gives_the_same_response_without_a_network(palisade, ga
         (TAGGER, NEWS, ["--text", NEWS]),
     ]:
         _, job = post(gateway, f"/models/{model}", inputs=inputs)
-        (local,) = palisade.json("model", "run", model, *options)["results"]
+        (local,) = palisade.json("run", "--local", model, *options)["results"]
         assert local["response"] == gateway.proven(job)[1]
 
 

@@ -62,7 +62,7 @@ def test_the_first_entry_of_a_classification_is_the_decision(palisade, gateway, 
     palisade.json("model", "import", palisade.folder / CLASSIFIER, "--name", "tiny-strict", "--policy", "flag:keep=0,remove=0.001")
     answer = gateway.http.post(f"/models/tiny-strict{route}", json={"inputs": "a post"}).raise_for_status().json()
     # Other tests rely on the gateway having only one classifier.
-    palisade.json("model", "forget", "tiny-strict")
+    palisade.json("model", "remove", "--local", "tiny-strict")
     first, *labels = answer if route else answer[0]
     scores = {one["label"]: one["score"] for one in labels}
     assert (first["label"], first["score"], set(scores)) == ("remove", 1, {"allow", "flag"})

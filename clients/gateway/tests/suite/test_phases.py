@@ -85,7 +85,7 @@ class Network(Palisade):
     def drain(self, name, option):
         (home,) = self.folder.glob(f"*/*/nodes/{name}")
         (node,) = (node for node in self.net.endpoints() if node["name"] == name)
-        self.json("--home", home, "--api", node["api"], "drain", option)
+        self.json("--home", home, "--api", node["api"], "node", "drain", option)
 
     def blobs(self, name, content):
         files = self.folder.glob(f"*/*/nodes/{name}/**/blobs/**/*")
@@ -128,7 +128,7 @@ class Network(Palisade):
         assert sum(header.values()) <= answer.elapsed.total_seconds() * 1000
         assert f'id="longest">{name}<' in get(f"{self.url}/jobs/{job['id']}").text
         text = f"{name} {phases[name] / 1000:.2f} s"
-        assert text in self.run("job", "explain", job["id"]).stdout
+        assert text in self.run("job", "show", job["id"]).stdout
         of_node, of_gateway = self.lines_about(job["id"])
         assert all(part in line for line in (of_node, of_gateway) for part in (text, job["model_root"], "succeeded", "PAL"))
         return phases

@@ -127,7 +127,7 @@ def test_a_rerun_needs_the_model_and_gives_the_same_bits(recipient, auditor, gat
 def test_a_proof_outlives_the_import_of_its_model(palisade, recipient, gateway):
     root = import_clerk(palisade, "removed", "Is {{ messages[0].content }}")["root"]
     job = gateway.openai.completions.create(model="removed", prompt="Loan:").id
-    palisade.json("model", "forget", "removed")
+    palisade.json("model", "remove", "--local", "removed")
     assert "approved unless audited" in recipient.reads(gateway.proof(job), root)
 
 
@@ -141,7 +141,7 @@ def test_metadata_becomes_the_reference_up_to_the_limits_of_openai(gateway, ask)
 def test_the_command_line_and_the_gateway_write_one_format(palisade, recipient, gateway, tmp_path):
     sample = ROOT / "examples/digits/samples/digit-00.npy"
     file = tmp_path / "own.json"
-    palisade.json("job", "submit", "--model", "digits", "--input", sample, "--watch", "--proof", file)
+    palisade.json("run", "digits", sample, "--proof", file)
     for proof in file.read_bytes(), gateway.proof(gateway.classify().headers["x-request-id"]):
         report = recipient.report(proof, DIGITS, "--rerun", "--input", sample)
         assert report["rerun"]["verdict"] == "reproduced" and len(proof) <= 4_000

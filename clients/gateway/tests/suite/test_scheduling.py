@@ -100,7 +100,7 @@ def test_a_node_cannot_choose_the_priority_fee(start, node, node_url):
 def drain(own, option):
     for node in own.net.endpoints()[1:]:
         (home,) = own.folder.glob(f"*/*/nodes/{node['name']}")
-        own.json("--home", home, "--api", node["api"], "drain", option)
+        own.json("--home", home, "--api", node["api"], "node", "drain", option)
 
 
 def states(own):
@@ -108,8 +108,8 @@ def states(own):
 
 
 def outbid(own):
-    job = ["--model", "digits", "--input", DIGITS.parent / "samples/digit-00.npy", "--key", "client-1"]
-    own.json("job", "submit", *job, "--priority-fee", "0.1PAL")
+    job = ["digits", "--input", DIGITS.parent / "samples/digit-00.npy", "--key", "client-1"]
+    own.json("run", "--no-wait", *job, "--priority-fee", "0.1PAL")
 
 
 def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):

@@ -58,7 +58,7 @@ def samples(palisade, gateway, answer, count):
     del request["reference"]
     lines = (json.dumps(request | {"sampling": request["sampling"] | {"seed": seed}}) for seed in range(count))
     (palisade.folder / "samples.jsonl").write_text("\n".join(lines))
-    results = palisade.json("model", "run", "babbler", "--requests", "samples.jsonl")["results"]
+    results = palisade.json("run", "--local", "babbler", "--requests", "samples.jsonl")["results"]
     assert results[0]["response"]["text"] == response["text"]
     return [one["response"]["text"] for one in results if one["response"]["end"] == "complete"]
 

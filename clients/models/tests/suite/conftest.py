@@ -49,7 +49,7 @@ class Palisade:
             for name, array in arrays.items():
                 np.save(f"{folder}/{name}.npy", array)
             inputs = [f"--input={name}={folder}/{name}.npy" for name in arrays]
-            done = self.json("model", "run", root, *inputs, "--output-dir", f"{folder}/outputs")
+            done = self.json("run", "--local", root, *inputs, "--output-dir", f"{folder}/outputs")
             (result,) = done["results"]
             names = [output["name"] for output in result["outputs"]]
             return dict(zip(names, map(np.load, result["files"]), strict=True)), done
@@ -58,7 +58,7 @@ class Palisade:
         """The results of text requests, which must stay within the fuel that the card gives."""
         file = self.folder / "requests.jsonl"
         file.write_text("\n".join(map(json.dumps, requests)))
-        done = self.json("model", "run", root, "--requests", file)
+        done = self.json("run", "--local", root, "--requests", file)
         assert done["fuel"] <= done["fuel_limit"]
         return done["results"]
 

@@ -112,7 +112,7 @@ def ask(palisade, root, *requests):
     """The results of one local job, and the ratio of its card's fuel limit to its fuel."""
     file = palisade.folder / "requests.jsonl"
     file.write_text("\n".join(map(json.dumps, requests)))
-    report = palisade.json("model", "run", root, "--requests", file)
+    report = palisade.json("run", "--local", root, "--requests", file)
     assert report["fuel"] <= report["fuel_limit"]
     return report["results"], report["fuel_limit"] / report["fuel"]
 

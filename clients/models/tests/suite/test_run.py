@@ -1,4 +1,4 @@
-"""`palisade model run --prompt` continues a text as `transformers` does."""
+"""`palisade run --local --prompt` continues a text as `transformers` does."""
 
 import torch
 import transformers
@@ -15,7 +15,7 @@ def test_a_prompt_is_continued_greedily(palisade, save_tiny):
     tokenizer = transformers.AutoTokenizer.from_pretrained(folder)
     expected = model.generate(torch.tensor([tokenizer.encode("a b")]), max_new_tokens=5, do_sample=False)[0, -5:]
 
-    run = ["model", "run", palisade.import_model(folder, "--precision=f32")["root"], "--prompt=a b"]
+    run = ["run", "--local", palisade.import_model(folder, "--precision=f32")["root"], "--prompt=a b"]
     short, long = (palisade.json(*run, f"--max-tokens={n}")["results"][0]["response"] for n in (5, 15))
     assert (short["text"], short["end"]) == (" " + tokenizer.decode(expected), "max_tokens")
     assert (long["tokens"], long["end"]) == (12, "context_full")

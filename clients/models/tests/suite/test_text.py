@@ -105,7 +105,7 @@ def responses_to(palisade, requests):
     """Also those that are errors. `None` if the client refuses to send the requests."""
     file = palisade.folder / "requests.jsonl"
     file.write_text("\n".join(map(json.dumps, requests)))
-    done = palisade.call("model", "run", "chat", "--requests", file)
+    done = palisade.call("run", "--local", "chat", "--requests", file)
     if not done.stdout:
         assert "tool" in done.stderr, done.stderr
         return None

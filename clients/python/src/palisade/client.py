@@ -125,8 +125,12 @@ class Client:
         def start() -> Gateway:
             nets = here / "palisade-testnet"
             if here.is_dir() and not nets.exists():
-                found = run_command("testnet", "endpoints", f"--name={name}", cwd=here)
-                nets = Path(found["folder"]).parent
+                try:
+                    found = run_command("testnet", "status", f"--name={name}", cwd=here)
+                    nets = Path(found["folder"]).parent
+                except PalisadeError as error:
+                    if error.code != "testnet.not_found":
+                        raise
             if not (nets / name / "endpoints.json").exists():
                 detail = f"no testnet named {name!r} runs in {nets.parent}"
                 hint = "Start one with `palisade testnet up --detach`, or pass its directory=."

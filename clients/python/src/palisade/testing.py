@@ -157,7 +157,7 @@ class Network:
         self.close()
 
     def _import(self, source: str | Path) -> str:
-        if source in (it["name"] for it in run_command("model", "names")["models"]):
+        if source in (it["name"] for it in run_command("model", "list", "--local")["models"]):
             return str(source)
         return str(run_command("model", "import", str(source))["name"])
 

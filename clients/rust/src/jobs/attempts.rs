@@ -198,7 +198,7 @@ impl<'a> OrderState<'a> {
             problem.detail += &format!("; the node suggests a priority fee of {fee}");
             return problem.hint(
                 "This job was not charged. Try again later, or outbid the queue: \
-                 palisade job submit --priority-fee auto",
+                 palisade run --priority-fee auto",
             );
         }
         problem

@@ -176,7 +176,7 @@ impl ProvenJob {
         let cost = format_pal(self.total_cost().0);
         let text = format!("job {job} {}; {cost} was charged", JobStatus::describe(outcome));
         let advice = if self.ended_in_disagreement() { DISAGREEMENT } else { advice(outcome) };
-        let hint = format!("{advice}palisade job explain {job}");
+        let hint = format!("{advice}palisade job show {job}");
         Err(Problem::new(ErrorCode::JobFailed, text).hint(hint))
     }
 
@@ -248,7 +248,7 @@ fn advice(outcome: &str) -> &'static str {
         "fuel_exhausted" => "Raise the fuel limit or the price limit; see ",
         "displaced" => "The queue was full. Submit it again later, or with a priority fee; see ",
         "input_missing" => "Submit it again through a node that has peers and stays up; see ",
-        "run_aborted" => "The sandbox stopped the model. Try it with palisade model run; see ",
+        "run_aborted" => "The sandbox stopped the model. Try it with palisade run --local; see ",
         "not_attested" | "upgrade" | "expired" => "Submit it again; see ",
         _ => "",
     }

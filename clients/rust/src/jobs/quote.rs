@@ -241,7 +241,7 @@ fn check(order: &JobOrder<'_>, params: &Params) -> Result<()> {
     ] {
         if let Some(value) = value.filter(|value| !(min..=max).contains(value)) {
             let text = format!("{name} {value}: {min} to {max} allowed");
-            return Err(Problem::new(ErrorCode::Usage, text).hint("palisade job submit --help"));
+            return Err(Problem::new(ErrorCode::Usage, text).hint("palisade run --help"));
         }
     }
     Ok(())

@@ -302,7 +302,7 @@ const fn advice(error: &RequestError) -> Option<&'static str> {
             Some("Raise the fuel limit or the price limit, or ask for less.")
         }
         RequestError::ResponseTooLarge { .. } => Some(
-            "Ask for fewer or smaller outputs; `palisade chain params` shows output_bytes_max.",
+            "Ask for fewer or smaller outputs; `palisade chain show --params` prints output_bytes_max.",
         ),
         RequestError::TooLong { .. } => Some("Shorten the text, or allow its truncation."),
         _ => None,

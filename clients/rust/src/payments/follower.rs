@@ -86,7 +86,7 @@ impl Follower {
         let error = match outcome {
             Ok(Some(TxOutcome::Included(found))) if is_unproven && node.node_count() == 1 => {
                 let claim = require_applied(&found).err().unwrap_or_else(|| node.timeout_error());
-                let hint = format!("Ask another node: palisade tx show {} --api URL", tx.id);
+                let hint = format!("Ask another node: palisade chain show {} --api URL", tx.id);
                 return Err(Problem::new(ErrorCode::TxInDoubt, claim.detail).hint(hint));
             }
             _ if is_unconfirmed => {

@@ -19,7 +19,7 @@ pub(super) fn in_doubt(id: &TxId, until: Option<Height>, cause: &Problem) -> Pro
         .map_or_else(String::new, |height| format!(", or may be included until height {height}"));
     let cause = &cause.detail;
     let detail = format!("{cause}; transaction {id} may be in a block{until}");
-    let hint = format!("Do not pay again before checking it: palisade tx show {id} --wait");
+    let hint = format!("Do not pay again before checking it: palisade chain show {id} --wait");
     Problem::new(ErrorCode::TxInDoubt, detail).hint(hint)
 }
 
@@ -95,7 +95,7 @@ impl Client {
         let needed = format_pal(needed.0);
         let detail = format!("{purpose} needs {needed}, but the account {account} has {balance}");
         Problem::new(ErrorCode::TxInsufficientBalance, detail).hint(if self.genesis.is_local() {
-            format!("palisade faucet {account}")
+            format!("palisade account faucet {account}")
         } else {
             format!("Have somebody send PAL to it: palisade account transfer {account} AMOUNT")
         })
@@ -144,7 +144,7 @@ mod tests {
             assert_eq!(problem.exit_code, Exit::InDoubt.code());
             assert!(problem.detail.starts_with(&format!("gone; transaction {id} may be")));
             assert!(problem.detail.ends_with(expected), "{}", problem.detail);
-            assert!(problem.hint.ends_with(&format!("palisade tx show {id} --wait")));
+            assert!(problem.hint.ends_with(&format!("palisade chain show {id} --wait")));
         }
     }
 

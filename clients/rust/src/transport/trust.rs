@@ -45,7 +45,7 @@ impl Tls {
     pub fn for_ureq(&self) -> Result<TlsConfig> {
         let mut roots = Vec::new();
         if let Some(path) = &self.authority {
-            let hint = "--ca takes a PEM file, such as HOME/tls/ca.pem from palisade certs init";
+            let hint = "--ca takes a PEM file, such as HOME/tls/ca.pem from palisade node certs";
             roots = parse_certificates(path, &read(path)?).map_err(|error| error.hint(hint))?;
         }
         if self.system_roots {
@@ -54,7 +54,7 @@ impl Tls {
         let client = self.client_certificate.as_deref().map(read_client_certificate).transpose();
         let client = client.map_err(|problem| {
             problem.hint(
-                "--cert takes a certificate from palisade certs client. Its private key must be in \
+                "--cert takes a certificate from palisade node certs --client. Its private key must be in \
                  the file of the same name with the extension .key and mode 0600",
             )
         })?;
@@ -67,7 +67,7 @@ impl Tls {
     }
 }
 
-/// Reads a certificate that `palisade certs client` has created, and its private key.
+/// Reads a certificate that `palisade node certs --client` has created, and its private key.
 fn read_client_certificate(path: &Path) -> Result<ClientCert> {
     let key_file = path.with_extension("key");
     check_mode(&key_file).map_err(|problem| invalid(&key_file, problem.detail))?;

@@ -280,7 +280,7 @@ fn a_non_member_sends_nothing_and_one_node_cannot_lock_a_member_out() {
     let pushed = honest.push_model(&rich, model, PushOrder::default()).unwrap_err();
     for refused in [ran, pushed] {
         assert_eq!(refused.code, ErrorCode::MemberRequired);
-        assert!(refused.hint.contains("palisade member wallet add"), "{}", refused.hint);
+        assert!(refused.hint.contains("palisade member wallet --add"), "{}", refused.hint);
     }
     assert!(net.nodes[0].state().requests.iter().all(|request| request.starts_with("get ")));
 

@@ -30,7 +30,7 @@ if [ ! -e "$PALISADE_HOME" ]; then
     [ $# -gt 0 ] || refuse "The volume has no home directory. Set node.init.chain to create one with new keys."
     rm -rf "$PALISADE_HOME.partial"
     palisade --home "$PALISADE_HOME.partial" init --role validator "$@"
-    palisade --home "$PALISADE_HOME.partial" keys init
+    palisade --home "$PALISADE_HOME.partial" keys new --node
     mv -T "$PALISADE_HOME.partial" "$PALISADE_HOME"
     sync "$(dirname "$PALISADE_HOME")"
 fi

@@ -26,7 +26,7 @@ spec:
             - -ec
             - |
               partial=$(mktemp -p .)
-              palisade sandbox container-profile >"$partial"
+              palisade node print container-profile >"$partial"
               mv "$partial" {{ include "palisade.seccompFile" . }}
           resources:
             requests: { cpu: 1m, memory: 16Mi }

@@ -34,6 +34,7 @@ spec:
         - name: worker
           {{- include "palisade.image" (list . "palisade") | nindent 10 }}
           args:
+            - node
             - worker
             # The credentials name the load balancer if the node is outside the cluster.
             - --broker={{ .Release.Name }}-broker:4222

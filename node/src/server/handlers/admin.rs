@@ -67,7 +67,7 @@ pub(crate) fn invitation(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Invit
     let invited = shared.node.invite(palisade_keystore::format::random_key()?);
     let key = invited.and_then(|key| key.export()).ok_or_else(|| {
         Problem::new(ErrorCode::CheckKeys, "this node has no key of a current member, so it cannot invite")
-            .hint("Run palisade invite on a member's validator, or on a full node that has a member's wallet.")
+            .hint("Run palisade member invite on a member's validator, or on a full node that has a member's wallet.")
     })?;
     Ok(InvitationKey { schema: InvitationKeySchema, key })
 }
@@ -193,7 +193,7 @@ const fn api_role(role: KeyRole) -> admin::KeyRole {
 
 /// `POST /v1/admin/quiesce`: starts or ends draining; a restart ends it, too. A draining node
 /// sets its validator unavailable, finishes its seats and still votes in consensus. The field `quiet`
-/// of the response says whether the node is draining. The path keeps the former name of `palisade drain`.
+/// of the response says whether the node is draining. `palisade node drain` calls this route.
 pub(crate) fn drain(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Drain, Problem> {
     let body: DrainRequest = request.json()?;
     // Clients repeat the request until the node is drained.

@@ -54,7 +54,7 @@ fn output_problem(error: OutputError) -> Problem {
             (ErrorCode::AuthRole, "Select the key of the job's client with --key.")
         }
         OutputError::NotFinal | OutputError::NoOutput => {
-            (ErrorCode::BlobMissing, "`palisade job explain` shows the state of the job.")
+            (ErrorCode::BlobMissing, "`palisade job show` shows the state of the job.")
         }
         OutputError::Missing => (
             ErrorCode::BlobMissing,

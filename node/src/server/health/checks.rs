@@ -676,7 +676,7 @@ mod tests {
         let remedy = |state_name| stake_error_code(state_name, ErrorCode::CheckStake).info().hint;
         assert!(remedy("bond_too_low").contains("palisade validator bond"));
         assert!(remedy("gone").contains("palisade --home NEW"));
-        assert!(remedy("tombstoned").contains("palisade validator status"));
+        assert!(remedy("tombstoned").contains("palisade status --validator"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ fn check_jobs_continue(
     let missing = missing_validators(state, own, away);
     if missing.is_empty() {
         let hint = "Nothing was changed. No other validator is missing, so these jobs have to wait \
-                    while this one is off. To accept that: palisade drain --force.";
+                    while this one is off. To accept that: palisade node drain --force.";
         return Err(Problem::new(ErrorCode::NodeDrainStopsJobs, detail).hint(hint));
     }
     detail += &format!("; {}", missing.join(", "));
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(refusal.code, ErrorCode::NodeDrainStopsJobs);
         assert!(refusal.detail.starts_with("all jobs would stop"), "{refusal:?}");
         assert!(refusal.detail.ends_with("; firm-3.example is away"), "{refusal:?}");
-        assert!(refusal.hint.contains("palisade drain --force"), "{refusal:?}");
+        assert!(refusal.hint.contains("palisade node drain --force"), "{refusal:?}");
 
         let availability = Some(HostStatus::Unavailable(UnavailableReason::Drained));
         let state = report(&state, &[2], &Report { availability, ..Report::default() });
@@ -176,7 +176,7 @@ mod tests {
     fn a_validator_that_is_always_needed_is_not_told_to_wait() {
         for (access, founders) in [(Access::Open, 1), (Access::Members, 3)] {
             let refusal = check_jobs_continue(&chain(access, founders), id(0), &[]).unwrap_err();
-            assert!(refusal.hint.contains("palisade drain --force"), "{refusal:?}");
+            assert!(refusal.hint.contains("palisade node drain --force"), "{refusal:?}");
             assert!(!refusal.hint.contains("Wait until"), "{refusal:?}");
         }
     }

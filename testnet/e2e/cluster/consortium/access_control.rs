@@ -134,7 +134,7 @@ fn a_stranger_and_an_expelled_member_get_no_blocks_and_are_told_why() {
     make_full_node(&net);
     let full = ExtraNode::spawn(&net, net.cli.command(&HOST));
     assert_eq!(wait_for_refusal(&net, &full.api, "it has no pass"), 0);
-    at_full_node(&net, &["net", "pass", &invite(&net)]);
+    at_full_node(&net, &["join", "--pass-only", &invite(&net)]);
     wait_for_height(&net, &full.api, net.height(FOUNDER));
 
     for node in ["bob", "carol", FOUNDER] {
@@ -157,7 +157,7 @@ fn a_stranger_and_an_expelled_member_get_no_blocks_and_are_told_why() {
         assert!(status(&net, api).unwrap().height.0 <= closed_at);
     }
 
-    at_full_node(&net, &["net", "pass", &invite(&net)]);
+    at_full_node(&net, &["join", "--pass-only", &invite(&net)]);
     wait_for_height(&net, &full.api, net.height(FOUNDER));
 }
 
@@ -177,7 +177,7 @@ fn a_firm_that_reaches_the_chain_only_by_tcp_joins_with_one_command() {
     net.testnet("fault", &["resume", FOUNDER]);
 
     let _newcomer = admit(&net, &invitation);
-    let peers = net.cli.json(&["--home", "eve", "net", "peers"]);
+    let peers = net.cli.json(&["--home", "eve", "status", "--peers"]);
     assert!(text(&peers["peers"][0]["address"]).contains("/tcp/"), "{peers}");
     let listening = peers["listening"].to_string();
     assert!(listening.contains("/udp/8651/") && listening.contains("/tcp/8651"), "{listening}");
@@ -190,10 +190,10 @@ fn a_full_node_that_was_off_for_a_month_while_members_and_keys_changed_catches_u
     let created = at_full_node(&net, &["keys", "new", "--role", "wallet", "--name", "pass"]);
     let wallet = text(&created["address"]);
     net.ask(FOUNDER, &["account", "transfer", wallet, "1PAL"]);
-    succeeds(at(&net, FOUNDER, &["member", "wallet", "add", wallet]));
+    succeeds(at(&net, FOUNDER, &["member", "wallet", "--add", wallet]));
     at_full_node(
         &net,
-        &["--api", &net.api(FOUNDER), "member", "wallet", "accept", "alice.example"],
+        &["--api", &net.api(FOUNDER), "member", "wallet", "--accept", "alice.example"],
     );
     drop(ExtraNode::run(&net, net.cli.command(&HOST)));
 

@@ -143,7 +143,7 @@ fn a_late_vote_on_an_older_admission_does_not_undo_an_expulsion() {
 
     let late = at(&net, "carol", &["gov", "vote", &older.to_string(), "yes", "--yes"]);
     late.assert_error(5, "gov.not_open");
-    let proposals = parse::<ProposalList>(&net.ask("alice", &["gov", "list"])).proposals;
+    let proposals = parse::<ProposalList>(&net.ask("alice", &["gov", "show"])).proposals;
     let closed = proposals.iter().find(|proposal| older == proposal.id).unwrap();
     assert_eq!(closed.state, ProposalState::Superseded);
 

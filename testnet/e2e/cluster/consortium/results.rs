@@ -40,11 +40,11 @@ fn a_liar_and_a_copier_forge_no_proof_and_copying_is_slashed() {
     let net = start("forgery", &rules_with_a_short_hold());
     let digits = JobFiles::digits(&net);
     let client = Client::new(&net, "client-0");
-    net.testnet("byzantine", &[COPIER, "copy-attestation"]);
+    net.testnet("fault", &["byzantine", COPIER, "--profile", "copy-attestation"]);
     a_forgery_ends_in_a_disagreement(&net, &client, &digits);
 
     // Without bob's attestation, the job needs that of the copier.
-    net.testnet("byzantine", &["bob", "silent-seat"]);
+    net.testnet("fault", &["byzantine", "bob", "--profile", "silent-seat"]);
     let job = wait_for_success(&net, &submit(&client, &digits));
     assert_eq!(seat_of(&job, COPIER).unwrap().answer, job.answer);
     assert_eq!(paid_validators(&job), ["alice", LIAR]);
@@ -56,9 +56,9 @@ fn a_liar_and_a_copier_forge_no_proof_and_copying_is_slashed() {
 }
 
 fn a_forgery_ends_in_a_disagreement(net: &Cluster, client: &Client, digits: &JobFiles) {
-    net.testnet("byzantine", &[LIAR, "wrong-result"]);
+    net.testnet("fault", &["byzantine", LIAR, "--profile", "wrong-result"]);
     for node in HONEST {
-        net.testnet("byzantine", &[node, "silent-seat"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "silent-seat"]);
     }
     let id = submit_to_first(net, client, digits, [LIAR, COPIER]);
     let job = wait_for_attestation(net, &id, COPIER);
@@ -69,7 +69,7 @@ fn a_forgery_ends_in_a_disagreement(net: &Cluster, client: &Client, digits: &Job
     assert_eq!(job.answer, None, "half of the power has decided: {job:?}");
 
     for node in [LIAR, "alice", "bob"] {
-        net.testnet("byzantine", &[node, "off"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "off"]);
     }
     let job = net.wait_for_job(&id);
     assert_eq!(job.reason, Some(FailureReason::NotAttested), "{job:?}");
@@ -121,12 +121,12 @@ fn blocks_and_jobs_go_on_after_a_slash_while_another_member_is_away() {
     let client = Client::new(&net, "client-0");
 
     // Bob answers last, so that the job is not final before the wrong result has arrived.
-    net.testnet("byzantine", &["bob", "silent-seat"]);
-    net.testnet("byzantine", &[OFFENDER, "other-engine-unchecked"]);
+    net.testnet("fault", &["byzantine", "bob", "--profile", "silent-seat"]);
+    net.testnet("fault", &["byzantine", OFFENDER, "--profile", "other-engine-unchecked"]);
     let id = submit(&client, &digits);
     wait_for_attestation(&net, &id, OFFENDER);
     for node in [OFFENDER, "bob"] {
-        net.testnet("byzantine", &[node, "off"]);
+        net.testnet("fault", &["byzantine", node, "--profile", "off"]);
     }
     let job = wait_for_success(&net, &id);
     assert_eq!(paid_validators(&job), ["alice", "bob", "carol"]);
@@ -150,21 +150,21 @@ fn blocks_and_jobs_go_on_after_a_slash_while_another_member_is_away() {
 #[test]
 fn drain_refuses_while_another_member_is_away_unless_it_is_forced() {
     let net = start("drain", &rules());
-    succeeds(at(&net, "bob", &["drain"]));
+    succeeds(at(&net, "bob", &["node", "drain"]));
     net.wait_for_availability("bob", AvailabilityState::Drained);
     wait_for_all(&net, "alice");
     // Bob still votes, so only jobs would stop.
-    let refused = at(&net, "carol", &["drain"]);
+    let refused = at(&net, "carol", &["node", "drain"]);
     assert_contains(&refused.assert_error(5, "node.drain_stops_jobs"), "--force");
 
-    succeeds(at(&net, "bob", &["drain", "--off"]));
+    succeeds(at(&net, "bob", &["node", "drain", "--off"]));
     net.wait_for_availability("bob", AvailabilityState::Available);
     net.testnet("fault", &["kill", "bob"]);
     net.wait(&format!("height >= {}", net.height("alice") + 2));
-    at(&net, "carol", &["drain"]).assert_error(5, "quorum.at_risk");
+    at(&net, "carol", &["node", "drain"]).assert_error(5, "quorum.at_risk");
     net.assert_holds(&["available(carol)"]);
 
-    succeeds(at(&net, "carol", &["drain", "--force"]));
+    succeeds(at(&net, "carol", &["node", "drain", "--force"]));
     net.wait_for_availability("carol", AvailabilityState::Drained);
 }
 

@@ -148,8 +148,8 @@ fn response_times_during(
 
 /// Returns the response times during each attack.
 fn memory_is_bounded(net: &HonestNet, attacks: &[ConnectionAttack]) -> Vec<ResponseTimes> {
-    let endpoints = net.cluster.testnet("endpoints", &[]);
-    let memory = MemoryPeak::watch(number(&endpoints["nodes"][0]["pid"]));
+    let status = net.cluster.testnet("status", &[]);
+    let memory = MemoryPeak::watch(number(&status["nodes"][0]["pid"]));
     let mut all_times = Vec::new();
     for (index, attack) in attacks.iter().enumerate() {
         let times = response_times_during(net, attack, &format!("127.4.{}", 21 + index));

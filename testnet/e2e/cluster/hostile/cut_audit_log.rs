@@ -66,7 +66,7 @@ fn wait_for_anchor(net: &Cluster) -> Value {
 /// Kills the node once it has no seats, runs `change`, and starts the node again. Returns its next
 /// anchor.
 fn while_down(net: &Cluster, change: impl FnOnce()) -> Value {
-    assert_eq!(in_home(net, &["drain"]).code, 0);
+    assert_eq!(in_home(net, &["node", "drain"]).code, 0);
     net.wait_for_availability(NODE, AvailabilityState::Drained);
     net.wait_until("no open seats", || net.validators("alice")[NODE].open_seats == 0);
     net.testnet("fault", &["kill", NODE]);

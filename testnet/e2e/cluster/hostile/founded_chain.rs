@@ -45,27 +45,27 @@ echo secret > password
 at() { palisade --home nodes/$1 --password-file password "${@:2}"; }
 address() { echo /ip4/127.$SLOT.$1.1/udp/8640/quic-v1; }
 
-palisade genesis new --name aurora-1 --access open "${@/#/--fund=}"
+palisade chain genesis new --name aurora-1 --access open "${@/#/--fund=}"
 host=0
 for node in $FOUNDERS; do
     host=$((host + 1))
     at $node keys new --role operator
-    at $node keys init
-    at $node genesis entry rules.toml --moniker $node --self-bond 10000PAL \
+    at $node keys new --node
+    at $node chain genesis entry rules.toml --moniker $node --self-bond 10000PAL \
         --address $(address $host) --to $node.entry
 done
 at full keys new --role peer
-palisade genesis build rules.toml *.entry --force
+palisade chain genesis build rules.toml *.entry --force
 
 host=0
 init() {
     host=$((host + 1))
-    at $1 init --chain genesis.toml --genesis-hash $(palisade genesis hash genesis.toml) \
+    at $1 init --chain genesis.toml --genesis-hash $(palisade chain genesis check --hash genesis.toml) \
         --role $2 --moniker $1 --listen $(address $host) --entries *.entry
 }
 for node in $FOUNDERS; do
     init $node validator
-    at $node sign-state init --floor 0
+    at $node node sign-state --init-at 0
     # What a node leaves after its doppelganger check, which would take a minute.
     files=$(stat --printf ' %d:%i' nodes/$node/{run/lock,data/sign-state/slots})
     printf 'identity=%s\nsign_state_writes=0\nsince_boot_ms=%s000\n' \
@@ -187,7 +187,7 @@ impl FoundedChain {
     }
 
     fn bans_full_node(&self, node: &str) -> bool {
-        let peers = self.cluster.ask(node, &["net", "peers"]);
+        let peers = self.cluster.ask(node, &["status", "--peers"]);
         let id = self.cluster.endpoint(FULL_NODE).peer_id.as_str();
         list(&peers["bans"]).iter().any(|ban| ban["peer_id"] == id)
     }

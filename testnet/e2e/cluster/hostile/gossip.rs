@@ -108,7 +108,7 @@ fn replayed_votes_cause_no_ban() {
     }
     net.check_unharmed();
     let id = attacker.handle.peer_id().to_string();
-    let document = net.cluster.ask("alice", &["net", "peers"]);
+    let document = net.cluster.ask("alice", &["status", "--peers"]);
     let bans = document["bans"].as_array().unwrap();
     assert!(
         bans.iter().all(|ban| ban["peer_id"] != id.as_str()),

@@ -155,7 +155,7 @@ impl HonestNet {
             assert!(
                 self.is_connected(name),
                 "{name}: {}",
-                self.cluster.ask(name, &["net", "peers"])
+                self.cluster.ask(name, &["status", "--peers"])
             );
         }
         self.cluster.assert_no_peer_incidents(&NAMES);
@@ -174,7 +174,7 @@ impl HonestNet {
 
     /// Whether a node is connected to all other honest nodes, and knows that they are validators.
     fn is_connected(&self, name: &str) -> bool {
-        let document = self.cluster.ask(name, &["net", "peers"]);
+        let document = self.cluster.ask(name, &["status", "--peers"]);
         NAMES.into_iter().filter(|other| *other != name).all(|other| {
             let id = self.cluster.validator_id(other);
             list(&document["peers"])
@@ -186,7 +186,7 @@ impl HonestNet {
     /// Resident memory of the honest processes, in KiB.
     fn resident_kib(&self) -> Vec<u64> {
         // Read the process ids again, because some tests restart a node.
-        let document = self.cluster.testnet("endpoints", &[]);
+        let document = self.cluster.testnet("status", &[]);
         let honest = list(&document["nodes"]).iter().take(NAMES.len());
         honest.map(|row| memory_kib(number(&row["pid"]), "VmRSS")).collect()
     }

@@ -48,9 +48,7 @@ fn rotate_all(net: &Cluster) -> [u64; 4] {
 /// Runs a job, and saves its proof with the command line.
 fn save_proof(net: &Cluster, file: &str) -> Proof {
     let job = net.submit_digits("digit-02.npy", &[]).id;
-    net.wait_for_job(&job);
-    let fetch = ["proof", "fetch", &job, "--to", file];
-    net.wait_until("a proof", || net.try_ask("alice", &fetch).code == 0);
+    net.ask("alice", &["job", "watch", &job, "--proof", file]);
     palisade_sdk::read_proof(&net.cli.path(file)).unwrap()
 }
 
@@ -63,7 +61,7 @@ fn retired_keys_cannot_forge_a_proof() {
     let statement = Statement { input_root: Digest::ZERO, ..old.statement().clone() };
     let forged = Proof::new(statement, old.path().clone()).unwrap();
     std::fs::write(net.cli.path("forged.json"), forged.to_bytes()).unwrap();
-    net.ask("alice", &["proof", "fetch", &old.statement().job.to_string(), "--to", "again.json"]);
+    net.ask("alice", &["job", "watch", &old.statement().job.to_string(), "--proof", "again.json"]);
 
     let cache = || {
         let files = std::fs::read_dir(net.cli.path(".local/state/palisade/trusted")).unwrap();

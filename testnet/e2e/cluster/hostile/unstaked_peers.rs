@@ -101,7 +101,7 @@ fn register_entries(net: &Cluster) {
 /// An entry that has withdrawn its stake, and one with the minimum bond, present valid proofs and then misbehave.
 fn registered_validators_are_unstaked_peers(net: &Cluster) -> [TestPeer; 2] {
     register_entries(net);
-    let peers = || net.ask("alice", &["net", "peers"]);
+    let peers = || net.ask("alice", &["status", "--peers"]);
     let find = |rows: &Value, node: &TestPeer| {
         list(rows).iter().find(|row| row["peer_id"] == node.handle.peer_id().to_string()).cloned()
     };
@@ -161,8 +161,7 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
     let submitted = AtomicUsize::new(0);
     let submit = || {
         let api = &apis[submitted.fetch_add(1, Ordering::SeqCst) % 2];
-        let ran =
-            net.try_ask_at(api, &["job", "submit", "--model", arg(&model), "--input", arg(&input)]);
+        let ran = net.try_ask_at(api, &["run", "--no-wait", arg(&model), "--input", arg(&input)]);
         assert_eq!(ran.code, 0, "{}", ran.stderr);
         text(&ran.document["job"]).to_owned()
     };

@@ -187,7 +187,7 @@ fn a_non_member_with_nine_tenths_of_all_money_gets_no_vote_no_job_and_no_weights
         knows(FULL) && knows(SENTRY)
     });
     let jobs = [(FULL, listing), (SENTRY, &root.to_string())].map(|(node, model)| {
-        let submit = ["job", "submit", "--model", model, "--input", arg(&input)];
+        let submit = ["run", "--no-wait", model, "--input", arg(&input)];
         text(&net.ask(node, &submit)["job"]).to_owned()
     });
 
@@ -335,7 +335,7 @@ fn an_expelled_validator_gets_nothing_more_and_its_job_finishes_elsewhere() {
     let attested = std::iter::repeat_with(|| net.wait_for_job(&submit().0.id.to_string()))
         .find(|job| state_of_dave(job) == Some(SeatState::Attested));
     let attested = attested.unwrap().id.to_string();
-    let save_proof = ["proof", "fetch", &attested, "--to", "before.json"];
+    let save_proof = ["job", "watch", &attested, "--proof", "before.json"];
     net.wait_until("a proof", || net.try_ask("alice", &save_proof).code == 0);
 
     topology.set_profile(&net, "silent-seat");
@@ -393,8 +393,10 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
     let (files, _) = marked_digits();
     push(&net, "client-0", "alice", &files);
     let invited = succeeds(at(&net, "alice", &["invite"])).document;
-    let script =
-        format!("{MAKE_HOMES}palisade --home host net pass {}", text(&invited["invitation"]));
+    let script = format!(
+        "{MAKE_HOMES}palisade --home host join {} --pass-only",
+        text(&invited["invitation"])
+    );
     let _node = ExtraNode::start(&net, &script);
     let as_operator = |args: &[&str]| {
         net.cli.json(&[&["--home", "desk", "--password-file", "password"], args].concat())
@@ -411,7 +413,7 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
     net.wait_until("the new node knows of the grant", || {
         as_operator(&["account", "show", &account])["balance"] == "200000000"
     });
-    as_operator(&["validator", "join", "--self-bond", "100PAL", "--yes"]);
+    as_operator(&["join", "--self-bond", "100PAL", "--yes"]);
     net.wait_until("both validators hold the model", || {
         let entry = client.registry_entry(&files.model.root());
         entry.state == ModelState::Ready && entry.holders.len() == 2

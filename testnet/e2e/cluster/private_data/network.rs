@@ -104,7 +104,7 @@ impl Topology {
     /// Gives all validators a byzantine profile, or takes it away with `off`.
     pub(super) fn set_profile(&self, net: &Cluster, profile: &str) {
         for node in self.validators() {
-            net.testnet("byzantine", &[node, profile]);
+            net.testnet("fault", &["byzantine", node, "--profile", profile]);
         }
     }
 }

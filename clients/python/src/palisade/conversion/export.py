@@ -295,7 +295,7 @@ class Export:
             rows = self._table.rows(matrix[start : start + rows_per_run])
             lines = (json.dumps({"task": "table", "row": row}) + "\n" for row in rows)
             requests.write_text("".join(lines))
-            report = run_command("model", "run", str(self._path), f"--requests={requests}")
+            report = run_command("run", "--local", str(self._path), f"--requests={requests}")
             fuel += int(report["fuel"])
             responses += [result.get("response") or {} for result in report["results"]]
         results = np.array(list(map(self._results_of, responses)), float)

@@ -1,0 +1,34 @@
+//! The names of a job's requests.
+
+use palisade_api::printable;
+use palisade_sdk::Request;
+
+use crate::cmd::proof::files::file_stem;
+
+/// How output and file names call one of several requests.
+pub(in crate::cmd) enum RowName<'a> {
+    Reference(&'a str),
+    /// Counted from 1, as the rows of a file are.
+    Number(usize),
+}
+
+impl<'a> RowName<'a> {
+    pub(in crate::cmd) fn of(request: Option<&'a Request>, index: usize) -> Self {
+        let reference = request.and_then(|request| request.reference.as_deref());
+        reference.map_or(Self::Number(index + 1), Self::Reference)
+    }
+
+    pub(in crate::cmd) fn to_text(&self) -> String {
+        match self {
+            Self::Reference(reference) => printable(reference),
+            Self::Number(number) => number.to_string(),
+        }
+    }
+
+    pub(super) fn file_stem(&self) -> String {
+        match self {
+            Self::Reference(reference) => file_stem(reference),
+            Self::Number(number) => format!("row{number}"),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! `palisade node drain`: stops the node from taking jobs.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use palisade_api::admin::{Drain, DrainRequest};
+use palisade_api::status::{Status, SyncStatus};
+use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_terminal::Task;
+
+use crate::admin;
+use crate::cmd::{Context, quorum};
+
+/// Interval between requests while the command waits.
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DrainArgs {
+    /// End the drain: take new jobs again.
+    #[arg(long)]
+    off: bool,
+    /// Return at once, without waiting until the node can be stopped.
+    #[arg(long, conflicts_with = "off")]
+    no_wait: bool,
+    /// Drain even if blocks, all jobs or the jobs of a model would stop without this node.
+    #[arg(long, conflicts_with = "off")]
+    force: bool,
+}
+
+/// The node keeps voting but takes no new jobs, until `--off` is given or
+/// the node restarts. Waits until it can be stopped. The API calls this operation `quiesce`.
+pub(super) fn run(context: &Context, args: &DrainArgs) -> Result<Exit> {
+    let state = change_drain(context, args)?;
+    context.output.document(&state, || {
+        match (args.off, state.drained) {
+            (true, _) => "the node takes new jobs again",
+            (false, true) => "the node takes no new jobs and can be stopped; until then it votes",
+            (false, false) => "the node takes no new jobs; palisade status says when it is drained",
+        }
+        .to_owned()
+    });
+    Ok(Exit::Ok)
+}
+
+/// Drains the node, calls `restart`, and lets the node take jobs again.
+pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<()>) -> Result<()> {
+    quorum::check_stop(context)?;
+    // The restart is short, and a chain of up to three validators could otherwise never have one.
+    context.output.progress("jobs that need this validator wait until it has restarted");
+    let args = |off: bool| DrainArgs { off, force: !off, no_wait: false };
+    change_drain(context, &args(false))?;
+    let restarted = restart();
+    restarted.and(change_drain(context, &args(true)).map(drop))
+}
+
+fn change_drain(context: &Context, args: &DrainArgs) -> Result<Drain> {
+    if !args.off && !args.force {
+        quorum::check_stop(context)?;
+    }
+    let request = DrainRequest { on: !args.off, force: args.force };
+    let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
+    let mut state = ask()?;
+    let must_wait = |state: &Drain| request.on && !args.no_wait && state.quiet && !state.drained;
+    let _task = Task::new("waiting for the node to finish its jobs");
+    while must_wait(&state) {
+        let status: Status = admin::get(context, "/v1/admin/status")?;
+        if let SyncStatus::Stalled { reason, .. } = status.sync {
+            let hint =
+                "No seat is missed while the chain stands still, so the node can be stopped.";
+            return Err(Problem::new(ErrorCode::CheckCommitAge, reason).hint(hint).into());
+        }
+        std::thread::sleep(DRAIN_POLL_INTERVAL);
+        state = ask()?;
+    }
+    if state.quiet != request.on {
+        let found = if state.quiet { "is still draining" } else { "is not draining" };
+        return Err(admin::false_response(format!("the node answers that it {found}")).into());
+    }
+    Ok(state)
+}
