@@ -53,3 +53,4 @@ mod tls;
 mod upgrade_trial;
 mod validator_commands;
 mod verify;
+mod wording;
