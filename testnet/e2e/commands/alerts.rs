@@ -1,4 +1,4 @@
-//! Goal: every metric in the alert rules exists, and every alert has a section in the runbooks.
+//! Goal: every metric in the alert rules exists.
 //! Method: look up the names from the rules in the metrics of a running node. Those of a gateway, a pool
 //! or a remote signer need other processes, so they are looked up in the reference, which is generated from the code.
 
@@ -48,33 +48,4 @@ fn alerts_use_existing_metrics() {
     // A gauge of workers at zero would fire alerts on a node that runs models itself.
     assert_eq!(node.scrape().lines().find(|line| is_optional(line)), None);
     assert_eq!(node.stop(), Some(0));
-}
-
-#[test]
-fn every_alert_has_a_runbook() {
-    let rules = read_repo_file(RULES);
-    let runbooks = read_repo_file("docs/operations/runbooks.md");
-    let field = |name: &str| -> Vec<String> {
-        let fields = rules.lines().map(|line| line.trim_start().trim_start_matches("- "));
-        let found = fields.filter_map(|line| line.strip_prefix(name));
-        found.map(|text| text.trim().to_owned()).collect()
-    };
-    let alerts = field("alert: Palisade");
-    let urls = field("runbook_url: ");
-    assert_eq!(alerts.len(), urls.len());
-    // `promtool` runs the test cases of the alerts; this only checks that each alert has one.
-    let cases = read_repo_file("deploy/prometheus/alerts_test.yml")
-        + &read_repo_file("deploy/prometheus/alerts_days_test.yml");
-    for alert in &alerts {
-        let case = format!("\n  - name: {alert}\n");
-        assert!(cases.contains(&case), "{alert} has no case that fires it");
-    }
-    for (alert, url) in alerts.iter().zip(&urls) {
-        let anchor = url.strip_prefix("http://127.0.0.1:8645/runbooks#").unwrap();
-        assert_eq!(anchor.replace('-', ""), alert.to_lowercase(), "{url}");
-        let heading = format!("\n## {anchor}\n");
-        assert!(runbooks.contains(&heading), "{alert} has no section {anchor}");
-    }
-    let (_, of_alerts) = runbooks.split_once("\n## Incident response\n").unwrap();
-    assert_eq!(of_alerts.matches("\n## ").count(), alerts.len(), "a runbook without an alert");
 }

@@ -16,6 +16,7 @@ mod links;
 mod lints;
 mod orphans;
 mod promises;
+mod runbooks;
 mod tokens;
 mod tree;
 

@@ -104,14 +104,32 @@ fn same_blocks_give_the_same_state() {
     assert_eq!(run(), run());
 }
 
-/// Pins two state roots, so that any change to the encoding of a leaf fails this test.
+/// Pins two state roots, so that any change to the encoding of a leaf or to the genesis fails this test.
 #[test]
 fn golden_roots() {
     let mut world = LedgerWorld::new();
     let genesis_root = world.state.root().to_string();
     let job = world.submit(world.spec("m"));
     world.run(job);
-    assert_eq!([genesis_root, world.state.root().to_string()], [GENESIS_ROOT, ROOT_AFTER_JOB]);
+    assert_eq!(
+        [genesis_root, world.state.root().to_string()],
+        [GENESIS_ROOT, ROOT_AFTER_JOB],
+        "the state's encoding or the genesis has changed, as it does with a new parameter. If you \
+         intend that, and no chain is live, copy the left values into this file"
+    );
+}
+
+#[test]
+fn the_book_lists_the_governed_parameters() {
+    let page = include_str!("../../../../docs/concepts/governance.md");
+    let (_, section) = page.split_once("\n## Parameters\n").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let rows = section.lines().filter(|line| line.starts_with('|'));
+    let mut listed: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
+    let mut governed = palisade_protocol::params::Params::GOVERNED.to_vec();
+    listed.sort_unstable();
+    governed.sort_unstable();
+    assert_eq!(listed, governed, "docs/concepts/governance.md differs from Params::GOVERNED");
 }
 
 const GENESIS_ROOT: &str = "d720174306456ee9529a12c768a1d8927eaed08a16cd7000ebdce7f18e2b3a2e";

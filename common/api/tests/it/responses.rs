@@ -1,5 +1,6 @@
 //! `responses.jsonl` has responses of version 0.1 as a node has sent them, in all their recorded
 //! forms. Clients rely on them, so the file changes only with a deliberate change of the API.
+//! "Changing a response" in `CONTRIBUTING.md` says which changes are allowed.
 
 use std::collections::BTreeSet;
 
@@ -114,10 +115,32 @@ fn members(value: &Value, at: &str) -> Vec<(String, String)> {
 #[test]
 fn responses_are_written_as_they_were_read() {
     for (schema, rewrite, document) in recorded() {
-        assert_eq!(rewrite(&document).expect(schema), document);
+        let rewritten = rewrite(&document).unwrap_or_else(|error| {
+            panic!("{schema} in common/api/tests/it/responses.jsonl does not fit its type: {error}")
+        });
+        assert_eq!(rewritten, document);
     }
     let covered: BTreeSet<&str> = recorded().map(|(schema, ..)| schema).collect();
     assert_eq!(covered.len(), TYPES.len());
+}
+
+#[test]
+fn the_examples_of_the_api_reference_fit_their_types() {
+    let examples: Value =
+        serde_json::from_str(include_str!("../../src/openapi/examples.json")).unwrap();
+    let mut checked = 0;
+    for (operation, example) in examples.as_object().unwrap() {
+        let response = &example["response"];
+        let Some((_, rewrite)) = TYPES.iter().find(|(schema, _)| response["schema"] == *schema)
+        else {
+            continue;
+        };
+        if let Err(error) = rewrite(response) {
+            panic!("{operation} in common/api/src/openapi/examples.json is stale: {error}");
+        }
+        checked += 1;
+    }
+    assert!(checked > 0);
 }
 
 #[test]
