@@ -153,7 +153,7 @@ def prepare_operator():
     wait("the founder", lambda: attempt(f"palisade --home {FOUNDER} status --probe ready").returncode == 0)
     api = (FOUNDER / "run/api").read_text().strip()
     os.environ.update(
-        INVITATION=run(f"palisade --home {FOUNDER} invite").strip(),
+        INVITATION=run(f"palisade --home {FOUNDER} member invite").strip(),
         MEDIA=str(WORK),
         NAME="kube",
         PASSWORD_FILE=f"{WORK}/password",

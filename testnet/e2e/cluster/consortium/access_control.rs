@@ -66,7 +66,7 @@ fn let_a_month_pass(net: &mut Cluster, running: &[&str]) {
 }
 
 fn invite(net: &Cluster) -> String {
-    let invited = succeeds(at(net, FOUNDER, &["invite"]));
+    let invited = succeeds(at(net, FOUNDER, &["member", "invite"]));
     text(&invited.document["invitation"]).to_owned()
 }
 

@@ -82,7 +82,7 @@ fn three_of_four_admit_a_fifth_while_the_founder_is_away() {
     let client = Client::new(&net, "client-0");
     net.testnet("fault", &["kill", "carol"]);
 
-    let invited = succeeds(at(&net, "alice", &["invite"])).document;
+    let invited = succeeds(at(&net, "alice", &["member", "invite"])).document;
     let mut newcomer = JoinProcess::start(&net, text(&invited["invitation"]));
     let application = newcomer.wait_for_application();
     for node in VOTERS {

@@ -392,7 +392,7 @@ fn a_validator_that_is_admitted_later_gets_the_models() {
     let net = Cluster::of_manifest("admitted-later", &manifest);
     let (files, _) = marked_digits();
     push(&net, "client-0", "alice", &files);
-    let invited = succeeds(at(&net, "alice", &["invite"])).document;
+    let invited = succeeds(at(&net, "alice", &["member", "invite"])).document;
     let script = format!(
         "{MAKE_HOMES}palisade --home host join {} --pass-only",
         text(&invited["invitation"])
