@@ -311,6 +311,10 @@ params! {
 }
 
 impl Params {
+    /// One proposal can multiply or divide a parameter by at most this, so a large change takes several votes and
+    /// timelocks.
+    pub const STEP_FACTOR: u64 = 2;
+
     /// The parameters that a proposal can change. All others need an upgrade.
     pub const GOVERNED: &'static [&'static str] = &[
         "seat_base",

@@ -177,6 +177,6 @@ mod tests {
             std::fs::write(path, &current).unwrap();
         }
         let is_current = std::fs::read_to_string(path).unwrap() == current;
-        assert!(is_current, "run UPDATE_DOCS=1 cargo test -p palisade-gateway");
+        assert!(is_current, "run UPDATE_DOCS=1 cargo test --workspace --lib the_book");
     }
 }

@@ -15,7 +15,7 @@ use crate::prices;
 const UNLISTED_MAX: usize = 16;
 
 /// A number is free if all of these were allowed in its place, which no range of a few values does.
-const NUMBERS: &str = "0 1 50 999999999";
+const NUMBERS: &[&str] = &["0", "1", "50", "999999999"];
 
 /// What kind of text a value is, which says where it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +126,7 @@ impl Automaton {
                 "[" => after(state, b"[]").is_some(),
                 "[]" | "{}" => !self.stays_empty(state, value, budget)?,
                 "true" | "false" => is_whole(b"true") && is_whole(b"false"),
-                _ => NUMBERS.split(' ').all(|number| is_whole(number.as_bytes())),
+                _ => NUMBERS.iter().all(|number| is_whole(number.as_bytes())),
             });
         };
         let mut state = self.after_byte(state, b'"');

@@ -57,7 +57,10 @@ impl Lcg {
     }
 
     fn one_of<'a>(&mut self, list: &'a str, separator: char) -> &'a str {
-        let items = Vec::from_iter(list.split(separator));
+        self.pick(&Vec::from_iter(list.split(separator)))
+    }
+
+    fn pick<'a>(&mut self, items: &[&'a str]) -> &'a str {
         items[self.below(items.len())]
     }
 
@@ -144,9 +147,9 @@ impl Lcg {
         let [a, b, c] = [depth - 1, depth / 2, 0].map(|depth| self.expression(depth));
         let arguments = [&*b, &c][..self.below(5).saturating_sub(2)].join(", ");
         match self.below(12) {
-            0..=3 => format!("({a} | {}({arguments}))", self.one_of(FILTERS, ' ')),
+            0..=3 => format!("({a} | {}({arguments}))", self.pick(FILTERS)),
             4 | 5 => format!("({a} {} {b})", self.one_of(OPERATORS, ';')),
-            6 => format!("({a} is {}({arguments}))", self.one_of(TESTS, ' ')),
+            6 => format!("({a} is {}({arguments}))", self.pick(TESTS)),
             7 => format!(
                 "{}.{}({arguments})",
                 self.one_of("m.content;m.content;v", ';'),

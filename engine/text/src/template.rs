@@ -129,7 +129,6 @@ fn prepare(source: &str) -> Result<(String, String), String> {
     let mut done = 0;
     for token in machinery::tokenize(&source, false, syntax()) {
         let (token, span) = token.map_err(|error| error.to_string())?;
-        let lacks = |list: &str, name: &str| list.split(' ').all(|known| known != name);
         match (&tag[..], &token) {
             (_, Token::BlockStart | Token::VariableStart) => tag.clear(),
             (_, Token::TemplateData(text) | Token::Str(text)) => literals.extend([text, "\n"]),
@@ -149,13 +148,13 @@ fn prepare(source: &str) -> Result<(String, String), String> {
                 prepared.extend([before, &name.replace("generation", "with")]);
                 done = span.end_offset as usize;
             }
-            ([.., Token::Pipe], Token::Ident(name)) if lacks(FILTERS, name) => {
+            ([.., Token::Pipe], Token::Ident(name)) if !FILTERS.contains(name) => {
                 return Err(format!("the filter `{name}` is not supported"));
             }
             (
                 [.., Token::Ident("is")] | [.., Token::Ident("is"), Token::Ident("not")],
                 Token::Ident(name),
-            ) if *name != "not" && lacks(TESTS, name) => {
+            ) if *name != "not" && !TESTS.contains(name) => {
                 return Err(format!("the test `{name}` is not supported"));
             }
             _ => {}

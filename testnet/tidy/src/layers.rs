@@ -3,13 +3,31 @@
 use crate::tree::{Tree, Violation, is_comment, lines, violation};
 
 /// The modules of `net`, lowest first.
-const LAYERS: &str = "clock identity wire rate_limits peers metrics config interface environment \
-    swarm connections penalties requests handshake discovery gossip event_loop start";
+const LAYERS: &[&str] = &[
+    "clock",
+    "identity",
+    "wire",
+    "rate_limits",
+    "peers",
+    "metrics",
+    "config",
+    "interface",
+    "environment",
+    "swarm",
+    "connections",
+    "penalties",
+    "requests",
+    "handshake",
+    "discovery",
+    "gossip",
+    "event_loop",
+    "start",
+];
 
 /// The layer of the module that a file path or a Rust path begins with.
 fn layer(path: &str) -> Option<usize> {
     let module = path.split(|c: char| !c.is_alphanumeric() && c != '_').next();
-    LAYERS.split(' ').position(|layer| Some(layer) == module)
+    LAYERS.iter().position(|layer| Some(*layer) == module)
 }
 
 /// A path from the root of the crate must name the file's own layer or a lower one. That also rules

@@ -25,9 +25,6 @@ use crate::table::TableRow;
 /// The longest pause that a proposal sets, in units of `pause_blocks`.
 const PAUSES_MAX: u64 = 10;
 
-/// One proposal can multiply or divide a parameter by at most this, so a large change takes several votes and
-/// timelocks.
-const PARAM_STEP_FACTOR: u64 = 2;
 /// The most to which one proposal can raise each price from zero, where doubling has no effect. These are
 /// rules of the chain, so they must not follow later changes of a preset.
 const FIRST_PRICES_MAX: [(&str, u64); 2] =
@@ -203,7 +200,7 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidA
         // Two values for one name would leave it unclear to voters which of them applies.
         require!(named.insert(name), Malformed, "{name} is named twice");
         // Rounded up, so that a parameter which is not zero can never become zero.
-        let min = old.div_ceil(PARAM_STEP_FACTOR);
+        let min = old.div_ceil(Params::STEP_FACTOR);
         let max = highest_after(name, old);
         require!(
             (min..=max).contains(new),
@@ -236,7 +233,7 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidA
 /// The highest value to which one proposal can set a parameter.
 fn highest_after(name: &str, old: u64) -> u64 {
     if old > 0 {
-        return old.saturating_mul(PARAM_STEP_FACTOR);
+        return old.saturating_mul(Params::STEP_FACTOR);
     }
     FIRST_PRICES_MAX.iter().find(|(price, _)| *price == name).map_or(1, |(_, max)| *max)
 }

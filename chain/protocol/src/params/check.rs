@@ -407,7 +407,7 @@ mod tests {
         for name in Params::NAMES {
             let mut params = Params::local();
             params.set(name, largest).unwrap();
-            assert!(params.check().is_err(), "{name}");
+            assert!(params.check().is_err(), "{name} needs an upper bound in `relations`");
         }
     }
 }

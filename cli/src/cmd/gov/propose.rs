@@ -22,8 +22,6 @@ use crate::cmd::sender::{SenderArgs, SendingAccount};
 use crate::release::{self, Release};
 
 const TEXT_BYTES_MAX: u64 = 16 << 20;
-/// The ledger lets one proposal multiply or divide a parameter by at most this.
-const PARAM_STEP_FACTOR: u64 = 2;
 
 const RULES: &str =
     "Changes of the rules (need over 2/3 of the voting power, and apply after a delay)";
@@ -231,8 +229,8 @@ fn check_changes(params: &Params, changes: &[(String, u64)]) -> Result<()> {
         if !named.insert(name) {
             refuse!(ErrorCode::GovBadAction, "{name} is named twice");
         }
-        let min = old.div_ceil(PARAM_STEP_FACTOR);
-        let max = old.saturating_mul(PARAM_STEP_FACTOR);
+        let min = old.div_ceil(Params::STEP_FACTOR);
+        let max = old.saturating_mul(Params::STEP_FACTOR);
         // The ledger has other limits for the step from zero.
         if old > 0 && !(min..=max).contains(new) {
             refuse!(

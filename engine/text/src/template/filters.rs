@@ -8,11 +8,61 @@ use crate::meter::{Result, TextError};
 use crate::origin::{Chars, DERIVED, OWN};
 use crate::prices;
 
-pub(crate) const FILTERS: &str = "capitalize count d default dictsort first float format indent int items \
-    join last length list lower map reject rejectattr replace reverse safe select selectattr sort string \
-    title tojson trim unique upper";
-pub(crate) const TESTS: &str = "boolean defined eq equalto even false float in integer iterable mapping ne \
-    none number odd sameas sequence string true undefined";
+pub(crate) const FILTERS: &[&str] = &[
+    "capitalize",
+    "count",
+    "d",
+    "default",
+    "dictsort",
+    "first",
+    "float",
+    "format",
+    "indent",
+    "int",
+    "items",
+    "join",
+    "last",
+    "length",
+    "list",
+    "lower",
+    "map",
+    "reject",
+    "rejectattr",
+    "replace",
+    "reverse",
+    "safe",
+    "select",
+    "selectattr",
+    "sort",
+    "string",
+    "title",
+    "tojson",
+    "trim",
+    "unique",
+    "upper",
+];
+pub(crate) const TESTS: &[&str] = &[
+    "boolean",
+    "defined",
+    "eq",
+    "equalto",
+    "even",
+    "false",
+    "float",
+    "in",
+    "integer",
+    "iterable",
+    "mapping",
+    "ne",
+    "none",
+    "number",
+    "odd",
+    "sameas",
+    "sequence",
+    "string",
+    "true",
+    "undefined",
+];
 
 impl<'a> Renderer<'a> {
     pub(super) fn filter(

@@ -14,8 +14,10 @@ use crate::meter::{Buffer, Result};
 use crate::{narrow, prices};
 
 /// What `\p{..}` may name. The conformance digest covers exactly these.
-pub const PROPERTIES: &str = "L Lu Ll Lt Lm Lo M Mn Mc Me N Nd Nl No P S Z Zs C Cc Cf \
-                                     Han Hangul Hiragana Katakana Latin Thai";
+pub const PROPERTIES: &[&str] = &[
+    "L", "Lu", "Ll", "Lt", "Lm", "Lo", "M", "Mn", "Mc", "Me", "N", "Nd", "Nl", "No", "P", "S", "Z",
+    "Zs", "C", "Cc", "Cf", "Han", "Hangul", "Hiragana", "Katakana", "Latin", "Thai",
+];
 const PATTERN_BYTES_MAX: usize = 2048;
 const INSTRUCTIONS_MAX: usize = 512;
 /// Bounds the recursion with which a pattern is checked and compiled.
@@ -131,7 +133,7 @@ fn parse(source: &str) -> Result<Hir, &'static str> {
     }
     for rest in source.replace(r"\\", "").replace(r"\P", r"\p").split(r"\p").skip(1) {
         let name = rest.strip_prefix('{').and_then(|rest| rest.split('}').next());
-        if !PROPERTIES.split(' ').any(|known| Some(known) == name) {
+        if !name.is_some_and(|name| PROPERTIES.contains(&name)) {
             return Err("a Unicode property");
         }
     }

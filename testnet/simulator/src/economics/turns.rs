@@ -97,11 +97,11 @@ pub(super) struct BlockCounts {
 impl TurnsAttack {
     pub(super) fn play(&self, blocks: u64, seed: u64) -> Result<TurnsRow, String> {
         let bonds = [self.own, self.honest, &STANDBYS].concat();
-        let places = bonds.len() - STANDBYS.len();
-        let mut chain = funded_chain(&bonds, places, seed)?;
+        let set_size = bonds.len() - STANDBYS.len();
+        let mut chain = funded_chain(&bonds, set_size, seed)?;
         let mut rng = Rng::new(seed);
         if self.tactic == Tactic::FollowAbsent {
-            chain.absent = vec![chain.validators[places - 1]];
+            chain.absent = vec![chain.validators[set_size - 1]];
         }
         let mut parts = vec![0; bonds.len()];
         let mut built = vec![0; bonds.len()];
@@ -120,7 +120,7 @@ impl TurnsAttack {
                 let row = chain.state.validators.get(id).ok_or("unknown validator")?;
                 if chain.state.awaits_heartbeat(id) {
                     txs.push((TxSigner::Session(index), TxBody::Activate(chain.heartbeat(index))));
-                } else if index < places
+                } else if index < set_size
                     && let Some(bond) = self.wanted_bond(&chain, index, &mut rng)
                 {
                     let change = change_bond(row, Amount::pal(bond));
@@ -134,7 +134,7 @@ impl TurnsAttack {
             share: (parts[from..to].iter().sum::<u64>() + PARTS / 2) / PARTS,
             built: built[from..to].iter().sum(),
         };
-        let each = (0..places).map(|index| tally(index, index + 1));
+        let each = (0..set_size).map(|index| tally(index, index + 1));
         let luckiest =
             each.max_by_key(|it| it.built.saturating_sub(it.share)).ok_or("no validator")?;
         Ok(TurnsRow {
@@ -183,11 +183,11 @@ fn keeps_turn(chain: &LedgerChain, index: usize) -> Option<bool> {
 }
 
 /// A chain that favours the attacker: operators have money to spare, and unbonding takes a few blocks. Its set
-/// has this many `places`.
-fn funded_chain(bonds: &[u64], places: usize, seed: u64) -> Result<LedgerChain, String> {
+/// has `set_size` validators.
+fn funded_chain(bonds: &[u64], set_size: usize, seed: u64) -> Result<LedgerChain, String> {
     let blocks = UNBONDING_ENTRIES_MAX as u64;
     let params = Params {
-        validators_max: places as u64,
+        validators_max: set_size as u64,
         self_bond_min: Amount::pal(OUTSIDE),
         unbonding_blocks: blocks,
         unbonding_ms: TimeMs(1),

@@ -49,7 +49,7 @@ pub(crate) fn digest() -> String {
     for first in firsts {
         facts.extend(seconds.iter().map(|second| unicode::compose(first, *second).unwrap_or('\0')));
     }
-    let properties = PROPERTIES.split(' ').map(|name| format!(r"\p{{{name}}}"));
+    let properties = PROPERTIES.iter().map(|name| format!(r"\p{{{name}}}"));
     for pattern in properties.chain([r"\d", r"\s", r"\w"].map(str::to_owned)) {
         match regex_syntax::parse(&pattern).expect("a known property").kind() {
             HirKind::Class(Class::Unicode(class)) => write_class(class, &mut facts),
