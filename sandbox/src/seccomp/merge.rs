@@ -129,8 +129,12 @@ fn syscall_verdict(parts: &ProfileParts<'_>, number: u32) -> Result<SyscallVerdi
     for program in parts.stacked {
         decisions.push(evaluate_number(program, number)?);
     }
-    if !decisions.contains(&FilterDecision::DependsOnArguments) {
-        return combined_action(parts, ARCHITECTURE, number).map(SyscallVerdict::Action);
+    let actions = decisions.iter().map(|decision| match decision {
+        FilterDecision::Action(action) => Some(*action),
+        FilterDecision::DependsOnArguments => None,
+    });
+    if let Some(actions) = actions.collect::<Option<Vec<u32>>>() {
+        return Ok(SyscallVerdict::Action(strictest(&actions)));
     }
     // The argument rules of one filter are sufficient only if all other filters allow the call.
     let allow = FilterDecision::Action(ALLOW);

@@ -60,8 +60,6 @@ pub(crate) struct ProfileFilters {
     pub(crate) program: BpfProgram,
     /// Filter of the init process; empty for the runner profile, which has no init.
     pub(crate) init: BpfProgram,
-    /// The second filter of the program; empty for the native profile.
-    seal: BpfProgram,
 }
 
 /// The filters of all profiles.
@@ -132,7 +130,6 @@ fn rules_of(json: &str, arch: &str) -> Result<Value, String> {
 fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
     let mut map = compile(json)?;
     let init = map.remove("init").unwrap_or_default();
-    let seal = map.remove("seal").unwrap_or_default();
     let part =
         |name: &str| map.get(name).map(Vec::as_slice).ok_or(format!("profile lacks filter {name}"));
     let parts = ProfileParts {
@@ -140,7 +137,7 @@ fn compile_profile(json: &str) -> Result<ProfileFilters, String> {
         by_arguments: &argument_rules(json)?,
     };
     let program = merge::merge(&parts)?;
-    Ok(ProfileFilters { program, init, seal })
+    Ok(ProfileFilters { program, init })
 }
 
 /// Returns one filter for each system call that `absent`, `noop` or `allow` decides by its arguments.
@@ -196,9 +193,12 @@ pub(crate) fn with_processes(json: &str) -> Result<String, String> {
 /// # Errors
 /// When the filter cannot be installed. The caller must then end the process.
 pub fn seal() -> Result<(), SealError> {
-    let filter = &compiled().map_err(SealError)?.runner.seal;
+    // Every run does this in a new process, so it must not use `compiled`, which merges all profiles.
+    let mut lists = compile(RUNNER_JSON).map_err(SealError)?;
+    let filter =
+        lists.remove("seal").ok_or_else(|| SealError("profile lacks filter seal".into()))?;
     // A thread without the filter could make the forbidden calls for the others.
-    seccompiler::apply_filter_all_threads(filter).map_err(|e| SealError(e.to_string()))
+    seccompiler::apply_filter_all_threads(&filter).map_err(|e| SealError(e.to_string()))
 }
 
 /// Compiles a profile. If that succeeds, checks that the merged filter makes the same decisions as
