@@ -20,8 +20,8 @@ const DERIVED_BYTES: u32 = 32;
 const SALT_BYTES_MAX: usize = 64;
 /// log2 of scrypt's N for real keys (takes 1.3 s on the benchmark machine).
 pub(crate) const LOG_N_DEFAULT: u8 = 17;
-/// log2 of scrypt's N for development keys, which are public anyway.
-pub(crate) const LOG_N_DEV: u8 = 12;
+/// log2 of scrypt's N for development keys without a password, where there is nothing to protect.
+pub(crate) const LOG_N_DEV: u8 = 4;
 /// scrypt's block size `r` and parallelization `p` for new key files, as RFC 7914 suggests them.
 const SCRYPT_R: u32 = 8;
 const SCRYPT_P: u32 = 1;
