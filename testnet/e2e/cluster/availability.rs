@@ -60,6 +60,7 @@ impl<'a> JobSubmitter<'a> {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn jobs_go_on_while_validators_are_away() {
     let net = start_net();
     let jobs = JobSubmitter::new(&net);

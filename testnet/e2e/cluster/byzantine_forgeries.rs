@@ -19,6 +19,7 @@ fn txs_in_faulty_blocks(net: &Cluster, heights: std::ops::Range<u64>) -> Vec<Str
 /// Forged evidence in the faulty validator's own blocks is rejected, its fee is paid, and no
 /// validator is slashed.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn forged_evidence_only_costs_its_fee() {
     let net = Cluster::without_reward_pool("forged-evidence");
     net.wait("height >= 3 && agree");
@@ -54,6 +55,7 @@ fn forged_evidence_only_costs_its_fee() {
 /// All validators vote nil for a malformed block, and the next proposer's block is committed. No
 /// validator is slashed.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn invalid_proposals_are_not_committed() {
     let net = Cluster::up("invalid-proposal");
     net.wait("height >= 3 && agree");

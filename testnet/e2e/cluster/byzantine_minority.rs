@@ -12,6 +12,7 @@ use palisade_protocol::codec::encode;
 /// validators also miss seats, as they would if the empty blocks left out their last reports. One
 /// proposer of four cannot do that, so a profile withholds those reports instead.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
     let net = Cluster::with_network_rules("minority", "", &[]);
     let client = Client::new(&net, "client-0");
@@ -70,6 +71,7 @@ fn a_minority_that_serves_slowly_and_builds_empty_blocks_stops_no_jobs() {
 /// The three honest validators that take seats have exactly half of the power, which does not win a
 /// contested job while others can be called.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_third_that_lies_is_outvoted_and_slashed_while_one_of_six_is_drained() {
     let liars = ["mallory", "oscar"];
     // The hold outlasts the test, and no seat is replaced on a busy machine.

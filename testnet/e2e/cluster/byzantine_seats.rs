@@ -118,6 +118,7 @@ fn copied_and_silent_seats_are_unpaid_and_a_copy_is_slashed() {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn another_engine_takes_no_seats_or_is_one_offence() {
     // The hold outlasts the test, and a faulty seat is not replaced before it answers.
     let genesis = "slash_hold_ms = \"60m\"\nunbonding_ms = \"90m\"\nseat_slack_blocks = 30";

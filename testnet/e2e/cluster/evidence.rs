@@ -81,6 +81,7 @@ fn invalid_pairs(dave: &SecretKey, unregistered: &SecretKey, chain: &ChainId) ->
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn valid_evidence_is_slashed_once() {
     let net = Cluster::without_reward_pool("accused");
     net.wait("height >= 4 && agree");

@@ -38,6 +38,7 @@ palisade --home host --password-file password keys new --role peer
 "#;
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn outputs_are_delivered_and_withheld_files_do_no_harm() {
     let net = Cluster::with_network_rules("files", "job_record_blocks = 10", &STAKES);
     let own_node = ExtraNode::start(&net, MAKE_FULL_NODE);

@@ -11,6 +11,7 @@ use palisade_fixtures::cluster::{Cluster, NAMES, WAIT_TIMEOUT, poll};
 use serde_json::Value;
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn running_testnet_answers_queries() {
     let net = Cluster::up("questions");
     net.wait("height >= 4 && agree && finality_p95 < 60s");

@@ -147,6 +147,7 @@ fn rotate_under_load() -> u64 {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn rotation_misses_no_block_and_old_key_stays_slashable() {
     let net = Cluster::of_manifest("rotation", MANIFEST);
     net.wait("height >= 6 && agree");

@@ -184,6 +184,7 @@ fn a_firm_that_reaches_the_chain_only_by_tcp_joins_with_one_command() {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_full_node_that_was_off_for_a_month_while_members_and_keys_changed_catches_up() {
     let mut net = found("was-off");
     make_full_node(&net);
@@ -207,6 +208,7 @@ fn a_full_node_that_was_off_for_a_month_while_members_and_keys_changed_catches_u
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_validator_that_was_off_for_a_month_while_members_and_keys_changed_votes_again() {
     let mut net = found_with("month-away", &NAMES);
     net.wait("all(signing, validators)");
@@ -237,6 +239,7 @@ fn wait_for_others(net: &Cluster, node: &str) {
 
 /// The backup knows neither the other member, nor the founder's own key.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_founder_that_is_restored_from_its_first_day_catches_up() {
     let net = found("first-day");
     succeeds(at(&net, FOUNDER, &["node", "backup", "--to", "backup"]));

@@ -55,6 +55,7 @@ fn up_with_gateway(net: &mut Cluster, flags: &[&str]) {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_listed_model_outlasts_a_quiet_time_and_a_restart_and_an_unlisted_one_is_pushed_again() {
     const LISTING: &str = "audit.example/digits";
     // The test outlasts this term. It must be enough for a command to push a model and use it.

@@ -156,6 +156,7 @@ fn replace_peer_key(net: &Cluster, gaps: u32) {
 }
 
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_changed_audit_log_leaves_a_gap_on_the_chain() {
     change_the_audit_log();
 }

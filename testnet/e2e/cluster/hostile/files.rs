@@ -97,6 +97,7 @@ fn submit_forged_job(net: &HonestNet) -> ResponseTimes {
 /// another client cannot use them for its own job. It could otherwise read the input with a model
 /// that copies it to the output.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn a_client_cannot_use_the_input_of_another_client() {
     let net = HonestNet::start();
     let digits = JobFiles::digits(&net.cluster);

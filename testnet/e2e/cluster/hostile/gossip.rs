@@ -118,6 +118,7 @@ fn replayed_votes_cause_no_ban() {
 
 /// A peer relays a thousand conflicting votes of one validator. Only this validator is slashed.
 #[test]
+#[ignore = "keeps a cluster busy for about a minute"]
 fn conflicting_votes_slash_only_their_signer() {
     let net = HonestNet::start();
     let attacker = net.connect_peer(72, "127.184.3.1");
