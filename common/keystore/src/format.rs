@@ -91,7 +91,7 @@ pub fn random<const N: usize>() -> Result<[u8; N], Problem> {
 }
 
 impl Keystore {
-    /// Encrypts a key. Development keys use cheaper parameters, because they are public anyway.
+    /// Encrypts a key. A development key without a password uses cheap parameters.
     pub fn encrypt(key: &SecretKey, password: &[u8], label: KeyLabel) -> Result<Self, Problem> {
         // A password needs the full cost even on a development key, because its owner may use it elsewhere.
         let log_n = if label.dev && password.is_empty() { LOG_N_DEV } else { LOG_N_DEFAULT };
