@@ -32,7 +32,7 @@ const OTHER_GATEWAY: &str = "  # palisade gateway --metrics 127.0.0.1:9615
 /// that starts Prometheus with them. The alerts link to the runbooks of the first node.
 ///
 /// # Errors
-/// A [`Problem`] with the path if a file cannot be written.
+/// A `Problem` with the path if a file cannot be written.
 pub(crate) fn write_prometheus_config(dir: &NetDir, endpoints: &Endpoints) -> Result<String> {
     let folder = dir.file("monitoring");
     let config = folder.join("prometheus.yml");
@@ -53,7 +53,7 @@ pub(crate) fn write_prometheus_config(dir: &NetDir, endpoints: &Endpoints) -> Re
 /// configuration. A running Prometheus notices the change.
 ///
 /// # Errors
-/// A [`Problem`] with the path if the file cannot be written.
+/// A `Problem` with the path if the file cannot be written.
 pub(crate) fn write_targets(dir: &NetDir, endpoints: &Endpoints) -> Result<()> {
     if !dir.file("monitoring").exists() {
         return Ok(());

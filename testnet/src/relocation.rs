@@ -23,7 +23,7 @@ use crate::pool::broker_at;
 /// The whole plan is saved, including the caller's changes. Returns the locked slot.
 ///
 /// # Errors
-/// A [`Problem`] if all slots are in use, the addresses come from `testnet up --files-only --addr`, or a
+/// A `Problem` if all slots are in use, the addresses come from `testnet up --files-only --addr`, or a
 /// file cannot be written.
 pub(crate) fn update_addresses(net: &mut Net) -> Result<AddressSlot> {
     let slot = match AddressSlot::acquire(net.plan.slot, &net.dir) {

@@ -1,4 +1,4 @@
-//! `palisade job …`: shows, follows and cancels the jobs that [`run`](super::run) has paid for. Both print and
+//! `palisade job …`: shows, follows and cancels the jobs that [`run`](mod@super::run) has paid for. Both print and
 //! save results with the modules here.
 
 pub(crate) mod answer;

@@ -1,5 +1,5 @@
 //! The subcommands of `palisade`. Each module implements one command or a few related ones, and
-//! [`run`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
+//! [`run()`] dispatches to them. A command prints through its [`Context`] and returns the exit code.
 
 pub(crate) mod account;
 pub(crate) mod audit;

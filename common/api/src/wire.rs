@@ -5,7 +5,7 @@
 //!
 //! | type | JSON | schema |
 //! |---|---|---|
-//! | `Digest`, `ChainId`, `BlockId`, `TxId`, `JobId`, `EvidenceId` | hexadecimal | [`Hash`](struct@Hash) |
+//! | `Digest`, `ChainId`, `BlockId`, `TxId`, `JobId`, `EvidenceId` | hexadecimal | [`Hash`](enum@Hash) |
 //! | `Address`, `ValidatorId` | bech32m | [`Address`], [`ValidatorId`] |
 //! | `PublicKey`, `Signature` | hexadecimal | [`PublicKey`], [`Signature`] |
 //! | `Amount` | decimal string, because JavaScript loses digits above 2^53 | [`Amount`] |

@@ -1,4 +1,4 @@
-//! Bundles of transactions, the messages of [`Topic::Tx`](crate::Topic::Tx).
+//! Bundles of transactions, the messages of [`Topic::Tx`].
 //!
 //! A bundle is a list of 1 to 64 envelopes, and a salt.
 //! An envelope is one signed transaction in its wire format (`palisade_protocol::envelope`). The salt has no

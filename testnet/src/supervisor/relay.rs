@@ -37,7 +37,7 @@ const DELAYED_MAX: usize = 50_000;
 /// Creates a namespace for each node and starts the thread that connects them.
 ///
 /// # Errors
-/// [`crate::error::Problem`] if this process may not create namespaces.
+/// `Problem` if this process may not create namespaces.
 pub(super) fn connect(plan: &NetPlan, links: &Links) -> Result<Vec<NetNamespace>> {
     let addresses: Vec<SocketAddr> =
         plan.nodes.iter().map(PlannedNode::p2p_socket).collect::<Result<_>>()?;
