@@ -195,8 +195,7 @@ impl Journal {
         let mut durable = durability == Durability::Now;
         let outcome = self.advance_last_signed(entries).and_then(|signed| {
             group.signed |= signed;
-            // The reply lets the message be broadcast, so it waits for a sync whatever was asked
-            // for.
+            // The reply lets the message be signed, so it waits for a sync whatever was asked for.
             durable |= signed;
             let mut last = self.wal.durable_seq();
             for entry in entries {

@@ -120,8 +120,8 @@ pub(crate) fn execute(
     let message = tx.message();
     let sender = check(&ctx.state, tx, ctx.block.height, nonces)?;
     let id = tx.tx_id(&ctx.state.chain_id());
-    // Nonce and fee are applied before the savepoint, so that a refused transaction still uses up
-    // the one and pays the other.
+    // The nonce and, except for evidence, the fee are applied before the savepoint, so that a refused
+    // transaction still uses up the one and pays the other.
     if let TxSender::Wallet(address) = sender {
         let mut row = ctx.state.account(&address);
         row.nonce = message.nonce.checked_add(1).ok_or(TxError::Overflow)?;

@@ -229,8 +229,8 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
         let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(not_found)?;
         let id = RequestId { job: record.id.job, index: record.id.index };
         let is_unstored = record.state == RecordState::Unstored;
-        // The copy in memory is used only for a record that was never stored, so it cannot undo an erasure
-        // or an expiry.
+        // The copy in memory is used only for a record that was never stored. An erasure does not change that
+        // state, so only one through this process drops the copy before it expires.
         let proof = gateway.payer.unstored_proof(id).filter(|_| is_unstored).unwrap_or(stored);
         gateway.database.log_access(&actor, AccessAction::Read, &[record.id])?;
         let response = HttpResponse::new("application/json", proof.to_bytes());

@@ -125,8 +125,9 @@ pub(crate) fn run(
         let database = gateway.database.clone();
         let flushed = on_database(move || access.flush(&database));
         let flushed = futures::future::join(gateway.payer.stop(), flushed);
-        // A database that hangs must not keep the process alive. If the end of a call is lost, the next
-        // equal request is taken for its retry, which costs nothing.
+        // A database that hangs must not keep the process alive. If the end of a call is lost, the next equal
+        // request is taken for its retry: it gets the same answer, but pays again after a failure or an
+        // exceeded limit.
         drop(tokio::time::timeout(FLUSH_TIMEOUT, flushed).await);
         Ok(())
     });

@@ -278,8 +278,8 @@ impl RunSlot for SandboxSlot {
         let (load, loaded) =
             self.slot.convert(spec, file, bytes_max, cancel).map_err(|error| refused(&error))?;
         self.renew_after_crash(&load.outcome);
-        // This is how a loader ends if the file does not match its hash. The caller checks whether
-        // this copy is damaged.
+        // A loader ends like this if the file does not match its hash, but also if its setup, reading or
+        // writing fails. The caller checks whether this copy is damaged.
         if load.outcome == RunOutcome::Exited(EXIT_HOST_FAILED.into()) {
             return Err(DeclineReason::ModelMissing);
         }

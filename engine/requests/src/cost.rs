@@ -107,6 +107,8 @@ const FORMAT_STEP_BYTE_FUEL: u64 = 400;
 const RETOKENISED_BYTES: u64 = 48;
 /// The bytes that a format reads of a token. Published vocabularies have 6 to 8 in one.
 const FORMAT_TOKEN_BYTES: u64 = 12;
+// The next two are only for a client's guess in `estimate_tokens`. The runner counts the real tokens.
+
 /// The default system message that a template may add.
 const CHAT_TOKENS: u64 = 24;
 /// The instructions for calling tools that a template may add.

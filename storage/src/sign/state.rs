@@ -152,7 +152,8 @@ pub(super) fn read_slots(
     for (index, bytes) in bytes.chunks(SLOT_BYTES).take(2).enumerate() {
         match SignSlot::decode(bytes) {
             Ok(slot) => slots.push((index, slot)),
-            // An interrupted write damages only its own slot, and its messages were not broadcast.
+            // An interrupted write damages only its own slot. If a complete one was damaged later, its
+            // watermark is still in the WAL or below a committed block.
             Err(SlotError::Damaged) => {}
             // A slot of a newer format may hold a higher watermark, so it must not be skipped.
             Err(newer) => return Err(newer.into()),

@@ -157,7 +157,8 @@ fn make_final(
     loads::record_result(ctx, &mut head);
     ctx.emit(Event::Final { job, client: head.client, answer });
     for seat in head.seats.iter().filter(|seat| seat.answer().is_some_and(|own| own != answer)) {
-        // Only a contradicting attestation is slashed. Others can cause a decline or a silence.
+        // A decline or a silence is not slashed, because an attacker can cause either. Seals are checked at
+        // the settlement.
         hold_job_slash(ctx, seat.validator, SlashCause::WrongResult { job });
     }
     ctx.state.put_job(job, head);

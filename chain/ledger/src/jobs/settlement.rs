@@ -111,7 +111,7 @@ fn pay_seats(
             paid = paid.saturating_add(amount);
         }
     }
-    // The fee is on what was paid, so a seat that has earned nothing costs the client nothing.
+    // The protocol's fee is on what was paid, so none is due for a seat that has earned nothing.
     escrow::charge_fee(ctx, job, protocol_fee(paid), MoveReason::ProtocolFee)
 }
 

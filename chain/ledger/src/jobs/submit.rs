@@ -108,8 +108,8 @@ fn check_spec(ctx: &ExecutionContext, spec: &JobSpec) -> Result<(), TxError> {
         return Err(TxError::BadParams { what: "out_bytes must be a multiple of 256" });
     }
     let needed = ctx.state.price_min(spec);
-    // The price must cover the largest first call that the set allows, so that no payment can
-    // exceed the escrow.
+    // The price must cover the largest first call of the current set. The set may change, so the job's start
+    // checks it again.
     if spec.max_price < needed {
         return Err(TxError::PriceTooLow { price: spec.max_price, needed });
     }

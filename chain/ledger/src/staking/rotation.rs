@@ -63,7 +63,7 @@ pub(crate) fn rotate(
     body: &RotateKey,
 ) -> Result<(), TxError> {
     let (id, row) = operated_validator(ctx, &operator)?;
-    // The rows of rotations are never deleted, so their rate is limited.
+    // The row of a rotation that has taken effect is never deleted, so their rate is limited.
     ctx.state.check_rotation_rate(id, ctx.block.height)?;
     let current = ctx.state.keys_at(&id, ctx.block.height);
     let current = current.unwrap_or(SigningKeys {

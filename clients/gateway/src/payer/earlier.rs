@@ -63,7 +63,7 @@ impl CallProgress {
         let mut answered = BTreeMap::new();
         for claim in &history.claims {
             // Such a job has no proven cost yet. It also stays out of `costs`, so the database still treats
-            // it as a rival of any new job.
+            // it as a rival of a new job, unless that takes its nonce.
             if matches!(claim.state, JobState::Open | JobState::Rejected) {
                 continue;
             }

@@ -320,7 +320,7 @@ impl RunningOrder<'_> {
         payer.metrics.count_responses(result);
         let finished = result.answers().map(|answer| Ok(with_costs(answer.proof()?)));
         let finished = finished.collect::<Result<Vec<_>>>()?;
-        // The database has neither half of these proofs, so a retry is answered from memory.
+        // The database has neither half of these proofs, so they are kept in memory for a retry.
         if self.order.storage() == Persistence::Unstored {
             let mut unstored = lock(&payer.unstored);
             for one in &finished {
