@@ -172,12 +172,6 @@ class Chain:
             process.send_signal(signal.SIGSTOP)
         for application in applications:
             founder.run("member", "admit", application, "--yes")
-        members = json.loads(founder.request(API_PORT, "/v1/members"))
-        # A binary from before the treasury can be compared too.
-        if "treasury" not in members:
-            for member in members["members"]:
-                if member["name"] != founder.name:
-                    founder.run("account", "transfer", member["account"], "10100PAL")
         for process, _ in joins:
             process.send_signal(signal.SIGCONT)
         for join in joins:
