@@ -1,4 +1,4 @@
-"""The files of `palisade chain site` on a plain web server, for the page, the command and a monitor."""
+"""The files of `chain site` on a plain web server, for the page, the command and a monitor."""
 
 import json
 import os
