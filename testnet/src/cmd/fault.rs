@@ -134,9 +134,14 @@ fn link_request(
 }
 
 fn switch_profile(args: &FaultArgs, profile: &str, context: &Context) -> Result<()> {
-    let (FaultKind::Byzantine, [node]) = (args.kind, args.nodes.as_slice()) else {
-        let detail = "--profile is only for the fault `byzantine` of one node";
-        return Err(error::config(detail, "write `byzantine dave --profile double-vote`").into());
+    let node = match args.nodes.as_slice() {
+        [node] if matches!(args.kind, FaultKind::Byzantine) => node,
+        _ => {
+            let detail = "--profile is only for the fault `byzantine` of one node";
+            return Err(
+                error::config(detail, "write `byzantine dave --profile double-vote`").into()
+            );
+        }
     };
     if PROFILE_NAMES.is_empty() {
         return Err(error::needs_byzantine_feature("`testnet fault byzantine`").into());
