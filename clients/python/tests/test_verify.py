@@ -60,6 +60,20 @@ def test_a_saved_proof_has_its_input_and_reference(client: Client, tmp_path: Pat
         verify(file, checkpoint=proof.checkpoint, inputs=IMAGES[0].tolist())
 
 
+def test_a_rerun_needs_the_request_and_reproduces_its_answer(
+    net: Net, client: Client, tmp_path: Path
+) -> None:
+    proof = client.run(DIGITS, IMAGES[0]).proof
+    file = proof.save(tmp_path / "proof.json")
+    options: dict[str, Any] = {"checkpoint": proof.checkpoint, "model": DIGITS, "rerun": True}
+    assert verify(file, **options).report["rerun"]["verdict"] == "reproduced"
+    redacted = tmp_path / "redacted.json"
+    net.run("proof", "redact", file, "--withhold=request", f"--to={redacted}")
+    with pytest.raises(UndecidedProofError) as caught:
+        verify(redacted, **options)
+    assert caught.value.reason == "rerun_withheld"
+
+
 def test_no_trust_comes_from_the_surroundings(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -74,6 +74,7 @@ def verify(
     job: str | None = None,
     text: str | Sequence[str] = (),
     inputs: Inputs | None = None,
+    rerun: bool = False,
     ca: PathLike | None = None,
     timeout: float | None = None,
 ) -> Verified:
@@ -89,6 +90,9 @@ def verify(
     `inputs` are NumPy arrays, and are compared bit for bit. `ca` is a PEM file with the authorities
     to trust for HTTPS.
 
+    With `rerun`, the request also runs on this machine, which checks the validators. The proof is
+    false unless the response is the same bit for bit. `model` must then be a file or your import.
+
     Raises `FalseProofError`, `UndecidedProofError` with what is missing, or after `timeout` seconds
     `UnavailableError`.
     """
@@ -100,6 +104,8 @@ def verify(
             arguments.append(f"--model={stack.enter_context(name_or_path(model))}")
         if job is not None:
             arguments.append(f"--job={job}")
+        if rerun:
+            arguments.append("--rerun")
         if inputs is not None:
             arguments += _expected_inputs(inputs, folder)
         for at, each in enumerate([text] if isinstance(text, str) else text):
