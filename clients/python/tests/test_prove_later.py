@@ -1,0 +1,63 @@
+"""The book's recipe for deciding in one's own process works as written, and finds a mismatch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import palisade
+from support import EXAMPLES, REPOSITORY, Net, snippets
+
+PAGE = REPOSITORY / "docs/run/prove-later.md"
+LISTING = "audit.example/credit"
+
+
+@pytest.fixture
+def net(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Net]:
+    """A network of its own, because the audit would find the jobs of other tests."""
+    with Net(tmp_path) as net:
+        (net.directory / "examples").symlink_to(EXAMPLES)
+        monkeypatch.chdir(net.directory)
+        yield net
+
+
+def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
+    net: Net, capsys: pytest.CaptureFixture[str]
+) -> None:
+    train, add_policy, *_ = snippets(REPOSITORY / "docs/examples/credit.md")
+    names: dict[str, Any] = {}
+    exec(train + add_policy, names)
+    net.run("--key=client-1", "model", "publish", "credit.onnx", "credit", "--yes")
+    capsys.readouterr()
+    exec("".join(snippets(PAGE)), names)
+    assert f"```text\n{capsys.readouterr().out}```" in PAGE.read_text()
+
+    with closing(names["log"]) as log, net.client() as client:
+        # Nothing is left to prove.
+        names["prove"](client)
+        # As after a crash before the update, this case is proven a second time.
+        log.execute("UPDATE decided SET proven_band = NULL WHERE rowid = 1")
+        # The service now declines everybody.
+        names["LIMITS"]["declined"] = 0
+        application = client.model(LISTING).baseline
+        assert names["decide"]("wrong limit", application) == "declined"
+        names["prove"](client)
+        found = names["mismatches"]()[["reference", "band", "proven_band"]]
+        assert found.to_numpy().tolist() == [["wrong limit", "declined", "approved"]]
+        proven = dict(log.execute("SELECT reference, proven_band FROM decided"))
+
+    net.run("decisions", "export", "--file=export.jsonl")
+    rows = palisade.audit(
+        "export.jsonl",
+        member="bank.example",
+        models=LISTING,
+        start="2025-01-01",
+        checkpoint=net.url,
+    )
+    assert rows.attrs["verdict"] == "clean"
+    assert len(rows) == len(proven) + 1
+    assert dict(zip(rows["reference"], rows["decision"], strict=True)) == proven
