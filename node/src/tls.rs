@@ -1,6 +1,7 @@
 //! TLS for the node's HTTP listeners: the reloadable server certificate, and the verification of
 //! client certificates on the admin listener. Only TLS 1.3 is supported.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -11,7 +12,7 @@ use palisade_home::Home;
 use palisade_keystore::file::{check_mode, read_user_file};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, ServerConfig};
@@ -189,6 +190,39 @@ pub fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Problem> {
     certified.map(Arc::new).map_err(|error| invalid(chain, &error))
 }
 
+/// The URL at which commands on the node's host reach its API.
+///
+/// That is [`ApiSection::url`], unless the certificate lacks its address. No public authority
+/// certifies a loopback address, so the first of `api.authorities` that the certificate has is used
+/// then. An unusable certificate changes nothing here, because the node reports that.
+pub fn own_url(home: &Home, config: &ApiSection, listening: SocketAddr) -> String {
+    let by_address = config.url(listening);
+    let certificate = config.certificate.as_ref().and_then(|chain| {
+        let path = Some(home.root().join(chain)).filter(|path| path.is_file())?;
+        CertificateDer::from_pem_slice(&read(&path).ok()?).ok()
+    });
+    let Some(certificate) = certificate else {
+        return by_address;
+    };
+    let by_name = config.authorities.iter().map(|authority| format!("https://{authority}"));
+    let mut urls = std::iter::once(by_address.clone()).chain(by_name);
+    urls.find(|url| has_host_of(&certificate, url)).unwrap_or(by_address)
+}
+
+/// Whether a certificate is valid for the host of an `https://` URL without a path.
+fn has_host_of(certificate: &CertificateDer<'_>, url: &str) -> bool {
+    let authority = url.trim_start_matches("https://");
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => authority,
+    };
+    let Ok(name) = ServerName::try_from(host.trim_matches(['[', ']'])) else {
+        return false;
+    };
+    EndEntityCert::try_from(certificate)
+        .is_ok_and(|certificate| certificate.verify_is_valid_for_subject_name(&name).is_ok())
+}
+
 /// Reads a PEM file. Its bytes are zeroed when they are dropped.
 pub fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, Problem> {
     read_user_file(path, PEM_BYTES_MAX, ErrorCode::TlsCertificate).map(zeroize::Zeroizing::new)
@@ -204,6 +238,30 @@ mod tests {
         let key = generated.key_pair.serialize_pem();
         write_private(&dir.join("key"), key.as_bytes()).unwrap();
         write_private(&dir.join("chain"), generated.cert.pem().as_bytes()).unwrap();
+    }
+
+    /// Goal: commands on the node's host work with the certificate of a public authority, which has
+    /// only public names.
+    #[test]
+    fn own_url_has_a_host_of_the_certificate() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = ApiSection {
+            certificate: Some("chain".into()),
+            authorities: vec!["proxy.example".to_owned(), "node.example:8645".to_owned()],
+            ..ApiSection::default()
+        };
+        for (names, listening, url) in [
+            (&["node.example"][..], "0.0.0.0:8645", "https://node.example:8645"),
+            (&["proxy.example"], "10.0.0.1:8645", "https://proxy.example"),
+            (&["node.example", "127.0.0.1"], "0.0.0.0:8645", "https://127.0.0.1:8645"),
+            (&["node.example", "::1"], "[::]:8645", "https://[::1]:8645"),
+            (&["other.example"], "0.0.0.0:8645", "https://127.0.0.1:8645"),
+        ] {
+            let names = Vec::from_iter(names.iter().copied().map(str::to_owned));
+            let generated = rcgen::generate_simple_self_signed(names).unwrap();
+            std::fs::write(dir.path().join("chain"), generated.cert.pem()).unwrap();
+            assert_eq!(own_url(&Home::at(dir.path()), &config, listening.parse().unwrap()), url);
+        }
     }
 
     /// Goal: with invalid new files, the old certificate stays in use and the error names the

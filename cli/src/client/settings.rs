@@ -19,7 +19,7 @@ pub(super) fn load(global: &Global, home: &Home) -> Result<ClientSettings> {
 
     let config = home.load_config(global.config.as_deref())?.config;
     Ok(ClientSettings {
-        api_url: config.api.url(config.api.listen),
+        api_url: palisade_node::tls::own_url(home, &config.api, config.api.listen),
         checkpoint: config.node.checkpoint,
         password_file: config.keys.password_file,
     })

@@ -37,7 +37,7 @@ use crate::server::{
     self, ApiMetrics, ApiState, Budgets, FrameCache, HostInfo, Listeners, ModelSummaries,
     RateLimits,
 };
-use crate::tls::ApiCertificate;
+use crate::tls::{self, ApiCertificate};
 use crate::upgrade::Installation;
 
 /// Start options that are not part of the configuration.
@@ -293,7 +293,7 @@ fn serve(home: &Home, shared: &Arc<ApiState>, sockets: Sockets) -> Result<Exit> 
     let listeners = listeners(home, sockets, certificate.clone())?;
     let mut signals = Signals::register()?;
     let servers = server::serve(shared.clone(), listeners)?;
-    let url = shared.config.api.url(api_address);
+    let url = tls::own_url(home, &shared.config.api, api_address);
     file::write_private(&home.api_file(), url.as_bytes())?;
     tracing::info!(api = %api_address, metrics = %metrics_address, admin = admin_address, peer_id = %shared.peer_id, height = node.snapshot().height.0, blocks_read = node.storage().blocks().records_read(), "node_started");
     notify::ready();
