@@ -136,11 +136,7 @@ pub(crate) async fn list_proofs(
     let (page, filter): (PageQuery, RecordFilter) =
         http.split_query(&["request", "after", "limit"])?;
     let filter = filter.resolve(gateway)?;
-    // An answer would tell the decision, which this role is not shown.
-    if http.role() == TokenRole::Delete && filter.decision.is_some() {
-        let text = "only a token that may read can search by decision: palisade gateway token create NAME --role read";
-        return Err(HttpRefusal::new(RefusalCode::WrongRole, text));
-    }
+    check_filter_for_role(&filter, http.role())?;
     let limit = page_limit(page.limit)?;
     let after = parse_cursor(page.after.as_deref())?;
     let wrong_call = || HttpRefusal::invalid("request", "must be a response's x-request-id");
@@ -163,6 +159,15 @@ pub(crate) async fn list_proofs(
         Ok(HttpResponse::json(&ProofList { object: "list", data, has_more, last_id }))
     };
     on_database(list).await?
+}
+
+/// The role `delete` is not shown decisions. Which records a search finds, or an erasure changes, would tell them.
+fn check_filter_for_role(filter: &Filter, role: TokenRole) -> Result<()> {
+    if role == TokenRole::Delete && filter.decision.is_some() {
+        let text = "only a token that may read can select by decision: palisade gateway token create NAME --role officer";
+        return Err(HttpRefusal::new(RefusalCode::WrongRole, text));
+    }
+    Ok(())
 }
 
 pub(crate) fn page_limit(asked: Option<usize>) -> Result<usize> {
@@ -395,6 +400,7 @@ pub(crate) async fn erase_proofs(
     if filter.is_empty() {
         return Err(HttpRefusal::invalid("query", "needs reference, from, to, model or decision"));
     }
+    check_filter_for_role(&filter, http.role())?;
     let erased = erase(gateway, http, filter).await?;
     Ok(HttpResponse::json(&ErasedProofs { erased }))
 }

@@ -48,6 +48,8 @@ def test_each_role_has_its_routes_and_the_log_names_the_holder(start, database, 
     assert allowed("GET", "/metrics") == ["monitor"]
     assert allowed("GET", f"/v1/proofs?reference={CASE}") == ["read", "delete", "officer"]
     assert allowed("GET", "/v1/proofs?decision=declined") == ["read", "officer"]
+    # No record has this decision, so nothing is erased.
+    assert allowed("DELETE", "/v1/proofs?decision=postponed") == ["officer"]
     assert allowed("GET", proof) == ["read", "officer"]
     assert allowed("GET", f"/v1/proofs/export?reference={CASE}") == ["read", "officer"]
     assert CASE in gateway.http.get(proof).json()["request"]
