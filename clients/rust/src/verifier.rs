@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_clock::Deadline;
+use palisade_clock::Stopwatch;
 use palisade_keystore::file::read_user_file;
 use palisade_proof::report::Proven;
 use palisade_proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Trusted, Verdict};
@@ -19,6 +19,9 @@ use crate::{CheckpointSource, HistorySource, Result};
 /// members' chain makes as many in that time.
 const LAG_BLOCKS_MAX: u64 = 50;
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
+/// While a proof is younger than this, a trusted URL is waited for however far it is behind. A node can stall
+/// for many seconds while it stores a large model, and the others then decide jobs without it.
+const FRESH_PROOF_AGE: Duration = Duration::from_secs(60);
 
 /// What the recipient of a proof trusts and expects.
 #[derive(Clone, Debug, Default)]
@@ -86,7 +89,7 @@ impl Verifier {
 
     fn verify_to_newest(&self, proof: &Proof) -> (Verification, Option<Checkpoint>) {
         let fetched = self.checkpoints.iter().map(|source| {
-            let checkpoint = self.fetch(source, proof.path().index)?;
+            let checkpoint = self.fetch(source, proof)?;
             Ok::<_, Problem>(Trusted { checkpoint, source: source.host() })
         });
         // Skipping a source would let an attacker silence the one that contradicts the others.
@@ -112,20 +115,23 @@ impl Verifier {
         (Verification { report, source_errors }, trusted.iter().map(|it| it.checkpoint).max())
     }
 
-    /// The checkpoint of a source. A fresh proof may come from a node that is a little ahead of it.
-    fn fetch(&self, source: &CheckpointSource, index: u64) -> Result<Checkpoint> {
+    /// The checkpoint of a source. A fresh proof may come from a node that is ahead of it.
+    fn fetch(&self, source: &CheckpointSource, proof: &Proof) -> Result<Checkpoint> {
         if let Some(checkpoint) = source.literal() {
             return Ok(checkpoint);
         }
-        let _task = Task::new(format!("asking {source} for its checkpoint"));
-        let mut deadline = None;
+        let _task = Task::new(format!("asking {source} for a checkpoint that has the job"));
+        let mut first_answer = None;
         loop {
             let checkpoint = source.fetch()?;
-            let deadline = deadline.get_or_insert(Deadline::after(LAG_TIMEOUT));
-            // The index is the sender's word, so only a small lag is waited for. `None` means that the
-            // checkpoint has the job.
-            let lag = index.checked_sub(checkpoint.size);
-            if lag.is_none_or(|lag| lag >= LAG_BLOCKS_MAX) || deadline.passed() {
+            let waited = first_answer.get_or_insert_with(Stopwatch::start).elapsed();
+            let Some(blocks) = proof.path().index.checked_sub(checkpoint.size) else {
+                return Ok(checkpoint);
+            };
+            // This host's clock may be behind the chain's.
+            let age_ms = palisade_clock::wall().0.abs_diff(proof.statement().time_ms.0);
+            let lag = SourceLag { blocks, waited, proof_age: Duration::from_millis(age_ms) };
+            if !lag.is_worth_waiting_for() {
                 return Ok(checkpoint);
             }
             std::thread::sleep(POLL_INTERVAL);
@@ -143,6 +149,25 @@ impl Verifier {
             let _task = Task::new(format!("asking {source} for a path"));
             source.path(index, checkpoint).map_err(|problem| errors.push(problem)).ok()
         })
+    }
+}
+
+/// How a trusted URL is behind a proof.
+struct SourceLag {
+    blocks: u64,
+    /// The time since its first answer.
+    waited: Duration,
+    proof_age: Duration,
+}
+
+impl SourceLag {
+    /// The proof's block and time are the sender's word, so every wait has an end.
+    fn is_worth_waiting_for(&self) -> bool {
+        if self.proof_age < FRESH_PROOF_AGE {
+            self.waited < FRESH_PROOF_AGE
+        } else {
+            self.blocks < LAG_BLOCKS_MAX && self.waited < LAG_TIMEOUT
+        }
     }
 }
 
@@ -191,5 +216,28 @@ fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {
     match failure.verdict() {
         Verdict::False => Problem::new(ErrorCode::ProofFalse, detail),
         _ => Problem::new(ErrorCode::ProofUndecided, detail),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_source_is_waited_for_only_while_the_proof_is_fresh() {
+        for (blocks, waited_s, age_s, expected) in [
+            (3, 20, 21, true),
+            (200, 20, 21, true),
+            (3, 59, 60, false),
+            // A proof that is dated ahead stays fresh for longer.
+            (3, 60, 1, false),
+            (3, 4, 3_600, true),
+            (3, 5, 3_600, false),
+            (200, 0, 3_600, false),
+        ] {
+            let waited = Duration::from_secs(waited_s);
+            let lag = SourceLag { blocks, waited, proof_age: Duration::from_secs(age_s) };
+            assert_eq!(lag.is_worth_waiting_for(), expected, "{blocks}, {waited_s} s, {age_s} s");
+        }
     }
 }

@@ -150,6 +150,7 @@ def test_a_pasted_checkpoint_cannot_add_a_block_to_the_nodes_history(page, node)
     page.choose(FILE)
     page.paste("checkpoints", str(PROOF.checkpoint))
     assert (page.choose(FILE), page.report()["reason"]) == ("undecided", "early_checkpoint")
+    assert "choose the file again in a minute" in page.text(".banner")
 
 
 def test_plain_http_gives_no_verdict(page, node):
