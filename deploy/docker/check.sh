@@ -74,7 +74,7 @@ done
 
 step "the demo in a default container"
 said=$(docker run --rm "$project" demo 2>&1) || fail "demo: $said"
-grep '^8 of 8 facts hold' <<<"$said" || fail "demo: $said"
+grep '^10 of 10 facts hold' <<<"$said" || fail "demo: $said"
 [ "$(grep -c '^warning: .* without user namespaces' <<<"$said")" = 1 ] ||
     fail "the demo does not say once what is missing: $said"
 
@@ -124,7 +124,9 @@ client=$("${compose[@]}" -p "$project" ps -q client)
 timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(docker logs "$client" 2>&1 | tail -20)"
 [ "$(docker inspect -f '{{.State.ExitCode}}' "$client")" = 0 ] ||
     fail "the job was not paid: $(docker logs "$client" 2>&1 | tail -20)"
-docker logs "$client" 2>&1 | grep -E '^label | run by '
+printed=$(docker logs "$client" 2>&1)
+grep -x 'label i64 \[1\] = 4' <<<"$printed" || fail "the answer is not the digit 4: $printed"
+grep ' run by ' <<<"$printed" || fail "the job has no receipt: $printed"
 
 step "its proof verifies against the checkpoint of a node"
 sealed --no-deps client decisions export >"$context/proof.json" || fail "the job is not recorded"

@@ -186,6 +186,10 @@ pub struct UpArgs {
     /// Return when the testnet is ready, and keep it running in the background.
     #[arg(short, long)]
     pub detach: bool,
+    /// Let the member audit.example list a small credit model, which is part of this program, as
+    /// audit.example/credit.
+    #[arg(long)]
+    pub example: bool,
     /// For tests: start a new testnet in this folder on free ports, and delete it when stdin ends.
     #[arg(long, conflicts_with_all = ["detach", "fresh"])]
     pub temporary: bool,
@@ -234,7 +238,7 @@ pub struct UpArgs {
 #[group(requires = "files_only", conflicts_with_all = [
     "name", "file", "block_time", "idle_block_time", "fresh", "detach", "temporary", "listen", "no_gateway",
     "gateway_port", "api_port", "metrics_port", "netns", "doppelganger_check", "monitoring", "fund",
-    "allow_degraded",
+    "allow_degraded", "example",
 ])]
 pub struct FilesOnlyArgs {
     /// Write the files of a testnet to this folder, and start nothing. With --workers, each node's pool is in

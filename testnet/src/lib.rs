@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   cli ─ cmd/…            palisade testnet up|down|status|list|env|wait|byzantine|fault|…
-//!   demo/…                 palisade demo: eight checks
+//!   demo/…                 palisade demo: ten checks
 //!        │
 //!   net_lock               lock for creating, starting and removing a testnet
 //!   net ─ view ─ expect    access to a testnet; its state; expressions about the state
@@ -28,6 +28,7 @@ pub mod demo;
 #[cfg(not(feature = "byzantine"))]
 mod demo_unavailable;
 mod error;
+mod example;
 pub mod expect;
 pub mod files;
 #[cfg(feature = "byzantine")]
@@ -38,7 +39,6 @@ mod lock;
 mod log_line;
 pub mod manifest;
 mod members;
-pub mod models;
 mod monitoring;
 pub mod net;
 mod net_lock;

@@ -1,5 +1,5 @@
-//! Runs commands of the `palisade` binary in child processes, as a user would. The demo submits its
-//! jobs this way, because the binary measures the fuel of a job in its sandbox.
+//! Runs commands of the `palisade` binary in child processes, as a user would. The example model is
+//! published this way, and the demo submits its jobs.
 
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
@@ -114,19 +114,6 @@ impl PalisadeCli {
     pub fn submit(&self, arguments: &[&str]) -> Result<JobId> {
         let output: SubmitOutput = self.json(&[&["run", "--no-wait"], arguments].concat())?;
         Ok(output.job.parse()?)
-    }
-
-    /// As [`Self::submit`], for one request with these tensors.
-    ///
-    /// # Errors
-    /// If the job is not accepted.
-    pub fn submit_tensors(&self, model: &str, inputs: &[PathBuf], flags: &[&str]) -> Result<JobId> {
-        let inputs: Vec<String> =
-            inputs.iter().map(|path| format!("--input={}", path.display())).collect();
-        let mut arguments = vec![model];
-        arguments.extend(inputs.iter().map(String::as_str));
-        arguments.extend(flags);
-        self.submit(&arguments)
     }
 }
 

@@ -53,9 +53,9 @@ struct Customer {
 impl Customer {
     /// Runs some jobs that are not measured, with which the validators fetch the model.
     fn of(net: BenchNet) -> Result<Self> {
-        let (file, inputs) = palisade_testnet::models::DIGITS.write(&net.file("models"))?;
-        let model = ModelHandle::read(file)?;
-        let requests = [model.read_request(&inputs[0])?];
+        let digits = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/digits");
+        let model = ModelHandle::read(digits.join("digits.onnx"))?;
+        let requests = [model.read_request(digits.join("samples/digit-00.npy"))?];
         let client = Client::testnet_at(&net.file(""))?.with_state_dir(&net.file("state"));
         let customer = Self { client, wallet: Wallet::dev("client-0")?, model, requests, net };
         // The others learn their fuel limit from the first.

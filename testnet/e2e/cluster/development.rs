@@ -121,6 +121,22 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     assert_eq!(up(&cli, &["--fresh"]).gateway.unwrap().token, gateway.token);
 }
 
+#[test]
+fn the_example_decides_the_application_that_the_banner_suggests() {
+    let cli = Cli::new();
+    let up = ["testnet", "up", "-d", "--nodes", "1", "--no-gateway", "--example"];
+    cli.json(&up);
+    // The second time, the model is listed already.
+    let banner = cli.script(&format!("palisade {}", up.join(" "))).output().unwrap();
+    assert!(banner.status.success(), "{banner:?}");
+    let banner = String::from_utf8(banner.stdout).unwrap();
+    let suggested = banner.lines().find(|line| line.contains("palisade run ")).unwrap();
+    let answer = cli.script(suggested).output().unwrap();
+    let printed = String::from_utf8_lossy(&answer.stdout);
+    assert!(printed.starts_with("declined: "), "{answer:?}");
+    assert!(printed.contains("what counted most against it:\n1. "), "{printed}");
+}
+
 /// Signatures cover `Host`, so a node that accepted another's address would accept requests that were
 /// signed for that node and passed on by it.
 #[test]

@@ -8,7 +8,7 @@ use palisade_clock::{Stopwatch, poll};
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{Genesis, is_local_name};
 use palisade_protocol::units::Amount;
-use palisade_terminal::{COMMAND, DIM, GOOD, Text};
+use palisade_terminal::{COMMAND, DIM, GOOD, Task, Text};
 
 use super::files::exports;
 use super::foreground::{StopRequests, print_jobs};
@@ -17,6 +17,7 @@ use super::{manifest_of, print_document};
 use crate::address_slot::{AddressSlot, SLOTS};
 use crate::cli::{Context, DEFAULT_NODES, Output, UpArgs};
 use crate::error;
+use crate::example;
 use crate::files::{Endpoints, NetDir};
 use crate::manifest::{Manifest, default_names};
 use crate::monitoring::{write_prometheus_config, write_targets};
@@ -35,7 +36,8 @@ const NODES_WARN_ABOVE: usize = 7;
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// Empty blocks are nearly all that an idle testnet writes to the disk (ADR 45).
 const IDLE_BLOCK_TIME: &str = "30s";
-const EXAMPLE_JOB: &str =
+/// What the banner suggests to run if the testnet was started without `--example`.
+const TEXT_JOB: &str =
     "distilbert/distilbert-base-uncased-finetuned-sst-2-english \"Terrible service, never again.\"";
 
 pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
@@ -43,11 +45,11 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     let request = UpRequest::read(args)?;
     let net_lock = NetLock::acquire(&request.dir)?;
     let mut net = prepare(&request, &net_lock, context)?;
-    let (endpoints, state) = if net.supervisor()?.is_some() {
-        (resume_processes(&net, context)?, "already running".to_owned())
+    let was_running = net.supervisor()?.is_some();
+    let endpoints = if was_running {
+        resume_processes(&net, context)?
     } else {
-        let lifetime = if args.detach { Lifetime::Detached } else { Lifetime::WithParent };
-        (net.start(lifetime)?, format!("ready after {:.1} s", clock.seconds()))
+        net.start(if args.detach { Lifetime::Detached } else { Lifetime::WithParent })?
     };
     drop(net_lock);
     if let Some(warning) = net.sandbox_warning() {
@@ -58,6 +60,10 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
             "warning: listening on {ip}. Whoever reaches it can run models on this machine and read \
              the results of jobs."
         ));
+    }
+    if args.example {
+        let _task = Task::new(format!("listing {}", example::LISTING));
+        example::publish(&endpoints.api, &net.dir)?;
     }
     if args.monitoring {
         let command = write_prometheus_config(&net.dir, &endpoints)?;
@@ -71,6 +77,11 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
         if !args.detach {
             print_jobs(&endpoints)?;
         }
+        let state = if was_running {
+            "already running".to_owned()
+        } else {
+            format!("ready after {:.1} s", clock.seconds())
+        };
         print_styled(&banner(args, &endpoints, &state))?;
     } else {
         print_document(context, &endpoints, String::new)?;
@@ -333,8 +344,13 @@ fn banner(args: &UpArgs, endpoints: &Endpoints, state: &str) -> Text {
     } else {
         "Jobs appear below. Ctrl-C stops the testnet.".to_owned()
     };
+    let job = if args.example {
+        format!("{} '{}'", example::LISTING, example::APPLICATION)
+    } else {
+        TEXT_JOB.to_owned()
+    };
     text.plain(if args.detach { "\n\nNext:\n  " } else { "\n\nNext, in another terminal:\n  " })
-        .styled(COMMAND, format!("palisade run{} {EXAMPLE_JOB}", option("--net")))
+        .styled(COMMAND, format!("palisade run{} {job}", option("--net")))
         .plain("\n\n")
         .styled(DIM, &last_line)
 }

@@ -1,4 +1,4 @@
-//! Check 8 of `palisade demo`: the audit logs of all nodes are valid, and `palisade node audit`
+//! Check 10 of `palisade demo`: the audit logs of all nodes are valid, and `palisade node audit`
 //! detects a changed byte in a copy of one log.
 
 use std::path::{Path, PathBuf};
@@ -34,9 +34,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let report = verify(demo, VALIDATORS[0], &copy)?;
     let detected = report.first_bad.context("a changed byte was not detected")?;
     ensure!(detected == tampered, "changed record {tampered}, found {detected}");
-    let detail = format!(
-        "{records} records in four logs verify; a changed byte is found in record {detected}"
-    );
+    let detail = "four audit logs verify, and a changed byte is found".to_owned();
     holds(detail, AuditFacts { records, tampered, detected })
 }
 

@@ -23,6 +23,6 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
         heights.iter().all(|height| *height >= HEIGHT).then_some(())
     })?;
     let block = demo.common_block(HEIGHT, &VALIDATORS)?.to_string();
-    let detail = format!("four validators agree on block {} at height {HEIGHT}", &block[..12]);
+    let detail = format!("four validators have the same block at height {HEIGHT}");
     holds(detail, CommitFacts { height: HEIGHT, block_id: block, nodes: VALIDATORS })
 }

@@ -1,4 +1,4 @@
-//! Check 4 of `palisade demo`: a killed validator catches up after its restart, and does not sign
+//! Check 6 of `palisade demo`: a killed validator catches up after its restart, and does not sign
 //! twice.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::net::height;
 use crate::supervisor::{ControlRequest, ProcessFault};
 
 const VICTIM: &str = "carol";
-const OTHERS: [&str; 3] = ["alice", "bob", "mallory"];
+const OTHERS: [&str; 3] = ["alice", "bob", "dave"];
 /// Number of blocks that the others commit while the node is down.
 const MISSED_BLOCKS: u64 = 5;
 
@@ -45,9 +45,6 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     // If the node had signed twice, the chain would contain evidence against it.
     let evidence = demo.api().evidence_list()?.evidence;
     ensure!(evidence.is_empty(), "evidence after a crash: {evidence:?}");
-    let detail = format!(
-        "{VICTIM} killed at height {killed_at}, restarted at {restarted_at}, caught up at {caught_up_at}, \
-         no double signing"
-    );
+    let detail = format!("{VICTIM} was killed, caught up, and signed nothing twice");
     holds(detail, CrashFacts { node: VICTIM, killed_at, restarted_at, caught_up_at })
 }

@@ -12,8 +12,8 @@ use palisade_sdk::Transport;
 use serde::Deserialize;
 
 use crate::error;
+use crate::example;
 use crate::files::{Endpoints, NetDir};
-use crate::models::DIGITS;
 use crate::net::{Net, connect, height};
 use crate::palisade::PalisadeCli;
 
@@ -101,10 +101,9 @@ impl DemoNet {
         })
     }
 
-    /// Submits a job with the built-in model and its example input.
-    pub(super) fn submit_digits(&self) -> Result<JobId> {
-        let (file, inputs) = DIGITS.write(&self.net.dir.file("models"))?;
-        self.client.submit_tensors(&file.display().to_string(), &inputs, &[])
+    /// Submits a job that asks the example model by its listing.
+    pub(super) fn submit_application(&self) -> Result<JobId> {
+        self.client.submit(&[example::LISTING, example::APPLICATION])
     }
 }
 

@@ -1,4 +1,4 @@
-//! Check 6 of `palisade demo`: a peer that floods the network is rate limited and banned, the
+//! Check 8 of `palisade demo`: a peer that floods the network is rate limited and banned, the
 //! validators neither drop nor penalize each other, and blocks are still committed.
 
 use std::sync::atomic::AtomicBool;
@@ -69,7 +69,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     ensure!(penalties == 0, "validators penalized each other {penalties} times");
     let limited = total(demo, RATE_LIMITED)?.saturating_sub(limited_before);
     ensure!(limited > 0, "no node has rate limited a message");
-    let detail = format!("{sent} messages sent, {limited} over quota, banned by all four nodes");
+    let detail = "a flooding peer was rate limited, and banned by all four".to_owned();
     holds(
         detail,
         FloodFacts {

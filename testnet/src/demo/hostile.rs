@@ -1,4 +1,4 @@
-//! Check 3 of `palisade demo`: a model that has compromised its runner, the process that executes
+//! Check 5 of `palisade demo`: a model that has compromised its runner, the process that executes
 //! it, cannot escape the sandbox.
 //!
 //! Three jobs use the test engine `probe`, which attacks the sandbox instead of running a model.
@@ -67,7 +67,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     })?;
     check_nobody_punished(demo)?;
     let tier = demo.client.json::<SandboxReport>(&["node", "check", "--sandbox"])?.tier;
-    let detail = format!("tier {tier}: {} attacks contained, nobody slashed", ids.len());
+    let detail = "the sandbox stopped a socket, a file read and a fork bomb".to_owned();
     holds(detail, SandboxFacts { tier, attacks })
 }
 

@@ -1,4 +1,4 @@
-//! `palisade demo`: starts four validators, checks eight facts about them and prints a report.
+//! `palisade demo`: starts four validators, checks ten facts about them and prints a report.
 //!
 //! Each fact has a module with a `check` function; `FACTS` lists them in order. The checks read
 //! the state of the nodes through the public API and the command line. The exit code is 0 only if
@@ -10,7 +10,9 @@ mod crash;
 mod demo_net;
 mod flood;
 mod hostile;
+mod intruder;
 mod paid;
+mod proof;
 mod supply;
 mod wrong_result;
 
@@ -36,7 +38,7 @@ use crate::terminal::print_data;
 use demo_net::DemoNet;
 
 /// Names of the validators.
-const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "mallory"];
+const VALIDATORS: [&str; 4] = ["alice", "bob", "carol", "dave"];
 const NET_NAME: &str = "demo";
 const CHAIN_NAME: &str = "palisade-local-demo";
 /// Pause between two checks, so that the output can be read. `--fast` skips it.
@@ -112,9 +114,11 @@ fn holds(summary: String, data: impl Serialize) -> CheckResult {
 }
 
 /// Names and functions of the checks, in the order in which they run.
-const FACTS: [(&str, Check); 8] = [
+const FACTS: [(&str, Check); 10] = [
     ("validators_commit", commits::check),
     ("job_paid", paid::check),
+    ("forged_proof_rejected", proof::check),
+    ("intruder_refused", intruder::check),
     ("hostile_model_contained", hostile::check),
     ("crash_recovered", crash::check),
     ("wrong_result_slashed", wrong_result::check),
@@ -281,10 +285,10 @@ fn print_fact(
             print_data(&serde_json::to_string(&event)?)?;
         }
         Output::Human | Output::Json => {
-            let mark = if fact.ok { "ok   " } else { "FALSE" };
+            let mark = if fact.ok { "ok" } else { "FALSE" };
             let seconds = clock.seconds();
             context.progress(&format!(
-                "[{number}/{count}] {mark} {:<24} {seconds:>5.1} s  {}",
+                "[{number:>2}/{count}] {mark} {:<23} {seconds:>4.1} s  {}",
                 fact.name, fact.detail
             ));
         }

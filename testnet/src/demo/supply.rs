@@ -1,4 +1,4 @@
-//! Check 7 of `palisade demo`: the total supply is unchanged, and all nodes have the same state.
+//! Check 9 of `palisade demo`: the total supply is unchanged, and all nodes have the same state.
 //!
 //! Every token is in exactly one compartment: account balances, bonded stake, unbonding stake,
 //! escrow, deposits on models, the reward pool, the treasury or burned tokens. Their sum must equal the
@@ -35,6 +35,6 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     })?;
     ensure!(roots.iter().all(|root| *root == roots[0]), "state roots differ at height {height}");
     let root = roots[0].to_string();
-    let detail = format!("{supply} upal in all compartments, root {} on all nodes", &root[..12]);
+    let detail = "no money was made or lost, and all four have one state".to_owned();
     holds(detail, SupplyFacts { height, state_root: root, total: supply.to_string() })
 }

@@ -1,4 +1,4 @@
-//! Check 5 of `palisade demo`: a wrong result does not become final, and its validator is slashed.
+//! Check 7 of `palisade demo`: a wrong result does not become final, and its validator is slashed.
 //!
 //! The check switches one validator to the byzantine profile `wrong-result` and submits jobs until that
 //! validator attests one. The job is then contested, and the other three validators make the true
@@ -8,18 +8,19 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use palisade_api::amount::format_pal;
 use palisade_api::events::{EventFields, StakingEvent};
 use palisade_api::evidence::{Offence, Slash};
 use palisade_api::jobs::{Job, JobStatus};
 use palisade_api::validators::ValidatorState;
 use palisade_protocol::digest::JobId;
-use palisade_protocol::units::{Amount, Height, UPAL_PER_PAL};
+use palisade_protocol::units::{Amount, Height};
 use serde::Serialize;
 
 use super::demo_net::{DemoNet, unexpected_end};
 use super::{CheckResult, VALIDATORS, holds};
 
-const FAULTY: &str = "mallory";
+const FAULTY: &str = "dave";
 /// Maximum number of jobs until [`FAULTY`] has a seat. Two of the four validators are called to a
 /// job, so the probability that it gets none is 6·10⁻⁸.
 const JOBS_MAX: usize = 24;
@@ -56,12 +57,8 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
     let id = job.id.to_string();
     let height = slash.height.0;
     let held_at = job.end_height.context("the job has not ended")?.0;
-    let detail = format!(
-        "{FAULTY} attested a wrong result in job {} and was outvoted; {} PAL held at height \
-         {held_at}, slashed at {height}",
-        &id[..12],
-        held.0 / UPAL_PER_PAL
-    );
+    let detail =
+        format!("{FAULTY} signed a wrong result, was outvoted and lost {}", format_pal(held.0));
     let offence = slash.offence;
     holds(detail, SlashFacts { node: FAULTY, job: id, offence, slashed: held.0, held_at, height })
 }
@@ -69,7 +66,7 @@ pub(super) fn check(demo: &DemoNet) -> CheckResult {
 /// Submits jobs one after the other until the attestations of one differ.
 fn contested_job(demo: &DemoNet) -> Result<Job> {
     for _ in 0..JOBS_MAX {
-        let job = demo.job_end(&demo.submit_digits()?, Duration::from_secs(30))?;
+        let job = demo.job_end(&demo.submit_application()?, Duration::from_secs(30))?;
         ensure!(job.status == JobStatus::Succeeded, unexpected_end(&job));
         if job.contested {
             return Ok(job);
