@@ -145,11 +145,14 @@ impl State {
 
     /// Whether a validator has lost every right to seats, inputs and votes on proposals. Where only members
     /// validate, any exit has that effect, or a member would escape its expulsion by exiting just before.
+    /// A tombstone always has it, or an expelled validator could regain its vote by signing twice.
     #[must_use]
     pub fn is_excluded(&self, row: &Validator) -> bool {
-        row.exit.is_some_and(|exit| {
-            exit == ExitReason::Removed || self.params().access == Access::Members
-        })
+        match row.exit {
+            None => false,
+            Some(ExitReason::Gone) => self.params().access == Access::Members,
+            Some(ExitReason::Removed | ExitReason::Tombstoned(_)) => true,
+        }
     }
 
     /// Makes a new validator that of the member that operates it, if one does.

@@ -20,7 +20,7 @@ use palisade_protocol::validators::ValidatorSet;
 use super::{JobHead, JobPhase, QueuePlace, Seat, SeatState, queue, settlement};
 use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
-use crate::staking::{CountedHosts, ExitReason};
+use crate::staking::CountedHosts;
 use crate::state::State;
 
 /// Validators that are to get seats, with their stakes.
@@ -71,9 +71,7 @@ impl State {
 
     /// Whether a validator may be assigned jobs at all. One that was removed must not see any further input.
     fn may_get_seats(&self, id: &ValidatorId) -> bool {
-        self.validators.get(id).is_some_and(|row| {
-            !self.is_excluded(row) && !matches!(row.exit, Some(ExitReason::Tombstoned(_)))
-        })
+        self.validators.get(id).is_some_and(|row| !self.is_excluded(row))
     }
 
     /// The availability of a validator that stays in the set.

@@ -479,6 +479,18 @@ fn an_expelled_validator_is_never_called_again_and_can_still_be_slashed() {
 }
 
 #[test]
+fn an_expelled_validator_does_not_regain_its_vote_by_signing_twice() {
+    let mut world = LedgerWorld::new().named();
+    let open = world.propose("bob", admit("new", "rich"));
+    world.enact(expel("mallory"));
+    let expelled_at = world.height();
+    assert_eq!(world.refused(world.ballot("mallory", open, true)), TxError::NotVoter);
+    world.block(&[double_vote(&world, "mallory", expelled_at)]);
+    assert_eq!(world.state_name("mallory"), "tombstoned");
+    assert_eq!(world.refused(world.ballot("mallory", open, true)), TxError::NotVoter);
+}
+
+#[test]
 fn the_queued_jobs_of_an_expelled_member_are_refunded_in_full() {
     let mut world = LedgerWorld::new().closed();
     world.add_bank_wallet("rich");

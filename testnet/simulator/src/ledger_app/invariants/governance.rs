@@ -68,7 +68,7 @@ impl TrackedProposal {
             self.votes.retain(|id, _| self.set.contains_key(id) || newest.contains_key(id));
         }
         self.votes.insert(validator, yes);
-        is_voter && exit.is_none_or(|exit| is_open && exit != ExitReason::Removed)
+        is_voter && exit.is_none_or(|exit| is_open && exit == ExitReason::Gone)
     }
 
     /// Whether the rules allow the proposal to enter this state now.
