@@ -62,7 +62,7 @@ tx_errors! {
     ZeroAmount = "tx.zero_amount", "the amount must not be zero";
     Overflow = "tx.overflow", "a sum exceeds the range of amounts";
 
-    AlreadyOperator { validator: ValidatorId } = "staking.already_operator", "this account already operates validator {validator}";
+    AlreadyOperator { name: String } = "staking.already_operator", "this account already operates the validator {name}";
     NotOperator = "staking.not_operator", "this account operates no validator";
     OperatorTaken { address: Address } = "staking.operator_taken", "{address} is an operator already";
     KeyTaken = "staking.key_taken", "one of the keys is already registered";

@@ -3,6 +3,7 @@
 use palisade_protocol::digest::{Address, TxId, ValidatorId};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{moniker_is_valid, peer_id_is_valid};
+use palisade_protocol::names::MemberName;
 use palisade_protocol::tx::{ChangePeer, RegisterValidator, Registrant, VALIDATOR_FEE};
 
 use super::{ExitReason, Validator};
@@ -22,10 +23,11 @@ pub(crate) fn register(
     body: &RegisterValidator,
 ) -> Result<(), TxError> {
     fees::burn_storage_fee(ctx, operator, VALIDATOR_FEE, tx)?;
-    if let Some((validator, row)) = ctx.state.validator_of_operator(&operator)
+    if let Some((_, row)) = ctx.state.validator_of_operator(&operator)
         && row.exit.is_none()
     {
-        return Err(TxError::AlreadyOperator { validator });
+        let name = row.member.as_ref().map_or_else(|| row.moniker.clone(), MemberName::to_string);
+        return Err(TxError::AlreadyOperator { name });
     }
     ctx.state.check_right_to_validate(operator)?;
     check_registration(ctx, operator, nonce, body)?;

@@ -183,7 +183,10 @@ fn nine_tenths_of_the_money_buy_no_vote_and_no_job() {
     assert_eq!(world.refused(activate(&world, "mallory")), TxError::AlreadyActive);
     assert_eq!(world.powers(), [world.state.params().self_bond_min; 4]);
     let second = registration(&world, "second", "mallory/operator", 100);
-    assert_eq!(world.refused(second).code(), "staking.already_operator");
+    assert_eq!(
+        world.refused(second),
+        TxError::AlreadyOperator { name: "mallory.example".to_owned() }
+    );
 }
 
 #[test]

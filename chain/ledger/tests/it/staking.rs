@@ -93,7 +93,7 @@ fn a_new_validator_joins_the_set_two_blocks_after_its_activation() {
 fn registrations_are_refused_for_each_reason() {
     let mut world = LedgerWorld::new();
     let own = registration(&world, "other", "alice/operator", 200);
-    assert_eq!(world.refused(own).code(), "staking.already_operator");
+    assert_eq!(world.refused(own).to_string(), "this account already operates the validator alice");
     let low = registration(&world, "late", "rich", 99);
     assert!(matches!(world.refused(low), TxError::BelowMinBond { .. }));
     let overdraft = registration(&world, "late", "rich", 9_000);
