@@ -45,7 +45,7 @@ use crate::sign::state::{SignState, SignStateError};
 use crate::snapshot_thread::PastRetention;
 use crate::snapshots::SnapshotStore;
 use crate::state::{RebuildCause, StateBackend, StateImage, StateStore};
-use crate::wal::{Wal, WalRecord, complete_from, last_signed};
+use crate::wal::{Wal, WalRecord, complete_from, finish_replacement, last_signed};
 
 /// Saved inputs leave this part of the reserve free in addition, for the next blocks, because a node
 /// with less than the reserve takes no jobs.
@@ -172,6 +172,8 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let blocks = blocks.closing_segments_at(segments.blocks_max);
     let tip = blocks.reader().tip();
     let snapshots = SnapshotStore::open(&data.join(SNAPSHOTS), *chain, config.disk_reserve);
+    // This comes first, so that no replacement brings back what a divergence discards.
+    finish_replacement(fs.as_ref(), &data.join(WAL))?;
     maintenance::discard_diverged(data, &blocks.reader(), &snapshots)?;
     let (wal, mut records, wal_tail_zeroed) =
         Wal::open_or_repair(fs, &data.join(WAL), *chain, segments.wal)?;

@@ -8,8 +8,13 @@
 //!
 //! Consensus gets all entries of a height or none, because a part might lack the block on which the
 //! node is locked. Without them it signs nothing more at that height.
+//!
+//! A repair or an import replaces the whole log. The new one is written to `wal.tmp`, which nothing
+//! reads. Renaming that to `wal.next` makes it the log, and it then moves to `wal`. So after a crash the
+//! node has all of the old log or all of the new one.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,8 +24,11 @@ use palisade_protocol::signing::{LastSigned, SignMark, SignPoint, Step};
 use palisade_protocol::units::{Height, Round};
 
 use crate::file_system::FileSystem;
+use crate::paths::SMALL_SEGMENT_BYTES;
 use crate::record::format::{RecordFileIdentity, RecordFileKind, array_at, take_array};
-use crate::record::log::{FoundRecord, LogConfig, LogError, LogReport, OnDamage, RecordLog};
+use crate::record::log::{
+    FoundRecord, LogConfig, LogError, LogReport, OnDamage, RecordLog, io_error,
+};
 use crate::record::{last_intact_records, read_records};
 use crate::set_aside::set_aside;
 
@@ -34,6 +42,9 @@ const ENTRY_HEADER_BYTES_MAX: usize = 8 + 4 + 1 + 32;
 const RECORD_INPUT: u8 = 1;
 const RECORD_OWN: u8 = 2;
 const RECORD_BODY: u8 = 3;
+/// Extensions of the directory of a replacement: while it is written, and once it is complete.
+const UNFINISHED_EXTENSION: &str = "tmp";
+const COMPLETE_EXTENSION: &str = "next";
 // The largest record is a block entry, and a certificate fits into an input entry.
 const _: () = assert!(ENTRY_BYTES_MAX < BODY_BYTES_MAX);
 const _: () = assert!(CERTIFICATE_BYTES_MAX < ENTRY_BYTES_MAX);
@@ -171,7 +182,7 @@ pub const fn identity(chain: ChainId) -> RecordFileIdentity {
     }
 }
 
-pub(crate) fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogConfig {
+fn log_config(dir: &Path, chain: ChainId, segment_bytes: u64) -> LogConfig {
     LogConfig {
         identity: identity(chain),
         dir: dir.to_path_buf(),
@@ -198,12 +209,35 @@ fn decode_all(found: &[FoundRecord]) -> Vec<WalRecord> {
 }
 
 /// Reads the log without changing it. Of a damaged one, only the records after the damage are read.
-pub(crate) fn read(fs: &dyn FileSystem, config: &LogConfig) -> Result<Vec<WalRecord>, LogError> {
-    let found = match read_records(fs, config, |_, payload| payload.to_vec()) {
-        Err(error) if error.is_damage() => last_intact_records(fs, config)?,
+pub(crate) fn read(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    chain: ChainId,
+) -> Result<Vec<WalRecord>, LogError> {
+    let replacement = dir.with_extension(COMPLETE_EXTENSION);
+    let dir = if replacement.exists() { &replacement } else { dir };
+    // The segment size is not used for reading.
+    let config = log_config(dir, chain, SMALL_SEGMENT_BYTES);
+    let found = match read_records(fs, &config, |_, payload| payload.to_vec()) {
+        Err(error) if error.is_damage() => last_intact_records(fs, &config)?,
         other => other?,
     };
     Ok(decode_all(&found))
+}
+
+/// Moves a complete replacement to `dir`, if there is one, and sets the old log aside.
+pub(crate) fn finish_replacement(fs: &dyn FileSystem, dir: &Path) -> Result<(), LogError> {
+    let replacement = dir.with_extension(COMPLETE_EXTENSION);
+    if !replacement.exists() {
+        return Ok(());
+    }
+    set_aside(dir).map_err(io_error("set aside", dir))?;
+    rename_durably(fs, &replacement, dir)
+}
+
+fn rename_durably(fs: &dyn FileSystem, from: &Path, to: &Path) -> Result<(), LogError> {
+    fs.rename(from, to).map_err(io_error("rename", from))?;
+    to.parent().map_or(Ok(()), |parent| fs.sync_dir(parent).map_err(io_error("sync", parent)))
 }
 
 /// The lowest height from which on `records` lack nothing, although earlier records may be deleted or
@@ -220,7 +254,7 @@ pub(crate) fn complete_from(records: &[WalRecord]) -> Height {
 }
 
 impl Wal {
-    /// Replaces the log by one with these entries, and sets the old one aside.
+    /// Replaces the log atomically by one with these entries, and sets the old one aside.
     ///
     /// # Errors
     /// When the files cannot be used.
@@ -230,13 +264,21 @@ impl Wal {
         (chain, segment_bytes): (ChainId, u64),
         entries: impl Iterator<Item = &'a WalEntry>,
     ) -> Result<(), LogError> {
-        let failed = |source| LogError::Io { action: "set aside", path: dir.to_path_buf(), source };
-        set_aside(dir).map_err(failed)?;
-        let (mut wal, ..) = Self::open(Arc::clone(fs), dir, chain, segment_bytes)?;
+        finish_replacement(fs.as_ref(), dir)?;
+        let unfinished = dir.with_extension(UNFINISHED_EXTENSION);
+        match std::fs::remove_dir_all(&unfinished) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            removed => removed.map_err(io_error("delete", &unfinished))?,
+        }
+        let (mut wal, ..) = Self::open(Arc::clone(fs), &unfinished, chain, segment_bytes)?;
         for entry in entries {
             wal.append(entry)?;
         }
-        wal.sync().map(drop)
+        wal.sync()?;
+        // This waits for the thread that creates the next segment under the directory's old name.
+        drop(wal);
+        rename_durably(fs.as_ref(), &unfinished, &dir.with_extension(COMPLETE_EXTENSION))?;
+        finish_replacement(fs.as_ref(), dir)
     }
 
     /// As [`Self::open`], but replaces a damaged log by one with the heights that are complete.
@@ -251,7 +293,7 @@ impl Wal {
             Err(error) if error.is_damage() => tracing::warn!(%error, "storage.wal_damaged"),
             opened => return opened,
         }
-        let records = read(fs.as_ref(), &log_config(dir, chain, segment_bytes))?;
+        let records = read(fs.as_ref(), dir, chain)?;
         let from = complete_from(&records);
         let entries = records.iter().map(|record| &record.entry);
         let entries = entries.filter(|entry| entry.height() >= from);

@@ -113,7 +113,7 @@ pub struct RecordLog {
     spans: BTreeMap<u32, RecordSpan>,
 }
 
-pub(super) fn io_error<'a>(
+pub(crate) fn io_error<'a>(
     action: &'static str,
     path: &'a Path,
 ) -> impl FnOnce(io::Error) -> LogError + 'a {

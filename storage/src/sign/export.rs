@@ -117,10 +117,9 @@ impl<'a> StoppedSignState<'a> {
         let slots = read_slots(fs, &dir)?;
         self.check_identity(&slots)?;
         let chain = self.identity.chain;
-        // The segment size in these configurations is not used for reading.
-        let config = wal::log_config(&self.data.join(WAL), chain, SMALL_SEGMENT_BYTES);
-        let records = wal::read(fs, &config)?;
+        let records = wal::read(fs, &self.data.join(WAL), chain)?;
         let logged = wal::last_signed(&records);
+        // The segment size is not used for reading.
         let config = blocks::log_config(&self.data.join(BLOCKS), chain, SMALL_SEGMENT_BYTES);
         let keep_highest = |highest: &mut Option<Height>, _, record: &LogRecord<'_>| {
             let block = blocks::decode_prefix(record.payload);
@@ -164,7 +163,10 @@ impl<'a> StoppedSignState<'a> {
         self.check_identity(&slots)?;
         let (attestations_added, conflicts) = self.import_attestations(&import.attestations)?;
         // Read before the import raises it, to tell which host has signed further.
-        let own_point = self.export().map(|own| own.point).ok();
+        let own_point = match self.export() {
+            Err(SignStateError::Missing { .. }) => None,
+            own => Some(own?.point),
+        };
         let point = self.import_last_signed(&dir, &slots, import.point)?;
         // This host keeps its own log if it has signed as far. The watermark is raised before the
         // log is replaced, so that a crash in between can cost votes but never allows a second one.
