@@ -459,7 +459,7 @@ impl Connections {
     }
 
     /// Stores the known peers. Blocks the thread.
-    pub(crate) fn store(&self) {
+    pub(crate) fn store(&mut self) {
         self.dialer.store(&self.peers);
     }
 

@@ -154,7 +154,7 @@ impl EventLoop {
     }
 
     /// Stores bans and known peers at shutdown. Blocks the thread.
-    pub(crate) fn store_bans_and_peers(&self) {
+    pub(crate) fn store_bans_and_peers(&mut self) {
         self.penalties.store();
         self.connections.store();
     }

@@ -6,3 +6,4 @@ pub(crate) mod event_queues;
 pub(crate) mod handle;
 pub(crate) mod node_interface;
 pub(crate) mod peer_store;
+pub(crate) mod store_order;

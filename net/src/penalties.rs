@@ -20,6 +20,7 @@ use crate::connections::Connections;
 use crate::connections::validator_peers::ValidatorPeers;
 use crate::environment::Environment;
 use crate::identity::node_address::host_prefix;
+use crate::interface::store_order::StoreOrder;
 use crate::peers::ConnectedPeer;
 use crate::peers::bans::{Ban, BanTable, OPERATOR, Sanction};
 use crate::peers::peer_score::{Offence, PeerScores, Violation};
@@ -47,6 +48,7 @@ pub(crate) struct Penalties {
     bans: BanTable,
     /// Whether the bans have changed since they were last stored.
     bans_changed: bool,
+    store_order: StoreOrder,
     /// Last IP addresses of the peers that are exempt from the connection limits.
     protected_ips: HashMap<PeerId, IpAddr>,
 }
@@ -59,6 +61,7 @@ impl Penalties {
             scores: PeerScores::default(),
             bans: BanTable::restore(bans),
             bans_changed: false,
+            store_order: StoreOrder::default(),
             protected_ips: HashMap::new(),
         }
     }
@@ -246,19 +249,19 @@ impl Penalties {
     }
 
     /// Stores the bans. Blocks the thread.
-    pub(crate) fn store(&self) {
+    pub(crate) fn store(&mut self) {
         self.store_task()();
     }
 
     /// A blocking task that stores the bans as they are now.
-    fn store_task(&self) -> impl FnOnce() + Send + use<> {
+    fn store_task(&mut self) -> impl FnOnce() + Send + use<> {
         let store = Arc::clone(&self.env.node.peer_store);
         let bans = self.bans.all();
-        move || {
+        self.store_order.task(move || {
             if let Err(error) = store.store_bans(&bans) {
                 tracing::warn!(event = "bans_not_stored", %error);
             }
-        }
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use super::dns;
 use crate::environment::Environment;
 use crate::identity::peer_record::PeerRecord;
 use crate::identity::role::Role;
+use crate::interface::store_order::StoreOrder;
 use crate::peers::address_book::{AddressBook, KnownPeer, RecordSender};
 use crate::peers::dial_targets::{Dial, DialTargets};
 use crate::peers::{Direction, Peers};
@@ -38,6 +39,7 @@ pub(crate) struct Dialer {
     resolving: FuturesUnordered<BoxFuture<'static, Dial>>,
     /// Whether the address book is to be stored at the next opportunity.
     address_book_changed: bool,
+    store_order: StoreOrder,
     /// Whether addresses were learned from peers that are not stored yet.
     has_unsaved_addresses: bool,
     /// The height of this node, and when it was reached or the node last counted as stalled.
@@ -55,6 +57,7 @@ impl Dialer {
             address_book: AddressBook::new(known, env.config.allow_private),
             resolving: FuturesUnordered::new(),
             address_book_changed: false,
+            store_order: StoreOrder::default(),
             has_unsaved_addresses: false,
             needs_records: false,
             progress: (Height::ZERO, env.now()),
@@ -207,19 +210,19 @@ impl Dialer {
         }
     }
 
-    pub(super) fn store(&self, peers: &Peers) {
+    pub(super) fn store(&mut self, peers: &Peers) {
         self.store_task(peers)();
     }
 
     /// A blocking task that stores the peers that are known now.
-    fn store_task(&self, peers: &Peers) -> impl FnOnce() + Send + use<> {
+    fn store_task(&mut self, peers: &Peers) -> impl FnOnce() + Send + use<> {
         let store = Arc::clone(&self.env.node.peer_store);
         let known = self.address_book.known_peers(&anchors(peers));
-        move || {
+        self.store_order.task(move || {
             if let Err(error) = store.store_peers(&known) {
                 tracing::warn!(event = "peers_not_stored", %error);
             }
-        }
+        })
     }
 }
 
