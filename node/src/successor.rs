@@ -21,12 +21,14 @@ use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::paths::{BLOBS, BLOCKS, HISTORY, MODELS, SIGN_STATE, STATE, STATEMENTS};
 use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
+use palisade_storage::sign::state::SignStateError;
 use palisade_storage::state::{StateBackend, StateStore};
 use palisade_storage::{HomeLock, history};
 
 use crate::config::Config;
 use crate::home::NodeHome as _;
 use crate::keys::rotation;
+use crate::problem::from_sign_state_error;
 use crate::run::{HaltFile, segment_sizes};
 
 /// Number of blocks whose leaves are read from the chain index. The tiles are at most seconds behind it.
@@ -49,6 +51,8 @@ pub struct StoppedChain<'a> {
     pub state: State,
     /// The end of the history, which the tiles may lack after a crash.
     last_leaves: Vec<Digest>,
+    /// The directory that has the data of this chain.
+    data: PathBuf,
     lock: HomeLock,
 }
 
@@ -103,22 +107,32 @@ impl<'a> StoppedChain<'a> {
         StoppedBlocks { log: &blocks, index: &index, replayed: &replayed, inherited_size }
             .complete_archive(&data.join(STATEMENTS))
             .map_err(|error| Problem::from_storage_error(&error))?;
-        Ok(Self { home, chain, state, last_leaves, lock })
+        Ok(Self { home, chain, state, last_leaves, data, lock })
     }
 
-    /// Fails if this validator has voted on top of a block that it no longer has, as after a restore.
+    /// Fails if this validator has voted on top of a block that it no longer has, as after a restore,
+    /// or if its sign-state cannot be read to tell.
     pub fn check_is_newest(&self) -> Result<()> {
         let keys = file::list(&self.home.keys_dir())?;
         let Some(key) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
             return Ok(());
         };
         let identity = SignerIdentity { chain: self.chain.id, public_key: key.public()? };
-        let data = self.home.data_dir();
         let height = self.state.height();
-        let signed =
-            StoppedSignState::new(Arc::new(OsFileSystem), &data, identity, &self.lock).export();
+        let stored =
+            StoppedSignState::new(Arc::new(OsFileSystem), &self.data, identity, &self.lock);
+        let signed = match stored.export() {
+            Ok(signed) => signed,
+            // A key that moved away before this chain began has no sign-state here.
+            Err(SignStateError::Missing { .. }) if key.label.moved => return Ok(()),
+            Err(error) => {
+                let hint = "Without it, this node cannot tell whether it lacks blocks. Export on another \
+                            node, or add --force and compare the height with the other operators.";
+                return Err(from_sign_state_error(error).hint(hint).into());
+            }
+        };
         // A vote at a height shows that the block before it was committed.
-        let reached = signed.map_or(height, |signed| signed.point.height.previous());
+        let reached = signed.point.height.previous();
         if reached <= height {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use palisade_api::history::{
     CheckpointBlockResponse, HistoryPathResponse, LightBlockResponse, StateProof,
 };
 use palisade_clock::poll;
-use palisade_fixtures::command::run_line;
+use palisade_fixtures::command::{problem, run_line};
 use palisade_fixtures::node::SingleNode;
 use palisade_ledger::state_proof::verify_account;
 use palisade_protocol::codec::decode_canonical;
@@ -112,7 +112,15 @@ fn a_successor_proves_a_period_that_began_on_its_predecessor() {
         let output = run_line(dir.path(), &format!("--home net/nodes/alice {line}"));
         assert!(output.status.success(), "{line}: {output:?}");
     };
-    succeeds("chain genesis export --name palisade-local-2");
+    let export = "chain genesis export --name palisade-local-2";
+    // Without its sign-state, a node cannot tell whether it has the last block.
+    let slots = dir.path().join("net/nodes/alice/data/sign-state/slots");
+    let intact = std::fs::read(&slots).unwrap();
+    std::fs::write(&slots, "damaged").unwrap();
+    let refused = run_line(dir.path(), &format!("--home net/nodes/alice {export}"));
+    assert_eq!(problem(&refused).code, ErrorCode::SignStateMissing);
+    std::fs::write(&slots, intact).unwrap();
+    succeeds(export);
     let hash = ChainId::of_genesis(&std::fs::read(dir.path().join("successor.toml")).unwrap());
     succeeds(&format!("chain genesis adopt successor.toml --genesis-hash {hash}"));
 
