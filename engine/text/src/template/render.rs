@@ -438,6 +438,10 @@ impl<'a> Renderer<'a> {
                 let mut at = start.integer_or(0)?;
                 let stop = stop.integer_or(0)?;
                 let step = step.integer_or(1)?;
+                // Python raises an error too.
+                if step == 0 {
+                    return Err(TextError::Failed);
+                }
                 // No limit on the length is needed: each number costs fuel and memory.
                 while (stop - at) * step.signum() > 0 {
                     values.push(Value::Integer(at, OWN))?;

@@ -107,6 +107,7 @@ fn a_hostile_template_fails_only_its_request() {
             (grow(139, "[ns.a]") + recursion, TemplateFailed),
             (grow(99, "[ns.a, ns.a]") + "{{ ns.a == ns.a }}", FuelExhausted { needed: None }),
             (grow(1, "ns") + "{{ ns }}", TemplateFailed),
+            ("{{ range(0, 9, 0) | list }}".to_owned(), TemplateFailed),
             (
                 "{% for _ in range(9999) %}".repeat(4) + &"{% endfor %}".repeat(4),
                 FuelExhausted { needed: None },
