@@ -181,7 +181,6 @@ registry! {
         DemoStart "demo.start" 503 Unavailable "The demo could not start" "palisade node check --sandbox.";
         DemoTimeout "demo.timeout" 503 CheckFailed "The demo ran out of time" "Raise the timeout: palisade demo --timeout 5m; palisade demo --help.";
         DoctorFailed "doctor.failed" 500 CheckFailed "A check failed" "Each failed row names its remedy; then run palisade node check again.";
-        EvidenceRejected "evidence.rejected" 422 Rejected "The messages are not evidence of a violation" "One signer must have signed two different messages of the same kind, height and round. palisade chain slashes.";
         EvidenceUnknown "evidence.unknown" 404 NotFound "Unknown evidence" "palisade chain slashes";
         FaucetEmpty "faucet.empty" 503 Unavailable "The faucet is empty or not configured on this node" "Use another node of the testnet: palisade account faucet --api URL.";
         FaucetLocalOnly "faucet.local_only" 403 Refused "Only local chains have a faucet" "Ask another account for a transfer: palisade account transfer.";
