@@ -233,6 +233,14 @@ groups:
           summary: Parts of the history are missing, and no peer supplies them.
           description: "{{ $labels.instance }} cannot give the paths of some old proofs."
           runbook_url: http://127.0.0.1:8645/runbooks#history-incomplete
+      - alert: PalisadeStatementsMissing
+        expr: palisade_history_statement_gap_blocks > 0
+        for: 30m
+        labels: { severity: info, incident_level: INC-4 }
+        annotations:
+          summary: The statements that a node keeps for audits have a gap.
+          description: "{{ $labels.instance }} cannot serve an audit of a period that includes the gap."
+          runbook_url: http://127.0.0.1:8645/runbooks#statements-missing
   - name: palisade-workers
     rules:
       - alert: PalisadeWorkerMissingSeats

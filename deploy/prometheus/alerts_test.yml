@@ -280,6 +280,16 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeHistoryIncomplete",instance="a"}', value: 1 }
+  - name: StatementsMissing
+    interval: 1m
+    input_series:
+      - { series: 'palisade_history_statement_gap_blocks{instance="a"}', values: 900x40 }
+      - { series: 'palisade_history_statement_gap_blocks{instance="filled"}', values: 900x35 0x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeStatementsMissing",instance="a"}', value: 1 }
   - name: Causes that exceed the threshold only together
     interval: 1m
     input_series:

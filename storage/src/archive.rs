@@ -161,6 +161,12 @@ impl Archive {
         Err(io::Error::new(io::ErrorKind::InvalidData, "several files are damaged").into())
     }
 
+    /// The number of blocks that are missing between pages. Those before the first page do not count,
+    /// because every node that has joined later or deletes old statements lacks them.
+    pub(crate) fn gap_blocks(&self) -> u64 {
+        self.pages().gap_blocks()
+    }
+
     /// Compares one file with the history, the newest first, until each has had its turn. Damage is best
     /// found while its blocks are kept, or a backup is.
     pub(crate) fn check_next(&self, source: &impl BlockSource) -> Result<()> {

@@ -22,6 +22,7 @@ mod writer;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_protocol::digest::Digest;
@@ -60,8 +61,8 @@ pub enum HistoryError {
 
 type Result<T> = std::result::Result<T, HistoryError>;
 
-/// Reads the history and fills its gaps. Cheap to clone. All methods but [`Self::size`] and
-/// [`Self::missing_tiles`] may block on the disk.
+/// Reads the history and fills its gaps. Cheap to clone. All methods but [`Self::size`],
+/// [`Self::missing_tiles`] and [`Self::statement_gap_blocks`] may block on the disk.
 #[derive(Clone, Debug)]
 pub struct HistoryStore(Arc<HistoryStoreState>);
 
@@ -69,6 +70,8 @@ pub struct HistoryStore(Arc<HistoryStoreState>);
 struct HistoryStoreState {
     folder: TileFolder,
     archive: Archive,
+    /// [`Archive::gap_blocks`], as of the last round of the history thread.
+    statement_gap_blocks: AtomicU64,
     blocks: KeptBlocks,
     /// The tree that the files are meant to hold.
     flushed: Mutex<Frontier>,
@@ -92,6 +95,7 @@ impl HistoryStore {
         Self(Arc::new(HistoryStoreState {
             folder: TileFolder(dir),
             archive,
+            statement_gap_blocks: AtomicU64::new(0),
             blocks: KeptBlocks::new(blocks, index),
             flushed: Mutex::default(),
             missing: Mutex::default(),

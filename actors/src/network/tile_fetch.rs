@@ -27,7 +27,28 @@ pub(crate) struct TileFetch {
     pub(crate) history: HistoryStore,
     pub(crate) net: NetHandle,
     pub(crate) responses: mpsc::Receiver<SnapshotEvent>,
-    pub(crate) missing: IntGauge,
+    pub(crate) metrics: HistoryMetrics,
+}
+
+#[derive(Clone)]
+pub(crate) struct HistoryMetrics {
+    missing_tiles: IntGauge,
+    statement_gap_blocks: IntGauge,
+}
+
+impl HistoryMetrics {
+    pub(crate) fn new(registry: &Registry) -> Result<Self, palisade_metrics::Error> {
+        Ok(Self {
+            missing_tiles: registry.gauge(
+                "palisade_history_tiles_missing",
+                "Tiles of the history that are absent or damaged, and that the node tries to get from its peers",
+            )?,
+            statement_gap_blocks: registry.gauge(
+                "palisade_history_statement_gap_blocks",
+                "Blocks whose statements the node lacks for audits, although it has earlier and later ones",
+            )?,
+        })
+    }
 }
 
 /// What a peer has made of a request.
@@ -38,23 +59,19 @@ enum TileOutcome {
 }
 
 impl TileFetch {
-    pub(crate) fn register_gauge(registry: &Registry) -> Result<IntGauge, palisade_metrics::Error> {
-        registry.gauge(
-            "palisade_history_tiles_missing",
-            "Tiles of the history that are absent or damaged, and that the node tries to get from its peers",
-        )
-    }
-
     pub(crate) async fn run(mut self) {
         let mut peers = VecDeque::new();
         for id in 0.. {
             let missing = self.history.missing_tiles();
-            match (self.missing.get(), missing) {
+            match (self.metrics.missing_tiles.get(), missing) {
                 (0, 1..) => tracing::info!(tiles = missing, "history_incomplete"),
                 (1.., 0) => tracing::info!("history_complete"),
                 _ => {}
             }
-            self.missing.set(i64::try_from(missing).unwrap_or(i64::MAX));
+            self.metrics.missing_tiles.set(i64::try_from(missing).unwrap_or(i64::MAX));
+            // Peers do not send statements, so such a gap is only reported.
+            let gap = self.history.statement_gap_blocks();
+            self.metrics.statement_gap_blocks.set(i64::try_from(gap).unwrap_or(i64::MAX));
             sleep(PAUSE).await;
             if missing > 0 {
                 self.fill(id, &mut peers).await;

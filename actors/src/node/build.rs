@@ -294,7 +294,7 @@ fn start_actors(
         history: node.storage.history().clone(),
         net: node.net.clone(),
         responses: queues.snapshot,
-        missing: startup.metrics.missing_tiles.clone(),
+        metrics: startup.metrics.history.clone(),
     };
     node.net.spawn(tiles.run());
     // Validator transactions have a separate queue, so that user transactions cannot delay them.

@@ -11,7 +11,7 @@ use crate::escrow::EscrowMetrics;
 use crate::jobs::metrics::JobsMetrics;
 use crate::mailbox::MailboxMetrics;
 use crate::mempool::actor::MempoolMetrics;
-use crate::network::tile_fetch::TileFetch;
+use crate::network::tile_fetch::HistoryMetrics;
 use crate::observer::StorageObserver;
 use crate::staking::effects::StakingMetrics;
 use crate::supervisor::Supervisor;
@@ -25,7 +25,7 @@ pub(super) struct Metrics {
     pub(super) execution: ExecutorMetrics,
     pub(super) registry: RegistryMetrics,
     pub(super) audit_gaps: IntGauge,
-    pub(super) missing_tiles: IntGauge,
+    pub(super) history: HistoryMetrics,
     pub(super) net: palisade_net::Metrics,
 }
 
@@ -40,7 +40,7 @@ impl Metrics {
             execution: ExecutorMetrics::new(registry)?,
             registry: RegistryMetrics::new(registry)?,
             audit_gaps: Anchoring::register_gauge(registry)?,
-            missing_tiles: TileFetch::register_gauge(registry)?,
+            history: HistoryMetrics::new(registry)?,
             net: palisade_net::Metrics::new(registry)?,
         })
     }

@@ -198,6 +198,17 @@ impl Pages {
         self.names().fold(index, skip)
     }
 
+    /// The number of blocks between the first page and the last that no page has.
+    pub(super) fn gap_blocks(&self) -> u64 {
+        let mut end = self.names().next().map_or(0, |name| name.first);
+        let mut missing = 0;
+        for name in self.names() {
+            missing += name.first.saturating_sub(end);
+            end = end.max(name.end);
+        }
+        missing
+    }
+
     /// The page that has `start`, among those that begin within the first `size` blocks.
     pub(super) fn find(&self, start: PageStart, size: u64) -> Result<PageName> {
         let index = match start {

@@ -226,10 +226,13 @@ fn a_gap_is_named_and_the_files_of_another_node_fill_it() {
     assert_eq!(chain.gap(&archive, PageStart::Before(minute(20))), (0..25, Some(minute(25))));
     assert_eq!(chain.gap(&archive, PageStart::Index(70)), (50..95, Some(minute(95))));
     assert_eq!(chain.gap(&archive, PageStart::Index(130)), (130..140, None));
+    assert_eq!(archive.gap_blocks(), 95 - 50);
     for name in files_to_copy(other.path(), dir.path()).unwrap() {
         fs::copy(other.path().join(&name), dir.path().join(&name)).unwrap();
     }
-    chain.read(&open(dir.path()), 0..140);
+    let filled = open(dir.path());
+    chain.read(&filled, 0..140);
+    assert_eq!(filled.gap_blocks(), 0);
 }
 
 #[test]

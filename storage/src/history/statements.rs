@@ -1,6 +1,7 @@
 //! Connects the [archive](crate::archive) to the history, which supplies its blocks and proves its pages.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use palisade_protocol::archive::{ArchivePage, EncodedHeader};
@@ -57,9 +58,17 @@ impl HistoryStore {
         Ok(ArchivePage { before, blocks, path: self.path(last_index, size)? })
     }
 
+    /// The number of blocks whose statements are missing, although the node has earlier and later ones.
+    #[must_use]
+    pub fn statement_gap_blocks(&self) -> u64 {
+        self.0.statement_gap_blocks.load(Ordering::Relaxed)
+    }
+
     /// One round of the history thread: adds the new blocks to the archive, and checks one old file.
     pub(super) fn maintain_archive(&self) -> Result<()> {
-        match self.0.archive.extend(self, self.size(), EXTEND_TIME_MAX) {
+        let extended = self.0.archive.extend(self, self.size(), EXTEND_TIME_MAX);
+        self.0.statement_gap_blocks.store(self.0.archive.gap_blocks(), Ordering::Relaxed);
+        match extended {
             Ok(()) | Err(ArchiveError::Behind) => Ok(self.0.archive.check_next(self)?),
             Err(error) => Err(error.into()),
         }
