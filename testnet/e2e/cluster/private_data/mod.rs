@@ -75,14 +75,14 @@ const OF_OUTPUT: [PrivateValueKind; 2] = [PrivateValueKind::Mark, PrivateValueKi
 
 /// A private value of a job.
 type PrivateValueLabel = (JobId, PrivateValueKind);
-/// Private values, each with the node and the directory or file that has it.
-type FoundValues = BTreeSet<(String, String, PrivateValueLabel)>;
+/// A private value, with the node and the directory or file that has it.
+type FoundValue = (String, String, PrivateValueLabel);
+type FoundValues = BTreeSet<FoundValue>;
 
 struct MarkedJob {
     id: JobId,
     mark: [u8; 32],
     files: JobFiles,
-    grant: OutputGrant,
     /// The job as the API showed it after its start.
     started: Job,
 }
@@ -104,7 +104,7 @@ impl MarkedJob {
         net.wait_until("the full node has the job", || {
             client.get(&format!("/v1/jobs/{id}")).status == 200
         });
-        Self { id, mark, files, grant: grant(client, id), started }
+        Self { id, mark, files, started }
     }
 
     fn seats(&self) -> impl Iterator<Item = &str> {
@@ -123,7 +123,6 @@ impl MarkedJob {
             (PrivateValueKind::Secret, secret.0.to_vec()),
             (PrivateValueKind::Salt, secret.response_salt(&self.id, 0).0.to_vec()),
             (PrivateValueKind::RequestSalt, secret.request_salt(&self.id, 0).0.to_vec()),
-            (PrivateValueKind::Grant, self.grant.signature.0.to_vec()),
         ];
         let hashes = self.hashes().map(|hash| (PrivateValueKind::Hash, hash.0.to_vec()));
         values.into_iter().chain(hashes).map(|(kind, value)| ((self.id, kind), value))
@@ -198,10 +197,15 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
 
     TOPOLOGY.set_profile(&net, "off");
     net.wait_until_settled(&jobs.iter().map(|job| job.id.to_string()).collect::<Vec<_>>());
-    for (node, job) in TOPOLOGY.nodes().flat_map(|node| jobs.iter().map(move |job| (node, job))) {
+    // Signed only now, because a grant expires, and the steps above can be slow.
+    let grants: Vec<OutputGrant> = jobs.iter().map(|job| grant(&client, job.id)).collect();
+    let signatures =
+        grants.iter().map(|it| ((it.job, PrivateValueKind::Grant), it.signature.0.to_vec()));
+    let search = ByteSearch::new(jobs.iter().flat_map(MarkedJob::private_values).chain(signatures));
+    for (node, grant) in TOPOLOGY.nodes().flat_map(|node| grants.iter().map(move |it| (node, it))) {
         net.wait_until("the output arrives", || {
-            let (status, response) = fetch_output(&net, node, job);
-            let expected = OF_OUTPUT.map(|kind| (job.id, kind)).into();
+            let (status, response) = fetch_output(&net, node, grant);
+            let expected = OF_OUTPUT.map(|kind| (grant.job, kind)).into();
             // The start suffices, and a debug build searches slowly.
             let found = search.in_bytes(&response[..response.len().min(4_096)]);
             assert!(status != 200 || found == expected, "{node}: {found:?}");
@@ -211,7 +215,9 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
     step("settled, and each node has delivered each output");
     search_responses(&net, &jobs, &search);
     search_chain(&net, &jobs, &search);
-    wait_for_disks(&net, &search, &allowed, |found| *found == outputs);
+    wait_for_disks(&net, &search, &allowed, |found| {
+        found.is_superset(&outputs) && found.iter().all(|(_, place, _)| place == OUTPUTS)
+    });
     step("searched the API and the chain; the inputs are deleted");
 
     // Set only now, so that no step above races against the retention.
@@ -220,18 +226,35 @@ fn long_marked_data_is_only_where_it_is_allowed_and_nowhere_after_its_retention(
         .configure(&net, |_, config| config.storage.output_retention.0 = Duration::from_secs(1));
     net.start_again(&[]);
     wait_for_disks(&net, &search, &outputs, FoundValues::is_empty);
-    assert_eq!(fetch_output(&net, FULL, &jobs[0]).0, 404);
+    assert_eq!(fetch_output(&net, FULL, &grant(&client, jobs[0].id)).0, 404);
     wait_for_audit_records(&net, &inputs, &outputs);
     step("the outputs are deleted, and all deletions audited");
 }
 
-fn fetch_output(net: &Cluster, node: &str, job: &MarkedJob) -> (u16, Vec<u8>) {
-    let path = format!("/v1/jobs/{}/output", job.id);
-    fetch(net, node, CallerKind::Anonymous, &path, &grant_header(&job.grant))
+fn fetch_output(net: &Cluster, node: &str, grant: &OutputGrant) -> (u16, Vec<u8>) {
+    let path = format!("/v1/jobs/{}/output", grant.job);
+    fetch(net, node, CallerKind::Anonymous, &path, &grant_header(grant))
+}
+
+/// Whether a node has a value where a seat keeps it, and was called to its job after the start. A job
+/// calls further validators if a seat misses a turn to propose, or reports later than another.
+fn is_of_further_seat(net: &Cluster, (node, place, (job, kind)): &FoundValue) -> bool {
+    let is_in_place = match place.as_str() {
+        BLOBS => OF_INPUT.contains(kind),
+        OUTPUTS => OF_OUTPUT.contains(kind),
+        _ => false,
+    };
+    if !is_in_place {
+        return false;
+    }
+    // Another node may lack the block that has called this one.
+    let ask = || serde_json::from_value(get(&net.api(node), &format!("/v1/jobs/{job}")).body).ok();
+    let job: Job = poll(WAIT_TIMEOUT, ask).unwrap_or_else(|| panic!("{node} lacks job {job}"));
+    job.seats.iter().any(|seat| !seat.first_call && seat.moniker.as_ref() == Some(node))
 }
 
 /// Searches the whole testnet, with the homes and logs of all nodes, until `is_done`. Each search must
-/// find only what is `allowed`.
+/// find only what is `allowed`, and what further seats keep.
 fn wait_for_disks(
     net: &Cluster,
     search: &ByteSearch<PrivateValueLabel>,
@@ -251,7 +274,9 @@ fn wait_for_disks(
         // The database is the sender's own copy.
         files.retain(|(path, _)| !arg(path).starts_with(palisade_sdk::testnet::DATABASE_FILE));
         found = files.into_iter().map(place).collect();
-        assert!(found.is_subset(allowed), "not allowed: {:?}", &found - allowed);
+        let mut forbidden = &found - allowed;
+        forbidden.retain(|value| !is_of_further_seat(net, value));
+        assert!(forbidden.is_empty(), "not allowed: {forbidden:?}");
         is_done(&found).then_some(())
     });
     assert!(done.is_some(), "timed out; found: {found:?}\nnot found: {:?}", allowed - &found);
