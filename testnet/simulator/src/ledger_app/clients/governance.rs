@@ -13,7 +13,8 @@ use crate::ledger_app::cluster_state::ClusterState;
 use crate::plan::SimulationPlan;
 use crate::rng::Rng;
 
-/// The last of these cannot be changed by a proposal.
+/// Some of `Params::GOVERNED`, and last one that no proposal can change. It is not all of them: a lower
+/// `job_fuel_max`, for example, would refuse the scripted jobs, whose fuel is fixed.
 const PARAMETERS: [&str; 10] = [
     "seat_base",
     "fuel_price_per_million",
