@@ -7,6 +7,7 @@ use std::fs::Permissions;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -124,6 +125,8 @@ fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::GatewayOp
 }
 
 fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
+    // Ignore SIGHUP until the server listens for it. Its default action would end the process.
+    signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
     let private_dir = args.private.then(temporary_token_dir).transpose()?;
     let token_dir = private_dir.as_ref().map(|dir| dir.path().to_owned());
     if let Some(dir) = token_dir.clone() {

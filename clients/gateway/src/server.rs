@@ -100,6 +100,8 @@ pub(crate) fn run(
         let mut interrupt = signal(SignalKind::interrupt()).map_err(internal)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(internal)?;
         let hangup = signal(SignalKind::hangup()).map_err(internal)?;
+        // A SIGHUP during the start was ignored, and may have announced a new certificate.
+        drop(certificate.as_deref().map(Certificate::reload));
         tokio::spawn(reload_on_hangup(hangup, certificate.clone()));
         Payer::start(&gateway)?;
         let scheme = if certificate.is_some() { "https" } else { "http" };

@@ -19,6 +19,7 @@ mod doctor;
 mod false_answers;
 mod firewall;
 mod first_block;
+mod gateway_start;
 mod genesis_commands;
 mod history_routes;
 mod home_and_port_conflicts;
