@@ -2,11 +2,14 @@
 //! Method: run the binary on a pseudo-terminal of 80 by 24 characters.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use nix::sys::signal::Signal;
+use nix::sys::termios::{LocalFlags, tcgetattr};
 use palisade_fixtures::command::{assert_contains, last_problem, palisade};
 
 pub(crate) const RED: &str = "\x1b[31m";
@@ -123,4 +126,33 @@ fn slow_work_has_a_spinner_on_a_terminal_and_lines_in_a_pipe() {
     assert!(!quiet.finish().contains("downloading"));
     assert!(last_problem(&lines.last().unwrap()).is_some());
     piped.wait().unwrap();
+}
+
+#[test]
+fn ctrl_c_at_a_password_prompt_leaves_the_terminal_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    let nix::pty::OpenptyResult { master, slave } = nix::pty::openpty(None, None).unwrap();
+    let before = tcgetattr(&slave).unwrap();
+    let mut command = command(dir.path(), "keys new --role wallet");
+    command.stdin(slave.try_clone().unwrap()).stderr(slave.try_clone().unwrap());
+    let child = command.spawn().unwrap();
+    let mut terminal = Terminal { screen: master.into(), child, shown: Vec::new() };
+
+    terminal.wait_for("Password: ");
+    terminal.screen.write_all(b"a long enough password\n").unwrap();
+    terminal.wait_for("Again: ");
+    assert!(!tcgetattr(&slave).unwrap().local_flags.contains(LocalFlags::ECHO));
+    // The newline keeps a command that misses the Ctrl-C from waiting for ever.
+    terminal.screen.write_all(b"a long\x03\n").unwrap();
+
+    let status = terminal.child.wait().unwrap();
+    let after = tcgetattr(&slave).unwrap();
+    // A shell starts its background jobs, and so perhaps this test, with SIGINT ignored.
+    if status.signal() != Some(Signal::SIGINT as i32) {
+        drop(command);
+        drop(slave);
+        assert_contains(&terminal.finish(), "the prompt was interrupted");
+    }
+    assert_eq!(after.local_flags, before.local_flags);
+    assert_eq!(after.control_chars, before.control_chars);
 }
