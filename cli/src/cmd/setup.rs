@@ -16,6 +16,8 @@ use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, random_key};
 use palisade_keystore::{KeyRole, mnemonic, password};
 use palisade_node::config::Config;
+use palisade_node::config::edit::edit;
+use palisade_node::config::load::CONFIG_BYTES_MAX;
 use palisade_node::home::NodeHome as _;
 use palisade_node::keys::{create_sign_state, remote};
 use palisade_protocol::keys::{PublicKey, SecretKey};
@@ -239,8 +241,29 @@ impl<'a> ValidatorSetup<'a> {
         if !home.config_file().exists() {
             file::write_private(&home.config_file(), toml::to_string(config)?.as_bytes())?;
         }
+        save_listeners(self.context, chain)?;
         self.service.start(self.context, &self.password)
     }
+}
+
+/// Writes what the environment sets in the sections `api`, `metrics` and `net` to the configuration file. The
+/// service and later commands do not have this environment, and would use other ports.
+fn save_listeners(context: &Context, chain: &ChainGenesis) -> Result<()> {
+    let loaded = context.home.load_config(None)?;
+    loaded.check(Some(&chain.genesis.chain_name))?;
+    let path = context.home.config_file();
+    let text = String::from_utf8(file::read_private(&path, CONFIG_BYTES_MAX)?)?;
+    let edited = edit(&text, |saved| {
+        saved.api = loaded.config.api;
+        saved.metrics = loaded.config.metrics;
+        saved.net = loaded.config.net;
+    })?;
+    if edited != text {
+        file::write_private(&path, edited.as_bytes())?;
+        let path = path.display();
+        context.output.progress(&format!("saved the environment's network settings in {path}"));
+    }
+    Ok(())
 }
 
 /// A new consensus key waits in this folder until it has its sign-state. No node reads it there, so it is

@@ -85,6 +85,8 @@ fn three_of_four_admit_a_fifth_while_the_founder_is_away() {
     let invited = succeeds(at(&net, "alice", &["member", "invite"])).document;
     let mut newcomer = JoinProcess::start(&net, text(&invited["invitation"]));
     let application = newcomer.wait_for_application();
+    // The port was only in the command's environment.
+    assert!(newcomer.read("eve/node.toml").contains(":8650\""));
     for node in VOTERS {
         assert!(net.operator_balance(node) < params.self_bond_min.0);
         succeeds(at(&net, node, &["member", "admit", &application, "--yes"]));
