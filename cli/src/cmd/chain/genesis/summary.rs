@@ -209,12 +209,10 @@ pub(super) fn init_step(genesis: &Genesis, path: &Path, entries: &[PathBuf]) -> 
         entries => entries.iter().map(|path| format!(" {}", path.display())).collect(),
     };
     // A node listens on loopback by default, which is all that local chains allow.
-    let listen = match genesis.is_local() {
-        true => "",
-        false => " --listen 0.0.0.0:8640",
-    };
+    let listen = if genesis.is_local() { "" } else { " --listen 0.0.0.0:8640" };
+    let port = if genesis.is_local() { "" } else { ", with the port of its entry" };
     format!(
-        "compare the hash with the other founders; then each runs on its own host\n  palisade init --chain {} \
+        "compare the hash with the other founders; then each runs on its own host{port}\n  palisade init --chain {} \
          --genesis-hash {} --role validator{listen} --entries{entry_args}",
         printable(&path.display().to_string()),
         genesis.chain_id
