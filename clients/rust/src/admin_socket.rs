@@ -65,7 +65,7 @@ fn request<T: DeserializeOwned>(
 
 /// Connects to a unix socket. Socket paths are limited to 108 bytes, so this function opens the
 /// parent directory and uses the short path `/proc/self/fd/<directory>/<name>`.
-fn connect(socket: &Path) -> std::io::Result<UnixStream> {
+pub fn connect(socket: &Path) -> std::io::Result<UnixStream> {
     let dir = File::open(socket.parent().unwrap_or(Path::new(".")))?;
     let name = socket.file_name().unwrap_or_default();
     let short = Path::new("/proc/self/fd").join(dir.as_raw_fd().to_string());

@@ -3,7 +3,6 @@
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,6 +14,7 @@ use palisade_home::Home;
 use palisade_keystore::file::{self, KeyFile};
 use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
+use palisade_sdk::admin_socket;
 use palisade_storage::HomeLock;
 use zeroize::Zeroizing;
 
@@ -104,7 +104,7 @@ impl ServiceManager {
     }
 
     pub(crate) fn is_running(home: &Home) -> bool {
-        home.api_file().exists() && UnixStream::connect(home.admin_socket()).is_ok()
+        home.api_file().exists() && admin_socket::connect(&home.admin_socket()).is_ok()
     }
 
     /// A node that has halted stays for a while to serve its metrics, and would count as running.
@@ -227,4 +227,21 @@ fn failure_of(home: &Home, log: &Path) -> Problem {
         let hint = format!("{} shows why. Then repeat this command.", log.display());
         Problem::new(ErrorCode::ApiUnreachable, "the node has ended").hint(hint)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_found_in_a_home_whose_path_is_too_long_for_a_socket() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::at(dir.path().join("a".repeat(108)));
+        std::fs::create_dir_all(home.run_dir()).unwrap();
+        std::fs::write(home.api_file(), "").unwrap();
+        let socket = dir.path().join("socket");
+        let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+        std::fs::rename(socket, home.admin_socket()).unwrap();
+        assert!(ServiceManager::is_running(&home));
+    }
 }
