@@ -147,8 +147,14 @@ fn founder_name(
     let peer_id = context.home.peer_id()?;
     let is_founder =
         matches!(&genesis.validators[..], [only] if Some(&only.peer_id) == peer_id.as_ref());
-    let is_own =
-        is_founder && genesis.chain_name == args.chain && genesis.params.access == access(args);
+    let is_own = is_founder && genesis.chain_name == args.chain;
+    if is_own && genesis.params.access != access(args) {
+        let earlier = if args.open { "without" } else { "with" };
+        let text = format!("{} was founded {earlier} --open", args.chain);
+        let hint =
+            format!("To go on, repeat the command {earlier} --open. A genesis cannot change.");
+        return Err(Problem::new(ErrorCode::HomeExists, text).hint(hint).into());
+    }
     let ([founder], true) = (&genesis.members[..], is_own) else {
         refuse!(ErrorCode::HomeExists, "{home} belongs to another chain, {}", genesis.chain_name);
     };
