@@ -1,5 +1,7 @@
 //! Locks a node's [`Home`] and loads its configuration.
 
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Exit, Problem};
@@ -33,7 +35,12 @@ impl NodeHome for Home {
     }
 
     fn is_starting(&self) -> bool {
-        !self.api_file().exists() && HomeLock::is_held(self.root())
+        // A node that was killed leaves its files behind, but nothing listens on its socket.
+        let are_files_stale = || {
+            UnixStream::connect(self.admin_socket())
+                .is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        };
+        HomeLock::is_held(self.root()) && (!self.api_file().exists() || are_files_stale())
     }
 
     fn load_config(&self, explicit: Option<&Path>) -> Result<LoadedConfig, Problem> {
@@ -64,6 +71,23 @@ pub(crate) const fn likely_conformance(chain: &ChainGenesis) -> palisade_protoco
 mod tests {
     use palisade_home::peer_id::of;
     use palisade_protocol::keys::SecretKey;
+
+    use super::*;
+
+    #[test]
+    fn the_files_of_a_killed_node_do_not_hide_a_start() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = Home::at(dir.path());
+        let _lock = home.lock().unwrap();
+        std::fs::write(home.api_file(), "http://127.0.0.1:1").unwrap();
+        // It refuses connections as an abandoned socket does.
+        std::fs::write(home.admin_socket(), "").unwrap();
+        assert!(home.is_starting());
+
+        std::fs::remove_file(home.admin_socket()).unwrap();
+        let _listener = std::os::unix::net::UnixListener::bind(home.admin_socket()).unwrap();
+        assert!(!home.is_starting());
+    }
 
     /// Goal: the result is the same as that of libp2p, which `net` uses.
     #[test]

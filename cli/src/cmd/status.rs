@@ -12,6 +12,7 @@ use palisade_api::pool::{Worker, WorkerPool};
 use palisade_api::status::{Check, CheckScope, GovernanceStatus, Status, StatusSchema};
 use palisade_api::validators::AvailabilityState;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_clock::Deadline;
 use palisade_keystore::KeyRole;
 use palisade_node::certificates::{self, Expiry};
 use palisade_node::config::NodeRole;
@@ -34,6 +35,10 @@ use crate::output::Format;
 
 /// Interval between status requests with `--watch` and `--until`.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// How long `--until` waits for a node that does not answer, and has not locked this home. Its process may
+/// have been launched just now, or may start on another host.
+const LAUNCH_TIMEOUT: Duration = Duration::from_secs(30);
+const STARTING: &str = "starting; its log shows whether it replays blocks or waits for a snapshot";
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("subject").conflicts_with_all(["check", "why", "watch", "until"]))]
@@ -122,18 +127,11 @@ fn check_node_is_meant(context: &Context, args: &StatusArgs) -> Result<(), Probl
 }
 
 fn show_node(context: &Context, args: &StatusArgs) -> Result<Exit> {
-    if context.global.api.is_none() && context.home.is_starting() {
-        let text =
-            "the node is starting; its log shows whether it replays blocks or waits for a snapshot";
-        if args.until.is_none() {
-            return Err(Problem::new(ErrorCode::ApiNotReady, text)
-                .hint("palisade status --until synced")
-                .into());
-        }
-        let _task = Task::new(text);
-        while context.home.is_starting() {
-            std::thread::sleep(WATCH_INTERVAL);
-        }
+    if args.until.is_some() {
+        wait_for_start(context)?;
+    } else if is_starting(context) {
+        let problem = Problem::new(ErrorCode::ApiNotReady, format!("the node is {STARTING}"));
+        return Err(problem.hint("palisade status --until synced").into());
     }
     if let Some(exit) = print_halt(context) {
         return Ok(exit);
@@ -162,6 +160,36 @@ fn show_node(context: &Context, args: &StatusArgs) -> Result<Exit> {
         Format::Human => context.output.problem_code(&problem),
         Format::Json | Format::Jsonl => context.output.problem(&problem),
     })
+}
+
+/// False with `--api`, which may name another node.
+fn is_starting(context: &Context) -> bool {
+    context.global.api.is_none() && context.home.is_starting()
+}
+
+/// Waits until the node answers or has halted. One that shows no sign of a start gets [`LAUNCH_TIMEOUT`].
+fn wait_for_start(context: &Context) -> Result<()> {
+    let deadline = Deadline::after(LAUNCH_TIMEOUT);
+    let task = Task::new("waiting for the node");
+    loop {
+        if is_starting(context) {
+            task.detail(format!("it is {STARTING}"));
+        } else {
+            let has_halted =
+                context.global.api.is_none() && HaltFile::read(&context.home).is_some();
+            if has_halted || deadline.passed() {
+                return Ok(());
+            }
+            // Its address is known for certain only after its start.
+            let node = context.node_client()?.transport;
+            let answers = node.answers_within(deadline.remaining()) && !is_starting(context);
+            if answers || has_expired_certificate(context) {
+                return Ok(());
+            }
+            task.detail(format!("{} does not answer", node.url()));
+        }
+        std::thread::sleep(WATCH_INTERVAL);
+    }
 }
 
 fn print_status(context: &Context, status: &Status, why: bool) {

@@ -1,9 +1,13 @@
 //! Goal: a node refuses to start, with a specific error, if its home or a port is in use or its
 //! sign-state is missing or belongs to another key. SIGTERM ends a node with exit code 0.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+
 use nix::sys::signal::Signal;
 use palisade_fixtures::command::{assert_contains, assert_fails, palisade, stdout};
 use palisade_fixtures::node::{SingleNode, account, home, make_home};
+use palisade_home::Home;
 use palisade_protocol::units::Height;
 use palisade_storage::file_system::OsFileSystem;
 use palisade_storage::sign::slot::SignerIdentity;
@@ -151,4 +155,31 @@ fn node_needs_a_sign_state() {
     let sign_state_dir = home(dir.path()).join("data/sign-state");
     state::init(&OsFileSystem, &sign_state_dir, identity, Height(0)).unwrap();
     assert_fails(&run(), "sign_state.other_key", 75);
+}
+
+#[test]
+fn found_names_the_option_in_which_its_earlier_run_differed() {
+    let dir = tempfile::tempdir().unwrap();
+    make_home(dir.path());
+    let chain = Home::at(home(dir.path())).chain().unwrap().genesis.chain_name;
+    let mut found = palisade(dir.path());
+    found.args(["--home", "net/nodes/alice", "found", &chain]);
+    let problem = assert_fails(&found.output().unwrap(), "home.exists", 5);
+    assert_contains(&problem.detail, "was founded with --open");
+}
+
+#[test]
+fn status_until_waits_for_a_node_that_has_not_locked_its_home_yet() {
+    let dir = tempfile::tempdir().unwrap();
+    make_home(dir.path());
+    let mut command = palisade(dir.path());
+    command.args(["--home", "net/nodes/alice", "status", "--until", "synced"]);
+    command.env("PALISADE__API__LISTEN", "127.0.0.1:1");
+    let mut status = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(status.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert_contains(&lines.next().unwrap(), "waiting for the node");
+
+    let _node = SingleNode::start_in(dir, &[]);
+    let rest: Vec<String> = lines.collect();
+    assert!(status.wait().unwrap().success(), "{rest:?}");
 }
