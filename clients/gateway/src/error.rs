@@ -15,6 +15,9 @@ use crate::request_id::RequestId;
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
 
+/// Stock clients get no hint, and that of the SDK is for the command line.
+const NO_NODE: &str = "; try again, and if it lasts, have the gateway's owner check its nodes: palisade --api URL status";
+
 /// A message may quote the request, and is outside the memory budget.
 const MESSAGE_CHARS_MAX: usize = 4096;
 
@@ -276,7 +279,9 @@ impl From<Problem> for HttpRefusal {
             _ if problem.exit_code == Exit::CheckFailed.code() => 502,
             _ => 503,
         };
-        let refusal = Self::new(RefusalCode::Sdk { code: problem.code, status }, &problem);
+        let advice = if problem.code == ErrorCode::ApiUnreachable { NO_NODE } else { "" };
+        let code = RefusalCode::Sdk { code: problem.code, status };
+        let refusal = Self::new(code, format_args!("{problem}{advice}"));
         Self { hint: Some(problem.hint), ..refusal }
     }
 }
@@ -284,6 +289,22 @@ impl From<Problem> for HttpRefusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_caller_is_told_what_to_do_about_a_frozen_node() {
+        use palisade_sdk::{Timeouts, Transport, TransportOptions};
+
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", frozen.local_addr().unwrap());
+        let timeouts = Timeouts::within(std::time::Duration::from_millis(10));
+        let options = TransportOptions { timeouts, ..TransportOptions::default() };
+        let problem = Transport::new(&[&url], options).unwrap().status().unwrap_err();
+        let refusal = HttpRefusal::from(problem);
+        assert_eq!(refusal.code.name(), "api.unreachable");
+        let message = refusal.message;
+        assert!(message.contains(&format!("{url} did not answer in time")), "{message}");
+        assert!(message.ends_with(NO_NODE), "{message}");
+    }
 
     #[test]
     fn only_a_refunded_job_invites_a_retry() {

@@ -403,7 +403,12 @@ impl Transport {
 
     /// Distinguishes a wrong URL scheme and an untrusted certificate from an unreachable node.
     fn transport_problem(&self, error: &ureq::Error) -> Problem {
-        let text = format!("{}: {error}", self.url());
+        let text = match error {
+            ureq::Error::Timeout(_) => {
+                format!("{} did not answer in time, and may be frozen or cut off", self.url())
+            }
+            _ => format!("{}: {error}", self.url()),
+        };
         let is_https = self.url().starts_with("https://");
         // A plain HTTP request to a TLS port fails as a protocol error; TLS to a plain port fails
         // with rustls's `InvalidContentType`.
