@@ -159,6 +159,28 @@ fn a_frozen_node_is_named_and_not_asked_for_a_page() {
 }
 
 #[test]
+fn a_node_that_freezes_over_a_page_is_left_before_the_page_times_out() {
+    let month = Month::new();
+    let [freezing, honest] = &month.net.nodes;
+    let (_running, test_ended) = mpsc::channel::<()>();
+    // While it lies, a fake node answers no other request.
+    freezing.lie(ROUTE, move |_, response| {
+        test_ended.recv_timeout(Timeouts::default().file / 2).unwrap_or_default();
+        response
+    });
+    let options = TransportOptions {
+        timeouts: Timeouts { health: Duration::from_millis(250), ..Timeouts::default() },
+        ..TransportOptions::default()
+    };
+    let transport = Transport::new(&[&freezing.url, &honest.url], options).unwrap();
+    let trusted = month.net.chain.lock().checkpoint();
+    let mut jobs = Vec::new();
+    transport.fetch_period(month.period, trusted, |it| jobs.push(it.job)).unwrap();
+    assert_eq!(jobs, month.jobs);
+    assert!(honest.state().requests.iter().any(|request| request.contains(ROUTE)));
+}
+
+#[test]
 fn two_nodes_with_different_gaps_supply_a_period_together() {
     let month = Month::new();
     for (node, job) in month.net.nodes.iter().zip(month.jobs.clone()) {
