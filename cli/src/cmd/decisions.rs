@@ -21,7 +21,7 @@ use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
 pub(crate) use self::record::answer_lines;
-use self::record::{RecordDocument, ShownRecord};
+use self::record::{ImportNames, RecordDocument, ShownRecord};
 use self::selection::{CaseArg, FilterArgs};
 pub(crate) use self::user::actor;
 use super::Context;
@@ -146,7 +146,7 @@ fn find(
     };
     context.output.document(&document, || match records.as_slice() {
         [] => format!("no decision matches in {}", database.location()),
-        records => record::list(records),
+        records => record::list(records, &ImportNames::of_user()),
     });
     if let Some(id) = next {
         context.output.notice(&format!("note: there are more; add --after {}", short_id(id)));
@@ -160,7 +160,8 @@ fn show(context: &Context, database: &Database, case: &CaseArg) -> Result<()> {
     let decisions = decisions.collect::<Result<_>>()?;
     let document = CaseDocument { schema: "palisade.decisions-show/1", decisions };
     context.output.large_document(&document, || {
-        let texts: Vec<String> = document.decisions.iter().map(ShownRecord::to_text).collect();
+        let names = ImportNames::of_user();
+        let texts: Vec<String> = document.decisions.iter().map(|it| it.to_text(&names)).collect();
         texts.join("\n\n").into()
     });
     Ok(())

@@ -129,13 +129,14 @@ fn a_case_is_found_shown_saved_exported_and_erased() {
     assert_eq!(office.find(&["--after", text(&page["next"])]), ["case-114"]);
     let table = office.text(&["decisions", "find", "case-115"]);
     assert!(table.lines().nth(1).unwrap().starts_with(&short_id), "{table}");
-    assert!(table.ends_with(" UTC  bert classification (f32)  approved  case-115\n"), "{table}");
+    assert!(table.ends_with(" UTC  bank/screen  approved  case-115\n"), "{table}");
 
     let shown = office.text(&["decisions", "show", &short_id]);
     assert_eq!(shown, office.text(&["decisions", "show", "case-115"]));
     for part in ["Case     case-115\n", "\n  approved: the score for ", "\n  text: \"pears\"\n"] {
         assert_contains(&shown, part);
     }
+    assert_contains(&shown, "\nModel    bank/screen\n");
     let shown = office.json(&["decisions", "show", "case-114"]);
     assert_eq!(shown["decisions"][1]["request"]["text"], "red apples again");
 

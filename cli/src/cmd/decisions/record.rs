@@ -1,8 +1,13 @@
 //! Shows records as text and as JSON.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use palisade_api::printable;
 use palisade_clock::timestamp::rfc3339;
+use palisade_models::ModelStore;
+use palisade_protocol::digest::Digest;
+use palisade_protocol::names::ListingName;
 use palisade_protocol::units::TimeMs;
 use palisade_records::{DecisionRecord, RecordState, response_of};
 use palisade_sdk::proof::Proof;
@@ -71,7 +76,7 @@ impl<'a> ShownRecord<'a> {
     }
 
     /// Texts of other people are indented or follow a label, so that none can pose as a line of this program.
-    pub(super) fn to_text(&self) -> String {
+    pub(super) fn to_text(&self, names: &ImportNames) -> String {
         let record = self.record;
         let until = record
             .expires
@@ -82,13 +87,14 @@ impl<'a> ShownRecord<'a> {
             RecordState::Expired => "erased, because its retention period has ended".to_owned(),
             RecordState::Unstored => "never stored, as its sender asked".to_owned(),
         };
+        let model = names.of(record).map_or_else(|| record.model.to_string(), printable);
         let head = [
             [
                 "Case".to_owned(),
                 record.reference.as_deref().map_or_else(|| NONE.to_owned(), printable),
             ],
             ["Decided".to_owned(), clock(record.time)],
-            ["Model".to_owned(), printable(&model(record))],
+            ["Model".to_owned(), model],
             ["Id".to_owned(), record.id.to_string()],
             ["Record".to_owned(), state],
         ];
@@ -128,7 +134,7 @@ fn request_lines(request: &Request) -> Vec<String> {
 }
 
 /// The reference comes last, so that spaces in it cannot imitate the other columns.
-pub(super) fn list(records: &[DecisionRecord]) -> String {
+pub(super) fn list(records: &[DecisionRecord], names: &ImportNames) -> String {
     let cell = |text: &str| format!("{:.CELL_CHARS_MAX$}", printable(text));
     let row = |record: &DecisionRecord| {
         let decision = match record.state {
@@ -136,10 +142,8 @@ pub(super) fn list(records: &[DecisionRecord]) -> String {
             RecordState::Kept => cell(record.decision.as_deref().unwrap_or(NONE)),
             state => format!("({})", state.name()),
         };
-        let model = record
-            .model_name
-            .as_deref()
-            .map_or_else(|| format!("{:.12}", record.model.to_string()), cell);
+        let model =
+            names.of(record).map_or_else(|| format!("{:.12}", record.model.to_string()), cell);
         let reference = printable(record.reference.as_deref().unwrap_or(NONE));
         [short_id(record.id), clock(record.time), model, decision, reference]
     };
@@ -148,9 +152,22 @@ pub(super) fn list(records: &[DecisionRecord]) -> String {
     columns(&rows)
 }
 
-/// The model's name, or its root if it has none.
-pub(super) fn model(record: &DecisionRecord) -> String {
-    record.model_name.clone().unwrap_or_else(|| record.model.to_string())
+/// The names that `model import` has given to models on this machine. No record has them.
+pub(super) struct ImportNames(BTreeMap<Digest, String>);
+
+impl ImportNames {
+    pub(super) fn of_user() -> Self {
+        let imports = ModelStore::of_user().list().into_iter();
+        Self(imports.map(|import| (import.root, import.name)).collect())
+    }
+
+    /// What a person calls the model of a record: its listing, else the name of its import, else the name in
+    /// its manifest.
+    fn of<'a>(&'a self, record: &'a DecisionRecord) -> Option<&'a str> {
+        let recorded = record.model_name.as_deref();
+        let listing = recorded.filter(|name| name.parse::<ListingName>().is_ok());
+        listing.or(self.0.get(&record.model).map(String::as_str)).or(recorded)
+    }
 }
 
 /// `2027-03-03T09:12:45Z`
