@@ -15,7 +15,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::governance::Upgrade;
 use palisade_protocol::units::Height;
 
-pub use action::ChangedParams;
+pub use action::{ChangedParams, check_param_changes};
 pub use pause::GuardianRole;
 pub(crate) use pause::request_pause;
 pub use proposal::{GovernanceProposal, Voter};

@@ -185,12 +185,20 @@ fn check_others_stay(
     Ok(())
 }
 
-fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidAction> {
+/// Checks changes of parameters as far as that needs no state, for a client that signs offline.
+///
+/// # Errors
+/// The reason with which the ledger would reject their proposal.
+pub fn check_param_changes(current: &Params, changes: &[(String, u64)]) -> Result<(), String> {
+    changed_params(current, changes).map(drop).map_err(|invalid| invalid.reason)
+}
+
+/// The parameters after these changes, if one proposal may make them.
+fn changed_params(current: &Params, changes: &[(String, u64)]) -> Result<Params, InvalidAction> {
     require!(!changes.is_empty(), Malformed, "no parameter is named");
     let mut named = BTreeSet::new();
     for (name, new) in changes {
-        let Some(old) = state.params().get(name).filter(|_| Params::GOVERNED.contains(&&**name))
-        else {
+        let Some(old) = current.get(name).filter(|_| Params::GOVERNED.contains(&&**name)) else {
             return Err(invalid!(
                 Malformed,
                 "a proposal cannot change {name:.40}, only {}",
@@ -208,13 +216,16 @@ fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidA
             "{name} is {old}, so one proposal can set it to {min} to {max}, not {new}"
         );
     }
-    let params = state
-        .params()
-        .with_changes(changes)
-        .map_err(|error| invalid!(ParamsConflict, "{error}"))?;
+    let params =
+        current.with_changes(changes).map_err(|error| invalid!(ParamsConflict, "{error}"))?;
+    params.check().map_err(|error| invalid!(ParamsConflict, "{error}"))?;
+    Ok(params)
+}
+
+fn check_params(state: &State, changes: &[(String, u64)]) -> Result<(), InvalidAction> {
+    let params = changed_params(state.params(), changes)?;
     params
-        .check()
-        .and_then(|()| params.check_supply(state.pools().supply))
+        .check_supply(state.pools().supply)
         .map_err(|error| invalid!(ParamsConflict, "{error}"))?;
     // Without some of its members, the set could lack a running quorum.
     let entitled = match params.access {

@@ -1,6 +1,5 @@
 //! `palisade gov propose`, with an option for each action.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
@@ -8,6 +7,7 @@ use palisade_api::governance::Proposal;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::read_user_file;
+use palisade_ledger::governance::check_param_changes;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::governance::{Action, Guardian, Upgrade};
 use palisade_protocol::params::Params;
@@ -192,7 +192,9 @@ fn warn_of_other_text(
 fn check_before_signing(node: &NodeClient, action: &Action) -> Result<()> {
     match action {
         Action::SetParams { changes } => {
-            check_changes(&node.client(&node.chain()?).params()?, changes)?;
+            let params = node.client(&node.chain()?).params()?;
+            check_param_changes(&params, changes)
+                .map_err(|reason| Problem::new(ErrorCode::GovBadAction, reason))?;
         }
         Action::SetGuardian { guardian, .. } => {
             guardian.check().map_err(|reason| Problem::new(ErrorCode::GovBadAction, reason))?;
@@ -216,31 +218,6 @@ fn check_before_signing(node: &NodeClient, action: &Action) -> Result<()> {
         _ => {}
     }
     Ok(())
-}
-
-fn check_changes(params: &Params, changes: &[(String, u64)]) -> Result<()> {
-    let mut named = BTreeSet::new();
-    for (name, new) in changes {
-        let Some(old) = params.get(name).filter(|_| Params::GOVERNED.contains(&name.as_str()))
-        else {
-            let governed = Params::GOVERNED.join(", ");
-            refuse!(ErrorCode::GovBadAction, "a proposal cannot change {name}, only {governed}");
-        };
-        if !named.insert(name) {
-            refuse!(ErrorCode::GovBadAction, "{name} is named twice");
-        }
-        let min = old.div_ceil(Params::STEP_FACTOR);
-        let max = old.saturating_mul(Params::STEP_FACTOR);
-        // The ledger has other limits for the step from zero.
-        if old > 0 && !(min..=max).contains(new) {
-            refuse!(
-                ErrorCode::GovBadAction,
-                "{name} is {old}, so one proposal can set it to {min} to {max}, not {new}"
-            );
-        }
-    }
-    let checked = params.with_changes(changes).and_then(|changed| changed.check());
-    Ok(checked.map_err(|error| Problem::new(ErrorCode::GovBadAction, error))?)
 }
 
 fn parse_change(text: &str) -> Result<(String, u64)> {
