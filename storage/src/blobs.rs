@@ -9,7 +9,8 @@
 //! ```
 //! Invariants:
 //! - A file is made only of chunks that its sender has sent. Knowing a hash therefore gives no
-//!   right to a file, and no input ever becomes a model.
+//!   right to a file, and no input ever becomes a model. Only a model that this node fetches may instead
+//!   be linked from a store that the operator names.
 //! - A chunk that was sent once is used once, so the work for a file is in proportion to the bytes
 //!   that were sent for it.
 //! - Chunks survive a restart, so that uploads and downloads resume.
@@ -17,12 +18,14 @@
 //!   fetched again. Only [`BlobStore::open_file`] leaves the check to its caller.
 //! - No write takes the reserve of the disk.
 //!
-//! Reading order: `catalog`, `store` (reads), `assembly` and `uploads` (writes), `eviction`, `retention`.
+//! Reading order: `catalog`, `store` (reads), `assembly` and `uploads` (writes), `eviction`, `retention`,
+//! `linking`.
 
 mod assembly;
 mod catalog;
 mod eviction;
 mod files;
+mod linking;
 mod retention;
 mod store;
 mod uploads;

@@ -69,6 +69,8 @@ pub struct StorageConfig {
     pub blob_quota_bytes: u64,
     /// See [`BlobConfig::upload_quota_bytes`].
     pub upload_quota_bytes: u64,
+    /// The data directories of other nodes. See [`BlobConfig::link_models_from`].
+    pub link_models_from: Vec<PathBuf>,
     /// Disk space that snapshots and blobs leave free.
     pub disk_reserve: ByteLen,
     /// Which blocks to keep. `None` keeps all.
@@ -201,6 +203,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
         quota_bytes: config.blob_quota_bytes,
         upload_quota_bytes: config.upload_quota_bytes,
         reserve: config.disk_reserve,
+        link_models_from: config.link_models_from.iter().map(|data| data.join(BLOBS)).collect(),
     })?;
     let statements = data.join(STATEMENTS);
     let archive = Archive::open(statements.clone()).map_err(io_error("list", &statements))?;

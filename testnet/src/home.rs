@@ -71,6 +71,8 @@ pub(crate) struct HomeSpec<'a> {
     pub announce: Option<Vec<String>>,
     /// Multiaddresses of the other nodes, each ending in `/p2p/<peer id>`.
     pub peers: Vec<String>,
+    /// Names of the nodes whose large models it links instead of downloading them.
+    pub link_models_from: Vec<String>,
     /// See [`crate::manifest::Manifest::doppelganger_check`].
     pub doppelganger_check: bool,
     /// Sandbox layers that may be missing on the host.
@@ -198,6 +200,9 @@ fn node_config(spec: &HomeSpec<'_>) -> Config {
     config.api.listen = ([127, 0, 0, 1], 0).into();
     config.metrics.listen = ([127, 0, 0, 1], 0).into();
     config.storage.reserve = DISK_RESERVE;
+    // The paths are relative, because the testnet's folder may be moved.
+    config.storage.link_models_from =
+        spec.link_models_from.iter().map(|name| Path::new("..").join(name)).collect();
     config.net.uplink = LOOPBACK_UPLINK;
     config.net.listen.clone_from(&spec.listen);
     config.net.announce.clone_from(&spec.announce);

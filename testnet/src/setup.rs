@@ -327,10 +327,16 @@ impl<'a> NetSetup<'a> {
     }
 
     fn write_homes(&self, nodes: &[NodeSetup], genesis: &[u8]) -> Result<()> {
+        // Nodes with given addresses are on other hosts. In namespaces, the delays and faults of links must
+        // also apply to models.
+        let shares_models = matches!(self.addresses, Addresses::Slot(_))
+            && self.manifest.mode == Isolation::Process;
         for node in nodes {
             let pool = self.manifest.pool(&node.name);
             let broker = broker_at(&node.ip)?;
             let others = nodes.iter().filter(|other| other.name != node.name);
+            let link_models_from =
+                others.clone().filter(|_| shares_models).map(|other| other.name.clone()).collect();
             let spec = HomeSpec {
                 dir: self.dir.home(&node.name),
                 name: node.name.clone(),
@@ -343,6 +349,7 @@ impl<'a> NetSetup<'a> {
                 announce: matches!(self.addresses, Addresses::Slot(_))
                     .then(|| vec![node.p2p.clone()]),
                 peers: others.map(|other| format!("{}/p2p/{}", other.p2p, other.peer_id)).collect(),
+                link_models_from,
                 allow_degraded: self.waived_layers(),
                 broker: pool.is_some().then(|| broker.address.clone()),
                 doppelganger_check: self.manifest.doppelganger_check,

@@ -231,6 +231,8 @@ def main():
         if args.local:
             run.locally()
         else:
+            # The nodes download the model, as on a real network, so that the memory for that is measured.
+            os.environ["PALISADE__STORAGE__LINK_MODELS_FROM"] = "[]"
             # With the default, the three copies of a model would take a minute for each GiB.
             os.environ["PALISADE__NET__UPLINK"] = "512MiB"
             with local_net.running(program) as net:

@@ -292,6 +292,9 @@ fn comment_of(line: &str) -> Option<&'static str> {
             "how long statements are kept for audits: a period, forever, or auto (forever among members)"
         }
         "snapshot_interval" => "blocks between two snapshots of the state, 10 to 100000",
+        "link_models_from" => {
+            "homes of other nodes on this disk, whose large models are linked instead of downloaded"
+        }
         "local_doppelganger_check" => "run the doppelganger check on a local chain too",
         "blobs" => "maximum size of all models and uploaded inputs together",
         "output_retention" => "how long outputs of jobs are served before they are deleted",

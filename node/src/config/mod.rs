@@ -283,6 +283,9 @@ pub struct StorageSection {
     /// one snapshot from several peers if they use the same value. From 1000 on, a network skips some while
     /// its blocks are fast, so that snapshots are about eight minutes apart or more.
     pub snapshot_interval: u64,
+    /// The homes of other nodes on the same file system, relative to this one. If one of them has a model of
+    /// 16 MiB or more, this node checks that file and hard-links it instead of downloading it. Testnets set this.
+    pub link_models_from: Vec<PathBuf>,
 }
 
 impl StorageSection {
@@ -478,6 +481,7 @@ impl Default for StorageSection {
             statement_retention: StatementRetention::Auto,
             archive: false,
             snapshot_interval: SNAPSHOT_INTERVAL,
+            link_models_from: Vec::new(),
         }
     }
 }

@@ -226,6 +226,7 @@ pub(super) fn open_store(
 ) -> Result<(Storage, RecoveredData)> {
     // The peer key also signs the checkpoints of the audit log.
     let checkpoint_key = SecretKey::from_bytes(&keys.peer.expose())?;
+    let data_dir_of = |other| Home::at(home.root().join(other)).data_dir();
     let settings = StorageConfig {
         data: home.data_dir(),
         chain: chain.id,
@@ -236,6 +237,7 @@ pub(super) fn open_store(
         segments: segment_sizes(config, &chain.genesis),
         blob_quota_bytes: config.storage.blobs.0,
         upload_quota_bytes: upload_quota_bytes(&chain.genesis.params),
+        link_models_from: config.storage.link_models_from.iter().map(data_dir_of).collect(),
         disk_reserve: ByteLen(config.storage.reserve.0),
         blocks_kept: config.storage.blocks_kept(&chain.genesis.params),
         statements_kept: config.storage.statements_kept(&chain.genesis.params),

@@ -62,6 +62,15 @@ impl CheckedManifest {
     }
 }
 
+/// Where the file of a manifest that is being stored comes from.
+enum FileSource<'a> {
+    /// Another manifest of this store has the same file.
+    Stored,
+    Chunks(&'a [StoredChunk]),
+    /// See [`BlobStore::link_model`].
+    Linked(TemporaryFile),
+}
+
 /// The files for which senders were told to send chunks, oldest first.
 ///
 /// Files that one client uploads side by side often have equal chunks. Without this list, a new
@@ -219,16 +228,22 @@ impl BlobStore {
         bytes: &[u8],
     ) -> Result<(Digest, Vec<Digest>), BlobError> {
         let manifest = CheckedManifest::decode(bytes)?;
-        Ok((manifest.root, self.put_checked(self.catalog(), sender, &manifest, bytes)?))
+        let linked = match sender {
+            ChunkSender::Peers(_) => self.link_model(&manifest),
+            ChunkSender::Client(_) => None,
+        };
+        Ok((manifest.root, self.put_checked(self.catalog(), sender, &manifest, bytes, linked)?))
     }
 
-    /// As [`Self::put_manifest`], for a caller that has decoded `bytes` and locked the catalog.
+    /// As [`Self::put_manifest`], for a caller that has decoded `bytes` and locked the catalog. A
+    /// `linked` file takes the place of the chunks.
     pub(super) fn put_checked<'a>(
         &'a self,
         mut catalog: MutexGuard<'a, BlobCatalog>,
         sender: ChunkSender,
         manifest: &CheckedManifest,
         bytes: &[u8],
+        linked: Option<TemporaryFile>,
     ) -> Result<Vec<Digest>, BlobError> {
         let root = manifest.root;
         while catalog.assembling.contains(&(sender, root)) {
@@ -236,7 +251,7 @@ impl BlobStore {
         }
         let has_file = catalog.has_file_for(sender, manifest)?;
         let (sent, missing) = catalog.sent_and_missing(sender, manifest);
-        if !has_file && !missing.is_empty() {
+        if !has_file && linked.is_none() && !missing.is_empty() {
             catalog.announcements.add(sender, manifest);
             return Ok(missing);
         }
@@ -267,7 +282,12 @@ impl BlobStore {
             catalog.assembling.insert((sender, root));
             let was_pinned = catalog.is_pinned(&root);
             drop(catalog);
-            outcome = self.write(sender, manifest, bytes, (!has_file).then_some(&chunks));
+            let source = match linked {
+                _ if has_file => FileSource::Stored,
+                Some(link) => FileSource::Linked(link),
+                None => FileSource::Chunks(&chunks),
+            };
+            outcome = self.write(sender, manifest, bytes, source);
             catalog = self.catalog();
             catalog.promised_bytes -= needed;
             catalog.assembling.remove(&(sender, root));
@@ -285,23 +305,25 @@ impl BlobStore {
         outcome
     }
 
-    /// Writes a manifest and, from `chunks`, its file. Without them, the file is that of another
-    /// manifest; if it has been evicted meanwhile, all its chunks are returned as missing.
+    /// Writes a manifest and its file. If that was stored and has been evicted meanwhile, all its chunks
+    /// are returned as missing.
     fn write(
         &self,
         sender: ChunkSender,
         manifest: &CheckedManifest,
         bytes: &[u8],
-        chunks: Option<&[StoredChunk]>,
+        source: FileSource<'_>,
     ) -> Result<Vec<Digest>, BlobError> {
         let layout = &self.0.layout;
         let &CheckedManifest { class, root, ref file, length } = manifest;
-        let assembled = chunks.map(|chunks| self.join(file, chunks)).transpose()?.flatten();
-        if assembled.is_none()
-            && let Some(chunks) = chunks
-        {
-            return self.keep_intact(sender, manifest, chunks);
-        }
+        let assembled = match source {
+            FileSource::Stored => None,
+            FileSource::Linked(link) => Some(link),
+            FileSource::Chunks(chunks) => match self.join(file, chunks)? {
+                None => return self.keep_intact(sender, manifest, chunks),
+                joined => joined,
+            },
+        };
         let (written, opened) = layout.temporary(bytes).map_err(io_error("write"))?;
         opened.sync_all().map_err(io_error("write"))?;
         let mut catalog = self.catalog();

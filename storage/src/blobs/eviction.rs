@@ -197,6 +197,7 @@ mod tests {
             quota_bytes: u64::MAX,
             upload_quota_bytes: u64::MAX,
             reserve: ByteLen(RESERVE),
+            link_models_from: Vec::new(),
         };
         let store = BlobStore::open_with(config, free_space).unwrap();
         let pinned = [(Digest::ZERO, TimeMs(0))].into();

@@ -82,9 +82,20 @@ impl BlobLayout {
         Ok(self.create(&format!("{sender}.{key}."), bytes)?.0)
     }
 
-    fn create(&self, prefix: &str, bytes: &[u8]) -> io::Result<(TemporaryFile, File)> {
+    /// Creates a temporary hard link to a file.
+    pub(super) fn link(&self, original: &Path) -> io::Result<TemporaryFile> {
+        let link = self.unused_name("");
+        fs::hard_link(original, &link.path)?;
+        Ok(link)
+    }
+
+    fn unused_name(&self, prefix: &str) -> TemporaryFile {
         let number = self.temporary_files.fetch_add(1, Ordering::Relaxed);
-        let temporary = TemporaryFile::new(self.dir.join(format!("tmp/{prefix}{number}")));
+        TemporaryFile::new(self.dir.join(format!("tmp/{prefix}{number}")))
+    }
+
+    fn create(&self, prefix: &str, bytes: &[u8]) -> io::Result<(TemporaryFile, File)> {
+        let temporary = self.unused_name(prefix);
         let mut file = create_private(&temporary.path)?;
         file.write_all(bytes)?;
         Ok((temporary, file))

@@ -30,6 +30,9 @@ pub struct BlobConfig {
     pub upload_quota_bytes: u64,
     /// Disk space that stays free.
     pub reserve: ByteLen,
+    /// The `dir` of other stores on this file system. A large model that one of them has is hard-linked
+    /// instead of downloaded.
+    pub link_models_from: Vec<PathBuf>,
 }
 
 /// The models and large inputs of a node. Clones share them.

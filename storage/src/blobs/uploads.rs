@@ -83,7 +83,7 @@ impl BlobStore {
             Some(PaidUpload::False) => return Err(manifest.mismatch()),
             upload => upload.is_some(),
         };
-        let missing = self.put_checked(catalog, sender, &manifest, bytes)?;
+        let missing = self.put_checked(catalog, sender, &manifest, bytes, None)?;
         if missing.is_empty() || manifest.class == BlobClass::Input {
             return Ok((root, missing));
         }

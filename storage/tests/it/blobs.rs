@@ -16,10 +16,17 @@ pub(crate) const MIB: u64 = 1 << 20;
 
 /// A store of 16 MiB, in which an account may upload 6 MiB.
 pub(crate) fn open(dir: &Path) -> BlobStore {
-    let dir = dir.to_path_buf();
-    let reserve = ByteLen::ZERO;
-    BlobStore::open(BlobConfig { dir, quota_bytes: 16 * MIB, upload_quota_bytes: 6 * MIB, reserve })
-        .unwrap()
+    BlobStore::open(config(dir)).unwrap()
+}
+
+pub(crate) fn config(dir: &Path) -> BlobConfig {
+    BlobConfig {
+        dir: dir.to_path_buf(),
+        quota_bytes: 16 * MIB,
+        upload_quota_bytes: 6 * MIB,
+        reserve: ByteLen::ZERO,
+        link_models_from: Vec::new(),
+    }
 }
 
 pub(crate) const fn client(number: u8) -> ChunkSender {

@@ -7,6 +7,7 @@ mod audit_proofs;
 mod audit_tampered;
 mod blob_damaged;
 mod blob_evicted;
+mod blob_linked;
 mod blob_resumed;
 mod blob_retention;
 mod blob_shared;

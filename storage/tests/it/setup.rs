@@ -110,6 +110,7 @@ pub(crate) fn config(home: &Path) -> StorageConfig {
         },
         blob_quota_bytes: 64 << 20,
         upload_quota_bytes: 64 << 20,
+        link_models_from: Vec::new(),
         disk_reserve: palisade_protocol::units::ByteLen::ZERO,
         blocks_kept: None,
         statements_kept: None,

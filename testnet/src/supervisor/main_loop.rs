@@ -24,7 +24,7 @@ use super::links::Links;
 use super::node::{NodeProcess, STOP_TIMEOUT, due_nodes};
 use super::pool::PoolProcess;
 use super::process::{NodeState, SupervisedProcess, stop};
-use super::{node_failure, relay, shared_models};
+use super::{node_failure, relay};
 use crate::address_slot::AddressSlot;
 use crate::error;
 use crate::files::{Endpoint, Endpoints, NetDir};
@@ -72,7 +72,6 @@ pub fn supervise(dir: &NetDir, tied_to: Option<u32>) -> Result<()> {
         Isolation::Process => None,
         Isolation::Netns => Some(isolate(&plan, &mut nodes)?),
     };
-    shared_models::spawn(dir, &plan)?;
     let gateway =
         plan.listeners.has_gateway.then(|| open_gateway(dir, &plan, &nodes)).transpose()?;
     let mut net = SupervisedNet {

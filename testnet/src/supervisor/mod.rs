@@ -28,7 +28,6 @@ mod node_failure;
 mod pool;
 mod process;
 mod relay;
-mod shared_models;
 
 pub use control::{
     ControlRequest, ControlResponse, NodeReport, PoolProcessReport, PoolRole, ProcessFault,

@@ -53,6 +53,7 @@ def tenth_of_a_core(pid):
 
 def test_the_readme_snippet_is_slow_or_refunded_on_slow_validators(minilm, monkeypatch):
     monkeypatch.setenv("PALISADE__NET__UPLINK", "12MiB")
+    monkeypatch.setenv("PALISADE__STORAGE__LINK_MODELS_FROM", "[]")
     program = pathlib.Path(os.environ["PALISADE"])
     with local_net.running(program) as net, contextlib.ExitStack() as stack:
         gateway = stack.enter_context(Gateway(Palisade(program, net.folder)))
