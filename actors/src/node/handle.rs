@@ -264,6 +264,12 @@ impl NodeHandle {
         }
     }
 
+    /// Makes the validator report a model that a client has just uploaded, so that the others fetch it at once.
+    /// It would otherwise notice the file at the next block, which takes long on an idle chain.
+    pub fn model_uploaded(&self) {
+        self.node.actors.jobs.tell(JobsMessage::HostChanged);
+    }
+
     /// All reasons why this node takes no jobs, including any that its sandbox or its workers
     /// report.
     #[must_use]

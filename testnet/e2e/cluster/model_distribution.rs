@@ -1,5 +1,7 @@
 //! Goal: registered models reach the validators however slowly they come, and nobody is blamed for that.
 
+use std::os::unix::fs::MetadataExt as _;
+
 use palisade_api::registry::ModelState;
 use palisade_api::status::Status;
 use palisade_api::validators::AvailabilityState;
@@ -40,18 +42,43 @@ fn is_holder(net: &Cluster, client: &Client, node: &str, root: &Digest) -> bool 
         .any(|it| it.validator.to_string() == net.validator_id(node))
 }
 
-/// Method: the model is large enough that the uploads overlap.
+/// Method: the model is large enough that the uploads overlap, and that the other nodes link its file.
 #[test]
 fn parallel_submissions_of_one_large_new_model_all_succeed() {
     let net = Cluster::with_jobs("parallel-uploads");
     let model = net.cli.path("large.onnx");
     let input = example("digits/samples/digit-00.npy");
-    std::fs::write(&model, padded_digits(8).file).unwrap();
+    let files = padded_digits(16);
+    std::fs::write(&model, &files.file).unwrap();
     let submit = || net.submit(&[arg(&model), "--input", arg(&input)]).id;
     let jobs = std::thread::scope(|scope| {
         [(); 3].map(|()| scope.spawn(submit)).map(|it| it.join().unwrap())
     });
     net.wait_until_settled(&jobs);
+    let stored = net.file(&format!("nodes/alice/data/blobs/models/{}", files.model.file.sha256));
+    let links = || usize::try_from(stored.metadata().unwrap().nlink()).unwrap();
+    net.wait_until("all nodes have the same file", || links() == NAMES.len());
+}
+
+/// Method: there is no other validator, whose download would lead to a block.
+#[test]
+fn an_uploaded_model_is_ready_before_the_next_idle_block() {
+    const IDLE_SECONDS: u64 = 60;
+    let idle = format!("--idle-block-time={IDLE_SECONDS}s");
+    let net = Cluster::start("idle-upload", &["--nodes=1", &idle]);
+    let client = Client::new(&net, "client-0");
+    let files = padded_digits(2);
+    let entry = || client.registry_entry(&files.model.root());
+    assert_eq!(client.register(&files.model, &files.file).status, 202);
+    net.wait_until("the block that follows the deposit", || {
+        let entry = entry();
+        entry.used_ms.is_some_and(|registered| registered < entry.time_ms)
+    });
+    let idle_since = entry().time_ms;
+    assert_eq!(client.put("model", &encode(&files.model), &files.file).status, 200);
+    net.wait_until("the model is ready", || entry().state == ModelState::Ready);
+    let waited_ms = entry().time_ms.0 - idle_since.0;
+    assert!(waited_ms < (IDLE_SECONDS - 1) * 1_000, "{waited_ms} ms");
 }
 
 /// Method: one client registers a model of 41 chunks and stops after 30, the node is killed, and the

@@ -96,10 +96,15 @@ pub(crate) async fn manifest(
 ) -> Result<ManifestResult, Problem> {
     let sender = sender(&shared, &request)?;
     let bytes = request.body;
-    let put = run_blocking(move || shared.node.storage().blobs().upload_manifest(sender, &bytes));
+    let blobs = shared.node.storage().blobs().clone();
+    let put = run_blocking(move || blobs.upload_manifest(sender, &bytes));
     let unfinished = |_| Problem::new(ErrorCode::BlobAssembling, "the file is being verified");
     let outcome = tokio::time::timeout(ASSEMBLY_WAIT, put).await.map_err(unfinished)?;
     let (root, mut missing) = outcome.map_err(upload_problem)?;
+    let state = &shared.snapshot().state;
+    if missing.is_empty() && state.models.get(&root).is_some() && !state.is_ready(&root) {
+        shared.node.model_uploaded();
+    }
     missing.truncate(MISSING_CHUNKS_MAX);
     Ok(ManifestResult { schema: ManifestResultSchema, root, missing })
 }
