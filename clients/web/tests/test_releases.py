@@ -4,7 +4,7 @@ import json
 
 from driver import REPOSITORY
 
-RELEASES = REPOSITORY / "chain/proof/tests/releases"
+RELEASES = REPOSITORY / "compatibility"
 
 
 def assert_states(report, facts, place):
@@ -20,7 +20,7 @@ def assert_states(report, facts, place):
 
 
 def test_the_proofs_of_every_release_still_state_their_facts(page):
-    proofs = sorted(RELEASES.glob("*/*/proof.json"))
+    proofs = sorted(RELEASES.glob("*/proofs/*/proof.json"))
     assert proofs
     for proof in proofs:
         facts = json.loads(proof.with_name("facts.json").read_bytes())

@@ -41,6 +41,7 @@ mod operator_options;
 mod output_directory;
 mod pages;
 mod recorded_runs;
+mod releases;
 mod request_signatures;
 mod roles;
 mod run;

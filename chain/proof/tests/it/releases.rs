@@ -1,5 +1,5 @@
-//! Proofs that earlier releases have made must stay valid. `tests/releases` has one for each task,
-//! from a real testnet, and no test writes to that folder.
+//! Proofs that earlier releases have made must stay valid. The repository's folder `compatibility` has one
+//! for each task, from a real testnet, and no test writes to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,13 +9,13 @@ use palisade_proof::{Expected, ExpectedModel, Proof, Report, verify};
 use palisade_requests::Task;
 use serde_json::Value;
 
-/// The folder of each kept proof: `tests/releases/RELEASE/TASK`.
+/// The folder of each kept proof: `compatibility/RELEASE/proofs/NAME`.
 fn kept_proofs() -> Vec<PathBuf> {
     let folders_in = |path: PathBuf| {
         fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir())
     };
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
-    folders_in(releases).flat_map(folders_in).collect()
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compatibility");
+    folders_in(releases).flat_map(|release| folders_in(release.join("proofs"))).collect()
 }
 
 fn read_json(path: &Path) -> Value {

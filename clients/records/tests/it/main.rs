@@ -11,6 +11,7 @@ mod full_disk;
 mod journal;
 mod lender;
 mod location;
+mod releases;
 mod retention;
 mod search;
 mod server;

@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
 use std::time::Duration;
 
@@ -92,6 +92,13 @@ impl Postgres {
         self.sql(&format!("CREATE DATABASE {database}"));
         succeed(self.client("pg_dump", "postgres").args(["--format=custom", "--file=dump"]));
         succeed(self.client("pg_restore", database).arg("dump"));
+    }
+
+    /// Runs a plain dump in the database `postgres`.
+    pub(crate) fn restore(&self, dump: &Path) {
+        // The server's user may be unable to open the file.
+        let dump = File::open(dump).unwrap();
+        succeed(self.client("psql", "postgres").arg("--set=ON_ERROR_STOP=1").stdin(dump));
     }
 
     /// All rows of the database `postgres` as text, in which bytes are hexadecimal.
