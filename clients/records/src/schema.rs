@@ -5,7 +5,7 @@ use palisade_api::{ErrorCode, refuse};
 use crate::sql::{Durability, Sql};
 use crate::{Result, damaged, random};
 
-/// Each leads from the version that is its index to the next. Never change one that was released.
+/// Each leads from the version that is its index to the next. Add one for each change, and edit none.
 const MIGRATIONS: [&str; 1] = [include_str!("schema/1.sql")];
 pub(crate) const VERSION: u32 = 1;
 const _: () = assert!(MIGRATIONS.len() == VERSION as usize);
@@ -110,4 +110,24 @@ pub(crate) fn set_setting(sql: &mut Sql, name: &str, value: &str) -> Result<()> 
     let text = "INSERT INTO settings (name, value) VALUES (?, ?)
                 ON CONFLICT (name) DO UPDATE SET value = excluded.value";
     sql.execute(text, &[name.into(), value.into()]).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use palisade_protocol::digest::sha256;
+
+    use super::*;
+
+    /// The SHA-256 of each migration. Add one with each migration, and never change it.
+    const MIGRATION_HASHES: [&str; MIGRATIONS.len()] =
+        ["ecbf2f0095659918870d42bee9ad89d968caee02d2a7ef0fc2fc7475b6790500"];
+
+    #[test]
+    fn no_migration_is_edited() {
+        assert_eq!(
+            MIGRATIONS.map(|migration| sha256(migration.as_bytes()).to_string()),
+            MIGRATION_HASHES,
+            "existing databases never run a migration again, so add a new one instead"
+        );
+    }
 }

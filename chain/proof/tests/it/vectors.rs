@@ -1,5 +1,6 @@
 //! The cases of `tests/vectors`. Each states its verdict and warnings here by hand. The test checks those,
-//! and that the folder has these very files and reports. `UPDATE_VECTORS=1` writes the folder.
+//! and that the folder has these very files and reports. `UPDATE_VECTORS=1` writes the folder, but
+//! replaces no proof.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -649,7 +650,9 @@ fn true_false_and_undecided_proofs_get_their_verdicts() {
     }
     for (name, bytes) in folder.files {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors").join(&name);
-        if std::env::var_os("UPDATE_VECTORS").is_some() {
+        // Users hold proofs like these, so a change to one must fail.
+        let is_frozen = name.starts_with("proofs/") && path.exists();
+        if std::env::var_os("UPDATE_VECTORS").is_some() && !is_frozen {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, &bytes).unwrap();
         }
