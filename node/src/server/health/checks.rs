@@ -661,7 +661,7 @@ fn compare_protocols(own: u32, theirs: &[u32]) -> (bool, String) {
     (newer * 2 <= theirs.len(), detail)
 }
 
-/// The protocol in an agent name, such as 3 for `palisade/0.2.0 protocol/3`.
+/// The protocol in an agent name, such as 3 for `palisade/0.3.0 protocol/3`.
 fn protocol_of(agent: &str) -> Option<u32> {
     agent.split_once(" protocol/")?.1.parse().ok()
 }
