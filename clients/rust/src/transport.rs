@@ -32,7 +32,7 @@ use self::known_nodes::KnownNodes;
 pub(crate) use self::readiness::{POLL_INTERVAL, most_informative};
 use self::resolver::AddressOrName;
 pub(crate) use self::response::{FAULTY_NODE_HINT, decode_hex};
-use self::response::{Response, parse_json, parse_problem, read_body};
+use self::response::{RESPONSE_BYTES_MAX, Response, parse_json, parse_problem, read_body};
 pub use self::response::{faulty_node, parse_response};
 pub(crate) use self::routes::EncodedStatement;
 pub use self::trust::Tls;
@@ -140,6 +140,7 @@ pub struct Transport {
     /// For each known node.
     in_flight: Arc<[InFlight]>,
     options: TransportOptions,
+    response_bytes_max: u64,
     signer: Option<(Wallet, ChainId)>,
 }
 
@@ -173,6 +174,7 @@ impl Transport {
             max_known_height: Arc::default(),
             agent: Agent::with_parts(config, DefaultConnector::default(), AddressOrName::default()),
             options,
+            response_bytes_max: RESPONSE_BYTES_MAX,
             signer: None,
         })
     }
@@ -231,6 +233,13 @@ impl Transport {
         self
     }
 
+    /// As [`Self::with_short_timeout`], for the download of a file that has at most this length.
+    pub(crate) fn for_small_file(mut self, bytes_max: u64) -> Self {
+        self.options.timeouts.file = self.options.timeouts.health;
+        self.response_bytes_max = bytes_max;
+        self.with_short_timeout()
+    }
+
     pub(crate) fn timeouts(&self) -> &Timeouts {
         &self.options.timeouts
     }
@@ -263,7 +272,7 @@ impl Transport {
         let request = self.agent.get(format!("{}{path}", self.url())).config();
         let response = request.timeout_global(Some(self.timeouts().health)).build().call();
         let response = response.map_err(|error| self.transport_problem(&error))?;
-        Ok((response.status().as_u16(), read_body(response)?))
+        Ok((response.status().as_u16(), read_body(response, self.response_bytes_max)?))
     }
 
     /// Downloads a file from a server that need not be a node. `None` if the file is longer than
@@ -384,7 +393,7 @@ impl Transport {
                 self.nodes.set_id(url, id);
             }
             let status = response.status().as_u16();
-            let body = read_body(response)?;
+            let body = read_body(response, self.response_bytes_max)?;
             permit.answered();
             if status < 400 {
                 return Ok(body);

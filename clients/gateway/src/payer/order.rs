@@ -289,7 +289,7 @@ impl RunningOrder<'_> {
             let cost = end.cost().saturating_add(fee);
             log_finished(&end, cost);
             jobs.push(JobCost { id: end.job(), fee, cost });
-            // `finish` downloads the output, so its memory is reserved first.
+            // `finish` downloads a large output and decodes any, so its memory is reserved first.
             if let Some(memory) = &self.order.memory
                 && let Some(run) = end.statement().run
             {

@@ -205,11 +205,19 @@ impl<'a> OrderState<'a> {
     }
 
     /// Downloads the responses of the current job, closes it in the journal, counts its cost, and learns
-    /// from it.
-    pub(super) fn collect(&mut self, job: &ProvenJob, input: Arc<JobInput>) -> Result<()> {
+    /// from it. `early_output` replaces the download if the statement proves it.
+    pub(super) fn collect(
+        &mut self,
+        job: &ProvenJob,
+        input: Arc<JobInput>,
+        early_output: Option<Vec<u8>>,
+    ) -> Result<()> {
         let job = job.with_model(&self.order.model.manifest)?.after(self.prior_costs);
         check_listing(self.order.model, job.statement())?;
-        let download = || self.client.result(&job, self.wallet)?.with_requests(input);
+        let download = || {
+            let early = early_output.and_then(|blob| job.with_output(blob).ok());
+            early.map_or_else(|| self.client.result(&job, self.wallet), Ok)?.with_requests(input)
+        };
         let output = job
             .has_outputs()
             .then(download)

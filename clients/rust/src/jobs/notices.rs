@@ -1,13 +1,12 @@
 //! Wakes whoever waits for a job when a node's event stream says that it is decided.
 //!
-//! A notice is not trusted: it only prompts the waiter to fetch the job's statement. Each waiter
-//! gets at most one, and also polls its job, so a stream that lies or stays silent can only cause a
+//! A notice is not trusted: it only prompts the waiter to fetch the job's output and statement. Each
+//! waiter gets at most one, and also polls its job, so a stream that lies or stays silent can only cause a
 //! delay.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use palisade_api::events::{Event, EventFields, JobEvent};
@@ -37,9 +36,17 @@ struct NoticeTables {
     last_serial: u64,
 }
 
+/// A node's word that a job is decided.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Notice {
+    job: JobId,
+    /// Zero if the job has no output, or the event does not tell.
+    pub(super) output_bytes: u32,
+}
+
 #[derive(Debug)]
 struct NoticeWaiter {
-    is_noticed: Arc<AtomicBool>,
+    notice: Arc<OnceLock<Notice>>,
     wake: Sender<()>,
 }
 
@@ -61,12 +68,12 @@ struct NoticeStream {
 pub(super) struct Subscription {
     notices: Arc<Notices>,
     key: (JobId, u64),
-    is_noticed: Arc<AtomicBool>,
+    notice: Arc<OnceLock<Notice>>,
 }
 
 impl Subscription {
-    pub(super) fn is_noticed(&self) -> bool {
-        self.is_noticed.load(Ordering::Acquire)
+    pub(super) fn notice(&self) -> Option<Notice> {
+        self.notice.get().copied()
     }
 }
 
@@ -82,11 +89,11 @@ impl Notices {
         let mut tables = lock(&self.0);
         tables.last_serial += 1;
         let key = (job, tables.last_serial);
-        let is_noticed = Arc::new(AtomicBool::new(false));
+        let notice = Arc::new(OnceLock::new());
         tables
             .waiters
-            .insert(key, NoticeWaiter { is_noticed: Arc::clone(&is_noticed), wake: wake.clone() });
-        Subscription { notices: Arc::clone(self), key, is_noticed }
+            .insert(key, NoticeWaiter { notice: Arc::clone(&notice), wake: wake.clone() });
+        Subscription { notices: Arc::clone(self), key, notice }
     }
 
     /// Keeps the stream of an account open. A new one begins after `height`.
@@ -162,7 +169,7 @@ impl StreamReader {
                 for event in lines {
                     // The connection may end in the middle of a block.
                     after = event.as_ref().map_or(after, |event| event.height.previous());
-                    self.update(event.as_ref().and_then(decided_job), |_| ())?;
+                    self.update(event.as_ref().and_then(notice_of), |_| ())?;
                 }
             }
             node = node.node_after(1);
@@ -177,7 +184,7 @@ impl StreamReader {
     }
 
     /// Wakes the waiters of a job and changes the stream's row; `None` if this thread is to end.
-    fn update(&self, decided: Option<JobId>, change: impl FnOnce(&mut NoticeStream)) -> Option<()> {
+    fn update(&self, notice: Option<Notice>, change: impl FnOnce(&mut NoticeStream)) -> Option<()> {
         let notices = self.notices.upgrade()?;
         let mut tables = lock(&notices.0);
         let stream = tables.streams.get_mut(&self.account)?;
@@ -189,9 +196,9 @@ impl StreamReader {
             return None;
         }
         change(stream);
-        if let Some(job) = decided {
+        if let Some(notice @ Notice { job, .. }) = notice {
             for (_, waiter) in tables.waiters.range((job, 0)..=(job, u64::MAX)) {
-                if !waiter.is_noticed.swap(true, Ordering::AcqRel) {
+                if waiter.notice.set(notice).is_ok() {
                     // The waiter may be ending.
                     let _is_waiting = waiter.wake.send(()).is_ok();
                 }
@@ -201,17 +208,19 @@ impl StreamReader {
     }
 }
 
-/// The job that has a statement after this event.
-fn decided_job(event: &Event) -> Option<JobId> {
+/// `None` unless a job has a statement after this event.
+fn notice_of(event: &Event) -> Option<Notice> {
     match event.fields {
+        EventFields::Jobs(JobEvent::Final { job, answer, .. }) => {
+            Some(Notice { job, output_bytes: answer.output_bytes })
+        }
         EventFields::Jobs(
-            JobEvent::Final { job, .. }
-            | JobEvent::Settled { job, .. }
+            JobEvent::Settled { job, .. }
             | JobEvent::Failed { job, .. }
             | JobEvent::Displaced { job, .. }
             | JobEvent::Cancelled { job, .. }
             | JobEvent::Expired { job, .. },
-        ) => Some(job),
+        ) => Some(Notice { job, output_bytes: 0 }),
         _ => None,
     }
 }

@@ -152,7 +152,8 @@ impl OpenOrder<'_> {
     }
 
     /// Waits, without a time limit, for the statement of the current job, which [`Self::finish`] needs.
-    /// Meanwhile `on_report` gets a node's descriptions of the job, which are not verified.
+    /// Meanwhile `on_report` gets a node's descriptions of the job, which are not verified. An output of up to
+    /// 256 KiB is usually downloaded during this wait.
     ///
     /// # Errors
     /// As [`Self::wait_for_block`], and then `job.in_doubt` or `proof.false`.
@@ -180,7 +181,8 @@ impl OpenOrder<'_> {
         if end.job() != self.job().id || self.current.is_closed {
             refuse!(ErrorCode::Usage, "job {} is not the open job of this order", end.job());
         }
-        self.state.collect(end, Arc::clone(&self.current.job.input))?;
+        let early_output = self.current.pending.early_output.take();
+        self.state.collect(end, Arc::clone(&self.current.job.input), early_output)?;
         self.current.is_closed = true;
         let result = self.state.result_or_next_batch()?;
         if result.is_none() {

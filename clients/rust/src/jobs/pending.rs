@@ -1,8 +1,8 @@
 //! [`PendingJob`]: the wait for the statement of one job.
 //!
-//! Normally a notice arrives, and one request fetches the statement. Without a notice the job is
-//! *checked* from time to time: a node is asked for its state, and its transaction is sent again if
-//! the node lacks it.
+//! Normally a notice arrives, and one request fetches the statement. Only the next block proves that, so
+//! a small output is downloaded first. Without a notice the job is *checked* from time to time: a node is
+//! asked for its state, and its transaction is sent again if the node lacks it.
 
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
@@ -27,6 +27,9 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How often, within the transport's `retry` time, another node is asked about a job that the current
 /// one reports as not decided.
 const SECOND_OPINIONS: u32 = 18;
+/// The longest output that is downloaded before its statement. A caller can reserve memory for an output
+/// only once its length is proven.
+const EARLY_OUTPUT_BYTES_MAX: u32 = 256 << 10;
 
 /// How the wait for a job has ended.
 #[derive(Debug)]
@@ -66,6 +69,8 @@ pub(super) struct PendingJob<'a> {
     second_opinion_at: Deadline,
     second_opinions: usize,
     check_at: Deadline,
+    /// What a node has sent as the job's output. It is not verified.
+    pub(super) early_output: Option<Vec<u8>>,
 }
 
 impl<'a> PendingJob<'a> {
@@ -90,6 +95,7 @@ impl<'a> PendingJob<'a> {
             second_opinion_at: Self::next_opinion(client),
             second_opinions: 0,
             check_at: Deadline::after(Duration::ZERO),
+            early_output: None,
         };
         if let Some(account) = job.account
             && let Some(payment) = &job.payment
@@ -107,7 +113,7 @@ impl<'a> PendingJob<'a> {
 
     /// Whether a notice has arrived that [`Self::advance`] has not acted on.
     fn has_notice(&self) -> bool {
-        !self.is_notice_used && self.subscription.is_noticed()
+        !self.is_notice_used && self.subscription.notice().is_some()
     }
 
     pub(super) fn check_at_once(&mut self) {
@@ -163,6 +169,9 @@ impl<'a> PendingJob<'a> {
         let node = client.transport.pinned();
         let has_notice = self.has_notice();
         self.is_notice_used |= has_notice;
+        if has_notice {
+            self.early_output = self.download_early(client, &node);
+        }
         // A notice may be early or false, so one without a statement only leads to the usual check.
         let end = if has_notice && let Ok(job) = self.proven_at(client, &node) {
             Some(JobEnd::Proven(Box::new(job)))
@@ -180,6 +189,18 @@ impl<'a> PendingJob<'a> {
             _ => self.schedule_check(client),
         }
         Ok(end)
+    }
+
+    /// Downloads a small output of a job that this client has sent. A failure is no error, because the output
+    /// is then asked for again once the job is proven.
+    fn download_early(&self, client: &Client, node: &Transport) -> Option<Vec<u8>> {
+        let wallet = self.payment.as_ref()?.files.as_ref()?.wallet;
+        let announced = self.subscription.notice()?.output_bytes;
+        if !(1..=EARLY_OUTPUT_BYTES_MAX).contains(&announced) {
+            return None;
+        }
+        let node = node.clone().for_small_file(announced.into());
+        node.job_output(&self.id, &client.output_grant(self.id, wallet)).ok()
     }
 
     fn proven_at(&self, client: &Client, node: &Transport) -> Result<ProvenJob> {

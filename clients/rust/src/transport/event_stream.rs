@@ -35,7 +35,10 @@ impl Transport {
         let response = request.call().map_err(|error| self.transport_problem(&error))?;
         match response.status().as_u16() {
             200 => Ok(parse_lines(BufReader::new(response.into_body().into_reader()))),
-            status => Err(parse_problem(status, &read_body(response)?, self.url())),
+            status => {
+                let body = read_body(response, self.response_bytes_max)?;
+                Err(parse_problem(status, &body, self.url()))
+            }
         }
     }
 }

@@ -13,7 +13,7 @@ use ureq::{Body, http};
 use crate::Result;
 
 /// Maximum size of a response. The outputs of jobs are the largest.
-const RESPONSE_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX;
+pub(super) const RESPONSE_BYTES_MAX: u64 = 2 * OUTPUT_BYTES_MAX;
 
 /// Hint for a response that no correct node sends.
 pub(crate) const FAULTY_NODE_HINT: &str =
@@ -21,14 +21,14 @@ pub(crate) const FAULTY_NODE_HINT: &str =
 
 pub(super) type Response = http::Response<Body>;
 
-pub(super) fn read_body(response: Response) -> Result<Vec<u8>> {
+pub(super) fn read_body(response: Response, bytes_max: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let mut reader = response.into_body().into_reader().take(RESPONSE_BYTES_MAX + 1);
+    let mut reader = response.into_body().into_reader().take(bytes_max + 1);
     reader.read_to_end(&mut bytes).map_err(|error| {
         Problem::new(ErrorCode::ApiUnreachable, format!("response cut off: {error}"))
     })?;
-    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > RESPONSE_BYTES_MAX {
-        refuse!(ErrorCode::ApiBadRequest, "the response has more than {RESPONSE_BYTES_MAX} bytes");
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > bytes_max {
+        refuse!(ErrorCode::ApiBadRequest, "the response has more than {bytes_max} bytes");
     }
     Ok(bytes)
 }

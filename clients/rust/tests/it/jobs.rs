@@ -10,11 +10,13 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::units::Fuel;
-use palisade_sdk::requests::RequestBody;
+use palisade_sdk::requests::{RequestBody, Response};
 use palisade_sdk::{Client, JobOrder, JobResult, OrderResult, Timeouts, Transport, Wallet};
-use palisade_sdk_fixtures::chain::output;
+use palisade_sdk_fixtures::chain::{label, output};
 use palisade_sdk_fixtures::example::{agreed, genesis};
-use palisade_sdk_fixtures::fake_node::{StreamFault, example_file, example_model, problem};
+use palisade_sdk_fixtures::fake_node::{
+    FakeNode, StreamFault, example_file, example_model, problem,
+};
 use serde_json::json;
 
 use crate::journal::StoredEnding;
@@ -91,7 +93,8 @@ fn a_job_takes_three_requests_on_an_open_connection_and_a_fresh_secret() {
         .filter(|line| !line.ends_with("/estimate") && !line.ends_with("/params"))
         .collect();
     let of_job = |part| format!("get /v1/jobs/{job}/{part}");
-    assert_eq!(requests, ["post /v1/jobs", &of_job("statement"), &of_job("output")]);
+    // The output comes first, because the statement has to wait for the next block.
+    assert_eq!(requests, ["post /v1/jobs", &of_job("output"), &of_job("statement")]);
     assert!(state.connections <= 3, "{} connections", state.connections);
     assert_ne!(first.statement().input_root, second.statement().input_root);
 }
@@ -214,6 +217,49 @@ fn a_false_notice_is_no_result() {
     run(&net.client_with(&[first, second], timeouts));
     assert!(first.state().requests.iter().any(|line| line.ends_with("/statement")));
     assert_eq!(net.included().len(), 1);
+}
+
+/// A node after whose notice alone a client asks for a statement, and whose first output is changed.
+fn announcing_node(net: &TwoNodes, change: fn(Vec<u8>) -> Vec<u8>) -> &FakeNode {
+    let node = &net.nodes[0];
+    node.edit("palisade.job/1", |job| job["status"] = json!("running"));
+    let asked = AtomicUsize::new(0);
+    node.lie("/output", move |_, (status, body)| match asked.fetch_add(1, Ordering::Relaxed) {
+        0 => (status, change(body)),
+        _ => (status, body),
+    });
+    node
+}
+
+/// The requests for outputs and statements, in their order.
+fn downloads(node: &FakeNode) -> Vec<&'static str> {
+    let kind = |line: &String| ["/output", "/statement"].into_iter().find(|it| line.ends_with(it));
+    node.state().requests.iter().filter_map(kind).collect()
+}
+
+/// The caller of an order may want to reserve memory for it, by the length in the statement.
+#[test]
+fn a_large_output_is_downloaded_only_after_its_statement() {
+    let net = TwoNodes::start();
+    net.chain.lock().respond = |request, limits| {
+        let mut response = label(request, limits);
+        if let Response::Tensors { tensors, .. } = &mut response {
+            tensors[0].dims = vec![40_000];
+            tensors[0].elements = vec![0; 40_000 * size_of::<i64>()];
+        }
+        response
+    };
+    let node = announcing_node(&net, |output| output);
+    run(&net.client(&[node]));
+    assert_eq!(downloads(node), ["/statement", "/output"]);
+}
+
+#[test]
+fn a_false_early_output_is_downloaded_again() {
+    let net = TwoNodes::start();
+    let node = announcing_node(&net, |output| vec![0; output.len()]);
+    run(&net.client(&[node]));
+    assert_eq!(downloads(node), ["/output", "/statement", "/output"]);
 }
 
 #[test]
