@@ -1,8 +1,8 @@
 //! [`Queues`]: puts concurrent calls for the same model into one job.
 //!
-//! Each model has a task that sends whatever has queued, as soon as that is [worth a job](QueueLoad::is_worth_a_job),
-//! fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs are running, and a node has the previous one. So a lone call starts
-//! at once, and under load a few jobs of similar size replace many small ones.
+//! Each model has a task that sends whatever has queued, as soon as that is [worth a job](QueueLoad::is_worth_a_job)
+//! or [a burst has ended](BURST_GAP), fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs are running, and a node has the
+//! previous one. So a lone call starts at once, and under load a few jobs of similar size replace many small ones.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -14,7 +14,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_requests::{Card, Request, Task};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use super::order::{CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms};
 use super::{run_order, task_ended};
@@ -31,6 +31,11 @@ const JOBS_IN_FLIGHT_MAX: usize = 6;
 const JOB_SHARE_PERCENT: usize = 40;
 /// How long a call waits for others to make its job that large.
 const GATHERING_TIME_MAX: Duration = Duration::from_millis(150);
+/// A burst of calls has ended when none has come for this time. Callers that wait for their answers return in one
+/// burst for each block, so waiting for more would make the whole burst miss a block.
+const BURST_GAP: Duration = Duration::from_millis(8);
+/// Fewer requests are no burst. Calls that trickle in would otherwise each pay for a job of their own.
+const BURST_REQUESTS_MIN: usize = 32;
 /// The most requests in a shared job. Its fixed cost is small beside so many, and all of its callers wait until
 /// the last of its records is written.
 const REQUESTS_MAX: usize = 256;
@@ -132,6 +137,12 @@ impl BatchSize {
         size.plus(size).map(|_| size)
     }
 
+    /// When these requests stop waiting for further ones, given when the first and the last have queued.
+    fn gathering_end(self, first: Instant, last: Instant) -> Instant {
+        let latest = first + GATHERING_TIME_MAX;
+        if self.requests >= BURST_REQUESTS_MIN { latest.min(last + BURST_GAP) } else { latest }
+    }
+
     /// `None` if the two do not fit into one job.
     fn plus(self, other: Self) -> Option<Self> {
         let sum = Self {
@@ -182,7 +193,8 @@ async fn batch_calls<T>(
     let submitting = Arc::new(Semaphore::new(1));
     let mut calls = Vec::new();
     let mut total = BatchSize::default();
-    let mut gathering_end = pin!(sleep(GATHERING_TIME_MAX));
+    let mut first_queued = Instant::now();
+    let mut gathering_end = pin!(sleep_until(first_queued));
     loop {
         let may_start = async {
             let mut changes = load.subscribe();
@@ -206,9 +218,11 @@ async fn batch_calls<T>(
                     send(std::mem::take(&mut calls), JobPermit { running, submitting: None });
                     total = size;
                 }
+                let now = Instant::now();
                 if calls.is_empty() {
-                    gathering_end.set(sleep(GATHERING_TIME_MAX));
+                    first_queued = now;
                 }
+                gathering_end.as_mut().reset(total.gathering_end(first_queued, now));
                 calls.push(call);
             }
             submitting = may_start, if !calls.is_empty() => {
@@ -337,6 +351,20 @@ mod tests {
             let load = QueueLoad { jobs: 0, requests: running };
             let size = BatchSize { requests: queued, ..SIZE };
             assert_eq!(load.is_worth_a_job(size), is_worth, "{queued} beside {running}");
+        }
+    }
+
+    #[test]
+    fn gathering_ends_with_a_burst_but_not_with_a_trickle() {
+        let first = Instant::now();
+        let early = BURST_GAP * 2;
+        for (requests, last, end) in [
+            (BURST_REQUESTS_MIN - 1, early, GATHERING_TIME_MAX),
+            (BURST_REQUESTS_MIN, early, early + BURST_GAP),
+            (BURST_REQUESTS_MIN, GATHERING_TIME_MAX, GATHERING_TIME_MAX),
+        ] {
+            let queued = BatchSize { requests, ..SIZE };
+            assert_eq!(queued.gathering_end(first, first + last), first + end, "{requests}");
         }
     }
 
