@@ -24,7 +24,9 @@ unset SUDO_USER PALISADE_DATABASE
 
 # Usage: start_chain VALIDATORS
 start_chain() {
-    palisade testnet up --fresh --detach --access members --nodes "$1" --no-gateway --api-port 0
+    # A test waits for the next block of the kept node.
+    palisade testnet up --fresh --detach --access members --nodes "$1" --idle-block-time 500ms \
+        --no-gateway --api-port 0
     palisade --key client-1 model publish "$examples/credit/credit.onnx" credit --yes
 }
 
