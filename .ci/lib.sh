@@ -125,10 +125,10 @@ use_arm_compiler() {
 # Sets `$next` to the imaginary next release, to which the drills upgrade. Cargo writes it in place of the
 # README's binary, which the last build links there again.
 build_next() {
-    if [ -z "${PALISADE_NEXT:-}" ]; then once next build_rehearsal; fi
+    if [ -z "${PALISADE_NEXT:-}" ]; then once next compile_next; fi
     next=$(realpath "${PALISADE_NEXT:-$built/debug/palisade-next}")
 }
-build_rehearsal() {
+compile_next() {
     cargo build --quiet --features palisade-cli/rehearsal
     cp "$built/debug/palisade" "$built/debug/palisade-next"
     cargo build --quiet

@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import tempfile
+import textwrap
 import urllib.request
 
 from machines import ROOT, Machine, each, say, wait
@@ -68,12 +69,30 @@ FOLLOWED = set()
 OF_GOVERNANCE = {"earnings", "engine-fault", "governing", "upgrades"}
 OF_CUSTODY = {"signer"}
 OF_JOINING = {"founding", "joining"}
+# The blocks that need packages, PostgreSQL or a members' chain. `rehearsal.py` runs them, whatever their page.
+OF_REHEARSAL = {
+    block
+    for _, block in [
+        *BLOCKS["gateway", "Replicas"],
+        *BLOCKS["gateway", "Serve other hosts"],
+        *BLOCKS["history", "Keep the site up to date"],
+        *BLOCKS["upgrades", "Install a release"],
+        BLOCKS["recovery", "1. Run a new node"][1],
+    ]
+}
 
 
 def assert_followed(is_own_page):
     sections = (section for (page, _), section in BLOCKS.items() if is_own_page(page))
-    left = {block for section in sections for _, block in section} - FOLLOWED
+    left = {block for section in sections for _, block in section} - OF_REHEARSAL - FOLLOWED
     assert not left, "\n\n".join(["no drill has run:", *left])
+
+
+def example(page, heading, language):
+    """The first block in a language below a heading of any page of the book, such as `run/auditor`."""
+    text = (ROOT / f"docs/{page}.md").read_text()
+    section = re.search(rf"(?ms)^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", text)[1]
+    return textwrap.dedent(re.search(rf"(?ms)^ *```{language}\n(.*?)^ *```", section)[1])
 
 
 def address_in(text):
@@ -84,10 +103,12 @@ def hash_in(text):
     return re.search(r"hash (\w{64})", text)[1]
 
 
-def fetch(host, path, accept="application/json"):
+def fetch(host, path, accept="application/json", token=None):
     """The body of an answer of the API; `None` for an error or no answer."""
     request = urllib.request.Request(host.url + path, headers={"Accept": accept})
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    if token:
+        request.add_header("Authorization", f"Bearer {token}")
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=host.tls))
     try:
         with opener.open(request, timeout=3) as response:
             return response.read()
@@ -258,6 +279,11 @@ class Operator:
     def join_at(self, other):
         """Starts a new node with an invitation of another operator, whose node is its first peer."""
         self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade member invite"))
+
+    def run_a_new_node(self, checkpoint):
+        """Starts the node of a new host from the folder `backup`, on an open chain."""
+        self.follow("recovery", "1. Run a new node", 0, BACKUP="backup", CHECKPOINT=checkpoint)
+        self.follow("recovery", "1. Run a new node", 2)
 
     def checkpoint(self):
         return self.follow("recovery", "Reset", 0).strip()

@@ -1,14 +1,20 @@
 #!/bin/bash
 # Boots a machine of machines.py: boot.sh ROOT MEDIA. It runs as the first process of new namespaces.
-# The machine gets this host's /usr and the kernel's settings read-only, and no device with hardware.
+# The machine gets the kernel's settings read-only, and no device with hardware. Unless ROOT has a system of
+# its own, it also gets this host's /usr read-only.
 set -eu
 cd "$1"
-mount --bind . .
+mount --rbind . .
 cd "$1"
 mkdir -p usr usr-local/bin proc sys dev run tmp root media var/tmp old
-for name in bin sbin lib lib64; do ln -sfn "usr/$name" "$name"; done
-mount --bind -o ro /usr usr
-mount --bind usr-local usr/local
+units=()
+if [ ! -e usr/lib/systemd/systemd ]; then
+    for name in bin sbin lib lib64; do ln -sfn "usr/$name" "$name"; done
+    mount --bind -o ro /usr usr
+    mount --bind usr-local usr/local
+    # Only the units in /etc exist, so no service of this host starts.
+    units=(SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/transient)
+fi
 mount --bind "$2" media
 # The disk of machines.py is mounted beside the root, so that it outlasts a reboot.
 mkdir -p var/lib/private
@@ -28,7 +34,6 @@ ln -s pts/ptmx dev/ptmx
 pivot_root . old
 umount --lazy /old
 mount --make-rshared /
-# Only the units in /etc exist, so no service of this host starts.
 exec setpriv --bounding-set -sys_time,-sys_module,-sys_rawio,-sys_boot,-syslog \
-    env -i container=palisade SYSTEMD_UNIT_PATH=/etc/systemd/system:/run/systemd/transient \
+    env -i container=palisade "${units[@]}" \
     /usr/lib/systemd/systemd --unit=multi-user.target --log-target=null

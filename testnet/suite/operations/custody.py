@@ -76,7 +76,7 @@ def replace_the_node(ada, dan):
 
 def run_a_new_node(ada, dan):
     dan.signer.connect()
-    dan.follow("recovery", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    dan.run_a_new_node(ada.checkpoint())
 
 
 def the_node_is_lost(ada, dan):

@@ -5,7 +5,7 @@
 
 NEXT is the build with the feature `rehearsal`. If you name drills, only these run; most need `first_job`.
 Otherwise it fails unless every block of commands in `docs/operations` that names its machine was run,
-here, or by `governance.py`, `custody.py` or `joining.py`.
+here, or by `governance.py`, `custody.py`, `joining.py` or `rehearsal.py`.
 """
 
 import json
@@ -82,7 +82,7 @@ def gateway_service(ada, *_):
     host.must("install -m 0644 palisade-gateway.service /etc/systemd/system/")
     (wallet,) = (ada.media / "wallet/keys").glob("wallet*.json")
     root = get(host, "/v1/jobs")["jobs"][0]["model_root"]
-    options = {"WALLET": wallet.relative_to(ada.media), "MODEL": f"digits={root}"}
+    options = {"WALLET": wallet.relative_to(ada.media), "MODEL": f"digits={root}", "LIMIT": "20PAL"}
     ada.follow("gateway", "Install", 0, NODES=host.url, TRUSTED=status(host)["checkpoint"], **options)
     curl = "curl --silent --fail-with-body 127.0.0.1:8650"
     wait("the gateway", lambda: not host.run(f"{curl}/v2/health/ready").returncode)
@@ -297,7 +297,7 @@ def host_died(ada, bob, _, dan):
     assert "bob has this node's keys" in bob.host.type(wrong_host, code=5)
 
     dan.prepare_host()
-    dan.follow("recovery", "1. Run a new node", BACKUP="backup", CHECKPOINT=ada.checkpoint())
+    dan.run_a_new_node(ada.checkpoint())
     dan.follow("recovery", "2. Take over")
     after = validators(ada.host)["dan"]
     assert (after["id"], after["stake"]) == (before["id"], before["stake"])

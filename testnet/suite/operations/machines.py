@@ -30,12 +30,15 @@ STARTED = time.monotonic()
 # What a person types at each prompt.
 ANSWERS = {r"(Password|Again):[^\n]*\Z": PASSWORD, r"type yes to continue:\s*\Z": "yes"}
 
-# The machines have no journal, and no controller of control groups to delegate. The test reaches the
-# API from outside.
+# The test reads logs from files, also after a machine is off. No machine has a controller of control
+# groups to delegate.
 UNIT_ADDITIONS = """[Service]
 StandardError=append:/node.log
 Environment=PALISADE_CLOCK_OFFSET_FILE=/etc/clock-offset
 Environment='PALISADE__SANDBOX__ALLOW_DEGRADED=["cgroup"]'
+"""
+# The test reaches the API from outside.
+API_ADDITIONS = """[Service]
 Environment=PALISADE__API__LISTEN=0.0.0.0:8645 PALISADE__API__ALLOW_PLAIN=true
 Environment='PALISADE__API__AUTHORITIES=["{address}:8645"]'
 """
@@ -92,6 +95,9 @@ class Site:
     def __init__(self, folder):
         self.folder = folder
         self.machines = []
+        # Files that are saved with the logs if the test fails.
+        self.notes = folder / "notes"
+        self.notes.mkdir()
         self.numbers = itertools.count(1)
         self.group = folder / "cgroup" / folder.name
         shell(f"""
@@ -102,6 +108,7 @@ class Site:
 
     def save_logs(self):
         folder = pathlib.Path(tempfile.mkdtemp(prefix="palisade-logs-"))
+        shutil.copytree(self.notes, folder, dirs_exist_ok=True)
         for machine in filter(Machine.log, self.machines):
             (folder / f"{machine}.log").write_text(machine.log())
             if (broker_log := machine.root / "broker.log").exists():
@@ -118,6 +125,9 @@ class Site:
 class Machine:
     """A running machine. Commands run as root in `/media`, which is the folder `media`."""
 
+    # The `SSLContext` for `url`, if that is one of HTTPS.
+    tls = None
+
     def __init__(self, site, name, media, *, networked=True):
         self.name = name
         self.media = media
@@ -132,14 +142,10 @@ class Machine:
         self.home = self.disk / "palisade"
         self.disk.mkdir(parents=True)
         shell(f"mount -t tmpfs -o size={DISK_BYTES},mode=700 tmpfs {self.disk}")
-        self.write("etc/passwd", "root:x:0:0::/root:/bin/bash\n")
-        self.write("etc/group", "root:x:0:\n")
-        self.write("etc/protocols", "icmp 1\ntcp 6\nudp 17\nipv6-icmp 58\n")
+        self.install_system()
         self.write("etc/machine-id", os.urandom(16).hex() + "\n")
         self.write("etc/profile.d/path.sh", f"export PATH={PATH}\n")
-        for target in ["sysinit", "basic", "multi-user"]:
-            self.write(f"etc/systemd/system/{target}.target", "[Unit]\nAllowIsolate=yes\n")
-        self.add_to_unit("machine", UNIT_ADDITIONS.format(address=self.address))
+        self.add_to_unit("machine", UNIT_ADDITIONS)
         self.add_to_unit("machine", LOG_ADDITIONS, "palisade-worker")
         self.add_to_unit("machine", LOG_ADDITIONS, "palisade-signer")
         self.add_to_unit("machine", BROKER_ADDITIONS, "palisade-broker")
@@ -150,6 +156,14 @@ class Machine:
 
     def __repr__(self):
         return self.name
+
+    def install_system(self):
+        self.write("etc/passwd", "root:x:0:0::/root:/bin/bash\n")
+        self.write("etc/group", "root:x:0:\n")
+        self.write("etc/protocols", "icmp 1\ntcp 6\nudp 17\nipv6-icmp 58\n")
+        for target in ["sysinit", "basic", "multi-user"]:
+            self.write(f"etc/systemd/system/{target}.target", "[Unit]\nAllowIsolate=yes\n")
+        self.add_to_unit("api", API_ADDITIONS.format(address=self.address))
 
     def write(self, name, text):
         path = self.root / name
@@ -182,7 +196,8 @@ class Machine:
             mac = f"02:00:00:00:00:{self.number:02x}"
             shell(f"ip link add {port} type veth peer name eth0 address {mac} netns {self.pid}")
             shell(f"ip link set {port} master switch up")
-            self.must(f"ip address add {self.address}/8 dev eth0; ip link set eth0 up")
+            inside = f"nsenter --net --target {self.pid}"
+            shell(f"{inside} ip address add {self.address}/8 dev eth0; {inside} ip link set eth0 up")
 
     def power_off(self):
         if self.init is None:
@@ -267,3 +282,28 @@ class Machine:
         rules = "".join(f"ip saddr {other.address} drop; " for other in others)
         table = f"table ip cut {{ chain in {{ type filter hook input priority 0; {rules}}}; }}"
         self.must(f"nft 'table ip cut; delete table ip cut; {table}'")
+
+
+class DebianMachine(Machine):
+    """A machine that boots a Debian system of its own, on which packages can be installed.
+
+    `system` is a folder with that system, which stays unchanged. `shared` are folders of this host, which the
+    machine can read under the same paths.
+    """
+
+    def __init__(self, site, name, media, system, shared=()):
+        self.system = system
+        self.shared = shared
+        super().__init__(site, name, media)
+
+    def install_system(self):
+        shell(f"""
+            cd {self.root.parent}; mkdir root changes scratch
+            mount -t overlay -o lowerdir={self.system},upperdir=changes,workdir=scratch overlay root
+        """)
+        for folder in self.shared:
+            shell(f"mkdir -p {self.root}{folder}; mount --bind -o ro {folder} {self.root}{folder}")
+
+    def power_on(self):
+        super().power_on()
+        self.must("systemctl start multi-user.target")
