@@ -282,6 +282,8 @@ fn store_problem(error: &OpenError) -> anyhow::Error {
         (OpenError::Sign(SignStateError::OtherKey { .. }), _) => {
             Problem::new(ErrorCode::SignStateOtherKey, error)
         }
+        // The files are intact, so the hint must not suggest to restore them.
+        (_, Exit::Upgrade) => Problem::new(ErrorCode::UpgradeNeeded, error),
         (_, Exit::Config) => Problem::new(ErrorCode::ConfigChain, error).hint("Put the genesis of this data back. palisade chain genesis adopt moves a home to a successor."),
         _ => Problem::from_storage_error(error),
     };

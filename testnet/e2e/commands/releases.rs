@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use palisade_clock::{OFFSET_FILE_VARIABLE, poll};
 use palisade_fixtures::cli::{Cli, arg, list, number, text};
-use palisade_fixtures::node::SingleNode;
+use palisade_fixtures::command::{assert_contains, assert_fails, run_line};
+use palisade_fixtures::node::{SingleNode, home, make_home};
 use palisade_fixtures::paths::repository;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::history::Checkpoint;
@@ -113,6 +114,16 @@ fn a_kept_node_continues_its_chain_and_serves_the_audit_of_the_kept_exports() {
         audit.assert_error(11, "audit.erased");
         assert_eq!(audit.document["totals"]["requests"], 6, "{}", audit.document);
     }
+}
+
+#[test]
+fn the_data_of_a_newer_release_is_not_called_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    make_home(dir.path());
+    fs::write(home(dir.path()).join("data/STORE"), "layout=999\n").unwrap();
+    let output = run_line(dir.path(), "--home net/nodes/alice node run");
+    let problem = assert_fails(&output, "upgrade.needed", 74);
+    assert_contains(&problem.detail, "layout version 999");
 }
 
 fn start_kept_node(release: &Path, clock_offset: &Path) -> SingleNode {
