@@ -114,8 +114,8 @@ fn golden_roots() {
     assert_eq!(
         [genesis_root, world.state.root().to_string()],
         [GENESIS_ROOT, ROOT_AFTER_JOB],
-        "the state's encoding or the genesis has changed, as it does with a new parameter. If you \
-         intend that, and no chain is live, copy the left values into this file"
+        "the state's encoding or the genesis has changed. Existing chains must keep their roots, so \
+         the change needs a new protocol; see docs/internals/releasing.md"
     );
 }
 
