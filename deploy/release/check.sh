@@ -69,22 +69,19 @@ python3 -m pip download --quiet --constraint .ci/requirements.txt --dest "$work/
 export PIP_NO_INDEX=1 PIP_FIND_LINKS=$work/dependencies
 documented "The wheel" sh >steps.sh
 cat >>steps.sh <<'END'
-palisade testnet up --detach
-python example.py .venv/share/palisade/digits
+palisade testnet up --detach --example
+python example.py
 END
 cat >example.py <<'END'
-import sys
-
-import numpy as np
 from palisade import Client
 
-digits = sys.argv[1]
-print(Client.testnet().run(f"{digits}/digits.onnx", np.load(f"{digits}/samples/digit-00.npy")).outputs["label"])
+row = {"amount": 3000, "months": 24, "checking": "low", "savings": "under 100"}
+print(Client.testnet().run("audit.example/credit", row).decision)
 END
 start=$SECONDS
 bash -e steps.sh >log 2>&1 || fail "the documented steps: $(<log)"
 seconds=$((SECONDS - start))
-grep '^\[4\]' log || fail "no answer: $(<log)"
+grep ^declined log || fail "no answer: $(<log)"
 echo "$seconds s"
 [ $seconds -le $ANSWER_SECONDS_MAX ] || fail "that is more than $ANSWER_SECONDS_MAX s"
 same_binary .venv/bin
@@ -97,12 +94,11 @@ lintian=$!
 step "pure wheel: the same answer with a binary from elsewhere"
 .venv/bin/pip install --quiet --force-reinstall --no-deps "$dist"/*-py3-none-any.whl
 [ ! -e .venv/bin/palisade ] || fail "the pure wheel has a binary"
-PALISADE=$dist/palisade .venv/bin/python example.py "$root/examples/digits" | grep '^\[4\]' ||
-    fail "the pure wheel gave no answer"
+PALISADE=$dist/palisade .venv/bin/python example.py | grep ^declined || fail "the pure wheel gave no answer"
 "$dist/palisade" testnet down >/dev/null
 unset PIP_NO_INDEX PIP_FIND_LINKS
 
-step "wheel: the two first commands and an application's tests, in a container"
+step "wheel: a decision without compiler or network, then a text model and an application's tests"
 "$root/deploy/release/check-wheel.sh" "$dist"/*x86_64.whl "$debian/python.tar"
 
 step "archive"

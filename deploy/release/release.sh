@@ -86,8 +86,8 @@ lay_out() {
     step "files, bill of materials and licences"
     install_program "$binaries/palisade" "$prefix/bin/palisade"
     [ "$(palisade --version)" = "palisade $version" ] || fail "the binary is not of version $version"
-    install -Dm644 -t "$share/palisade/digits" examples/digits/{digits.onnx,README.md}
-    install -Dm644 -t "$share/palisade/digits/samples" examples/digits/samples/*
+    # The binary includes this model, and the licence of its data asks for attribution.
+    install -Dm644 examples/credit/README.md "$share/palisade/EXAMPLE-MODEL.md"
     install -Dm644 -t "$share/palisade" clients/web/verify.html
     # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot.
     install -Dm644 -t "$share/palisade/apparmor" deploy/apparmor/palisade
@@ -156,7 +156,7 @@ image() {
     cp -r deploy/docker "$context/deploy"
     cp -r "$prefix/bin" "$context"
     cat "$AUTHORITIES"/*.crt >"$context/deploy/docker/certs/ca-certificates.crt"
-    install -Dm644 -t "$context/deploy/docker/skeleton/licenses" LICENSE "$prefix/share/palisade/THIRD-PARTY.txt"
+    install -Dm644 -t "$context/deploy/docker/skeleton/licenses" LICENSE "$prefix"/share/palisade/{THIRD-PARTY.txt,EXAMPLE-MODEL.md}
     docker build --quiet --file "$context/deploy/docker/Dockerfile" --target prebuilt --build-arg BINARIES=bin \
         --platform "linux/${DEBIAN_ARCH[$ARCH]}" --label "org.opencontainers.image.version=$version" --tag "$tag" "$context" >/dev/null
     docker save "$tag" | gzip --no-name >"$out/palisade-$version-image.tar.gz"
