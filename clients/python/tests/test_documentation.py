@@ -14,7 +14,10 @@ from PIL import Image
 from palisade import Client, verify
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, PACKAGE, Net, snippets
 
-QUICKSTART = r"\[4\] \(\w+\.example(, \w+\.example)+\) 0\.02\d* PAL\n"
+DECISION = """declined: the score for "bad" is 0.43732792, and the limit is 0.3
+savings: 'under 100', compared with '1000 or more'
+"""
+DIGIT = r"\[4\] \(\w+\.example(, \w+\.example)+\) 0\.02\d* PAL\n"
 
 
 def run_example(name: str, *arguments: object, options: str = "-B") -> list[list[str]]:
@@ -26,11 +29,15 @@ def test_the_guide(net: Net, capsys: pytest.CaptureFixture[str]) -> None:
     """The tests of wallets, shared gateways and audits run the snippets that name other hosts."""
     for name in ("tiny-classifier", "tiny-chat"):
         net.run("model", "import", EXAMPLES / "demo" / name)
+    net.run(
+        "--key=client-1", "model", "publish", EXAMPLES / "credit/credit.onnx", "credit", "--yes"
+    )
     names: dict[str, Any] = {}
     for code in snippets(PACKAGE / "README.md"):
         if "https://" not in code:
             exec(code, names)
-    assert re.fullmatch(QUICKSTART, capsys.readouterr().out)
+    assert DECISION in (PACKAGE / "README.md").read_text()
+    assert re.fullmatch(re.escape(DECISION) + DIGIT, capsys.readouterr().out)
     assert names["labels"] == LABELS[:6]
     assert names["proven"].job == names["result"].proof.job
 
