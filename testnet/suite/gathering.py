@@ -1,16 +1,11 @@
 #!/usr/bin/env python3
 """Measures what sharing jobs gains, on a testnet of four that shares its cores with the client.
 
-    PYTHONPATH=clients/python/src python3 testnet/suite/gathering.py PALISADE [--minilm MODEL.onnx]
-    PYTHONPATH=clients/python/src python3 testnet/suite/gathering.py PALISADE --baseline OLD/palisade \\
-        --baseline-package OLD/clients/python/src
+    PYTHONPATH=clients/python/src python3 testnet/suite/gathering.py PALISADE
 
-Each figure stands beside that of jobs with a single request, in the same run. It measures rows of a table, or
-with `--minilm` sentences for all-MiniLM-L6-v2, whose ONNX file is for onnxruntime. Prints a Markdown table, and
-does not fail if a target is missed.
-
-With `--baseline`, each figure for shared jobs stands beside that of another binary instead. The two take turns, each
-time on a new testnet, and the table has the median and the range of the rounds.
+Each figure stands beside that of the same client with a job for each row. The gateway gives a call its own job if it
+is not to be stored, which also spares that call some writes to the database. Prints a Markdown table, and does not
+fail if a target is missed.
 """
 
 import argparse
@@ -24,7 +19,6 @@ import re
 import resource
 import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -33,17 +27,15 @@ from urllib.parse import urlsplit
 import lightgbm
 import local_net
 import numpy as np
-import onnxruntime
 import pandas as pd
-import seat_cost
 from palisade import Client, import_model
 
-MINILM = ("sentence-transformers/all-MiniLM-L6-v2", "--revision", "1110a243fdf4706b3f48f1d95db1a4f5529b4d41")
-# With its number and the two special tokens, it has as many tokens as onnxruntime gets.
-SENTENCE = "The bank has asked the applicant for one more document in case {}."
 NUMBERS = itertools.count()
 CALLERS = 1_000
 CALLED_ROWS = 20_000
+# With a job for each row, everything takes many times as long.
+SINGLY_CALLED_ROWS = 3_000
+SINGLY_MAPPED_ROWS = 640
 MAPPED_ROWS = 100_000
 LONE_REQUESTS = 40
 
@@ -98,13 +90,10 @@ class Gateway:
             counter.join()
 
     def predict(self, bodies, callers):
-        return self.call("/v1/models/loan:predict", bodies, callers)
-
-    def call(self, path, bodies, callers):
-        """Has that many connections send the bodies, and returns the seconds and the answer of each."""
+        """Has that many connections send the bodies, and returns the seconds of each."""
         waiting = iter(bodies)
         done = []
-        head = f"POST {path} HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {self.token}\r\nContent-Length: "
+        head = f"POST /v1/models/loan:predict HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {self.token}\r\nContent-Length: "
 
         async def caller():
             reader, writer = await asyncio.open_connection(self.address.hostname, self.address.port)
@@ -115,7 +104,7 @@ class Gateway:
                 lines = (await reader.readuntil(b"\r\n\r\n")).lower()
                 answer = await reader.readexactly(int(lines.split(b"content-length:")[1].split()[0]))
                 assert lines.split()[1] == b"200", answer
-                done.append((time.perf_counter() - start, json.loads(answer)))
+                done.append(time.perf_counter() - start)
             writer.close()
 
         async def everybody():
@@ -140,120 +129,57 @@ def rows(count, **members):
     return [{"instances": [row], **members} for row in applicants(count).to_dict("records")]
 
 
-def map_rate(client, model):
-    many = applicants(MAPPED_ROWS)
-    return rate(len(many), lambda: [it.proof.to_bytes() for it in client.map(model, many)])
+def row(title, single, shared, target=""):
+    return f"|{title}|{single:,.0f}|{shared:,.0f}|{shared / single:.2f} ×|{target}|"
 
 
-def tables(net, gateway):
-    model = hundred_trees()
+def measure_map(net, model):
+    def map_rate(count, **options):
+        frame = applicants(count)
+        return rate(count, lambda: [result.proof.to_bytes() for result in client.map(model, frame, **options)])
+
     with Client.testnet(directory=net.folder) as client:
         client.map(model, applicants(64), per_job=1)
-        few = applicants(640)
         # The better of two settings, so that the single jobs are not the weaker for their default.
-        single = max(rate(len(few), lambda at=at: client.map(model, few, per_job=1, parallel=at)) for at in (32, 128))
-        mapped = map_rate(client, model)
-    yield "rows a second through `map`", f"{single:,.0f}", f"{mapped:,.0f}", f"{mapped / single:.0f} ×", "50 ×"
-    bodies = rows(CALLED_ROWS)
-    called = rate(len(bodies), lambda: gateway.predict(bodies, CALLERS))
-    yield "rows a second for 1,000 callers", f"{single:,.0f}", f"{called:,.0f}", f"{called / single:.0f} ×", "10 ×"
-    # A request that is not stored is never gathered. The two kinds take turns.
-    pairs = zip(rows(LONE_REQUESTS, store=False), rows(LONE_REQUESTS), strict=True)
-    times = [1_000 * seconds for seconds, _ in gateway.predict(itertools.chain(*pairs), 1)]
-    apart = statistics.median(times[::2])
-    lone = statistics.median(times[1::2])
-    yield "a lone request", f"{apart:.0f} ms", f"{lone:.0f} ms", f"{lone / apart:.2f} ×", "at most 1.1 ×"
+        single = max(map_rate(SINGLY_MAPPED_ROWS, per_job=1, parallel=parallel) for parallel in (32, 128))
+        yield row("rows a second through `map`", single, map_rate(MAPPED_ROWS), "50 ×")
 
 
-def figures(net, gateway):
-    """One round of what `--baseline` compares, by the titles of the table's rows."""
-    model = hundred_trees()
-    with Client.testnet(directory=net.folder) as client:
-        client.map(model, applicants(64))
-        mapped = map_rate(client, model)
-    gateway.predict(rows(3), 1)
-    lone_seconds = [seconds for seconds, _ in gateway.predict(rows(LONE_REQUESTS), 1)]
-    bodies = rows(CALLED_ROWS)
-    cpu_before = gateway.cpu_seconds()
-    with gateway.thread_counts() as threads:
-        called = rate(len(bodies), lambda: gateway.predict(bodies, CALLERS))
-    return {
-        "rows a second for 1,000 callers": called,
-        "rows a second through `map`": mapped,
-        "a lone request, ms": 1_000 * statistics.median(lone_seconds),
-        "the gateway's threads for 1,000 callers": max(threads),
-        "the gateway's CPU for a row, µs": 1e6 * (gateway.cpu_seconds() - cpu_before) / len(bodies),
-    }
+def measure_callers(gateway):
+    def figures(bodies):
+        cpu_before = gateway.cpu_seconds()
+        with gateway.thread_counts() as threads:
+            called = rate(len(bodies), lambda: gateway.predict(bodies, CALLERS))
+        return {"rate": called, "cpu_us": 1e6 * (gateway.cpu_seconds() - cpu_before) / len(bodies), "threads": max(threads)}
+
+    shared = figures(rows(CALLED_ROWS))
+    single = figures(rows(SINGLY_CALLED_ROWS, store=False))
+    yield row(f"rows a second for {CALLERS:,} callers", single["rate"], shared["rate"], "10 ×")
+    yield row("the gateway's CPU for each of these rows, µs", single["cpu_us"], shared["cpu_us"])
+    yield row("the gateway's threads meanwhile", single["threads"], shared["threads"])
 
 
-def compare(given):
-    def measure(program, package):
-        # Each round is a process, because each binary needs the Python package of its own commit.
-        env = os.environ | ({"PYTHONPATH": str(package.resolve())} if package else {})
-        done = subprocess.run([sys.executable, __file__, program, "--figures"], env=env, stdout=subprocess.PIPE, check=True)
-        return json.loads(done.stdout.splitlines()[-1])
-
-    def cell(values):
-        return f"{statistics.median(values):,.0f} ({min(values):,.0f} to {max(values):,.0f})"
-
-    baselines = []
-    currents = []
-    for _ in range(given.rounds):
-        baselines.append(measure(given.baseline, given.baseline_package))
-        currents.append(measure(given.palisade, None))
-    print("| |baseline|this binary|ratio|\n" + "|---" * 4 + "|")
-    for title in currents[0]:
-        old = [found[title] for found in baselines]
-        new = [found[title] for found in currents]
-        print(f"|{title}|{cell(old)}|{cell(new)}|{statistics.median(new) / statistics.median(old):.2f} ×|")
-
-
-def sentences(net, gateway, path):
-    def seat_ms(count, **members):
-        bodies = [{"model": MINILM[0], "input": SENTENCE.format(10 + at % 90), "user": str(next(NUMBERS)), **members} for at in range(count)]
-        before = net.cpu_seconds()
-        answers = [answer for _, answer in gateway.call("/v1/embeddings", bodies, 64)]
-        seconds = net.cpu_seconds() - before
-        assert {answer["usage"]["total_tokens"] for answer in answers} == {seat_cost.TOKENS}
-        jobs = [answer["id"].split("-")[0] for answer in answers]
-        seats = {job: len(client.job(job).result().proof.validators) for job in set(jobs)}
-        return 1_000 * seconds / sum(map(seats.get, jobs))
-
-    options = onnxruntime.SessionOptions()
-    options.intra_op_num_threads = 1
-    session = onnxruntime.InferenceSession(path, options)
-    net.json("model", "import", *MINILM)
-    with Client.testnet(directory=net.folder, account="client-1") as client:
-        seat_ms(128)
-        peer = lambda: seat_cost.session_ms(session, seat_cost.inputs_of(session))  # noqa: E731
-        rounds = [(peer(), seat_ms(128, store=False), seat_ms(640)) for _ in range(3)]
-    peer, single, shared = map(statistics.median, zip(*rounds, strict=True))
-    name = f"a seat's CPU for a MiniLM sentence, over onnxruntime's {peer:.1f} ms"
-    yield name, f"{single / peer:.2f} ×", f"{shared:.1f} ms", f"{shared / peer:.2f} ×", "at most 2 ×"
+def measure_lone_requests(gateway):
+    """A lone request has its own job either way, so this shows whether it waits for others that might join it."""
+    # The first call opens the model.
+    gateway.predict(rows(1), 1)
+    turns = zip(rows(LONE_REQUESTS, store=False), rows(LONE_REQUESTS), strict=True)
+    times = [1_000 * seconds for seconds in gateway.predict(itertools.chain(*turns), 1)]
+    yield row("a lone request, ms", statistics.median(times[::2]), statistics.median(times[1::2]), "at most 1.1 ×")
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("palisade", type=pathlib.Path)
-    parser.add_argument("--minilm", type=pathlib.Path)
-    parser.add_argument("--baseline", type=pathlib.Path, help="another binary to compare with")
-    parser.add_argument("--baseline-package", type=pathlib.Path, help="clients/python/src of the baseline's commit")
-    parser.add_argument("--rounds", type=int, default=3, help="how often --baseline measures each binary")
-    parser.add_argument("--figures", action="store_true", help="print one round of that comparison as JSON")
     given = parser.parse_args()
-    if given.baseline:
-        compare(given)
-        return
     resource.setrlimit(resource.RLIMIT_NOFILE, (4_096, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     with tempfile.TemporaryDirectory() as home:
         os.environ |= {"PALISADE": str(given.palisade.resolve()), "XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
         with local_net.running(given.palisade) as net, gateway(net) as running:
-            if given.figures:
-                print(json.dumps(figures(net, running)))
-                return
-            print("| |single jobs|shared jobs|ratio|target|\n" + "|---" * 5 + "|")
-            for cells in sentences(net, running, given.minilm) if given.minilm else tables(net, running):
-                print("|" + "|".join(cells) + "|", flush=True)
+            model = hundred_trees()
+            print("| |a job for each row|shared jobs|ratio|target|\n|---|--:|--:|--:|--:|")
+            for line in itertools.chain(measure_map(net, model), measure_lone_requests(running), measure_callers(running)):
+                print(line, flush=True)
 
 
 if __name__ == "__main__":

@@ -79,11 +79,6 @@ class LocalNet:
         pools = self.description().get("pool_processes", [])
         return sum(cpu_seconds_by_process(self.nodes() + [process["pid"] for process in pools]).values())
 
-    def peak_mib(self):
-        """The most memory that any node has had."""
-        lines = (line for pid in self.nodes() for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
-        return max(int(line.split()[1]) for line in lines if line.startswith("VmHWM:")) / 1024
-
 
 @contextlib.contextmanager
 def started(program, *options):
