@@ -1,14 +1,14 @@
 """Measures what decisions and reasons cost, with the credit model of the book on a testnet of four.
 
-    PYTHONPATH=clients/python/src python3 testnet/suite/reasons.py PALISADE [--scores-only]
+    PYTHONPATH=clients/python/src python3 testnet/suite/reasons.py PALISADE
 
-Prints a Markdown table with the best of three rounds. `--scores-only` also works with the binary and the
-Python package of a release that has no policies.
+Prints a Markdown table with the median of three rounds. The CPU time is that of all four nodes together.
 """
 
 import argparse
 import os
 import pathlib
+import statistics
 import tempfile
 import time
 
@@ -46,21 +46,19 @@ def measure(net, client, model, rows):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("palisade", type=pathlib.Path)
-    parser.add_argument("--scores-only", action="store_true")
     given = parser.parse_args()
-    kinds = {"scores": {}}
-    if not given.scores_only:
-        kinds["decision and reasons"] = {"policy": POLICY}
+    kinds = {"scores": {}, "decision and reasons": {"policy": POLICY}}
     pipeline, loans = train()
     with tempfile.TemporaryDirectory() as home:
         os.environ |= {"PALISADE": str(given.palisade.resolve()), "XDG_DATA_HOME": home, "XDG_STATE_HOME": home}
         with local_net.running(given.palisade) as net, Client.testnet(directory=net.folder) as client:
-            print("| |rows a second through `map`|validators' CPU for a row|\n|---|--:|--:|")
+            print("| |rows a second through `map`|CPU of all nodes for a row|\n|---|--:|--:|")
             for at, (kind, options) in enumerate(kinds.items()):
                 model = import_model(pipeline, sample=loans, name=f"credit-{at}", **options)
                 client.map(model, loans[:10])
                 batches = (loans.sample(ROWS, replace=True, random_state=seed) for seed in range(ROUNDS))
-                rate, cpu = max(measure(net, client, model, rows) for rows in batches)
+                rounds = [measure(net, client, model, rows) for rows in batches]
+                rate, cpu = map(statistics.median, zip(*rounds, strict=True))
                 print(f"|{kind}|{rate:,.0f}|{cpu:.0f} µs|", flush=True)
 
 
