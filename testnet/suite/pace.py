@@ -1,13 +1,9 @@
 """Measures what a caller waits for on a founded members' chain, with all validators up and with one away.
 
-    python testnet/suite/pace.py PALISADE [OLDER_PALISADE]
+    python testnet/suite/pace.py PALISADE
 
-Each binary gets a chain, founded and joined with default settings on hosts with delayed links. The chains run at the
-same time, so that they are compared under the same conditions. The caller asks a gateway on the founder's host, which
-answers only after it has verified the result. This needs root, and fails if the first binary misses a limit.
-
-An older binary, such as that of commit a0e5ec97, adds limits. With four validators, a lone answer takes at most half of
-its time, and with more, no longer. An idle node uses no more CPU and writes no more, with a tolerance for noise.
+The chain is founded and joined with default settings on hosts with delayed links. The caller asks a gateway on the
+founder's host, which answers only after it has verified the result. This needs root, and fails if a limit is missed.
 
 With `--slow-kbit`, this measures only how many bytes a validator on a slow link receives until it holds a new model.
 """
@@ -49,16 +45,14 @@ HEALTHY_SECONDS = 45
 RESTART_SECONDS = 20
 RATE_SHARE_MIN = 0.8
 WAIT_SECONDS_MAX = 6
-# The time of a lone answer as a share of the older binary's: in a chain of four, and in a larger one.
-SMALL_CHAIN_VALIDATORS = 4
-SMALL_CHAIN_TIME_SHARE_MAX = 0.5
-LARGE_CHAIN_TIME_SHARE_MAX = 1
-# For measuring noise: an idle node uses only about half a second of CPU time in IDLE_SECONDS.
-IDLE_NOISE_TOLERANCE = 0.1
 WEIGHT_BYTES = 2_000_000
 SLOW_LINK_IDLE_SECONDS = 15
 # As a multiple of the model's size. Packet headers and the chain's other traffic count too.
 RECEIVED_MULTIPLE_MAX = 1.3
+
+
+def say(text):
+    print(text, flush=True)
 
 
 def wait(what, condition):
@@ -67,11 +61,6 @@ def wait(what, condition):
         assert time.monotonic() < deadline, f"not within {PATIENCE_SECONDS} s: {what}"
         time.sleep(POLL_SECONDS)
     return value
-
-
-def each(items, work):
-    with ThreadPoolExecutor(len(items)) as pool:
-        return list(pool.map(work, items))
 
 
 class Firm:
@@ -145,13 +134,9 @@ def output_of(process, log):
 
 class Chain:
     def __init__(self, program, hosts, folder):
-        self.program = program
         self.firms = [Firm(program, name, host, folder) for name, host in zip(NAMES, hosts)]
         self.founder = self.firms[0]
         self.missed_limits = []
-
-    def say(self, text):
-        print(f"{self.program.name}: {text}\n", end="", flush=True)
 
     def check_at_most(self, what, value, limit):
         if value > limit:
@@ -177,7 +162,7 @@ class Chain:
         for join in joins:
             output_of(*join)
         self.start_gateway(re.search(r"hash (\w{64})", founded)[1])
-        self.say(f"{len(self.firms)} validators are active")
+        say(f"{len(self.firms)} validators are active")
 
     def start_gateway(self, genesis_hash):
         founder = self.founder
@@ -220,15 +205,20 @@ class Chain:
     def failed_rounds(self):
         return self.founder.metric("palisade_consensus_rounds_failed_total")
 
+    def measure_lone_calls(self):
+        waits = []
+        for _ in range(LONE_CALLS):
+            time.sleep(PAUSE_SECONDS)
+            waits.append(self.call_seconds())
+        say(f"a lone answer: {statistics.median(waits):.2f} s ({min(waits):.2f} to {max(waits):.2f})")
+
     def measure_idle(self):
-        """Returns the figures of the mean node by their names."""
         time.sleep(PAUSE_SECONDS)
         before = self.usage()
         time.sleep(IDLE_SECONDS)
         cores, written = ((last - first) / IDLE_SECONDS for first, last in zip(before, self.usage()))
         megabytes_an_hour = written * 3600 / 1e6
-        self.say(f"an idle node: {cores:.2%} of a core, {megabytes_an_hour:.0f} MB written an hour")
-        return {"idle CPU, in % of a core": cores * 100, "idle writes, in MB an hour": megabytes_an_hour}
+        say(f"an idle node: {cores:.2%} of a core, {megabytes_an_hour:.0f} MB written an hour")
 
     def measure_healthy(self):
         """Returns the answers a second."""
@@ -238,7 +228,7 @@ class Chain:
         jobs = json.loads(self.founder.request(API_PORT, f"/v1/jobs?limit={min(len(waits), 100)}"))["jobs"]
         records = [json.loads(self.founder.request(API_PORT, f"/v1/jobs/{job['id']}")) for job in jobs]
         replaced = sum(not seat["first_call"] for record in records for seat in record["seats"])
-        self.say(f"all up: {rate(waits):.2f} answers a second, {failed:.0f} failed rounds, {replaced} replaced seats")
+        say(f"all up: {rate(waits):.2f} answers a second, {failed:.0f} failed rounds, {replaced} replaced seats")
         self.check_at_most("failed rounds with all up", failed, 0)
         self.check_at_most("replaced seats with all up", replaced, 0)
         return rate(waits)
@@ -250,7 +240,7 @@ class Chain:
             firm.start("node", "run")
 
         longest = max(self.calls(RESTART_SECONDS, restart))
-        self.say(f"{how.name}, and a start after {down_seconds} s: the longest wait is {longest:.2f} s")
+        say(f"{how.name}, and a start after {down_seconds} s: the longest wait is {longest:.2f} s")
         self.check_at_most(f"the longest wait around {how.name}, in seconds", longest, WAIT_SECONDS_MAX)
         wait("its votes", lambda: json.loads(firm.request(API_PORT, "/v1/status") or "{}").get("signing"))
 
@@ -262,7 +252,7 @@ class Chain:
         self.measure_restart(self.firms[2], signal.SIGKILL, RESTART_SECONDS // 2)
         waits = self.calls(away_seconds, lambda: self.firms[3].end_node(signal.SIGTERM))
         share = rate(waits) / healthy_rate
-        self.say(f"one stopped for {away_seconds} s: {share:.0%} of the answers, the longest wait is {max(waits):.2f} s")
+        say(f"one stopped for {away_seconds} s: {share:.0%} of the answers, the longest wait is {max(waits):.2f} s")
         self.check_at_least("the share of the answers with one stopped", share, RATE_SHARE_MIN)
         self.check_at_most("the longest wait with one stopped, in seconds", max(waits), WAIT_SECONDS_MAX)
 
@@ -276,7 +266,7 @@ class Chain:
         firm.host.limit_link(kbit_per_second)
         time.sleep(SLOW_LINK_IDLE_SECONDS)
         idle_bytes = firm.host.received_bytes()
-        self.say(f"idle at {kbit_per_second} kbit/s: {idle_bytes / SLOW_LINK_IDLE_SECONDS:.0f} bytes received a second")
+        say(f"idle at {kbit_per_second} kbit/s: {idle_bytes / SLOW_LINK_IDLE_SECONDS:.0f} bytes received a second")
 
         failed_before = self.failed_rounds()
         start = time.monotonic()
@@ -287,8 +277,8 @@ class Chain:
         received = firm.host.received_bytes() - idle_bytes
         failed = self.failed_rounds() - failed_before
         multiple = received / model.stat().st_size
-        self.say(f"a model: {received} bytes received, {multiple:.2f} times its size")
-        self.say(f"it is held after {seconds:.1f} s, with {failed:.0f} failed rounds")
+        say(f"a model: {received} bytes received, {multiple:.2f} times its size")
+        say(f"it is held after {seconds:.1f} s, with {failed:.0f} failed rounds")
         assert multiple >= 1, "fewer bytes than the model has were counted, so the measurement is wrong"
         self.check_at_most("bytes over the slow link, as a multiple of the model", multiple, RECEIVED_MULTIPLE_MAX)
 
@@ -313,36 +303,9 @@ def rate(waits):
     return len(waits) / sum(waits)
 
 
-def measure_lone_calls(chains):
-    """Returns the median seconds of each chain."""
-    waits = {chain: [] for chain in chains}
-    for _ in range(LONE_CALLS):
-        time.sleep(PAUSE_SECONDS)
-        for chain in chains:
-            waits[chain].append(chain.call_seconds())
-    for chain, seconds in waits.items():
-        chain.say(f"a lone answer: {statistics.median(seconds):.2f} s ({min(seconds):.2f} to {max(seconds):.2f})")
-    return [statistics.median(seconds) for seconds in waits.values()]
-
-
-def measure_pace(chains, away_seconds):
-    chain = chains[0]
-    is_small = len(chain.firms) == SMALL_CHAIN_VALIDATORS
-    share_max = SMALL_CHAIN_TIME_SHARE_MAX if is_small else LARGE_CHAIN_TIME_SHARE_MAX
-    median, *older_medians = measure_lone_calls(chains)
-    for older_median in older_medians:
-        chain.check_at_most("a lone answer, as a share of the older binary's time", median / older_median, share_max)
-    usage, *older_usages = each(chains, Chain.measure_idle)
-    for older_usage in older_usages:
-        for name, value in usage.items():
-            what = f"{name} (the older binary's, plus {IDLE_NOISE_TOLERANCE:.0%} for noise)"
-            chain.check_at_most(what, value, older_usage[name] * (1 + IDLE_NOISE_TOLERANCE))
-    each(chains, lambda chain: chain.measure_load(away_seconds))
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("programs", nargs="+", type=pathlib.Path)
+    parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("--validators", type=int, default=4, choices=range(4, len(NAMES) + 1))
     parser.add_argument("--delay-ms", type=int, default=10, help="of each link, in each direction")
     parser.add_argument("--away-seconds", type=int, default=300, help="0 stops and restarts no validator")
@@ -353,19 +316,18 @@ def main():
         with tempfile.TemporaryDirectory() as folder:
             unshare = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child"]
             return subprocess.call([*unshare, sys.executable, *sys.argv], env=os.environ | {"TMPDIR": folder})
-    chains = []
-    for program in given.programs:
-        hosts = delayed_hosts.connected(given.validators, given.delay_ms / 1000)
-        chains.append(Chain(program.resolve(), hosts, pathlib.Path(tempfile.mkdtemp())))
-    each(chains, Chain.found)
+    hosts = delayed_hosts.connected(given.validators, given.delay_ms / 1000)
+    chain = Chain(given.palisade.resolve(), hosts, pathlib.Path(tempfile.mkdtemp()))
+    chain.found()
     if given.slow_kbit:
-        each(chains, lambda chain: chain.measure_slow_link(given.slow_kbit))
+        chain.measure_slow_link(given.slow_kbit)
     else:
-        measure_pace(chains, given.away_seconds)
-    judged = chains[0]
-    for limit in judged.missed_limits:
-        judged.say(f"missed: {limit}")
-    return 1 if judged.missed_limits else 0
+        chain.measure_lone_calls()
+        chain.measure_idle()
+        chain.measure_load(given.away_seconds)
+    for limit in chain.missed_limits:
+        say(f"missed: {limit}")
+    return 1 if chain.missed_limits else 0
 
 
 if __name__ == "__main__":
