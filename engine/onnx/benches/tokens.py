@@ -5,7 +5,8 @@
 
 Needs PyTorch and the packages of `.ci/builder-requirements.txt`. `palisade run --local` runs the imported
 model. onnxruntime runs its own builder's export with weights of the same width, and updates its KV cache in
-place, as onnxruntime-genai does. FOLDER keeps the models for the next time.
+place, as onnxruntime-genai does. Both compute logits only for the last token of a prompt, but only onnxruntime may
+round activations to 8 bits. FOLDER keeps the models for the next time.
 
 The two take turns, and the best run of each counts. A further token is the difference between a long and a short
 answer. Prints a Markdown table, and fails if a ratio is above its limit.
@@ -33,11 +34,12 @@ CONSTRAINT_RATIO_MAX = 1.2
 
 def exported(model, bits, cache):
     """The folder with the export of onnxruntime's builder."""
-    folder = cache / f"{model.replace('/', '--')}-int{bits}"
+    folder = cache / f"{model.replace('/', '--')}-int{bits}-last-logits"
     if not (folder / "genai_config.json").exists():
         options = ["-m", model, "-o", folder, "-p", f"int{bits}", "-e", "cpu", "-c", cache / "downloads"]
         builder = [sys.executable, "-m", "onnxruntime_genai.models.builder"]
-        subprocess.run([*builder, *options, "--extra_options", "hf_token=false"], stdout=sys.stderr, check=True)
+        extras = ["--extra_options", "hf_token=false", "prune_lm_head=true"]
+        subprocess.run([*builder, *options, *extras], stdout=sys.stderr, check=True)
     return folder
 
 
