@@ -70,6 +70,7 @@ def train_model(folder, dist):
     """Does the first two steps of the credit example with the wheel, and returns the model's file."""
     (wheel,) = dist.glob("*x86_64.whl")
     shutil.copytree(ROOT / "examples/credit", folder / "examples/credit")
+    shutil.copy(wheel, folder)
     (folder / ".ci").mkdir()
     shutil.copy(ROOT / ".ci/requirements.txt", folder / ".ci")
     steps = [book.example("examples/credit", heading, "python") for heading in ["1. Train the model", "2. Add the policy"]]
@@ -79,7 +80,7 @@ def train_model(folder, dist):
         cd {folder}; unset PYTHONPATH PALISADE; export XDG_DATA_HOME=$PWD/data
         {sys.executable} -m venv --without-pip .venv; . .venv/bin/activate
         echo {sysconfig.get_path("purelib")} > "$(echo .venv/lib/*/site-packages)/dependencies.pth"
-        python -m pip install -c .ci/requirements.txt --quiet --no-index '{wheel}[tables]'
+        python -m pip install -c .ci/requirements.txt --quiet --no-index "./{wheel.name}[tables]"
         python steps.py > steps.log 2>&1 || {{ cat steps.log; false; }}
     """)
     return folder / "credit.onnx"
