@@ -369,14 +369,3 @@ def test_booleans_with_missing_values_stay_booleans_and_ids_get_a_warning(
     column = import_model(original, sample=frame, name="ids")._card["table"]["columns"][0]
     assert column == {"name": "verified", "type": "boolean", "missing": True}
     assert ['"customer" looks like ids' in it.getMessage() for it in caplog.records] == [True]
-
-
-def test_a_booster_that_would_decide_empty_cells_gets_a_warning(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    frame = TRAINING[["age", "income"]][:200].fillna({"age": 40})
-    assert frame["income"].hasnans
-    original = XGBClassifier(n_estimators=2).fit(frame, TARGETS["binary"][:200])
-    import_model(original, sample=frame, name="booster")
-    (warning,) = (record.getMessage() for record in caplog.records)
-    assert "are empty, although the sample always has them: age. " in warning

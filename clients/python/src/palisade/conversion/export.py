@@ -31,10 +31,6 @@ _LOOKS_LIKE_IDS = (
     'The column "%s" looks like ids. The model lists all its %d values, and whoever gets the model '
     "can read them. If they are private, train without this column."
 )
-_DECIDES_WITHOUT = (
-    "The model also decides a row in which these columns are empty, although the sample always has "
-    "them: %s. Check the columns that you require before you send a row."
-)
 # Scores are float32, and so is the arithmetic of some originals and of some converted steps.
 _SCORE_TOLERANCE = 1e-4
 _RELATIVE_TOLERANCE = 1e-5
@@ -258,9 +254,6 @@ class Export:
         row_fuel = two_rows - one_row
         card["fuel"] = _fuel(max(one_row - row_fuel, 0) + _SETUP_FUEL_MARGIN, row_fuel)
         self._write(card)
-        unseen = [it.name for it in self._table.columns if it.missing and not it.sample.hasnans]
-        if unseen:
-            _LOG.warning(_DECIDES_WITHOUT, f"{', '.join(unseen):.400}")
         if self._policy:
             baseline = card["table"].get("baseline")
             _LOG.warning(
