@@ -311,6 +311,8 @@ def main():
     parser.add_argument("--away-seconds", type=int, default=300, help="0 stops and restarts no validator")
     parser.add_argument("--slow-kbit", type=int, help="the rate of one validator's link while a model is pushed")
     given = parser.parse_args()
+    # `unshare` ignores this signal, and so does the first process of a namespace unless it has a handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     if os.getpid() != 1:
         # As the first process of a namespace, this one takes all nodes with it when it ends.
         with tempfile.TemporaryDirectory() as folder:

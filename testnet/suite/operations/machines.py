@@ -71,6 +71,8 @@ def each(items, work):
 
 def isolated(test):
     """Runs this program again in new namespaces, and there calls `test` with a `Site`."""
+    # `unshare` ignores this signal, and so does the first process of a namespace unless it has a handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     if os.getpid() != 1:
         with tempfile.TemporaryDirectory(prefix="palisade-") as folder:
             unshare = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child"]
