@@ -94,7 +94,7 @@ pub(crate) fn run(context: &Context, args: &GatewayArgs) -> Result<Exit> {
             token::print_owners(context.output, &options(context, args).token()?);
         }
         Some(GatewayCommand::Token { command: Some(command) }) => {
-            let url = gateway_of_testnet(context, args).map(|(url, _)| url);
+            let url = testnet_gateway_url(context, args);
             token::run(context.output, &database(context, args)?, command, url.as_deref())?;
         }
     }
@@ -108,17 +108,21 @@ fn database(context: &Context, args: &GatewayArgs) -> Result<Database> {
     }
 }
 
-/// The URL and the token file of the gateway of the testnet that this command would use.
-fn gateway_of_testnet(context: &Context, args: &GatewayArgs) -> Option<(String, PathBuf)> {
+/// The folder of the testnet, running or stopped, or of the home that this command would use.
+fn chain_dir(context: &Context, args: &GatewayArgs) -> Option<PathBuf> {
     let genesis = genesis_file(&context.global, &context.home).ok();
-    let dir = genesis.as_deref().filter(|_| args.genesis.is_none())?.parent()?;
-    Some((gateway_url(dir)?, std::path::absolute(dir.join(GATEWAY_TOKEN_FILE)).ok()?))
+    std::path::absolute(genesis.filter(|_| args.genesis.is_none())?.parent()?).ok()
+}
+
+fn testnet_gateway_url(context: &Context, args: &GatewayArgs) -> Option<String> {
+    gateway_url(&chain_dir(context, args)?)
 }
 
 /// A second gateway of a testnet shares the token of the first, so that `gateway token` suits both.
 fn options(context: &Context, args: &GatewayArgs) -> palisade_gateway::GatewayOptions {
     let mut options = args.options.clone();
-    if let Some((_, token_file)) = gateway_of_testnet(context, args) {
+    let token_file = chain_dir(context, args).map(|dir| dir.join(GATEWAY_TOKEN_FILE));
+    if let Some(token_file) = token_file.filter(|file| file.exists()) {
         options.default_to_token(token_file);
     }
     options
@@ -174,8 +178,8 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         engine,
         answer_lines,
     );
-    Ok(served.map_err(|problem| match gateway_of_testnet(context, args) {
-        Some((url, _)) if problem.code == ErrorCode::PortTaken => {
+    Ok(served.map_err(|problem| match testnet_gateway_url(context, args) {
+        Some(url) if problem.code == ErrorCode::PortTaken => {
             let hint = format!(
                 "The testnet already has a gateway at {url}, and `palisade testnet env` prints its \
                  settings. Do you need a second one? {}",
