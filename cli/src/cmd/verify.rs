@@ -22,7 +22,8 @@ use palisade_sdk::proof::report::ProofContent;
 use palisade_sdk::proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Tensor, Verdict};
 use palisade_sdk::requests::JSON_BYTES_MAX;
 use palisade_sdk::{
-    CheckpointSource, HistorySource, Tls, Verifier, inconclusive, npy, read_array, read_proof_file,
+    CheckpointSource, HistorySource, Tls, Verification, Verifier, inconclusive, npy, read_array,
+    read_proof_file,
 };
 use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
@@ -109,8 +110,49 @@ impl SourceArgs {
 /// What the checkpoints say about a file, and what a run on this machine says.
 struct VerifyFindings {
     report: Report,
+    source_fault: Option<SourceFault>,
     rerun: Option<Rerun>,
     extracted: Vec<String>,
+}
+
+/// Why the sources gave no checkpoint that could decide. The report alone would only ask for one.
+#[derive(Clone, Copy)]
+enum SourceFault {
+    Unreachable,
+    OtherChain,
+}
+
+impl SourceFault {
+    fn of(verification: &Verification) -> Option<Self> {
+        let errors = &verification.source_errors;
+        match verification.report {
+            Report::NotProven(Failure::NoCheckpoint { .. }) if !errors.is_empty() => {
+                Some(Self::Unreachable)
+            }
+            Report::NotProven(Failure::EarlyCheckpoint { .. })
+                if errors.iter().any(|error| error.code == ErrorCode::ChainOther) =>
+            {
+                Some(Self::OtherChain)
+            }
+            _ => None,
+        }
+    }
+
+    const fn cause(self) -> &'static str {
+        match self {
+            Self::Unreachable => "your source cannot be reached, or serves no checkpoint",
+            Self::OtherChain => "your source is of another chain than the file",
+        }
+    }
+
+    fn next_step(self) -> String {
+        match self {
+            Self::Unreachable => "Check its address, or try again later. You can also use another \
+                                  source that you trust, but never the sender."
+                .to_owned(),
+            Self::OtherChain => Failure::OtherHistory.advice(),
+        }
+    }
 }
 
 /// The output of `verify`.
@@ -153,9 +195,12 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
     }
     let findings = match read(&args.file)? {
         Err(_) if is_export(&args.file) => return Err(many_proofs("an export").into()),
-        Err(failure) => {
-            VerifyFindings { report: failure.into(), rerun: None, extracted: Vec::new() }
-        }
+        Err(failure) => VerifyFindings {
+            report: failure.into(),
+            source_fault: None,
+            rerun: None,
+            extracted: Vec::new(),
+        },
         Ok(proof) => {
             let inputs = args.input.iter().map(|text| expected_input(text, &proof));
             verifier.expected = Expected {
@@ -206,11 +251,17 @@ fn examine(
     model: Option<&OwnModel>,
 ) -> Result<VerifyFindings> {
     let verification = verifier.verify(proof);
-    for problem in &verification.source_errors {
+    let source_fault = SourceFault::of(&verification);
+    // Another chain is no failure of the source, and the headline reports it.
+    for problem in verification.source_errors.iter().filter(|it| it.code != ErrorCode::ChainOther) {
         warn(context, "a source failed", &problem.detail);
     }
-    let mut findings =
-        VerifyFindings { report: verification.report, rerun: None, extracted: Vec::new() };
+    let mut findings = VerifyFindings {
+        report: verification.report,
+        source_fault,
+        rerun: None,
+        extracted: Vec::new(),
+    };
     if let Some(model) = model.filter(|_| args.rerun && findings.report.verdict() != Verdict::False)
         && let Ok(content) = ProofContent::unverified(proof, &verifier.expected)
     {
@@ -239,6 +290,13 @@ impl VerifyFindings {
         self.not_reproduced().map_or(self.report.verdict(), NotReproduced::verdict)
     }
 
+    fn headline(&self) -> String {
+        match self.source_fault {
+            Some(fault) => format!("Undecided: {}.", fault.cause()),
+            None => self.report.headline(),
+        }
+    }
+
     fn document(&self) -> VerifyDocument<'_> {
         let conclusion = match self.not_reproduced() {
             None => VerifyConclusion::Report(&self.report),
@@ -263,9 +321,10 @@ impl VerifyFindings {
     fn problem(&self) -> Option<Problem> {
         let (verdict, detail, hint) = match (self.not_reproduced(), &self.report) {
             (Some(cause), _) => (cause.verdict(), cause.to_string(), cause.next_step().to_owned()),
-            (None, Report::NotProven(failure)) => {
-                (failure.verdict(), failure.to_string(), text::next_step(failure))
-            }
+            (None, Report::NotProven(failure)) => match self.source_fault {
+                Some(fault) => (failure.verdict(), fault.cause().to_owned(), fault.next_step()),
+                None => (failure.verdict(), failure.to_string(), text::next_step(failure)),
+            },
             (None, Report::Proven(proven)) => return inconclusive(proven),
         };
         let is_false = verdict == Verdict::False;

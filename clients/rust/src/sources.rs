@@ -14,6 +14,7 @@ use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_clock::Deadline;
 use palisade_keystore::file::read_user_file;
 use palisade_proof::note;
+use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::tiles::{CHECKPOINT_FILE, TILE_BYTES_MAX, Tile};
 use ureq::http::Uri;
@@ -133,6 +134,11 @@ impl CheckpointSource {
         if let CheckpointProvider::Servers(servers) = &self.0 { servers } else { &[] }
     }
 
+    /// Whether this is a node that says it is of another chain. A site does not name its chain.
+    pub(crate) fn denies_chain(&self, chain: ChainId) -> bool {
+        self.servers().iter().find_map(HistorySource::chain).is_some_and(|own| own != chain)
+    }
+
     /// The source's checkpoint. Redirects are not followed.
     ///
     /// # Errors
@@ -222,6 +228,13 @@ impl HistorySource {
         };
         let node = strip_path_suffix(&self.location, NODE_PAGE);
         std::iter::once(self.location.as_str()).chain(node).map(open_server).collect()
+    }
+
+    fn chain(&self) -> Option<ChainId> {
+        self.open().ok()?.iter().find_map(|files| {
+            let status = files.read("v1/status").ok()??;
+            Some(serde_json::from_slice::<Status>(&status).ok()?.chain_id)
+        })
     }
 
     fn checkpoint(&self) -> Result<Checkpoint> {

@@ -112,6 +112,13 @@ impl Verifier {
             source_errors.push(Problem::new(ErrorCode::HistoryUnknown, detail));
             report = Failure::EarlyCheckpoint { size: proof.checkpoint().size }.into();
         }
+        if matches!(report, Report::NotProven(Failure::EarlyCheckpoint { .. }))
+            && let Some(source) =
+                self.checkpoints.iter().find(|source| source.denies_chain(proof.statement().chain))
+        {
+            let detail = format!("{source} is of another chain than the file");
+            source_errors.push(Problem::new(ErrorCode::ChainOther, detail));
+        }
         (Verification { report, source_errors }, trusted.iter().map(|it| it.checkpoint).max())
     }
 
@@ -124,6 +131,7 @@ impl Verifier {
         let mut first_answer = None;
         loop {
             let checkpoint = source.fetch()?;
+            let is_first = first_answer.is_none();
             let waited = first_answer.get_or_insert_with(Stopwatch::start).elapsed();
             let Some(blocks) = proof.path().index.checked_sub(checkpoint.size) else {
                 return Ok(checkpoint);
@@ -131,7 +139,10 @@ impl Verifier {
             // This host's clock may be behind the chain's.
             let age_ms = palisade_clock::wall().0.abs_diff(proof.statement().time_ms.0);
             let lag = SourceLag { blocks, waited, proof_age: Duration::from_millis(age_ms) };
-            if !lag.is_worth_waiting_for() {
+            // A node of another chain will never have the job.
+            if !lag.is_worth_waiting_for()
+                || (is_first && source.denies_chain(proof.statement().chain))
+            {
                 return Ok(checkpoint);
             }
             std::thread::sleep(POLL_INTERVAL);

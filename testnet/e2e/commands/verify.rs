@@ -4,6 +4,8 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use palisade_fixtures::command::{
     assert_contains, assert_fails, palisade, problem, run, run_line, stdout,
@@ -298,6 +300,33 @@ fn a_testnet_beside_the_file_gives_no_trust() {
     assert_eq!(problem(&verify.output().unwrap()).code.as_str(), "proof.undecided");
     let trusting = verify.args(["--checkpoint", &node.url]).output().unwrap();
     assert_eq!(problem(&trusting).code.as_str(), "proof.inconclusive");
+}
+
+#[test]
+fn a_source_that_is_down_or_of_another_chain_is_named_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let proof = agreed().proof().clone();
+    fs::write(dir.path().join("proof.json"), proof.to_bytes()).unwrap();
+    let verify =
+        |url: &str| stdout(&run(dir.path(), &["verify", "proof.json", "--checkpoint", url]));
+    let down = verify("http://127.0.0.1:1");
+    assert!(down.starts_with("Undecided: your source cannot be reached"), "{down}");
+    assert!(!down.contains("--checkpoint"), "{down}");
+
+    let node = FakeNode::start(&SharedChain::default());
+    let chain = proof.statement().chain.to_string();
+    node.lie("/v1/status", move |_, (status, body)| {
+        (status, String::from_utf8(body).unwrap().replace(&chain, &"1".repeat(64)).into())
+    });
+    let asked = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&asked);
+    node.lie("/checkpoint", move |_, _| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        (200, format!("1:{}", "1".repeat(64)).into())
+    });
+    let other = verify(&node.url);
+    assert!(other.starts_with("Undecided: your source is of another chain"), "{other}");
+    assert_eq!(asked.load(Ordering::Relaxed), 1, "it has waited for the other chain to catch up");
 }
 
 #[test]

@@ -28,13 +28,13 @@ pub(super) fn describe(
     let above_headline = page.take();
     match (&findings.report, &findings.rerun) {
         (_, Some(Rerun::NotReproduced(cause))) => page.line(&cause.headline()),
-        (report, Some(Rerun::Reproduced(Some(reproduced)))) => {
+        (_, Some(Rerun::Reproduced(Some(reproduced)))) => {
             page.line(REPRODUCED);
             page.line("This does not show that any chain ran the job, or when, or for whom.");
             page.line(&format!("Here, {}", reproduced.summary));
             quote(&mut page, reproduced);
             content(&mut page, reproduced);
-            page.heading(&report.headline());
+            page.heading(&findings.headline());
         }
         (report @ Report::Proven(proven), rerun) => {
             page.line(&report.headline());
@@ -47,7 +47,7 @@ pub(super) fn describe(
             job(&mut page, proven);
             chain(&mut page, proven, sources);
         }
-        (report @ Report::NotProven(_), _) => page.line(&report.headline()),
+        (Report::NotProven(_), _) => page.line(&findings.headline()),
     }
     if let Some(problem) = findings.problem() {
         page.line(&format!("next: {}", problem.hint));
