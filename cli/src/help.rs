@@ -22,12 +22,6 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Other commands", &["demo", "completions"]),
 ];
 
-/// Without a node there is no testnet.
-const EXAMPLE: [&str; 2] = [
-    if cfg!(node) { "palisade testnet up --detach" } else { "palisade init --help" },
-    "palisade run distilbert/distilbert-base-uncased-finetuned-sst-2-english \"Wow!\"",
-];
-
 pub(crate) const SHARED_HEADING: &str = "Shared options";
 
 /// The tree of commands for documentation. It is not meant to parse a command line.
@@ -90,7 +84,10 @@ fn with_options(command: Command, words: &[&str], shared: &[Arg]) -> Command {
 
 /// The title of each group, with the commands that this build has.
 pub(crate) fn groups(root: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
-    let find = |names: &[&str]| names.iter().filter_map(|it| root.find_subcommand(it)).collect();
+    let find = |names: &[&str]| {
+        let commands = names.iter().filter_map(|it| root.find_subcommand(it));
+        commands.filter(|command| !command.is_hide_set()).collect()
+    };
     let all = GROUPS.into_iter().map(move |(title, names)| (title, find(names)));
     all.filter(|(_, commands): &(_, Vec<_>)| !commands.is_empty())
 }
@@ -110,7 +107,22 @@ pub(crate) fn overview() -> Command {
 }
 
 fn introduction() -> String {
-    format!("{ABOUT}\n\n{GOOD}Get started:{GOOD:#}\n  {}\n\n", EXAMPLE.join("\n  "))
+    format!("{ABOUT}\n\n{GOOD}Get started:{GOOD:#}\n  {}\n\n", first_commands().join("\n  "))
+}
+
+#[cfg(node)]
+fn first_commands() -> [String; 2] {
+    use palisade_testnet::example::{APPLICATION, LISTING};
+    [
+        "palisade testnet up --detach --example".to_owned(),
+        format!("palisade run {LISTING} \\\n    '{APPLICATION}'"),
+    ]
+}
+
+/// Without a node there is no testnet.
+#[cfg(not(node))]
+fn first_commands() -> [String; 2] {
+    ["palisade init --help", "palisade run --help"].map(str::to_owned)
 }
 
 fn section(title: &str, commands: &[&Command]) -> String {
@@ -132,6 +144,7 @@ mod tests {
         let visible = root.get_subcommands().filter(|command| !command.is_hide_set());
         let mut visible: Vec<_> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.to_vec()).collect();
+        grouped.retain(|name| *name != "demo" || cfg!(feature = "byzantine"));
         visible.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, visible);

@@ -14,9 +14,9 @@ const FILE: &str = "credit.onnx";
 const AUDITOR_KEY: &str = "client-1";
 
 /// The name by which jobs ask the model.
-pub(crate) const LISTING: &str = "audit.example/credit";
+pub const LISTING: &str = "audit.example/credit";
 /// A row that the model declines.
-pub(crate) const APPLICATION: &str =
+pub const APPLICATION: &str =
     r#"{"amount": 3000, "months": 24, "checking": "low", "savings": "under 100"}"#;
 
 /// Lets the auditor push and list the model, through the node at `api`, unless it is listed already. Jobs can

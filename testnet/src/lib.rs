@@ -28,7 +28,7 @@ pub mod demo;
 #[cfg(not(feature = "byzantine"))]
 mod demo_unavailable;
 mod error;
-mod example;
+pub mod example;
 pub mod expect;
 pub mod files;
 #[cfg(feature = "byzantine")]

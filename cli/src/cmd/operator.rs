@@ -40,6 +40,7 @@ pub(crate) enum OperatorCommand {
     #[command(subcommand)]
     Testnet(palisade_testnet::cli::TestnetCommand),
     /// Watch a testnet handle jobs, faults and cheating validators.
+    #[command(hide = !cfg!(feature = "byzantine"))]
     Demo(palisade_testnet::cli::DemoCommand),
 }
 

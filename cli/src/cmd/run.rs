@@ -32,7 +32,13 @@ use super::model::{self, MODEL_HELP};
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
 use crate::client::records::KeepArg;
-use crate::output::Format;
+use crate::output::{Format, from_error};
+
+#[cfg(node)]
+const EXAMPLE_LISTING: Option<&str> = Some(palisade_testnet::example::LISTING);
+/// Without a node there is no testnet.
+#[cfg(not(node))]
+const EXAMPLE_LISTING: Option<&str> = None;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RunArgs {
@@ -89,9 +95,17 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
         palisade_terminal::hide_notes();
     }
     let context = &context.with_checkpoint(&args.checkpoint)?;
-    let node = context.node_client()?;
+    let node = context
+        .node_client()
+        .map_err(|error| suggest_example(context, args, ErrorCode::ApiUnreachable, error))?;
     let chain = node.chain()?;
-    let (model, requests) = read_job(context, &node, &chain, args)?;
+    let (model, requests) = read_job(context, &node, &chain, args).map_err(|error| {
+        if chain.genesis.is_local() {
+            suggest_example(context, args, ErrorCode::ListingUnknown, error)
+        } else {
+            error
+        }
+    })?;
     args.save.prepare_for(requests.len())?;
     if !waits && model.listing.is_none() {
         suggest_listing(context, &node.transport, &model.root());
@@ -102,6 +116,28 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     }
     let order = PricedOrder::new(context, &node, &chain, &job, &args.keep)?;
     if waits { order.pay_and_wait(&node, args) } else { order.pay() }
+}
+
+/// If the model is the testnet's example and the error has this code, says how to get the example.
+fn suggest_example(
+    context: &Context,
+    args: &RunArgs,
+    code: ErrorCode,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    let problem = from_error(&error);
+    if EXAMPLE_LISTING != Some(args.model.as_str()) || problem.code != code {
+        return error;
+    }
+    let name = match context.global.net.as_str() {
+        "default" => String::new(),
+        name => format!(" --name {name}"),
+    };
+    let hint = format!(
+        "`palisade testnet up --detach --example{name}` starts a testnet if none runs, and lists the \
+         example model under this name."
+    );
+    problem.hint(hint).into()
 }
 
 /// Fails before anything is read or paid if the answers could not be printed or saved as asked.

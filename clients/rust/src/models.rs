@@ -173,7 +173,14 @@ impl ModelHandle {
     }
 
     fn check_request(&self, request: &Request, card: Option<&Card>) -> Result<()> {
-        let refused = |text: String| Problem::new(ErrorCode::InputRefused, printable(&text));
+        let refused = |text: String| {
+            let problem = Problem::new(ErrorCode::InputRefused, printable(&text));
+            match request.body {
+                // The code's own hint is about files of tensors.
+                RequestBody::Tensors { .. } => problem,
+                _ => problem.hint("`palisade model show MODEL` shows what the model takes."),
+            }
+        };
         if let RequestBody::Tensors { outputs, .. } = &request.body {
             self.check_outputs(outputs)?;
         }

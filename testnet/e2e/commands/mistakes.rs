@@ -59,4 +59,6 @@ fn mistakes_are_explained_and_cost_nothing() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert_eq!(account(), 1);
     assert_contains(&problem(&run_line(dir, "run some/model hello")).hint, "palisade testnet up");
+    let without_testnet = problem(&run_line(dir, "run audit.example/credit hello"));
+    assert_contains(&without_testnet.hint, "palisade testnet up --detach --example");
 }

@@ -17,6 +17,8 @@ use super::inputs::{InputContents, JsonInput, REFERENCE, Referenced, malformed};
 use super::references;
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
+/// The most that a message shows of a row or of the names of its columns.
+const ROW_CHARS_MAX: usize = 300;
 const HINT: &str = "palisade model show MODEL says what it takes, and palisade run --help lists the \
                     options for each task.";
 
@@ -132,12 +134,12 @@ impl RequestArgs {
         for input in inputs {
             match (input, table) {
                 (InputContents::Array(name, array), None) => arrays.push((name, array)),
-                _ if task == Task::Tensors => return Err(wrong_kind(task)),
+                _ if task == Task::Tensors => return Err(wrong_kind(task, table)),
                 (InputContents::Json(json), _) => requests.extend(read_json(&json, task, table)?),
                 (InputContents::Csv(csv) | InputContents::Piped(csv), Some(table)) => {
                     requests.extend(csv.rows(table)?);
                 }
-                (_, Some(_)) => return Err(wrong_kind(task)),
+                (_, Some(_)) => return Err(wrong_kind(task, table)),
                 (InputContents::Text(text), _) => texts.push((text, None)),
                 (InputContents::Piped(text), _) if column.is_none() => {
                     texts.push((text.into_text(), None))
@@ -148,10 +150,10 @@ impl RequestArgs {
             }
         }
         let has_tensors = !arrays.is_empty() || task == Task::Tensors;
-        match (card.filter(|_| !texts.is_empty()), has_tensors, !requests.is_empty()) {
+        match (card.as_ref().filter(|_| !texts.is_empty()), has_tensors, !requests.is_empty()) {
             (None, false, false) => Err(refused(&format!(
                 "there is no input; {}. `-` reads standard input",
-                takes(task)
+                takes(task, table)
             ))),
             (_, false, _) if !self.output_name.is_empty() => {
                 Err(refused("--output-name is only for tensors"))
@@ -159,7 +161,7 @@ impl RequestArgs {
             (None, ..) if self.options != TextOptions::default() => {
                 Err(refused("the options for texts cannot be used with rows, requests or tensors"))
             }
-            (Some(card), false, false) => self.of_texts(&card, texts),
+            (Some(card), false, false) => self.of_texts(card, texts),
             (None, true, false) => self.of_arrays(model, arrays),
             (None, false, true) => Ok(requests),
             _ => Err(refused("give either texts, or JSON, or tensors")),
@@ -244,7 +246,7 @@ impl RequestArgs {
         let truncate =
             options.truncate.then_some(Truncate { tokens: card.tokens_max, side: Side::Right });
         Ok(match card.task {
-            Task::Tensors | Task::Table => return Err(wrong_kind(card.task)),
+            Task::Tensors | Task::Table => return Err(wrong_kind(card.task, card.table.as_ref())),
             Task::Embedding => RequestBody::Embedding { text, truncate },
             Task::Classification => {
                 RequestBody::Classification { text, pair: options.text_pair.clone(), truncate }
@@ -254,7 +256,9 @@ impl RequestArgs {
                 aggregation: Aggregation::Simple,
                 truncate,
             },
-            Task::Reranking if documents.is_empty() => return Err(wrong_kind(card.task)),
+            Task::Reranking if documents.is_empty() => {
+                return Err(wrong_kind(card.task, card.table.as_ref()));
+            }
             Task::Reranking => {
                 let documents = documents.to_vec();
                 RequestBody::Reranking { query: text, documents, truncate, document_tokens: None }
@@ -311,7 +315,7 @@ fn read_json(
             } else if is_request {
                 parse(json.as_bytes(), &location)?
             } else {
-                return Err(refused(&format!("{location} has no \"task\"; {}", takes(task))).hint(
+                return Err(refused(&format!("{location} has no \"task\"; {}", takes(task, table))).hint(
                     "docs/reference/requests.md describes requests. To send JSON as a text, put --text before it.",
                 ));
             };
@@ -338,17 +342,30 @@ fn row_request(mut row: Row, table: Option<&Table>, location: &str) -> Result<Re
     Ok(Request { reference: Some(reference), ..row.into() })
 }
 
-const fn takes(task: Task) -> &'static str {
-    match task {
-        Task::Tensors => "this model takes tensors, as .npy files that numpy.save writes",
-        Task::Table => "this model takes rows, as a .csv file or as JSON like '{\"age\": 41}'",
-        Task::Reranking => "this model takes a query and then documents, each in quotes",
-        _ => "this model takes a text",
-    }
+fn takes(task: Task, table: Option<&Table>) -> String {
+    let input: &str = match (task, table) {
+        (Task::Tensors, _) => "tensors, as .npy files that numpy.save writes",
+        (_, Some(table)) => &format!("rows, as a .csv file or as JSON {}", describe_row(table)),
+        (Task::Reranking, _) => "a query and then documents, each in quotes",
+        _ => "a text",
+    };
+    format!("this model takes {input}")
 }
 
-fn wrong_kind(task: Task) -> Problem {
-    refused(takes(task))
+/// Shows the baseline, which is a row that the model accepts, or else names the columns.
+fn describe_row(table: &Table) -> String {
+    let baseline = table.baseline.as_ref().and_then(|row| serde_json::to_string(row).ok());
+    // The row will be pasted into a shell, where a quote in it would let the model's author run commands.
+    if let Some(row) = baseline.filter(|row| row.len() <= ROW_CHARS_MAX && !row.contains('\'')) {
+        return format!("like '{row}'");
+    }
+    let names = Vec::from_iter(table.columns.iter().map(|column| column.name.as_str())).join(", ");
+    let rest = if names.chars().count() > ROW_CHARS_MAX { "…" } else { "" };
+    format!("with the columns {names:.ROW_CHARS_MAX$}{rest}")
+}
+
+fn wrong_kind(task: Task, table: Option<&Table>) -> Problem {
+    refused(&takes(task, table))
 }
 
 fn parse<T: DeserializeOwned>(json: &[u8], location: &str) -> Result<T> {
