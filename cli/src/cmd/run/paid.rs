@@ -10,6 +10,7 @@ use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_clock::Stopwatch;
 use palisade_home::ChainGenesis;
 use palisade_protocol::units::{Amount, UPAL_PER_PAL};
+use palisade_records::Filter;
 use palisade_sdk::{
     Client, EndedJob, JobOrder, OpenOrder, OrderResult, Request, SubmittedJob, Wallet,
 };
@@ -25,6 +26,11 @@ use crate::cmd::job::summary::{JobSummary, SavedFiles};
 use crate::cmd::job::text;
 use crate::cmd::job::watch::{JobProgress, warn_if_chain_stops};
 use crate::output::{Format, from_error};
+
+/// Differing decisions are looked for in jobs of up to this many requests, because each takes a query.
+const COMPARED_REQUESTS_MAX: usize = 100;
+/// How many of a case's newest records are compared.
+const COMPARED_RECORDS_MAX: usize = 100;
 
 /// An order that has been checked and priced, with the wallet that pays for it.
 pub(super) struct PricedOrder<'a> {
@@ -98,6 +104,9 @@ impl<'a> PricedOrder<'a> {
         for error in &saved.proof_errors {
             context.output.notice(&format!("warning: proof not saved: {error:#}"));
         }
+        if let Err(error) = warn_of_differing_decisions(context, node, &paid.last_ended, requests) {
+            context.output.notice(&format!("warning: earlier decisions not compared: {error:#}"));
+        }
         let answered: Vec<_> = requests
             .iter()
             .zip(paid.result.answers())
@@ -167,6 +176,39 @@ fn refuse_open_cases(node: &NodeClient, chain: &ChainGenesis, requests: &[Reques
     );
     let hint = format!("palisade job watch {} prints and records its answers.", case.job);
     Err(Problem::new(ErrorCode::RecordsJobOpen, text).hint(hint).into())
+}
+
+/// Warns of each case that the model of a recorded job has decided in more than one way.
+fn warn_of_differing_decisions(
+    context: &Context,
+    node: &NodeClient,
+    job: &EndedJob,
+    requests: &[Request],
+) -> Result<()> {
+    let references = Vec::from_iter(requests.iter().filter_map(|it| it.reference.as_deref()));
+    if references.is_empty() || references.len() > COMPARED_REQUESTS_MAX {
+        return Ok(());
+    }
+    let database = node.database()?;
+    let statement = job.proven().statement();
+    for reference in references {
+        let filter = Filter {
+            reference: Some(reference.to_owned()),
+            model: Some(statement.model_root.to_string()),
+            chain: Some(statement.chain),
+            ..Filter::default()
+        };
+        let records = database.find_newest(&filter, None, COMPARED_RECORDS_MAX)?;
+        let decisions = BTreeSet::from_iter(records.into_iter().filter_map(|it| it.decision));
+        if decisions.len() > 1 {
+            context.output.notice(&format!(
+                "warning: the case \"{}\" now has differing decisions ({}), which an audit reports",
+                printable(reference),
+                printable(&Vec::from_iter(decisions).join(", "))
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Where the proofs are: in the files that were saved, or else under what the database finds them.
