@@ -94,6 +94,9 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     let banner = output_with("palisade run ", 1);
     let gateway: GatewayReport = parse(&cli.json(&["testnet", "status"])["gateway"]);
     assert!(banner.contains(&format!("export OPENAI_API_KEY={}", gateway.token.0)), "{banner}");
+    assert!(banner.contains("/verify\n"), "{banner}");
+    let has_usual_port = gateway.url.ends_with(":8650");
+    assert_eq!(banner.contains("Port 8650 was taken"), !has_usual_port, "{banner}");
 
     let script = r#"mkdir -p src/app && cd src/app && eval "$(palisade testnet env)" &&
         printenv OPENAI_BASE_URL OPENAI_API_KEY && palisade gateway token"#;
@@ -115,9 +118,15 @@ fn the_foreground_shows_the_jobs_of_gateway_and_commands() {
     });
     output_with("succeeded · digits", 2);
 
+    let listing = "audit.example/credit";
+    cli.json(&["--key", "client-1", "model", "publish", arg(&model), listing, "--yes"]);
+    let taken = cli.run(&["testnet", "up", "-d", "--example"]);
+    assert!(taken.assert_error(5, "listing.taken").contains("add --fresh"));
+
     kill(Pid::from_raw(foreground.id().try_into().unwrap()), Signal::SIGINT).unwrap();
     assert!(foreground.wait().unwrap().success());
     cli.run(&["testnet", "env"]).assert_error(4, "testnet.unavailable");
+    assert_eq!(cli.json(&["gateway", "token"])["token"], gateway.token.0);
     assert_eq!(up(&cli, &["--fresh"]).gateway.unwrap().token, gateway.token);
 }
 
@@ -135,6 +144,17 @@ fn the_example_decides_the_application_that_the_banner_suggests() {
     let printed = String::from_utf8_lossy(&answer.stdout);
     assert!(printed.starts_with("declined: "), "{answer:?}");
     assert!(printed.contains("what counted most against it:\n1. "), "{printed}");
+
+    let stderr_of =
+        |line: &str| String::from_utf8(cli.script(line).output().unwrap().stderr).unwrap();
+    let first = stderr_of(&format!("{suggested} --reference 114"));
+    assert!(!first.contains("differing"), "{first}");
+    // Without an input, the error suggests the baseline, which the model approves.
+    let refusal = stderr_of("palisade run audit.example/credit");
+    let baseline = refusal.split('\'').nth(1).unwrap();
+    let second =
+        stderr_of(&format!("palisade run audit.example/credit '{baseline}' --reference 114"));
+    assert!(second.contains("differing decisions (approved, declined)"), "{second}");
 }
 
 /// Signatures cover `Host`, so a node that accepted another's address would accept requests that were

@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use anyhow::Result;
+use palisade_api::{ErrorCode, Problem};
 use palisade_clock::{Stopwatch, poll};
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{Genesis, is_local_name};
@@ -27,7 +28,9 @@ use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Listeners};
 use crate::relocation::update_addresses;
 use crate::setup::NetSetup;
-use crate::supervisor::{ControlRequest, GatewayToken, NodeState, ProcessFault};
+use crate::supervisor::{
+    API_PORT, ControlRequest, GATEWAY_PORT, GatewayToken, NodeState, ProcessFault,
+};
 use crate::terminal::print_styled;
 
 /// `testnet up` warns about more nodes than this, because they can overload a machine with two cores.
@@ -63,7 +66,16 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     }
     if args.example {
         let _task = Task::new(format!("listing {}", example::LISTING));
-        example::publish(&endpoints.api, &net.dir)?;
+        example::publish(&endpoints.api, &net.dir).map_err(|error| {
+            match error.downcast_ref::<Problem>().map(|problem| &problem.code) {
+                Some(ErrorCode::ListingTaken) => {
+                    let state =
+                        if args.detach || was_running { "is running" } else { "stops again" };
+                    example_name_taken(&args.net_args.name, state).into()
+                }
+                _ => error,
+            }
+        })?;
     }
     if args.monitoring {
         let command = write_prometheus_config(&net.dir, &endpoints)?;
@@ -82,7 +94,7 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
         } else {
             format!("ready after {:.1} s", clock.seconds())
         };
-        print_styled(&banner(args, &endpoints, &state))?;
+        print_styled(&banner(args, net.plan.listeners, &endpoints, &state))?;
     } else {
         print_document(context, &endpoints, String::new)?;
     }
@@ -97,6 +109,20 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     }
     context.progress(&format!("testnet {} stopped", args.net_args.name));
     Ok(())
+}
+
+/// The testnet `name` has another model under the example's name. `state` says whether it goes on running.
+fn example_name_taken(name: &str, state: &str) -> Problem {
+    let detail = format!(
+        "testnet {name} {state}, without the example, because it lists another model as {}",
+        example::LISTING
+    );
+    let hint = format!(
+        "To use that model, leave out --example. To get the example, add --fresh, which deletes the \
+         testnet's chain and records. `palisade testnet down{}` stops a running testnet.",
+        name_option("--name", name)
+    );
+    Problem::new(ErrorCode::ListingTaken, detail).hint(hint)
 }
 
 fn resume_processes(net: &Net, context: &Context) -> Result<Endpoints> {
@@ -326,13 +352,30 @@ fn parse_funding(text: &str) -> Result<(Address, Amount)> {
     })
 }
 
-fn banner(args: &UpArgs, endpoints: &Endpoints, state: &str) -> Text {
+/// The option with which a command selects the testnet `name`. The default one needs none.
+fn name_option(flag: &str, name: &str) -> String {
+    if name == "default" { String::new() } else { format!(" {flag} {name}") }
+}
+
+/// A line about the port of `url`, if the user has chosen none and it is not the usual one.
+fn port_note(chosen: Option<u16>, usual: u16, url: &str) -> Option<String> {
+    let (_, port) = url.rsplit_once(':')?;
+    (chosen.is_none() && port != usual.to_string())
+        .then(|| format!("Port {usual} was taken, so the testnet uses {port} instead.\n"))
+}
+
+fn banner(args: &UpArgs, listeners: Listeners, endpoints: &Endpoints, state: &str) -> Text {
     let name = &args.net_args.name;
-    let option = |flag| if name == "default" { String::new() } else { format!(" {flag} {name}") };
+    let option = |flag| name_option(flag, name);
+    let api_note = port_note(listeners.api_port, API_PORT, &endpoints.api);
+    let gateway_note = (endpoints.gateway.as_ref())
+        .and_then(|gateway| port_note(listeners.gateway_port, GATEWAY_PORT, &gateway.url));
     let mut text = Text::default()
         .styled(GOOD, format!("Testnet {name} is {state}."))
         .plain(" Its keys are public: use it only for development.\n")
-        .plain(format!("\n  explorer  {}", endpoints.api));
+        .plain(api_note.into_iter().chain(gateway_note).collect::<String>())
+        .plain(format!("\n  explorer  {}", endpoints.api))
+        .plain(format!("\n  verify    {}/verify", endpoints.api));
     if let Some(gateway) = &endpoints.gateway {
         text = text
             .plain(format!("\n  register  {}/register", gateway.url))

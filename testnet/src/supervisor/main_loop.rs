@@ -33,8 +33,8 @@ use crate::plan::{GATEWAY, Isolation, NetPlan};
 use crate::relocation::update_addresses;
 use crate::view::LiveView;
 
-const API_PORT: u16 = 8645;
-const GATEWAY_PORT: u16 = 8650;
+pub(crate) const API_PORT: u16 = 8645;
+pub(crate) const GATEWAY_PORT: u16 = 8650;
 const METRICS_PORT: u16 = 9464;
 /// Interval between two checks for ended processes.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);

@@ -38,6 +38,7 @@ pub use gateway::{GatewayReport, GatewayToken};
 pub use links::LinkFault;
 pub(crate) use links::delay_ms;
 pub use main_loop::supervise;
+pub(crate) use main_loop::{API_PORT, GATEWAY_PORT};
 pub(crate) use node_failure::last_problem;
 pub use pool::exec_tied;
 pub use process::NodeState;
