@@ -41,6 +41,11 @@ def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
         names["prove"](client)
         # As after a crash before the update, this case is proven a second time.
         log.execute("UPDATE decided SET proven_band = NULL WHERE rowid = 1")
+        # A row of pandas has NumPy's values, and the model does not know this further column.
+        names["decide"]("from pandas", dict(names["loans"].iloc[3]) | {"branch": "north"})
+        # The pipeline takes a number as a text, and the listed model does not.
+        for reference in ("text 1", "text 2"):
+            names["decide"](reference, dict(names["loans"].iloc[3]) | {"amount": "3000"})
         # The service now declines everybody.
         names["LIMITS"]["declined"] = 0
         application = client.model(LISTING).baseline
@@ -48,7 +53,10 @@ def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
         names["prove"](client)
         found = names["mismatches"]()[["reference", "band", "proven_band"]]
         assert found.to_numpy().tolist() == [["wrong limit", "declined", "approved"]]
-        proven = dict(log.execute("SELECT reference, proven_band FROM decided"))
+        errors = dict(log.execute("SELECT reference, error FROM decided WHERE proven_band IS NULL"))
+        assert sorted(errors) == ["text 1", "text 2"]
+        assert all("amount" in error for error in errors.values())
+        proven = dict(log.execute("SELECT reference, proven_band FROM decided WHERE error IS NULL"))
 
     net.run("decisions", "export", "--file=export.jsonl")
     rows = palisade.audit(
