@@ -160,5 +160,5 @@ def test_the_other_commands_print_what_is_shown(shell, tmp_path):
         open_the_explorer(page)
         write_applications(tmp_path / "applications.csv")
         shell("palisade run audit.example/credit applications.csv >/dev/null")
-        open_the_register(page, printed["palisade gateway token"].strip())
+        open_the_register(page, printed["palisade gateway token create erika --role officer"].strip())
     shell(stop)
