@@ -3,14 +3,17 @@
 import concurrent.futures
 import contextlib
 import os
+import pathlib
 import signal
 import threading
 
 import numpy as np
-from local_net import ROOT, process_stats
+import onnx
+from local_net import ROOT, read_stat
 from pool_net import ECHO, TIMEOUT_SECONDS, WORKERS, wait
 
-SPIN = ROOT / "examples/demo/spin.onnx"
+# Four times the work of the demo's `spin`, which a fast host can end before a busy test has found its sandbox.
+SPIN_SIDE = 2560
 # Far more than the models need, so that the sandbox's time limits outlast a fault or a busy machine.
 ECHO_FUEL = 200_000_000
 SPIN_FUEL = 20_000_000_000
@@ -65,18 +68,47 @@ class Load:
         wait("a result from alice's pool", lambda: self.net.was_run_by_alice(self.next_job()))
 
 
-def stop_busy_sandbox(workers):
-    """Stops the sandbox that runs `spin`, if there is one, and returns its worker and a pidfd."""
-    stats = process_stats()
-    parents = {pid: int(stat[1]) for pid, stat in stats.items()}
-    for pid, stat in stats.items():
-        # A sandbox is the child of a launcher, which is the child of a worker.
-        worker = workers.get(parents.get(parents[pid]))
-        if worker and int(stat[11]) >= BUSY_TICKS:
-            pidfd = os.pidfd_open(pid)
-            signal.pidfd_send_signal(pidfd, signal.SIGSTOP)
-            return worker, pidfd
-    return None
+def spin(side):
+    """The demo's `spin` with matrices of another size. Its work grows with the cube of `side`."""
+    model = onnx.load(ROOT / "examples/demo/spin.onnx")
+    (shape,) = (tensor for tensor in model.graph.initializer if tensor.name == "side")
+    shape.CopyFrom(onnx.numpy_helper.from_array(np.int64([side, side]), "side"))
+    return model
+
+
+def stat_of(pid):
+    stat = read_stat(pathlib.Path(f"/proc/{pid}/stat"))
+    return stat and stat[1]
+
+
+class Sandboxes:
+    """Finds the sandboxes of some workers. It reads the parent of a process only once, because each read
+    can wait for the thread of `Load`, and a run can end during a pass over all processes.
+    """
+
+    def __init__(self, workers):
+        self.workers = workers
+        self.parents = {}
+        self.update()
+
+    def update(self):
+        pids = {int(name) for name in os.listdir("/proc") if name.isdigit()}
+        self.parents = {pid: parent for pid, parent in self.parents.items() if pid in pids}
+        for pid in pids - self.parents.keys():
+            if stat := stat_of(pid):
+                self.parents[pid] = int(stat[1])
+
+    def stop_busy(self):
+        """Stops the sandbox that runs `spin`, if there is one, and returns its worker and a pidfd."""
+        self.update()
+        for pid, parent in self.parents.items():
+            # A sandbox is the child of a launcher, which is the child of a worker.
+            worker = self.workers.get(self.parents.get(parent))
+            if worker and (stat := stat_of(pid)) and int(stat[11]) >= BUSY_TICKS:
+                pidfd = os.pidfd_open(pid)
+                signal.pidfd_send_signal(pidfd, signal.SIGSTOP)
+                return worker, pidfd
+        return None
 
 
 @contextlib.contextmanager
@@ -87,10 +119,12 @@ def job_in_progress(net):
     """
     client = net.client()
     workers = {row["pid"]: row for row in map(net.process, WORKERS)}
-    client.push(SPIN)
+    model = spin(SPIN_SIDE)
+    client.push(model)
+    sandboxes = Sandboxes(workers)
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
-        search = thread.submit(wait, "a worker to run the job", lambda: stop_busy_sandbox(workers), pause=0.02)
-        job = client.submit(SPIN, np.float32([0.5]), fuel_limit=SPIN_FUEL)
+        search = thread.submit(wait, "a worker to run the job", sandboxes.stop_busy, pause=0.02)
+        job = client.submit(model, np.float32([0.5]), fuel_limit=SPIN_FUEL)
     worker, sandbox = search.result()
     try:
         yield worker
