@@ -151,7 +151,7 @@ impl<'a> Generator<'a> {
             bodies.push(RequestBody::Generation(Box::new(generation)));
         }
         let requests = settings.metadata.label_all(self.http, bodies).await?;
-        let answers = call.run(&requests).await?;
+        let answers = call.run(requests).await?;
         let replies = answers.into_iter().map(|CallAnswer { id, response }| match response {
             Response::Generation(generated) => Ok(GeneratedReply { id, generated: *generated }),
             _ => Err(HttpRefusal::unexpected(id)),

@@ -180,7 +180,8 @@ impl Inference<'_> {
         let tensors = self.served.model.tensors(inputs)?;
         self.served.model.check_outputs(&outputs)?;
         let request = self.parameters.metadata.label(RequestBody::Tensors { tensors, outputs });
-        let answer = self.call(&|_, _| "inputs".to_owned()).await?.run(&[request]).await?.remove(0);
+        let answer =
+            self.call(&|_, _| "inputs".to_owned()).await?.run(vec![request]).await?.remove(0);
         match answer.response {
             Response::Tensors { tensors, .. } => Ok((vec![answer.id], tensors)),
             _ => Err(HttpRefusal::unexpected(answer.id)),
@@ -205,7 +206,7 @@ impl Inference<'_> {
         let mut outputs = outputs
             .ok_or_else(|| HttpRefusal::invalid("outputs", format!("the model has {names:?}")))?;
         let requests = tables::requests_of(self.http, &self.parameters.metadata, rows).await?;
-        let answers = self.call(&|at, _| format!("inputs, row {at}")).await?.run(&requests).await?;
+        let answers = self.call(&|at, _| format!("inputs, row {at}")).await?.run(requests).await?;
         for output in &mut outputs {
             answers.iter().try_for_each(|answer| table::append(output, table, answer))?;
         }
@@ -225,8 +226,8 @@ impl Inference<'_> {
 /// Reserves the memory for the elements of inputs. The request, the job and the SDK's result have them
 /// once each, and the job's file in Base64. Binary elements are already reserved once, as the body.
 ///
-/// One more copy in Base64 exists for a moment, and is not counted. Otherwise the largest input would
-/// not fit beside the bodies of waiting calls, and could wait for ever.
+/// The database makes two more copies in Base64 while it writes the record. They are not counted, because
+/// it writes one job at a time. Otherwise the largest input would not fit the budget.
 pub(crate) async fn reserve_inputs(
     http: &HttpRequest,
     binary_bytes: usize,

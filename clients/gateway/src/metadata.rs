@@ -1,6 +1,5 @@
 //! [`Metadata`]: the caller's own labels for a request, such as a case number.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use palisade_requests::{Request, RequestBody};
@@ -58,21 +57,20 @@ impl Metadata {
 }
 
 /// The requests of a call, with the reference in its [`REFERENCE_HEADER`].
-pub(crate) async fn with_header_reference<'a>(
+pub(crate) async fn with_header_reference(
     http: &HttpRequest,
-    requests: &'a [Request],
-) -> Result<Cow<'a, [Request]>> {
-    let Some(reference) = http.header(REFERENCE_HEADER) else { return Ok(requests.into()) };
+    mut requests: Vec<Request>,
+) -> Result<Vec<Request>> {
+    let Some(reference) = http.header(REFERENCE_HEADER) else { return Ok(requests) };
     if reference.is_empty() || requests.iter().any(|request| request.reference.is_some()) {
         let why = "must be a text in UTF-8, and the body must not give a reference too";
         return Err(HttpRefusal::invalid(REFERENCE_HEADER, why));
     }
-    let bytes_of = |one: &Request| one.to_bytes().len() + TEXT_COPIES * reference.len();
-    let bytes = requests.iter().map(bytes_of).sum();
-    http.reserve(bytes).await?;
-    let label =
-        |one: &Request| Request { body: one.body.clone(), reference: Some(reference.to_owned()) };
-    Ok(requests.iter().map(label).collect())
+    http.reserve(requests.len() * TEXT_COPIES * reference.len()).await?;
+    for request in &mut requests {
+        request.reference = Some(reference.to_owned());
+    }
+    Ok(requests)
 }
 
 impl TryFrom<BTreeMap<String, String>> for Metadata {

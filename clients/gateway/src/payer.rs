@@ -41,6 +41,7 @@ pub(crate) use self::call::{Call, CallAnswer, SentJob};
 pub(crate) use self::delivery::Delivery;
 use self::earlier::Recoveries;
 pub(crate) use self::identity::RetryIdentity;
+use self::meter::RunningMeters;
 pub(crate) use self::order::Terms;
 use self::order::{Order, OrderOutcome, QuotedOrder, quote_all};
 pub(crate) use self::origin::Salt;
@@ -83,6 +84,7 @@ pub(crate) struct Payer {
     calls: Arc<StoredCalls>,
     queues: Queues,
     recoveries: Recoveries,
+    running: RunningMeters,
     unstored: Mutex<UnstoredProofs>,
     order_permits: Semaphore,
     params: tokio::sync::Mutex<Option<(Result<Params>, Instant)>>,
@@ -109,6 +111,7 @@ impl Payer {
             call_locks: Arc::default(),
             queues: Queues::default(),
             recoveries: Recoveries::default(),
+            running: RunningMeters::default(),
             unstored: Mutex::new(UnstoredProofs::new()),
             order_permits: Semaphore::new(ORDERS_MAX),
             params: tokio::sync::Mutex::default(),

@@ -66,8 +66,7 @@ impl RankingCall<'_> {
         let call =
             Call::begin(gateway, http, served, store, Fields { name: &name, truncation }).await?;
         let mut all = Ranking::default();
-        for (at, CallAnswer { id, response }) in call.run(&requests).await?.into_iter().enumerate()
-        {
+        for (at, CallAnswer { id, response }) in call.run(requests).await?.into_iter().enumerate() {
             let Response::Reranking { ranking, input } = response else {
                 return Err(HttpRefusal::unexpected(id));
             };

@@ -116,8 +116,10 @@ pub(crate) async fn predict_rows(
         _ => format!("instances[{at}]"),
     };
     let fields = Fields { name: &name, truncation: "" };
-    let answers =
-        Call::begin(gateway, http, &served, body.store, fields).await?.run(&requests).await?;
+    let answers = Call::begin(gateway, http, &served, body.store, fields)
+        .await?
+        .run(requests.clone())
+        .await?;
 
     let predictions = answers.iter().zip(&requests).map(|(answer, request)| {
         let Response::Table { decision, reasons, labels, value } = &answer.response else {

@@ -39,7 +39,7 @@ impl Texts {
         let requests = self.metadata.label_all(http, bodies).await?;
         let name = |at, _: &str| format!("{}[{at}]", self.param);
         let fields = Fields { name: &name, truncation: self.truncation };
-        Call::begin(gateway, http, served, self.store, fields).await?.run(&requests).await
+        Call::begin(gateway, http, served, self.store, fields).await?.run(requests).await
     }
 
     pub(crate) fn check_count(&self, count: usize) -> Result<()> {

@@ -229,7 +229,7 @@ fn insert(
         count.into(),
         subject.into(),
     ];
-    sql.insert("access_log (time_ms, actor, address, action, count, subject)", &[row])?;
+    sql.insert("access_log (time_ms, actor, address, action, count, subject)", vec![row])?;
     Ok(())
 }
 

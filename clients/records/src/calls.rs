@@ -168,7 +168,7 @@ impl Database {
             let text = "UPDATE calls
                         SET ended_ms = ended.column2, has_failed = ended.column3, due_ms = ended.column4
                         FROM (VALUES (?*)) AS ended WHERE calls.id = ended.column1";
-            sql.execute_rows(text, &rows.into_values().flatten().collect::<Vec<_>>(), 4)
+            sql.execute_rows(text, rows.into_values().flatten().collect(), 4)
         })
     }
 
@@ -395,8 +395,8 @@ pub(crate) fn claim(
             }
         }
     }
-    sql.insert("calls (id, key_hash, is_idempotent, created_ms, due_ms)", &new_calls)?;
-    sql.insert("claims (job, call, position, count, first_index)", &new_claims)
+    sql.insert("calls (id, key_hash, is_idempotent, created_ms, due_ms)", new_calls)?;
+    sql.insert("claims (job, call, position, count, first_index)", new_claims)
 }
 
 fn claimed(why: &str) -> Problem {

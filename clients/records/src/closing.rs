@@ -35,21 +35,24 @@ struct NewRecord {
 
 /// Does nothing unless the job is open. It has been paid for, so this may use the reserve of the disk.
 pub(crate) fn close(database: &Database, job: JobId, ending: JobEnding<'_>) -> Result<()> {
-    // This is most of the work, and other writers need not wait for it.
-    let records = match ending {
-        JobEnding::Answered(result) => {
-            result.answers().map(NewRecord::new).collect::<Result<_>>()?
+    let prepare = || -> Result<Vec<NewRecord>> {
+        match ending {
+            JobEnding::Answered(result) => result.answers().map(NewRecord::new).collect(),
+            _ => Ok(Vec::new()),
         }
-        _ => Vec::new(),
     };
+    // This is most of the work, and other writers need not wait for it.
+    let mut prepared = Some(prepare()?);
     database.write_with_reserve(|sql| {
         // The sender of a job and a recovery may both close it. The second finds it closed, so nothing is
         // recorded or settled twice.
         let Some(job) = JobRow::load(sql, job)? else { return Ok(()) };
         private::wipe(sql, [job.input])?;
+        // Records are large, so writing consumes them. A second attempt on a full disk makes them again.
+        let records = prepared.take().map_or_else(prepare, Ok)?;
         match ending {
-            JobEnding::Answered(result) => job.store_end(sql, result.proven().proof(), &records),
-            JobEnding::Failed(proven) => job.store_end(sql, proven.proof(), &[]),
+            JobEnding::Answered(result) => job.store_end(sql, result.proven().proof(), records),
+            JobEnding::Failed(proven) => job.store_end(sql, proven.proof(), records),
             JobEnding::Void { replaced_by } => job.delete(sql, replaced_by),
         }
     })
@@ -87,12 +90,13 @@ impl JobRow {
         }))
     }
 
-    fn store_end(&self, sql: &mut Sql, proof: &Proof, records: &[NewRecord]) -> Result<()> {
+    fn store_end(&self, sql: &mut Sql, proof: &Proof, records: Vec<NewRecord>) -> Result<()> {
         let statement = proof.statement();
         let cost = statement.cost_max.saturating_add(self.fee);
         spending::settle(sql, self.account, self.nonce, cost)?;
         let first_record = sql.next_id("records")?;
-        if !records.is_empty() {
+        let record_count = records.len();
+        if record_count > 0 {
             self.store_records(sql, proof, first_record, records)?;
         }
         // The period counts from the time of the block, so it does not depend on when the job is closed.
@@ -104,7 +108,7 @@ impl JobRow {
             &[
                 cost.into(),
                 first_record.into(),
-                records.len().into(),
+                record_count.into(),
                 expires.into(),
                 expires.into(),
                 proof.job_part().into_bytes().into(),
@@ -119,7 +123,7 @@ impl JobRow {
         sql: &mut Sql,
         proof: &Proof,
         first_record: u64,
-        records: &[NewRecord],
+        records: Vec<NewRecord>,
     ) -> Result<()> {
         let model = model_row(sql, proof)?;
         let in_calls = self.positions_in_calls(sql)?;
@@ -129,10 +133,11 @@ impl JobRow {
         let mut private = NewPrivateRows::new(sql)?;
         let mut rows = Vec::with_capacity(records.len());
         for ((id, record), (call, position)) in (first_record..).zip(records).zip(in_calls) {
-            let body = self.is_stored.then_some(record.body.as_str());
+            let body = self.is_stored.then_some(record.body);
+            let bytes = body.as_ref().unwrap_or(&record.bare).len();
             // Reference and decision are private too, so they are stored only with the body.
-            let reference = body.and(record.reference.as_deref());
-            let decision = body.and(record.decision.as_deref());
+            let reference = body.as_ref().and(record.reference.as_deref());
+            let decision = body.as_ref().and(record.decision.as_deref());
             let hash =
                 |text: Option<&str>| text.map(|text| sql.keyed_hash(text.as_bytes())).transpose();
             let state = if body.is_some() { RecordState::Kept } else { RecordState::Unstored };
@@ -148,7 +153,7 @@ impl JobRow {
                 hash(decision)?.into(),
                 (self.is_stored && record.is_error).into(),
                 body.map(|body| private.add_record(reference, decision, Some(body.into()))).into(),
-                body.unwrap_or(&record.bare).len().into(),
+                bytes.into(),
                 record.bare.as_bytes().into(),
             ]);
         }
@@ -156,7 +161,7 @@ impl JobRow {
         sql.insert(
             "records (id, job, time_ms, model, state, call, position, reference_hash, decision_hash,
                       is_error, body, bytes, bare)",
-            &rows,
+            rows,
         )
     }
 
@@ -204,6 +209,6 @@ fn model_row(sql: &mut Sql, proof: &Proof) -> Result<u64> {
     }
     let id = sql.next_id("models")?;
     let [root, name, listing] = values;
-    sql.insert("models (id, root, name, listing)", &[[id.into(), root, name, listing]])?;
+    sql.insert("models (id, root, name, listing)", vec![[id.into(), root, name, listing]])?;
     Ok(id)
 }

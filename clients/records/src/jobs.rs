@@ -59,6 +59,17 @@ impl Database {
         wallet: &Wallet,
         age_min: Duration,
     ) -> Result<usize> {
+        self.recover_jobs_except(client, wallet, age_min, |_| false)
+    }
+
+    /// As [`Self::recover_jobs`], without even reading the jobs for which `is_skipped` holds.
+    pub fn recover_jobs_except(
+        &self,
+        client: &Client,
+        wallet: &Wallet,
+        age_min: Duration,
+        is_skipped: impl Fn(JobId) -> bool,
+    ) -> Result<usize> {
         let genesis = client.genesis();
         // Without an age, a job counts even if the clock of its sender was ahead.
         let opened_by = match u64::try_from(age_min.as_millis()) {
@@ -74,8 +85,12 @@ impl Database {
         let mut closed = 0;
         let mut first_problem = None;
         for row in self.read(|sql| sql.query(text, &values))? {
+            let id = row.get(0)?;
+            if is_skipped(id) {
+                continue;
+            }
             // Inputs are large, so only one is in memory at a time.
-            let Some(job) = self.open_job(&row.get(0)?)? else { continue };
+            let Some(job) = self.open_job(&id)? else { continue };
             match client.recover_job(wallet, &job) {
                 Ok(is_closed) => closed += usize::from(is_closed),
                 // One job that cannot be finished must not keep the later ones open.
@@ -122,7 +137,7 @@ pub(crate) fn open(
     sql.insert(
         "jobs (id, job, first_job, account, nonce, tx_id, fee, model_root, opened_ms, is_rejected,
                is_stored, input, first_input, tx, positions)",
-        &[[
+        vec![[
             row.into(),
             job.id.into(),
             job.first_job.into(),

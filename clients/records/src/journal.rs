@@ -288,5 +288,5 @@ fn store_transactions(
             sql.execute(text, &[tx.is_rejected.into(), account.into(), tx.id.into()])?;
         }
     }
-    sql.insert("transactions (id, account, nonce, is_rejected, secret, bytes)", &rows)
+    sql.insert("transactions (id, account, nonce, is_rejected, secret, bytes)", rows)
 }

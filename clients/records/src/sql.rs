@@ -92,11 +92,11 @@ impl Sql {
 
     /// Returns the number of rows that the statement has changed.
     pub(crate) fn execute(&mut self, text: &str, values: &[SqlValue]) -> Result<u64> {
-        Ok(self.run(StatementKind::Execute, text, values)?.changed)
+        Ok(self.run(StatementKind::Execute, text, values.to_vec())?.changed)
     }
 
     pub(crate) fn query(&mut self, text: &str, values: &[SqlValue]) -> Result<Vec<SqlRow>> {
-        Ok(self.run(StatementKind::Query, text, values)?.rows)
+        Ok(self.run(StatementKind::Query, text, values.to_vec())?.rows)
     }
 
     pub(crate) fn query_one(&mut self, text: &str, values: &[SqlValue]) -> Result<Option<SqlRow>> {
@@ -110,32 +110,32 @@ impl Sql {
 
     /// Runs several statements without parameters.
     pub(crate) fn script(&mut self, text: &str) -> Result<()> {
-        self.run(StatementKind::Script, text, &[]).map(drop)
+        self.run(StatementKind::Script, text, Vec::new()).map(drop)
     }
 
     /// Adds rows to `table (column, ...)`.
     pub(crate) fn insert<const N: usize>(
         &mut self,
         into: &str,
-        rows: &[[SqlValue; N]],
+        rows: Vec<[SqlValue; N]>,
     ) -> Result<()> {
-        self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.as_flattened(), N)
+        self.execute_rows(&format!("INSERT INTO {into} VALUES (?*)"), rows.into_flattened(), N)
     }
 
     /// Runs a statement in which `(?*)` stands for any number of rows with `width` values each.
     pub(crate) fn execute_rows(
         &mut self,
         text: &str,
-        values: &[SqlValue],
+        values: Vec<SqlValue>,
         width: usize,
     ) -> Result<()> {
         let row = format!("({})", vec!["?"; width].join(","));
-        let mut rest = values;
-        while !rest.is_empty() {
-            let count = CHUNK_ROWS_MAX.min(1 << (rest.len() / width).ilog2());
-            let (chunk, later) = rest.split_at(count * width);
-            self.execute(&text.replace("(?*)", &vec![row.as_str(); count].join(",")), chunk)?;
-            rest = later;
+        let mut rest = values.into_iter();
+        while let Some(exponent) = (rest.len() / width).checked_ilog2() {
+            let count = CHUNK_ROWS_MAX.min(1 << exponent);
+            let chunk = rest.by_ref().take(count * width).collect();
+            let text = text.replace("(?*)", &vec![row.as_str(); count].join(","));
+            self.run(StatementKind::Execute, &text, chunk)?;
         }
         Ok(())
     }
@@ -213,13 +213,14 @@ impl Sql {
         &mut self,
         operation: StatementKind,
         text: &str,
-        values: &[SqlValue],
+        values: Vec<SqlValue>,
     ) -> Result<StatementResult> {
         let was_idle = std::mem::take(&mut self.was_idle);
         let is_sqlite = self.is_sqlite();
         let (Some(runtime), Some(driver)) = (&self.runtime, &mut self.driver) else {
             return Err(closed());
         };
+        let values_to_repeat = if was_idle && !is_sqlite { values.clone() } else { Vec::new() };
         let statement = Box::pin(driver.run(operation, text, values));
         let result = if is_sqlite {
             Ok(runtime.block_on(statement))
@@ -234,7 +235,7 @@ impl Sql {
             Ok(Err(_)) if was_idle => {
                 self.abandon();
                 self.start_session()?;
-                return self.run(operation, text, values);
+                return self.run(operation, text, values_to_repeat);
             }
             Ok(Err(error)) => failure(&error),
             Err(_) => postgres::no_answer(STATEMENT_TIMEOUT),

@@ -141,7 +141,7 @@ impl Database {
                 hash.as_bytes().as_slice().into(),
                 palisade_clock::wall().into(),
             ];
-            sql.insert("tokens (name, role, hash, created_ms)", &[row])?;
+            sql.insert("tokens (name, role, hash, created_ms)", vec![row])?;
             access_log::append_token(sql, by, AccessAction::CreateToken, name)
         })?;
         Ok(secret)

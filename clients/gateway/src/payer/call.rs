@@ -136,8 +136,8 @@ impl<'a> Call<'a> {
 
     /// Returns an answer for each request, in the same order. It pays only for requests that no earlier attempt
     /// has put into a job.
-    pub(crate) async fn run(&self, requests: &[Request]) -> Result<Vec<CallAnswer>> {
-        let requests = with_header_reference(self.http, requests).await?.into_owned();
+    pub(crate) async fn run(&self, requests: Vec<Request>) -> Result<Vec<CallAnswer>> {
+        let requests = with_header_reference(self.http, requests).await?;
         let work = self.prepare(requests, |_| true).await?;
         let paid = self.clone().complete(&work, PaymentMode::Shared).await?;
         let read = |(at, finished): (usize, FinishedRequest)| {

@@ -18,6 +18,19 @@ use crate::timing::OrderClock;
 
 const MODEL_FEE_NOTE: &str = "; the model's fee counts too, unless palisade model push has paid it";
 
+/// A job with a longer input is left to its order for as long as that runs.
+const SMALL_INPUT_BYTES_MAX: usize = 1 << 20;
+
+/// The meters of the orders that this process is running.
+#[derive(Default)]
+pub(super) struct RunningMeters(Mutex<Vec<Arc<Meter>>>);
+
+/// Keeps a meter among the [`RunningMeters`] until it is dropped.
+pub(super) struct RunningGuard<'a> {
+    all: &'a RunningMeters,
+    meter: &'a Arc<Meter>,
+}
+
 /// What the orders of one call may lock together.
 pub(super) struct CallBudget {
     limit: Amount,
@@ -40,6 +53,8 @@ struct MeterState {
     by_nonce: BTreeMap<u64, Amount>,
     committed: BTreeSet<TxId>,
     last_job: Option<JobId>,
+    /// The last job that was signed, if its input is large.
+    large_job: Option<JobId>,
     /// Why the budget has refused a payment. The SDK can only pass on a `Problem`.
     refusal: Option<HttpRefusal>,
     clock: OrderClock,
@@ -48,6 +63,23 @@ struct MeterState {
 struct MeteredLock<'a> {
     inner: Box<dyn AccountLock + 'a>,
     meter: &'a Meter,
+}
+
+impl RunningMeters {
+    pub(super) fn enter<'a>(&'a self, meter: &'a Arc<Meter>) -> RunningGuard<'a> {
+        lock(&self.0).push(meter.clone());
+        RunningGuard { all: self, meter }
+    }
+
+    pub(super) fn has_large_job(&self, job: JobId) -> bool {
+        lock(&self.0).iter().any(|meter| lock(&meter.state).large_job == Some(job))
+    }
+}
+
+impl Drop for RunningGuard<'_> {
+    fn drop(&mut self) {
+        lock(&self.all.0).retain(|meter| !Arc::ptr_eq(meter, self.meter));
+    }
 }
 
 impl CallBudget {
@@ -100,6 +132,7 @@ impl MeterState {
             by_nonce: BTreeMap::new(),
             committed: BTreeSet::new(),
             last_job: None,
+            large_job: None,
             refusal: None,
             clock: OrderClock::start(),
         }
@@ -144,6 +177,9 @@ impl Meter {
 
     fn allow(&self, payment: &NewPayment<'_>) -> Result<(), Problem> {
         let mut state = lock(&self.state);
+        if let Some(job) = payment.job {
+            state.large_job = (job.input.len() > SMALL_INPUT_BYTES_MAX).then_some(job.id);
+        }
         let counted = match payment.job {
             Some(_) => state.count(&self.budget, payment.tx.nonce, payment.cost_max),
             // The quoted price stays set aside, so the model's fee is paid only if the jobs can be too.

@@ -222,6 +222,7 @@ impl QuotedOrder {
         let journal =
             payer.database.journal_for(genesis, parts, order.storage(), payer.limits.daily);
         let meter = Arc::new(Meter::new(journal, budget, price, payer.metrics.clone()));
+        let _running = payer.running.enter(&meter);
         let on_submitted = order.on_submitted.take();
         let running = RunningOrder { gateway, order: &order, meter: &meter };
         let result = running.run(on_submitted).map_err(|mut failure| {

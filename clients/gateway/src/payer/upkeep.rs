@@ -140,7 +140,11 @@ impl Payer {
     }
 
     fn recover_jobs(&self) -> Result<(), Problem> {
-        self.database.recover_jobs(&self.client, &self.wallet, ABANDONED_AGE).map(drop)
+        // A recovery would hold all copies of a large input a second time, outside the memory budget.
+        let is_skipped = |job| self.running.has_large_job(job);
+        self.database
+            .recover_jobs_except(&self.client, &self.wallet, ABANDONED_AGE, is_skipped)
+            .map(drop)
     }
 
     fn maintain_database(&self) -> Result<(), Problem> {

@@ -256,3 +256,6 @@ def test_the_largest_input_and_its_proof_fit_the_budget(palisade, target):
     text = json.dumps({"inputs": [{"name": "all", "datatype": "FP32", "shape": [count], "parameters": {"binary_data_size": 4 * count}}]}).encode()
     answer = target.http.post("/v2/models/tests/sum/infer", content=text + bytes(4 * count), headers={"Inference-Header-Content-Length": str(len(text))})
     assert len(target.proof(job_of(answer))) > 64 * MIB
+    # The runner has ended by now if the job was slow, so the gateway alone must leave room for it.
+    status = pathlib.Path(f"/proc/{target.process.pid}/status").read_text(errors="replace")
+    assert int(re.search(r"VmHWM:\s+(\d+)", status)[1]) >> 10 < 640

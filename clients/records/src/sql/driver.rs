@@ -39,9 +39,9 @@ macro_rules! run {
         let mut query = sqlx::query(text);
         for value in $values {
             query = match value {
-                SqlValue::Integer(number) => query.bind(*number),
-                SqlValue::Text(text) => query.bind(text.as_deref()),
-                SqlValue::Bytes(bytes) => query.bind(bytes.as_deref()),
+                SqlValue::Integer(number) => query.bind(number),
+                SqlValue::Text(text) => query.bind(text),
+                SqlValue::Bytes(bytes) => query.bind(bytes),
             };
         }
         if let StatementKind::Query = $operation {
@@ -55,11 +55,12 @@ macro_rules! run {
 }
 
 impl Driver {
+    /// Takes the values, because `sqlx` would copy borrowed ones.
     pub(super) async fn run(
         &mut self,
         operation: StatementKind,
         text: &str,
-        values: &[SqlValue],
+        values: Vec<SqlValue>,
     ) -> sqlx::Result<StatementResult> {
         match self {
             Self::Sqlite(connection) => run!(connection, operation, text, values, sqlite_row),
