@@ -3,19 +3,26 @@
 import contextlib
 import os
 import pathlib
+import random
 import re
+import time
 
 import alerting
 import numpy as np
 import pytest
 from cpu_quota import Group, own_group
-from load import Load, job_in_progress
-from onnx import TensorProto, helper, numpy_helper
+from load import Load, job_in_progress, spin
 from pool_net import ECHO, TIMEOUT_SECONDS, WORKERS, wait
 from shared_link import SharedLink
 from test_files import adder
 
 MIB = 1 << 20
+# A seat gets its backup after a time that grows with its fuel, here two seconds. These products need a tenth of a
+# second even on a fast core, and so five seconds under the quota. Other operators can be far faster than their fuel.
+THROTTLED_SIDE = 1280
+# A worker fails the check after this many lost seats.
+MISSES = 5
+PULL_EXPIRY_SECONDS = 2
 
 
 def network(workers):
@@ -28,23 +35,15 @@ def model_of(mebibytes):
     return adder(np.random.default_rng(mebibytes).random(mebibytes * MIB // 4, np.float32))
 
 
-def busy_model():
-    """Keeps a core busy for about a fifth of a second."""
-    x, y = (helper.make_tensor_value_info(name, TensorProto.FLOAT, [1]) for name in "xy")
-    nodes = [helper.make_node("Expand", ["x", "shape"], ["0"])]
-    nodes += [helper.make_node("Sin", [str(step)], [str(step + 1)]) for step in range(200)]
-    nodes += [helper.make_node("ReduceMax", ["200"], ["y"])]
-    graph = helper.make_graph(nodes, "busy", [x], [y], [numpy_helper.from_array(np.int64([1 << 17]), "shape")])
-    return helper.make_model(graph, opset_imports=[helper.make_opsetid("", 17)], ir_version=8)
-
-
 def test_a_throttled_worker_is_named_and_paused_and_its_seats_go_to_the_other(new_net):
     net = new_net.start(network(workers=1))
     client = net.client()
     jobs = []
-    model = client.model(busy_model())
+    model = client.model(spin(THROTTLED_SIDE))
 
     def run_a_job():
+        # The oldest pull gets the ticket. Jobs at the steady pace of the pulls could all go to one worker.
+        time.sleep(random.uniform(0, PULL_EXPIRY_SECONDS))
         jobs.append(client.submit(model, np.float32([1])))
         jobs[-1].result(TIMEOUT_SECONDS)
 
@@ -60,6 +59,9 @@ def test_a_throttled_worker_is_named_and_paused_and_its_seats_go_to_the_other(ne
 
             jobs.clear()
             group.limit(0.02)
+            # Only about one job in four reaches the slow worker, so each has a timeout of its own.
+            for count in range(1, MISSES + 1):
+                wait("a backup run", lambda count=count: run_a_job() or net.metric("redeliveries_total") >= count)
             wait("the failing check", lambda: run_a_job() or net.as_operator("status", "--check").returncode)
             wait("the pause", lambda: "paused this worker" in slow.readiness())
             status = net.as_operator("status", "--why").stdout
