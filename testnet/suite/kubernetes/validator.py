@@ -344,6 +344,8 @@ def protect_node():
     follow("After a halt")
     pool_has(3)
     run("kubectl exec palisade-node-0 -- palisade status --until earning")
+    # Kubernetes routes a service to a pod some time after the pod is ready.
+    wait("the API's service", lambda: attempt(f"{CLIENT} --api {API} status").returncode == 0)
     pay_for_job()
     assert json.loads(fetch(f"{API}/v1/slashes"))["slashes"] == []
 
