@@ -55,7 +55,8 @@ impl From<VoteKind> for Step {
     }
 }
 
-/// The position of a signature. A key signs at most one message at each, in ascending order.
+/// The position of a signature. A key signs at most one message at each, and a node logs them in
+/// ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct SignPoint {
     pub height: Height,

@@ -1,7 +1,7 @@
 //! Decides what a remote signer may sign. It assumes that its nodes may be misconfigured or
 //! compromised.
 //!
-//! - Nothing is signed below the watermark, and only one message at each step.
+//! - Only one message is signed at each step, and none in a round before that of the watermark.
 //! - A height belongs to the node that asked first. The watermark does not say on which block the
 //!   validator is locked: only the log of that node does.
 //! - The height may rise only at a limited rate, so that one request with an absurd height cannot
@@ -41,7 +41,8 @@ pub struct Guard {
     last: LastSigned,
     /// The node that owns the height of `last`.
     owner: Option<Digest>,
-    /// The signatures of the round of `last`, for a node that has lost them in a crash.
+    /// All signatures of the round of `last`, for a node that has lost them in a crash. It is empty at a
+    /// floor.
     round: Vec<(SignMark, Signature)>,
     signed_at: TimeMs,
     /// What was left at `signed_at` to pay for further heights.
@@ -101,9 +102,8 @@ impl Guard {
             return Err(GuardError::OtherNode { height: requested });
         }
         let mut admitted = Admitted { next: self.clone(), mark };
-        // Before the watermark, which would refuse to repeat a prevote once the precommit is
-        // signed.
-        if admitted.stored().is_some() {
+        // Before the watermark, which would refuse a prevote once the precommit is signed.
+        if admitted.stored().is_some() || self.has_skipped(mark.point) {
             return Ok(admitted);
         }
         let next = &mut admitted.next;
@@ -119,6 +119,18 @@ impl Guard {
             next.round.clear();
         }
         Ok(admitted)
+    }
+
+    /// Whether `point` has no signature, although a later step of its round has one.
+    ///
+    /// The request for a prevote can be lost while that for the precommit arrives. If a validator is away,
+    /// the others cannot leave the round without that prevote, so refusing it would halt the chain.
+    fn has_skipped(&self, point: SignPoint) -> bool {
+        let signed = || self.round.iter().map(|(mark, _)| mark.point);
+        let is_later_step = |other: SignPoint| {
+            (other.height, other.round) == (point.height, point.round) && other.step > point.step
+        };
+        signed().any(is_later_step) && signed().all(|other| other != point)
     }
 
     /// An outage earns credit without limit. What exceeds the burst then expires gradually, and not with the
@@ -159,6 +171,34 @@ mod tests {
         match prevote(guard, 1 << 63, now_ms) {
             Err(GuardError::TooFarAhead { highest, .. }) => highest.0,
             other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn a_skipped_step_is_signed_once_and_only_in_the_round_of_the_watermark() {
+        use Step::{Precommit, Prevote, Propose};
+        let mut guard = Guard::new(Height(4), TimeMs(0));
+        for (height, round, step, value, is_signed) in [
+            // Nothing is known about what was signed at a floor.
+            (4, u32::MAX, Prevote, 0, false),
+            (5, 1, Precommit, 0, true),
+            (5, 0, Prevote, 0, false),
+            (4, 1, Prevote, 0, false),
+            (5, 1, Prevote, 0, true),
+            (5, 1, Prevote, 1, false),
+            (5, 1, Precommit, 1, false),
+            (5, 2, Prevote, 0, true),
+            (5, 1, Propose, 0, false),
+        ] {
+            let point = SignPoint::new(Height(height), Round(round), step);
+            let mark = SignMark { point, digest: Digest([value; 32]) };
+            let watermark = guard.watermark();
+            let admitted = guard.admit(Digest::ZERO, mark, TimeMs(0));
+            assert_eq!(admitted.is_ok(), is_signed, "{point}, value {value}");
+            if let Ok(admitted) = admitted {
+                guard = admitted.signed(Signature([1; 64]));
+                assert_eq!(guard.watermark(), watermark.max(point));
+            }
         }
     }
 

@@ -27,6 +27,16 @@ fn a_retry_gets_the_same_bytes_also_after_a_kill() {
     assert_refused(node.sign(CHAIN, prevote(key, 1, Some(BLOCK))), "already signed");
 }
 
+#[test]
+fn a_prevote_whose_request_was_lost_is_signed_once_after_the_precommit() {
+    let (mut signer, key) = SignerProcess::started();
+    let mut node = signer.client("first");
+    node.sign(CHAIN, vote(key, Precommit, (1, 0), None)).unwrap();
+    node.sign(CHAIN, prevote(key, 1, None)).unwrap();
+    signer.restart();
+    assert_refused(node.sign(CHAIN, prevote(key, 1, Some(BLOCK))), "already signed");
+}
+
 /// tmkms 116, 352 and 389.
 #[test]
 fn votes_resume_after_the_signer_has_hung() {

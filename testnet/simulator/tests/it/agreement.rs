@@ -71,7 +71,7 @@ fn invariants_hold_with_real_signatures() {
 #[test]
 fn seeds_that_once_failed() {
     // Each row holds the seed, the number of nodes and the profile.
-    let failed: [(u64, usize, FaultProfile); 4] = [
+    let failed: [(u64, usize, FaultProfile); 6] = [
         // The only node with the last block had left the validator set and did not announce its
         // tip.
         (18_291, 4, FaultProfile::Mixed),
@@ -80,6 +80,9 @@ fn seeds_that_once_failed() {
         (485, 4, FaultProfile::Mixed),
         // Among byzantine validators, a node stayed one height behind and sent no sync requests.
         (8_103_121, 11, FaultProfile::Mixed),
+        // A remote signer missed a prevote, signed the precommit, and then refused the prevote for ever.
+        (3_762, 4, FaultProfile::Mixed),
+        (4_994, 4, FaultProfile::Mixed),
     ];
     for (seed, nodes, profile) in failed {
         let heights = 5;
