@@ -182,7 +182,7 @@ class Run:
                 answer = json.loads(ask(address, "/v1/completions", json.dumps(request).encode()))
             print(answer)
             assert answer["usage"]["total_tokens"] == len(PROMPT) + ANSWER_TOKENS
-            job = answer["id"].split("-")[1]
+            job = answer["id"]
             (self.folder / "proof.json").write_bytes(ask(address, f"/v1/proofs/{job}"))
         trust = ["--checkpoint", net.palisade("chain", "checkpoint").strip(), "--history", net.api()]
         report = self.palisade("verify", "verify", "proof.json", *trust, "--model", NAME, exit_code=10)
