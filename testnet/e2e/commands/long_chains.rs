@@ -7,7 +7,7 @@
 //! block cancels. The account `faucet` signs all of these transactions.
 //!
 //! The last test also measures how long joining takes. `PALISADE_TEST_BLOCKS` and
-//! `PALISADE_TEST_ACCOUNTS` set the size of its chain (docs/benchmarks.md#scaling).
+//! `PALISADE_TEST_ACCOUNTS` set the size of its chain.
 
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
