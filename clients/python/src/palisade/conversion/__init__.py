@@ -7,7 +7,7 @@ looks its results up. That covers any encoder and any binning, including the use
 All other arithmetic keeps the precision and the order that it has in the original. Thresholds are
 often values of the training data, which the smallest error moves to the other side.
 
-Decision trees are read here, because general converters get some of them wrong (ADR 122). skl2onnx
+Decision trees are read here, because general converters get some of them wrong. skl2onnx
 converts the steps and estimators that this package does not know.
 
 Unlike the rest of `palisade`, these modules need the extra `tables`.
