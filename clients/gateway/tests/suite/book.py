@@ -1,4 +1,4 @@
-"""Follows a page of the book as its reader does, on the suite's testnet."""
+"""Follows a page of the manual as its reader does, on the suite's testnet."""
 
 import os
 import pathlib
@@ -12,9 +12,12 @@ from harness import ROOT
 STARTED = re.compile(r"^palisade testnet (up|down)\b.*$", re.M)
 
 
-def blocks(page, language):
-    """The code blocks of `docs/PAGE` in one language."""
-    return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / "docs" / page).read_text(), re.M | re.S)
+def blocks(page, language, heading=None):
+    """The code blocks in one language of a page, given by its path in the repository, or of its section `## heading`."""
+    text = (ROOT / page).read_text()
+    if heading:
+        text = text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(rf"^```{language}\n(.*?)^```", text, re.M | re.S)
 
 
 def follow(page, palisade, gateway):

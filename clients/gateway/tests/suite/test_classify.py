@@ -271,7 +271,7 @@ def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm):
 
 
 def test_the_snippets_of_the_book(gateway, toxic, capsys):
-    for snippet in book.blocks("run/classify.md", "python"):
+    for snippet in book.blocks("docs/run/gateway.md", "python", "Classify, rank and embed"):
         exec(snippet.replace("http://127.0.0.1:8650", gateway.url), {"token": gateway.token})
     assert re.fullmatch(r"toxic 0\.9\d+\n[0-9a-f]{64} Paris is the capital of France\.\n", capsys.readouterr().out)
 

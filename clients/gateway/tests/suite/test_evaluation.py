@@ -1,4 +1,4 @@
-"""Goal: the book's evaluation works as written, and its check rejects a vendor that tries to improve the score."""
+"""Goal: the evaluation example works as written, and its check rejects a vendor that tries to improve the score."""
 
 import json
 import shutil
@@ -17,7 +17,7 @@ FAILED = EXAM["questions"][4]
 
 @pytest.fixture(scope="module")
 def printed(palisade, gateway):
-    return book.follow("examples/evaluation.md", palisade, gateway)
+    return book.follow("examples/evaluation/README.md", palisade, gateway)
 
 
 @pytest.fixture

@@ -1,11 +1,11 @@
-"""Goal: the book's moderation example works as written, from the import to the author's browser."""
+"""Goal: the moderation example works as written, from the import to the author's browser."""
 
 import re
 
 import book
 import pytest
 
-PAGE = "examples/moderation.md"
+PAGE = "examples/moderation/README.md"
 
 
 def test_the_author_of_a_removed_post_can_check_the_decision(palisade, gateway, in_browser):

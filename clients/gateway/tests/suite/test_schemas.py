@@ -126,7 +126,7 @@ def test_a_refusal_says_what_to_change_and_costs_nothing(gateway, node_url, tags
 
 def test_the_example_of_the_book(gateway, smollm, auditor):
     names = {"client": gateway.openai}
-    exec(*book.blocks("run/structured.md", "python"), names)
+    exec(*book.blocks("docs/run/chat.md", "python", "Structured outputs"), names)
     assert isinstance(names["review"], names["Review"])
     assert warnings(auditor.report(gateway.proof(names["answer"].id), CHAT)) == []
 
