@@ -43,7 +43,7 @@ TERMS = {"slash_hold_ms": 600_000, "slash_hold_blocks": 300, "voting_ms": 300_00
 BOND = 10_000 * PAL
 SLASH = BOND // 20
 WALLET_FUNDS = 100_000 * PAL
-# docs/concepts/jobs.md gives about half of this for the transaction of a job.
+# docs/reference/rules.md gives about half of this for the transaction of a job.
 TRANSACTION_FEE_MAX = PAL // 500
 # The engine of the next release gives a wrong result for jobs with this fuel limit, and for no others.
 FAULTY_FUEL_LIMIT = 73_000_000
