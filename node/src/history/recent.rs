@@ -18,6 +18,8 @@ pub(super) struct RecentBlocks {
     added: Option<(Instant, Duration)>,
     /// Timestamp of the newest header; 0 if there is no block yet.
     pub(super) header_ms: u64,
+    /// Our clock when that block was committed.
+    committed_ms: u64,
     /// For each of the newest blocks, the header's timestamp minus our clock at the commit.
     offsets_ms: VecDeque<i64>,
     pub(super) turns: BTreeMap<ValidatorId, ProposerTurns>,
@@ -26,12 +28,29 @@ pub(super) struct RecentBlocks {
 impl RecentBlocks {
     /// Adds the next block. `committed_ms` is the time when it was committed.
     pub(super) fn add(&mut self, stored: &StoredBlock, committed_ms: u64) {
-        let header_ms = stored.block.header.time_ms.0;
-        let offset_ms = header_offset_ms(self.header_ms, header_ms, committed_ms);
-        push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
         let age = Duration::from_millis(palisade_clock::wall().0.saturating_sub(committed_ms));
         self.added = Some((palisade_clock::now(), age));
+        self.add_times(stored.block.header.time_ms.0, committed_ms);
+    }
+
+    /// A header that looks old says something about our clock only if its block was new. Otherwise its offset
+    /// counts as zero. That is so in three cases:
+    ///
+    /// - It is the first block that this node has.
+    /// - Blocks come at more than twice the pace of their timestamps, so the node is catching up.
+    /// - Its timestamp is [`BLOCK_TIME_STEP_MS_MAX`] after its parent's, the most that is allowed, so the
+    ///   chain's time is catching up after a pause.
+    fn add_times(&mut self, header_ms: u64, committed_ms: u64) {
+        let header_step_ms = header_ms.saturating_sub(self.header_ms);
+        let commit_step_ms = committed_ms.saturating_sub(self.committed_ms);
+        let is_new = !self.offsets_ms.is_empty()
+            && commit_step_ms >= header_step_ms / 2
+            && header_step_ms != BLOCK_TIME_STEP_MS_MAX;
+        let offset_ms = signed_difference(header_ms, committed_ms);
+        let offset_ms = if is_new { offset_ms } else { offset_ms.max(0) };
+        push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);
         self.header_ms = header_ms;
+        self.committed_ms = committed_ms;
     }
 
     pub(super) fn commit_age(&self) -> Option<Duration> {
@@ -39,27 +58,13 @@ impl RecentBlocks {
     }
 
     /// Estimates how far the validators' clocks are ahead of ours, in milliseconds. A positive
-    /// value means that our clock is behind; a value far below zero means that our clock is ahead
-    /// or the blocks were old. The estimate is the median of `offsets_ms`, because each header
+    /// value means that our clock is behind; a value far below zero means that our clock is ahead.
+    /// The estimate is the median of `offsets_ms`, because each header
     /// reflects the clock of only one validator.
     pub(super) fn clock_offset_ms(&self) -> i64 {
         let mut offsets: Vec<i64> = self.offsets_ms.iter().copied().collect();
         offsets.sort_unstable();
         offsets.get(offsets.len() / 2).copied().unwrap_or_default()
-    }
-}
-
-/// Returns a header's timestamp minus our clock at the commit of its block.
-///
-/// A timestamp may exceed its parent's by at most [`BLOCK_TIME_STEP_MS_MAX`]. A header at that cap,
-/// as after a pause of the chain, gives only a lower bound for the proposer's clock. A negative
-/// offset then proves nothing and counts as zero.
-fn header_offset_ms(parent_ms: u64, header_ms: u64, committed_ms: u64) -> i64 {
-    let offset_ms = signed_difference(header_ms, committed_ms);
-    if header_ms.saturating_sub(parent_ms) == BLOCK_TIME_STEP_MS_MAX {
-        offset_ms.max(0)
-    } else {
-        offset_ms
     }
 }
 
@@ -81,16 +86,41 @@ fn signed_difference(a: u64, b: u64) -> i64 {
 mod tests {
     use super::*;
 
-    /// Goal: nodes do not report clock drift after a pause of the chain. The timestamps of
-    /// consecutive headers differ by at most a minute, so the first ones after a pause lag behind.
+    const HOUR_MS: u64 = 3_600_000;
+    const START_MS: u64 = 10 * HOUR_MS;
+
+    /// The estimate after each of these blocks, which are given by timestamp and time of commit.
+    fn estimates(blocks: impl IntoIterator<Item = (u64, u64)>) -> Vec<i64> {
+        let mut recent = RecentBlocks::default();
+        let estimate = |(header_ms, committed_ms)| {
+            recent.add_times(header_ms, committed_ms);
+            recent.clock_offset_ms()
+        };
+        blocks.into_iter().map(estimate).collect()
+    }
+
+    /// Twenty blocks after the one at `START_MS`, with these intervals, the first of which is committed late.
+    fn blocks(header_step_ms: u64, commit_step_ms: u64, delay_ms: u64) -> Vec<(u64, u64)> {
+        let block = |n| (START_MS + n * header_step_ms, START_MS + delay_ms + n * commit_step_ms);
+        (1..=20).map(block).collect()
+    }
+
     #[test]
-    fn headers_after_a_pause_do_not_indicate_clock_drift() {
-        const HOUR_MS: u64 = 3_600_000;
-        let paused_at = 10 * HOUR_MS;
-        let resumed_at = 11 * HOUR_MS;
-        let first = paused_at + BLOCK_TIME_STEP_MS_MAX;
-        assert_eq!(header_offset_ms(paused_at, first, resumed_at), 0);
-        assert_eq!(header_offset_ms(paused_at, first, first - 700), 700);
-        assert_eq!(header_offset_ms(paused_at, paused_at + 500, resumed_at), -3_599_500);
+    fn old_blocks_do_not_blame_the_clock() {
+        let catching_up = blocks(1_000, 3, HOUR_MS);
+        let after_a_pause = blocks(BLOCK_TIME_STEP_MS_MAX, 100, HOUR_MS);
+        let after_a_slow_pause = blocks(BLOCK_TIME_STEP_MS_MAX, 40_000, HOUR_MS);
+        for blocks in [catching_up, after_a_pause, after_a_slow_pause] {
+            assert_eq!(estimates(blocks.clone()), [0; 20], "from a snapshot: {blocks:?}");
+            let restarted = [(START_MS, START_MS)].into_iter().chain(blocks.clone());
+            assert_eq!(estimates(restarted), [0; 21], "after a restart: {blocks:?}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_clock_is_noticed_in_both_directions() {
+        assert_eq!(estimates(blocks(1_000, 1_000, 30_000)).last(), Some(&-30_000));
+        // No block is from the future, however fast it has come.
+        assert_eq!(estimates(blocks(1_000, 0, 0)).last(), Some(&17_000));
     }
 }
