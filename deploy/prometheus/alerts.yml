@@ -134,7 +134,9 @@ groups:
           description: "Somebody may have removed their traces from {{ $labels.instance }}."
           runbook_url: http://127.0.0.1:8645/runbooks#audit-gap
       - alert: PalisadeNodeDown
-        expr: up == 0 and on(job, instance) last_over_time(palisade_build_info{program="node"}[3d])
+        expr: |
+          up == 0 and on(job, instance) last_over_time(palisade_build_info{program="node"}[3d])
+          unless on(job, instance) last_over_time(palisade_validator_left[3d]) == 1
         for: 3m
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
@@ -142,7 +144,9 @@ groups:
           description: "Prometheus cannot scrape {{ $labels.instance }}. Run palisade status on its host before you restart it."
           runbook_url: http://127.0.0.1:8645/runbooks#node-down
       - alert: PalisadeNodeCannotWork
-        expr: palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk"} == 0
+        expr: |
+          palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk"} == 0
+          unless on(job, instance) palisade_validator_left == 1
         for: 2m
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
@@ -150,7 +154,9 @@ groups:
           description: "The check {{ $labels.check }} fails on {{ $labels.instance }}. palisade status --why prints the fix."
           runbook_url: http://127.0.0.1:8645/runbooks#node-cannot-work
       - alert: PalisadeSignerFailing
-        expr: palisade_remote_signer_up == 0
+        expr: |
+          palisade_remote_signer_up == 0
+          unless on(job, instance) palisade_validator_left == 1
         for: 1m
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
@@ -165,20 +171,32 @@ groups:
           description: "{{ $labels.instance }} has attested a wrong or copied result, or has signed twice. It loses stake when the hold ends."
           runbook_url: http://127.0.0.1:8645/runbooks#slash-held
       - alert: PalisadeUpgradeUnprepared
-        expr: palisade_upgrade_unprepared == 1
+        expr: |
+          palisade_upgrade_unprepared == 1
+          unless on(job, instance) palisade_validator_left == 1
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: An upgrade has passed, and a node is not prepared.
           description: "{{ $labels.instance }} stops at the upgrade's height unless you run palisade node upgrade."
           runbook_url: http://127.0.0.1:8645/runbooks#upgrade-unprepared
+      # A firm that has left is paged only about its stake, which can still be slashed. This alert replaces
+      # the others, and is not left out itself, because a thief of the operator key can make a validator leave.
+      - alert: PalisadeValidatorLeft
+        expr: palisade_validator_left == 1
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: Our validator has left, or was removed.
+          description: "If that was meant, stop {{ $labels.instance }} and remove it from Prometheus. palisade status says what has happened."
+          runbook_url: http://127.0.0.1:8645/runbooks#validator-left
       # The checks that have no alert of their own, unless a more urgent one explains them. A held slash
       # explains no other check, because the validator keeps working.
       - alert: PalisadeCheckFailing
         expr: |
-          palisade_check_ok{check!~"held_slash|validators"} == 0
+          palisade_check_ok{check!~"held_slash|validators|jobs|model_files"} == 0
           unless (palisade_check_ok{check="attested"} and on(job, instance) palisade_pool_worker_healthy == 0)
           unless ignoring(scope, check)
           palisade_check_ok{check=~"peers|chain_time|jail|sandbox|conformance|broker|workers|disk|signer"} == 0
+          unless on(job, instance) palisade_validator_left == 1
         for: 15m
         labels: { severity: warning, incident_level: INC-3 }
         annotations:
@@ -287,7 +305,9 @@ groups:
           description: "On {{ $labels.instance }}, money has appeared or vanished. No balance can be trusted."
           runbook_url: http://127.0.0.1:8645/runbooks#supply-invariant-broken
       - alert: PalisadeConsensusStalled
-        expr: palisade_consensus_commit_age_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
+        expr: |
+          palisade_consensus_commit_age_seconds > clamp_min(20 * palisade_chain_block_time_seconds, 60)
+          unless on(job, instance) palisade_validator_left == 1
         for: 1m
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
@@ -298,8 +318,11 @@ groups:
       # started lacks links, so that must have been so half a minute ago too.
       - alert: PalisadeValidatorMissing
         expr: |
-          palisade_validator_missing{reason="not_voting",impact!="none"} == 1
-          or (palisade_validator_missing{impact!="none"} == 1 and palisade_validator_missing offset 30s == 1)
+          (
+            palisade_validator_missing{reason="not_voting",impact!="none"} == 1
+            or (palisade_validator_missing{impact!="none"} == 1 and palisade_validator_missing offset 30s == 1)
+          )
+          unless on(job, instance) palisade_validator_left == 1
         labels:
           severity: '{{ if eq $labels.impact "chain_weakened" "node_at_risk" }}warning{{ else }}critical{{ end }}'
           incident_level: '{{ if eq $labels.impact "chain_weakened" "node_at_risk" }}INC-3{{ else }}INC-2{{ end }}'
@@ -320,6 +343,7 @@ groups:
           palisade_jobs_available_stake_ratio
           and palisade_jobs_can_run == 0
           unless ignoring(scope, check) palisade_check_ok{check="sync"} == 0
+          unless on(job, instance) palisade_validator_left == 1
         for: 5m
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
@@ -330,19 +354,24 @@ groups:
       # missing an hour ago because the scrape failed.
       - alert: PalisadeJobDisagreement
         expr: |
-          increase(palisade_job_disagreements_total[1h]) > 0
-          or (
-            palisade_job_disagreements_total > 0
-            unless palisade_job_disagreements_total offset 1h
-            unless on(job, instance) up offset 1h == 0
+          (
+            increase(palisade_job_disagreements_total[1h]) > 0
+            or (
+              palisade_job_disagreements_total > 0
+              unless palisade_job_disagreements_total offset 1h
+              unless on(job, instance) up offset 1h == 0
+            )
           )
+          unless on(job, instance) palisade_validator_left == 1
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: Validators have attested different results, and none became final.
           description: "A job has ended in a disagreement: {{ $labels.sides }}. Nobody is slashed for it. The log event job_disagreed of {{ $labels.instance }} names the job."
           runbook_url: http://127.0.0.1:8645/runbooks#job-disagreement
       - alert: PalisadeJobsPaused
-        expr: palisade_governance_paused == 1
+        expr: |
+          palisade_governance_paused == 1
+          unless on(job, instance) palisade_validator_left == 1
         labels: { severity: critical, incident_level: INC-2 }
         annotations:
           summary: New jobs are paused.

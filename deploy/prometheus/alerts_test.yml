@@ -172,6 +172,36 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeNodeCannotWork",instance="a",check="broker"}', value: 1 }
+  - name: ValidatorLeft
+    interval: 1m
+    input_series:
+      - { series: 'palisade_validator_left{instance="a"}', values: 1x40 }
+      - { series: 'palisade_check_ok{instance="a",check="peers"}', values: 0x40 }
+      - { series: 'palisade_remote_signer_up{instance="a"}', values: 0x40 }
+      - { series: 'palisade_upgrade_unprepared{instance="a"}', values: 1x40 }
+      - { series: 'palisade_consensus_commit_age_seconds{instance="a"}', values: 0+60x40 }
+      - { series: 'palisade_chain_block_time_seconds{instance="a"}', values: 1x40 }
+      - { series: 'palisade_validator_missing{instance="a",reason="not_voting",impact="chain_stopped"}', values: 1x40 }
+      - { series: 'palisade_jobs_available_stake_ratio{instance="a"}', values: 0x40 }
+      - { series: 'palisade_jobs_can_run{instance="a"}', values: 0x40 }
+      - { series: 'palisade_job_disagreements_total{instance="a"}', values: 0+1x40 }
+      - { series: 'palisade_governance_paused{instance="a"}', values: 1x40 }
+      - { series: 'palisade_validator_left{instance="slashed"}', values: 1x40 }
+      - { series: 'palisade_check_ok{instance="slashed",check="stake"}', values: 0x40 }
+      - { series: 'palisade_validator_held_slash_upal{instance="slashed"}', values: 500x40 }
+      - { series: 'palisade_validator_left{instance="stopped"}', values: 0x5 1x5 stale }
+      - { series: 'palisade_build_info{instance="stopped",program="node"}', values: 1x11 stale }
+      - { series: 'up{instance="stopped"}', values: 1x11 0x28 }
+      - { series: 'palisade_validator_left{instance="back"}', values: 1x5 0x34 }
+      - { series: 'palisade_check_ok{instance="back",check="peers"}', values: 0x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeValidatorLeft",instance="a"}', value: 1 }
+          - { labels: '{alertname="PalisadeValidatorLeft",instance="slashed"}', value: 1 }
+          - { labels: '{alertname="PalisadeSlashHeld",instance="slashed"}', value: 1 }
+          - { labels: '{alertname="PalisadeNodeCannotWork",instance="back",check="peers"}', value: 1 }
   - name: SignerFailing
     interval: 1m
     input_series:

@@ -43,7 +43,8 @@ const STARTING: &str = "starting; its log shows whether it replays blocks or wai
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("subject").conflicts_with_all(["check", "why", "watch", "until"]))]
 pub(crate) struct StatusArgs {
-    /// Exit with code 8 if a check fails: this node cannot earn all its rewards, or another validator is missing.
+    /// Exit with code 8 if a check fails: this node cannot earn all its rewards, another validator is missing,
+    /// or no job can run.
     #[arg(long)]
     check: bool,
     /// List every failing check with its remedy, and every worker.
@@ -77,7 +78,7 @@ enum Goal {
 }
 
 /// The checks that can come to pass without this node's operator.
-const PASSING_BY_THEMSELVES: [ErrorCode; 18] = [
+const PASSING_BY_THEMSELVES: [ErrorCode; 20] = [
     ErrorCode::CheckActive,
     ErrorCode::CheckAttested,
     ErrorCode::CheckAvailable,
@@ -88,6 +89,8 @@ const PASSING_BY_THEMSELVES: [ErrorCode; 18] = [
     ErrorCode::CheckDoppelganger,
     ErrorCode::CheckHeldSlash,
     ErrorCode::CheckKeys,
+    ErrorCode::CheckModelsMissing,
+    ErrorCode::CheckNoModels,
     ErrorCode::CheckPeers,
     ErrorCode::CheckRefused,
     ErrorCode::CheckSentries,

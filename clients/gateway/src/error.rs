@@ -15,6 +15,10 @@ use crate::request_id::RequestId;
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
 
+/// A fee helps only against a queue, and a proof does not tell that from validators that went missing.
+const NOT_STARTED: &str = "; try again, and if validators are missing, the error will name them; if they are only busy, \
+    start the gateway with a higher --priority-fee";
+
 /// Stock clients get no hint, and that of the SDK is for the command line.
 const NO_NODE: &str = "; try again, and if it lasts, have the gateway's owner check its nodes: palisade --api URL status";
 
@@ -198,7 +202,7 @@ impl HttpRefusal {
         let (_, reason) = JobStatus::of_outcome(outcome);
         let (status, advice) = match reason {
             Some(FailureReason::Displaced) => (429, OUTBID),
-            Some(FailureReason::Expired) => (503, OUTBID),
+            Some(FailureReason::Expired) => (503, NOT_STARTED),
             Some(FailureReason::NotAttested | FailureReason::Upgrade) => (503, "; try again"),
             _ => (422, ""),
         };
@@ -223,6 +227,7 @@ impl HttpRefusal {
         let waits = [
             ErrorCode::ApiUnreachable,
             ErrorCode::JobInDoubt,
+            ErrorCode::JobNoValidators,
             ErrorCode::TxInDoubt,
             ErrorCode::ModelNotReady,
         ];

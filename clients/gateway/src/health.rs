@@ -74,7 +74,7 @@ pub(crate) fn live() -> HttpResponse {
 
 /// Check that a request could succeed
 #[utoipa::path(get, path = "/v2/health/ready", tag = "Inference protocol", security(()),
-    responses((status = 200, description = "The database takes writes, a node is in sync, and the wallet can pay", body = ServerReady)))]
+    responses((status = 200, description = "The database takes writes, a node is in sync, enough validators can run jobs, and the wallet can pay", body = ServerReady)))]
 pub(crate) async fn ready(
     gateway: Arc<Gateway>,
     readiness: &ReadinessProbe,

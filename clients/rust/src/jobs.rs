@@ -17,6 +17,7 @@ mod results;
 
 use std::sync::mpsc::channel;
 
+use palisade_api::delivery::OnShortage;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_clock::Deadline;
@@ -65,7 +66,8 @@ pub struct JobOrder<'a> {
     pub max_price: Option<Amount>,
     pub priority_fee: PriorityFee,
     /// Number of blocks that the job may wait for its start; by default [`EXPIRY_BLOCKS`] plus the
-    /// wait that the node estimates for queued jobs.
+    /// wait that the node estimates for queued jobs. With a number, the job also waits while too few
+    /// validators can run it, instead of being refused with `job.no_validators`.
     pub expiry_blocks: Option<u64>,
 }
 
@@ -82,6 +84,11 @@ impl<'a> JobOrder<'a> {
             priority_fee: PriorityFee::Fixed(Amount::ZERO),
             expiry_blocks: None,
         }
+    }
+
+    /// Whoever chooses an expiry has said how long the job may wait.
+    const fn on_shortage(&self) -> OnShortage {
+        if self.expiry_blocks.is_some() { OnShortage::Wait } else { OnShortage::Refuse }
     }
 
     /// The same order with a fixed fuel limit.

@@ -14,6 +14,7 @@ mod sent_txs;
 mod signed_tx;
 mod tx_errors;
 
+use palisade_api::delivery::OnShortage;
 use palisade_api::txs::{
     Simulation, Transaction, TransactionId, TransactionResult, TransactionSchema, TransactionStatus,
 };
@@ -150,7 +151,7 @@ impl Client {
     pub fn send_signed(&self, bytes: &[u8]) -> Result<TransactionId> {
         let signed = decode(bytes)?;
         let id = signed.tx_id(&self.genesis.chain_id);
-        self.transport.send_tx(&id, bytes).map_err(|error| {
+        self.transport.send_tx(&id, bytes, OnShortage::Refuse).map_err(|error| {
             // A node that lacks old blocks cannot tell whether this very transaction used the nonce.
             if error.code == ErrorCode::TxStaleNonce {
                 let doubt = self

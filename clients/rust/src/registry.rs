@@ -14,8 +14,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::amount::format_pal;
+use palisade_api::delivery::OnShortage;
 use palisade_api::registry::{DepositState, ModelState, RegistryEntry};
-use palisade_api::{ErrorCode, Problem, refuse};
+use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_clock::{Deadline, Stopwatch};
 use palisade_keystore::file::private_dir;
 use palisade_protocol::deposit::NameHash;
@@ -94,6 +95,7 @@ pub(crate) enum PushPurpose {
         /// What the limit of the order leaves for the model's fee. The deposit is returned, so only the
         /// default of [`PushOrder::max_price`] limits it.
         fee_max: Option<Amount>,
+        on_shortage: OnShortage,
     },
 }
 
@@ -255,7 +257,7 @@ impl Client {
                 Some(account) => self.entry_for_jobs(node, &root, account)?,
                 None => node.registry_entry(&root)?,
             };
-            if self.can_run(model, &entry) {
+            if self.can_run(model, &entry) && entry.missing_validators.is_none() {
                 self.note_ready(account, model);
             }
             if account.is_none() && is_stored(&entry) {
@@ -446,6 +448,12 @@ impl Client {
             PushPurpose::Job { .. } => self.entry_for_jobs(node, &model.root(), account)?,
         };
         check_loadable(&entry, model)?;
+        // The job would be refused only after its model has been paid for.
+        if let PushPurpose::Job { on_shortage: OnShortage::Refuse, .. } = purpose
+            && let Some(missing) = &entry.missing_validators
+        {
+            return Err(Problem::new(ErrorCode::JobNoValidators, printable(missing)));
+        }
         let cost = self.cost_due(node, model, purpose, &entry, params)?;
         if let Some(cost) = cost {
             let (subject, job_price) = match purpose {
@@ -610,7 +618,8 @@ fn describe_holders(entry: &RegistryEntry) -> String {
 mod tests {
     use super::*;
 
-    const FIRST_USE: PushPurpose = PushPurpose::Job { price: Amount::ZERO, fee_max: None };
+    const FIRST_USE: PushPurpose =
+        PushPurpose::Job { price: Amount::ZERO, fee_max: None, on_shortage: OnShortage::Refuse };
     /// The sizes of a small classifier and a small language model.
     const MODEL_BYTES: [u64; 2] = [268_000_000, 540_000_000];
 
@@ -635,7 +644,11 @@ mod tests {
         let bytes = MODEL_BYTES[1];
         let price = params.model_price(0, bytes, 4).unwrap();
         let within = |fee_max| {
-            let purpose = PushPurpose::Job { price: Amount::ZERO, fee_max: Some(fee_max) };
+            let purpose = PushPurpose::Job {
+                price: Amount::ZERO,
+                fee_max: Some(fee_max),
+                on_shortage: OnShortage::Refuse,
+            };
             purpose.cost(0, bytes, 4, &params).map(|cost| cost.max).map_err(|it| it.code)
         };
         assert!(price.deposit > price.fee);

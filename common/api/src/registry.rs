@@ -94,6 +94,10 @@ pub struct RegistryEntry {
     /// sent. Only present while the model is pending, and not in lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetched_bytes: Option<u64>,
+    /// Only present while too few validators can run its jobs, and not in lists: a sentence that names
+    /// the missing ones. The node then refuses such jobs with `job.no_validators`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_validators: Option<String>,
 }
 
 /// Money that keeps a model stored. It is returned whole when it is removed, or the model is dropped.

@@ -13,6 +13,7 @@ use palisade_api::ErrorCode;
 use palisade_api::status::GovernanceStatus;
 use palisade_api::validators::{Availability, AvailabilityState};
 use palisade_ledger::State;
+use palisade_ledger::staking::ExitReason;
 use palisade_metrics::{
     DEFAULT_BUCKETS, Family, Gauge, GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec, Registry,
@@ -45,6 +46,7 @@ pub(crate) struct ApiMetrics {
     disk_size: Gauge,
     availability: IntGaugeVec,
     held_slash: Gauge,
+    has_left: IntGauge,
     available_stake: Gauge,
     can_run_jobs: IntGauge,
     job_records: IntGauge,
@@ -149,6 +151,10 @@ impl ApiMetrics {
             held_slash: registry.float_gauge(
                 "palisade_validator_held_slash_upal",
                 "Stake that this node's validator will lose to pending slashes",
+            )?,
+            has_left: registry.gauge(
+                "palisade_validator_left",
+                "1 if this node's validator has withdrawn its stake, or was removed by the members",
             )?,
             available_stake: registry.float_gauge(
                 "palisade_jobs_available_stake_ratio",
@@ -312,6 +318,8 @@ impl ApiMetrics {
 
     fn update_own_gauges(&self, state: &State, own: &ValidatorId) {
         let row = state.validators.get(own);
+        let exit = row.and_then(|row| row.exit);
+        self.has_left.set(matches!(exit, Some(ExitReason::Gone | ExitReason::Removed)).into());
         let current = row.map(|row| Availability::from(row.availability).state);
         for value in AvailabilityState::ALL {
             let gauge = self.availability.with_label_values(&[value.name()]);

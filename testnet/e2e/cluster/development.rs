@@ -46,6 +46,12 @@ fn assert_statuses(api: &str, expected: [u16; 4]) {
 
 /// Asks the gateway for the digit in a blank image. `model` is a name of the example model `digits`.
 pub(crate) fn classify_digit(gateway: &GatewayReport, model: &str) {
+    let (status, response) = try_classify_digit(gateway, model);
+    assert_eq!(status, 200, "{response}");
+}
+
+/// As [`classify_digit`], and returns the status and the response.
+pub(crate) fn try_classify_digit(gateway: &GatewayReport, model: &str) -> (u16, String) {
     let image =
         json!({"name": "image", "datatype": "FP32", "shape": [1, 1, 8, 8], "data": vec![0; 64]});
     let body = json!({ "inputs": [image] }).to_string();
@@ -56,8 +62,7 @@ pub(crate) fn classify_digit(gateway: &GatewayReport, model: &str) {
         body.len()
     );
     let stream = connect_from("127.0.0.1", address(&gateway.url));
-    let (status, response) = http_exchange(stream, request.as_bytes());
-    assert_eq!(status, 200, "{response}");
+    http_exchange(stream, request.as_bytes())
 }
 
 /// Forwards a new port to a server as `ssh -L` does, and returns its URL.

@@ -3,6 +3,7 @@
 
 use palisade_fixtures::cli::{CommandOutput, arg};
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT, poll};
+use palisade_fixtures::metrics::required_metric;
 
 const LEAVER: &str = "dave";
 
@@ -30,6 +31,10 @@ fn status_suggests_the_next_command_after_unbonding() {
     transact(&["validator", "unbond", "900PAL"]);
     transact(&["validator", "unbond", "100PAL"]);
     assert!(wait_for_hint("check.left").contains("palisade --home NEW join"));
+    // Alerts rest on these, and must not page a firm that has left.
+    let metrics = &net.endpoint(LEAVER).metrics;
+    assert!(required_metric(metrics, "validator_left", &[]) > 0.0);
+    assert!(required_metric(metrics, "check_ok", &[("check", "jail")]) > 0.0);
 
     // Joining again with the old keys fails with the reason and a hint.
     let operator = net.validators("alice")[LEAVER].operator.to_string();

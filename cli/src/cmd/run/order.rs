@@ -43,7 +43,8 @@ pub(super) struct CostArgs {
     #[arg(long, value_name = "AMOUNT|auto")]
     priority_fee: Option<PriorityFee>,
     /// Number of blocks after which a job that has not started expires, unless it is the next to start;
-    /// by default those of about four minutes, plus the estimated wait for queued jobs.
+    /// by default those of about four minutes, plus the estimated wait for queued jobs. With this option, a
+    /// job also waits for validators that are missing.
     #[arg(long, value_name = "BLOCKS")]
     expiry: Option<u64>,
     /// Skip the trial run on this machine, which measures the fuel of tensors. Texts and rows need none.

@@ -5,8 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use palisade_api::Problem;
 use palisade_api::amount::format_pal;
+use palisade_api::status::Status;
+use palisade_api::{ErrorCode, Problem};
+use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
 
 use super::Payer;
@@ -82,18 +84,17 @@ impl Payer {
             let why = "the database has no retention period; palisade database retention sets one";
             return Err(not_ready(why.to_owned()));
         }
-        let mut nodes = self.client.transport().each_node().filter(|node| {
-            node.check_ready().is_ok_and(|status| status.chain_id == genesis.chain_id)
-        });
-        // No job costs less.
-        let price_min = genesis.params.seat_base;
         let mut why = "no node of this chain is in sync".to_owned();
-        let can_pay = nodes.any(|node| {
-            let Ok(account) = node.account(&self.account()) else { return false };
-            why = format!("the wallet has less than {}", format_pal(price_min.0));
-            account.balance >= price_min
-        });
-        if can_pay { Ok(()) } else { Err(not_ready(why)) }
+        for node in self.client.transport().each_node() {
+            let status = node.check_ready().ok().filter(|it| it.chain_id == genesis.chain_id);
+            let Some(status) = status else { continue };
+            let Ok(account) = node.account(&self.account()) else { continue };
+            match obstacle(&status, account.balance, &genesis.params) {
+                Some(obstacle) => why = obstacle,
+                None => return Ok(()),
+            }
+        }
+        Err(not_ready(why))
     }
 
     fn check_database(&self) -> Result<(), Problem> {
@@ -157,6 +158,21 @@ impl Payer {
         self.metrics.open_jobs.set(gauge(status.open_jobs));
         self.database.expire(palisade_clock::wall())?;
         writable
+    }
+}
+
+/// Why no job of a wallet with this balance would run, according to a node that is in sync.
+fn obstacle(status: &Status, balance: Amount, params: &Params) -> Option<String> {
+    // No job costs less.
+    let price_min = params.seat_base;
+    if balance < price_min {
+        Some(format!("the wallet has less than {}", format_pal(price_min.0)))
+    } else if status.checks.iter().any(|check| check.code == Some(ErrorCode::CheckJobs)) {
+        Some("too few validators can run jobs; palisade status names the missing ones".to_owned())
+    } else if status.governance.paused_until.is_some() {
+        Some("new jobs are paused; palisade gov show prints until when".to_owned())
+    } else {
+        None
     }
 }
 

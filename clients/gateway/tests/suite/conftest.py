@@ -30,6 +30,7 @@ def node(listener, node_url):
     """A node that tells the truth until a test sets its `lie`."""
     listener.client = httpx.Client(base_url=node_url, timeout=60, verify=TLS)
     listener.lie = proxy.truth
+    listener.queues_jobs = False
     return listener
 
 

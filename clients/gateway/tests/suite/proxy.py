@@ -16,7 +16,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         own_headers = {}
 
         def honest():
-            answer = self.server.client.request(self.command, self.path, headers=self.headers.items(), content=body)
+            is_queued = self.server.queues_jobs and (self.command, self.path) == ("POST", "/v1/jobs")
+            path = self.path + ("?on_shortage=wait" if is_queued else "")
+            answer = self.server.client.request(self.command, path, headers=self.headers.items(), content=body)
             own_headers.update((name, value) for name, value in answer.headers.items() if "palisade" in name)
             return answer.status_code, answer.content
 
@@ -48,10 +50,14 @@ def truth(_request, honest):
 
 @contextlib.contextmanager
 def listening():
-    """Its `lie(request, honest)` returns status and body; `honest()` asks the node of its `client`."""
+    """Its `lie(request, honest)` returns status and body; `honest()` asks the node of its `client`.
+
+    With `queues_jobs`, it accepts jobs that too few validators can run, as if those had dropped out just after.
+    """
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.authority = f"127.0.0.1:{server.server_port}"
         server.url = f"http://{server.authority}"
+        server.queues_jobs = False
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server
         server.shutdown()

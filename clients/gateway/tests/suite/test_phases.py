@@ -185,12 +185,16 @@ def test_a_slow_load_is_named(network):
         network.hold()
 
 
-def test_the_wait_for_validators_is_named(network):
-    network.drain("carol", "--force")
-    with network.gateway() as gateway, network.expecting(gateway, "queue") as start:
-        start(gateway.classify)
-        network.hold()
-        network.drain("carol", "--off")
+def test_the_wait_for_validators_is_named(network, node):
+    node.queues_jobs = True
+    with network.gateway("--api", node.url) as gateway:
+        # After this call the gateway takes the model for ready, and leaves a refusal to the node.
+        assert gateway.classify().status_code == 200
+        network.drain("carol", "--force")
+        with network.expecting(gateway, "queue") as start:
+            start(gateway.classify)
+            network.hold()
+            network.drain("carol", "--off")
 
 
 def test_a_slow_download_is_named(network, node):

@@ -109,14 +109,16 @@ def states(own):
 
 def outbid(own):
     job = ["digits", "--input", DIGITS.parent / "samples/digit-00.npy", "--key", "client-1"]
-    own.json("run", "--no-wait", *job, "--priority-fee", "0.1PAL")
+    own.json("run", "--no-wait", *job, "--priority-fee", "0.1PAL", "--expiry", "5000")
 
 
-def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
-    url = own.net.api()
+def test_a_full_queue_and_a_displaced_job_invite_a_retry(own, node):
+    url = node.client.base_url = own.net.api()
+    node.queues_jobs = True
     own.json("model", "push", "digits", "--key", "client-1")
-    drain(own, "--force")
-    with ThreadPoolExecutor(1) as pool, Gateway(own) as gateway:
+    with ThreadPoolExecutor(1) as pool, Gateway(own, "--api", node.url) as gateway:
+        assert gateway.classify("earlier").status_code == 200
+        drain(own, "--force")
         queued = pool.submit(gateway.classify, "first")
         wait_for(lambda: "queued" in states(own))
         full = gateway.classify("second")
@@ -125,18 +127,19 @@ def test_a_full_queue_and_a_displaced_job_invite_a_retry(own):
         for refused in full, displaced:
             assert (refused.status_code, refused.headers["x-should-retry"]) == (429, "true"), refused.text
             assert "--priority-fee" in refused.text
-        assert job_of(url, displaced)["reason"] == "displaced" and account(url, gateway.account)[0] == 1
+        assert job_of(url, displaced)["reason"] == "displaced" and account(url, gateway.account)[0] == 2
     drain(own, "--off")
     wait_for(lambda: "queued" not in states(own))
     with Gateway(own) as gateway:
         assert [gateway.classify(name).status_code for name in ("first", "second")] == [200] * 2
-        assert account(url, gateway.account)[0] == 3
+        assert account(url, gateway.account)[0] == 4
 
 
 def test_a_displaced_shared_job_invites_a_retry_of_each_call(tiny, own, node, database):
     for model in "digits", LOAN:
         own.json("model", "push", model, "--key", "client-1")
     node.client.base_url = own.net.api()
+    node.queues_jobs = True
     requests = [rows(ROW, references=[f"applicant-{at}"]) for at in range(2)]
     with Gateway(own, "--api", node.url, *database.options) as gateway:
         shared = SharedJob(gateway, node, rows(ROW), requests)

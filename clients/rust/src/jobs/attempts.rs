@@ -78,7 +78,7 @@ impl PriorCosts {
     /// The terms on which the model may be pushed for a job with this price.
     pub(super) fn push_for(&self, order: &JobOrder<'_>, price: Amount) -> PushPurpose {
         let fee_max = self.budget(order).map(|budget| budget.saturating_sub(price));
-        PushPurpose::Job { price, fee_max }
+        PushPurpose::Job { price, fee_max, on_shortage: order.on_shortage() }
     }
 }
 
@@ -180,6 +180,10 @@ impl<'a> OrderState<'a> {
     /// Adds to the error of a refused job what was spent before, and the fee that a full queue asks for.
     pub(super) fn explain_refusal(&self, mut problem: Problem) -> Problem {
         self.client.forget_prices();
+        if problem.code == ErrorCode::JobNoValidators {
+            // Further orders then read the model's entry again, and are refused before they sign anything.
+            self.client.forget_readiness(self.order.model.root());
+        }
         if self.prior_costs.spent() > Amount::ZERO {
             let spent = format_pal(self.prior_costs.spent().0);
             problem.detail += &format!("; the model's fee and earlier attempts have cost {spent}");

@@ -81,7 +81,7 @@ impl Client {
     /// nonce, and so is paid for once even if the rejection was a lie.
     ///
     /// # Errors
-    /// `job.queue_full`, `listing.withdrawn`, those of the journal, or as [`Self::check_access`],
+    /// `job.no_validators`, `job.queue_full`, `listing.withdrawn`, those of the journal, or as [`Self::check_access`],
     /// [`Self::quote`], [`Self::push_model`] and [`Self::wait_until_ready`].
     pub fn submit<'a>(&'a self, wallet: &'a Wallet, order: &JobOrder<'a>) -> Result<OpenOrder<'a>> {
         let mut state = OrderState::new(self, wallet, *order)?;

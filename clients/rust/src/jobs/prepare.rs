@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use palisade_api::ErrorCode;
+use palisade_api::delivery::OnShortage;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::{JobSecret, JobSpec, input_proof};
@@ -30,6 +31,7 @@ pub(crate) struct JobFiles<'a> {
     pub(super) model: &'a ModelHandle,
     /// With the secret of this job.
     pub(crate) input: Arc<JobInput>,
+    pub(crate) on_shortage: OnShortage,
     batch: Arc<Batch<'a>>,
     /// `None` if this is the first job of its order.
     first_job: Option<JobId>,
@@ -119,6 +121,7 @@ impl<'a> OrderState<'a> {
         let files = JobFiles {
             wallet: self.wallet,
             model: self.order.model,
+            on_shortage: self.order.on_shortage(),
             input: Arc::new(batch.input(&JobSecret(random()?), spec.limits())?),
             batch,
             first_job: self.first_job,

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use palisade_api::delivery::OnShortage;
 use palisade_api::{ErrorCode, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::Address;
@@ -172,9 +173,10 @@ impl Client {
     /// Sends a payment to one node, with its input if the node lacks that.
     pub(crate) fn send_to(&self, node: &Transport, payment: &Payment<'_>) -> Result<()> {
         let SignedTx { id, bytes, input, .. } = &payment.tx;
+        let on_shortage = payment.files.as_ref().map_or(OnShortage::Refuse, |it| it.on_shortage);
         let send = || match input {
-            Some(input) => node.send_job(id, bytes, input),
-            None => node.send_tx(id, bytes),
+            Some(input) => node.send_job(id, bytes, input, on_shortage),
+            None => node.send_tx(id, bytes, on_shortage),
         };
         match (send(), &payment.files) {
             (Err(error), Some(files)) if error.code == ErrorCode::JobBlobMissing => {

@@ -9,7 +9,7 @@ use palisade_api::accounts::{Account, AccountTransactionList, FaucetRequest, Pay
 use palisade_api::audit::{AuditAnchors, AuditCheckpoint};
 use palisade_api::blocks::{Block, BlockList};
 use palisade_api::chain::{Chain, ChainParams};
-use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER};
+use palisade_api::delivery::{JobSubmission, OUTPUT_GRANT_HEADER, OnShortage};
 use palisade_api::earnings::EarningList;
 use palisade_api::endpoints::{
     Endpoint, EstimateJobPrice, GetAccount, GetAccountProof, GetAuditCheckpoint, GetBlock,
@@ -339,17 +339,28 @@ impl Transport {
     }
 
     /// `POST /v1/tx`. Sending the same bytes again has no further effect.
-    pub(crate) fn send_tx(&self, id: &TxId, bytes: &[u8]) -> Result<TransactionId> {
-        self.post_tx(&path::<SubmitTransaction>("", ""), BINARY, id, bytes)
+    pub(crate) fn send_tx(
+        &self,
+        id: &TxId,
+        bytes: &[u8],
+        on_shortage: OnShortage,
+    ) -> Result<TransactionId> {
+        self.post_tx(&path::<SubmitTransaction>("", on_shortage.query()), BINARY, id, bytes)
     }
 
     /// `POST /v1/jobs`: as [`Self::send_tx`], for the transaction of a job with its small input.
-    pub(crate) fn send_job(&self, id: &TxId, tx: &[u8], input: &JobInput) -> Result<TransactionId> {
+    pub(crate) fn send_job(
+        &self,
+        id: &TxId,
+        tx: &[u8],
+        input: &JobInput,
+        on_shortage: OnShortage,
+    ) -> Result<TransactionId> {
         let tx = tx.to_vec();
         let manifest = encode(&input.manifest);
         let body = serde_json::to_vec(&JobSubmission { tx, manifest, input: input.bundle.clone() })
             .map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-        self.post_tx(&path::<SubmitJob>("", ""), JSON, id, &body)
+        self.post_tx(&path::<SubmitJob>("", on_shortage.query()), JSON, id, &body)
     }
 
     fn post_tx(&self, path: &str, kind: &str, id: &TxId, body: &[u8]) -> Result<TransactionId> {

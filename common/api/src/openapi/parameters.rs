@@ -7,6 +7,7 @@ use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat, Type};
 use utoipa::openapi::{Ref, RefOr, Required, Schema};
 
 use crate::delivery::OUTPUT_GRANT_HEADER;
+use crate::delivery::OnShortage;
 use crate::jobs::JobStatus;
 use crate::wire;
 
@@ -78,6 +79,12 @@ pub(crate) fn tile_name() -> ParameterBuilder {
 
 pub(crate) fn proposal_id() -> ParameterBuilder {
     path("id", integer().minimum(Some(1)))
+}
+
+pub(crate) fn on_shortage() -> ParameterBuilder {
+    let description = "What to do with a job while too few validators can run it: `refuse`, which is the \
+                       default, or `wait`, to queue it until its expiry.";
+    query(OnShortage::PARAMETER, matching("^(refuse|wait)$"), description)
 }
 
 pub(crate) fn depositor() -> ParameterBuilder {

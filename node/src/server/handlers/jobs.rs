@@ -13,18 +13,18 @@ use palisade_api::jobs::{
     self as document, Job, JobEvents, JobEventsSchema, JobList, JobListSchema, JobSchema,
     JobStatus, PaymentState,
 };
-use palisade_api::validators::{Availability, AvailabilityState};
 use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobHead, JobPhase, Seat, SeatState};
 use palisade_protocol::attestation::Support;
-use palisade_protocol::digest::{JobId, ValidatorId};
+use palisade_protocol::digest::JobId;
 use palisade_protocol::job::JobSpec;
 
 use super::events::api_event;
 use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
+use crate::server::health::shortage::obstacle;
 use crate::server::request::ApiRequest;
 
 /// How many jobs one page of a filtered list searches. The index has no status, so this bounds the
@@ -175,7 +175,7 @@ fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> 
             let set = state.validator_set(state.height().next());
             let members = set.iter().flat_map(|set| set.members());
             return Some(too_few_available(
-                members.map(|member| obstacle(state, &member.id, head)),
+                members.map(|member| obstacle(state, &member.id, Some(&head.model_root))),
             ));
         }
         JobPhase::Queued if spec.max_price < state.price_min(spec) => {
@@ -199,26 +199,6 @@ fn waiting_for(state: &State, head: &JobHead, spec: &JobSpec) -> Option<String> 
         _ => return None,
     };
     Some(text.to_owned())
-}
-
-/// Why a member of the validator set is not in the first call of a job; `None` if it can be.
-fn obstacle(state: &State, id: &ValidatorId, head: &JobHead) -> Option<&'static str> {
-    let row = state.validators.get(id)?;
-    let model = state.models.get(&head.model_root)?;
-    Some(match Availability::from(row.availability).state {
-        AvailabilityState::Drained => "drained",
-        AvailabilityState::SandboxFailed => "without a working sandbox",
-        AvailabilityState::NotConforming => "with an engine that does not conform",
-        AvailabilityState::DiskShort => "short of disk space",
-        AvailabilityState::NoWorkers => "without workers",
-        AvailabilityState::Silent => "silent since a missed seat or turn",
-        AvailabilityState::Available if !row.is_active() => "leaving the set",
-        AvailabilityState::Available if !state.has_memory_for(id, model.model.file_bytes) => {
-            "without the memory for the model"
-        }
-        AvailabilityState::Available if !model.is_held_by(id) => "without the model",
-        AvailabilityState::Available => return None,
-    })
 }
 
 /// Summarises the [`obstacle`] of each validator.

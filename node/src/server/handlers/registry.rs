@@ -13,12 +13,16 @@ use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::units::Amount;
 
 use crate::server::api_state::ApiState;
+use crate::server::health::sync_state::SyncReport;
 use crate::server::request::ApiRequest;
 
 /// `GET /v1/registry/{root}`: the deposits and the holders of a model.
 pub(crate) fn show(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<RegistryEntry, Problem> {
     let root = request.parse_param(0, ErrorCode::ModelUnknown)?;
-    let mut entry = describe(&shared.snapshot().state, root, account(request)?);
+    let snapshot = shared.snapshot();
+    let mut entry = describe(&snapshot.state, root, account(request)?);
+    let sync = SyncReport::new(shared, &snapshot);
+    entry.missing_validators = shared.validator_shortage(&snapshot, &sync, Some(&root));
     if entry.state == ModelState::Pending {
         let others = entry.validators.saturating_sub(1).max(1) as u64;
         let served = shared.node.storage().blobs().served_bytes(root);
@@ -90,6 +94,7 @@ fn describe(state: &State, root: Digest, account: Option<Address>) -> RegistryEn
         validators: set.map_or(0, |set| set.len()),
         loadable_bytes_max: state.loadable_bytes_max(),
         fetched_bytes: None,
+        missing_validators: None,
         registry_bytes: state.registry_bytes(),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use palisade_actors::blob_fetch::SmallInputError;
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::node::{SubmitError, SubmitJobError};
-use palisade_api::delivery::JobSubmission;
+use palisade_api::delivery::{JobSubmission, OnShortage};
 use palisade_api::events::EventFields;
 use palisade_api::id_prefix::{IdRange, LISTED_MAX, unique_match};
 use palisade_api::txs::{
@@ -22,6 +22,7 @@ use crate::history::index_problem;
 use crate::panic::run_blocking;
 use crate::server::access::authorization::check_member;
 use crate::server::api_state::ApiState;
+use crate::server::health::sync_state::SyncReport;
 use crate::server::request::ApiRequest;
 use crate::server::response::DocumentReply;
 
@@ -48,6 +49,7 @@ pub(crate) async fn submit(
         // The signer is not verified yet. That is enough to refuse, and the mempool verifies what
         // passes.
         check_member(signed.message.signer.address(), &shared)?;
+        check_validators(&shared, &request, &signed).await?;
         if is_new_and_valid(&shared, &signed).await? {
             check_input_stored(&shared, submit.spec.input_root())?;
         }
@@ -65,8 +67,31 @@ pub(crate) async fn submit_job(
     let id = signed.tx_id(&shared.chain.id);
     let account = signed.message.signer.address();
     check_member(account, &shared)?;
+    check_validators(&shared, &request, &signed).await?;
     let result = shared.node.submit_job(signed, manifest, input).await.map_err(job_problem)?;
     admission_reply(&shared, id, account, result).await
+}
+
+/// Refuses a job that too few validators could run, unless its sender wants it to wait for them.
+async fn check_validators(
+    shared: &Arc<ApiState>,
+    request: &ApiRequest,
+    signed: &Signed<Tx>,
+) -> Result<(), Problem> {
+    let policy = request.query.get(OnShortage::PARAMETER).map(|text| text.parse()).transpose()?;
+    let TxBody::SubmitJob(submit) = &signed.message.body else { return Ok(()) };
+    if policy == Some(OnShortage::Wait) {
+        return Ok(());
+    }
+    let snapshot = shared.snapshot();
+    let sync = SyncReport::new(shared, &snapshot);
+    match shared.validator_shortage(&snapshot, &sync, Some(&submit.spec.model_root())) {
+        // Refusing one that is pending or included would make its client believe that it has not paid.
+        Some(missing) if is_new_and_valid(shared, signed).await? => {
+            Err(Problem::new(ErrorCode::JobNoValidators, missing))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn job_problem(error: SubmitJobError) -> Problem {
@@ -93,7 +118,7 @@ fn submit_problem(error: &SubmitError) -> Problem {
     Problem::new(ErrorCode::parse(error.code()), error)
 }
 
-/// Whether the input of a job must be on this node. It need not if the ledger refuses it, for
+/// Whether this node's own conditions apply to a job. They do not if the ledger refuses it, for
 /// which the mempool reports the reason, or if it is pending: a client that got no response may
 /// resend it to a node that has it only from gossip.
 async fn is_new_and_valid(shared: &Arc<ApiState>, signed: &Signed<Tx>) -> Result<bool, Problem> {

@@ -7,14 +7,15 @@
 //! - voting: `keys`, `sync`, `peers`, `chain_time`, `clock`, `version`, `registered`, `stake`, `active`, `jail`,
 //!   `doppelganger`, `signing`, `turns`, and `signer` on a node with a remote one;
 //! - seats: `sandbox`, `models` (the processor can run them), `conformance`, `disk`, `quiesce` (the
-//!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the registered models fit).
+//!   node is not draining), `held_slash`, `available`, `registry` and `memory` (the registered models fit),
+//!   and `model_files` (the validator has them).
 //!   A node with workers has `broker` and `workers` instead of the first three, and also `attested`.
 //!
 //! Other roles earn nothing. They have only the checks from `sync` to `version`, and `disk`; a seed, which does
 //! not follow the chain, has only `disk`.
 //!
-//! Two further checks are about other nodes, and never keep this one from earning: `validators` names those that
-//! are missing, and `sentries` counts the sentries of a validator that has some.
+//! Three further checks are about other nodes, and never keep this one from earning: `jobs` fails if too few
+//! validators can run jobs, `validators` names those that do not vote, and `sentries` counts the sentries of a validator that has some.
 //!
 //! `/readyz` depends only on `sync`, `peers` and the age of the last commit.
 
@@ -37,6 +38,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Amount, Height};
 use palisade_storage::blobs::capacity_for_models;
 
+use super::model_files::ModelFiles;
 use super::presence::SetPresence;
 use super::sync_state::SyncReport;
 use crate::config::NodeRole;
@@ -90,10 +92,15 @@ struct CheckOutcome {
 impl CheckOutcome {
     /// Whether it keeps the node from voting or from taking seats. A validator that has missed seats still
     /// gets the next ones, and one with a held slash is called after the others. One that has missed turns still
-    /// votes and runs jobs, and may have to wait an hour for the block that clears its check.
+    /// votes and runs jobs, and may have to wait an hour for the block that clears its check. One that
+    /// lacks some models runs the others.
     fn is_blocking(&self) -> bool {
-        use ErrorCode::{CheckAttested, CheckHeldSlash, CheckTurns};
-        !self.ok && !matches!(self.code, CheckAttested | CheckHeldSlash | CheckTurns)
+        use ErrorCode::{CheckAttested, CheckHeldSlash, CheckModelsMissing, CheckTurns};
+        !self.ok
+            && !matches!(
+                self.code,
+                CheckAttested | CheckHeldSlash | CheckModelsMissing | CheckTurns
+            )
     }
 }
 
@@ -157,6 +164,7 @@ pub(crate) fn run_checks(shared: &ApiState, snapshot: &ChainSnapshot) -> HealthR
     report.add_seat_checks(shared, snapshot);
     report.add_registry_check(shared, snapshot);
     report.add_memory_check(shared, snapshot);
+    report.add_model_files_check(shared, snapshot);
     pool.iter().for_each(|pool| report.add_attested_check(pool));
     report.add_network_checks(shared, snapshot);
     report
@@ -232,6 +240,13 @@ impl HealthReport {
 
     fn add_network_checks(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
         use CheckScope::Network;
+        let missing = shared.validator_shortage(snapshot, &self.sync, None);
+        let detail = match &missing {
+            Some(missing) => format!("no job can run: {missing}"),
+            None if self.sync.is_synced() => "enough validators can run jobs".to_owned(),
+            None => "not known until this node is in sync".to_owned(),
+        };
+        self.add(Network, "jobs", ErrorCode::CheckJobs, missing.is_none(), detail);
         self.presence = SetPresence::observe(shared, snapshot, &self.sync);
         let (ok, detail) = match &self.presence {
             Some(presence) => (presence.is_ok(), presence.describe()),
@@ -340,7 +355,10 @@ impl HealthReport {
                     format!("jailed for downtime; this node ends that at height {}", jail.until);
                 self.add(Votes, "jail", ErrorCode::CheckActive, false, detail);
             }
-            None => self.add(Votes, "jail", ErrorCode::CheckJail, !has_exited, state_name),
+            None => {
+                let is_tombstoned = matches!(validator.exit, Some(ExitReason::Tombstoned(_)));
+                self.add(Votes, "jail", ErrorCode::CheckJail, !is_tombstoned, state_name);
+            }
         }
         let passed = !shared.node.is_checking_for_doppelganger();
         let detail = match passed {
@@ -471,6 +489,16 @@ impl HealthReport {
             ),
         };
         self.add(CheckScope::Seats, "memory", ErrorCode::CheckMemory, longest > 0, detail);
+    }
+
+    fn add_model_files_check(&mut self, shared: &ApiState, snapshot: &ChainSnapshot) {
+        let stored = shared.node.storage().blobs().held_models();
+        let count = |own| ModelFiles::of(&snapshot.state, &own, |root| stored.contains(root));
+        let ModelFiles { held, missing } =
+            shared.validator(snapshot).map(count).unwrap_or_default();
+        let code = if held == 0 { ErrorCode::CheckNoModels } else { ErrorCode::CheckModelsMissing };
+        let detail = format!("it has {held} of the chain's {} models", held + missing);
+        self.add(CheckScope::Seats, "model_files", code, missing == 0, detail);
     }
 
     /// Whether all checks for voting pass.

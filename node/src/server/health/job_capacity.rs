@@ -6,13 +6,14 @@
 use std::sync::atomic::Ordering;
 
 use palisade_actors::snapshot::ChainSnapshot;
-use palisade_api::{ErrorCode, Problem, printable};
+use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::State;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::tx::UnavailableReason;
 
+use super::shortage::missing_validators;
 use super::sync_state::SyncReport;
 use crate::server::api_state::ApiState;
 
@@ -78,13 +79,15 @@ fn check_jobs_continue(
         return Ok(());
     };
     let mut detail = format!("{jobs} would stop, because too few other validators can run them");
-    let missing = missing_validators(state, own, away);
+    let others = state.validators.iter().map(|(id, _)| *id);
+    let others = others.filter(|id| *id != own && state.is_member(id));
+    let missing = missing_validators(state, others, None, away);
     if missing.is_empty() {
         let hint = "Nothing was changed. No other validator is missing, so these jobs have to wait \
                     while this one is off. To accept that: palisade node drain --force.";
         return Err(Problem::new(ErrorCode::NodeDrainStopsJobs, detail).hint(hint));
     }
-    detail += &format!("; {}", missing.join(", "));
+    detail += &format!("; {missing}");
     Err(Problem::new(ErrorCode::NodeDrainStopsJobs, detail))
 }
 
@@ -104,22 +107,6 @@ fn jobs_that_need(state: &State, own: ValidatorId, away: &[ValidatorId]) -> Opti
     roots.truncate(MODELS_NAMED_MAX);
     roots.extend((more > 0).then(|| format!("{more} more")));
     (!roots.is_empty()).then(|| format!("the jobs of {}", roots.join(", ")))
-}
-
-/// A phrase for each other validator of the set that runs no jobs at all.
-fn missing_validators(state: &State, own: ValidatorId, away: &[ValidatorId]) -> Vec<String> {
-    let others = state.validators.iter().filter(|(id, _)| **id != own && state.is_member(id));
-    let phrases = others.filter_map(|(id, row)| {
-        let cause = match row.availability {
-            _ if away.contains(id) => "away".to_owned(),
-            Availability::Unavailable(reason) => format!("unavailable ({})", reason.name()),
-            Availability::Silent => "silent since a missed seat or turn".to_owned(),
-            Availability::Available => return None,
-        };
-        let name = row.member.as_ref().map_or_else(|| printable(&row.moniker), ToString::to_string);
-        Some(format!("{name} is {cause}"))
-    });
-    phrases.collect()
 }
 
 #[cfg(test)]
@@ -147,7 +134,7 @@ mod tests {
         let availability = Some(HostStatus::Unavailable(UnavailableReason::Drained));
         let state = report(&state, &[2], &Report { availability, ..Report::default() });
         let refusal = check_jobs_continue(&state, id(0), &[]).unwrap_err();
-        assert!(refusal.detail.ends_with("firm-2.example is unavailable (drained)"), "{refusal:?}");
+        assert!(refusal.detail.ends_with("firm-2.example is drained"), "{refusal:?}");
         assert!(check_jobs_continue(&state, id(0), &[id(3)]).is_ok(), "jobs have stopped already");
     }
 
@@ -161,7 +148,7 @@ mod tests {
         let both = report(&state, &[0, 2], &drain);
         let refusal = check_jobs_continue(&both, id(0), &[]).unwrap_err();
         assert_eq!(refusal.code, ErrorCode::NodeDrainStopsJobs);
-        assert!(refusal.detail.ends_with("firm-2.example is unavailable (drained)"), "{refusal:?}");
+        assert!(refusal.detail.ends_with("firm-2.example is drained"), "{refusal:?}");
         assert!(check_jobs_continue(&both, id(0), &[id(3)]).is_ok(), "its return would not help");
     }
 

@@ -3,8 +3,10 @@
 mod certificates;
 pub(super) mod checks;
 pub(super) mod job_capacity;
+mod model_files;
 mod new_jobs;
 pub(super) mod peer_heights;
 pub(super) mod presence;
+pub(super) mod shortage;
 mod summary;
 pub(super) mod sync_state;

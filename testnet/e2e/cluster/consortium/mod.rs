@@ -10,10 +10,12 @@ mod access_control;
 mod membership;
 mod models;
 mod results;
+mod shortage;
 
 use std::fmt::Write as _;
 
 use palisade_api::jobs::{Job, JobStatus};
+use palisade_fixtures::cli::parse;
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_protocol::params::{Access, Params};
@@ -45,6 +47,13 @@ fn start(name: &'static str, params: &Params) -> Cluster {
     assert_eq!(net.genesis().params, *params);
     wait_until_all_vote(&net);
     net
+}
+
+/// Starts or resumes the testnet with its gateway, which pays from a wallet of the bank.
+fn up_with_gateway(net: &mut Cluster, flags: &[&str]) {
+    let flags = [&["--detach", "--gateway-port", "0"], flags].concat();
+    net.endpoints = Some(parse(&net.testnet("up", &flags)));
+    wait_until_all_vote(net);
 }
 
 fn wait_until_all_vote(net: &Cluster) {

@@ -1,7 +1,7 @@
 //! The life of a model. A listed one needs no care, and one that its owner has removed is gone.
 
 use palisade_api::registry::{DepositState, ModelState};
-use palisade_fixtures::cli::{CommandOutput, arg, number, parse, text};
+use palisade_fixtures::cli::{CommandOutput, arg, number, text};
 use palisade_fixtures::client::{Client, DIGITS_FUEL, JobFiles, digit_batch};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
@@ -11,7 +11,7 @@ use palisade_protocol::units::TimeMs;
 use palisade_sdk::ModelHandle;
 use serde_json::Value;
 
-use super::{manifest, rules, start, wait_for_success, wait_until_all_vote};
+use super::{manifest, rules, start, up_with_gateway, wait_for_success};
 use crate::development::classify_digit;
 use crate::member_commands::succeeds;
 
@@ -45,13 +45,6 @@ fn wait_until_dropped(net: &Cluster, client: &Client, root: &Digest) {
     net.wait_until("the model is dropped", || {
         client.registry_entry(root).state == ModelState::Unregistered
     });
-}
-
-/// Starts or resumes the testnet with its gateway, which pays from a wallet of the bank.
-fn up_with_gateway(net: &mut Cluster, flags: &[&str]) {
-    let flags = [&["--detach", "--gateway-port", "0"], flags].concat();
-    net.endpoints = Some(parse(&net.testnet("up", &flags)));
-    wait_until_all_vote(net);
 }
 
 #[test]
