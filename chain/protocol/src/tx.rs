@@ -94,8 +94,8 @@ pub struct Tx {
     /// [`VALID_UNTIL_BLOCKS_MAX`](crate::limits::VALID_UNTIL_BLOCKS_MAX) blocks ahead,
     /// [scaled](crate::params::Params::scaled_blocks) to the block interval.
     pub valid_until: Height,
-    /// A new anchor of a validator's audit log (docs/security/audit-trail.md). It is ignored unless
-    /// a session key has signed.
+    /// A new anchor of a validator's audit log (docs/reference/audit-trail.md). It is ignored
+    /// unless a session key has signed.
     pub anchor: Option<Box<AnchorUpdate>>,
     pub body: TxBody,
 }

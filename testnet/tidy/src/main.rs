@@ -81,8 +81,8 @@ fn each_fixture_violates_exactly_one_rule() {
         ),
         (
             "every promise has its test",
-            "docs/security/controls.md",
-            "| 1.1 | links | net | `net::no_such_test_anywhere` |\n",
+            "docs/security/network.md",
+            "- `net::no_such_test_anywhere`\n",
         ),
         (
             "links lead somewhere",

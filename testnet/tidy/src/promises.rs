@@ -1,32 +1,35 @@
-//! Checks that the tests named in the table of security controls exist, and that each system call
-//! in the sandbox's seccomp profiles has a comment.
+//! Checks that the tests named on the security pages exist, and that each system call in the
+//! sandbox's seccomp profiles has a comment.
 
 use serde_json::Value;
 
 use crate::tree::{Tree, Violation, folder, lines, violation};
 
-const CONTROLS: &str = "docs/security/controls.md";
+const SECURITY_PAGES: &str = "docs/security/";
 
-/// Each `crate::function` in the table must be defined in that crate.
+/// Each `crate::function` on a security page must be defined in that crate.
 pub(crate) fn controls_name_tests(tree: &Tree) -> Vec<Violation> {
-    let Some(text) = tree.text(CONTROLS) else {
-        return Vec::new();
-    };
     let mut found = Vec::new();
-    for (number, line) in lines(text).filter(|(_, line)| line.starts_with('|')) {
-        // Every second piece between backticks is a code span.
-        for name in line.split('`').skip(1).step_by(2).filter(|name| name.contains("::")) {
-            let (crate_name, test) = name.rsplit_once("::").unwrap_or_default();
-            let folder = format!("{}/", folder(crate_name.split("::").next().unwrap_or_default()));
-            let defined = tree.rust().any(|(path, text)| {
-                path.starts_with(&folder) && text.contains(&format!("fn {test}("))
-            });
-            if !defined {
-                found.push(violation(CONTROLS, number, format!("no test `{name}`")));
+    for (page, text) in tree.files().filter(|(path, _)| path.starts_with(SECURITY_PAGES)) {
+        for (number, line) in lines(text) {
+            for name in test_names(line).filter(|name| !is_defined(tree, name)) {
+                found.push(violation(page, number, format!("no test `{name}`")));
             }
         }
     }
     found
+}
+
+fn test_names(line: &str) -> impl Iterator<Item = &str> {
+    // Every second piece between backticks is a code span.
+    line.split('`').skip(1).step_by(2).filter(|name| name.contains("::"))
+}
+
+fn is_defined(tree: &Tree, name: &str) -> bool {
+    let (crate_name, test) = name.rsplit_once("::").unwrap_or_default();
+    let folder = format!("{}/", folder(crate_name.split("::").next().unwrap_or_default()));
+    let definition = format!("fn {test}(");
+    tree.rust().any(|(path, text)| path.starts_with(&folder) && text.contains(&definition))
 }
 
 pub(crate) fn syscalls_have_comments(tree: &Tree) -> Vec<Violation> {
@@ -62,5 +65,16 @@ fn check_comments(path: &str, text: &str, value: &Value, found: &mut Vec<Violati
             entries.values().for_each(|entry| check_comments(path, text, entry, found));
         }
         _ => {}
+    }
+}
+
+/// Without this, the check of the names would pass if the pages were moved.
+#[test]
+fn each_layer_of_security_names_tests() {
+    let tree = Tree::of_repository();
+    for layer in ["network", "access", "execution", "economy", "cryptography"] {
+        let page = format!("{SECURITY_PAGES}{layer}.md");
+        let text = tree.text(&page).unwrap_or_default();
+        assert!(text.lines().flat_map(test_names).next().is_some(), "{page} names no test");
     }
 }

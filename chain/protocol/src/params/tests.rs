@@ -67,7 +67,7 @@ fn prices_and_deadlines_of_the_local_preset() {
     assert_eq!(params.deadline_blocks(Fuel(200_000_000), 12_800 << 10), 12 + 15 + 6 + 50);
 }
 
-/// The numbers of docs/concepts/registry.md.
+/// The numbers of docs/reference/rules.md.
 #[test]
 fn the_price_of_a_model_grows_without_bound_as_the_registry_fills() {
     const GIB: u64 = 1 << 30;
