@@ -2,7 +2,7 @@
 //!
 //! The parser accepts each option of [`crate::global_options::Global`] with every command, so that a script can
 //! put `--home` before all its calls. A command's help has only those that the table here gives it
-//! (docs/adr/0127-list-only-used-options.md).
+//! (docs/design/structure.md).
 
 use SharedOption::{
     AdminApi, Api, Ca, Cert, Checkpoint, Color, Config, Database, DatabasePasswordFile, Home, Key,

@@ -314,7 +314,7 @@ impl<'a> NetSetup<'a> {
     fn waived_layers(&self) -> Vec<String> {
         let mut waived = match self.keys {
             // A node accepts these keys only on a local chain, where it listens only on loopback. So
-            // other machines cannot send it models, unless its user connects it to them (ADR 83).
+            // other machines cannot send it models, unless its user connects it to them.
             KeySource::Dev(_) => vec!["landlock-abi".to_owned(), "namespaces".to_owned()],
             KeySource::Random => Vec::new(),
         };

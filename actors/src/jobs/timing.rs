@@ -1,7 +1,7 @@
 //! Where the time of a job went.
 //!
 //! Each validator times its own seats, and sends the figures with its reports. The ledger keeps them
-//! beside the times of the job's blocks, so [`phases_of`] gives the same answer on every node (ADR 125).
+//! beside the times of the job's blocks, so [`phases_of`] gives the same answer on every node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Encrypts one request about an output, and its reply, between the node that a client has asked and
-//! one validator. The peers in between can neither read nor forge them (ADR 68).
+//! one validator. The peers in between can neither read nor forge them.
 //!
 //! This is ECIES to the validator's session key. `E` is a fresh key of the asking node, `S` the
 //! session key, and a box is a random nonce followed by a ChaCha20-Poly1305 ciphertext.

@@ -79,7 +79,7 @@ quantity! {
 }
 quantity! {
     /// Computational cost of running a model, like gas. One unit is about a nanosecond on the
-    /// reference host (ADR 47).
+    /// reference host.
     Fuel(u64)
 }
 quantity! {

@@ -25,7 +25,7 @@ pub const CONFORMANCE_DIGEST: Digest = Digest([
 ]);
 
 /// Nanoseconds of processor time for each unit of a job's fuel limit, after which a host stops the run.
-/// The reference host needs about one (ADR 47).
+/// The reference host needs about one.
 pub const RUN_NS_PER_FUEL: u64 = 5;
 /// Processor time in milliseconds that every run gets.
 pub const RUN_MS_MIN: u64 = 30;

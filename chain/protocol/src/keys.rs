@@ -3,7 +3,7 @@
 //! A [`PublicKey`] is validated when it is constructed. A [`SecretKey`] is wiped when dropped, and
 //! cannot be cloned or printed.
 //!
-//! Two libraries are used (ADR 15). libsecp256k1 verifies, because it is twice as fast as
+//! Two libraries are used. libsecp256k1 verifies, because it is twice as fast as
 //! `k256`. `k256` signs, so that secret keys are never passed to C code.
 //!
 //! The feature `test-hooks` adds fake keys for the simulator, in the module of that name.

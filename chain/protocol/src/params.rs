@@ -49,7 +49,7 @@ impl Access {
     /// The share of the voting power that makes a result final, unless it is contested.
     ///
     /// Members have equal power, so a third is only two firms of four. They therefore need the quorum of a
-    /// block (ADR 130).
+    /// block.
     #[must_use]
     pub const fn threshold(self) -> Threshold {
         match self {

@@ -13,7 +13,7 @@ pub struct ValidatorEntry {
     pub id: ValidatorId,
     /// The key that signs its votes and proposals at this height.
     pub consensus_key: PublicKey,
-    /// Voting power in upal: the part of its bond that the validator has activated (ADR 30).
+    /// Voting power in upal: the part of its bond that the validator has activated.
     pub power: u64,
 }
 

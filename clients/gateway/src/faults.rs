@@ -1,5 +1,5 @@
 //! [`Faults`]: lets the tests of an application make requests fail, on a local chain only. The pytest plugin
-//! of the Python package is built on this route. See ADR 129.
+//! of the Python package is built on this route.
 //!
 //! This module chooses the requests that fail. `payer::fault` makes their errors, and `server::dispatch`
 //! delays or drops their responses.

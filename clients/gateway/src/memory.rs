@@ -1,5 +1,5 @@
 //! [`Memory`]: the budget that all requests share. A request reserves memory before it allocates it, and
-//! waits if there is none. Large requests leave a part of the budget to small ones. See ADR 98.
+//! waits if there is none. Large requests leave a part of the budget to small ones.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};

@@ -121,7 +121,7 @@ fn given_address(url: &Url, options: &PgConnectOptions) -> Option<IpAddr> {
     text.trim_matches(['[', ']']).parse().ok()
 }
 
-/// Resolves a name without the C library, which can crash a static binary (ADR 105).
+/// Resolves a name without the C library, which can crash a static binary.
 async fn resolve(host: &str) -> Result<Vec<IpAddr>> {
     let mut builder = TokioResolver::builder_tokio().map_err(unavailable)?;
     // A name that `/etc/hosts` has only for IPv4 must not wait for a DNS server.

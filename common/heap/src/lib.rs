@@ -3,8 +3,7 @@
 //!
 //! By default, glibc gives each busy thread its own arena. It also raises its mmap threshold when a
 //! large buffer is freed, so later buffers of that size come from an arena, which seldom shrinks.
-//! With these defaults, a node holds twice the memory it uses after a burst of full blocks. See
-//! ADR 17.
+//! With these defaults, a node holds twice the memory it uses after a burst of full blocks.
 //!
 //! With another C library, as on macOS, these functions do nothing and return `false`.
 //!

@@ -26,7 +26,7 @@
 //! request at a time, and buffers of a fixed size whatever its client sends or fails to read.
 //!
 //! It has no routes but that of [`metrics`], and does not limit the size of a body: the handler does,
-//! as it reads. See ADR 112.
+//! as it reads. `docs/design/network.md` says why it uses no web framework.
 #![forbid(unsafe_code)]
 
 mod connections;

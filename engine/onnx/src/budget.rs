@@ -10,7 +10,7 @@ use crate::error::{ErrorKind, ModelError, Result};
 use crate::{Tensor, TensorData};
 
 /// Millifuel per unit of fuel; all prices are in millifuel. One unit of fuel stands for a
-/// nanosecond on the reference host, a 2.4 GHz AMD EPYC core (ADR 0047).
+/// nanosecond on the reference host, a 2.4 GHz AMD EPYC core.
 pub(crate) const MILLIFUEL: u64 = 1_000;
 /// Multiplies every price, because prices were measured on a core twice as fast as the reference.
 const REFERENCE_HOST_FACTOR: u64 = 2;

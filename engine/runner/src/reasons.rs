@@ -1,4 +1,4 @@
-//! Finds the columns that have counted most against a row (ADR 138).
+//! Finds the columns that have counted most against a row.
 //!
 //! The row is compared with the card's *baseline*, a row that gets the most favourable decision. Starting
 //! from the baseline, the request's values are put in, and the model scores each such mixed row. A column's

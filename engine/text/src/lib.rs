@@ -26,7 +26,7 @@
 //!
 //! Invariant: results, errors and fuel depend only on the files and the request, both of which may be
 //! hostile. A [`Meter`] counts all work and memory, recursion is bounded, and no call leaves state behind.
-//! `docs/adr/0119-run-tokenizers-and-templates-with-our-own-code.md` says why no library does this work.
+//! `docs/design/engine.md` says why no library does this work.
 #![forbid(unsafe_code)]
 
 mod call_syntax;

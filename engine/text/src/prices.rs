@@ -9,7 +9,7 @@
 //! published tokenizers and templates, and fails if a unit takes more than 3 ns in any of them.
 //! The sandbox allows 5. `.ci/run text` runs that check.
 //!
-//! Validators attest the fuel of a job, so a changed price needs an upgrade of the chain (ADR 119).
+//! Validators attest the fuel of a job, so a changed price needs an upgrade of the chain.
 
 // Memory and buffers
 

@@ -10,7 +10,8 @@
 //!    the list of step 1 for a while.
 //!
 //! A list changes only what its own sender receives, so a false one harms nobody else. Sentries and
-//! full nodes take no part: they receive and forward everything. ADR 107 has the reasons.
+//! full nodes take no part: they receive and forward everything.
+//! `docs/design/network.md` says which alternatives fail.
 
 mod links;
 mod recent_messages;

@@ -38,7 +38,8 @@ const SILENCED: [&str; 3] = [
     // They warn of each excess message or stream of a peer, some with the whole payload.
     "libp2p_gossipsub",
     "libp2p_request_response",
-    // It calls each own vote invalid that still waits for its signature (ADR 109).
+    // It calls each own vote invalid that still waits for its signature
+    // (docs/design/consensus.md).
     "arc_malachitebft_core_consensus::handle::vote",
 ];
 

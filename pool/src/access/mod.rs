@@ -4,7 +4,7 @@
 //! broker, the node and every worker, and writes the broker's configuration, which maps each
 //! certificate to its permissions. Node and workers open a [`BrokerConnection`] with their file.
 //!
-//! `docs/adr/0105-access-to-the-broker.md` explains the choices.
+//! `docs/design/sandbox-and-workers.md` explains the choices.
 
 mod address;
 mod authority;

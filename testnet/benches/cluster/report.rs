@@ -106,7 +106,7 @@ impl Report {
                 cpu / bound
             ),
             "user and system time of the node's processes; the bound is 7 signature checks, n = 4. A header brings its \
-             builder's signature to check besides (ADR 34)",
+             builder's signature to check besides",
         );
         self.row(
             "memory of an idle validator",

@@ -37,7 +37,7 @@ use crate::terminal::print_styled;
 const NODES_WARN_ABOVE: usize = 7;
 /// How long to wait for a supervisor that another command has started to become ready, or to end.
 const SUPERVISOR_TIMEOUT: Duration = Duration::from_secs(10);
-/// Empty blocks are nearly all that an idle testnet writes to the disk (ADR 45).
+/// Empty blocks are nearly all that an idle testnet writes to the disk.
 const IDLE_BLOCK_TIME: &str = "30s";
 /// What the banner suggests to run if the testnet was started without `--example`.
 const TEXT_JOB: &str =

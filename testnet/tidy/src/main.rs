@@ -87,7 +87,7 @@ fn each_fixture_violates_exactly_one_rule() {
         (
             "links lead somewhere",
             "docs/reference/models.md",
-            "[is](../adr) and [is not](../no/such/file.md#part)\n",
+            "[is](../design) and [is not](../no/such/file.md#part)\n",
         ),
         (
             "every seccomp entry has its reason",

@@ -31,7 +31,7 @@ const FEE_SCALE: u128 = 1 << 20;
 pub(super) struct PoolLimits {
     /// Maximum size of all transactions in bytes.
     pub(super) all: usize,
-    /// Maximum size of paid transactions in bytes. The rest is reserved for free ones (ADR 35).
+    /// Maximum size of paid transactions in bytes. The rest is reserved for free ones.
     pub(super) paid: usize,
     /// Maximum number of transactions after a missing nonce.
     pub(super) gapped: usize,

@@ -2,7 +2,7 @@
 //!
 //! The first job that lacks only capacity becomes the lane's *next* job, and no other starts before it.
 //! Otherwise small jobs with a higher priority could take each bit of capacity or memory as it becomes
-//! free. Hosts are kept idle for the next job, so it cannot be cancelled, be displaced or expire (ADR 117).
+//! free. Hosts are kept idle for the next job, so it cannot be cancelled, be displaced or expire.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;

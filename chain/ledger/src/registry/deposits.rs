@@ -11,7 +11,7 @@
 //!
 //! Where only members have access, an active deposit is the right to run the model by its root. Without
 //! the check, anybody who knows the root of a model that validators store could make a deposit on it, and
-//! copy it by asking it (ADR 132).
+//! copy it by asking it.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;

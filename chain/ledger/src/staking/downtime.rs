@@ -1,10 +1,12 @@
-//! What follows when a validator misses its turn to propose (ADR 134). A header names the round for which its
+//! What follows when a validator misses its turn to propose. A header names the round for which its
 //! block was built, so the proposers of the earlier rounds have missed a turn.
 //!
 //! - The validator is *passed over* for a while: it gets no turn in round 0. It still votes, and proposes in
 //!   later rounds.
 //! - Jobs stop waiting for it until its next report.
 //! - On an open chain, it is jailed in the end.
+//!
+//! `docs/design/consensus.md` has the reasons for the details.
 //!
 //! Jailing a validator raises everybody else's share of the voting power, including that of an
 //! attacker. So at most a tenth of the stake can be jailed for downtime, and nobody is jailed in a

@@ -5,8 +5,8 @@
 //! other validators, on which the amount depends.
 //!
 //! During the hold, the validator's unbonding stake is not paid out, and it is called last. A slash for a
-//! job takes money and nothing else: the validator keeps its vote, because a small set cannot spare one
-//! (ADR 131).
+//! job takes money and nothing else: the validator keeps its vote, because a small set cannot
+//! spare one.
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;

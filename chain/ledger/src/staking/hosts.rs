@@ -2,7 +2,7 @@
 //! A validator that declares four hosts can be given four times as much work at once.
 //!
 //! The claim is not checked. A validator that understates it gives up pay. One that overstates it gets seats
-//! that it cannot finish, in which it is replaced and not paid (ADR 106).
+//! that it cannot finish, in which it is replaced and not paid.
 
 use std::collections::BTreeMap;
 

@@ -25,7 +25,7 @@ const LATE_AFTER_HALVES: u64 = 3;
 
 byte_enum! {
     /// The size class of a job. Each lane has its own queue, capacity and memory, so long jobs
-    /// cannot delay short ones (ADR 91).
+    /// cannot delay short ones.
     Lane, "not a lane" {
         Short = 0, "short";
         Long = 1, "long";

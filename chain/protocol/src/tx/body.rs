@@ -85,7 +85,7 @@ transactions! {
     /// Submits evidence of equivocation.
     8 SubmitEvidence(SubmitEvidence) = "submit_evidence";
     /// Turns all bonded stake of the sender's validator into voting power. Nodes send this
-    /// automatically; without it, the stake of an offline node could halt the chain (ADR 30).
+    /// automatically; without it, the stake of an offline node could halt the chain.
     /// It also ends a jail term.
     9 Activate(Heartbeat) = "activate";
     /// Replaces keys of the sender's validator from a later height on.

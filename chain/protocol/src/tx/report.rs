@@ -62,7 +62,7 @@ impl Report {
 
 /// How long a validator says that each step of its seat took, in units of [`Self::UNIT_MS`].
 ///
-/// Nobody can check this, so it is only displayed. No rule and no proof may depend on it (ADR 125).
+/// Nobody can check this, so it is only displayed. No rule and no proof may depend on it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Encode, Decode)]
 pub struct SeatTimes {
     /// Fetching the input, and the model if the node lacked it.

@@ -1,5 +1,5 @@
 //! [`CallOrigin`]: decides whether an attempt continues the call that the database has under its key, or begins a
-//! new one. See ADR 99.
+//! new one. "Paying once" in `docs/design/clients.md` has the reasons.
 
 use std::time::Duration;
 

@@ -18,7 +18,8 @@ use crate::{
 
 /// The message of every test that pins what a recipe produces.
 pub(crate) const FROZEN: &str = "recipe 1 is frozen, because proofs name the roots that it gives. \
-    A change needs a new recipe (ADR 92), not a new value in this test. Only a new family adds values.";
+    A change needs a new recipe (docs/design/engine.md), not a new value in this test. \
+    Only a new family adds values.";
 
 const TOKENIZER: &str = r###"{
   "added_tokens": [],

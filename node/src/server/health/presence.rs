@@ -2,7 +2,7 @@
 //!
 //! It rests on the votes that this node has seen, including those that came after their block was committed.
 //! Certificates hold only the first quorum, and a validator that has returned may build no block for an hour,
-//! so neither says who is well. ADR 137 has the reasons for the thresholds.
+//! so neither says who is well. `docs/design/operations.md` has the reasons for its rules.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
 //! Attacks on the rule that passes over absent proposers. The attacker has as many equal validators as stay below
 //! a third, and can make any round fail, for example by flooding its proposer.
 //!
-//! The rules promise two things (ADR 134). The attacker builds at most one and a half times its share, and one
-//! more block for each round that it has made fail. And it never gets the third of the power that can halt the chain.
+//! The rules promise two things. The attacker builds at most one and a half times its share, and
+//! one more block for each round that it has made fail. And it never gets the third of the power
+//! that can halt the chain.
 
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Access;

@@ -9,7 +9,7 @@
 //! advance: all are fetched at once, each only from the peers that have offered it. Honest peers
 //! offer the same list for a height, and share its download. A peer therefore cannot hold up a
 //! list that it has not offered. Nor can it hold up one that it has, because a chunk that is still
-//! missing at the end is requested from the other peers too (ADR 65).
+//! missing at the end is requested from the other peers too.
 //!
 //! A peer that sends invalid data gets no further requests. Invalid chunks from a sentry of this
 //! node are an exception, because sentries relay chunks of other peers.

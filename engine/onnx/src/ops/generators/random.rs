@@ -1,6 +1,6 @@
 //! `RandomNormal`, `RandomUniform` and their `Like` variants, made deterministic. Each number
 //! depends only on the node's index in the model, its seed, the position of the element and the
-//! number of finished loop iterations, so every run of an input draws the same values (ADR 0057).
+//! number of finished loop iterations, so every run of an input draws the same values.
 
 use std::f64::consts::TAU;
 
