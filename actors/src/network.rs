@@ -13,4 +13,5 @@ pub(crate) mod routes;
 pub(crate) mod sender;
 pub(crate) mod served_data;
 mod snapshot_offer;
+pub(crate) mod statement_fetch;
 pub(crate) mod tile_fetch;

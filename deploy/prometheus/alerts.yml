@@ -252,11 +252,11 @@ groups:
           description: "{{ $labels.instance }} cannot give the paths of some old proofs."
           runbook_url: http://127.0.0.1:8645/runbooks#history-incomplete
       - alert: PalisadeStatementsMissing
-        expr: palisade_history_statement_gap_blocks > 0
+        expr: palisade_history_statement_gap_blocks > 0 and delta(palisade_history_statement_gap_blocks[10m]) >= 0
         for: 30m
         labels: { severity: info, incident_level: INC-4 }
         annotations:
-          summary: The statements that a node keeps for audits have a gap.
+          summary: Statements that audits need are missing, and no peer supplies them.
           description: "{{ $labels.instance }} cannot serve an audit of a period that includes the gap."
           runbook_url: http://127.0.0.1:8645/runbooks#statements-missing
   - name: palisade-workers

@@ -315,6 +315,7 @@ tests:
     input_series:
       - { series: 'palisade_history_statement_gap_blocks{instance="a"}', values: 900x40 }
       - { series: 'palisade_history_statement_gap_blocks{instance="filled"}', values: 900x35 0x5 }
+      - { series: 'palisade_history_statement_gap_blocks{instance="fetching"}', values: 900-10x40 }
     promql_expr_test:
       - expr: *firing
         eval_time: 40m

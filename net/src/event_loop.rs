@@ -259,8 +259,8 @@ impl EventLoop {
                 }
                 return;
             }
-            BulkCommand::FetchOutput { peer, request, reply } => {
-                return self.outbound.fetch_output(&mut self.connections, peer, &request, reply);
+            BulkCommand::Ask { peer, protocol, request, reply } => {
+                return self.outbound.ask(&mut self.connections, peer, protocol, request, reply);
             }
             BulkCommand::Dial(address) => return self.connections.dial(address.into()),
             BulkCommand::Replace(peer) => return self.connections.replace(peer),
@@ -384,6 +384,7 @@ impl EventLoop {
             BehaviourEvent::Input(event) => (RequestProtocol::Input, event),
             BehaviourEvent::Output(event) => (RequestProtocol::Output, event),
             BehaviourEvent::Repair(event) => (RequestProtocol::Repair, event),
+            BehaviourEvent::Statements(event) => (RequestProtocol::Statements, event),
         };
         self.on_request_event(protocol, event);
     }
@@ -539,6 +540,9 @@ impl EventLoop {
                 let request = decode_canonical(bytes)?;
                 inbound.serve_snapshot(connections.peers_mut(), responder, request);
             }
+            RequestProtocol::Statements => {
+                inbound.serve_statements(connections.peers_mut(), responder, decode(bytes)?);
+            }
             RequestProtocol::Input => {
                 inbound.serve_inputs(connections.peers(), responder, decode_input_batch(bytes)?);
             }
@@ -614,7 +618,9 @@ impl EventLoop {
                 relay.on_response(&mut links, peer, request, bytes)?;
             }
             RequestKind::Inputs => {}
-            RequestKind::Output { reply_id } => outbound.end_output(reply_id, Ok(bytes.to_vec())),
+            RequestKind::Awaited { reply_id, .. } => {
+                outbound.end_awaited(reply_id, Ok(bytes.to_vec()))
+            }
         }
         Ok(())
     }
@@ -674,7 +680,9 @@ impl EventLoop {
                     entry.direct_links_sent = None;
                 }
             }
-            RequestKind::Output { reply_id } => self.outbound.end_output(reply_id, Err(failure)),
+            RequestKind::Awaited { reply_id, .. } => {
+                self.outbound.end_awaited(reply_id, Err(failure))
+            }
             RequestKind::Snapshot { id } => end_snapshot(&self.env.events, peer, id, None),
             RequestKind::Fetch(fetch) => fetch.fail(&self.env.events, peer, failure),
             RequestKind::RelayedBlob { request } => {

@@ -112,7 +112,7 @@ pub use rate_limits::{Rate, RateLimits, RequestLimits, TopicLimits};
 pub use start::{NetStartError, start};
 pub use wire::messages::{
     BlobChunk, BlobRequest, CHUNK_BYTES, EncodedDecision, InputMessage, InputPush, InputWant,
-    OutputRequest, PeerTip, SYNC_BLOCKS_MAX,
+    OutputRequest, PeerTip, SYNC_BLOCKS_MAX, StatementsRequest,
 };
 pub use wire::request_protocol::RequestProtocol;
 pub use wire::topic::{PAYLOAD_BYTES_MAX, Topic};

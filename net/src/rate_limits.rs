@@ -84,6 +84,8 @@ impl Rate {
 /// A response that is longer than the burst would never be sent.
 const PUBLIC_BURST_MIN: u32 = 2_320 * KIB;
 const _: () = assert!(RequestProtocol::Blob.response_bytes_max() <= PUBLIC_BURST_MIN as usize);
+const _: () =
+    assert!(RequestProtocol::Statements.response_bytes_max() <= PUBLIC_BURST_MIN as usize);
 
 /// Percentages of the uplink: for the files that all validators together get, for the outputs among
 /// them, and for all that unstaked peers get. The rest is left to consensus and gossip.
@@ -98,9 +100,9 @@ pub(crate) fn uplink_share(uplink_bytes_per_second: u32, percent: u32) -> Rate {
     Rate::per_second(bytes, bytes.max(percent * MIB))
 }
 
-/// The part of the uplink for models and snapshots, which is within [`FILES_PERCENT`] and leaves the
-/// rest of that to inputs and outputs. Its burst is short, because all validators ask for a new model at
-/// once, and what the link cannot send would delay votes.
+/// The part of the uplink for models, snapshots and statements, which is within [`FILES_PERCENT`] and
+/// leaves the rest of that to inputs and outputs. Its burst is short, because all validators ask for a
+/// new model at once, and what the link cannot send would delay votes.
 pub(crate) fn public_files_share(uplink_bytes_per_second: u32) -> Rate {
     let bytes = uplink_bytes_per_second / 2;
     Rate::per_second(bytes, bytes.max(PUBLIC_BURST_MIN))
@@ -153,6 +155,7 @@ pub struct RateLimits {
     pub input: RequestLimits,
     pub output: RequestLimits,
     pub repair: RequestLimits,
+    pub statements: RequestLimits,
     /// A peer that belongs to a validator may send this many times the requests of `blob`, `input`
     /// and `output`.
     pub validator_factor: u32,
@@ -230,6 +233,10 @@ impl Default for RateLimits {
                 requests: Rate::per_second(4, 8),
                 response_bytes: Rate::per_second(256 * KIB, 512 * KIB),
             },
+            statements: RequestLimits {
+                requests: Rate::per_second(4, 8),
+                response_bytes: Rate::per_second(4 * MIB, 8 * MIB),
+            },
             validator_factor: 16,
             verify_checks_per_second: 8_000,
         }
@@ -263,6 +270,7 @@ impl RateLimits {
             RequestProtocol::Input => &self.input,
             RequestProtocol::Output => &self.output,
             RequestProtocol::Repair => &self.repair,
+            RequestProtocol::Statements => &self.statements,
         }
     }
 

@@ -10,7 +10,8 @@
 //! Commits do not wait for this module. The history thread copies new blocks from the chain index to the
 //! *open page* in memory. That is saved when it is full, before a snapshot is written or blocks are
 //! pruned, and at shutdown, so whatever a crash takes from it is still in the index. A file that is damaged
-//! or contradicts the history is set aside, and is written again as far as its blocks are kept.
+//! or contradicts the history is set aside, and is written again as far as its blocks are kept. Whatever else
+//! is missing comes from peers, a whole file at a time, so a crash leaves no part of one.
 
 mod folder;
 mod page;
@@ -26,8 +27,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use palisade_clock::Deadline;
-use palisade_protocol::archive::EncodedHeader;
+use palisade_protocol::archive::{ArchivePage, EncodedHeader, PAGE_BLOCKS_MAX, PAGE_BYTES_TARGET};
 use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::codec::encode;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{Height, TimeMs};
 
@@ -64,6 +66,11 @@ pub enum ArchiveError {
     /// Kept blocks are still being added, as after the first start with many of them.
     #[error("the statements of the kept blocks are still being copied")]
     Behind,
+    /// The only error that is the fault of whoever has sent a page.
+    #[error("the page is not one of the blocks {} to {} of the history", blocks.start, blocks.end - 1)]
+    FalsePage { blocks: Range<u64> },
+    #[error("fetched statements would leave less than twice storage.reserve free")]
+    NoSpace,
     #[error(transparent)]
     Index(#[from] StoreError),
     #[error("cannot use the files of statements: {0}")]
@@ -97,16 +104,20 @@ pub(crate) fn header_in(log: &BlockReader, height: Height) -> Option<EncodedHead
 
 /// The pages of one folder. All methods may block on the disk.
 #[derive(Debug)]
-pub(crate) struct Archive(Mutex<Pages>);
+pub(crate) struct Archive {
+    folder: PageFolder,
+    pages: Mutex<Pages>,
+}
 
 impl Archive {
     /// Lists the pages in `dir`, which need not exist. Files that are added later count after the next call.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
-        Ok(Self(Mutex::new(Pages::list(PageFolder(dir))?)))
+        let folder = PageFolder(dir);
+        Ok(Self { pages: Mutex::new(Pages::list(folder.clone())?), folder })
     }
 
     fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Adds the kept blocks that are missing among the first `size`.
@@ -161,10 +172,46 @@ impl Archive {
         Err(io::Error::new(io::ErrorKind::InvalidData, "several files are damaged").into())
     }
 
-    /// The number of blocks that are missing between pages. Those before the first page do not count,
-    /// because every node that has joined later or deletes old statements lacks them.
-    pub(crate) fn gap_blocks(&self) -> u64 {
-        self.pages().gap_blocks()
+    /// The ranges of blocks whose statements only others can supply, in order. Those that are known to be
+    /// older than `expired` do not count, so that nothing is fetched which [`Self::expire`] would delete.
+    pub(crate) fn gaps(
+        &self,
+        source: &impl BlockSource,
+        expired: Option<TimeMs>,
+    ) -> Result<Vec<Range<u64>>> {
+        let kept = source.indexed_range()?;
+        let pages = self.pages();
+        let start = expired.map_or(0, |time| pages.blocks_older_than(time));
+        Ok(pages.gaps(start..pages.next().max(kept.start).min(kept.end)))
+    }
+
+    /// The first of `blocks` in the page that has the latest of them; `None` if all are missing.
+    pub(crate) fn newest_start(&self, blocks: &Range<u64>) -> Option<u64> {
+        self.pages().newest_start(blocks)
+    }
+
+    /// Stores a page from anybody durably, if it is a true part of the blocks from `first` to the end of
+    /// `trusted`. Returns its blocks.
+    ///
+    /// Nothing shows that a sender has left out headers. That hides no job from an audit, which then takes the
+    /// ends of its period from blocks that are further out.
+    pub(crate) fn insert(
+        &self,
+        page: ArchivePage,
+        first: u64,
+        trusted: &Checkpoint,
+    ) -> Result<Range<u64>> {
+        // A longer page may be true, but auditors would refuse it from this node.
+        let before_last = page.blocks.iter().rev().skip(1);
+        let is_short = page.blocks.len() <= PAGE_BLOCKS_MAX
+            && before_last.map(|block| encode(block).len()).sum::<usize>() < PAGE_BYTES_TARGET;
+        if !is_short || page.before.size() < first || !page.is_part_of(trusted) {
+            return Err(ArchiveError::FalsePage { blocks: first..trusted.size });
+        }
+        // Readers do not wait for this write.
+        let name = self.folder.write(&StoredPage { before: page.before, blocks: page.blocks })?;
+        self.pages().add_file(name);
+        Ok(name.blocks())
     }
 
     /// Compares one file with the history, the newest first, until each has had its turn. Damage is best

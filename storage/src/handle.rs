@@ -22,14 +22,14 @@ use crate::attestations::{AttestationReader, AttestationStore, StoredAttestation
 use crate::audit::record::AuditEntry;
 use crate::blob_thread::{self, BlobThreadRequest};
 use crate::blobs::BlobStore;
-use crate::blocks::{BlockReader, CommittedBlock};
+use crate::blocks::{BlockReader, BlockRetention, CommittedBlock};
 use crate::chain_index::ChainIndex;
 use crate::history::HistoryStore;
 use crate::home::HomeLock;
 use crate::journal::{Durability, Journal, JournalRequest};
 use crate::request::{JournalError, QueueError, ReplyCallback, StorageThread};
 use crate::shared_status::StorageStatus;
-use crate::snapshot_thread::{PastRetention, SnapshotThread, SnapshotThreadRequest};
+use crate::snapshot_thread::{SnapshotThread, SnapshotThreadRequest};
 use crate::snapshots::{LeafSource, SnapshotStore};
 use crate::state::{StateCommit, StateMeta, StateStore};
 use crate::state_thread::{StateRequest, StateThread};
@@ -88,7 +88,7 @@ impl Storage {
     pub(crate) fn start(
         journal: Journal,
         (store, state_requests): (StateStore, Receiver<StateRequest>),
-        (snapshots, history, retention): (SnapshotStore, HistoryStore, PastRetention),
+        (snapshots, history, retention): (SnapshotStore, HistoryStore, Option<BlockRetention>),
         blobs: BlobStore,
         (attestations, reserve): (Option<AttestationStore>, ByteLen),
         reader: BlockReader,

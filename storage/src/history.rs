@@ -21,8 +21,8 @@ mod writer;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_protocol::digest::Digest;
@@ -36,6 +36,7 @@ use crate::chain_index::ChainIndex;
 use crate::kv::StoreError;
 use folder::TileFolder;
 use kept_blocks::KeptBlocks;
+pub(crate) use statements::StatementLimits;
 use view::{TilePosition, TileView};
 use writer::TileWriter;
 
@@ -61,8 +62,8 @@ pub enum HistoryError {
 
 type Result<T> = std::result::Result<T, HistoryError>;
 
-/// Reads the history and fills its gaps. Cheap to clone. All methods but [`Self::size`],
-/// [`Self::missing_tiles`] and [`Self::statement_gap_blocks`] may block on the disk.
+/// Reads the history and fills its gaps. Cheap to clone. All methods may block on the disk, except
+/// [`Self::size`] and those that only tell what is missing.
 #[derive(Clone, Debug)]
 pub struct HistoryStore(Arc<HistoryStoreState>);
 
@@ -70,8 +71,9 @@ pub struct HistoryStore(Arc<HistoryStoreState>);
 struct HistoryStoreState {
     folder: TileFolder,
     archive: Archive,
-    /// [`Archive::gap_blocks`], as of the last round of the history thread.
-    statement_gap_blocks: AtomicU64,
+    statement_limits: StatementLimits,
+    /// The last result of [`Archive::gaps`].
+    statement_gaps: Mutex<Vec<Range<u64>>>,
     blocks: KeptBlocks,
     /// The tree that the files are meant to hold.
     flushed: Mutex<Frontier>,
@@ -89,13 +91,15 @@ impl HistoryStore {
     pub(crate) fn new(
         dir: PathBuf,
         archive: Archive,
+        statement_limits: StatementLimits,
         blocks: BlockReader,
         index: ChainIndex,
     ) -> Self {
         Self(Arc::new(HistoryStoreState {
             folder: TileFolder(dir),
             archive,
-            statement_gap_blocks: AtomicU64::new(0),
+            statement_limits,
+            statement_gaps: Mutex::default(),
             blocks: KeptBlocks::new(blocks, index),
             flushed: Mutex::default(),
             missing: Mutex::default(),

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | blocks, snapshots | copied, and restored | moved away, because no peer may have them |
 //! | history | copied, and restored | kept, because the node checks each tile anyway |
-//! | statements | copied, and added to those that are there | kept, because peers do not send them |
+//! | statements | copied, and added to those that are there | kept, because peers may lack them |
 //! | state | rebuilt from those | deleted |
 //! | audit log | copied, for the record | kept |
 //! | sign-state, write-ahead log, attestations | never: an old copy would forget signatures | kept |

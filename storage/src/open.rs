@@ -26,7 +26,7 @@ use crate::evidence::EvidenceLog;
 use crate::exit::ExitKind;
 use crate::file_system::FileSystem;
 use crate::handle::Storage;
-use crate::history::HistoryStore;
+use crate::history::{HistoryStore, StatementLimits};
 use crate::home::{HomeError, HomeLock, check_store, io_error};
 use crate::input_files::InputFiles;
 use crate::journal::Journal;
@@ -42,7 +42,6 @@ use crate::shared_status::StorageStatus;
 use crate::sign::presence::PresenceRecord;
 use crate::sign::slot::SignerIdentity;
 use crate::sign::state::{SignState, SignStateError};
-use crate::snapshot_thread::PastRetention;
 use crate::snapshots::SnapshotStore;
 use crate::state::{RebuildCause, StateBackend, StateImage, StateStore};
 use crate::wal::{Wal, WalRecord, complete_from, finish_replacement, last_signed};
@@ -75,7 +74,7 @@ pub struct StorageConfig {
     pub disk_reserve: ByteLen,
     /// Which blocks to keep. `None` keeps all.
     pub blocks_kept: Option<BlockRetention>,
-    /// How long the statements of a block are kept, if that is longer than the block. `None` keeps all.
+    /// How long statements are kept, if that is longer than blocks are. `None` keeps all.
     pub statements_kept: Option<TimeMs>,
     /// How long the output of a job is served after this node has attested it.
     pub output_retention: Duration,
@@ -207,8 +206,17 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     })?;
     let statements = data.join(STATEMENTS);
     let archive = Archive::open(statements.clone()).map_err(io_error("list", &statements))?;
-    let history =
-        HistoryStore::new(data.join(HISTORY), archive, blocks.reader(), state_store.index());
+    // Statements stay at least for the period of blocks, also those of blocks that this node has never had.
+    let periods = config.statements_kept.zip(config.blocks_kept);
+    let period = periods.map(|(statements, blocks)| statements.max(blocks.time));
+    let limits = StatementLimits { period, reserve: config.disk_reserve };
+    let history = HistoryStore::new(
+        data.join(HISTORY),
+        archive,
+        limits,
+        blocks.reader(),
+        state_store.index(),
+    );
     let margin = ByteLen(config.disk_reserve.0 / INPUT_MARGIN_DIVISOR);
     let kept_free = config.disk_reserve.saturating_add(margin);
     let input_files = InputFiles::new(data.join(INPUTS), kept_free);
@@ -238,8 +246,6 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
             .zip(sign_state.as_ref())
             .and_then(|(it, state)| it.age(state)),
     };
-    let retention =
-        PastRetention { blocks: config.blocks_kept, statements: config.statements_kept };
     let status = Arc::new(StorageStatus::new(&audit));
     let reader = blocks.reader();
     let (state_sender, state_requests) = crate::state_thread::state_queue();
@@ -259,7 +265,7 @@ pub fn open(config: StorageConfig, lock: HomeLock) -> Result<(Storage, Recovered
     let storage = Storage::start(
         journal,
         (state_store, state_requests),
-        (snapshots, history, retention),
+        (snapshots, history, config.blocks_kept),
         blobs,
         (attestations, config.disk_reserve),
         reader,

@@ -30,19 +30,13 @@ pub(crate) enum SnapshotThreadRequest {
     Stop,
 }
 
-/// What a node keeps of its past. `None` keeps all.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PastRetention {
-    pub(crate) blocks: Option<BlockRetention>,
-    pub(crate) statements: Option<TimeMs>,
-}
-
 pub(crate) struct SnapshotThread {
     pub(crate) store: SnapshotStore,
     pub(crate) history: HistoryStore,
     pub(crate) blocks: BlockReader,
     pub(crate) index: ChainIndex,
-    pub(crate) retention: PastRetention,
+    /// `None` keeps all blocks.
+    pub(crate) retention: Option<BlockRetention>,
     /// Becomes true when the store is closed. The thread then ends without finishing its snapshot.
     pub(crate) is_stopping: Arc<AtomicBool>,
     pub(crate) observer: Arc<dyn Observer>,
@@ -105,7 +99,7 @@ impl SnapshotThread {
     /// peers have pruned them too, so a rebuild of the index would wait for ever, and with it all pruning.
     fn forget_expired_gap(&self, snapshot_height: Height) {
         let lowest = self.blocks.lowest().filter(|lowest| *lowest > self.blocks.first());
-        let Some((kept, lowest)) = self.retention.blocks.zip(lowest) else {
+        let Some((kept, lowest)) = self.retention.zip(lowest) else {
             return;
         };
         if kept.first_kept(lowest..snapshot_height, |height| self.time_of(height)) > lowest
@@ -124,7 +118,7 @@ impl SnapshotThread {
     /// the oldest snapshot on stay, because a node that loads that snapshot must replay them.
     fn delete_blocks(&self, snapshot_height: Height) {
         let oldest = self.store.manifests().last().map(|oldest| oldest.height);
-        let Some((kept, oldest)) = self.retention.blocks.zip(oldest) else {
+        let Some((kept, oldest)) = self.retention.zip(oldest) else {
             return;
         };
         let stored = self.blocks.first()..snapshot_height;
@@ -137,13 +131,10 @@ impl SnapshotThread {
 
     /// Deletes the statements of pruned blocks that are beyond their own retention at `snapshot_height`.
     fn delete_statements(&self, snapshot_height: Height) {
-        let Some(kept) = self.retention.statements else {
-            return;
-        };
         let Some(now) = self.time_of(snapshot_height) else {
             return;
         };
-        let expired = self.history.expire_statements(now.saturating_sub(kept), self.blocks.first());
+        let expired = self.history.expire_statements(now, self.blocks.first());
         if let Err(error) = expired {
             tracing::warn!(%error, "storage.statements_not_deleted");
         }

@@ -1,11 +1,13 @@
-//! Serves votes, blocks, blobs, snapshots and tiles to peers. The `net` crate calls the traits that are
-//! implemented here to answer requests.
+//! Serves votes, blocks, blobs, snapshots, tiles and statements to peers. The `net` crate calls the traits
+//! that are implemented here to answer requests.
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use palisade_net::{
     BlobAccess, BlobChunk, BlobRequest, EncodedDecision, NodeInterface, PeerStore, PeerTip,
 };
+use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
 use palisade_protocol::snapshot::{SnapshotRequest, SnapshotResponse};
 use palisade_protocol::units::{Height, Round};
@@ -115,6 +117,10 @@ impl palisade_net::ChainAccess for ServedData {
 
     fn snapshot_response(&self, request: &SnapshotRequest) -> SnapshotResponse {
         snapshot_offer::respond(&self.storage, request)
+    }
+
+    fn statements(&self, blocks: Range<u64>) -> Option<Vec<u8>> {
+        self.storage.history().newest_archive_page(blocks).map(|page| encode(&page))
     }
 }
 

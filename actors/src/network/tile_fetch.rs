@@ -33,7 +33,7 @@ pub(crate) struct TileFetch {
 #[derive(Clone)]
 pub(crate) struct HistoryMetrics {
     missing_tiles: IntGauge,
-    statement_gap_blocks: IntGauge,
+    pub(super) statement_gap_blocks: IntGauge,
 }
 
 impl HistoryMetrics {
@@ -45,10 +45,18 @@ impl HistoryMetrics {
             )?,
             statement_gap_blocks: registry.gauge(
                 "palisade_history_statement_gap_blocks",
-                "Blocks whose statements the node lacks for audits, although it has earlier and later ones",
+                "Blocks whose statements the node lacks for audits, and tries to get from its peers",
             )?,
         })
     }
+}
+
+/// The peers to ask for parts of the history, validators first.
+pub(super) fn history_sources(net: &NetHandle) -> Vec<PeerId> {
+    let mut connected = net.view().peers.clone();
+    connected.retain(|row| row.role != Role::Seed);
+    connected.sort_by_key(|row| row.validator.is_none());
+    connected.iter().map(|row| row.peer).collect()
 }
 
 /// What a peer has made of a request.
@@ -69,9 +77,6 @@ impl TileFetch {
                 _ => {}
             }
             self.metrics.missing_tiles.set(i64::try_from(missing).unwrap_or(i64::MAX));
-            // Peers do not send statements, so such a gap is only reported.
-            let gap = self.history.statement_gap_blocks();
-            self.metrics.statement_gap_blocks.set(i64::try_from(gap).unwrap_or(i64::MAX));
             sleep(PAUSE).await;
             if missing > 0 {
                 self.fill(id, &mut peers).await;
@@ -86,10 +91,7 @@ impl TileFetch {
         let wanted = wanted.inspect_err(|error| tracing::warn!(%error, "tile_not_stored")).ok();
         let wanted = wanted.filter(|tiles| !tiles.is_empty())?;
         if peers.is_empty() {
-            let mut connected = self.net.view().peers.clone();
-            connected.retain(|row| row.role != Role::Seed);
-            connected.sort_by_key(|row| row.validator.is_none());
-            peers.extend(connected.iter().map(|row| row.peer));
+            peers.extend(history_sources(&self.net));
         }
         let peer = peers.pop_front()?;
         let sent_at = palisade_clock::now();

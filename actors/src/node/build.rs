@@ -49,6 +49,7 @@ use crate::network::peer_proof::ProofSigner;
 use crate::network::routes::{PeerRoles, Routes};
 use crate::network::sender::NetworkSender;
 use crate::network::served_data::ServedData;
+use crate::network::statement_fetch::StatementFetch;
 use crate::network::tile_fetch::TileFetch;
 use crate::seen_votes::SeenVotes;
 use crate::staking::workflow::OwnValidatorStatus;
@@ -297,6 +298,9 @@ fn start_actors(
         metrics: startup.metrics.history.clone(),
     };
     node.net.spawn(tiles.run());
+    let statements =
+        StatementFetch { history: node.storage.history().clone(), net: node.net.clone() };
+    node.net.spawn(statements.run(startup.metrics.history.clone()));
     // Validator transactions have a separate queue, so that user transactions cannot delay them.
     let relayed =
         [queues.validator_tx, queues.tx].map(|queue| inbound_queue(queue, MempoolActor::relayed));

@@ -44,6 +44,8 @@ fn a_node_joins_by_a_snapshot() {
     assert_eq!(checkpoint_block(&storage, own.height).unwrap().checkpoint(), newest);
     cluster.wait(OBSERVER, "the earlier history", |_| storage.history().missing_tiles() == 0);
     assert_eq!(storage.history().path(0, newest.size).unwrap().checkpoint(), Some(newest));
+    cluster.wait(OBSERVER, "the statements", |_| storage.history().statement_gap_blocks() == 0);
+    assert!(storage.history().newest_archive_page(0..1).is_some());
     drop(storage);
 
     cluster.stop_node(OBSERVER);

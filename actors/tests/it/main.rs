@@ -18,6 +18,7 @@ mod killed;
 mod lost_privileges;
 mod members;
 mod mempool;
+mod missing_statements;
 mod missing_tiles;
 mod node;
 mod paid_job;

@@ -482,6 +482,9 @@ fn format_status(status: &Status, with_checks: bool) -> String {
         let count = status.missing_tiles;
         lines.push(format!("tiles of the history that it still has to fetch from peers: {count}"));
     }
+    if let Some(count @ 1..) = status.missing_statement_blocks {
+        lines.push(format!("blocks whose statements it still has to fetch from peers: {count}"));
+    }
     match status.standing.as_ref().map(|standing| standing.availability.state) {
         _ if status.drained => lines.push("drained: it can be stopped".to_owned()),
         _ if status.quiet => lines.push("draining: do not stop it yet".to_owned()),

@@ -37,6 +37,11 @@ pub struct Status {
     /// Number of tiles of the history that the node still has to fetch from its peers. Until it has
     /// them, it cannot link some old proofs to a checkpoint.
     pub missing_tiles: u64,
+    /// Number of blocks whose statements the node still has to fetch from its peers. Until it has them, it
+    /// cannot serve an audit of their period. Missing in release 0.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub missing_statement_blocks: Option<u64>,
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hash)]
     pub chain_id: ChainId,

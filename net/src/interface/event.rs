@@ -155,5 +155,5 @@ pub enum FetchFailure {
     Malformed,
 }
 
-/// Where the response to a request for an output goes.
-pub(crate) type OutputReply = oneshot::Sender<Result<Vec<u8>, FetchFailure>>;
+/// Where a response goes for which the caller waits.
+pub(crate) type AwaitedReply = oneshot::Sender<Result<Vec<u8>, FetchFailure>>;

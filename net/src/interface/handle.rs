@@ -24,7 +24,8 @@ use crate::interface::event::FetchFailure;
 use crate::peers::bans::Ban;
 use crate::peers::peer_score::Violation;
 use crate::peers::{PeerInfo, ValidatorIdentity};
-use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest, StatementsRequest};
+use crate::wire::request_protocol::RequestProtocol;
 use crate::wire::topic::{PAYLOAD_BYTES_MAX, Topic, topic_of};
 use crate::wire::tx_bundle::ENVELOPE_BYTES_MAX;
 
@@ -273,8 +274,30 @@ impl NetHandle {
         peer: PeerId,
         request: OutputRequest,
     ) -> Result<Vec<u8>, FetchFailure> {
+        self.ask(peer, RequestProtocol::Output, encode(&request)).await
+    }
+
+    /// Requests a piece of a page of statements, and waits for it. The piece is not verified. The caller
+    /// must keep to [`crate::RateLimits::statements`].
+    ///
+    /// # Errors
+    /// [`FetchFailure`] if the peer does not respond, or does not know the protocol.
+    pub async fn fetch_statements(
+        &self,
+        peer: PeerId,
+        request: StatementsRequest,
+    ) -> Result<Vec<u8>, FetchFailure> {
+        self.ask(peer, RequestProtocol::Statements, encode(&request)).await
+    }
+
+    async fn ask(
+        &self,
+        peer: PeerId,
+        protocol: RequestProtocol,
+        request: Vec<u8>,
+    ) -> Result<Vec<u8>, FetchFailure> {
         let (reply, response) = oneshot::channel();
-        let sent = self.bulk.send(BulkCommand::FetchOutput { peer, request, reply }).await;
+        let sent = self.bulk.send(BulkCommand::Ask { peer, protocol, request, reply }).await;
         sent.map_err(|_| FetchFailure::NoAnswer)?;
         response.await.unwrap_or(Err(FetchFailure::NoAnswer))
     }

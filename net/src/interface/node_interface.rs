@@ -2,6 +2,7 @@
 //! and chain. The node passes their implementations to [`crate::start()`].
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use palisade_protocol::digest::{BlockId, Digest, JobId, ValidatorId};
@@ -194,4 +195,9 @@ pub trait ChainAccess: Send + Sync + 'static {
     fn decided_blocks(&self, from: Height, count_max: usize) -> Vec<EncodedDecision>;
     /// Answers a node that joins by a snapshot, or that lacks tiles of the history. May block.
     fn snapshot_response(&self, request: &SnapshotRequest) -> SnapshotResponse;
+    /// The encoded page that answers a [`StatementsRequest`](crate::StatementsRequest) for these blocks;
+    /// `None` if this node has none of them. May block.
+    fn statements(&self, _blocks: Range<u64>) -> Option<Vec<u8>> {
+        None
+    }
 }

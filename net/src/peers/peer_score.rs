@@ -41,7 +41,7 @@ pub enum Offence {
     Overflow,
     /// A malformed request or response.
     BrokenRequest,
-    /// A chunk or tile with a wrong hash, or an invalid snapshot offer.
+    /// A chunk, tile or page of statements with a wrong hash, or an invalid snapshot offer.
     InvalidChunk,
     /// A block that is not the requested one, or whose certificate is malformed or invalid.
     InvalidBlock,

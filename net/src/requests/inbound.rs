@@ -1,7 +1,7 @@
 //! Answers requests from peers, within their rate limits.
 //!
-//! Responses that need the disk (`sync`, `blob`, `snapshot`) are read on blocking threads and
-//! return to the event loop as [`PreparedResponse`]. A request is refused by dropping its response
+//! Responses that need the disk (`sync`, `blob`, `snapshot`, `statements`) are read on blocking threads
+//! and return to the event loop as [`PreparedResponse`]. A request is refused by dropping its response
 //! channel, which the peer sees as a failure.
 //!
 //! Validators, their sentries and static peers have disk reads and a share of the uplink to
@@ -38,8 +38,8 @@ use crate::rate_limits::{
 use crate::wire::claimed_length;
 use crate::wire::frame::RequestFrame;
 use crate::wire::messages::{
-    BlobRequest, BlobResponse, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, SyncResponse,
-    batch_tokens,
+    BlobRequest, BlobResponse, InputMessage, OutputRequest, SYNC_BLOCKS_MAX, StatementsRequest,
+    SyncResponse, batch_tokens,
 };
 use crate::wire::request_protocol::RequestProtocol;
 
@@ -115,7 +115,7 @@ pub(crate) struct InboundRequests {
     /// The part of `uplink` that outputs may take. Validators also request them for their clients
     /// and for unstaked peers, who must not take the uplink from the seats in that way.
     output_uplink: TokenBuckets<()>,
-    /// The part of `uplink` that models and snapshots may take.
+    /// The part of `uplink` that models, snapshots and statements may take.
     public_uplink: TokenBuckets<()>,
     /// Takes the place of `response_limits` for pieces of inputs, which must not wait for models.
     input_limit: TokenBuckets<PeerId>,
@@ -349,6 +349,19 @@ impl InboundRequests {
         });
     }
 
+    pub(crate) fn serve_statements(
+        &mut self,
+        peers: &mut Peers,
+        responder: Responder,
+        request: StatementsRequest,
+    ) {
+        let chain = Arc::clone(&self.env.node.chain);
+        self.respond_from_disk(peers, responder, move || {
+            let page = chain.statements(request.first..request.end);
+            ReadResponse::Bytes(request.piece_of(&page.unwrap_or_default()))
+        });
+    }
+
     /// Reads a response on a blocking thread. The request fails if too many reads are running.
     fn respond_from_disk(
         &mut self,
@@ -454,16 +467,17 @@ impl InboundRequests {
         };
         let part = match protocol {
             RequestProtocol::Output => Some(&self.output_uplink),
-            RequestProtocol::Blob if !is_input => Some(&self.public_uplink),
+            RequestProtocol::Blob | RequestProtocol::Statements if !is_input => {
+                Some(&self.public_uplink)
+            }
             _ => None,
         };
+        let is_file = protocol.carries_job_files() || protocol == RequestProtocol::Statements;
         let take = |share: &TokenBuckets<()>| share.take(&(), length) == Taken::Yes;
         // The peer's own limit comes first, so that a peer above it takes nothing from the shared
         // uplink. Unstaked peers have paid for their share of that in `unstaked_queue`.
         (self.is_relayed_file(protocol, &peer) || peer_limit.take(&peer, length) == Taken::Yes)
-            && (is_charged
-                || !protocol.carries_job_files()
-                || part.is_none_or(take) && take(&self.uplink))
+            && (is_charged || !is_file || part.is_none_or(take) && take(&self.uplink))
     }
 
     /// Frees memory by disconnecting the unstaked peers with the oldest unsent responses. Waiting for them

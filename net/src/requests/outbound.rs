@@ -10,11 +10,11 @@ use palisade_protocol::codec::encode;
 use super::fetch::{Fetch, end_snapshot};
 use crate::connections::{Connections, access_control};
 use crate::environment::Environment;
-use crate::interface::event::{FetchFailure, OutputReply};
+use crate::interface::event::{AwaitedReply, FetchFailure};
 use crate::metrics::OUTBOUND;
 use crate::rate_limits::token_bucket::{Taken, TokenBuckets};
 use crate::wire::frame::{FrameError, RequestFrame};
-use crate::wire::messages::{BlobRequest, OutputRequest};
+use crate::wire::messages::BlobRequest;
 use crate::wire::request_protocol::RequestProtocol;
 
 /// Maximal number of queued requests for each peer and protocol.
@@ -50,7 +50,9 @@ pub(crate) enum RequestKind {
         request: BlobRequest,
     },
     Inputs,
-    Output {
+    /// Its caller waits for the response.
+    Awaited {
+        protocol: RequestProtocol,
         reply_id: u64,
     },
 }
@@ -82,7 +84,7 @@ impl RequestKind {
             Self::Snapshot { .. } => RequestProtocol::Snapshot,
             Self::RelayedBlob { .. } => RequestProtocol::Blob,
             Self::Inputs => RequestProtocol::Input,
-            Self::Output { .. } => RequestProtocol::Output,
+            Self::Awaited { protocol, .. } => protocol,
         }
     }
 }
@@ -115,7 +117,7 @@ pub(crate) struct OutboundRequests {
     validator_limits: [TokenBuckets<PeerId>; RequestProtocol::ALL.len()],
     /// Whether peers accept this node's proof that it belongs to a validator.
     pub(crate) is_validator: bool,
-    output_replies: HashMap<u64, OutputReply>,
+    awaited_replies: HashMap<u64, AwaitedReply>,
     last_reply_id: u64,
     has_sent: bool,
     in_flight: HashMap<(RequestProtocol, OutboundRequestId), InFlightRequest>,
@@ -134,7 +136,7 @@ impl OutboundRequests {
                 TokenBuckets::new(limits.validator_requests(protocol).for_sender(), clock)
             }),
             is_validator: false,
-            output_replies: HashMap::new(),
+            awaited_replies: HashMap::new(),
             last_reply_id: 0,
             has_sent: false,
             in_flight: HashMap::new(),
@@ -147,24 +149,25 @@ impl OutboundRequests {
         self.request(connections, peer, fetch.encode(), RequestKind::Fetch(fetch));
     }
 
-    pub(crate) fn fetch_output(
+    pub(crate) fn ask(
         &mut self,
         connections: &mut Connections,
         peer: PeerId,
-        request: &OutputRequest,
-        reply: OutputReply,
+        protocol: RequestProtocol,
+        request: Vec<u8>,
+        reply: AwaitedReply,
     ) {
         self.last_reply_id += 1;
         let reply_id = self.last_reply_id;
         // Dropping `reply` reports the failure.
-        let kind = RequestKind::Output { reply_id };
-        if self.try_request(connections, peer, encode(&request), kind).is_ok() {
-            self.output_replies.insert(reply_id, reply);
+        let kind = RequestKind::Awaited { protocol, reply_id };
+        if self.try_request(connections, peer, request, kind).is_ok() {
+            self.awaited_replies.insert(reply_id, reply);
         }
     }
 
-    pub(crate) fn end_output(&mut self, reply_id: u64, outcome: Result<Vec<u8>, FetchFailure>) {
-        if let Some(reply) = self.output_replies.remove(&reply_id) {
+    pub(crate) fn end_awaited(&mut self, reply_id: u64, outcome: Result<Vec<u8>, FetchFailure>) {
+        if let Some(reply) = self.awaited_replies.remove(&reply_id) {
             // Sending fails only if the caller has stopped waiting.
             let _gone = reply.send(outcome);
         }

@@ -40,6 +40,7 @@ pub(crate) struct Behaviour {
     pub(crate) input: RequestBehaviour,
     pub(crate) output: RequestBehaviour,
     pub(crate) repair: RequestBehaviour,
+    pub(crate) statements: RequestBehaviour,
 }
 
 /// Why the behaviours could not be set up. All causes are wrong constants in this crate.
@@ -84,6 +85,7 @@ impl Behaviour {
             input: requests(RequestProtocol::Input),
             output: requests(RequestProtocol::Output),
             repair: requests(RequestProtocol::Repair),
+            statements: requests(RequestProtocol::Statements),
         })
     }
 
@@ -100,6 +102,7 @@ impl Behaviour {
             RequestProtocol::Input => &mut self.input,
             RequestProtocol::Output => &mut self.output,
             RequestProtocol::Repair => &mut self.repair,
+            RequestProtocol::Statements => &mut self.statements,
         }
     }
 }

@@ -303,6 +303,28 @@ pub(crate) fn decode_input_batch(bytes: &[u8]) -> Result<Vec<InputMessage>, Wire
     messages.iter().all(is_small).then_some(messages).ok_or(WireError::Value("length of an input"))
 }
 
+/// Asks for the newest page of the archive that a peer has of the blocks `first..end` of the history.
+///
+/// The page is an encoded [`ArchivePage`](palisade_protocol::archive::ArchivePage), whose path leads to the
+/// checkpoint of `end`. It is sent in pieces, because one block can have more statements than a response
+/// holds. A piece of less than [`Self::PIECE_BYTES`] is the last, and a peer without a page sends no bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct StatementsRequest {
+    pub first: u64,
+    pub end: u64,
+    /// Number of the piece, from 0.
+    pub piece: u8,
+}
+
+impl StatementsRequest {
+    pub const PIECE_BYTES: usize = RequestProtocol::Statements.response_bytes_max();
+
+    /// The requested part of an encoded page.
+    pub(crate) fn piece_of(self, page: &[u8]) -> Vec<u8> {
+        page.chunks(Self::PIECE_BYTES).nth(self.piece.into()).unwrap_or_default().to_vec()
+    }
+}
+
 /// A request about a job's output. The node encrypts its content and that of the response.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct OutputRequest {

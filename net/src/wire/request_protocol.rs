@@ -31,13 +31,16 @@ pub enum RequestProtocol {
     Output,
     /// Request of a validator for the recent votes, proposals and reports that it lacks.
     Repair,
+    /// Request for a piece of a page of the archive. It is not a kind of [`Self::Snapshot`], because a peer
+    /// penalizes a request that it cannot decode, while it only declines a protocol that it does not know.
+    Statements,
 }
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl RequestProtocol {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Hello,
         Self::Status,
         Self::Voteset,
@@ -49,6 +52,7 @@ impl RequestProtocol {
         Self::Input,
         Self::Output,
         Self::Repair,
+        Self::Statements,
     ];
 
     /// The name in the protocol id and in metrics. Peers and dashboards depend on it.
@@ -66,6 +70,7 @@ impl RequestProtocol {
             Self::Input => "input",
             Self::Output => "output",
             Self::Repair => "repair",
+            Self::Statements => "statements",
         }
     }
 
@@ -74,7 +79,7 @@ impl RequestProtocol {
     pub const fn request_bytes_max(self) -> usize {
         match self {
             Self::Hello => 5 * KIB,
-            Self::Status => 64,
+            Self::Status | Self::Statements => 64,
             Self::Snapshot => KIB,
             Self::Voteset => 16 * KIB,
             Self::Block | Self::Blob => 128,
@@ -98,6 +103,7 @@ impl RequestProtocol {
             Self::Block => MIB + KIB,
             Self::Sync => 4 * MIB,
             Self::Snapshot => MIB,
+            Self::Statements => 2 * MIB,
             Self::Blob => MANIFEST_BYTES_MAX + 64,
             Self::Output => 256 * KIB + 64,
             Self::Peers => 16 * KIB,
@@ -111,7 +117,7 @@ impl RequestProtocol {
             Self::Hello | Self::Status | Self::Block => 3,
             Self::Voteset | Self::Repair => 2,
             Self::Peers | Self::Input | Self::Output => 5,
-            Self::Sync | Self::Snapshot => 15,
+            Self::Sync | Self::Snapshot | Self::Statements => 15,
             // A timeout discards a partly sent chunk. Callers ask other peers long before it.
             Self::Blob => 30,
         })
@@ -121,7 +127,12 @@ impl RequestProtocol {
     /// must leave capacity for gossip among the 64 streams of a connection.
     pub(crate) const fn streams_max(self) -> usize {
         match self {
-            Self::Hello | Self::Status | Self::Peers | Self::Snapshot | Self::Repair => 1,
+            Self::Hello
+            | Self::Status
+            | Self::Peers
+            | Self::Snapshot
+            | Self::Repair
+            | Self::Statements => 1,
             Self::Voteset | Self::Block | Self::Sync | Self::Input => 2,
             Self::Blob => 4,
             Self::Output => 12,
@@ -135,7 +146,7 @@ impl RequestProtocol {
 
     /// Whether its responses are read from disk by this crate.
     pub(crate) const fn reads_disk(self) -> bool {
-        matches!(self, Self::Sync | Self::Blob | Self::Snapshot)
+        matches!(self, Self::Sync | Self::Blob | Self::Snapshot | Self::Statements)
     }
 
     /// Whether its responses can be long, so that unstaked peers must take turns.

@@ -16,6 +16,7 @@ fn oversize_length_prefix_closes_the_stream() {
         RequestProtocol::Blob,
         RequestProtocol::Peers,
         RequestProtocol::Snapshot,
+        RequestProtocol::Statements,
         RequestProtocol::Input,
         RequestProtocol::Output,
     ] {

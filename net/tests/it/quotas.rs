@@ -18,6 +18,7 @@ pub(crate) fn request(protocol: RequestProtocol) -> Vec<u8> {
         RequestProtocol::Block => vec![0; 32],
         RequestProtocol::Sync => vec![0; 8],
         RequestProtocol::Snapshot => vec![0; 12],
+        RequestProtocol::Statements => vec![0; 17],
         RequestProtocol::Blob => vec![0; 41],
         RequestProtocol::Input => vec![0; 8],
         RequestProtocol::Output => vec![0; 73],
@@ -71,6 +72,7 @@ fn requests_above_the_burst_are_refused(protocol: RequestProtocol) {
         &mut config.limits.blob,
         &mut config.limits.peers,
         &mut config.limits.snapshot,
+        &mut config.limits.statements,
         &mut config.limits.input,
         &mut config.limits.output,
     ] {

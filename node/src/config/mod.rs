@@ -276,6 +276,7 @@ pub struct StorageSection {
     pub block_retention: Period,
     /// How long the statements of jobs are kept for audits: a period, `forever`, or `auto`. That is for ever
     /// on a members' chain, and as long as the blocks on an open one. They are never deleted before their block.
+    /// The node fetches from its peers those that it lacks.
     pub statement_retention: StatementRetention,
     /// Keeps all blocks, whatever `block_retention` says.
     pub archive: bool,

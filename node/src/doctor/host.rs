@@ -61,6 +61,17 @@ pub fn history(status: &Status) -> CheckRow {
     CheckRow::new("history", verdict, found, (needed, remedy))
 }
 
+/// Whether a running node has the statements that audits need; `None` if its release does not tell.
+pub fn statements(status: &Status) -> Option<CheckRow> {
+    let (verdict, found) = match status.missing_statement_blocks? {
+        0 => (DoctorVerdict::Pass, "none is known to be missing".to_owned()),
+        missing => (DoctorVerdict::Degraded, format!("blocks without their statements: {missing}")),
+    };
+    let needed = "all within storage.statement_retention, to serve audits";
+    let remedy = "the node fetches them from its peers; if the number stays, see docs/operations/history.md#fill-a-gap";
+    Some(CheckRow::new("statements", verdict, found, (needed, remedy)))
+}
+
 fn processor() -> CheckRow {
     let supported = palisade_runner::check_cpu_features();
     let verdict = DoctorVerdict::of(supported.is_ok());

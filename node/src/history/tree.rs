@@ -46,6 +46,10 @@ impl ChainHistory {
         self.storage.history().missing_tiles()
     }
 
+    pub(crate) fn missing_statement_blocks(&self) -> u64 {
+        self.storage.history().statement_gap_blocks()
+    }
+
     /// The checkpoint of the first `size` blocks. The newest one comes from memory.
     pub(crate) async fn checkpoint(&self, size: u64) -> Result<Checkpoint, Problem> {
         let newest = Checkpoint::of(self.snapshot().state.history());

@@ -188,6 +188,7 @@ pub(super) fn status(moniker: &str, checks: &[(&str, bool)]) -> Status {
         block_id: BlockId::ZERO,
         checkpoint: Checkpoint { size: 0, root: Digest::ZERO },
         missing_tiles: 0,
+        missing_statement_blocks: Some(0),
         state_root: Digest::ZERO,
         chain_id: ChainId::ZERO,
         chain_name: String::new(),

@@ -59,7 +59,7 @@ impl fmt::Display for PageName {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PageFolder(pub(super) PathBuf);
 
 impl PageFolder {

@@ -1,8 +1,10 @@
 //! Knows which pages exist, and fills the gaps between them from the kept blocks. The blocks after the last
 //! page are just the last gap.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 
 use palisade_protocol::archive::{ArchivedBlock, PAGE_BLOCKS_MAX, PAGE_BYTES_TARGET};
 use palisade_protocol::codec::encode;
@@ -198,15 +200,36 @@ impl Pages {
         self.names().fold(index, skip)
     }
 
-    /// The number of blocks between the first page and the last that no page has.
-    pub(super) fn gap_blocks(&self) -> u64 {
-        let mut end = self.names().next().map_or(0, |name| name.first);
-        let mut missing = 0;
-        for name in self.names() {
-            missing += name.first.saturating_sub(end);
-            end = end.max(name.end);
+    /// The ranges within `blocks` that no page has, in order.
+    pub(super) fn gaps(&self, blocks: Range<u64>) -> Vec<Range<u64>> {
+        let mut start = blocks.start;
+        let mut gaps = Vec::new();
+        for name in self.names().take_while(|name| name.first < blocks.end) {
+            gaps.push(start..name.first);
+            start = start.max(name.end);
         }
-        missing
+        gaps.push(start..blocks.end);
+        gaps.retain(|gap| !gap.is_empty());
+        gaps
+    }
+
+    /// The first block that [`Self::add_batch`] has yet to look at.
+    pub(super) const fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// Where the page that reaches furthest into `blocks` begins within them.
+    pub(super) fn newest_start(&self, blocks: &Range<u64>) -> Option<u64> {
+        let parts = self.names().map(|name| name.first.max(blocks.start)..name.end.min(blocks.end));
+        let newest = parts
+            .filter(|part| !part.is_empty())
+            .max_by_key(|part| (part.end, Reverse(part.start)));
+        newest.map(|part| part.start)
+    }
+
+    /// Counts a file that was written to the folder, and is known to be true.
+    pub(super) fn add_file(&mut self, name: PageName) {
+        self.files.insert(name);
     }
 
     /// The page that has `start`, among those that begin within the first `size` blocks.
@@ -292,10 +315,15 @@ impl Pages {
         Ok(())
     }
 
-    pub(super) fn expire(&mut self, time: TimeMs, size: u64) -> io::Result<()> {
-        // A name tells only when its page begins, so a page is old once a later one is.
+    /// The number of blocks that are known to be older than `time`. A name tells only when its page begins,
+    /// so a block is old once a later page is.
+    pub(super) fn blocks_older_than(&self, time: TimeMs) -> u64 {
         let old = self.names().filter(|name| name.time.is_some_and(|it| it <= time));
-        let end = old.last().map_or(0, |name| name.first).min(size);
+        old.last().map_or(0, |name| name.first)
+    }
+
+    pub(super) fn expire(&mut self, time: TimeMs, size: u64) -> io::Result<()> {
+        let end = self.blocks_older_than(time).min(size);
         let expired: Vec<_> = self.files.iter().filter(|name| name.end <= end).copied().collect();
         for name in expired {
             self.folder.remove(name)?;

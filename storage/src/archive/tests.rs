@@ -8,8 +8,8 @@ use palisade_protocol::archive::ArchivedBlock;
 use palisade_protocol::block::Header;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
-use palisade_protocol::history::results_root;
-use palisade_protocol::merkle::Frontier;
+use palisade_protocol::history::{HistoryPath, results_root};
+use palisade_protocol::merkle::{Frontier, MerkleTree};
 use palisade_protocol::statement::{JobLimits, STATEMENT_VERSION, Statement};
 use palisade_protocol::units::{Amount, Fuel};
 use tempfile::{TempDir, tempdir};
@@ -113,6 +113,29 @@ impl FakeBlocks {
         }
         assert_eq!(next, indexes.end);
         blocks
+    }
+
+    /// What a node with this archive sends for a gap.
+    fn newest_page(&self, archive: &Archive, gap: &Range<u64>) -> Option<ArchivePage> {
+        let start = PageStart::Index(archive.newest_start(gap)?);
+        Some(self.with_path(archive.read(self, start, gap.end).unwrap(), gap.end))
+    }
+
+    fn with_path(&self, page: StoredPage, size: u64) -> ArchivePage {
+        let tree = MerkleTree::new(self.blocks.iter().map(|(_, results)| results.leaf()).collect());
+        let path = HistoryPath::read(page.end() - 1, size, |it| tree.get(it).ok_or(())).unwrap();
+        ArchivePage { before: page.before, blocks: page.blocks, path }
+    }
+
+    /// Takes pages from `peer` for as long as it has any that `archive` wants.
+    fn fetch(&self, archive: &Archive, peer: &Archive, expired: Option<TimeMs>) {
+        let next = || {
+            let mut gaps = archive.gaps(self, expired).unwrap().into_iter().rev();
+            gaps.find_map(|gap| Some((self.newest_page(peer, &gap)?, gap)))
+        };
+        while let Some((page, gap)) = next() {
+            archive.insert(page, gap.start, &self.checkpoint(gap.end).unwrap()).unwrap();
+        }
     }
 
     #[track_caller]
@@ -226,13 +249,100 @@ fn a_gap_is_named_and_the_files_of_another_node_fill_it() {
     assert_eq!(chain.gap(&archive, PageStart::Before(minute(20))), (0..25, Some(minute(25))));
     assert_eq!(chain.gap(&archive, PageStart::Index(70)), (50..95, Some(minute(95))));
     assert_eq!(chain.gap(&archive, PageStart::Index(130)), (130..140, None));
-    assert_eq!(archive.gap_blocks(), 95 - 50);
+    assert_eq!(archive.gaps(&chain, None).unwrap(), [0..25, 50..95, 130..140]);
     for name in files_to_copy(other.path(), dir.path()).unwrap() {
         fs::copy(other.path().join(&name), dir.path().join(&name)).unwrap();
     }
     let filled = open(dir.path());
     chain.read(&filled, 0..140);
-    assert_eq!(filled.gap_blocks(), 0);
+    assert_eq!(filled.gaps(&chain, None).unwrap(), []);
+}
+
+#[test]
+fn peers_fill_what_they_have_and_the_rest_stays_a_gap() {
+    let (mut chain, complete) = pruned_chain();
+    let partial = tempdir().unwrap();
+    chain.archive(partial.path(), 10..70);
+    let dir = tempdir().unwrap();
+    chain.archive(dir.path(), 25..50);
+    chain.kept = 130..140;
+    let archive = open(dir.path());
+    assert_eq!(archive.gaps(&chain, None).unwrap(), [0..25, 50..130]);
+    let mut pruned = FakeBlocks::new(140);
+    pruned.kept = 140..140;
+    pruned.fetch(&archive, &open(partial.path()), None);
+    assert_eq!(archive.gaps(&chain, None).unwrap(), [0..10, 70..130]);
+
+    // As after a crash, only the files are left.
+    let archive = open(dir.path());
+    assert_eq!(archive.gaps(&chain, None).unwrap(), [0..10, 70..130]);
+    pruned.fetch(&archive, &open(complete.path()), None);
+    assert_eq!(archive.gaps(&chain, None).unwrap(), []);
+    let blocks = pruned.read(&open(dir.path()), 0..140);
+    assert_eq!(blocks.iter().flat_map(|block| &block.statements).count(), 14);
+}
+
+#[test]
+fn nothing_is_fetched_that_would_expire() {
+    let (chain, complete) = pruned_chain();
+    for (expired, first) in [(0, 0), (79, 40), (80, 80), (999, 120)] {
+        let dir = tempdir().unwrap();
+        let archive = open(dir.path());
+        chain.fetch(&archive, &open(complete.path()), Some(minute(expired)));
+        assert_eq!(archive.gaps(&chain, Some(minute(expired))).unwrap(), []);
+        archive.expire(minute(expired), 140).unwrap();
+        let pages = (first..140).step_by(40).map(|first| first..140.min(first + 40));
+        assert_eq!(files(dir.path()), Vec::from_iter(pages), "minute {expired}");
+    }
+}
+
+#[test]
+fn a_page_that_is_false_or_not_asked_for_is_not_stored() {
+    let (chain, complete) = pruned_chain();
+    let complete = open(complete.path());
+    let gap = 45..70;
+    let page = |gap| chain.newest_page(&complete, &gap).unwrap();
+    let changed = |change: fn(&mut ArchivePage)| {
+        let mut page = page(gap.clone());
+        change(&mut page);
+        page
+    };
+    let cases = [
+        ("a hidden job", changed(|page| page.blocks[4].statements.clear())),
+        ("a changed job", changed(|page| page.blocks[4].statements[0].is_contested = true)),
+        ("an invented job", changed(|page| page.blocks[0].statements.push(statement(45)))),
+        ("a missing block", changed(|page| drop(page.blocks.remove(0)))),
+        ("no blocks", changed(|page| page.blocks.clear())),
+        (
+            "a foreign header",
+            changed(|page| page.blocks[0].header = page.blocks[15].header.clone()),
+        ),
+        ("another place", changed(|page| page.before.push(Digest::ZERO))),
+        ("blocks before the gap", page(40..70)),
+        ("blocks after the gap", page(45..80)),
+    ];
+    let dir = tempdir().unwrap();
+    let archive = open(dir.path());
+    let trusted = chain.checkpoint(gap.end).unwrap();
+    for (name, page) in cases {
+        let inserted = archive.insert(page, gap.start, &trusted);
+        assert!(matches!(inserted, Err(ArchiveError::FalsePage { .. })), "{name}: {inserted:?}");
+    }
+    assert_eq!(files(dir.path()), []);
+    assert_eq!(archive.insert(page(gap.clone()), gap.start, &trusted).unwrap(), gap);
+}
+
+#[test]
+fn a_true_page_that_is_too_long_for_auditors_is_not_stored() {
+    const SIZE: u64 = 200;
+    let dir = tempdir().unwrap();
+    let chain = FakeBlocks::new(SIZE);
+    let blocks = chain.read(&open(dir.path()), 0..SIZE);
+    let page = chain.with_path(StoredPage { before: Frontier::new(), blocks }, SIZE);
+    let trusted = chain.checkpoint(SIZE).unwrap();
+    assert!(page.is_part_of(&trusted));
+    let inserted = open(dir.path()).insert(page, 0, &trusted);
+    assert!(matches!(inserted, Err(ArchiveError::FalsePage { .. })), "{inserted:?}");
 }
 
 #[test]

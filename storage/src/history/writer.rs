@@ -59,6 +59,7 @@ impl HistoryStore {
             );
             drop(writer);
             log_failure(self.flush());
+            log_failure(self.find_statement_gaps());
         }
     }
 

@@ -372,6 +372,21 @@ fn the_archive_outlasts_pruning_a_restore_and_a_reset() {
         panic!("{skipped:?}");
     };
     assert_eq!(blocks, TIP..50);
+    wait_until(|| node.history.statement_gap_blocks() == 50 - TIP);
+    assert_eq!(node.history.newest_archive_page(TIP..50), None);
+    let newest = node.history.newest_archive_page(7..50).unwrap();
+    assert_eq!((newest.before.size(), newest.path.index), (7, TIP - 1));
+}
+
+#[test]
+fn a_node_that_has_joined_reports_the_statements_before_its_snapshot_at_once() {
+    let home = home();
+    let node = OpenHistory::join(home.path(), 500);
+    assert_eq!(node.history.statement_gap_blocks(), 500);
+    assert!(matches!(node.history.may_fill(&(0..300)), Err(HistoryError::Missing(_))));
+    node.commit_through(501);
+    node.fetch();
+    node.history.may_fill(&(0..300)).unwrap();
 }
 
 /// A rebuild of the index waits for every block from the first height on, and nothing is pruned meanwhile.

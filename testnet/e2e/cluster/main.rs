@@ -38,6 +38,7 @@ mod leftovers;
 mod link_faults;
 mod member_commands;
 mod missed_turns;
+mod missing_statements;
 mod model_distribution;
 mod operator_key;
 mod parallel_payments;

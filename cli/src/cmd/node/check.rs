@@ -189,6 +189,7 @@ fn check_host(context: &Context, args: &CheckArgs) -> Result<Exit> {
         }
         rows.extend(signer::row(&context.home, status.as_ref()));
         rows.extend(status.as_ref().map(host::history));
+        rows.extend(status.as_ref().and_then(host::statements));
         rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {

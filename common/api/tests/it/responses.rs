@@ -86,6 +86,7 @@ const OPTIONAL: &[(&str, &str)] = &[
     ("palisade.rotation/1", "/session"),
     ("palisade.sandbox/1", "/ended/"),
     ("palisade.sandbox/1", "/kills/"),
+    ("palisade.status/1", "/missing_statement_blocks"),
     ("palisade.status/1", "/pool"),
 ];
 

@@ -10,10 +10,11 @@ use tokio::sync::mpsc;
 use crate::config::OwnPasses;
 use crate::identity::pass::PassIssuers;
 use crate::identity::peer_proof::PeerProof;
-use crate::interface::event::OutputReply;
+use crate::interface::event::AwaitedReply;
 use crate::peers::ValidatorIdentity;
 use crate::peers::peer_score::Violation;
-use crate::wire::messages::{BlobRequest, InputMessage, OutputRequest};
+use crate::wire::messages::{BlobRequest, InputMessage};
+use crate::wire::request_protocol::RequestProtocol;
 use crate::wire::topic::Topic;
 
 /// Size of the queue of urgent commands. If it is full, the event loop is stuck.
@@ -94,7 +95,7 @@ pub(crate) enum BulkCommand {
     RequestSnapshot { peer: PeerId, id: u64, request: Vec<u8> },
     FetchChunk { peer: PeerId, request: BlobRequest, hash: Option<Digest> },
     SendInputs { peer: PeerId, messages: Vec<InputMessage> },
-    FetchOutput { peer: PeerId, request: OutputRequest, reply: OutputReply },
+    Ask { peer: PeerId, protocol: RequestProtocol, request: Vec<u8>, reply: AwaitedReply },
     Dial(Multiaddr),
     Connect(PeerId),
     Replace(PeerId),

@@ -38,6 +38,7 @@ pub(crate) fn status(shared: &Arc<ApiState>, request: &ApiRequest) -> Result<Sta
         state_root: snapshot.state.root(),
         checkpoint: Checkpoint::of(snapshot.state.history()),
         missing_tiles: shared.history.missing_tiles(),
+        missing_statement_blocks: Some(shared.history.missing_statement_blocks()),
         chain_id: shared.chain.id,
         chain_name: shared.chain.genesis.chain_name.clone(),
         moniker: shared.config.node.moniker.clone(),
