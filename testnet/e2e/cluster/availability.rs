@@ -4,7 +4,6 @@
 
 use palisade_api::jobs::Job;
 use palisade_api::validators::AvailabilityState;
-use palisade_fixtures::benchmark::report;
 use palisade_fixtures::cli::{arg, list, number};
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::{Cluster, NAMES, first_call, seat_of};
@@ -46,10 +45,16 @@ impl<'a> JobSubmitter<'a> {
         self.net.wait_until_settled(&self.submit(count))
     }
 
-    /// Blocks from the inclusion of a job to its settlement.
-    fn blocks(&self, job: &Job) -> u64 {
-        let settled = self.net.wait_for_event(job, "Settled");
-        number(&settled["height"]) - job.inclusion_height.0
+    fn settled_height(&self, job: &Job) -> u64 {
+        number(&self.net.wait_for_event(job, "Settled")["height"])
+    }
+
+    /// The median of the blocks from the inclusion of a job to its settlement.
+    fn usual_blocks(&self) -> u64 {
+        let blocks = |job: &Job| self.settled_height(job) - job.inclusion_height.0;
+        let mut all: Vec<u64> = self.run(BATCH).iter().map(blocks).collect();
+        all.sort_unstable();
+        all[BATCH / 2]
     }
 
     fn run_until_paid(&self, node: &str) {
@@ -69,17 +74,6 @@ fn jobs_go_on_while_validators_are_away() {
     // The chain survives this only if the rebooted validator still votes.
     a_dead_validator_is_replaced_and_returns(&jobs);
     net.assert_no_penalties(&["alice"]);
-}
-
-#[test]
-#[ignore = "speed: a job takes at most ten more blocks"]
-fn speed_a_dead_validator_delays_no_job() {
-    let net = start_net();
-    let jobs = JobSubmitter::new(&net);
-    let mut usual: Vec<u64> = jobs.run(BATCH).iter().map(|job| jobs.blocks(job)).collect();
-    usual.sort_unstable();
-    let slowest = a_dead_validator_is_replaced_and_returns(&jobs);
-    report("blocks for the slowest job", slowest, usual[BATCH / 2] + DELAY_BLOCKS_MAX);
 }
 
 fn start_net() -> Cluster {
@@ -118,10 +112,10 @@ fn a_drained_validator_reboots(jobs: &JobSubmitter<'_>) {
     assert!(missed < 1.0, "{missed}");
 }
 
-/// Returns the blocks that the slowest job took before the validator was silent.
-fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) -> u64 {
+fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) {
     let net = jobs.net;
     let dead = "dave";
+    let usual_blocks = jobs.usual_blocks();
     // It must die with an open seat: once it has missed a turn to propose, it gets none.
     net.testnet("fault", &["byzantine", dead, "--profile", "silent-seat"]);
     let mut ids = Vec::new();
@@ -134,8 +128,12 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) -> u64 {
         ids.extend(batch);
     }
     net.testnet("fault", &["kill", dead]);
+    // Blocks count from here, because how many pass before the kill depends on the machine.
+    let latest = net.height("alice") + usual_blocks + DELAY_BLOCKS_MAX;
     remove_operator_key(net, dead);
-    let slowest = net.wait_until_settled(&ids).iter().map(|job| jobs.blocks(job)).max().unwrap();
+    for job in net.wait_until_settled(&ids) {
+        assert!(jobs.settled_height(&job) <= latest, "settled after block {latest}: {job:?}");
+    }
     net.wait_for_availability(dead, AvailabilityState::Silent);
     for job in jobs.run(2 * BATCH) {
         assert_eq!(seat_of(&job, dead), None, "{job:?}");
@@ -147,7 +145,6 @@ fn a_dead_validator_is_replaced_and_returns(jobs: &JobSubmitter<'_>) -> u64 {
     jobs.run_until_paid(dead);
     let last = net.height("alice");
     net.wait(&format!("height > {last} && agree && all(signing, {})", NAMES.join(", ")));
-    slowest
 }
 
 fn remove_operator_key(net: &Cluster, node: &str) {

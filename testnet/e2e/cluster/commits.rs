@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use palisade_api::blocks::Block;
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::cli::{list, number, parse, text};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_testnet::files::Endpoints;
@@ -105,5 +105,5 @@ fn stopped_testnet_resumes() {
 #[ignore = "speed: the first block within 5 s"]
 fn speed_a_new_testnet_commits_soon() {
     let net = Cluster::start("first-commit", &["--monitoring"]);
-    report("time to the first block", net.started_in, FIRST_COMMIT_MAX);
+    assert_meets_target("time to the first block", net.started_in, FIRST_COMMIT_MAX);
 }

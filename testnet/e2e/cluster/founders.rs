@@ -8,7 +8,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use palisade_clock::Stopwatch;
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::cli::{Cli, CommandOutput};
 use palisade_fixtures::cluster::{WAIT_TIMEOUT, poll};
 use palisade_net_fixtures::name_server;
@@ -184,8 +184,12 @@ fn founders_survive_faults_of_their_network() {
 #[ignore = "speed: new blocks within 10 s after each fault; needs root and ip"]
 fn speed_founders_recover_soon() {
     let [after_timeouts, others @ ..] = disturb_the_network();
-    report("recovery after connections timed out", after_timeouts, REDIAL_INTERVAL + RECOVERY_TIME);
-    report("slowest other recovery", others.into_iter().max().unwrap(), RECOVERY_TIME);
+    assert_meets_target(
+        "recovery after connections timed out",
+        after_timeouts,
+        REDIAL_INTERVAL + RECOVERY_TIME,
+    );
+    assert_meets_target("slowest other recovery", others.into_iter().max().unwrap(), RECOVERY_TIME);
 }
 
 /// Returns the time of the recovery from each fault.

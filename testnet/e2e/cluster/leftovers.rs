@@ -11,7 +11,7 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use palisade_clock::{Stopwatch, poll};
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::cli::number;
 use palisade_fixtures::cluster::{Cluster, WAIT_TIMEOUT};
 
@@ -65,7 +65,7 @@ fn killed_supervisor_stops_all_nodes() {
 #[ignore = "speed: the nodes exit within 2 s"]
 fn speed_nodes_exit_soon_after_their_supervisor() {
     let took = kill_the_supervisor();
-    report("time until the nodes have exited", took, ORPHAN_EXIT_TIME);
+    assert_meets_target("time until the nodes have exited", took, ORPHAN_EXIT_TIME);
 }
 
 /// Kills the supervisor and returns how long its nodes kept running. Starts the net again

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use palisade_clock::Stopwatch;
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::cli::number;
 use palisade_fixtures::cluster::{Cluster, NAMES};
 
@@ -34,7 +34,7 @@ fn a_split_network_halts_and_recovers() {
 #[ignore = "speed: new blocks within 10 s; needs root"]
 fn speed_a_healed_network_recovers_soon() {
     let took = split_and_heal();
-    report("recovery after a partition", took, RECOVERY_TIME);
+    assert_meets_target("recovery after a partition", took, RECOVERY_TIME);
 }
 
 /// Returns the time from the end of the partition to new blocks.

@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 
 use palisade_api::jobs::JobStatus;
-use palisade_fixtures::benchmark::report;
 use palisade_fixtures::cli::{CommandOutput, arg, list, number, text};
 use palisade_fixtures::client::{Client, JobFiles};
 use palisade_fixtures::cluster::Cluster;
@@ -20,6 +19,8 @@ const OFFLINE: &str = "bob";
 const ACTIVATION_DELAY: u64 = 22;
 /// Number of jobs that are submitted before the rotation, and again after it.
 const JOBS: usize = 10;
+/// Number of rounds that a rotation may cost.
+const FAILED_ROUNDS_MAX: u64 = 2;
 
 /// A testnet that accepts evidence long enough for the jobs to end first, and on which a rotation
 /// is pending long enough to attempt a second one.
@@ -113,20 +114,8 @@ fn assert_old_keys_are_erased(net: &Cluster, before: &BTreeMap<String, String>) 
 
 #[test]
 fn jobs_settle_during_a_rotation() {
-    rotate_under_load();
-}
-
-#[test]
-#[ignore = "speed: at most two rounds time out"]
-fn speed_rotation_under_load_costs_at_most_two_rounds() {
-    let failed_rounds = rotate_under_load();
-    report("failed rounds", failed_rounds, 2);
-}
-
-/// Returns the number of rounds that failed during the rotation.
-fn rotate_under_load() -> u64 {
-    // A proposal may take longer than usual, because many other tests run.
-    let genesis = "[genesis]\npropose_timeout_ms = 3_000";
+    // A proposal gets so long that a round fails only by the rotation, and not on a busy machine.
+    let genesis = "[genesis]\npropose_timeout_ms = 10_000";
     let manifest = MANIFEST.replace("[genesis]", genesis);
     let manifest = manifest.replace(&format!("[node.{OFFLINE}]\n"), "");
     let net = Cluster::of_manifest("loaded", &manifest);
@@ -140,10 +129,10 @@ fn rotate_under_load() -> u64 {
     wait_until_shortly_before(&net, from);
     submit_jobs();
     let failed_rounds = assert_signed_throughout(&net, from);
+    assert!(failed_rounds <= FAILED_ROUNDS_MAX, "{failed_rounds} rounds have failed");
 
     net.wait_until_settled(&jobs);
     net.assert_holds(&["none(slashed, validators)", "none(jailed, validators)"]);
-    failed_rounds
 }
 
 #[test]

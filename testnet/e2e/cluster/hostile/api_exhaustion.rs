@@ -242,21 +242,29 @@ fn all_attacks_at_once_cost_bounded_memory() {
     net.check_unharmed();
 }
 
+#[test]
+#[ignore = "long: nine attacks, one after the other"]
+fn long_each_attack_costs_bounded_memory() {
+    let net = HonestNet::start();
+    let attacks = attacks(&net);
+    settle_during(&net.cluster, || memory_is_bounded(&net, &attacks));
+    net.check_unharmed();
+}
+
 /// Nonces expire, so only a machine that is fast enough can crowd their table.
 #[test]
-#[ignore = "speed: a p95 of 300 ms, ten more blocks for a job, 11,000 requests in a minute"]
+#[ignore = "speed: a p95 of 300 ms, and 11,000 requests in a minute"]
 fn speed_clients_cannot_exhaust_memory_or_nonces() {
     let net = HonestNet::start();
     let client = Client::new(&net.cluster, "client-2");
     let keys = funded_keys(&net, &client);
     // The signatures of the first attack are valid for a minute.
     let attacks = attacks(&net);
-    let (times, delay) = settle_during(&net.cluster, || {
+    let times = settle_during(&net.cluster, || {
         let times = memory_is_bounded(&net, &attacks);
         a_flood_of_nonces_refuses_nobody_else(&net.api("alice"), &client, &keys);
         times
     });
-    times.iter().for_each(ResponseTimes::report);
-    delay.report();
+    times.iter().for_each(ResponseTimes::assert_meet_target);
     net.check_unharmed();
 }

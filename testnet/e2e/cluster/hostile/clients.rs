@@ -167,8 +167,8 @@ fn leave_requests_unfinished(net: &HonestNet) -> ResponseTimes {
 #[ignore = "speed: a p95 of 300 ms for another client"]
 fn speed_attacks_on_connections_do_not_slow_down_other_clients() {
     let net = HonestNet::start();
-    open_many_event_streams(&net).report();
-    stay_silent_or_slow(&net).report();
-    leave_requests_unfinished(&net).report();
-    never_read(&net).report();
+    open_many_event_streams(&net).assert_meet_target();
+    stay_silent_or_slow(&net).assert_meet_target();
+    leave_requests_unfinished(&net).assert_meet_target();
+    never_read(&net).assert_meet_target();
 }

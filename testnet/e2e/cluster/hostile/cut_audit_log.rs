@@ -21,7 +21,7 @@ use palisade_storage::record::format::{SEGMENT_HEADER_BYTES, decode_record};
 use palisade_testnet::home::{KeySource, NodeKeys};
 use serde_json::Value;
 
-use super::honest_jobs::{JobDelay, settle_during};
+use super::honest_jobs::settle_during;
 use crate::evidence::SEED;
 
 const NODE: &str = "dave";
@@ -158,18 +158,8 @@ fn replace_peer_key(net: &Cluster, gaps: u32) {
 #[test]
 #[ignore = "keeps a cluster busy for about a minute"]
 fn a_changed_audit_log_leaves_a_gap_on_the_chain() {
-    change_the_audit_log();
-}
-
-#[test]
-#[ignore = "speed: a job takes at most ten more blocks"]
-fn speed_changes_of_an_audit_log_delay_no_job() {
-    change_the_audit_log().report();
-}
-
-fn change_the_audit_log() -> JobDelay {
     let net = &Cluster::with_jobs("audit");
-    let ((), delay) = settle_during(net, || {
+    settle_during(net, || {
         wait_for_anchor(net);
         let after_crash = while_down(net, || ());
         assert_eq!(after_crash["gaps"], 0);
@@ -196,5 +186,4 @@ fn change_the_audit_log() -> JobDelay {
 
         replace_peer_key(net, 3);
     });
-    delay
 }

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::net::Ipv4Addr;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::{join_all, select};
 use libp2p::multiaddr::Protocol;
 use palisade_clock::{Stopwatch, wall};
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::client::get;
 use palisade_fixtures::cluster::{Cluster, JOB_GENESIS, NAMES, WAIT_TIMEOUT, poll};
 use palisade_fixtures::generated_chain;
@@ -49,6 +49,8 @@ const CHECKPOINT: Height = Height(900);
 const FLOODER: Ipv4Addr = Ipv4Addr::new(127, 187, 1, 1);
 /// Number of those peers. Each sends 32 records.
 const FLOODERS: u16 = 31;
+/// Length of the false list whose chunks come slowly.
+const SLOW_CHUNKS: u16 = 256;
 /// Limit on the join, with the creation of the home. The slow false list alone takes a minute.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -97,12 +99,12 @@ fn config_at(seed: u8, ip: &str) -> NetConfig {
 struct SlowChunks {
     chunks: HashMap<Digest, Vec<u8>>,
     delay: Duration,
-    was_asked: AtomicBool,
+    requests: AtomicUsize,
 }
 
 impl Blobs for SlowChunks {
     fn chunk(&self, request: BlobRequest, _: BlobAccess) -> Option<BlobChunk> {
-        self.was_asked.store(true, Ordering::Relaxed);
+        self.requests.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(self.delay);
         let bytes = self.chunks.get(&request.key)?.clone();
         Some(BlobChunk { size: bytes.len() as u64, bytes })
@@ -133,7 +135,7 @@ fn offering_peer(
     if false_chunks > 0 {
         offer.manifest.chunks = chunks.keys().copied().collect();
     }
-    let blobs = Arc::new(SlowChunks { chunks, delay, was_asked: AtomicBool::new(false) });
+    let blobs = Arc::new(SlowChunks { chunks, delay, requests: AtomicUsize::new(0) });
     let world = Arc::new(FakeBackend::default());
     let registry = Registry::new();
     *lock(&world.snapshot) = SnapshotResponse::Offer(Box::new(offer));
@@ -215,16 +217,27 @@ fn assert_answers_name_their_heights(api: &str) {
     }
 }
 
-/// One address gives a seed 992 records, before the seed knows any validator. The new node is
-/// configured with that seed and with three hostile peers, which therefore answer first.
 #[test]
-#[ignore = "speed: the join takes at most 30 s, and a job at most ten more blocks"]
+#[ignore = "long: generates 1,000 blocks and 5,000 accounts"]
+fn long_a_node_joins_despite_hostile_peers_and_a_flooded_seed() {
+    join_under_attack();
+}
+
+#[test]
+#[ignore = "speed: the join takes at most 30 s"]
 fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
+    assert_meets_target("time to join", join_under_attack(), JOIN_TIME_MAX);
+}
+
+/// One address gives a seed 992 records, before the seed knows any validator. The new node is
+/// configured with that seed and with three hostile peers, which therefore answer first. Returns the time
+/// of the join.
+fn join_under_attack() -> Duration {
     let net = long_net();
     let offer = true_offer(&net);
     // Four chunks are requested at a time, so the first peer sends one per second.
     let seconds = Duration::from_secs;
-    let attacks = [(256, seconds(4)), (0, seconds(9)), (2, seconds(0))];
+    let attacks = [(SLOW_CHUNKS, seconds(4)), (0, seconds(9)), (2, seconds(0))];
     let hostile = (51..).zip(attacks).map(|(seed, way)| offering_peer(seed, offer.clone(), way));
     let hostile: Vec<(TestPeer, Arc<SlowChunks>)> = hostile.collect();
 
@@ -246,7 +259,7 @@ fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
         let peers = hostile.iter().map(|(node, _)| node).chain([&seed]).map(TestPeer::address);
         (join(&net, &peers.collect::<Vec<_>>()), lock(&seed.stop().known).len())
     };
-    let ((took, known), delay) = settle_during(&net, || {
+    let (took, known) = settle_during(&net, || {
         std::thread::scope(|scope| {
             // The flooders run on this thread, until the sender is dropped.
             let (is_running, ended) = tokio::sync::oneshot::channel::<()>();
@@ -256,8 +269,10 @@ fn speed_hostile_peers_and_a_flooded_seed_do_not_delay_a_join() {
         })
     });
     println!("joined in {took:?}; the seed knows {known} peers");
-    assert!(hostile.iter().all(|(_, chunks)| chunks.was_asked.load(Ordering::Relaxed)));
+    let requests = hostile.iter().map(|(_, chunks)| chunks.requests.load(Ordering::Relaxed));
+    let requests: Vec<usize> = requests.collect();
+    assert!(!requests.contains(&0), "a hostile peer was not asked: {requests:?}");
+    assert!(requests[0] < SLOW_CHUNKS.into(), "the node waited for the whole false list");
     assert!(known < 100, "{known}");
-    report("time to join", took, JOIN_TIME_MAX);
-    delay.report();
+    took
 }

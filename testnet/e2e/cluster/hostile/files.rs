@@ -15,7 +15,7 @@ use palisade_protocol::units::Fuel;
 
 use super::clients::upload_public_file;
 use super::honest::HonestNet;
-use super::honest_jobs::{JobDelay, settle_during};
+use super::honest_jobs::settle_during;
 use super::witness::{ResponseTimes, get, head, run_attack};
 
 /// Unsigned uploads are rejected before their body is sent, so they use no memory.
@@ -134,16 +134,6 @@ fn a_manifest_with_false_chunk_hashes_penalizes_no_peer() {
 #[test]
 #[ignore = "needs a core of its own"]
 fn manifests_publish_no_input_and_harm_only_their_senders() {
-    send_false_manifests();
-}
-
-#[test]
-#[ignore = "speed: a job takes at most ten more blocks"]
-fn speed_false_manifests_delay_no_job() {
-    send_false_manifests().report();
-}
-
-fn send_false_manifests() -> JobDelay {
     let net = HonestNet::start();
     let cluster = &net.cluster;
     let digits = JobFiles::digits(cluster);
@@ -154,7 +144,7 @@ fn send_false_manifests() -> JobDelay {
         let manifest = manifests::model("claimed", ModelKind::Probe, file.clone());
         client.post("/v1/blobs/manifests", &encode(&manifest)).body
     };
-    let ((), delay) = settle_during(cluster, || {
+    settle_during(cluster, || {
         let input = &digits.input.bundle;
         assert_eq!(list(&post(&thief, input)["missing"]).len(), 1);
         let claimed = digits.with_model_file(digits.bundle.clone());
@@ -196,14 +186,13 @@ fn send_false_manifests() -> JobDelay {
     });
     cluster.wait_until_settled(&[owner.submit_uploaded(&digits, DIGITS_FUEL).unwrap()]);
     net.check_unharmed();
-    delay
 }
 
 #[test]
 #[ignore = "speed: a p95 of 300 ms for another client"]
 fn speed_attacks_on_uploads_do_not_slow_down_other_clients() {
     let net = HonestNet::start();
-    upload_without_signature(&net).report();
-    submit_forged_job(&net).report();
-    exceed_upload_quota(&net).report();
+    upload_without_signature(&net).assert_meet_target();
+    submit_forged_job(&net).assert_meet_target();
+    exceed_upload_quota(&net).assert_meet_target();
 }

@@ -4,10 +4,10 @@
 //! the attackers know. It runs one attack and then makes the same checks
 //! ([`honest::HonestNet::check_unharmed`]): the chain continues, no honest validator has been
 //! disconnected, penalized, jailed or slashed, and their memory has not grown much. During attacks on an
-//! API, another client must get its responses ([`witness`]). Response times and the delay of
-//! jobs ([`honest_jobs`]) are reported by the tests whose names start with `speed_`.
+//! API, another client must get its responses ([`witness`]). Jobs that run meanwhile may take only a
+//! few more blocks ([`honest_jobs`]). Response times are judged by the benchmarks, whose names start with `speed_`.
 //!
-//! The tests whose names start with `long_` attack a chain with delayed links ([`founded_chain`]).
+//! Most tests whose names start with `long_` attack a chain with delayed links ([`founded_chain`]).
 //!
 //! Attackers use loopback addresses outside `127.77` to `127.99`, which belong to testnets.
 //!
@@ -43,7 +43,7 @@
 //! | 26 | banned, then the node restarts | `net: ban_survives_restart::banned_peer_is_refused_after_a_restart` |
 //! | 27 | invented identities | `net: peer_score::tests::a_full_table_keeps_the_worst_scores`, `rate_limits::token_bucket::tests::pruning_forgets_idle_keys` |
 //! | 28 | a flood during honest voting | `net: flood::other_messages_arrive_during_a_flood` |
-//! | 29 | validators that are only registered; many peers that request public data, or never respond | `unstaked_peers::registered_validators_get_no_privileges`, `unstaked_peers::speed_peers_without_stake_get_no_privileges_and_delay_no_job` |
+//! | 29 | validators that are only registered; many peers that request public data, or never respond | `unstaked_peers::registered_validators_get_no_privileges`, `unstaked_peers::long_large_inputs_arrive_despite_floods_and_silence` |
 //! | 30 | transactions that the next block makes unpayable | `unpayable_bursts::long_relaying_unpayable_transactions_is_not_punished` |
 //! | 31 | a validator's address announced as one's own | `false_addresses::long_false_addresses_disconnect_no_validator` |
 

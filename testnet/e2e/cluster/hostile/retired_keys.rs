@@ -86,11 +86,3 @@ fn retired_keys_cannot_forge_a_proof() {
         trusted.verify(&header, &certificate).unwrap_err();
     }
 }
-
-#[test]
-#[ignore = "speed: a job takes at most ten more blocks"]
-fn speed_rotations_delay_no_job() {
-    let net = Cluster::with_jobs("rotations");
-    let (_, delay) = settle_during(&net, || rotate_all(&net));
-    delay.report();
-}

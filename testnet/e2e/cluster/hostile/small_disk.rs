@@ -13,7 +13,7 @@ use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::{Cluster, NAMES, WAIT_TIMEOUT};
 use palisade_protocol::manifest::CHUNK_BYTES;
 
-use super::honest_jobs::{JobDelay, settle_during};
+use super::honest_jobs::settle_during;
 
 /// The log segments of a local chain take half of it.
 const DISK_BYTES: usize = 64 << 20;
@@ -70,16 +70,6 @@ fn upload_until_refused(client: &Client) -> usize {
 #[test]
 #[ignore = "needs root"]
 fn uploads_leave_the_reserve_of_a_small_disk_free() {
-    fill_a_small_disk();
-}
-
-#[test]
-#[ignore = "speed: a job takes at most ten more blocks; needs root"]
-fn speed_uploads_to_a_small_disk_delay_no_job() {
-    fill_a_small_disk().report();
-}
-
-fn fill_a_small_disk() -> JobDelay {
     unshare(CloneFlags::CLONE_NEWNS).expect("root may create a mount namespace");
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
     mount(None::<&str>, "/", None::<&str>, private, None::<&str>).unwrap();
@@ -93,7 +83,7 @@ fn fill_a_small_disk() -> JobDelay {
     net.testnet("fault", &["resume", "alice"]);
     net.wait("agree && all(signing, validators)");
 
-    let ((), delay) = settle_during(&net, || {
+    settle_during(&net, || {
         for name in ["client-1", "client-2", "client-3"] {
             assert!(upload_until_refused(&Client::new(&net, name)) > 0, "{name}");
             assert!(disk.free_bytes() > RESERVE_BYTES, "{} bytes free", disk.free_bytes());
@@ -101,5 +91,4 @@ fn fill_a_small_disk() -> JobDelay {
     });
     net.wait_for_availability("alice", AvailabilityState::Available);
     net.assert_no_penalties(&NAMES);
-    delay
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use libp2p::Multiaddr;
 use palisade_api::validators::ValidatorState;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::cli::{arg, list, text};
 use palisade_fixtures::client::Client;
 use palisade_fixtures::cluster::{Cluster, NAMES};
@@ -27,7 +28,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::honest::connect_unstaked_peer;
-use super::honest_jobs::{settle_during, settle_during_with};
+use super::honest_jobs::{JobDelay, settle_during, settle_during_with};
 use crate::extra_node::ExtraNode;
 
 /// The seeds of the validators that are registered and never run.
@@ -42,13 +43,21 @@ fn registered_validators_get_no_privileges() {
 }
 
 #[test]
-#[ignore = "speed: a job takes at most ten more blocks"]
+#[ignore = "long: floods two nodes for up to a minute"]
+fn long_large_inputs_arrive_despite_floods_and_silence() {
+    let net = start_net();
+    send_large_inputs_among_hostile_peers(&net);
+    net.assert_holds(&["supply_conserved", "slashes == 0"]);
+}
+
+/// How many blocks pass while 4 MiB are hashed, sent and run depends on the machine.
+#[test]
+#[ignore = "speed: a job with a large input takes at most ten more blocks"]
 fn speed_peers_without_stake_get_no_privileges_and_delay_no_job() {
     let net = start_net();
-    let (_, delay) = settle_during(&net, || registered_validators_are_unstaked_peers(&net));
-    delay.report();
-    large_inputs_arrive_despite_floods_and_silence(&net);
-    net.assert_holds(&["supply_conserved", "slashes == 0"]);
+    settle_during(&net, || registered_validators_are_unstaked_peers(&net));
+    let delay = send_large_inputs_among_hostile_peers(&net);
+    assert_meets_target("blocks for the slowest job", delay.slowest_blocks, delay.blocks_max());
 }
 
 fn start_net() -> Cluster {
@@ -136,7 +145,7 @@ fn requests(net: &Cluster, protocol: &str, outcome: &str) -> f64 {
 
 /// Alice and a full node take turns to accept jobs with an input of 4 MiB. Sixteen unstaked peers flood
 /// each of them, and four at each validator never respond.
-fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
+fn send_large_inputs_among_hostile_peers(net: &Cluster) -> JobDelay {
     let address = |name| net.endpoint(name).p2p.parse::<Multiaddr>().unwrap();
     let ip = net.endpoint("alice").p2p.split('/').nth(2).unwrap();
     let listen = format!("/ip4/{ip}/udp/{FULL_NODE_PORT}/quic-v1");
@@ -202,7 +211,7 @@ fn large_inputs_arrive_despite_floods_and_silence(net: &Cluster) {
     assert!(served > 200.0, "the flood has not reached alice: {served}");
     let _in_its_runtime = runtime.enter();
     drop(silent);
-    delay.report();
+    delay
 }
 
 /// Time between two bursts of a flooding peer.

@@ -1,11 +1,11 @@
 //! The witness: an honest API client that sends small requests during an attack and measures the
-//! response times. Every test requires that it is served, and the speed tests report how fast.
+//! response times. Every test requires that it is served, and the benchmarks judge how fast.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use palisade_clock::Stopwatch;
-use palisade_fixtures::benchmark::report;
+use palisade_fixtures::benchmark::assert_meets_target;
 use palisade_fixtures::http::{connect_from, http_exchange};
 
 use super::honest::HonestNet;
@@ -27,10 +27,10 @@ impl ResponseTimes {
         Self { attacked: p95(attacked), unattacked: p95(unattacked) }
     }
 
-    /// For speed tests only. The attackers share the processor with all nodes, so the target grows
+    /// For benchmarks only. The attackers share the processor with all nodes, so the target grows
     /// with the time of the other node.
-    pub(super) fn report(&self) {
-        report(
+    pub(super) fn assert_meet_target(&self) {
+        assert_meets_target(
             "p95 of the response time",
             self.attacked,
             RESPONSE_TIME_MAX.max(3 * self.unattacked),
