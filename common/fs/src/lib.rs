@@ -17,6 +17,7 @@
 #![forbid(unsafe_code)]
 
 use std::fs::{self, File};
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
@@ -34,8 +35,8 @@ pub enum Access {
 
 /// Creates or replaces a file atomically. When this returns, the new content survives a power cut.
 ///
-/// Several processes may replace one path at the same time, but threads of one process must take
-/// turns. A crash can leave a temporary file, which [`destination_of`] recognizes.
+/// Several processes or threads may replace one path at the same time.
+/// A crash can leave a temporary file, which [`destination_of`] recognizes.
 ///
 /// # Errors
 /// If the directory does not exist, or writing fails. No temporary file remains.
@@ -60,9 +61,6 @@ fn write_and_rename(
     sync: fn(&File) -> io::Result<()>,
 ) -> io::Result<()> {
     let temporary = temporary_for(path);
-    // The temporary path may hold a file of an interrupted process, or a symlink that another user
-    // created and that root must not follow.
-    drop(fs::remove_file(&temporary));
     create(&temporary, bytes, access)
         // The content is durable before it gets the name, or a power cut could leave an empty file there.
         .and_then(|file| sync(&file))
@@ -73,7 +71,7 @@ fn write_and_rename(
 /// If `path` is a temporary file of [`replace`], the path that it was going to replace.
 #[must_use]
 pub fn destination_of(path: &Path) -> Option<PathBuf> {
-    let (name, _process) = path.file_name()?.to_str()?.strip_prefix('.')?.rsplit_once(".tmp-")?;
+    let (name, _random) = path.file_name()?.to_str()?.strip_prefix('.')?.rsplit_once(".tmp-")?;
     Some(path.with_file_name(name))
 }
 
@@ -93,7 +91,9 @@ pub fn parent_dir(path: &Path) -> &Path {
 
 fn temporary_for(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    path.with_file_name(format!(".{name}.tmp-{}", std::process::id()))
+    // Not the pid, which processes in different containers have in common.
+    let random = RandomState::new().hash_one(());
+    path.with_file_name(format!(".{name}.tmp-{random:x}"))
 }
 
 fn create(path: &Path, bytes: &[u8], access: Access) -> io::Result<File> {
@@ -124,6 +124,23 @@ mod tests {
         assert_eq!(io::read_to_string(reader).unwrap(), "old");
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn writers_with_the_same_pid_do_not_disturb_each_other() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let write = |byte: u8| {
+            for _ in 0..200 {
+                replace_unsynced(&path, &[byte; 4096], Access::Shared).unwrap();
+                assert_eq!(fs::read(&path).unwrap().len(), 4096);
+            }
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| write(1));
+            write(2);
+        });
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]

@@ -386,8 +386,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [other, path] = ["other", "key"].map(|name| dir.path().join(name));
         fs::write(&other, "other").unwrap();
-        let temp = format!(".key.tmp-{}", std::process::id());
-        std::os::unix::fs::symlink(&other, dir.path().join(temp)).unwrap();
+        std::os::unix::fs::symlink(&other, &path).unwrap();
         write_private(&path, b"key").unwrap();
         let [other, key] = [other, path].map(|path| fs::read_to_string(path).unwrap());
         assert_eq!((other.as_str(), key.as_str()), ("other", "key"));

@@ -1,7 +1,7 @@
 //! Formats output tensors as text, JSON or `.npy` files, for `palisade run` and `palisade job watch`.
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
@@ -184,17 +184,14 @@ pub(in crate::cmd) fn file_names(outputs: &[Tensor]) -> Vec<String> {
 /// Creates the output directory and tests that it is writable, so that a job is not paid for if its
 /// outputs cannot be stored.
 pub(in crate::cmd) fn create_writable_dir(dir: &Path) -> Result<()> {
-    let test_file = dir.join(format!(".palisade-{}", std::process::id()));
     let write = || -> io::Result<()> {
         fs::create_dir_all(dir)?;
-        let mut file = File::create(&test_file)?;
+        let mut file = tempfile::tempfile_in(dir)?;
         file.write_all(&[0; TEST_FILE_BYTES])?;
         // Some file systems report a full disk only when data is synced.
         file.sync_all()
     };
-    let written = write();
-    drop(fs::remove_file(&test_file));
-    written.map_err(|error| {
+    write().map_err(|error| {
         let hint = "Free disk space, or choose another --output-dir or --proof; nothing was sent.";
         write_problem(dir, &error).hint(hint).into()
     })
