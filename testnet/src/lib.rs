@@ -48,6 +48,7 @@ pub mod plan;
 mod pool;
 mod quantity;
 mod relocation;
+mod sandbox;
 pub mod setup;
 pub mod supervisor;
 mod terminal;

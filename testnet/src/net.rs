@@ -5,7 +5,6 @@
 
 use std::fs::File;
 use std::io::Read as _;
-use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Component, Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -21,8 +20,7 @@ use crate::error;
 use crate::files::{Endpoints, NetDir};
 use crate::plan::NetPlan;
 use crate::supervisor::{
-    ControlRequest, ControlResponse, NodeReport, NodeState, PoolRole, SupervisorFailure,
-    running_pid, send_to_supervisor,
+    ControlRequest, ControlResponse, NodeReport, SupervisorFailure, running_pid, send_to_supervisor,
 };
 use crate::view::LiveView;
 
@@ -163,28 +161,6 @@ impl Net {
         Ok(connect(&report.api)?)
     }
 
-    /// One line about what the sandbox of the running nodes lacks, or why they decline jobs. All
-    /// share one host, so the first worker or node that answers speaks for them.
-    pub(crate) fn sandbox_warning(&self) -> Option<String> {
-        let reports = self.request(&ControlRequest::Status).ok()?;
-        let mut workers =
-            reports.pool_processes.iter().filter(|member| member.role == PoolRole::Worker);
-        if let Some(tier) = workers.find_map(|worker| sandbox_tier(worker.address)) {
-            return palisade_node::run::tier_warning(&tier);
-        }
-        let mut running = reports.nodes.iter().filter(|report| {
-            report.state == NodeState::Running
-                && self.plan.node(&report.name).is_some_and(|node| node.pool.is_none())
-        });
-        let sandbox = running.find_map(|report| connect(&report.api).ok()?.sandbox().ok())?;
-        match sandbox.closed_because {
-            Some(reason) => Some(format!(
-                "warning: the nodes decline all jobs: {reason}; see `palisade node check --sandbox`"
-            )),
-            None => palisade_node::run::tier_warning(&sandbox.tier),
-        }
-    }
-
     /// Creates a view of the current state of the testnet.
     ///
     /// # Errors
@@ -243,14 +219,6 @@ pub fn height(node: &Transport) -> Result<u64, Problem> {
 /// Fetches the page of a node's metrics from its URL.
 pub(crate) fn metrics_page(url: &str) -> Result<String, Problem> {
     connect(url.trim_end_matches("/metrics"))?.get_text("/metrics")
-}
-
-/// The isolation tier of the worker that serves its metrics at this address.
-fn sandbox_tier(worker: SocketAddr) -> Option<String> {
-    let page = metrics_page(&format!("http://{worker}")).ok()?;
-    let mut tiers =
-        page.lines().filter_map(|line| line.strip_prefix("palisade_sandbox_tier{tier=\""));
-    tiers.find_map(|rest| rest.strip_suffix("\"} 1")).map(str::to_owned)
 }
 
 /// The error for a folder without a testnet.

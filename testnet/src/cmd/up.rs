@@ -27,6 +27,7 @@ use crate::net_lock::NetLock;
 use crate::net_namespace::NetNamespace;
 use crate::plan::{Isolation, Listeners};
 use crate::relocation::update_addresses;
+use crate::sandbox;
 use crate::setup::NetSetup;
 use crate::supervisor::{
     API_PORT, ControlRequest, GATEWAY_PORT, GatewayToken, NodeState, ProcessFault,
@@ -54,8 +55,9 @@ pub(crate) fn run(args: &UpArgs, context: &Context) -> Result<()> {
     } else {
         net.start(if args.detach { Lifetime::Detached } else { Lifetime::WithParent })?
     };
+    let warning = if was_running { sandbox::check(&net) } else { sandbox::check_or_stop(&net) }?;
     drop(net_lock);
-    if let Some(warning) = net.sandbox_warning() {
+    if let Some(warning) = warning {
         context.progress(&warning);
     }
     if let Some(ip) = net.plan.listeners.ip.filter(|ip| !ip.is_loopback()) {

@@ -11,9 +11,8 @@ use palisade_protocol::units::Height;
 use palisade_sdk::Transport;
 use serde::Deserialize;
 
-use crate::error;
 use crate::example;
-use crate::files::{Endpoints, NetDir};
+use crate::files::Endpoints;
 use crate::net::{Net, connect, height};
 use crate::palisade::PalisadeCli;
 
@@ -118,31 +117,4 @@ pub(super) fn unexpected_end(job: &Job) -> anyhow::Error {
 pub(super) struct SandboxReport {
     /// The isolation tier of this host's sandbox: `full`, or the names of its missing layers.
     pub tier: String,
-    checks: Vec<SandboxCheck>,
-}
-
-#[derive(Deserialize)]
-struct SandboxCheck {
-    check: String,
-    found: String,
-    ok: bool,
-}
-
-/// Returns an error if the sandbox of this host is weaker than the configuration of the nodes
-/// allows.
-pub(super) fn require_sandbox(dir: &NetDir) -> Result<()> {
-    // A placeholder: the nodes do not run yet, and `node check --sandbox` sends no API request.
-    let no_api = "http://127.0.0.1:1";
-    let node = PalisadeCli::new(no_api, dir).with_home(dir.home(super::VALIDATORS[0]));
-    let output = node.run(&["node", "check", "--sandbox"])?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let report = serde_json::from_slice::<SandboxReport>(&output.stdout);
-    let failing = report.iter().flat_map(|report| &report.checks).filter(|row| !row.ok);
-    let failures: Vec<String> =
-        failing.map(|row| format!("{}: {}", row.check, row.found)).collect();
-    let detail = format!("this host's sandbox cannot run models: {}", failures.join("; "));
-    let hint = "`palisade node check --sandbox` shows how to fix this";
-    Err(error::unavailable(detail, hint).into())
 }

@@ -141,11 +141,8 @@ impl DemoCommand {
         })?;
         let deadline = Deadline::after(Duration::from_millis(timeout));
         let mut report = self.initial_report();
-        match self.start(deadline) {
+        match self.start(deadline, context) {
             Ok(demo) => {
-                if let Some(warning) = demo.net.sandbox_warning() {
-                    context.progress(&warning);
-                }
                 report.api = Some(demo.api().url().to_owned());
                 report.chain_id.clone_from(&demo.net.plan.chain_id);
                 self.run_checks(&demo, &mut report, context)?;
@@ -183,8 +180,8 @@ impl DemoCommand {
         }
     }
 
-    /// Creates a new testnet, checks the sandbox and starts the nodes.
-    fn start(&self, deadline: Deadline) -> Result<DemoNet> {
+    /// Creates a new testnet, starts the nodes and checks their sandbox.
+    fn start(&self, deadline: Deadline, context: &Context) -> Result<DemoNet> {
         let dir = NetDir::of(NET_NAME)?;
         let net_lock = NetLock::acquire(&dir)?;
         palisade_node::run::parse_degradations(&self.allow_degraded)?;
@@ -198,9 +195,11 @@ impl DemoCommand {
         let mut net = net_lock.create_net(&setup)?;
         // Release the address slot, because the supervisor locks it again when it starts.
         drop(slot);
-        demo_net::require_sandbox(&dir)?;
         let lifetime = if self.keep { Lifetime::Detached } else { Lifetime::WithParent };
         let endpoints = net.start(lifetime)?;
+        if let Some(warning) = crate::sandbox::check_or_stop(&net)? {
+            context.progress(&warning);
+        }
         DemoNet::new(net, &endpoints, deadline)
     }
 

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
-use palisade_api::Problem;
+use palisade_api::{ErrorCode, Problem};
 
 use crate::error;
 use crate::files::NetDir;
@@ -38,6 +38,12 @@ pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) 
     let detail = format!("{node} ended while starting, {exit}: {}", causes.join("; "));
     if full {
         return error::disk_full(detail);
+    }
+    let logged =
+        last_line(&dir.log(node)).and_then(|line| serde_json::from_str::<Problem>(&line).ok());
+    // The log of a worker without a sandbox has nothing to add to its own remedy.
+    if let Some(problem) = logged.filter(|problem| problem.code == ErrorCode::SandboxTierTooLow) {
+        return error::unavailable(detail, problem.hint);
     }
     let hint = format!("`palisade testnet logs {node}` shows its log");
     error::unavailable(detail, hint)
@@ -76,17 +82,21 @@ fn is_full(path: &Path) -> bool {
 /// Returns title and detail of the fatal error at the end of a node's log. A failing node prints a
 /// JSON problem document as its last line.
 pub(crate) fn last_problem(log: &Path) -> Option<String> {
+    let last = last_line(log)?;
+    if let Some((_, fatal)) = last.split_once(BROKER_FATAL) {
+        return Some(fatal.to_owned());
+    }
+    serde_json::from_str::<Problem>(&last).ok().map(|problem| problem.to_string())
+}
+
+fn last_line(log: &Path) -> Option<String> {
     let mut file = File::open(log).ok()?;
     let length = file.metadata().ok()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(LOG_END_BYTES))).ok()?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
-    let last = text.lines().rfind(|line| !line.trim().is_empty())?;
-    if let Some((_, fatal)) = last.split_once(BROKER_FATAL) {
-        return Some(fatal.to_owned());
-    }
-    serde_json::from_str::<Problem>(last).ok().map(|problem| problem.to_string())
+    text.lines().rfind(|line| !line.trim().is_empty()).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -112,6 +122,18 @@ mod tests {
         assert!(error.detail.contains("bob ended while starting, exit code 76"), "{error}");
         assert!(error.detail.contains("cannot write x: No space left"), "{error}");
         assert!(error.hint.contains("--fresh"), "{}", error.hint);
+    }
+
+    #[test]
+    fn a_worker_without_a_sandbox_keeps_its_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = NetDir::at(folder.path());
+        std::fs::create_dir_all(dir.home("bob-worker-1")).unwrap();
+        let logged = Problem::new(ErrorCode::SandboxTierTooLow, "no Landlock").hint("Upgrade.");
+        std::fs::write(dir.log("bob-worker-1"), logged.to_json_line()).unwrap();
+        let error = startup_failure(&dir, "bob-worker-1", Some(8));
+        assert_eq!(error.hint, "Upgrade.");
+        assert!(error.detail.ends_with("no Landlock"), "{error}");
     }
 
     #[test]
