@@ -93,6 +93,7 @@ step "the sandbox's own suite, sealed as composed"
 # The suite writes programs and needs a dynamic one: a directory that is not noexec, and /bin/true.
 run_suite() {
     sealed -v "$suite:/suite:ro" -v "$testbed:/sandbox-testbed:ro" -v /bin/true:/bin/true:ro -v /lib:/lib:ro \
+        -v "$testbed-dynamic:/sandbox-testbed-dynamic:ro" \
         -v /lib64:/lib64:ro -e SANDBOX_TESTBED=/sandbox-testbed -e TMPDIR=/net -e RUST_TEST_THREADS=2 \
         --entrypoint /suite setup "$@" 2>&1 |
         tee "$context/suite" | grep -E '^test result|FAILED|panicked|warning' || true

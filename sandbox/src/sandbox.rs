@@ -101,7 +101,7 @@ impl Sandbox {
         let mut trial = selftest::run_trial(&mut slot)?;
         // The tier can be lowered only once, so a second failure is an error.
         while let RunOutcome::SetupFailed { stage, errno } = trial.outcome {
-            // The next slot has the same index, and with version 2 the same control group.
+            // The next slot has the same index, and so the same user.
             drop(slot);
             self.lower_tier((stage, errno))?;
             slot = Slot::spawn(self.slot_config(0))?;

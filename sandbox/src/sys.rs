@@ -357,6 +357,18 @@ pub(crate) fn fork() -> SysResult<Option<nix::unistd::Pid>> {
     Ok((pid > 0).then(|| nix::unistd::Pid::from_raw(pid)))
 }
 
+/// Whether a dynamic loader has started this process.
+pub(crate) fn is_linked_dynamically() -> bool {
+    // SAFETY: takes and returns an integer.
+    unsafe { libc::getauxval(libc::AT_BASE) != 0 }
+}
+
+/// Removes all environment variables. The process must have one thread.
+pub(crate) fn clear_environment() {
+    // SAFETY: no other thread reads the environment, and Rust keeps no pointer into it.
+    unsafe { libc::clearenv() };
+}
+
 /// Overwrites the command line that `ps` shows, as far as the one that this process started with
 /// reaches. The process must have one thread, and must not use `std::env::args` afterwards.
 pub(crate) fn set_process_title(arguments: &[Vec<u8>]) {

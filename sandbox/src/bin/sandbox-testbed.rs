@@ -25,7 +25,7 @@ const NO_PIPES_SLOT: u32 = 10;
 /// Arguments of a job that never ends: the probe performs the one attack `sleep`, without a target.
 const SLEEPING_JOB: &[&str] = &["job", palisade_sandbox::PROBE_MODE, "one", "sleep", ""];
 
-fn main() {
+pub(crate) fn main() {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     if arguments.get(1).is_some_and(|mode| mode == palisade_sandbox::LAUNCHER_MODE) {
         install_filters(arguments[0].to_str().unwrap_or_default());
@@ -372,8 +372,8 @@ fn count_resources(work_dir: &str) -> [usize; 4] {
         entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix)).count()
     };
     // Control groups of both versions, if this process is in the root group.
-    let groups = count_with_prefix("/sys/fs/cgroup/pids", format!("palisade-{pid}-"))
-        + count_with_prefix("/sys/fs/cgroup", format!("slot-{pid}-"));
+    let groups = count_with_prefix("/sys/fs/cgroup/pids", format!("palisade-slot-{pid}-"))
+        + count_with_prefix("/sys/fs/cgroup", format!("palisade-slot-{pid}-"));
     [count("/proc/self/fd"), children, mounts.count(), groups]
 }
 

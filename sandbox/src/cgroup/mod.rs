@@ -5,13 +5,14 @@
 //! launcher and never for a job. With version 1, jobs inherit the group of the launcher. With version 2,
 //! each job is cloned into a new group.
 
+mod owned;
 mod v1;
 mod v2;
 
 use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -61,8 +62,8 @@ impl Cgroups {
     /// Number of orphans: groups that still exist although the node that created them has exited.
     pub(crate) fn count_orphans(&self) -> usize {
         match self {
-            Cgroups::V1(v1) => v1.orphans().count(),
-            Cgroups::V2(v2) => v2.orphans().count(),
+            Cgroups::V1(v1) => v1.count_orphans(),
+            Cgroups::V2(v2) => v2.count_orphans(),
             Cgroups::None => 0,
         }
     }
@@ -177,25 +178,6 @@ pub(crate) fn task_limit(limits: &Limits, profile: Profile, launcher_tasks: u64)
     job_tasks.saturating_add(launcher_tasks)
 }
 
-/// Groups in `directory` whose name contains the pid of a process that no longer exists.
-fn orphans(directory: &Path, prefix: &'static str) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(move |entry| {
-            let name = entry.file_name();
-            let owner = name.to_str().and_then(|name| owner_pid(name, prefix));
-            owner.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists())
-        })
-        .map(|entry| entry.path())
-}
-
-/// The pid in the name of a group.
-fn owner_pid(name: &str, prefix: &str) -> Option<u32> {
-    name.strip_prefix(prefix)?.split('-').next()?.parse().ok()
-}
-
 /// The number in a file, or 0 if it cannot be read.
 pub(crate) fn read_number(path: &Path) -> u64 {
     fs::read_to_string(path).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
@@ -234,14 +216,6 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn owner_pid_is_parsed_only_from_names_with_the_prefix() {
-        assert_eq!(owner_pid("palisade-71-slot-0-3", "palisade-"), Some(71));
-        assert_eq!(owner_pid("slot-71-3", "slot-"), Some(71));
-        assert_eq!(owner_pid("system.slice", "slot-"), None);
-        assert_eq!(owner_pid("palisade-x", "palisade-"), None);
-    }
 
     #[test]
     fn fields_are_found_by_whole_name() {

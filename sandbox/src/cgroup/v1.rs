@@ -7,16 +7,13 @@
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::{Path, PathBuf};
 
-use super::{CgroupUsage, LAUNCHER_BYTES, orphans, parse_field, remove, task_limit};
+use super::owned::{self, OwnedGroup};
+use super::{CgroupUsage, LAUNCHER_BYTES, parse_field, task_limit};
 use crate::job::limits::Limits;
 use crate::job::spec::Profile;
 
-/// Part of each group's name, because a slot can be created again before its old group is removed.
-static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
-const PREFIX: &str = "palisade-";
 /// The kernel charges memory in batches, so the peak of a group can stay this far below a limit that
 /// it has reached.
 const CHARGE_BYTES_MAX: u64 = 1 << 20;
@@ -41,40 +38,34 @@ impl V1 {
             pids: own_directory(mounts, own_paths, "pids")?,
             cpuacct: own_directory(mounts, own_paths, "cpuacct")?,
         };
-        v1.remove_orphans();
+        for controller in v1.controllers() {
+            owned::remove_orphans(controller);
+        }
         // Create a trial slot and drop it, because permissions do not show whether that works.
         v1.create_slot(u32::MAX).ok()?;
         Some(v1)
     }
 
-    /// Removes orphaned groups, except those in which a process still runs.
-    fn remove_orphans(&self) {
-        for path in self.orphans() {
-            fs::remove_dir(path).ok();
-        }
+    fn controllers(&self) -> [&Path; 3] {
+        [&self.memory, &self.pids, &self.cpuacct]
     }
 
-    /// Groups that still exist although the node that created them has exited.
-    pub(crate) fn orphans(&self) -> impl Iterator<Item = PathBuf> {
-        [&self.memory, &self.pids, &self.cpuacct]
-            .into_iter()
-            .flat_map(|controller| orphans(controller, PREFIX))
+    pub(crate) fn count_orphans(&self) -> usize {
+        self.controllers().into_iter().map(owned::count_orphans).sum()
     }
 
     pub(crate) fn create_slot(&self, index: u32) -> io::Result<V1SlotCgroup> {
-        let serial = NEXT_SERIAL.fetch_add(1, Ordering::Relaxed);
-        let name = format!("{PREFIX}{}-slot-{index}-{serial}", std::process::id());
+        let memory = OwnedGroup::create(&self.memory, index)?;
+        let pids = OwnedGroup::create(&self.pids, index)?;
+        let cpuacct = OwnedGroup::create(&self.cpuacct, index)?;
         let mut slot = V1SlotCgroup {
-            memory: self.memory.join(&name),
-            pids: self.pids.join(&name),
-            cpuacct: self.cpuacct.join(&name),
+            memory,
+            pids,
+            cpuacct,
             current_limits: None,
             counters_at_start: CgroupUsage::default(),
             counters: None,
         };
-        for path in [&slot.memory, &slot.pids, &slot.cpuacct] {
-            fs::create_dir(path)?;
-        }
         slot.counters = Some(Counters::open(&slot)?);
         Ok(slot)
     }
@@ -108,9 +99,9 @@ fn own_directory(mounts: &str, own_paths: &str, controller: &str) -> Option<Path
 /// The groups of one slot.
 #[derive(Debug)]
 pub(crate) struct V1SlotCgroup {
-    memory: PathBuf,
-    pids: PathBuf,
-    cpuacct: PathBuf,
+    memory: OwnedGroup,
+    pids: OwnedGroup,
+    cpuacct: OwnedGroup,
     /// The memory limit in bytes and the task limit that were last written.
     current_limits: Option<(u64, u64)>,
     counters_at_start: CgroupUsage,
@@ -132,10 +123,10 @@ impl Counters {
         let mut writable = OpenOptions::new();
         writable.read(true).write(true);
         Ok(Counters {
-            cpu_ns: File::open(slot.cpuacct.join("cpuacct.usage"))?,
-            peak: writable.open(slot.memory.join("memory.max_usage_in_bytes"))?,
-            oom: File::open(slot.memory.join("memory.oom_control"))?,
-            pids_events: File::open(slot.pids.join("pids.events"))?,
+            cpu_ns: File::open(slot.cpuacct.file("cpuacct.usage"))?,
+            peak: writable.open(slot.memory.file("memory.max_usage_in_bytes"))?,
+            oom: File::open(slot.memory.file("memory.oom_control"))?,
+            pids_events: File::open(slot.pids.file("pids.events"))?,
         })
     }
 }
@@ -154,8 +145,8 @@ fn read_number(file: &File) -> u64 {
 
 impl V1SlotCgroup {
     pub(crate) fn add_process(&self, pid: u32) -> io::Result<()> {
-        for path in [&self.memory, &self.pids, &self.cpuacct] {
-            fs::write(path.join("cgroup.procs"), pid.to_string())?;
+        for group in [&self.memory, &self.pids, &self.cpuacct] {
+            fs::write(group.file("cgroup.procs"), pid.to_string())?;
         }
         Ok(())
     }
@@ -182,18 +173,18 @@ impl V1SlotCgroup {
     }
 
     fn write_limits(&self, (memory, tasks): (u64, u64)) -> io::Result<()> {
-        let swap = self.memory.join("memory.memsw.limit_in_bytes");
+        let swap = self.memory.file("memory.memsw.limit_in_bytes");
         // The kernel rejects a memory limit above the limit of memory plus swap, so lift the latter
         // first.
         if swap.exists() {
             fs::write(&swap, "-1")?;
         }
-        fs::write(self.memory.join("memory.limit_in_bytes"), memory.to_string())?;
+        fs::write(self.memory.file("memory.limit_in_bytes"), memory.to_string())?;
         // The same limit with swap included, so that a job cannot exceed it by swapping.
         if swap.exists() {
             fs::write(&swap, memory.to_string())?;
         }
-        fs::write(self.pids.join("pids.max"), tasks.to_string())
+        fs::write(self.pids.file("pids.max"), tasks.to_string())
     }
 
     fn read_counters(&self) -> CgroupUsage {
@@ -230,15 +221,6 @@ impl V1SlotCgroup {
     }
 }
 
-impl Drop for V1SlotCgroup {
-    fn drop(&mut self) {
-        for path in [&self.memory, &self.pids, &self.cpuacct] {
-            // A group that cannot be removed now is removed when a node starts.
-            remove(path).ok();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -264,16 +246,16 @@ mod tests {
     fn a_kill_below_the_memory_limit_is_not_counted() {
         for (peak_bytes, counted) in [(64 << 20, 1), (50 << 20, 0)] {
             let tree = tempfile::tempdir().unwrap();
-            let path = tree.path().to_owned();
-            let write = |name, text: &str| fs::write(path.join(name), text).unwrap();
-            write("memory.max_usage_in_bytes", &format!("{peak_bytes}\n"));
-            write("memory.oom_control", "oom_kill 1\n");
-            write("cpuacct.usage", "0\n");
-            write("pids.events", "max 0\n");
+            let [memory, pids, cpuacct] =
+                [(); 3].map(|()| OwnedGroup::create(tree.path(), 0).unwrap());
+            fs::write(memory.file("memory.max_usage_in_bytes"), format!("{peak_bytes}\n")).unwrap();
+            fs::write(memory.file("memory.oom_control"), "oom_kill 1\n").unwrap();
+            fs::write(cpuacct.file("cpuacct.usage"), "0\n").unwrap();
+            fs::write(pids.file("pids.events"), "max 0\n").unwrap();
             let mut slot = V1SlotCgroup {
-                memory: path.clone(),
-                pids: path.clone(),
-                cpuacct: path,
+                memory,
+                pids,
+                cpuacct,
                 current_limits: Some((64 << 20, 8)),
                 counters_at_start: CgroupUsage::default(),
                 counters: None,
@@ -281,22 +263,5 @@ mod tests {
             slot.counters = Some(Counters::open(&slot).unwrap());
             assert_eq!(slot.finish_job().oom_kills, counted);
         }
-    }
-
-    #[test]
-    fn only_groups_of_dead_processes_are_removed() {
-        let tree = tempfile::tempdir().unwrap();
-        let own_name = format!("palisade-{}-slot-0-0", std::process::id());
-        // No process has this pid: it is above the kernel's largest.
-        for name in [own_name.as_str(), "palisade-4194999-slot-0-0", "system.slice"] {
-            fs::create_dir(tree.path().join(name)).unwrap();
-        }
-        let path = tree.path().to_owned();
-        let v1 = V1 { memory: path.clone(), pids: path.clone(), cpuacct: path };
-        v1.remove_orphans();
-        let left: Vec<_> =
-            fs::read_dir(tree.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
-        assert_eq!(left.len(), 2, "{left:?}");
-        assert_eq!(v1.orphans().count(), 0);
     }
 }

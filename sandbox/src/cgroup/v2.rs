@@ -1,12 +1,12 @@
 //! Control groups version 2: `clone3` starts each job in a new group of its own.
 //!
-//! The parent module defines *slot* and *launcher*. In the names below, PID is the pid of the node,
-//! N the index of the slot, and K a serial number.
+//! The parent module defines *slot* and *launcher*. `owned.rs` names the group of a slot, and K is a
+//! serial number.
 //!
 //! ```text
-//! delegated/ -- node/               this process
-//!            \- slot-PID-N/ -- launcher/
-//!                           \- job-K/   new for every job
+//! delegated/ -- node/                    this process
+//!            \- palisade-slot-…/ -- launcher/
+//!                                \- job-K/   new for every job
 //! ```
 
 use std::fs::{self, File};
@@ -15,14 +15,14 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 
-use super::{CgroupUsage, orphans, read_field, read_number, remove, task_limit};
+use super::owned::{self, OwnedGroup};
+use super::{CgroupUsage, read_field, read_number, remove, task_limit};
 use crate::job::limits::Limits;
 use crate::job::spec::Profile;
 
 /// Required controllers. No limit is written for `cpu`. Enabling it gives the node and each slot
 /// the same default weight when they compete for the processor.
 const CONTROLLERS: [&str; 3] = ["memory", "pids", "cpu"];
-const PREFIX: &str = "slot-";
 
 /// A version 2 subtree in which this process may create groups.
 #[derive(Debug, Clone)]
@@ -44,37 +44,24 @@ impl V2 {
         let delegated =
             if own_cgroup.ends_with("node") { own_cgroup.parent()?.to_owned() } else { own_cgroup };
         enable_controllers(&delegated).ok()?;
-        let v2 = V2 { delegated };
-        v2.remove_orphans();
-        Some(v2)
+        owned::remove_orphans(&delegated);
+        Some(V2 { delegated })
     }
 
-    /// Removes orphaned groups, except those in which a process still runs.
-    fn remove_orphans(&self) {
-        for path in self.orphans() {
-            for child in fs::read_dir(&path).into_iter().flatten().flatten() {
-                fs::remove_dir(child.path()).ok();
-            }
-            fs::remove_dir(path).ok();
-        }
-    }
-
-    /// Groups that still exist although the node that created them has exited.
-    pub(crate) fn orphans(&self) -> impl Iterator<Item = PathBuf> {
-        orphans(&self.delegated, PREFIX)
+    pub(crate) fn count_orphans(&self) -> usize {
+        owned::count_orphans(&self.delegated)
     }
 
     pub(crate) fn create_slot(&self, index: u32, uid: Option<u32>) -> io::Result<V2SlotCgroup> {
-        let path = self.delegated.join(format!("{PREFIX}{}-{index}", std::process::id()));
-        let launcher = path.join("launcher");
-        create_if_missing(&path)?;
-        fs::write(path.join("cgroup.subtree_control"), "+memory +pids +cpu")?;
-        create_if_missing(&launcher)?;
+        let group = OwnedGroup::create(&self.delegated, index)?;
+        let slot = V2SlotCgroup { group, uid, serial: 0, job_cgroup: None, cpu_us_at_start: 0 };
+        fs::write(slot.group.file("cgroup.subtree_control"), "+memory +pids +cpu")?;
+        fs::create_dir(slot.group.file("launcher"))?;
         if let Some(uid) = uid {
             // To clone into a child group, the launcher needs write access to this file of the parent.
-            chown(path.join("cgroup.procs"), Some(uid), Some(uid))?;
+            chown(slot.group.file("cgroup.procs"), Some(uid), Some(uid))?;
         }
-        Ok(V2SlotCgroup { path, uid, serial: 0, job_cgroup: None, cpu_us_at_start: 0 })
+        Ok(slot)
     }
 }
 
@@ -115,7 +102,7 @@ fn create_if_missing(path: &Path) -> io::Result<()> {
 /// The groups of one slot.
 #[derive(Debug)]
 pub(crate) struct V2SlotCgroup {
-    path: PathBuf,
+    group: OwnedGroup,
     /// User of the launcher, if it runs as a separate user.
     uid: Option<u32>,
     /// Number in the name of the latest job's group.
@@ -138,7 +125,7 @@ fn read_oom_kills(job_cgroup: &Path) -> u64 {
 
 impl V2SlotCgroup {
     pub(crate) fn add_process(&self, pid: u32) -> io::Result<()> {
-        fs::write(self.path.join("launcher/cgroup.procs"), pid.to_string())
+        fs::write(self.group.file("launcher/cgroup.procs"), pid.to_string())
     }
 
     /// Creates the group of the next job. Returns `None` if there is one already.
@@ -147,7 +134,7 @@ impl V2SlotCgroup {
             return Ok(None);
         }
         self.serial = self.serial.wrapping_add(1);
-        let job_cgroup = self.path.join(format!("job-{}", self.serial));
+        let job_cgroup = self.group.file(&format!("job-{}", self.serial));
         fs::create_dir(&job_cgroup)?;
         // Recorded before anything else can fail, so that the group is removed in any case.
         self.job_cgroup = Some(job_cgroup.clone());
@@ -216,8 +203,7 @@ impl Drop for V2SlotCgroup {
             remove(&job_cgroup).ok();
         }
         // Children first: a group that has any cannot be removed.
-        remove(&self.path.join("launcher")).ok();
-        remove(&self.path).ok();
+        remove(&self.group.file("launcher")).ok();
     }
 }
 
@@ -231,23 +217,6 @@ mod tests {
         let found = own_cgroup(mounts, "0::/system.slice/palisade.service\n");
         assert_eq!(found, Some(PathBuf::from("/sys/fs/cgroup/system.slice/palisade.service")));
         assert_eq!(own_cgroup("cgroup /x cgroup rw,pids 0 0\n", "0::/\n"), None);
-    }
-
-    #[test]
-    fn only_groups_of_dead_processes_are_removed() {
-        let tree = tempfile::tempdir().unwrap();
-        let own = format!("slot-{}-0", std::process::id());
-        // No process has this pid: it is above the kernel's largest.
-        for name in [own.as_str(), "slot-4194999-0", "node"] {
-            fs::create_dir_all(tree.path().join(name).join("launcher")).unwrap();
-        }
-        fs::create_dir(tree.path().join("slot-4194999-0/job-7")).unwrap();
-        let v2 = V2 { delegated: tree.path().to_owned() };
-        assert_eq!(v2.orphans().count(), 1);
-        v2.remove_orphans();
-        assert!(!tree.path().join("slot-4194999-0").exists());
-        assert!(tree.path().join(own).join("launcher").exists());
-        assert!(tree.path().join("node/launcher").exists());
     }
 
     #[test]

@@ -11,7 +11,7 @@
 //!              -> root directory -> no privilege gain (`privilege.rs`) -> fork of init (`init.rs`)
 //! become_job   scratch -> rlimits -> Landlock -> capabilities -> descriptors -> seccomp -> execveat
 //! ```
-//! A runner of this binary calls its main function in place of `execveat`, see [`enter`].
+//! A job of this binary calls its main function in place of `execveat`, see [`enter`].
 #![allow(unsafe_code)]
 
 use std::ffi::{OsString, c_int, c_long};
@@ -388,7 +388,7 @@ fn arrange_descriptors(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> (RawF
         require(context.status, SetupStage::Descriptors, c_long::from(program));
         let status = libc::dup3(context.status, next + 1, libc::O_CLOEXEC);
         require(context.status, SetupStage::Descriptors, c_long::from(status));
-        // Closing on exec is not enough: a runner of this binary executes nothing, and would keep
+        // Closing on exec is not enough: a job of this binary executes nothing, and would keep
         // the socket on which the slot sends the next jobs.
         let closed = libc::syscall(libc::SYS_close_range, status + 1, c_int::MAX, 0);
         require(status, SetupStage::Descriptors, closed);

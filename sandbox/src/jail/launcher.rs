@@ -15,7 +15,7 @@
 
 use std::fs::{self, File};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sys::socket::MsgFlags;
 
@@ -39,7 +39,7 @@ const OOM_SCORE_ADJ_MAX: &str = "1000";
 
 /// Main function of a process started with the argument [`crate::LAUNCHER_MODE`]. Never returns.
 ///
-/// A job of the profile `runner` whose program is this binary, and which has no environment, calls
+/// A job whose program is this binary, and which has no environment, calls
 /// `job_main` instead of executing the binary again. It must do what `main` does with these arguments.
 pub fn launcher_main(job_main: JobMain) -> ! {
     let code = match run(job_main) {
@@ -64,6 +64,8 @@ struct Launcher {
 fn run(job_main: JobMain) -> Result<(), WireError> {
     // Whatever the node has left open without close-on-exec must not reach a job.
     sys::close_from(3).map_err(WireError::Os)?;
+    // Nor must the variable that told the dynamic loader where the libraries are.
+    sys::clear_environment();
     sys::prctl(libc::PR_SET_PDEATHSIG, kill_signal()).map_err(WireError::Os)?;
     // The slot passes the socket as standard input. Move it away, and put `/dev/null` in its place.
     let socket = sys::duplicate_above(std::io::stdin().as_fd(), FD_FLOOR).map_err(WireError::Os)?;
@@ -262,25 +264,28 @@ impl Launcher {
             overdue: false,
             namespaces: Vec::new(),
         };
-        if let Err(setup_error) = self.release_child(&running) {
-            // The child still waits for its byte, and has run nothing.
-            running.kill();
-            return Ok(Err(setup_error));
-        }
+        let proc_dir = match self.release_child(&running) {
+            Ok(proc_dir) => proc_dir,
+            Err(setup_error) => {
+                // The child still waits for its byte, and has run nothing.
+                running.kill();
+                return Ok(Err(setup_error));
+            }
+        };
         self.stage_times.record(SetupStage::IdMap);
         if self.layers.namespaces {
-            running.namespaces = open_namespaces(pid);
+            running.namespaces = open_namespaces(&proc_dir);
         }
         Ok(Ok(running))
     }
 
-    /// Writes the id maps, then sends the byte that the child waits for.
-    fn release_child(&self, running: &RunningProcess) -> Result<(), SetupError> {
-        let pid = running.pid;
+    /// Writes the id maps, then sends the byte that the child waits for. Returns its directory in `/proc`.
+    fn release_child(&self, running: &RunningProcess) -> Result<PathBuf, SetupError> {
+        let proc_dir = proc_dir(&running.pidfd).ok_or((SetupStage::IdMap, libc::ESRCH))?;
         let launcher_uid = sys::effective_uid();
         if self.layers.namespaces {
             let map = |file: &str, text: String| {
-                fs::write(format!("/proc/{pid}/{file}"), text)
+                fs::write(proc_dir.join(file), text)
                     .map_err(|e| (SetupStage::IdMap, e.raw_os_error().unwrap_or(libc::EIO)))
             };
             // The kernel lets an unprivileged process write `gid_map` only after this.
@@ -289,16 +294,24 @@ impl Launcher {
             map("uid_map", format!("{JOB_UID} {launcher_uid} 1"))?;
         }
         // If the control group runs out of memory, the kernel must kill the job, not the launcher.
-        fs::write(format!("/proc/{pid}/oom_score_adj"), OOM_SCORE_ADJ_MAX).ok();
+        fs::write(proc_dir.join("oom_score_adj"), OOM_SCORE_ADJ_MAX).ok();
         nix::sys::socket::send(running.status.as_raw_fd(), &[1], MsgFlags::MSG_NOSIGNAL)
-            .map(|_| ())
+            .map(|_| proc_dir)
             .map_err(|e| (SetupStage::IdMap, e as i32))
     }
 }
 
+/// The directory of a process in `/proc`. That may be mounted for an outer pid namespace, in which the
+/// pid that `clone` has returned belongs to another process.
+fn proc_dir(pidfd: &OwnedFd) -> Option<PathBuf> {
+    let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd())).ok()?;
+    let pid = info.lines().find_map(|line| line.strip_prefix("Pid:"))?;
+    Some(Path::new("/proc").join(pid.trim()))
+}
+
 /// Opens the [`SLOW_TO_REMOVE`] namespaces of a process, which keeps them alive until the end of
 /// the job has been reported. Otherwise the job's last process would wait for their removal.
-fn open_namespaces(pid: libc::pid_t) -> Vec<OwnedFd> {
-    let open = |kind: &str| File::open(Path::new("/proc").join(format!("{pid}/ns/{kind}")));
+fn open_namespaces(proc_dir: &Path) -> Vec<OwnedFd> {
+    let open = |kind: &str| File::open(proc_dir.join("ns").join(kind));
     SLOW_TO_REMOVE.iter().filter_map(|kind| open(kind).ok().map(OwnedFd::from)).collect()
 }

@@ -16,7 +16,6 @@ use super::child::{self, ChildContext, EXIT_SETUP_FAILED, STATUS_FAILED, STATUS_
 use super::landlock;
 use super::plan::{self, CStringArray, ExecPlan};
 use super::stage::{SetupError, SetupStage};
-use crate::job::spec::Profile;
 use crate::seccomp::CompiledFilters;
 use crate::sys;
 use crate::wire::{self, JOB_FDS, LauncherRequest, StartJob};
@@ -37,7 +36,8 @@ pub(crate) type ReceivedJob = (StartJob, Vec<OwnedFd>);
 /// the exit code.
 pub type JobMain = fn(&[OsString]) -> u8;
 
-/// The binary of this process, which a runner need not execute again.
+/// The binary of this process, which a job does not execute again. It is in memory already, with its
+/// libraries if it is linked dynamically. Executing it would need those, and their loader, in the job's root.
 pub(crate) struct OwnProgram {
     /// Device and inode of its file.
     file: (u64, u64),
@@ -55,8 +55,7 @@ impl OwnProgram {
         let status = nix::sys::stat::fstat(program).ok()?;
         let is_own = (status.st_dev, status.st_ino) == self.file;
         // A clone has the launcher's empty environment, which only `execveat` would replace.
-        (is_own && start.profile == Profile::Runner && start.env.is_empty())
-            .then_some(self.job_main)
+        (is_own && start.env.is_empty()).then_some(self.job_main)
     }
 }
 

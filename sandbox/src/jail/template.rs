@@ -1,6 +1,6 @@
 //! The template: a child of the launcher (`launcher.rs`), of which every job's process is a clone.
 //!
-//! A runner whose program is the launcher's own binary does not execute it again, and so keeps the
+//! A job whose program is the launcher's own binary does not execute it again, and so keeps the
 //! memory that it was cloned with. That memory must hold nothing of other jobs. The
 //! launcher learns their limits, usage and exit status; the template only clones, and learns no
 //! more than a [`SpareConfig`] and a pid. Its clones are children of the launcher.

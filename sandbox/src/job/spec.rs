@@ -65,7 +65,7 @@ impl Program {
         Self::open(Path::new("/proc/self/exe"))
     }
 
-    /// Opens a static executable.
+    /// Opens a static executable, or the launcher's binary, however that is linked.
     ///
     /// # Errors
     /// When the file cannot be opened. A file that is not executable fails only when it is run.

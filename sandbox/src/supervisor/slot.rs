@@ -41,6 +41,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// [`BACKOFF_MAX`].
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// A dynamically linked launcher needs this variable to find the libraries that the node has found.
+const LIBRARY_PATH: &str = "LD_LIBRARY_PATH";
 /// Command line argument that makes the binary run as a launcher. `main` must check for it before
 /// anything else, and call [`crate::launcher_main`].
 pub const LAUNCHER_MODE: &str = "__sandbox-launcher";
@@ -365,11 +367,13 @@ impl LauncherProcess {
         let roots = open_roots(&config.work_dir)?;
         let (socket, launcher_end) =
             wire::socket_pair().map_err(|e| SpawnError::NotReady(e.to_string()))?;
+        let library_path = std::env::var_os(LIBRARY_PATH).filter(|_| sys::is_linked_dynamically());
         // Use only options that `posix_spawn` supports. With a working directory or a `pre_exec` hook,
         // std would fork, which is slow in a large process and can deadlock with several threads.
         let child = Command::new(&config.launcher)
             .arg(LAUNCHER_MODE)
             .env_clear()
+            .envs(library_path.map(|folders| (LIBRARY_PATH, folders)))
             .stdin(Stdio::from(launcher_end))
             .stdout(Stdio::null())
             .stderr(Stdio::null())

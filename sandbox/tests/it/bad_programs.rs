@@ -38,7 +38,7 @@ fn empty_text_and_malformed_files_fail_at_exec() {
 }
 
 #[test]
-fn a_dynamically_linked_program_fails_at_exec() {
+fn another_dynamically_linked_program_fails_at_exec() {
     let dynamic = std::fs::read("/bin/true").unwrap();
     let report = run_bytes(&dynamic, setup::widest_profile());
     assert_exec_failed(&report, &[libc::ENOENT, libc::EACCES]);

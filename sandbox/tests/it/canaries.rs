@@ -37,7 +37,9 @@ fn canary_fds_and_env_absent() {
 #[ignore = "needs user namespaces"]
 fn a_job_sees_no_host_pids_environment_or_files() {
     // `identity` prints its pid, its numbers of variables and arguments, and tries to list `/`.
-    let report = setup::job(Profile::Native, &["identity"]);
+    let mut spec = setup::spec(Profile::Native, &["identity"]);
+    spec.env.clear();
+    let report = setup::run(&mut setup::slot(), spec);
     assert_eq!(report.outcome, RunOutcome::Exited(0));
     let text = String::from_utf8(report.stdout).unwrap();
     assert_eq!(

@@ -99,11 +99,12 @@ fn speed_a_job_ends_soon_after_its_launcher_or_node() {
 /// Starts the test binary with the command `mode`, in which it runs jobs as a node does. Returns
 /// the process and the pid of its launcher.
 fn start_node(mode: &str, work: &Path) -> (Child, u32) {
-    let mut node = Command::new(setup::testbed())
-        .args([mode, work.to_str().unwrap()])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    spawn_node(Command::new(setup::testbed()).arg(mode).arg(work))
+}
+
+/// As [`start_node`], with a prepared command.
+pub(crate) fn spawn_node(command: &mut Command) -> (Child, u32) {
+    let mut node = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(node.stdout.take().unwrap());
     let mut line = String::new();
     output.read_line(&mut line).unwrap();

@@ -100,11 +100,14 @@ pub(crate) fn attack(slot: &mut Slot, profile: Profile, name: &str) -> AttackRep
     }
 }
 
-/// A job that runs the test binary with the command `args`.
+/// A job that runs the test binary with the command `args`. A native job gets an environment, so that it
+/// executes the binary as it would any other program.
 pub(crate) fn spec(profile: Profile, args: &[&str]) -> RunSpec {
     let mut arguments = vec!["job"];
     arguments.extend(args);
-    RunSpec::new(Program::open(&testbed()).unwrap(), profile, &arguments)
+    let mut spec = RunSpec::new(Program::open(&testbed()).unwrap(), profile, &arguments);
+    spec.env.extend((profile == Profile::Native).then(|| b"LANG=C".to_vec()));
+    spec
 }
 
 /// A native job with a 1 MiB scratch directory, from which the files `collect` are collected.
