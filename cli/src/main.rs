@@ -39,6 +39,9 @@ mod usage;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+// Linking it is all that it needs.
+use palisade_no_nss as _;
+
 use crate::cmd::Context;
 
 fn main() -> ExitCode {

@@ -4,8 +4,6 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::LookupIpStrategy;
 use palisade_api::Problem;
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::{PgConnectOptions, PgConnection, PgSslMode};
@@ -17,7 +15,7 @@ use crate::location::malformed;
 use crate::sql::{STATEMENTS_CACHED, failure};
 use crate::{Result, unavailable};
 
-/// Time limit for resolving the name, and for connecting to one of its addresses.
+/// Time limit for connecting to one address of the server.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESSES_MAX: usize = 4;
 
@@ -73,12 +71,10 @@ pub(crate) async fn connect(url: &Url, password_file: Option<&Path>) -> Result<P
     }
     let addresses = match given_address(url, &options) {
         Some(address) => vec![address],
-        None => timeout(STEP_TIMEOUT, Box::pin(resolve(options.get_host())))
-            .await
-            .map_err(|_| unavailable("the DNS server does not answer"))??,
+        None => palisade_resolver::resolve(options.get_host()).await.map_err(unavailable)?,
     };
     let mut last_problem = unavailable("the database's host has no address");
-    for address in addresses {
+    for address in addresses.into_iter().take(ADDRESSES_MAX) {
         let mut options = options.clone().hostaddr(address);
         // The resolved address decides, so that not even the name `localhost` leads to another host without
         // verified TLS.
@@ -118,16 +114,5 @@ fn parameter(url: &Url, name: &str) -> Option<String> {
 /// The server's address, unless a name must be resolved.
 fn given_address(url: &Url, options: &PgConnectOptions) -> Option<IpAddr> {
     let text = parameter(url, "hostaddr").unwrap_or_else(|| options.get_host().to_owned());
-    text.trim_matches(['[', ']']).parse().ok()
-}
-
-/// Resolves a name without the C library, which can crash a static binary.
-async fn resolve(host: &str) -> Result<Vec<IpAddr>> {
-    let mut builder = TokioResolver::builder_tokio().map_err(unavailable)?;
-    // A name that `/etc/hosts` has only for IPv4 must not wait for a DNS server.
-    builder.options_mut().ip_strategy = LookupIpStrategy::Ipv4thenIpv6;
-    let resolver = builder.build().map_err(unavailable)?;
-    let found = resolver.lookup_ip(host).await;
-    let found = found.map_err(|_| unavailable(format!("the name {host} cannot be resolved")))?;
-    Ok(found.iter().take(ADDRESSES_MAX).collect())
+    palisade_resolver::parse_address(&text)
 }

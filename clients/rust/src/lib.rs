@@ -5,6 +5,7 @@
 pub mod admin_socket;
 mod client;
 mod history;
+pub mod http;
 mod jobs;
 mod journal;
 mod members;

@@ -1,6 +1,5 @@
 //! Fetches the statements of all jobs of a period from the archives of nodes, and trusts none of them.
 
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -18,8 +17,6 @@ use crate::{Result, Transport};
 
 /// How long a node gets to reach the checkpoint, which may come from another node.
 const LAG_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a page is waited for before its node has to show that it is not frozen.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Transport {
     /// Calls `each` with the statement of every job that was decided in `period`, whoever sent it, once and
@@ -42,7 +39,6 @@ impl Transport {
             trusted,
             accepted: PeriodCheck::new(period, trusted),
             task: Task::new("checking the chain's statements of the period"),
-            has_next_node: false,
         };
         // The errors since the last progress. A node that lacks one part may have the next.
         let mut errors = Vec::new();
@@ -50,9 +46,9 @@ impl Transport {
         while errors.len() < self.node_count() {
             let reached = fetch.accepted.reached();
             fetch.show_progress(&node);
-            fetch.has_next_node = errors.len() + 1 < self.node_count();
-            // A frozen node accepts connections, and a page is waited for as long as any file.
-            let probe = if fetch.has_next_node { check_answers(&node) } else { Ok(()) };
+            // A page is waited for as long as any file, so a node must first answer at all. The last one gets all the time.
+            let has_next_node = errors.len() + 1 < self.node_count();
+            let probe = if has_next_node { check_answers(&node) } else { Ok(()) };
             let problem = match probe.and_then(|()| fetch.continue_at(&node, &mut each)) {
                 Ok(proven) => return Ok(proven),
                 Err(problem) => problem,
@@ -77,8 +73,6 @@ struct PeriodFetch {
     /// The check of the pages whose statements the caller has got. The next node continues from here.
     accepted: PeriodCheck,
     task: Task,
-    /// Whether another node gets a turn if the current one fails. The last one gets all the time.
-    has_next_node: bool,
 }
 
 impl PeriodFetch {
@@ -115,14 +109,12 @@ impl PeriodFetch {
     fn next_page(&self, node: &Transport, check: &PeriodCheck) -> Result<ArchivePage> {
         let size = self.trusted.size;
         let start = self.period.start;
-        let next_index = check.next_index();
-        let ask = move |node: &Transport| match next_index {
-            Some(index) => node.statements_from(index, size),
-            None => node.statements_before(start, size),
-        };
         let deadline = Deadline::after(LAG_TIMEOUT.min(node.timeouts().retry));
         loop {
-            let page = if self.has_next_node { unless_frozen(node, ask) } else { ask(node) };
+            let page = match check.next_index() {
+                Some(index) => node.statements_from(index, size),
+                None => node.statements_before(start, size),
+            };
             let problem = match page {
                 Ok(page) => return Ok(page),
                 Err(problem) => problem,
@@ -140,30 +132,6 @@ impl PeriodFetch {
 /// Any response will do, even an error, if it comes within the time of a health check.
 fn check_answers(node: &Transport) -> Result<()> {
     node.get_any_status("/v1/status").map(drop)
-}
-
-/// Waits for a page only while its node answers other requests. A shorter timeout would also give up on a
-/// slow link. The thread of an abandoned request ends with that request's timeout.
-fn unless_frozen(
-    node: &Transport,
-    ask: impl FnOnce(&Transport) -> Result<ArchivePage> + Send + 'static,
-) -> Result<ArchivePage> {
-    let (sender, answer) = mpsc::channel();
-    let asked = node.clone();
-    let spawned = std::thread::Builder::new().spawn(move || drop(sender.send(ask(&asked))));
-    spawned.map_err(|error| Problem::new(ErrorCode::Internal, error))?;
-    loop {
-        match answer.recv_timeout(PROBE_INTERVAL.min(node.timeouts().health)) {
-            Ok(page) => return page,
-            Err(RecvTimeoutError::Timeout) => {
-                if let Err(problem) = check_answers(node) {
-                    // The page itself may have filled the link.
-                    return answer.try_recv().unwrap_or(Err(problem));
-                }
-            }
-            Err(error) => return Err(Problem::new(ErrorCode::Internal, error)),
-        }
-    }
 }
 
 fn naming_node(node: &Transport, problem: Problem) -> Problem {

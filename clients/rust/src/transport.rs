@@ -1,15 +1,16 @@
 //! [`Transport`]: single HTTP requests to a list of nodes.
 //!
-//! `routes` has a typed method for each route, and `readiness` fails over to a node that is in sync.
+//! `routes` has a typed method for each route, and `readiness` fails over to a node that is in sync. `watch`
+//! leaves a node that has stopped answering.
 
 mod event_stream;
 mod in_flight;
 mod known_nodes;
 mod readiness;
-mod resolver;
 mod response;
 mod routes;
 mod trust;
+mod watch;
 
 use std::fmt;
 use std::io::Read as _;
@@ -24,18 +25,19 @@ use palisade_keystore::format::random;
 use palisade_protocol::digest::ChainId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, RequestBuilder};
 
 use self::in_flight::InFlight;
 use self::known_nodes::KnownNodes;
 pub(crate) use self::readiness::{POLL_INTERVAL, most_informative};
-use self::resolver::AddressOrName;
 pub(crate) use self::response::{FAULTY_NODE_HINT, decode_hex};
 use self::response::{RESPONSE_BYTES_MAX, Response, parse_json, parse_problem, read_body};
 pub use self::response::{faulty_node, parse_response};
 pub(crate) use self::routes::EncodedStatement;
 pub use self::trust::Tls;
+use self::watch::NodeWatch;
+pub(crate) use self::watch::Watching;
+use crate::http::{self, ConnectError, Proxies};
 use crate::{Result, Wallet};
 
 const JSON: &str = "application/json";
@@ -127,6 +129,10 @@ impl fmt::Debug for TransportOptions {
 /// **Its results come from one node, and are not verified.** A response is checked only for its
 /// form, and for being about what was requested. [`Client`](crate::Client) verifies results.
 ///
+/// Of several nodes, one that answers nothing for about a second is left for one that does, and is not used until
+/// it answers again. `HTTPS_PROXY` is tried first for `https://`, and `PALISADE_PROXY` is the only way to any node,
+/// except for loopback and the hosts in `NO_PROXY`.
+///
 /// Every request fails with the problem that the node reports, with `api.unreachable` if there is
 /// no answer, and with `api.bad_request` if the answer is malformed or lacks a field.
 #[derive(Clone, Debug)]
@@ -136,7 +142,7 @@ pub struct Transport {
     pinned: Option<usize>,
     /// The greatest height at which a node has reported a transaction of this client as included.
     max_known_height: Arc<AtomicU64>,
-    agent: Agent,
+    watch: Arc<NodeWatch>,
     /// For each known node.
     in_flight: Arc<[InFlight]>,
     options: TransportOptions,
@@ -149,30 +155,31 @@ impl Transport {
     /// The first is used until it fails. Nothing is sent yet.
     ///
     /// # Errors
-    /// If there is no URL, or a URL or a file of [`Tls`] is invalid.
+    /// If there is no URL, or a URL, `PALISADE_PROXY` or a file of [`Tls`] is invalid.
     pub fn new(urls: &[impl AsRef<str>], options: TransportOptions) -> Result<Self> {
-        let nodes = KnownNodes::new(urls)?;
+        let nodes = Arc::new(KnownNodes::new(urls)?);
+        let proxies = Proxies::for_nodes()?;
         let mut config = Agent::config_builder();
         if nodes.any_uses_tls() {
             config = config.tls_config(options.tls.for_ureq()?);
         }
-        // Only the named node gets signed requests: there are no redirects, and no proxy from the
-        // environment is used.
+        // There are no redirects, so that only the named node gets signed requests.
         let config = config
             .http_status_as_error(false)
-            .timeout_connect(Some(options.timeouts.connect))
-            .max_idle_connections(IDLE_CONNECTIONS.saturating_mul(nodes.count()))
+            .max_idle_connections(IDLE_CONNECTIONS)
             .max_idle_connections_per_host(IDLE_CONNECTIONS)
             .max_idle_age(IDLE_AGE_MAX)
             .max_redirects(0)
             .proxy(None)
             .build();
+        let connect_timeout = options.timeouts.connect;
+        let new_agent = move || http::agent(config.clone(), proxies.clone(), connect_timeout);
         Ok(Self {
+            watch: Arc::new(NodeWatch::new(Arc::clone(&nodes), new_agent)),
             in_flight: (0..nodes.count()).map(|_| InFlight::default()).collect(),
-            nodes: Arc::new(nodes),
+            nodes,
             pinned: None,
             max_known_height: Arc::default(),
-            agent: Agent::with_parts(config, DefaultConnector::default(), AddressOrName::default()),
             options,
             response_bytes_max: RESPONSE_BYTES_MAX,
             signer: None,
@@ -225,6 +232,16 @@ impl Transport {
         self.nodes.fail_over(self.position());
     }
 
+    /// Has this node left if it stops answering, while the caller waits for something else than a request.
+    pub(crate) fn watch(&self) -> Watching {
+        self.watch.begin(self.position())
+    }
+
+    /// Whether this node was left because it has stopped answering.
+    pub(crate) fn is_left(&self) -> bool {
+        self.nodes.is_left(self.position())
+    }
+
     /// A clone that waits for an answer only as long as for a health check.
     pub(crate) fn with_short_timeout(mut self) -> Self {
         let timeouts = &mut self.options.timeouts;
@@ -269,10 +286,15 @@ impl Transport {
     /// Sends an unsigned `GET` request to a health route. Returns the status and the body, even if
     /// the status is an error.
     pub fn get_any_status(&self, path: &str) -> Result<(u16, Vec<u8>)> {
-        let request = self.agent.get(format!("{}{path}", self.url())).config();
-        let response = request.timeout_global(Some(self.timeouts().health)).build().call();
-        let response = response.map_err(|error| self.transport_problem(&error))?;
-        Ok((response.status().as_u16(), read_body(response, self.response_bytes_max)?))
+        self.following_choice(|position| {
+            let _watching = self.watch.begin(position);
+            let url = format!("{}{path}", self.nodes.url(position));
+            let request = self.watch.agent(position).get(url).config();
+            let response = request.timeout_global(Some(self.timeouts().health)).build().call();
+            let response = response.map_err(|error| self.transport_problem(position, &error))?;
+            self.watch.note_answer(position);
+            Ok((response.status().as_u16(), read_body(response, self.response_bytes_max)?))
+        })
     }
 
     /// Downloads a file from a server that need not be a node. `None` if the file is longer than
@@ -283,15 +305,17 @@ impl Transport {
         bytes_max: u64,
         deadline: Deadline,
     ) -> Result<Option<Vec<u8>>> {
+        let position = self.position();
+        let failure = |error: ureq::Error| self.transport_problem(position, &error);
         while !deadline.passed() {
-            let request = self.agent.get(format!("{}/{name}", self.url())).config();
+            let request = self.watch.agent(position).get(format!("{}/{name}", self.url())).config();
             let response = request.timeout_global(Some(deadline.remaining())).build().call();
-            let response = response.map_err(|error| self.transport_problem(&error))?;
+            let response = response.map_err(failure)?;
             let status = response.status().as_u16();
             let mut bytes = Vec::new();
             // One byte more than the limit tells a file that is too long from one that just fits.
             let mut body = response.into_body().into_reader().take(bytes_max + 1);
-            body.read_to_end(&mut bytes).map_err(|error| self.transport_problem(&error.into()))?;
+            body.read_to_end(&mut bytes).map_err(|error| failure(error.into()))?;
             if status != 429 {
                 return Ok((status == 200 && body.limit() > 0).then_some(bytes));
             }
@@ -312,10 +336,36 @@ impl Transport {
     }
 
     fn fetch_with(&self, path: &str, header: (&str, &str), timeout: Duration) -> Result<Vec<u8>> {
-        self.exchange(|url| {
-            let request = self.agent.get(format!("{url}{path}")).header(header.0, header.1);
-            Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
+        self.following_choice(|position| {
+            self.exchange(position, |url| {
+                let request = self.watch.agent(position).get(format!("{url}{path}"));
+                let request = request.header(header.0, header.1);
+                Ok(self.prepare(request, "GET", url, path, &[], timeout)?.call())
+            })
         })
+    }
+
+    /// Reads from the node at a position, and again from the current node if that has changed while no answer came.
+    fn following_choice<T>(&self, read: impl Fn(usize) -> Result<T>) -> Result<T> {
+        for _ in 1..self.node_count() {
+            let position = self.position();
+            match read(position) {
+                Err(problem)
+                    if problem.code == ErrorCode::ApiUnreachable && self.position() != position => {
+                }
+                answer => return answer,
+            }
+        }
+        read(self.position())
+    }
+
+    /// The agent for a request that may change something, such as one to the faucet. Only a caller that has chosen
+    /// the node knows whether another may be asked, so other requests are not ended early.
+    fn writing_agent(&self, position: usize) -> Agent {
+        match self.pinned {
+            Some(_) => self.watch.agent(position),
+            None => self.watch.patient_agent(position),
+        }
     }
 
     fn post_bytes(
@@ -325,15 +375,23 @@ impl Transport {
         body: &[u8],
         timeout: Duration,
     ) -> Result<Vec<u8>> {
-        self.exchange(|url| {
-            let request = self.agent.post(format!("{url}{path}")).header("content-type", kind);
+        let position = self.position();
+        self.exchange(position, |url| {
+            let request = self
+                .writing_agent(position)
+                .post(format!("{url}{path}"))
+                .header("content-type", kind);
             Ok(self.prepare(request, "POST", url, path, body, timeout)?.send(body))
         })
     }
 
     fn put_bytes(&self, path: &str, body: &[u8]) -> Result<Vec<u8>> {
-        self.exchange(|url| {
-            let request = self.agent.put(format!("{url}{path}")).header("content-type", BINARY);
+        let position = self.position();
+        self.exchange(position, |url| {
+            let request = self
+                .writing_agent(position)
+                .put(format!("{url}{path}"))
+                .header("content-type", BINARY);
             Ok(self.prepare(request, "PUT", url, path, body, self.timeouts().file)?.send(body))
         })
     }
@@ -374,27 +432,30 @@ impl Transport {
             .header("signature", headers.signature))
     }
 
-    /// Calls `send` with the URL of the current node, and returns the body of the response. Converts
+    /// Calls `send` with the URL of the node at `position`, and returns the body of the response. Converts
     /// an error status to a [`Problem`], and retries while the request is rate-limited. A request that
     /// was signed before the node's id was known is repeated once.
     fn exchange(
         &self,
+        position: usize,
         send: impl Fn(&str) -> Result<Result<Response, ureq::Error>>,
     ) -> Result<Vec<u8>> {
         let deadline = Deadline::after(self.timeouts().rate_limit);
         let mut may_sign_again = true;
+        let url = self.nodes.url(position);
         loop {
-            let position = self.position();
-            let url = self.nodes.url(position);
+            let watching = self.watch.begin(position);
             let permit = self.in_flight[position].admit(self.timeouts().connect);
             // `send` signs anew each time, because a node accepts each signature only once.
-            let response = send(url)?.map_err(|error| self.transport_problem(&error))?;
+            let response = send(url)?.map_err(|error| self.transport_problem(position, &error))?;
+            self.watch.note_answer(position);
             if let Some(Ok(id)) = response.headers().get(auth::NODE_HEADER).map(|id| id.to_str()) {
                 self.nodes.set_id(url, id);
             }
             let status = response.status().as_u16();
             let body = read_body(response, self.response_bytes_max)?;
             permit.answered();
+            drop(watching);
             if status < 400 {
                 return Ok(body);
             }
@@ -411,14 +472,14 @@ impl Transport {
     }
 
     /// Distinguishes a wrong URL scheme and an untrusted certificate from an unreachable node.
-    fn transport_problem(&self, error: &ureq::Error) -> Problem {
-        let text = match error {
-            ureq::Error::Timeout(_) => {
-                format!("{} did not answer in time, and may be frozen or cut off", self.url())
-            }
-            _ => format!("{}: {error}", self.url()),
+    fn transport_problem(&self, position: usize, error: &ureq::Error) -> Problem {
+        let url = self.nodes.url(position);
+        let text = if matches!(error, ureq::Error::Timeout(_)) || self.nodes.is_left(position) {
+            format!("{url} did not answer in time, and may be frozen or cut off")
+        } else {
+            format!("{url}: {}", http::describe(error))
         };
-        let is_https = self.url().starts_with("https://");
+        let is_https = url.starts_with("https://");
         // A plain HTTP request to a TLS port fails as a protocol error; TLS to a plain port fails
         // with rustls's `InvalidContentType`.
         let code = match error {
@@ -427,7 +488,23 @@ impl Transport {
             _ if is_https && text.contains("InvalidContentType") => ErrorCode::ApiScheme,
             _ => ErrorCode::ApiUnreachable,
         };
-        Problem::new(code, text)
+        let problem = Problem::new(code, text);
+        match http::connect_error(error) {
+            Some(error) if code == ErrorCode::ApiUnreachable => problem.hint(connect_hint(error)),
+            _ => problem,
+        }
+    }
+}
+
+const fn connect_hint(error: &ConnectError) -> &'static str {
+    match error {
+        ConnectError::Name(_) => {
+            "Check the name in palisade --api URL. If only a proxy can reach the node, set PALISADE_PROXY to its URL."
+        }
+        _ => {
+            "Check that the node runs, and that the proxy allows CONNECT to its port. NO_PROXY lists the hosts that \
+              are reached directly."
+        }
     }
 }
 

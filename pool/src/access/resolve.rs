@@ -1,26 +1,22 @@
-//! Reaches a broker that has a DNS name, without the C library's resolver.
+//! Reaches a broker that has a DNS name.
 //!
-//! In a static binary, `getaddrinfo` loads the host's NSS modules, and systemd's `myhostname` then crashes
-//! the process. The NATS client accepts neither another resolver nor, while it is disconnected, another
-//! address. It therefore dials a relay on loopback, which resolves the name for each connection. The relay
-//! only copies bytes: TLS still runs between client and broker.
+//! The NATS client would ask the C library, which resolves no name in the static binary. It accepts neither
+//! another resolver nor, while it is disconnected, another address. It therefore dials a relay on loopback, which
+//! resolves the name for each connection. The relay only copies bytes: TLS still runs between client and broker.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::LookupIpStrategy;
 use tokio::io::{BufReader, copy_buf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use super::BrokerAddress;
 
-/// Time limit for resolving the name, and for connecting to one of its addresses.
+/// Time limit for connecting to one address of the broker.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
-const ADDRESSES_MAX: usize = 8;
 /// The client needs one connection, but other processes of this host can reach the relay too.
 const RELAYED_CONNECTIONS_MAX: usize = 32;
 const BUFFER_BYTES: usize = 64 << 10;
@@ -65,28 +61,12 @@ async fn relay(mut client: TcpStream, broker: &BrokerAddress) -> io::Result<u64>
 /// Connects to the first address of the broker that answers.
 pub(super) async fn connect(broker: &BrokerAddress) -> io::Result<TcpStream> {
     let mut last_error = io::Error::from(ErrorKind::AddrNotAvailable);
-    let found = timeout(STEP_TIMEOUT, Box::pin(resolve(broker))).await;
-    let addresses = found.map_err(|_| io::Error::other("the DNS server does not answer"))??;
-    for address in addresses {
-        match timeout(STEP_TIMEOUT, TcpStream::connect(address)).await {
+    for ip in palisade_resolver::resolve(broker.host()).await.map_err(io::Error::other)? {
+        match timeout(STEP_TIMEOUT, TcpStream::connect((ip, broker.port()))).await {
             Ok(Ok(socket)) => return socket.set_nodelay(true).map(|()| socket),
             Ok(Err(error)) => last_error = error,
             Err(elapsed) => last_error = elapsed.into(),
         }
     }
     Err(last_error)
-}
-
-/// Reads `/etc/hosts` and `/etc/resolv.conf` anew, and caches nothing.
-async fn resolve(broker: &BrokerAddress) -> io::Result<Vec<SocketAddr>> {
-    if let Some(ip) = broker.ip() {
-        return Ok(vec![SocketAddr::new(ip, broker.port())]);
-    }
-    let mut builder = TokioResolver::builder_tokio().map_err(io::Error::other)?;
-    // A name that `/etc/hosts` has only for IPv4 must not wait for a DNS server.
-    builder.options_mut().ip_strategy = LookupIpStrategy::Ipv4thenIpv6;
-    let resolver = builder.build().map_err(io::Error::other)?;
-    let found = resolver.lookup_ip(broker.host()).await;
-    let found = found.map_err(|_| io::Error::other("its name cannot be resolved"))?;
-    Ok(found.iter().take(ADDRESSES_MAX).map(|ip| SocketAddr::new(ip, broker.port())).collect())
 }

@@ -23,6 +23,7 @@ mod gateway_start;
 mod genesis_commands;
 mod history_routes;
 mod home_and_port_conflicts;
+mod host_names;
 mod init;
 mod interrupted_watch;
 mod job_proofs;

@@ -13,8 +13,9 @@ const DENIED_LINTS: [&str; 7] = [
     "clippy::as_conversions",
 ];
 /// The only files that may contain unsafe code. All other crates must forbid it.
-const UNSAFE_FILES: [&str; 10] = [
+const UNSAFE_FILES: [&str; 11] = [
     "common/heap/src/lib.rs",
+    "common/no-nss/src/lib.rs",
     "engine/onnx/src/kernels/blockwise_avx2.rs",
     "engine/onnx/src/kernels/instructions.rs",
     "engine/onnx/src/kernels/pool.rs",
@@ -48,7 +49,7 @@ pub(crate) fn unsafe_code(tree: &Tree) -> Vec<Violation> {
             found.push(violation(
                 path,
                 1,
-                "every crate but heap, onnx and sandbox forbids unsafe code",
+                "every crate but heap, no-nss, onnx and sandbox forbids unsafe code",
             ));
         }
         // The rules themselves contain the patterns that they search for.

@@ -14,6 +14,7 @@ use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::units::Height;
 
+use crate::transport::Watching;
 use crate::{Transport, lock};
 
 /// A stream is closed once nobody has waited on it for this time.
@@ -118,6 +119,11 @@ impl Notices {
         lock(&self.0).streams.get(account).is_some_and(|stream| !stream.has_failed)
     }
 
+    /// Watches the node whose stream is read for this account. A frozen node's stream looks like an idle one.
+    pub(super) fn watch_stream(&self, account: &Address) -> Option<Watching> {
+        lock(&self.0).streams.get(account).map(|stream| stream.node.watch())
+    }
+
     /// Records whether the stream has announced a job that is proven to be decided, and changes to
     /// the next node if it keeps failing to.
     pub(super) fn record_announcement(self: &Arc<Self>, account: Address, was_announced: bool) {
@@ -172,6 +178,7 @@ impl StreamReader {
                     self.update(event.as_ref().and_then(notice_of), |_| ())?;
                 }
             }
+            let pause = if node.is_left() { Duration::ZERO } else { REOPEN_PAUSE };
             node = node.node_after(1);
             self.update(None, |stream| {
                 stream.has_failed = true;
@@ -179,7 +186,7 @@ impl StreamReader {
                 // A false height in the last stream must not silence the next one.
                 after = after.min(stream.height);
             })?;
-            std::thread::sleep(REOPEN_PAUSE);
+            std::thread::sleep(pause);
         }
     }
 

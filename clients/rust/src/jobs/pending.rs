@@ -24,6 +24,8 @@ use crate::{Client, ProvenJob, Result, Transport};
 /// is final, and at least [`CHECK_INTERVAL_MIN`].
 const CHECK_INTERVAL_BLOCKS: u64 = 6;
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// How soon a wait notices that its node was left.
+const LEAVE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often, within the transport's `retry` time, another node is asked about a job that the current
 /// one reports as not decided.
 const SECOND_OPINIONS: u32 = 18;
@@ -64,6 +66,8 @@ pub(super) struct PendingJob<'a> {
     is_refused: bool,
     /// Whether a node has failed since the input was sent. It had a small input only in memory.
     input_may_be_lost: bool,
+    /// The node that was the current one when the job was sent, or last looked at.
+    node: Transport,
     /// When the wait ends if no node describes the job any more.
     give_up_at: Option<Deadline>,
     second_opinion_at: Deadline,
@@ -91,6 +95,7 @@ impl<'a> PendingJob<'a> {
             is_included: false,
             is_refused: false,
             input_may_be_lost: false,
+            node: client.transport.pinned(),
             give_up_at: None,
             second_opinion_at: Self::next_opinion(client),
             second_opinions: 0,
@@ -157,11 +162,24 @@ impl<'a> PendingJob<'a> {
         mut on_report: impl FnMut(&Job),
     ) -> Result<JobEnd> {
         loop {
-            let _has_notice = woken.recv_timeout(self.check_at.remaining()).is_ok();
+            self.sleep(client, woken);
             if let Some(end) = self.advance(client, &mut on_report)? {
                 return Ok(end);
             }
         }
+    }
+
+    /// Returns when the notice arrives, a check is due, or the current node was left, which may have kept the job to
+    /// itself.
+    fn sleep(&mut self, client: &Client, woken: &Receiver<()>) {
+        let _current = self.node.watch();
+        let _stream = self.account.and_then(|account| client.notices.watch_stream(&account));
+        while woken.recv_timeout(self.check_at.remaining().min(LEAVE_CHECK_INTERVAL)).is_err()
+            && !self.check_at.passed()
+            && !self.node.is_left()
+        {}
+        self.input_may_be_lost |= self.node.is_left();
+        self.node = client.transport.pinned();
     }
 
     /// Acts on the notice, or checks the job; `None` if the wait goes on.

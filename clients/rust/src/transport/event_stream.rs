@@ -26,13 +26,18 @@ impl Transport {
         (height, index): (Height, u32),
     ) -> Result<impl Iterator<Item = Option<Event>> + use<>> {
         let url = format!("{}{}?{query}", self.url(), StreamEvents::PATH);
-        let request = self.agent.get(url).header("last-event-id", format!("{height}-{index}"));
+        let position = self.position();
+        let request = self
+            .watch
+            .agent(position)
+            .get(url)
+            .header("last-event-id", format!("{height}-{index}"));
         let request = request
             .config()
             .timeout_recv_response(Some(self.timeouts().answer))
             .timeout_per_read(Some(SILENCE_MAX))
             .build();
-        let response = request.call().map_err(|error| self.transport_problem(&error))?;
+        let response = request.call().map_err(|error| self.transport_problem(position, &error))?;
         match response.status().as_u16() {
             200 => Ok(parse_lines(BufReader::new(response.into_body().into_reader()))),
             status => {

@@ -1,19 +1,27 @@
 //! The list of nodes that a `Transport` may use, with round-robin failover.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
 use ureq::http::Uri;
 
+use crate::lock;
+
 /// URLs of nodes. Requests go to the current node until a caller leaves it.
 #[derive(Debug)]
 pub(super) struct KnownNodes {
     urls: Vec<String>,
-    current: AtomicUsize,
+    choice: Mutex<Choice>,
     /// The id that the node at each URL has last announced, which signed requests repeat.
     ids: Mutex<BTreeMap<String, String>>,
+}
+
+#[derive(Debug, Default)]
+struct Choice {
+    current: usize,
+    /// The nodes that have stopped answering. The current one is never among them.
+    left: BTreeSet<usize>,
 }
 
 impl KnownNodes {
@@ -31,7 +39,7 @@ impl KnownNodes {
             check_url(url)
                 .map_err(|why| Problem::new(ErrorCode::ApiAddress, format!("{url:?} {why}")))?;
         }
-        Ok(Self { urls, current: AtomicUsize::new(0), ids: Mutex::default() })
+        Ok(Self { urls, choice: Mutex::default(), ids: Mutex::default() })
     }
 
     pub(super) fn count(&self) -> usize {
@@ -44,7 +52,7 @@ impl KnownNodes {
 
     /// Position of the current node in the list.
     pub(super) fn current(&self) -> usize {
-        self.current.load(Ordering::Relaxed)
+        lock(&self.choice).current
     }
 
     /// URL of the node at a position; the first node follows the last.
@@ -65,17 +73,42 @@ impl KnownNodes {
     }
 
     pub(super) fn select(&self, position: usize) {
-        self.current.store(position % self.urls.len(), Ordering::Relaxed);
+        let mut choice = lock(&self.choice);
+        if !choice.left.contains(&position) {
+            choice.current = position;
+        }
     }
 
     /// Makes the next node the current one, if the node at `position` still is. So several threads
     /// that see the same node fail move on by one node, not by one each.
     pub(super) fn fail_over(&self, position: usize) {
-        let next = (position + 1) % self.urls.len();
-        let _was_current = self
-            .current
-            .compare_exchange(position, next, Ordering::Relaxed, Ordering::Relaxed)
-            .is_ok();
+        let mut choice = lock(&self.choice);
+        if choice.current == position {
+            let mut next = (1..self.count()).map(|steps| (position + steps) % self.count());
+            choice.current = next.find(|next| !choice.left.contains(next)).unwrap_or(position);
+        }
+    }
+
+    /// Passes over a node until it is readmitted. If it is the current one, `other` takes its place. Returns
+    /// `false`, and changes nothing, if that one was left too.
+    pub(super) fn leave(&self, position: usize, other: usize) -> bool {
+        let mut choice = lock(&self.choice);
+        if choice.left.contains(&other) {
+            return false;
+        }
+        choice.left.insert(position);
+        if choice.current == position {
+            choice.current = other;
+        }
+        true
+    }
+
+    pub(super) fn readmit(&self, position: usize) {
+        lock(&self.choice).left.remove(&position);
+    }
+
+    pub(super) fn is_left(&self, position: usize) -> bool {
+        lock(&self.choice).left.contains(&position)
     }
 }
 
@@ -96,6 +129,20 @@ fn check_url(url: &str) -> Result<(), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_was_left_is_not_chosen() {
+        let known = KnownNodes::new(&["http://a", "http://b", "http://c"]).unwrap();
+        assert!(known.leave(0, 2));
+        assert!(!known.leave(2, 0));
+        known.select(0);
+        assert_eq!(known.current(), 2);
+        known.fail_over(2);
+        assert_eq!(known.current(), 1);
+        known.readmit(0);
+        known.select(0);
+        assert_eq!(known.current(), 0);
+    }
 
     #[test]
     fn nodes_are_asked_in_turn() {

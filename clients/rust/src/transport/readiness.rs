@@ -105,6 +105,29 @@ impl Transport {
         }
     }
 
+    /// Returns the status of the current node once it has the newest block that it knows of. Unlike
+    /// [`Self::wait_until_ready`], this needs neither peers nor a chain that runs.
+    ///
+    /// # Errors
+    /// `api.not_ready` if the node is still catching up after [`Timeouts::retry`](super::Timeouts::retry).
+    pub fn wait_until_caught_up(&self) -> Result<Status> {
+        let deadline = Deadline::after(self.timeouts().retry);
+        let mut task = None;
+        loop {
+            let status = self.status()?;
+            let SyncStatus::Syncing { from, to, lag: 1.. } = status.sync else {
+                return Ok(status);
+            };
+            let detail = format!("{} is at height {from} of {to}", self.url());
+            if deadline.passed() {
+                return Err(Problem::new(ErrorCode::ApiNotReady, detail));
+            }
+            task.get_or_insert_with(|| Task::new("waiting for the node to catch up"))
+                .detail(detail);
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
     /// Asks the known nodes, beginning with the current one, because an error may be a lie. The first
     /// that gives an answer becomes the current one.
     pub(crate) fn on_any_node<T>(&self, mut ask: impl FnMut(&Self) -> Result<T>) -> Result<T> {

@@ -1,6 +1,7 @@
 //! Tests of the SDK's public interface, against fake nodes on loopback that run the real ledger.
 
 mod endless_responses;
+mod frozen_node;
 mod fuel;
 mod jobs;
 mod journal;
