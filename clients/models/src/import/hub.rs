@@ -4,7 +4,10 @@
 //! downloaded or found in the cache. The list itself is the hub's word: its API offers nothing that
 //! ties the list to the commit's id.
 
+mod backoff;
 mod client;
+mod listings;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +17,7 @@ use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Problem, printable};
 use palisade_model_files::folder::{Folder, Links};
 use palisade_sdk::Result;
 use palisade_terminal::Task;
@@ -23,7 +26,8 @@ use serde::Deserialize;
 use ureq::http::StatusCode;
 
 pub(super) use self::client::Hub;
-use self::client::{gated, header};
+use self::client::header;
+use self::listings::Listings;
 use super::source::HashedFile;
 use crate::ModelStore;
 use crate::store::failed;
@@ -52,6 +56,17 @@ struct Revision {
     sha: String,
 }
 
+#[derive(Deserialize)]
+struct Refs {
+    branches: Vec<Ref>,
+    tags: Vec<Ref>,
+}
+
+#[derive(Deserialize)]
+struct Ref {
+    name: String,
+}
+
 /// A file or folder in the tree of a commit.
 #[derive(Deserialize)]
 pub(super) struct TreeEntry {
@@ -63,6 +78,9 @@ pub(super) struct TreeEntry {
     /// Git's SHA-1 of the blob, which for a large file is only a pointer.
     oid: String,
     lfs: Option<LargeFile>,
+    /// Only the hub's own client uses it, when it reads our list from the cache.
+    #[serde(rename = "xetHash")]
+    xet_hash: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -109,42 +127,96 @@ fn is_hexadecimal(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
+fn is_commit(text: &str) -> bool {
+    text.len() == SHA1_DIGITS && is_hexadecimal(text)
+}
+
+/// The name of a repository's folder in the cache.
+fn folder_of(name: &str) -> String {
+    format!("models--{}", name.replace('/', "--"))
+}
+
+/// Asks the hub for the commit of a revision.
+fn resolve(hub: &Hub, name: &str, revision: &str) -> Result<String> {
+    let path = format!("api/models/{name}/revision/{}", utf8_percent_encode(revision, SEGMENT));
+    let commit = hub.page::<Revision>(&path)?.0.sha.to_ascii_lowercase();
+    // The commit becomes a part of paths.
+    if !is_commit(&commit) {
+        return Err(hub.failure(&path, &"the answer names no commit"));
+    }
+    // A date or another number is a name. So is a word such as `2024a`, if the repository has it.
+    let may_abbreviate = revision.len() >= ABBREVIATION_DIGITS_MIN
+        && is_hexadecimal(revision)
+        && !revision.bytes().all(|byte| byte.is_ascii_digit());
+    let is_other = !commit.starts_with(&revision.to_ascii_lowercase());
+    if is_other && (is_commit(revision) || (may_abbreviate && !has_ref(hub, name, revision))) {
+        return Err(hub.mismatch(&format!("the commit {commit} for the revision {revision}")));
+    }
+    Ok(commit)
+}
+
+/// Whether the hub lists a branch or a tag with this name. Not every mirror has that list.
+fn has_ref(hub: &Hub, name: &str, revision: &str) -> bool {
+    let refs = hub.page::<Refs>(&format!("api/models/{name}/refs"));
+    refs.is_ok_and(|(refs, _)| refs.branches.iter().chain(&refs.tags).any(|it| it.name == revision))
+}
+
+/// Asks the hub for the files of a commit.
+fn list(hub: &Hub, name: &str, commit: &str) -> Result<Vec<TreeEntry>> {
+    let mut files = Vec::new();
+    let mut query = "recursive=true".to_owned();
+    for _ in 0..PAGES_MAX {
+        let (page, next) =
+            hub.page::<Vec<TreeEntry>>(&format!("api/models/{name}/tree/{commit}?{query}"))?;
+        files.extend(page.into_iter().filter(|listed| listed.kind == "file"));
+        match next {
+            Some(next) => query = next,
+            None => return Ok(files),
+        }
+    }
+    let text = format!("{name} lists more than {PAGES_MAX} pages of files");
+    Err(Problem::new(ErrorCode::ModelRefused, text)
+        .hint("Download the model's files, and then: palisade model import FOLDER"))
+}
+
+fn not_cached(hub: &Hub, what: &str) -> Problem {
+    let cache = hub.settings.cache.display();
+    let text = printable(&format!("HF_HUB_OFFLINE forbids downloads, and {cache} lacks {what}"));
+    let problem = Problem::new(ErrorCode::ModelUnknown, text).hint(
+        "Import it once without HF_HUB_OFFLINE and TRANSFORMERS_OFFLINE, or import a folder that has its files: \
+         palisade model import FOLDER",
+    );
+    Problem { title: "The model is not in the cache".to_owned(), ..problem }
+}
+
 impl Repository {
     /// Resolves a revision, and lists the files of its commit.
     pub(super) fn open(hub: Hub, name: &str, revision: &str) -> Result<Self> {
-        let path = format!("api/models/{name}/revision/{}", utf8_percent_encode(revision, SEGMENT));
-        let commit = hub.page::<Revision>(&path)?.0.sha.to_ascii_lowercase();
-        // The commit and the names of files become parts of paths.
-        if commit.len() != SHA1_DIGITS || !is_hexadecimal(&commit) {
-            return Err(hub.failure(&path, &"the answer names no commit"));
-        }
-        let is_commit = revision.len() >= ABBREVIATION_DIGITS_MIN && is_hexadecimal(revision);
-        if is_commit && !commit.starts_with(&revision.to_ascii_lowercase()) {
-            return Err(hub.mismatch(&format!("the commit {commit} for the revision {revision}")));
-        }
-        let tree = format!("api/models/{name}/tree/{commit}");
-        let mut files = BTreeMap::new();
-        let mut query = "recursive=true".to_owned();
-        for _ in 0..PAGES_MAX {
-            let (mut page, next) = hub.page::<Vec<TreeEntry>>(&format!("{tree}?{query}"))?;
-            page.retain(|listed| listed.kind == "file" && Folder::admits(&listed.path));
-            files.extend(page.into_iter().map(|listed| (listed.path.clone(), listed)));
-            match next {
-                Some(next) => query = next,
-                None => return Ok(Self { name: name.to_owned(), commit, files, hub }),
-            }
-        }
-        let text = format!("{name} lists more than {PAGES_MAX} pages of files");
-        Err(Problem::new(ErrorCode::ModelRefused, text)
-            .hint("Download the model's files, and then: palisade model import FOLDER"))
+        let listings = Listings(hub.settings.cache.join(folder_of(name)));
+        let (commit, files) = if hub.settings.is_offline {
+            let missing =
+                || not_cached(&hub, &format!("the list of the files of {name} at {revision}"));
+            let commit = listings.commit(revision).ok_or_else(missing)?;
+            let files = listings.files(&commit).ok_or_else(missing)?;
+            (commit, files)
+        } else {
+            let commit = resolve(&hub, name, revision)?;
+            let files = list(&hub, name, &commit)?;
+            listings.store(revision, &commit, &files);
+            (commit, files)
+        };
+        // The names of files become parts of paths.
+        let files = files.into_iter().filter(|listed| Folder::admits(&listed.path));
+        let files = files.map(|listed| (listed.path.clone(), listed)).collect();
+        Ok(Self { name: name.to_owned(), commit, files, hub })
     }
 
     /// Opens a file in the cache, after downloading it if it is missing or has other contents.
     pub(super) fn fetch(&self, listed: &TreeEntry, bytes_max: u64) -> Result<HashedFile> {
         HashedFile::check_length(&listed.path, listed.size, bytes_max)?;
-        let hash = listed.hash().ok_or_else(|| gated(&self.name))?;
-        let cache = &self.hub.cache;
-        let folder = format!("models--{}", self.name.replace('/', "--"));
+        let hash = listed.hash().ok_or_else(|| self.hub.gated(&self.name))?;
+        let cache = &self.hub.settings.cache;
+        let folder = folder_of(&self.name);
         let snapshot = cache.join(format!("{folder}/snapshots/{}", self.commit));
         let cached = || {
             let file = Folder::new(&snapshot).ok()?.open(&listed.path, Links::None).ok()?;
@@ -152,6 +224,12 @@ impl Repository {
         };
         if let Some(file) = cached() {
             return Ok(file);
+        }
+        if self.hub.settings.is_offline {
+            return Err(not_cached(
+                &self.hub,
+                &format!("an intact {} of {}", listed.path, self.name),
+            ));
         }
         let task = Task::bytes(format!("downloading {}", listed.path), listed.size);
         // Another import, or `huggingface_hub`, may be downloading the same file.
@@ -203,7 +281,7 @@ impl Repository {
     /// Requests the bytes that `file` lacks, and appends them.
     fn append(&self, listed: &TreeEntry, mut file: &File, task: &Task) -> Result<()> {
         let name = &listed.path;
-        let storage = |error| failed(&self.hub.cache, &error);
+        let storage = |error| failed(&self.hub.settings.cache, &error);
         let path =
             format!("{}/resolve/{}/{}", self.name, self.commit, utf8_percent_encode(name, PATH));
         let mut length = file.metadata().map_err(storage)?.len();

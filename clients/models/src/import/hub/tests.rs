@@ -9,6 +9,7 @@ use palisade_protocol::digest::sha256;
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::settings::tests::settings;
 use super::*;
 use crate::import::fixture::{FROZEN, quiet, safetensors_of};
 use crate::{ImportOptions, ImportSource, InProcess, Pooling, import};
@@ -47,6 +48,11 @@ fn api(request: &str) -> String {
     };
     if request.contains("/revision/") {
         reply("200 OK", &format!(r#"{{"sha": "{COMMIT}"}}"#))
+    } else if request.contains("/refs ") {
+        reply("200 OK", r#"{"branches": [{"name": "decade"}], "tags": [{"name": "2024a"}]}"#)
+    } else if request.contains("/a/whole/") {
+        let large = file("onnx/large", &format!(r#"{{"oid": "{}"}}"#, sha256(CONTENTS.as_bytes())));
+        reply("200 OK", &format!("[{large}, {}]", file("small", "null")))
     } else if request.contains("cursor=2") {
         let large = file("onnx/large", &format!(r#"{{"oid": "{}"}}"#, sha256(CONTENTS.as_bytes())));
         reply("200 OK", &format!("[{large}, {}]", file("masked", r#"{"oid": "****"}"#)))
@@ -79,9 +85,14 @@ impl FakeHub {
         Self { url, requests, cache: tempfile::tempdir().unwrap() }
     }
 
+    fn client(&self, environment: &str) -> Hub {
+        let cache = self.cache.path().display();
+        let usual = format!("HF_ENDPOINT={};HF_HUB_CACHE={cache};HF_TOKEN=secret", self.url);
+        Hub::new(settings(&format!("{usual};{environment}"))).unwrap()
+    }
+
     fn open(&self, revision: &str) -> Result<ImportSource> {
-        let hub = Hub::new(&self.url, self.cache.path().into(), Some("secret".to_owned()))?;
-        Ok(ImportSource::of(Repository::open(hub, "a/b", revision)?, &quiet()))
+        Ok(ImportSource::of(Repository::open(self.client(""), "a/b", revision)?, &quiet()))
     }
 
     fn read(&self, name: &str) -> Result<String> {
@@ -103,10 +114,19 @@ fn another_commit_than_the_requested_one_is_refused() {
     let other = "f".repeat(40);
     let head = format!("200 OK\r\nx-repo-commit: {other}");
     let hub = FakeHub::new(move |_| reply(&head, CONTENTS));
-    for revision in ["main", "v1.0", COMMIT, &COMMIT[..7], &COMMIT.to_uppercase()] {
+    for revision in [
+        "main",
+        "v1.0",
+        "20240101",
+        "2024a",
+        "decade",
+        COMMIT,
+        &COMMIT[..7],
+        &COMMIT.to_uppercase(),
+    ] {
         assert_eq!(hub.open(revision).unwrap().commit(), Some(COMMIT));
     }
-    for revision in [&other, &other[..7], &other.to_uppercase()] {
+    for revision in [&other, &other[..7], &other.to_uppercase(), &"1".repeat(40)] {
         assert_eq!(hub.open(revision).unwrap_err().code, ErrorCode::ModelRefused);
     }
     assert!(hub.read("small").unwrap_err().detail.contains("another commit"));
@@ -199,6 +219,59 @@ fn a_gated_repository_says_how_to_get_access() {
     }
 }
 
+#[test]
+fn no_token_is_sent_if_that_is_disabled() {
+    let hub = FakeHub::new(|_| reply("401 Unauthorized", ""));
+    let client = hub.client("HF_HUB_DISABLE_IMPLICIT_TOKEN=true");
+    assert!(client.get("file", 0).unwrap_err().hint.contains("HF_HUB_DISABLE_IMPLICIT_TOKEN"));
+    assert_eq!(hub.saw("authorization"), [false]);
+}
+
+#[test]
+fn a_limited_request_is_repeated_after_the_time_that_the_hub_names() {
+    let first = std::sync::OnceLock::new();
+    let hub = FakeHub::new(move |request| {
+        match first.get_or_init(palisade_clock::Stopwatch::start).elapsed().as_secs() {
+            0..2 => reply("429 Too Many Requests\r\nretry-after: 2", ""),
+            _ => honest(request),
+        }
+    });
+    assert_eq!(hub.read("small").unwrap(), CONTENTS);
+    assert_eq!(hub.saw(COMMIT).len(), 2);
+
+    let closed =
+        FakeHub::new(|_| reply("429 Too Many Requests\r\nratelimit: \"api\";r=0;t=3599", ""));
+    let problem = closed.read("small").unwrap_err();
+    assert_eq!((problem.code, closed.saw(COMMIT).len()), (ErrorCode::ApiRate, 1));
+    assert!(problem.hint.starts_with("Try again in 3600 s"), "{}", problem.hint);
+}
+
+#[test]
+fn offline_only_the_cache_is_read() {
+    let hub = FakeHub::new(honest);
+    let unasked = TcpListener::bind("127.0.0.1:0").unwrap();
+    let offline = format!("HF_HUB_OFFLINE=1;HF_ENDPOINT=http://{}", unasked.local_addr().unwrap());
+    let read = |environment: &str, revision: &str, name: &str| {
+        let repository = Repository::open(hub.client(environment), "a/whole", revision)?;
+        ImportSource::of(repository, &quiet()).read(name)
+    };
+    let refusal = |revision, name| read(&offline, revision, name).unwrap_err().detail;
+    assert!(refusal("main", "small").ends_with("the list of the files of a/whole at main"));
+    read("", "main", "onnx/large").unwrap();
+    for revision in ["main", COMMIT] {
+        assert_eq!(read(&offline, revision, "onnx/large").unwrap().unwrap(), CONTENTS.as_bytes());
+    }
+    // A file that was never downloaded must not seem absent from the repository.
+    assert!(refusal("main", "small").ends_with("an intact small of a/whole"));
+    assert_eq!(read(&offline, "main", "absent").unwrap(), None);
+    assert!(refusal("../refs/main", "small").contains("the list of the files"));
+    let cached = hub.cache.path().join(format!("models--a--whole/snapshots/{COMMIT}/onnx/large"));
+    fs::write(cached, CONTENTS.to_uppercase()).unwrap();
+    assert!(refusal("main", "onnx/large").contains("an intact"));
+    unasked.set_nonblocking(true).unwrap();
+    assert!(unasked.accept().is_err());
+}
+
 /// The files of a tiny chat model with a licence.
 fn chat_model() -> [(&'static str, Vec<u8>); 6] {
     let config = json!({
@@ -249,7 +322,7 @@ fn recipe_1_keeps_the_roots_of_a_published_model() {
                 json!({"type": "file", "path": path, "size": bytes.len(), "oid": "", "lfs": lfs});
             (path.to_owned(), serde_json::from_value(file).unwrap())
         }));
-        let hub = Hub::new(&fake.url, fake.cache.path().into(), None).unwrap();
+        let hub = fake.client("");
         let repository = Repository { name: "a/b".into(), commit: COMMIT.into(), files, hub };
         let source = ImportSource::of(repository, &quiet());
         let store = ModelStore::at(fake.cache.path());
