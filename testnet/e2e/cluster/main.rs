@@ -41,6 +41,7 @@ mod missed_turns;
 mod missing_statements;
 mod model_distribution;
 mod operator_key;
+mod outages;
 mod parallel_payments;
 mod preserved_files;
 mod private_data;

@@ -62,9 +62,9 @@ pub(crate) fn run(context: &Context, args: &InviteArgs) -> Result<Exit> {
     if context.global.api.is_some() {
         refuse!(ErrorCode::Usage, "an invitation is made on the node's host: leave out --api");
     }
-    let node = context.node_client()?;
-    node.transport.wait_until_ready()?;
-    print(context, &node.status()?, &args.address)
+    // A firm that has lost its host needs an invitation most while the chain has stopped without it.
+    let status = context.node_client()?.transport.wait_until_caught_up()?;
+    print(context, &status, &args.address)
 }
 
 /// Prints an invitation to the chain of this home's node, which has this status.
