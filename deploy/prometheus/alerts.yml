@@ -259,6 +259,15 @@ groups:
           summary: Statements that audits need are missing, and no peer supplies them.
           description: "{{ $labels.instance }} cannot serve an audit of a period that includes the gap."
           runbook_url: http://127.0.0.1:8645/runbooks#statements-missing
+      # Weekly backups do not fire this, and neither does a node that never had one, such as that of a testnet.
+      - alert: PalisadeBackupStale
+        expr: time() - (palisade_backup_timestamp_seconds > 0) > 8 * 86400
+        for: 1h
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A node's backups have stopped.
+          description: "The last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
+          runbook_url: http://127.0.0.1:8645/runbooks#backup-stale
   - name: palisade-workers
     rules:
       - alert: PalisadeWorkerMissingSeats

@@ -45,3 +45,20 @@ tests:
               summary: A gateway's wallet will be empty within a month.
               description: "At its present rate, the balance of topped-up lasts 24 more days. A grant needs a vote, so ask for it now."
               runbook_url: http://127.0.0.1:8645/runbooks#gateway-running-dry
+  # A day has 48 samples. "weekly" has its second backup after seven days.
+  - name: BackupStale
+    interval: 30m
+    input_series:
+      - { series: 'palisade_backup_timestamp_seconds{instance="stopped"}', values: 0x47 86400x480 }
+      - { series: 'palisade_backup_timestamp_seconds{instance="weekly"}', values: 0x47 86400x335 691200x144 }
+      - { series: 'palisade_backup_timestamp_seconds{instance="never"}', values: 0x528 }
+    alert_rule_test:
+      - { alertname: PalisadeBackupStale, eval_time: 9d, exp_alerts: [] }
+      - alertname: PalisadeBackupStale
+        eval_time: 10d
+        exp_alerts:
+          - exp_labels: { severity: warning, incident_level: INC-3, instance: stopped }
+            exp_annotations:
+              summary: A node's backups have stopped.
+              description: "The last backup of stopped is 9d 0h 0m 0s old."
+              runbook_url: http://127.0.0.1:8645/runbooks#backup-stale

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::digest::ChainId;
+use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::identity::node_key::NodeKey;
@@ -52,8 +53,11 @@ pub struct NetConfig {
     /// Peers to stay connected to. With a `/p2p/…` suffix their identity is checked. DNS names are resolved
     /// for each dial.
     pub static_peers: Vec<Multiaddr>,
-    /// Addresses to announce to peers: at most four, without DNS names. By default those of
-    /// `listen` that peers can reach. Clients and validators behind sentries announce none.
+    /// Lists that replace `static_peers` while the network runs. A channel, unlike a command, also reaches
+    /// the network with which a node fetches its first snapshot.
+    pub static_peer_updates: Option<watch::Receiver<Vec<Multiaddr>>>,
+    /// Addresses to announce to peers, at most four. For a DNS name, they get its current IP addresses. By default
+    /// those of `listen` that peers can reach. Clients and validators behind sentries announce none.
     pub announce: Option<Vec<Multiaddr>>,
     /// Whether to announce private addresses, and to dial those that peers have announced.
     pub allow_private: bool,
@@ -114,6 +118,7 @@ impl NetConfig {
             agent: "palisade".to_owned(),
             listen: Vec::new(),
             static_peers: Vec::new(),
+            static_peer_updates: None,
             announce: None,
             allow_private: false,
             tcp_security: TcpSecurity::NoiseThenTls,

@@ -6,7 +6,7 @@
 
 pub(crate) mod access_control;
 mod dialer;
-mod dns;
+pub(crate) mod dns;
 pub(crate) mod validator_peers;
 
 use std::collections::HashSet;
@@ -335,6 +335,17 @@ impl Connections {
         self.behaviour_mut().gossip_filter.set_standing(peer, standing, score, origin);
     }
 
+    /// Applies the operator's newest list of static peers. Returns whether there was one.
+    pub(crate) fn update_static_peers(&mut self) -> bool {
+        let has_changed = self.dialer.update_static_peers();
+        if has_changed {
+            for peer in self.peers.handshaked() {
+                self.update_standing(peer);
+            }
+        }
+        has_changed
+    }
+
     /// Dials the peers that are due, except banned ones.
     pub(crate) fn dial_due_peers(&mut self, now: Duration, is_banned: impl Fn(&PeerId) -> bool) {
         if self.dialer.take_has_stalled(now) {
@@ -359,7 +370,7 @@ impl Connections {
     }
 
     pub(crate) fn dial_peer(&mut self, dial: &Dial) {
-        if let Some(options) = self.dialer.options(dial) {
+        for options in self.dialer.options(dial) {
             self.dial(options);
         }
     }

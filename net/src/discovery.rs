@@ -9,6 +9,8 @@
 //!
 //! Records are only used to dial: the identity of the node at an address is verified on connecting.
 
+mod own_name;
+
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +18,12 @@ use std::time::Duration;
 use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::codec::encode;
 
+use self::own_name::OwnName;
 use crate::connections::Connections;
 use crate::environment::Environment;
-use crate::identity::node_address::{NODE_ADDRESSES_MAX, NodeAddress, own_addresses};
+use crate::identity::node_address::{
+    NODE_ADDRESSES_MAX, NodeAddress, named_addresses, own_addresses,
+};
 use crate::identity::node_key::WirePeerId;
 use crate::identity::peer_record::{PeerRecord, RECORD_LIFETIME_MS};
 use crate::identity::role::Role;
@@ -38,6 +43,8 @@ pub(crate) struct Discovery {
     env: Arc<Environment>,
     /// The address record of this node; `None` if it must not be announced.
     own_record: Option<PeerRecord>,
+    /// `None` unless a DNS name is among the addresses to announce.
+    own_name: Option<OwnName>,
     /// The delay that follows the next request to a random peer. It doubles each time.
     interval: Duration,
     next_request_at: Duration,
@@ -49,6 +56,7 @@ impl Discovery {
     pub(crate) fn new(env: Arc<Environment>) -> Self {
         Self {
             own_record: None,
+            own_name: OwnName::of(&env.config),
             interval: REQUEST_INTERVAL_MIN,
             next_request_at: Duration::ZERO,
             next_round_at: Duration::ZERO,
@@ -98,20 +106,22 @@ impl Discovery {
         connections: &mut Connections,
         outbound: &mut OutboundRequests,
     ) {
-        let addresses = match &self.env.config.announce {
+        let config = &self.env.config;
+        let listening = connections.listening();
+        let observed_ip = connections.peers().observed_ip();
+        let addresses = match (&mut self.own_name, &config.announce) {
             // Clients have no public listener, and validators behind sentries must stay private.
-            _ if self.env.config.role == Role::Client || !self.env.config.sentries.is_empty() => {
-                Vec::new()
+            _ if config.role == Role::Client || !config.sentries.is_empty() => Vec::new(),
+            (Some(name), _) => {
+                let Some(resolved) = name.addresses(self.env.now()) else { return };
+                named_addresses(resolved, listening, observed_ip, config.allow_private)
             }
-            Some(announce) => announce
+            (None, Some(announce)) => announce
                 .iter()
                 .filter_map(NodeAddress::from_multiaddr)
                 .take(NODE_ADDRESSES_MAX)
                 .collect(),
-            None => {
-                let observed_ip = connections.peers().observed_ip();
-                own_addresses(connections.listening(), observed_ip, self.env.config.allow_private)
-            }
+            (None, None) => own_addresses(listening, observed_ip, config.allow_private),
         };
         let mut issued_ms = self.env.now_ms();
         if let Some(record) = &self.own_record {

@@ -305,6 +305,10 @@ impl EventLoop {
             self.gossip.direct_mut().send_requests(&mut self.connections, &mut self.outbound);
         }
         if self.ticks.take_due(PeriodicTask::Housekeeping, now) {
+            if self.connections.update_static_peers() {
+                // A former static peer may still be dialled as a validator.
+                self.update_validator_peers();
+            }
             self.penalties.expire_bans(&mut self.connections);
             self.penalties.update_protected_peers(&mut self.connections, &self.validators);
             self.discovery.discover_peers(&mut self.connections, &mut self.outbound, now);

@@ -85,6 +85,7 @@ pub use libp2p::{Multiaddr, PeerId};
 
 pub use clock::Clock;
 pub use config::{ConnectionLimits, IpGuardLimits, NetConfig, OwnPasses, TcpSecurity};
+pub use connections::dns::resolve;
 pub use identity::node_address::NODE_ADDRESSES_MAX;
 pub use identity::node_key::{NodeKey, NodeKeyError};
 pub use identity::pass::{
@@ -102,7 +103,7 @@ pub use interface::node_interface::{
     AdmissionPolicy, BlobAccess, Blobs, ChainAccess, GossipAdmission, NodeInterface, PeerStore,
     TxPrecheck,
 };
-pub use interface::peer_store::JsonPeerStore;
+pub use interface::peer_store::{JsonPeerStore, PEERS_FILE};
 pub use metrics::Metrics;
 pub use peers::address_book::KnownPeer;
 pub use peers::bans::{Ban, banned_addresses};

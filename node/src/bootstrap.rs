@@ -4,6 +4,7 @@
 //! Nothing that it says has to be trusted. The caller knows the hash of the genesis, which is the chain's id.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,10 +21,23 @@ use palisade_protocol::limits::GENESIS_BYTES_MAX;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
+use crate::config::values::parse_multiaddr;
+
 /// Time limit for a connection, and for each chunk with its retries.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Lets the peer's rate limit recover.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the node at the first address may take to answer after another has.
+const FIRST_CHOICE_WAIT: Duration = Duration::from_secs(2);
+
+/// The IP addresses of multiaddresses, for which DNS names are resolved as for a dial. An unknown name has none.
+pub fn resolve(addresses: &[String]) -> Result<Vec<IpAddr>> {
+    let addresses = addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let resolved = runtime.block_on(palisade_net::resolve(addresses, None));
+    let sockets = resolved.iter().filter_map(|address| parse_multiaddr(&address.to_string()));
+    Ok(sockets.map(|(socket, _)| socket.ip()).collect())
+}
 
 /// A connection to one node, made with a key that is never used again.
 #[derive(Debug)]
@@ -37,7 +51,7 @@ pub struct BootstrapConnection {
 }
 
 impl BootstrapConnection {
-    /// Connects to the first node of the chain that answers at one of these multiaddresses. An address
+    /// Connects to a node of the chain at one of these multiaddresses, if possible at the first. An address
     /// need not end in a peer id. On a members' chain, it gets only the genesis without an `invitation`.
     pub fn open(
         chain: ChainId,
@@ -59,15 +73,25 @@ impl BootstrapConnection {
         let interface = NodeInterface::without_chain(Arc::new(NoStore));
         let metrics = palisade_net::Metrics::new(&Registry::new())?;
         let (net, mut queues) = palisade_net::start(config, interface, metrics)?;
-        let first_peer = async {
-            loop {
-                if let ConsensusEvent::PeerUp { peer, tip, .. } = queues.consensus.recv().await? {
-                    return Some((peer, tip));
-                }
+        let mut next_peer = async || loop {
+            if let ConsensusEvent::PeerUp { peer, tip, .. } = queues.consensus.recv().await? {
+                return Some((peer, tip));
             }
         };
-        let Ok(Some((peer, tip))) = runtime.block_on(async { timeout(PATIENCE, first_peer).await })
-        else {
+        // An invitation names its sender first, and only the sender can tell for certain that it has ended.
+        let first_choice: Option<PeerId> =
+            addresses.first().and_then(|first| first.rsplit_once("/p2p/")?.1.parse().ok());
+        let best_peer = async {
+            let mut best = timeout(PATIENCE, next_peer()).await.ok()??;
+            let deadline = Deadline::after(FIRST_CHOICE_WAIT);
+            while first_choice.is_some_and(|peer| peer != best.0)
+                && let Ok(Some(next)) = timeout(deadline.remaining(), next_peer()).await
+            {
+                best = next;
+            }
+            Some(best)
+        };
+        let Some((peer, tip)) = runtime.block_on(best_peer) else {
             let text =
                 format!("no node of the chain {chain} answers at {}", addresses.join(" or "));
             let hint = "Ask its operator whether the node runs at that address, and whether the firewalls let \

@@ -34,6 +34,7 @@
 //! chain, `consensus` the BFT agreement, and `actors` the work of a running validator.
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod bootstrap;
 pub mod certificates;
 pub mod config;
@@ -42,6 +43,7 @@ pub mod firewall;
 mod history;
 pub mod home;
 pub mod keys;
+pub mod known_peers;
 pub mod modes;
 mod pages;
 pub mod panic;

@@ -26,8 +26,11 @@ use palisade_storage::state::{StateBackend, StateStore};
 use palisade_storage::{HomeLock, history};
 
 use crate::config::Config;
+use crate::config::edit::edit_file;
+use crate::config::load::LoadedConfig;
 use crate::home::NodeHome as _;
 use crate::keys::rotation;
+use crate::known_peers;
 use crate::problem::from_sign_state_error;
 use crate::run::{HaltFile, segment_sizes};
 
@@ -179,13 +182,14 @@ impl<'a> StoppedChain<'a> {
     }
 
     /// Moves the home to `successor`, if that follows from this node's own state. The history
-    /// continues, so its tiles and statements are copied. `progress` gets the bytes of tiles so far.
+    /// continues, so its tiles and statements are copied, as are the peers' addresses. `progress` gets the bytes of tiles so far.
     ///
     /// The genesis is replaced last. After a crash before that, a validator does not start, and this can
     /// be repeated.
     pub fn adopt(
         self,
         successor: &ChainGenesis,
+        loaded: &LoadedConfig,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Adoption> {
         // The file is not trusted. Only its name and its choice of validators are taken, and the id
@@ -204,6 +208,11 @@ impl<'a> StoppedChain<'a> {
             let text = format!("the file is not the successor of {name} after height {height}");
             let hint = "Compare its first line. If chain and height are the same, the file was edited. If this node is behind, restore a backup of one that is not, and run it once.";
             return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
+        }
+        // A node cannot join at a checkpoint of the old chain.
+        if let Some(path) = loaded.file.as_ref().filter(|_| loaded.config.node.checkpoint.is_some())
+        {
+            edit_file(path, |config| config.node.checkpoint = None)?;
         }
         let keys = self.home.keys_dir();
         for role in rotation::ROTATED_ROLES {
@@ -225,6 +234,9 @@ impl<'a> StoppedChain<'a> {
         }
         file::private_dir(&data)?;
         file::write_private(&old_data.join("genesis.toml"), &self.chain.bytes)?;
+        let allow_private = loaded.config.allows_private_addresses(&successor.genesis);
+        let peers = known_peers::load(&old_data)?.into_iter();
+        known_peers::add(&data, peers.map(|peer| peer.for_successor(allow_private)))?;
         // The deposits continue, so the node keeps its models and reports them again.
         let models = old_data.join(BLOBS).join(MODELS);
         if models.exists() {

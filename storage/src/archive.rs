@@ -37,7 +37,7 @@ use crate::blocks::BlockReader;
 use crate::chain_index::BlockResults;
 use crate::kv::StoreError;
 use folder::PageFolder;
-pub(crate) use folder::files_to_copy;
+pub(crate) use folder::{files_to_copy, find_damaged};
 pub(crate) use page::StoredPage;
 use pages::{ArchiveProgress, Pages};
 pub use stopped::{StoppedBlocks, carry_over};

@@ -9,6 +9,7 @@
 //! the log). Its blocks are fetched from peers and appended again, so heights need not ascend in
 //! the log. The oldest blocks are absent if the node joined from a snapshot or has pruned them.
 
+mod check;
 mod first_height;
 mod heights;
 mod index;
@@ -29,6 +30,7 @@ use crate::exit::ExitKind;
 use crate::record::format::{RecordFileIdentity, RecordFileKind, take_array};
 use crate::record::log::{LogConfig, LogError, OnDamage};
 
+pub(crate) use check::undamaged_tip;
 pub use log::BlockLog;
 pub use reader::BlockReader;
 pub use retention::BlockRetention;

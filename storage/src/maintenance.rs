@@ -8,7 +8,9 @@
 //! | state | rebuilt from those | deleted |
 //! | audit log | copied, for the record | kept |
 //! | sign-state, write-ahead log, attestations | never: an old copy would forget signatures | kept |
-//! | models, inputs, evidence, peers | peers have them | kept |
+//! | models, inputs, evidence | peers have them | kept |
+
+mod check;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use palisade_fs::Access;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::units::{ByteLen, Height};
 
+pub use self::check::{CopiedBlocks, check_records, file_hashes, finish_copy};
 use crate::blocks::{BlockLog, BlockReader};
 use crate::file_system::OsFileSystem;
 use crate::home::{HomeError, HomeLock, STORE, io_error};
@@ -230,11 +233,16 @@ impl BackupCopier<'_> {
     }
 
     fn file(&mut self, from: &Path, to: &Path) -> Result<(), HomeError> {
-        self.bytes += match fs::copy(from, to) {
+        // A restore replaces tiles that no peer may have, so a full disk or a crash must leave them whole.
+        let unfinished = to.with_added_extension("tmp");
+        let copied = fs::copy(from, &unfinished).and_then(|bytes| {
+            fs::File::open(&unfinished)?.sync_all()?;
+            fs::rename(&unfinished, to).map(|()| bytes)
+        });
+        self.bytes += match copied.inspect_err(|_| drop(fs::remove_file(&unfinished))) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             copied => copied.map_err(io_error("copy to", to))?,
         };
-        fs::File::open(to).and_then(|file| file.sync_all()).map_err(io_error("sync", to))?;
         (self.progress)(self.bytes);
         Ok(())
     }

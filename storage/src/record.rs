@@ -8,6 +8,7 @@
 //! [`mod@format`] encodes records, [`recovery`] finds the valid ones after a crash, and [`log`] appends
 //! them.
 
+mod check;
 mod error;
 mod fold;
 pub mod format;
@@ -18,6 +19,8 @@ mod salvage;
 mod segments;
 pub(crate) mod summary;
 
+pub use check::Damage;
+pub(crate) use check::read_undamaged;
 pub(crate) use fold::RecordFold;
 pub(crate) use readback::{read_records, read_with};
 pub(crate) use salvage::last_intact_records;

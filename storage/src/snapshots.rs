@@ -106,6 +106,16 @@ pub fn list(dir: &Path, chain: &ChainId) -> Vec<SnapshotManifest> {
     found
 }
 
+/// The first snapshot in `dir` that does not match its manifest. Changes nothing.
+pub(crate) fn find_damaged(dir: &Path, chain: &ChainId) -> Option<PathBuf> {
+    let is_intact = |dir: &Path| {
+        read_manifest(dir, chain)
+            .is_some_and(|manifest| read_leaves(dir.to_owned(), &manifest).all(|leaf| leaf.is_ok()))
+    };
+    let mut paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.find(|path| !path.ends_with(UNFINISHED) && path.is_dir() && !is_intact(path))
+}
+
 /// The manifest of the complete snapshot in `dir`.
 fn read_manifest(dir: &Path, chain: &ChainId) -> Option<SnapshotManifest> {
     let height = Height(dir.file_name()?.to_str()?.parse().ok()?);

@@ -1,7 +1,5 @@
 //! `palisade found`: starts a chain with one member, which then invites the others.
 
-use std::net::SocketAddr;
-
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
@@ -50,11 +48,11 @@ pub(crate) fn run(context: &Context, args: &FoundArgs) -> Result<Exit> {
         true => founder_name(context, args, &home.chain()?)?,
         false => args.host.name(context)?,
     };
-    let address = match args.host.address {
+    let address = match args.host.address.clone() {
         None if !home.config_file().exists() => ask_for_address(context, &args.chain)?,
         address => address,
     };
-    let mut config = args.host.config(&args.chain, address);
+    let mut config = args.host.config(context, &args.chain, address.as_ref())?;
     config.node.moniker = setup::moniker(&name);
     args.host.check(context, &config, &args.chain)?;
 
@@ -176,14 +174,18 @@ fn founder_name(
 }
 
 /// The first invitation needs an address, and no peer can tell a founder its own.
-fn ask_for_address(context: &Context, chain_name: &str) -> Result<Option<SocketAddr>> {
+fn ask_for_address(
+    context: &Context,
+    chain_name: &str,
+) -> Result<Option<net_address::PublicAddress>> {
     if palisade_protocol::genesis::is_local_name(chain_name) {
         return Ok(None);
     }
     let usage =
-        |text: String| Problem::new(ErrorCode::Usage, text).hint("Add --address IP[:PORT].");
+        |text: String| Problem::new(ErrorCode::Usage, text).hint("Add --address HOST[:PORT].");
     let own = net_address::own_ip().ok_or_else(|| usage("this host has no address".to_owned()))?;
-    let question = format!("The address at which the other members reach this host [{own}]:");
+    let question =
+        format!("The name or address at which the other members reach this host [{own}]:");
     let answer = Some(setup::ask(context, &question)?).filter(|answer| !answer.is_empty());
-    Ok(Some(net_address::parse_socket(&answer.unwrap_or_else(|| own.to_string())).map_err(usage)?))
+    Ok(Some(answer.unwrap_or_else(|| own.to_string()).parse().map_err(usage)?))
 }

@@ -20,9 +20,9 @@ use serde::Serialize;
 #[cfg(not(node))]
 use self::client::{RoleArgs, configure};
 #[cfg(node)]
-pub(super) use self::node::download_genesis;
-#[cfg(node)]
 use self::node::{RoleArgs, configure};
+#[cfg(node)]
+pub(super) use self::node::{download_genesis, identify_peer, parse_peer_argument};
 use super::Context;
 use crate::client::node_client::NodeClient;
 use crate::global_options::Global;

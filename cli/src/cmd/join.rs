@@ -24,7 +24,6 @@ use palisade_api::status::SyncStatus;
 use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::ChainGenesis;
-use palisade_keystore::file;
 use palisade_keystore::format::random_key;
 use palisade_net::{INVITATION_LIFETIME_MS, PassKey};
 use palisade_node::home::NodeHome as _;
@@ -45,7 +44,7 @@ use super::member::application::Application;
 use super::member::invite::{self, Invitation};
 use super::member::warnings;
 use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
-use super::{Context, member, node, registration, status};
+use super::{Context, member, net_address, node, registration, status};
 use crate::client::node_client::NodeClient;
 use crate::output::from_error;
 
@@ -70,7 +69,8 @@ pub(crate) struct JoinArgs {
     /// Initial stake, such as 20000PAL; the chain's minimum by default.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     self_bond: Option<u64>,
-    /// Only let this home's node into a members' chain for three weeks. The node may be running.
+    /// Only give this home's node the invitation's peers, and on a members' chain its pass for three weeks. The
+    /// node may be running.
     ///
     /// Use it for a full node whose invitation has expired, or a home that was restored with new keys.
     #[arg(long, requires = "invitation", conflicts_with_all = ["sets_up_host", "self_bond"])]
@@ -133,17 +133,20 @@ fn set_up_and_register(
         Access::Open => args.host.name.clone(),
     };
     name.iter().try_for_each(|name| check_same_name(context, name))?;
-    let mut config = args.host.config(&genesis.chain_name, args.host.address);
+    let mut config = args.host.config(context, &genesis.chain_name, args.host.address.as_ref())?;
     config.node.moniker = name.as_ref().map_or(config.node.moniker, setup::moniker);
     config.node.checkpoint = Some(invitation.checkpoint.to_string());
-    config.net.persistent.clone_from(&invitation.peers);
-    config.net.allow_private |= invitation.is_private();
+    config.net.persistent = node::peers::without_own(context, &invitation.peers)?;
+    config.net.allow_private |= net_address::are_private(&invitation.peers)?;
     args.host.check(context, &config, &genesis.chain_name)?;
 
     let setup = ValidatorSetup::with_keys(context, service)?;
     invite::store_key(&context.home, invitation.key.as_ref())?;
     if let (Access::Members, Some(operator)) = (genesis.params.access, &setup.operator) {
         invite_own_node(context, &chain, operator)?;
+    }
+    if context.home.config_file().exists() {
+        node::peers::add_invited(context, &invitation.peers)?;
     }
     renew_checkpoint(context, service, invitation)?;
     setup.start_node(&chain, &config)?;
@@ -223,8 +226,8 @@ fn renew_checkpoint(
     }
     service.stop()?;
     let _lock = home.lock()?;
-    let (path, text) = node::edit_config(&loaded, Some(&invitation.checkpoint))?;
-    Ok(file::write_private(path, text.as_bytes())?)
+    let checkpoint = Some(invitation.checkpoint.to_string());
+    Ok(node::edit_config(context, &loaded, |config| config.node.checkpoint = checkpoint)?)
 }
 
 struct JoiningValidator<'a> {

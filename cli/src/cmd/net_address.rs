@@ -1,9 +1,48 @@
 //! The addresses of nodes as people write them, `HOST:PORT`, and the multiaddresses that they stand for.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::str::FromStr;
+
+use anyhow::Result;
+use palisade_node::bootstrap::resolve;
+use palisade_node::config::values::parse_multiaddr;
 
 /// The port for peers.
 pub(super) const PORT: u16 = 8640;
+
+/// Where other nodes reach this one: `HOST` or `HOST:PORT`, with an IP address or a name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PublicAddress {
+    quic: String,
+    /// `None` for a name.
+    pub(super) ip: Option<IpAddr>,
+    pub(super) port: u16,
+}
+
+impl PublicAddress {
+    pub(super) fn multiaddrs(&self) -> Vec<String> {
+        with_tcp(&self.quic)
+    }
+}
+
+impl FromStr for PublicAddress {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let named = || {
+            let (name, port) = match text.split_once(':') {
+                Some((name, port)) => (name, port.parse().ok()?),
+                None => (text, PORT),
+            };
+            Some(Self { quic: quic_at_name(name, port)?, ip: None, port })
+        };
+        let at_ip = |it: SocketAddr| Self { quic: quic_at(it), ip: Some(it.ip()), port: it.port() };
+        let address = parse_socket(text).ok().map(at_ip).or_else(named);
+        address.filter(|it| it.port != 0 && it.ip.is_none_or(|ip| !ip.is_unspecified())).ok_or_else(
+            || format!("{text:?}: write a host name or an IP address, such as node.example:{PORT}"),
+        )
+    }
+}
 
 /// The multiaddresses for QUIC and TCP at this address.
 pub(super) fn of_socket(socket: SocketAddr) -> Vec<String> {
@@ -33,10 +72,19 @@ pub(super) fn of_host_and_port(text: &str) -> Option<String> {
         return Some(quic_at(socket));
     }
     let (name, port) = text.split_once(':')?;
+    quic_at_name(name, port.parse().ok()?)
+}
+
+/// `None` if `name` is no host name.
+fn quic_at_name(name: &str, port: u16) -> Option<String> {
     let is_name = name.contains(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-".contains(c));
-    let port = port.parse::<u16>().ok().filter(|_| is_name)?;
-    Some(format!("/dns/{name}/udp/{port}/quic-v1"))
+    is_name.then(|| format!("/dns/{name}/udp/{port}/quic-v1"))
+}
+
+/// Whether a multiaddress ends in this peer id.
+pub(super) fn is_of_peer(address: &str, id: &str) -> bool {
+    address.rsplit_once("/p2p/").is_some_and(|(_, found)| found == id)
 }
 
 /// The multiaddresses for QUIC and TCP at `[PEER_ID@]HOST:PORT`. Returns any other text as it is, for the
@@ -78,6 +126,17 @@ pub(super) const fn is_private(ip: IpAddr) -> bool {
     }
 }
 
+/// Whether these multiaddresses lead only into a private network. Their names are resolved.
+pub(super) fn are_private(addresses: &[String]) -> Result<bool> {
+    let ips = resolve(addresses)?;
+    Ok(!ips.is_empty() && ips.into_iter().all(is_private))
+}
+
+/// Whether a multiaddress has an IP address that no interface of this host has.
+pub(super) fn is_foreign(address: &str) -> bool {
+    parse_multiaddr(address).is_some_and(|(socket, _)| UdpSocket::bind((socket.ip(), 0)).is_err())
+}
+
 /// The address of this host's default route, or else its first one that is not loopback.
 pub(super) fn own_ip() -> Option<IpAddr> {
     // Connecting a UDP socket chooses a route, and sends nothing.
@@ -111,6 +170,22 @@ mod tests {
         }
         for other in ["genesis.toml", "/ip6/::1/tcp/1", "1.2.3:4", "a:65536", "a/b:1", "a@b@c:1"] {
             assert_eq!(to_multiaddrs(other), [other]);
+        }
+    }
+
+    #[test]
+    fn a_public_address_is_a_name_or_an_ip_address() {
+        for (text, tcp) in [
+            ("node.example", "/dns/node.example/tcp/8640"),
+            ("node:9000", "/dns/node/tcp/9000"),
+            ("203.0.113.7", "/ip4/203.0.113.7/tcp/8640"),
+            ("2001:db8::1", "/ip6/2001:db8::1/tcp/8640"),
+            ("[2001:db8::1]:9", "/ip6/2001:db8::1/tcp/9"),
+        ] {
+            assert_eq!(text.parse::<PublicAddress>().unwrap().multiaddrs()[1], tcp);
+        }
+        for invalid in ["", "1.2.3", "0.0.0.0", "node:0", "node:", "ID@node:1", "http://node"] {
+            assert!(invalid.parse::<PublicAddress>().is_err(), "{invalid}");
         }
     }
 

@@ -6,25 +6,26 @@ mod certs;
 mod check;
 mod config;
 mod drain;
+pub(super) mod peers;
 mod pool;
 mod print;
+mod restore;
 pub(super) mod sign_state;
 pub(super) mod signer;
 mod upgrade;
 mod worker;
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
-use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_home::{ChainGenesis, Home};
-use palisade_node::config::edit::edit;
+use palisade_api::{Exit, Problem};
+use palisade_home::ChainGenesis;
+use palisade_node::config::Config;
+use palisade_node::config::edit::edit_file;
 use palisade_node::config::load::LoadedConfig;
 use palisade_node::run::{self, InheritedSockets, RunOptions};
-use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::PublicKey;
 use palisade_terminal::Task;
 
@@ -49,6 +50,11 @@ pub(crate) enum NodeCommand {
     ///
     /// The node keeps voting meanwhile.
     Drain(drain::DrainArgs),
+    /// List, add or remove the peers that the node stays connected to.
+    ///
+    /// They are net.persistent in node.toml. A running node follows a change within seconds. One peer is enough
+    /// to find the others, and `palisade status --peers` shows the connections.
+    Peers(peers::PeersArgs),
     /// Try the next release, and prepare this host to switch to it.
     ///
     /// Checks the binary against the upgrade that has passed, tries it on a copy of this node's data, and puts it
@@ -57,20 +63,16 @@ pub(crate) enum NodeCommand {
     /// In the trial, the release reads the configuration, loads a snapshot and executes the blocks after it. It
     /// then executes empty blocks by its own protocol. The copy is made in TMPDIR, and deleted afterwards.
     Upgrade(upgrade::UpgradeArgs),
-    /// Copy the node's data and configuration, even while it runs.
+    /// Copy the node's data and configuration while it runs, or check such a copy.
     ///
-    /// The backup has the genesis, configuration, blocks, snapshots, history and audit log. It has neither keys
-    /// nor the sign-state, so it cannot lead to double signing.
-    Backup {
-        /// Directory to create for the backup.
-        #[arg(long, value_name = "DIR")]
-        to: PathBuf,
-    },
+    /// The backup has the genesis, configuration, blocks, snapshots, history, audit log and known peers, and a
+    /// manifest with their checksums. It has neither keys nor the sign-state, so it cannot lead to double signing.
+    Backup(backup::BackupArgs),
     /// Replace the data of a stopped node, from a backup or from its peers.
     ///
-    /// State, blocks and snapshots are replaced. Keys and sign-state stay as they are. The former blocks are
-    /// kept as a backup in data/former.
-    Restore(backup::RestoreArgs),
+    /// A backup is checked before anything changes. State, blocks and snapshots are replaced. Keys and
+    /// sign-state stay as they are. The former blocks are kept as a backup in data/former.
+    Restore(restore::RestoreArgs),
     /// Check that the node's audit log was not changed.
     ///
     /// Checks every record, checkpoint and signature, and compares the log with the chain. Files are only
@@ -127,8 +129,9 @@ pub(crate) fn run(context: &Context, command: NodeCommand) -> Result<Exit> {
         NodeCommand::Print(args) => print::run(context, &args),
         NodeCommand::Drain(args) => drain::run(context, &args),
         NodeCommand::Upgrade(args) => upgrade::run(context, &args),
-        NodeCommand::Backup { to } => backup::back_up(context, &Home::at(&to)),
-        NodeCommand::Restore(args) => backup::restore(context, &args),
+        NodeCommand::Peers(args) => peers::run(context, &args),
+        NodeCommand::Backup(args) => backup::run(context, &args),
+        NodeCommand::Restore(args) => restore::run(context, &args),
         NodeCommand::Audit(args) => audit_log::run(context, &args),
         NodeCommand::Pool(args) => pool::run(context, &args),
         NodeCommand::Worker(args) => worker::run(context, args),
@@ -155,25 +158,19 @@ fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
     run::run(&context.home, options)
 }
 
-/// Shows how many bytes have been copied, until the function is dropped.
+/// Shows how many bytes have been copied or checked, until the function is dropped.
 pub(super) fn progress() -> impl FnMut(u64) {
     let task = Task::new("working on the chain's data");
-    move |bytes| task.detail(format!("{} MiB copied", bytes >> 20))
+    move |bytes| task.detail(format!("{} MiB", bytes >> 20))
 }
 
-/// The path of the configuration file, and its text with this checkpoint.
-pub(super) fn edit_config<'a>(
-    loaded: &'a LoadedConfig,
-    checkpoint: Option<&Checkpoint>,
-) -> Result<(&'a Path, String)> {
-    let edited = loaded.file.as_deref().and_then(|path| {
-        let text = std::fs::read_to_string(path).ok()?;
-        let checkpoint = checkpoint.map(Checkpoint::to_string);
-        Some((path, edit(&text, |config| config.node.checkpoint = checkpoint).ok()?))
-    });
-    let problem =
-        Problem::new(ErrorCode::ConfigInvalid, "node.checkpoint cannot be changed in the file");
-    Ok(edited.ok_or(problem.hint("Change it by hand, in the section [node] of node.toml."))?)
+/// Applies `change` to the file from which the configuration was loaded, or to a new one in the home.
+pub(super) fn edit_config(
+    context: &Context,
+    loaded: &LoadedConfig,
+    change: impl FnOnce(&mut Config),
+) -> Result<(), Problem> {
+    edit_file(&loaded.file.clone().unwrap_or_else(|| context.home.config_file()), change)
 }
 
 /// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.

@@ -6,7 +6,7 @@
 mod service;
 
 use std::io::IsTerminal as _;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
@@ -15,6 +15,7 @@ use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, random_key};
 use palisade_keystore::{KeyRole, mnemonic, password};
+use palisade_node::bootstrap::resolve;
 use palisade_node::config::Config;
 use palisade_node::config::edit::edit;
 use palisade_node::config::load::CONFIG_BYTES_MAX;
@@ -28,7 +29,8 @@ use palisade_storage::disk;
 use zeroize::Zeroizing;
 
 pub(super) use self::service::{ServiceManager, systemctl};
-use super::{Context, net_address};
+use super::Context;
+use super::net_address::{self, PublicAddress};
 
 type Password = Zeroizing<Vec<u8>>;
 
@@ -37,9 +39,9 @@ pub(super) struct HostArgs {
     /// Your organisation's name on the chain, such as audit.example. Asked for if it is needed.
     #[arg(long)]
     pub(super) name: Option<MemberName>,
-    /// Address at which other nodes reach this one. The port is 8640 by default.
-    #[arg(long, value_name = "IP[:PORT]", value_parser = net_address::parse_socket)]
-    pub(super) address: Option<SocketAddr>,
+    /// Host name or IP address at which other nodes reach this one. The port is 8640 by default.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub(super) address: Option<PublicAddress>,
     /// Address to listen on for peers; by default all addresses of this host, with the port of --address.
     #[arg(long, value_name = "IP[:PORT]", value_parser = net_address::parse_socket)]
     listen: Option<SocketAddr>,
@@ -57,22 +59,41 @@ impl HostArgs {
     }
 
     /// The configuration of a validator that announces `address`, or else finds out where it is.
-    pub(super) fn config(&self, chain_name: &str, address: Option<SocketAddr>) -> Config {
-        let ip = match address.map(|address| address.ip()) {
+    pub(super) fn config(
+        &self,
+        context: &Context,
+        chain_name: &str,
+        address: Option<&PublicAddress>,
+    ) -> Result<Config> {
+        let announce = address.map(PublicAddress::multiaddrs);
+        let ips = resolve(announce.as_deref().unwrap_or_default())?;
+        if address.is_some() && ips.is_empty() {
+            context.output.notice(
+                "warning: this host cannot resolve the name in --address. Check it, because invitations have it",
+            );
+        }
+        // A host often knows its own name as loopback, so only an IP address limits the listener to that.
+        let ip = match address.and_then(|address| address.ip) {
             Some(ip) if ip.is_loopback() => ip,
             _ if palisade_protocol::genesis::is_local_name(chain_name) => {
                 Ipv4Addr::LOCALHOST.into()
             }
-            Some(ip) if ip.is_ipv6() => std::net::Ipv6Addr::UNSPECIFIED.into(),
+            _ if !ips.is_empty() && ips.iter().all(IpAddr::is_ipv6) => Ipv6Addr::UNSPECIFIED.into(),
             _ => Ipv4Addr::UNSPECIFIED.into(),
         };
-        let port = address.map_or(net_address::PORT, |address| address.port());
+        let port = address.map_or(net_address::PORT, |address| address.port);
         let mut config = Config::default();
         config.net.listen =
             net_address::of_socket(self.listen.unwrap_or(SocketAddr::new(ip, port)));
-        config.net.announce = address.map(net_address::of_socket);
-        config.net.allow_private = address.is_some_and(|it| net_address::is_private(it.ip()));
-        config
+        config.net.announce = announce;
+        // For the same reason, the host's own address decides if its name leads to loopback.
+        let outer_ip = |found: IpAddr| match found.is_loopback() && !ip.is_loopback() {
+            true => net_address::own_ip().unwrap_or(found),
+            false => found,
+        };
+        config.net.allow_private =
+            !ips.is_empty() && ips.into_iter().map(outer_ip).all(net_address::is_private);
+        Ok(config)
     }
 
     /// Checks the disk, and the configuration that these options give. That of an earlier run is kept, because
@@ -84,7 +105,7 @@ impl HostArgs {
         if !path.exists() {
             // A node that has run before is started even on a short disk, because it may have to vote.
             check_disk(&context.home, config)?;
-        } else if self.address.or(self.listen).is_some() {
+        } else if self.address.is_some() || self.listen.is_some() {
             let kept = context.checked_config()?.config.net;
             if (&kept.listen, &kept.announce) != (&wanted.listen, &wanted.announce) {
                 context.output.notice(&format!(

@@ -123,6 +123,7 @@ registry! {
         AuthReplay "auth.replay" 401 Refused "The nonce of the signature was used before" "Sign again with a new nonce.";
         AuthRequired "auth.required" 401 Refused "A signed request is required" "Sign it with a wallet or session key; the Accept-Signature header shows the expected form.";
         AuthRole "auth.role" 403 Refused "The key that signed has no access" "Sign with a wallet key that has an account, or with a validator's session key.";
+        BackupDamaged "backup.damaged" 422 CheckFailed "The backup is damaged" "Use another copy or an older backup, or start from the peers: palisade node restore --from-peers. If nobody else has the chain, palisade node restore DIR --force takes what is intact.";
         BlobAssembling "blob.assembling" 503 Unavailable "The node has all chunks, and is still verifying the file" "Send the manifest again in a second, as `palisade model push` does.";
         BlobDigest "blob.digest" 422 Rejected "The content does not match its SHA-256 digest" "Hash what you send: PUT /v1/blobs/<sha256 of the body>, as palisade model push FILE does.";
         BlobMissing "blob.missing" 404 NotFound "This node does not store the blob" "Ask another node, or upload it first with `palisade model push`.";
@@ -152,7 +153,7 @@ registry! {
         CheckModelsMissing "check.models_missing" 503 CheckFailed "The validator lacks some of the chain's models" "Keep the node running: it fetches them from the other validators, and runs the jobs of the other models meanwhile. palisade model list shows them.";
         CheckNoModels "check.no_models" 503 CheckFailed "The validator has none of the chain's models" "Keep the node running: it fetches them from the other validators. If it has workers, one of them must be ready.";
         CheckNotAdmitted "check.not_admitted" 503 CheckFailed "The operator is not a member that may validate" "palisade join INVITATION prints the application. Send it to the members, who vote with palisade member admit.";
-        CheckPeers "check.peers" 503 CheckFailed "Too few peers" "palisade node check --config-only examines net.listen and net.persistent of node.toml.";
+        CheckPeers "check.peers" 503 CheckFailed "Too few peers" "Add a node that runs: palisade node peers --add HOST:PORT. palisade node check --config-only examines net.listen and net.persistent of node.toml.";
         CheckPruned "check.pruned" 503 CheckFailed "The peers no longer have the blocks that this node needs" "Waiting does not help. Get a recent checkpoint from somebody you trust (palisade chain checkpoint), stop the node, run palisade node restore --from-peers --checkpoint SIZE:ROOT, and start it.";
         CheckQuiesce "check.quiesce" 503 CheckFailed "The node is drained: it takes no new jobs" "palisade node drain --off";
         CheckRefused "check.refused" 503 CheckFailed "The members' nodes do not accept this node" "Check its clock, and ask a member whether you are still one. For access of three weeks, get a line from palisade member invite, and run palisade join INVITATION --pass-only. A full node needs a member's wallet to stay, and a sentry its validator (docs/operations/networking.md#passes).";

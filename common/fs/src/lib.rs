@@ -19,7 +19,7 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 /// Who may read a new file.
@@ -54,16 +54,34 @@ pub fn replace_unsynced(path: &Path, bytes: &[u8], access: Access) -> io::Result
     write_and_rename(path, bytes, access, |_| Ok(()))
 }
 
+/// As [`replace`], for an existing file whose owner, group and mode must stay, because another user reads it.
+///
+/// # Errors
+/// As [`replace`], and if `path` is no regular file, or this process may not give a file to its owner.
+pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let old = fs::symlink_metadata(path)?;
+    if !old.is_file() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+    }
+    write_and_rename(path, bytes, Access::Private, |file| {
+        // The mode comes first, because it is the owner who may change it.
+        file.set_permissions(old.permissions())?;
+        fchown(file, Some(old.uid()), Some(old.gid()))?;
+        file.sync_all()
+    })?;
+    sync_dir(parent_dir(path))
+}
+
 fn write_and_rename(
     path: &Path,
     bytes: &[u8],
     access: Access,
-    sync: fn(&File) -> io::Result<()>,
+    finish: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
     let temporary = temporary_for(path);
     create(&temporary, bytes, access)
         // The content is durable before it gets the name, or a power cut could leave an empty file there.
-        .and_then(|file| sync(&file))
+        .and_then(|file| finish(&file))
         .and_then(|()| fs::rename(&temporary, path))
         .inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
@@ -141,6 +159,19 @@ mod tests {
             write(2);
         });
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_rewritten_file_is_new_and_keeps_its_mode() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        fs::write(&path, b"old").unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        let reader = File::open(&path).unwrap();
+        rewrite(&path, b"new").unwrap();
+        assert_eq!(io::read_to_string(reader).unwrap(), "old");
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     }
 
     #[test]

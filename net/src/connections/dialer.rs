@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::{Multiaddr, PeerId};
 use palisade_protocol::units::Height;
+use tokio::sync::watch;
 
 use super::dns;
 use crate::environment::Environment;
@@ -35,6 +36,7 @@ pub(crate) struct Dialer {
     env: Arc<Environment>,
     address_book: AddressBook,
     targets: DialTargets,
+    static_peer_updates: Option<watch::Receiver<Vec<Multiaddr>>>,
     /// Dials whose DNS names are being resolved.
     resolving: FuturesUnordered<BoxFuture<'static, Dial>>,
     /// Whether the address book is to be stored at the next opportunity.
@@ -54,6 +56,7 @@ impl Dialer {
     pub(super) fn new(env: Arc<Environment>, known: Vec<KnownPeer>) -> Self {
         Self {
             targets: DialTargets::new(&env.config.static_peers, &known),
+            static_peer_updates: env.config.static_peer_updates.clone(),
             address_book: AddressBook::new(known, env.config.allow_private),
             resolving: FuturesUnordered::new(),
             address_book_changed: false,
@@ -74,6 +77,16 @@ impl Dialer {
         &self.targets
     }
 
+    /// Applies the operator's newest list of static peers. Returns whether there was one.
+    pub(super) fn update_static_peers(&mut self) -> bool {
+        let updates = self.static_peer_updates.as_mut();
+        let Some(updates) = updates.filter(|it| it.has_changed().unwrap_or(false)) else {
+            return false;
+        };
+        self.targets.set_static_peers(&updates.borrow_and_update());
+        true
+    }
+
     /// Sets the peers that belong to validators.
     pub(crate) fn set_validators(&mut self, validators: BTreeSet<PeerId>) {
         if self.env.config.dials_validators() {
@@ -88,11 +101,15 @@ impl Dialer {
         record: PeerRecord,
         sender: RecordSender,
     ) -> Result<bool, WireError> {
+        // Backups and invitations take these addresses from the store, and a stranger cannot make them change.
+        let is_needed_at_once =
+            self.env.config.requires_passes() || self.address_book.is_validator(&record.peer());
         let has_moved = self
             .address_book
             .add_record(record, sender, &self.env.config.chain, self.env.now_ms())
             .map_err(|_| WireError::Value("signature of an address record"))?;
         self.has_unsaved_addresses |= has_moved;
+        self.address_book_changed |= has_moved && is_needed_at_once;
         Ok(has_moved)
     }
 
@@ -183,18 +200,18 @@ impl Dialer {
         self.resolving.poll_next_unpin(cx)
     }
 
-    /// Options to dial the addresses of a peer, or only the first address if its peer id is not
-    /// known: libp2p accepts several addresses for one dial only together with a peer id.
-    pub(super) fn options(&self, dial: &Dial) -> Option<DialOpts> {
+    /// Options to dial the addresses of a peer. If its peer id is not known, each address has its own:
+    /// libp2p accepts several addresses for one dial only together with a peer id.
+    pub(super) fn options(&self, dial: &Dial) -> Vec<DialOpts> {
         let addresses = self.targets.addresses_to_dial(dial);
         match dial.peer {
-            Some(peer) => Some(
+            Some(peer) => vec![
                 DialOpts::peer_id(peer)
                     .addresses(addresses)
                     .condition(PeerCondition::DisconnectedAndNotDialing)
                     .build(),
-            ),
-            None => addresses.into_iter().next().map(DialOpts::from),
+            ],
+            None => addresses.into_iter().map(DialOpts::from).collect(),
         }
     }
 

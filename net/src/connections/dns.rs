@@ -30,10 +30,7 @@ pub(crate) fn has_name(address: &Multiaddr) -> bool {
 /// Replaces each address that has a DNS name by one address for each of its IPs, or drops it if the
 /// lookup fails. Other addresses are kept. Asks `server`, or the DNS servers of the system if that
 /// is `None`.
-pub(crate) async fn resolve(
-    addresses: Vec<Multiaddr>,
-    server: Option<SocketAddr>,
-) -> Vec<Multiaddr> {
+pub async fn resolve(addresses: Vec<Multiaddr>, server: Option<SocketAddr>) -> Vec<Multiaddr> {
     let mut resolved = Vec::new();
     for address in addresses {
         let Some((name, family)) = name_in(&address) else {

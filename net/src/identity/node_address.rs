@@ -124,6 +124,35 @@ pub(crate) fn own_addresses(
     own
 }
 
+/// The addresses that a node announces whose operator has named it, and for whose name it has found `resolved`.
+///
+/// On the host itself, a name often stands for loopback or a private address. If it leads to nothing that peers
+/// can use, the node announces its [`own_addresses`], and public ones if it has any.
+pub(crate) fn named_addresses(
+    resolved: &[Multiaddr],
+    listening: &[Multiaddr],
+    observed_ip: Option<IpAddr>,
+    allow_private: bool,
+) -> Vec<NodeAddress> {
+    let is_loopback = |address: &NodeAddress| address.ip.is_loopback();
+    let mut listeners = listening.iter().filter_map(NodeAddress::from_multiaddr);
+    let is_local = listeners.all(|address| is_loopback(&address));
+    let mut named: Vec<NodeAddress> = resolved
+        .iter()
+        .filter_map(NodeAddress::from_multiaddr)
+        .filter(|address| address.is_usable(allow_private) && (is_local || !is_loopback(address)))
+        .collect();
+    // A name server may rotate its answers, which is no reason for a new record.
+    named.sort_unstable();
+    named.dedup();
+    named.truncate(NODE_ADDRESSES_MAX);
+    let own = |allow_private| own_addresses(listening, observed_ip, allow_private);
+    [named, own(false), own(allow_private)]
+        .into_iter()
+        .find(|it| !it.is_empty())
+        .unwrap_or_default()
+}
+
 /// The address under which a host is counted: its IPv4 address, or its /64 for IPv6, because one
 /// host usually controls a whole /64.
 pub(crate) fn host_prefix(ip: IpAddr) -> IpAddr {
@@ -210,6 +239,31 @@ mod tests {
         ] {
             let network = NodeAddress::from_multiaddr(&multiaddr(text)).unwrap().network();
             assert_eq!(network, expected.map(|ip| ip.parse().unwrap()), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_name_is_announced_as_the_addresses_that_peers_can_use() {
+        let at = |ips: &[&str]| -> Vec<Multiaddr> {
+            ips.iter().map(|ip| multiaddr(&format!("/ip4/{ip}/tcp/8640"))).collect()
+        };
+        let lan = ["127.0.0.1", "10.0.0.5"];
+        let public = ["203.0.113.7", "203.0.113.8"];
+        type Row<'a> = (&'a [&'a str], &'a [&'a str], Option<&'a str>, bool, &'a [&'a str]);
+        let rows: [Row<'_>; 7] = [
+            (&[public[1], public[0]], &lan, None, false, &public),
+            (&["10.0.0.9"], &lan, None, true, &["10.0.0.9"]),
+            (&["10.0.0.9"], &lan, Some(public[0]), false, &public[..1]),
+            (&["127.0.1.1"], &lan, Some(public[0]), true, &public[..1]),
+            (&["127.0.1.1"], &lan, Some(lan[1]), true, &lan[1..]),
+            (&["127.0.1.1"], &lan[..1], None, true, &["127.0.1.1"]),
+            (&[], &lan, None, false, &[]),
+        ];
+        for (resolved, listening, observed, allow_private, expected) in rows {
+            let observed = observed.map(|ip| ip.parse().unwrap());
+            let found = named_addresses(&at(resolved), &at(listening), observed, allow_private);
+            let found: Vec<Multiaddr> = found.into_iter().map(Multiaddr::from).collect();
+            assert_eq!(found, at(expected), "{resolved:?} {observed:?} {allow_private}");
         }
     }
 

@@ -17,6 +17,8 @@ use crate::interface::node_interface::PeerStore;
 use crate::peers::address_book::KnownPeer;
 use crate::peers::bans::{BANS_MAX, Ban};
 
+/// The file in which a [`JsonPeerStore`] keeps the known peers.
+pub const PEERS_FILE: &str = "peers.json";
 const FILE_BYTES_MAX: u64 = 8 << 20;
 /// Suffix that a damaged file gets. The renamed file replaces any earlier damaged file.
 const DAMAGED_SUFFIX: &str = "damaged";
@@ -168,7 +170,7 @@ impl PeerStore for JsonPeerStore {
     }
 
     fn load_peers(&self) -> io::Result<Vec<KnownPeer>> {
-        self.read_or_set_aside("peers.json", StoredPeer::parse)
+        self.read_or_set_aside(PEERS_FILE, StoredPeer::parse)
     }
 
     fn store_peers(&self, peers: &[KnownPeer]) -> io::Result<()> {
@@ -182,7 +184,7 @@ impl PeerStore for JsonPeerStore {
                 anchor: known.is_anchor,
             })
             .collect();
-        self.write("peers.json", &rows)
+        self.write(PEERS_FILE, &rows)
     }
 }
 

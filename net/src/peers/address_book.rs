@@ -44,6 +44,43 @@ pub struct KnownPeer {
     pub is_anchor: bool,
 }
 
+impl KnownPeer {
+    /// The addresses that the peer has announced to everybody, as far as they may be dialled.
+    #[must_use]
+    pub fn announced(&self, allow_private: bool) -> Vec<Multiaddr> {
+        announced(self.record.as_ref(), allow_private)
+    }
+
+    /// What holds of the peer on a successor chain. Its record is signed for the old chain, so a node that
+    /// passed it on would be punished for a forgery. Only its addresses are kept.
+    #[must_use]
+    pub fn for_successor(self, allow_private: bool) -> Self {
+        let mut addresses = all_addresses(self.record.as_ref(), &self.addresses, allow_private);
+        addresses.truncate(NODE_ADDRESSES_MAX);
+        Self { addresses, record: None, ..self }
+    }
+}
+
+fn announced(record: Option<&PeerRecord>, allow_private: bool) -> Vec<Multiaddr> {
+    let addresses = record.into_iter().flat_map(PeerRecord::addresses);
+    addresses.filter(|it| it.is_usable(allow_private)).copied().map(Multiaddr::from).collect()
+}
+
+/// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
+fn all_addresses(
+    record: Option<&PeerRecord>,
+    reached: &[Multiaddr],
+    allow_private: bool,
+) -> Vec<Multiaddr> {
+    let mut addresses = announced(record, allow_private);
+    for address in reached {
+        if !addresses.contains(address) {
+            addresses.push(address.clone());
+        }
+    }
+    addresses
+}
+
 /// The connected peer from which a record came.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordSender {
@@ -81,22 +118,8 @@ impl BookEntry {
         self.record.as_ref().filter(|record| record.is_valid_at(now_ms))
     }
 
-    /// The addresses of the record that may be dialled, then the other addresses at which the peer was reached.
     fn addresses(&self, allow_private: bool) -> Vec<Multiaddr> {
-        let mut addresses: Vec<Multiaddr> = self
-            .record
-            .iter()
-            .flat_map(PeerRecord::addresses)
-            .filter(|address| address.is_usable(allow_private))
-            .copied()
-            .map(Multiaddr::from)
-            .collect();
-        for address in &self.reached {
-            if !addresses.contains(address) {
-                addresses.push(address.clone());
-            }
-        }
-        addresses
+        all_addresses(self.record.as_ref(), &self.reached, allow_private)
     }
 }
 

@@ -122,13 +122,7 @@ impl DialTargets {
             random: RandomState::new(),
             random_count: 0,
         };
-        for address in static_peers {
-            let peer = peer_id_in(address);
-            match peer.and_then(|peer| new.of_peer(peer).next()) {
-                Some(target) => target.configured.push(address.clone()),
-                None => new.add(vec![address.clone()], peer, DialReason::Static),
-            }
-        }
+        new.set_static_peers(static_peers);
         let further = new.targets.len().saturating_sub(CONNECTED_MIN);
         let spread = FIRST_DIAL_SPACING * u32::try_from(further).unwrap_or(u32::MAX);
         for index in 0..new.targets.len() {
@@ -138,6 +132,22 @@ impl DialTargets {
             new.add(Vec::new(), Some(anchor.peer), DialReason::Known);
         }
         new
+    }
+
+    /// Replaces the static peers. They are dialled at once, unless they are connected.
+    pub(crate) fn set_static_peers(&mut self, addresses: &[Multiaddr]) {
+        let peers: HashSet<PeerId> = addresses.iter().filter_map(peer_id_in).collect();
+        self.targets.retain(|target| {
+            target.reason != DialReason::Static
+                && target.peer.is_none_or(|peer| !peers.contains(&peer))
+        });
+        for address in addresses {
+            let peer = peer_id_in(address);
+            match peer.and_then(|peer| self.of_peer(peer).next()) {
+                Some(target) => target.configured.push(address.clone()),
+                None => self.add(vec![address.clone()], peer, DialReason::Static),
+            }
+        }
     }
 
     /// Adds a target unless the peer is already a target.
@@ -491,6 +501,21 @@ mod tests {
     fn dialled(targets: &mut DialTargets, book: &AddressBook, now: Duration) -> BTreeSet<PeerId> {
         let dials = targets.take_due_dials(now, book, |_| false);
         dials.into_iter().filter_map(|dial| dial.peer).collect()
+    }
+
+    #[test]
+    fn new_static_peers_replace_the_old_ones_and_are_dialled_at_once() {
+        let [local, dead, validator] = peers();
+        let book = book_of(&[validator]);
+        let mut targets = static_target(address(7).with_p2p(dead).unwrap());
+        targets.set_validators(local, &[validator].into());
+        assert_eq!(dialled(&mut targets, &book, Duration::ZERO), [dead, validator].into());
+
+        let moved = address(8).with_p2p(validator).unwrap();
+        targets.set_static_peers(std::slice::from_ref(&moved));
+        let dials = targets.take_due_dials(Duration::ZERO, &book, |_| false);
+        assert_eq!(dials, [Dial { peer: Some(validator), addresses: vec![moved, address(1)] }]);
+        assert_eq!(targets.static_peers(), [validator].into());
     }
 
     #[test]

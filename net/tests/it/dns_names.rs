@@ -4,7 +4,7 @@
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex};
 
-use palisade_net::Multiaddr;
+use palisade_net::{Multiaddr, PeerStore as _};
 use palisade_net_fixtures::name_server;
 use palisade_net_fixtures::support::{TestPeer, TestTransport, config};
 use palisade_net_fixtures::world::lock;
@@ -44,4 +44,25 @@ fn names_are_resolved_anew_for_each_dial() {
     *lock(&ip) = NEW_IP;
     let _host = start_host(NEW_IP);
     wait_for_host_at(NEW_IP);
+}
+
+#[test]
+fn a_node_announces_the_address_of_its_name() {
+    let mut host = config(1, TestTransport::Quic);
+    host.allow_private = true;
+    let host = TestPeer::start(host);
+    let mut guest = config(2, TestTransport::Quic);
+    guest.allow_private = true;
+    guest.announce = Some(vec!["/dns4/guest.palisade.example/tcp/8640".parse().unwrap()]);
+    let server = UdpSocket::bind("127.0.0.1:0").unwrap();
+    guest.name_server = Some(server.local_addr().unwrap());
+    name_server::start(server, || NEW_IP);
+    let _guest = TestPeer::connect(guest, &host);
+
+    // The host stores a validator's addresses while it runs, so that a backup has them.
+    let expected: Multiaddr = format!("/ip4/{NEW_IP}/tcp/8640").parse().unwrap();
+    host.wait("the guest's address is stored", |_| {
+        let known = host.world.load_peers().unwrap();
+        known.iter().any(|peer| peer.announced(true).contains(&expected))
+    });
 }

@@ -288,8 +288,16 @@ fn listen_address(text: &str) -> Result<SocketAddr, String> {
     })
 }
 
-/// Checks an address that is announced to peers. It must have a specific IP address and port.
+/// Checks an address that is announced to peers. It must have a DNS name or a specific IP address, and a port.
 fn check_announced(text: &str) -> Result<(), String> {
+    if let ["", "dns" | "dns4" | "dns6", name, "tcp", port]
+    | ["", "dns" | "dns4" | "dns6", name, "udp", port, "quic-v1"] =
+        text.split('/').collect::<Vec<_>>()[..]
+        && !name.is_empty()
+        && port.parse::<std::num::NonZeroU16>().is_ok()
+    {
+        return Ok(());
+    }
     let address = listen_address(text)?;
     if address.ip().is_unspecified() || address.port() == 0 {
         return Err(format!("{text:?}: peers cannot connect to it"));
@@ -496,7 +504,7 @@ mod tests {
             ("persistent", "/ip4/10.0.0.1/tcp/1/p2p/me"),
             ("persistent", "/dns4/example.org/tcp/1"),
             ("announce", "/ip4/0.0.0.0/tcp/1"),
-            ("announce", "/dns4/example.org/tcp/1"),
+            ("announce", "/dns4/example.org/tcp/0"),
             ("exempt", "10.0.0.0/8"),
         ] {
             let text = format!("[net]\n{list} = [\"{address}\"]");

@@ -6,13 +6,45 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_keystore::file;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
 use super::Config;
-use super::load::toml_problem;
+use super::load::{CONFIG_BYTES_MAX, toml_problem};
+
+/// Applies `change` to the settings in a file, and creates that if it is missing. The file is replaced
+/// atomically. It keeps its owner and mode, because the node may run as another user.
+///
+/// # Errors
+/// As [`edit`], or if the file cannot be replaced. It is unchanged then.
+pub fn edit_file(path: &Path, change: impl FnOnce(&mut Config)) -> Result<(), Problem> {
+    if !path.exists() {
+        return file::write_private(path, edit("", change)?.as_bytes());
+    }
+    let failed = |error: std::io::Error| {
+        Problem::new(
+            ErrorCode::FileUnreadable,
+            format!("cannot change {}: {error}", path.display()),
+        )
+        .hint("Make the file and its directory writable, or make the change by hand.")
+    };
+    // The user of a node must not be able to lead root to another file with a link.
+    let owner = palisade_fs::parent_dir(path).metadata().map_err(failed)?.uid();
+    let is_trusted = owner == 0 || owner == nix::unistd::geteuid().as_raw();
+    let target = if is_trusted { path.canonicalize().map_err(failed)? } else { path.to_owned() };
+    let text = String::from_utf8(file::read_private(&target, CONFIG_BYTES_MAX)?)
+        .map_err(|error| Problem::new(ErrorCode::ConfigInvalid, error))?;
+    let edited = edit(&text, change)?;
+    if edited == text {
+        return Ok(());
+    }
+    palisade_fs::rewrite(&target, edited.as_bytes()).map_err(failed)
+}
 
 /// Returns the text of a configuration file after `change` has been applied to its settings.
 ///

@@ -48,6 +48,11 @@ impl LoadedConfig {
         })
     }
 
+    /// The environment variable that sets a key such as `net.persistent`, and so overrides the file.
+    pub fn variable_of(&self, key: &str) -> Option<&str> {
+        self.position(key).filter(|position| position.starts_with(ENV_PREFIX))
+    }
+
     /// Where a key was set: the name of a variable, or the position in the file of the value or of
     /// the list that contains it. `None` for defaults.
     fn position(&self, key: &str) -> Option<&str> {

@@ -165,10 +165,11 @@ pub struct MetricsSection {
 pub struct NetSection {
     /// Multiaddresses to listen on.
     pub listen: Vec<String>,
-    /// Peers to stay connected to, as `…/p2p/<peer id>`. One is enough to find the others.
+    /// Peers to stay connected to, as `…/p2p/<peer id>`. One is enough to find the others. A running
+    /// node follows changes of this list in its file.
     pub persistent: Vec<String>,
     /// Addresses announced to peers, if they differ from the reachable
-    /// addresses of `listen`. An empty list hides the node from peer discovery.
+    /// addresses of `listen`. They may have a DNS name. An empty list hides the node from peer discovery.
     pub announce: Option<Vec<String>>,
     /// Allows announcing and dialing private IP addresses, for chains in private networks. It is
     /// always allowed on local (development) chains.

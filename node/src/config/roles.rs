@@ -14,6 +14,16 @@ use super::{Config, NetSection, NodeRole};
 const SENTRIES_MAX: usize = 4;
 
 impl Config {
+    /// Whether the node may have peers in `net.persistent`. Seeds and validators behind sentries may not.
+    pub fn takes_persistent_peers(&self) -> bool {
+        self.node.role != NodeRole::Seed && self.net.sentries.is_empty()
+    }
+
+    /// Whether the node announces private addresses, and dials those that its peers announce.
+    pub fn allows_private_addresses(&self, genesis: &Genesis) -> bool {
+        self.net.allow_private || genesis.is_local()
+    }
+
     /// Checks the values that depend on the role. `palisade init` skips this check, because
     /// sentries and their peer ids are often not known yet when a home is created.
     pub(super) fn check_role(&self) -> CheckResult {

@@ -105,11 +105,17 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
         open_store(home, &config, &chain, &keys, lock, &supervisor, &registry)?;
     let profiles =
         (options.profiles)(&chain, keys.validator.consensus.as_ref().map(|key| key.public()));
+    let mut net = net_config(&config, &chain, &keys.peer).map_err(|it| start_problem(home, it))?;
+    if config.takes_persistent_peers() {
+        let peers = net.static_peers.clone();
+        net.static_peer_updates =
+            Some(super::persistent_peers::follow(home.clone(), options.config_file, peers)?);
+    }
     let started = start(
         home,
         &config,
         &chain,
-        keys,
+        (keys, net),
         (storage, recovered),
         (backend, profiles),
         (&registry, &supervisor),
@@ -170,7 +176,7 @@ fn start(
     home: &Home,
     config: &Config,
     chain: &ChainGenesis,
-    keys: HotKeys,
+    (keys, net): (HotKeys, palisade_net::NetConfig),
     (storage, recovered): (Storage, RecoveredData),
     (backend, profiles): (BackendChoice, Arc<dyn Profiles>),
     (registry, supervisor): (&Registry, &Supervisor),
@@ -185,7 +191,7 @@ fn start(
     let node = palisade_actors::node::start(NodeParts {
         genesis: chain.genesis.clone(),
         genesis_file: home.genesis_file(),
-        net: net_config(config, chain, &keys.peer)?,
+        net,
         keys: keys.validator,
         invitations: Arc::new(move || crate::keys::invitations::load_all(&own_home, &chain_id)),
         storage,

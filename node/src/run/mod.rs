@@ -17,6 +17,7 @@ mod log;
 mod network_settings;
 mod notify;
 mod open;
+mod persistent_peers;
 mod signals;
 mod sockets;
 mod worker;

@@ -56,7 +56,7 @@ pub(super) fn net_config(
     settings.static_peers = addresses(&config.net.persistent)?;
     let announce = config.net.announce.as_deref().map(addresses);
     settings.announce = announce.transpose()?;
-    settings.allow_private = config.net.allow_private || chain.genesis.is_local();
+    settings.allow_private = config.allows_private_addresses(&chain.genesis);
     settings.static_peers.extend(addresses(&config.net.sentries)?);
     // The last component of a sentry's address (`…/p2p/PEER_ID`) is its peer id. The check of the
     // configuration has already rejected addresses without one.

@@ -44,6 +44,7 @@ pub(crate) struct ApiMetrics {
     supply_ok: IntGauge,
     disk_free: Gauge,
     disk_size: Gauge,
+    last_backup: Gauge,
     availability: IntGaugeVec,
     held_slash: Gauge,
     has_left: IntGauge,
@@ -143,6 +144,10 @@ impl ApiMetrics {
                 .float_gauge("palisade_storage_disk_free_bytes", "Free space of the data volume")?,
             disk_size: registry
                 .float_gauge("palisade_storage_disk_size_bytes", "Size of the data volume")?,
+            last_backup: registry.float_gauge(
+                "palisade_backup_timestamp_seconds",
+                "When the newest complete backup of this node was made, or 0 if it has none; `time()` minus this is its age",
+            )?,
             availability: registry.gauges(
                 "palisade_validator_availability",
                 "1 for the availability of this node's validator on the chain",
@@ -281,6 +286,8 @@ impl ApiMetrics {
         if let Some(own) = shared.validator(snapshot) {
             self.update_own_gauges(&snapshot.state, &own);
         }
+        let last_backup = crate::backup::last_backup(&shared.home).unwrap_or_default();
+        self.last_backup.set(to_float(last_backup.0 / 1_000));
         if let Ok(space) = disk::space(&shared.host.data) {
             self.disk_free.set(to_float(space.free.0));
             self.disk_size.set(to_float(space.size.0));

@@ -146,3 +146,14 @@ pub(crate) fn files_to_copy(from: &Path, to: &Path) -> io::Result<Vec<String>> {
     let names = PageFolder(from.to_owned()).list()?.into_iter().map(|name| name.to_string());
     Ok(names.filter(is_needed).collect())
 }
+
+/// The first page in `dir` that fails its checksum.
+pub(crate) fn find_damaged(dir: &Path) -> io::Result<Option<PathBuf>> {
+    let folder = PageFolder(dir.to_owned());
+    for name in folder.list()? {
+        if folder.read(name)?.is_none() {
+            return Ok(Some(folder.path(name)));
+        }
+    }
+    Ok(None)
+}

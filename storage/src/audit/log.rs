@@ -170,7 +170,7 @@ impl fmt::Debug for AuditLog {
 }
 
 /// The file kind, chain and payload limit of the audit log's segment files.
-pub(super) fn identity(chain: ChainId) -> RecordFileIdentity {
+pub(crate) fn identity(chain: ChainId) -> RecordFileIdentity {
     let payload_bytes_max = RECORD_BYTES_MAX;
     RecordFileIdentity { kind: RecordFileKind::Audit, genesis: chain.0, payload_bytes_max }
 }

@@ -36,6 +36,7 @@ mod joining;
 mod leaving;
 mod leftovers;
 mod link_faults;
+mod lost_founder;
 mod member_commands;
 mod missed_turns;
 mod missing_statements;

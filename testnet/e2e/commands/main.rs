@@ -2,11 +2,13 @@
 //!
 //! Each test has its own directory, and listens on loopback with ports chosen by the kernel.
 
+mod added_peers;
 mod administration;
 mod alerts;
 mod audit_report;
 mod audit_verification;
 mod authorization;
+mod backups;
 mod certificate_expiry;
 mod command_help;
 mod completions_and_man_pages;

@@ -77,7 +77,6 @@ OF_REHEARSAL = {
         *BLOCKS["gateway", "Serve other hosts"],
         *BLOCKS["history", "Keep the site up to date"],
         *BLOCKS["upgrades", "Install a release"],
-        BLOCKS["recovery", "1. Run a new node"][1],
     ]
 }
 
@@ -199,6 +198,24 @@ def metric_becomes(host, name, value):
     wait(f"{name} {value}", lambda: metric(host, name) == value)
 
 
+def know_only(founder, others):
+    """Configures peers as `found` and `join` do: the founder has none, and the others have only the founder.
+
+    After a ceremony, each node has all others, and so would find them even if it forgot what it has learnt.
+    """
+    for operator in [founder, *others]:
+        peers = {address.rpartition("/")[2] for address in operator.host.ask("node peers")["persistent"]}
+        options = [f"--remove {peer}" for peer in peers]
+        if operator is not founder:
+            options.append(f"--add {status(founder.host)['peer_id']}@{founder.host.address}:8640")
+        operator.host.must(f"palisade node peers {' '.join(options)}")
+
+
+def assert_invites_to(inviter, host):
+    """Waits until the inviter's node has learnt the address of a host, and passes it on."""
+    wait(f"{inviter} to know {host}", lambda: f"/{host.address}/" in inviter.host.must("palisade member invite"))
+
+
 def decide(proposer, voters):
     """Submits the proposal that the proposer has written, and votes it through."""
     proposer.follow("governing", "Submit it")
@@ -239,7 +256,7 @@ class Operator:
     def prepare_host(self):
         self.hosts += 1
         self.host = Machine(self.site, f"{self.name}-{self.hosts}", self.media)
-        self.variables["IP"] = self.host.address
+        self.variables["IP"] = self.variables["ADDRESS"] = self.host.address
         settings = f"BLOCK_RETENTION={self.retention} PALISADE__STORAGE__SNAPSHOT_INTERVAL=10"
         self.host.add_to_unit("pruning", f"[Service]\nEnvironment=PALISADE__STORAGE__{settings}\n")
         self.follow("systemd", "Install")
@@ -280,9 +297,11 @@ class Operator:
         """Starts a new node with an invitation of another operator, whose node is its first peer."""
         self.follow("manual-setup", "1. Run the node", INVITATION=other.host.must("palisade member invite"))
 
-    def run_a_new_node(self, checkpoint):
-        """Starts the node of a new host from the folder `backup`, on an open chain."""
+    def run_a_new_node(self, checkpoint, invitation=None):
+        """Starts the node of a new host from the folder `backup`. Only an open chain does without an invitation."""
         self.follow("recovery", "1. Run a new node", 0, BACKUP="backup", CHECKPOINT=checkpoint)
+        if invitation:
+            self.follow("recovery", "1. Run a new node", 1, INVITATION=invitation)
         self.follow("recovery", "1. Run a new node", 2)
 
     def checkpoint(self):

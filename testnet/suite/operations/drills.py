@@ -229,6 +229,10 @@ def backup_and_restore(*founders):
     ada = founders[0]
     names = {path.name for path in (ada.media / "backup").rglob("*")}
     assert not names & {"keys", "sign-state", "wal"}, names
+    ada.host.must("cp -a backup damaged; truncate --size 1000 $(ls damaged/data/blocks/*.plsr | head -n 1)")
+    for command in ["backup --check", "restore"]:
+        assert "is cut short" in ada.host.type(f"palisade node {command} damaged", code=8)
+    assert time.time() - book.metric(ada.host, "palisade_backup_timestamp_seconds") < 3_600
     blocks_pass(ada.host, 5)
     # Neither a restore nor a reset loses the newer blocks, and no successor is made without them.
     tip = height(ada.host)
@@ -283,7 +287,11 @@ def pay_during_an_outage(payer, node, peers):
     node.host.must("palisade status --until synced")
 
 
-def host_died(ada, bob, _, dan):
+def host_died(ada, bob, cyd, dan):
+    """Dan is the founder. Only the addresses in the backup lead the new host to the others."""
+    book.know_only(dan, [ada, bob, cyd])
+    shutil.rmtree(dan.media / "backup", ignore_errors=True)
+    dan.follow("recovery", "Back up", BACKUP="backup")
     before = validators(ada.host)["dan"]
     lost = dan.host
     lost.must("palisade node drain")
@@ -302,6 +310,10 @@ def host_died(ada, bob, _, dan):
     after = validators(ada.host)["dan"]
     assert (after["id"], after["stake"]) == (before["id"], before["stake"])
     assert after["consensus_pk"] != before["consensus_pk"]
+    each([ada, bob, cyd], lambda it: book.assert_invites_to(it, dan.host))
+    each([bob, cyd, dan], lambda it: it.follow("networking", "Add a peer", PEER=f"{ada.host.address}:8640"))
+    dan.follow("recovery", "1. Run a new node", 1, INVITATION=ada.host.must("palisade member invite"))
+    assert any(f"/{bob.host.address}/" in address for address in dan.host.ask("node peers")["persistent"])
 
     # The new node lacks the old blocks, and must not say that an old payment can be repeated.
     old = ada.variables["OLD_TX"]
@@ -351,6 +363,10 @@ def sizing(ada, *_):
 
 
 def a_move_while_the_chain_waits(ada, bob, cyd, dan):
+    """Bob is the founder, and has a site."""
+    book.know_only(bob, [ada, cyd, dan])
+    publish = "chain site moving-site"
+    site_key = bob.host.ask(f"{publish} --origin bob.example")["verifier_key"]
     each([cyd.host, dan.host], lambda host: host.power_off())
     wait("the survivor to know", lambda: not status(ada.host)["can_earn"], 20)
     assert fetch(ada.host, "/readyz") is None
@@ -370,9 +386,13 @@ def a_move_while_the_chain_waits(ada, bob, cyd, dan):
     cyd.host.power_on()
     bob.follow("recovery", "3. Clean up")
     blocks_pass(ada.host, 3)
+    each([ada, cyd], lambda it: book.assert_invites_to(it, bob.host))
+    assert bob.host.ask(publish)["verifier_key"] == site_key
 
 
 def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
+    """Cyd is the founder, and is among them."""
+    book.know_only(cyd, [ada, bob])
     # The successor chain has to keep this stake.
     ada.sign("validator bond 100PAL")
     ada.host.must("palisade account broadcast tx.signed --wait")

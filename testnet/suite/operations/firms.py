@@ -43,6 +43,7 @@ class Office(book.Operator):
         self.hosts += 1
         self.host = self.internet.new_host(f"{self.name}-{self.hosts}", self.domain, self.media)
         self.variables["IP"] = self.host.address
+        self.variables["ADDRESS"] = self.domain
         self.host.add_to_unit("machine", LOG_ADDITIONS, "palisade-gateway")
         self.host.add_to_unit("machine", LOG_ADDITIONS, "palisade-site")
         self.host.must(book.example("start/quickstart", "The Debian package", "sh"))

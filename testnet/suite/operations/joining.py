@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
 """Founds a network and lets newcomers join it, each on a host of its own, by the pages of the book.
 
-    python3 joining.py PALISADE [young] [pruned]
+    python3 joining.py PALISADE [young] [pruned] [founder_lost]
 
 Three newcomers join each chain, with one command each, and must earn within five minutes. The command of a
 fourth is killed at every step. Between hosts, only the port for peers is open. One newcomer has a firewall that
-lets out only TCP, and nothing in.
+lets out only TCP, and nothing in. On a third chain, the founder moves, loses its host, and is left out of a
+successor.
 """
 
 import pathlib
@@ -43,8 +44,12 @@ class Member(book.Operator):
         self.media = site.folder / f"{name}-media"
         shutil.copytree(ROOT / "deploy/systemd", self.media)
         shutil.copy(BINARY, self.media / "palisade")
-        self.host = Machine(site, name, self.media)
-        self.variables = {"NAME": self.name, "IP": self.host.address}
+        self.variables = {"NAME": self.name}
+        self.set_up_host(name)
+
+    def set_up_host(self, name):
+        self.host = Machine(self.site, name, self.media)
+        self.variables["IP"] = self.variables["ADDRESS"] = self.host.address
         close_other_ports(self.host)
         self.install()
 
@@ -113,9 +118,9 @@ def wait_for_earnings(newcomer, founder):
         assert model["state"] == "ready", model
 
 
-def join(newcomer, members):
-    """The newest member invites. The time includes the vote, and ends with the first reward."""
-    invitation = invitation_of(members[-1])
+def join(newcomer, members, invitation=None):
+    """By default the newest member invites. The time includes the vote, and ends with the first reward."""
+    invitation = invitation or invitation_of(members[-1])
     started = time.monotonic()
     screen = [""]
     with ThreadPoolExecutor(1) as pool:
@@ -264,10 +269,66 @@ def pruned(site):
     book.assert_nobody_is_punished(fay.host)
 
 
+def move_to_a_host_with_a_name(founder, others):
+    credential = "/etc/credstore.encrypted/keystore-password"
+    keys = lambda: {(key["role"], key["name"]) for key in founder.host.ask("keys list")["keys"]}
+    old_keys = keys()
+    founder.host.must(f"umask 077; systemd-creds decrypt {credential} > node-password")
+    founder.follow("recovery", "1. Export")
+    founder.host.power_off()
+    founder.set_up_host(f"{founder.host}-moved")
+    founder.host.write("etc/hosts", f"{founder.host.address} node.{founder}\n")
+    founder.host.write("etc/resolv.conf", "nameserver 127.0.0.1\n")
+    founder.host.must(f"""
+        install -d -m 0700 /etc/credstore.encrypted
+        systemd-creds encrypt --name=keystore-password node-password {credential}
+    """)
+    founder.follow("recovery", "2. Import", ADDRESS=f"node.{founder}")
+    founder.follow("recovery", "3. Clean up")
+    assert keys() == old_keys and f"/dns/node.{founder}/" in invitation_of(founder)
+    each(others, lambda it: book.assert_invites_to(it, founder.host))
+
+
+def come_back_with_new_keys(founder, others):
+    move_the_key_offline(founder)
+    founder.follow("recovery", "Back up", BACKUP="backup")
+    founder.host.power_off()
+    founder.set_up_host(f"{founder.host}-again")
+    founder.follow("systemd", "Store the password")
+    founder.run_a_new_node(others[0].checkpoint(), invitation_of(others[0]))
+    founder.follow("recovery", "2. Take over", OPERATOR=validators(founder.host)[founder.name]["operator"])
+    each(others, lambda it: book.assert_invites_to(it, founder.host))
+
+
+def founder_lost(site):
+    """The founder invites everybody while it is alone, so nobody is configured with another address."""
+    kim, *others = (Member(site, name) for name in ["kim", "lou", "max", "ned"])
+    kim.follow("founding", "1. Found")
+    invitation = invitation_of(kim)
+    members = [kim]
+    for newcomer in others:
+        join(newcomer, members, invitation)
+    move_to_a_host_with_a_name(kim, others)
+    say(f"{kim} has moved")
+    come_back_with_new_keys(kim, others)
+    say(f"{kim} has come back")
+    book.assert_nobody_is_punished(kim.host)
+
+    *survivors, ned = others
+    each([kim, ned], lambda it: it.host.power_off())
+    wait("the chain to stop", lambda: not any(book.status(it.host)["can_earn"] for it in survivors))
+    wait("the same height", lambda: len({height(it.host) for it in survivors}) == 1)
+    shown = each(survivors, lambda it: it.follow("chain-stopped", "1. Export", LOST=f"{kim},{ned}"))
+    each(survivors, lambda it: it.follow("chain-stopped", "2. Adopt", HASH=book.hash_in(shown[0])))
+    book.blocks_pass(survivors[0].host, 2)
+
+
 def main(site):
-    chains = [it for it in (young, pruned) if it.__name__ in SELECTED or not SELECTED]
+    chains = [it for it in (young, pruned, founder_lost) if it.__name__ in SELECTED or not SELECTED]
     assert chains, __doc__
-    each(chains, lambda chain: chain(site) or say(f"ok: {chain.__name__}"))
+    # A third chain at the same time would slow down the newcomers of the others.
+    for together in (chains[:2], chains[2:]):
+        each(together, lambda chain: chain(site) or say(f"ok: {chain.__name__}"))
     if not SELECTED:
         book.assert_followed(lambda page: page in book.OF_JOINING)
     print(f"joining: {len(chains)} passed, 0 failed")

@@ -147,6 +147,7 @@ def an_upgrade(_users, *founders):
 
 def a_successor_chain(users, ada, bob, *lost):
     survivors = [ada, bob]
+    book.know_only(lost[0], survivors)
     each(lost, lambda it: it.host.power_off())
     wait("the chain to stop", lambda: not any(status(it.host)["can_earn"] for it in survivors))
     wait("the same height", lambda: height(ada.host) == height(bob.host))

@@ -15,6 +15,7 @@ use palisade_protocol::history::Checkpoint;
 use super::{ChainSource, check_hash, parse_genesis, required_hash};
 use crate::cmd::chain::genesis::Founder;
 use crate::cmd::member::invite::{self, Invitation};
+use crate::cmd::node::peers::without_own;
 use crate::cmd::{Context, net_address};
 
 #[derive(clap::Args, Debug)]
@@ -53,8 +54,7 @@ pub(super) fn configure(
         known_peers.clear();
     }
     // As for `join`: if the chain was found at private addresses, its other nodes have such addresses too.
-    config.net.allow_private =
-        !known_peers.is_empty() && known_peers.iter().all(|peer| invite::is_private(peer));
+    config.net.allow_private = net_address::are_private(&known_peers)?;
     config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
         config.net.listen = net_address::to_listeners(&args.listen);
@@ -81,7 +81,7 @@ pub(super) fn configure(
 }
 
 /// Checks `[ID@]HOST:PORT` or a multiaddress, and returns it as it is.
-fn parse_peer_argument(text: &str) -> Result<String, String> {
+pub(crate) fn parse_peer_argument(text: &str) -> Result<String, String> {
     if text.contains('@') || net_address::of_host_and_port(text).is_none() {
         for address in net_address::to_multiaddrs(text) {
             parse_peer(&address).map_err(|error| format!("{error}, or HOST:PORT"))?;
@@ -144,6 +144,16 @@ fn with_peer_id(mut addresses: Vec<String>, contact: &BootstrapConnection) -> Ve
     addresses
 }
 
+/// The multiaddresses of `[ID@]HOST:PORT`, each with the peer's id. The node is asked for that if it is missing.
+pub(crate) fn identify_peer(context: &Context, chain: ChainId, text: &str) -> Result<Vec<String>> {
+    let addresses = net_address::to_multiaddrs(text);
+    if addresses.iter().all(|address| address.contains("/p2p/")) {
+        return Ok(addresses);
+    }
+    let contact = connect(context, chain, &addresses, None)?;
+    Ok(with_peer_id(addresses, &contact))
+}
+
 /// Adds the peers from `--peer` and the entry files, except this home's own node.
 fn peers(
     context: &Context,
@@ -151,19 +161,11 @@ fn peers(
     chain: &ChainGenesis,
     mut peers: Vec<String>,
 ) -> Result<Vec<String>> {
-    for addresses in args.peer.iter().map(|text| net_address::to_multiaddrs(text)) {
-        peers.extend(if addresses.iter().all(|address| address.contains("/p2p/")) {
-            addresses
-        } else {
-            let contact = connect(context, chain.id, &addresses, None)?;
-            with_peer_id(addresses, &contact)
-        });
+    for text in &args.peer {
+        peers.extend(identify_peer(context, chain.id, text)?);
     }
     for path in &args.entries {
         peers.extend(Founder::read(path, &chain.genesis.chain_name)?.peers);
     }
-    if let Some(own_id) = context.home.peer_id()? {
-        peers.retain(|peer| !peer.ends_with(&format!("/p2p/{own_id}")));
-    }
-    Ok(peers)
+    without_own(context, &peers)
 }

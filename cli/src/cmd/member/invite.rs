@@ -6,6 +6,8 @@
 //! The newcomer trusts it because of who has sent it. On a members' chain it is a secret, because its key signs
 //! passes for three weeks. On an open chain that field is empty.
 
+mod other_peers;
+
 use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
@@ -27,10 +29,10 @@ use palisade_protocol::history::Checkpoint;
 use palisade_sdk::admin_socket;
 use serde::Serialize;
 
-use crate::cmd::{Context, init, net_address};
+use crate::cmd::{Context, init, net_address, node};
 
 pub(in crate::cmd) const PREFIX: &str = "palisade-invite:";
-/// Four nodes, each with QUIC and TCP.
+/// Four nodes, each with QUIC and TCP. Release 0.3 refuses an invitation with more.
 const PEERS_MAX: usize = 8;
 const LINE_BYTES_MAX: usize = 4_096;
 
@@ -73,7 +75,9 @@ pub(in crate::cmd) fn print(
     status: &Status,
     addresses: &[String],
 ) -> Result<Exit> {
-    let net = context.checked_config()?.config.net;
+    let config = context.checked_config()?.config;
+    let others = other_peers::addresses(&context.home, &config)?;
+    let net = config.net;
     let with_id = |address: String| format!("{address}/p2p/{}", status.peer_id);
     let mut peers: Vec<String> = match addresses {
         [] if !net.sentries.is_empty() => net.sentries.clone(),
@@ -89,7 +93,7 @@ pub(in crate::cmd) fn print(
     if is_private(first) && !net.allow_private && !context.home.chain()?.genesis.is_local() {
         context.output.progress(&format!("warning: {first} is a private address. {hint}"));
     }
-    peers.extend(net.persistent);
+    peers.extend(others);
     let peers = with_both_transports(&peers);
     for peer in &peers {
         parse_peer(peer).map_err(|error| Problem::new(ErrorCode::Usage, error).hint(hint))?;
@@ -124,8 +128,8 @@ pub(in crate::cmd) fn store_key(home: &Home, key: Option<&PassKey>) -> Result<()
 #[derive(Serialize)]
 struct StoredKey {
     schema: &'static str,
-    /// Unix time in milliseconds.
-    until: u64,
+    /// Unix time in milliseconds; `None` on an open chain, which has no passes.
+    until: Option<u64>,
 }
 
 /// Runs `palisade join --pass-only`.
@@ -134,18 +138,19 @@ pub(in crate::cmd) fn use_for_passes(context: &Context, line: &str) -> Result<Ex
     if invitation.chain != context.home.chain()?.id {
         return Err(unusable("the invitation is for another chain than this home").into());
     }
-    let Some(until) = invitation.key.as_ref().and_then(PassKey::expires_ms) else {
-        refuse!(ErrorCode::Usage, "the nodes of an open chain need no pass");
-    };
-    if until < palisade_clock::wall().0 {
+    let until = invitation.key.as_ref().and_then(PassKey::expires_ms);
+    if until.is_some_and(|until| until < palisade_clock::wall().0) {
         return Err(unusable("the invitation has expired").into());
     }
     store_key(&context.home, invitation.key.as_ref())?;
+    node::peers::add_invited(context, &invitation.peers)?;
     context.output.document(&StoredKey { schema: "palisade.pass/1", until }, || {
+        let stored = match until {
+            Some(until) => format!("stored the invitation, which ends by {}", rfc3339(until / 1_000)),
+            None => "an open chain needs no pass".to_owned(),
+        };
         format!(
-            "stored the invitation, which ends by {}; the node needs no restart\n\
-             next: palisade status, which says whether its peers accept it",
-            rfc3339(until / 1_000)
+            "{stored}; the node needs no restart\nnext: palisade status, which says whether its peers accept it"
         )
     });
     Ok(Exit::Ok)
@@ -179,16 +184,11 @@ fn own_addresses(net: &NetSection) -> Vec<String> {
         .unwrap_or_else(|| net.listen.iter().filter_map(reachable).flatten().collect())
 }
 
-pub(in crate::cmd) fn is_private(address: &str) -> bool {
+fn is_private(address: &str) -> bool {
     parse_multiaddr(address).is_some_and(|(socket, _)| net_address::is_private(socket.ip()))
 }
 
 impl Invitation {
-    /// Whether the chain seems to run in a private network.
-    pub(in crate::cmd) fn is_private(&self) -> bool {
-        self.peers.iter().all(|peer| is_private(peer))
-    }
-
     /// Downloads the genesis from one of the peers.
     pub(in crate::cmd) fn fetch_chain(&self, context: &Context) -> Result<ChainGenesis> {
         let (contact, chain) =

@@ -1,49 +1,36 @@
-//! `palisade node backup` and `palisade node restore`: copy a node's data, and replace it by such a copy or
-//! by what its peers have ([`palisade_storage::maintenance`]).
+//! `palisade node backup`: makes or checks a backup ([`palisade_node::backup`]).
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use clap::ArgGroup;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_home::{ChainGenesis, Home};
-use palisade_keystore::file;
-use palisade_node::home::NodeHome as _;
-use palisade_node::run;
-use palisade_protocol::history::Checkpoint;
-use palisade_sdk::CheckpointSource;
-use palisade_storage::HomeLock;
-use palisade_storage::maintenance::{self, StoppedData};
-use palisade_storage::paths::SIGN_STATE;
+use palisade_api::Exit;
+use palisade_clock::timestamp::rfc3339;
+use palisade_home::Home;
+use palisade_keystore::{KeyRole, file};
+use palisade_node::backup::{self, Backup, NewBackup};
 use serde::Serialize;
 
-use super::{edit_config, progress};
+use super::progress;
 use crate::cmd::Context;
-use crate::cmd::init::fetch_checkpoint;
+
+/// Keys in a home that no rotation replaces, besides those of accounts.
+const LASTING_KEYS: [&str; 2] = ["keys/site.key", "tls/ca.key"];
 
 #[derive(clap::Args, Debug)]
-#[command(group = ArgGroup::new("source").required(true))]
-pub(crate) struct RestoreArgs {
-    /// Directory that `palisade node backup` has written. If there is no home, one is created from it.
-    #[arg(value_name = "DIR", group = "source")]
-    backup: Option<PathBuf>,
-    /// Use no backup. The node gets the chain from its peers when it starts.
-    #[arg(long, group = "source")]
-    from_peers: bool,
-    /// With --from-peers: a recent checkpoint, or the URL of a node that you trust to give one, to start from
-    /// a snapshot. It is needed if the peers have pruned the first blocks, and is written to the configuration.
-    #[arg(long, value_name = "SIZE:ROOT|URL", conflicts_with = "backup")]
-    checkpoint: Option<CheckpointSource>,
+#[group(required = true, multiple = false)]
+pub(crate) struct BackupArgs {
+    /// Directory to create for the backup.
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Check that this backup is whole, and change nothing. It needs no home.
+    #[arg(long, value_name = "DIR")]
+    check: Option<PathBuf>,
 }
 
-pub(super) fn restore(context: &Context, args: &RestoreArgs) -> Result<Exit> {
-    match &args.backup {
-        Some(backup) => restore_from_backup(context, &Home::at(backup)),
-        None => {
-            let checkpoint = fetch_checkpoint(context, args.checkpoint.as_ref())?;
-            restore_from_peers(context, checkpoint.as_ref())
-        }
-    }
+pub(super) fn run(context: &Context, args: &BackupArgs) -> Result<Exit> {
+    args.to.iter().try_for_each(|dir| create(context, dir))?;
+    args.check.iter().try_for_each(|dir| check(context, dir))?;
+    Ok(Exit::Ok)
 }
 
 #[derive(Serialize)]
@@ -51,137 +38,82 @@ struct Copied {
     schema: &'static str,
     dir: String,
     bytes: u64,
-}
-
-/// A backup is laid out like a home. Its genesis is written last, and shows that it is complete.
-pub(super) fn back_up(context: &Context, backup: &Home) -> Result<Exit> {
-    let chain = context.home.chain()?;
-    let loaded = context.checked_config()?;
-    let dir = backup.root().display().to_string();
-    if backup.root().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        refuse!(ErrorCode::FileExists, "{dir} is not empty");
-    }
-    file::private_dir(backup.root())?;
-    let copied =
-        maintenance::back_up(&context.home.data_dir(), &backup.data_dir(), &mut progress());
-    let bytes = copied.map_err(|error| Problem::from_storage_error(&error))?;
-    if let Some(config) = &loaded.file {
-        copy_config(config, backup)?;
-    }
-    file::write_private(&backup.genesis_file(), &chain.bytes)?;
-    let text = format!("{} MiB written to {dir}, without keys and sign-state", bytes >> 20);
-    context.output.document(&Copied { schema: "palisade.backup/1", dir, bytes }, || text);
-    Ok(Exit::Ok)
-}
-
-fn restore_from_backup(context: &Context, backup: &Home) -> Result<Exit> {
-    let home = &context.home;
-    let dir = backup.root().display().to_string();
-    if !backup.genesis_file().exists() || backup.keys_dir().exists() {
-        let problem =
-            Problem::new(ErrorCode::FileUnreadable, format!("{dir} is not a complete backup"));
-        return Err(problem.hint("Name a directory that palisade node backup has written.").into());
-    }
-    let chain = backup.chain()?;
-    if !home.genesis_file().exists() {
-        home.create(&chain.bytes)?;
-    } else if home.chain()?.id != chain.id {
-        refuse!(ErrorCode::ConfigChain, "{dir} is of another chain: {}", chain.genesis.chain_name);
-    }
-    let lock = home.lock()?;
-    if context.checked_config()?.file.is_none() && backup.config_file().exists() {
-        copy_config(&backup.config_file(), home)?;
-    }
-    let (data, kept) = remove_chain_data(context, &chain, &lock)?;
-    let restored = data.restore(&backup.data_dir(), &mut progress());
-    let height =
-        restored.map_err(|error| Problem::from_storage_error(&error))?.unwrap_or_default().0;
-    let next = match (home.peer_id()?, data.dir.join(SIGN_STATE).exists()) {
-        (None, _) => {
-            "palisade keys new --node for new keys, or import those of a validator that moves"
-        }
-        (Some(_), true) => "palisade node run",
-        (Some(_), false) => "palisade node check",
-    };
-    let text = format!(
-        "blocks up to height {height} restored from {dir}{}\nnext: {next}",
-        describe(&kept)
-    );
-    context
-        .output
-        .document(&RestoreDocument { schema: "palisade.restore/1", height, kept }, || text);
-    Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-struct RestoreDocument {
-    schema: &'static str,
     height: u64,
-    kept: Option<BlockBackup>,
+    /// The keys in the home that need a backup of their own.
+    keys_left_out: Vec<String>,
 }
 
-/// The blocks that a node had before, as a backup.
+fn create(context: &Context, dir: &Path) -> Result<()> {
+    let home = &context.home;
+    let output = context.output;
+    let NewBackup { bytes, blocks, created } =
+        backup::create(home, &context.checked_config()?, &Home::at(dir), &mut progress())?;
+    for gap in &blocks.gaps {
+        output.notice(&format!("warning: the node lacks the blocks {} to {}", gap.first, gap.last));
+    }
+    // A full or read-only disk is a reason for a backup, and must not fail it.
+    if let Err(problem) = backup::record(home, created) {
+        output
+            .notice(&format!("warning: the metrics will not show this backup: {}", problem.detail));
+    }
+    let dir = dir.display().to_string();
+    let height = blocks.height.0;
+    let keys_left_out = lasting_keys(home);
+    let mut text = format!(
+        "{} MiB with the blocks up to height {height} written to {dir}, without keys and sign-state",
+        bytes >> 20
+    );
+    if !keys_left_out.is_empty() {
+        text += &format!("\nkeep your own copy of: {}", keys_left_out.join(", "));
+    }
+    let document = Copied { schema: "palisade.backup/1", dir, bytes, height, keys_left_out };
+    output.document(&document, || text);
+    Ok(())
+}
+
+/// The keys that are lost with the host, and that the operator's key cannot replace.
+fn lasting_keys(home: &Home) -> Vec<String> {
+    let keys = file::list(&home.keys_dir()).unwrap_or_default().into_iter();
+    let of_accounts = keys.filter(|key| {
+        matches!(key.label.role, KeyRole::Operator | KeyRole::Wallet) && !key.label.dev
+    });
+    let others = LASTING_KEYS.iter().map(|name| home.root().join(name)).filter(|it| it.exists());
+    of_accounts.map(|key| key.path).chain(others).map(|path| path.display().to_string()).collect()
+}
+
 #[derive(Serialize)]
-struct BlockBackup {
+struct Checked<'a> {
+    schema: &'static str,
     dir: String,
+    chain_id: String,
+    chain_name: &'a str,
     height: u64,
+    /// Unix time in milliseconds; `None` for a backup without a manifest.
+    created: Option<u64>,
 }
 
-fn describe(kept: &Option<BlockBackup>) -> String {
-    kept.as_ref().map_or_else(String::new, |BlockBackup { dir, height }| {
-        format!("\n{dir} is a backup of the former blocks: delete it once the node has passed height {height}")
-    })
-}
-
-fn remove_chain_data<'a>(
-    context: &Context,
-    chain: &ChainGenesis,
-    lock: &'a HomeLock,
-) -> Result<(StoppedData<'a>, Option<BlockBackup>)> {
-    run::HaltFile::remove(&context.home);
-    let segments = run::segment_sizes(&context.checked_config()?.config, &chain.genesis);
-    let data = StoppedData { dir: context.home.data_dir(), chain: chain.id, segments, lock };
-    // It is within the data directory, which may be a volume of its own.
-    let kept = Home::at(data.dir.join("former"));
-    let height =
-        data.reset(&kept.data_dir()).map_err(|error| Problem::from_storage_error(&error))?;
-    if height.is_some() {
-        file::write_private(&kept.genesis_file(), &chain.bytes)?;
-    }
-    let dir = kept.root().display().to_string();
-    Ok((data, height.map(|height| BlockBackup { dir, height: height.0 })))
-}
-
-fn copy_config(from: &Path, to: &Home) -> Result<()> {
-    let text = std::fs::read(from).map_err(|error| Problem::from_storage_error(&error))?;
-    Ok(file::write_private(&to.config_file(), &text)?)
-}
-
-#[derive(Serialize)]
-struct Reset {
-    schema: &'static str,
-    checkpoint: Option<String>,
-    kept: Option<BlockBackup>,
-}
-
-fn restore_from_peers(context: &Context, checkpoint: Option<&Checkpoint>) -> Result<Exit> {
-    let home = &context.home;
-    let loaded = context.checked_config()?;
-    let chain = home.chain()?;
-    let lock = home.lock()?;
-    if checkpoint.is_some() || loaded.config.node.checkpoint.is_some() {
-        let (path, text) = edit_config(&loaded, checkpoint)?;
-        std::fs::write(path, text).map_err(|error| Problem::from_storage_error(&error))?;
-    }
-    let (_, kept) = remove_chain_data(context, &chain, &lock)?;
-    let checkpoint = checkpoint.map(Checkpoint::to_string);
-    let start = checkpoint
-        .as_ref()
-        .map_or("genesis".to_owned(), |at| format!("a snapshot that is verified by {at}"));
-    let text = format!(
-        "keys and sign-state are kept; the node starts from {start}{}\nnext: palisade node run",
-        describe(&kept)
-    );
-    context.output.document(&Reset { schema: "palisade.reset/1", checkpoint, kept }, || text);
-    Ok(Exit::Ok)
+fn check(context: &Context, dir: &Path) -> Result<()> {
+    let Backup { chain, height, created, .. } = Backup::check(Home::at(dir), &mut progress())?;
+    let dir = dir.display().to_string();
+    let chain_name = &chain.genesis.chain_name;
+    let text = match created {
+        Some(time) => format!(
+            "{dir} is whole: {chain_name} up to height {height}, made at {}",
+            rfc3339(time.0 / 1_000)
+        ),
+        None => format!(
+            "{dir} has intact records: {chain_name} up to height {height}. It has no manifest, so a missing \
+             file can go unnoticed"
+        ),
+    };
+    let document = Checked {
+        schema: "palisade.backup-check/1",
+        dir,
+        chain_id: chain.id.to_string(),
+        chain_name,
+        height: height.0,
+        created: created.map(|time| time.0),
+    };
+    context.output.document(&document, || text);
+    Ok(())
 }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::summary::print_summary;
 use super::{Context, write_new};
 use crate::cmd::init::read_genesis;
-use crate::cmd::node::{edit_config, progress};
+use crate::cmd::node::progress;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArgs {
@@ -65,18 +65,12 @@ pub(super) fn adopt(context: &Context, file: &Path, hash: &ChainId) -> Result<Ex
             Problem::new(ErrorCode::HomeExists, format!("it has the genesis of {chain_name}"));
         return Err(problem.hint("If you have copied that there, put the old one back first. Otherwise: palisade node run.").into());
     }
-    // A node cannot join at a checkpoint of the old chain.
-    let config =
-        loaded.config.node.checkpoint.is_some().then(|| edit_config(&loaded, None)).transpose()?;
-    let Adoption { old_data, missing_tiles } =
-        StoppedChain::open(&context.home, &loaded.config)?.adopt(&successor, &mut progress())?;
+    let Adoption { old_data, missing_tiles } = StoppedChain::open(&context.home, &loaded.config)?
+        .adopt(&successor, &loaded, &mut progress())?;
     if missing_tiles > 0 {
         context.output.progress(&format!(
             "warning: {missing_tiles} tiles of the history are missing; the node will ask its peers"
         ));
-    }
-    if let Some((path, text)) = config {
-        std::fs::write(path, text)?;
     }
     let chain_id = successor.id.to_string();
     let old_data = old_data.display().to_string();
