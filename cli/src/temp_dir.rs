@@ -1,4 +1,4 @@
-//! A temporary directory that is removed on drop, for the files of a sandbox or a copy of a node's data.
+//! A temporary directory that is removed on drop, for the files of a sandbox.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

@@ -5,6 +5,7 @@
 #   deploy/release/release.sh build                 compiles the static binary, and prints its folder
 #   deploy/release/release.sh signer                compiles the signer into the same folder
 #   deploy/release/release.sh package BINARIES OUT  packs the two binaries of a folder into a new one
+#   deploy/release/release.sh debian BINARIES OUT   makes only their Debian packages, which needs no Docker
 #
 # ARCH is x86_64 or aarch64, by default that of this host. For the other one, install Debian's cross gcc and
 # qemu-user, and let RUSTC name a compiler that has its standard library.
@@ -89,7 +90,7 @@ lay_out() {
     # The binary includes this model, and the licence of its data asks for attribution.
     install -Dm644 examples/credit/README.md "$share/palisade/EXAMPLE-MODEL.md"
     install -Dm644 -t "$share/palisade" clients/web/verify.html
-    # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot.
+    # Not in /etc/apparmor.d, where the parser of Debian 12 would reject it at every boot: see palisade.postinst.
     install -Dm644 -t "$share/palisade/apparmor" deploy/apparmor/palisade
     mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}
     palisade man "$share/man/man1" >/dev/null
@@ -163,7 +164,8 @@ image() {
     docker image rm "$tag" >/dev/null
 }
 
-package() {
+# What all packages begin with. Takes the folder of the binaries, and the one to make.
+prepare() {
     out=$2 version=$(version_in Cargo.toml)
     [ "$(version_in clients/python/pyproject.toml)" = "$version" ] || fail "the Python client is not of version $version"
     mkdir "$out"
@@ -178,6 +180,10 @@ package() {
 
     lay_out "$1"
     lay_out_signer "$1"
+}
+
+package() {
+    prepare "$@"
     # Docker mostly waits for the disk.
     image &
     local imaging=$!
@@ -211,6 +217,10 @@ signer:1) build_signer ;;
 package:3)
     check_tools
     package "$(absolute "$2")" "$(absolute "$3")"
+    ;;
+debian:3)
+    prepare "$(absolute "$2")" "$(absolute "$3")"
+    debian_package
     ;;
 *) sed -n '2,/^set /s/^# \?//p' deploy/release/release.sh >&2 && exit 2 ;;
 esac

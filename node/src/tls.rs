@@ -160,13 +160,16 @@ fn check_access(home: &Home, paths: [&Path; 2]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Reads a certificate with its key, and checks that they belong together. Rejects a key file whose
-/// mode grants access to the group or to others.
+/// Reads a certificate with its key, and checks that they belong together. Rejects a key file to which
+/// other users have access.
 pub fn load(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Problem> {
     let invalid = |path: &Path, error: &dyn std::fmt::Display| {
         Problem::new(ErrorCode::TlsCertificate, format!("{}: {error}", path.display()))
     };
-    check_mode(key).map_err(|problem| invalid(key, &problem.detail))?;
+    check_mode(key).map_err(|problem| match problem.code {
+        ErrorCode::KeyMode => invalid(key, &problem.detail).hint(problem.hint),
+        _ => invalid(key, &problem.detail),
+    })?;
     for path in [chain, key] {
         // Reading a pipe or device might never end.
         if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {

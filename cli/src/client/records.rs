@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_home::ChainGenesis;
+use palisade_keystore::file::check_mode;
 use palisade_records::{Database, Location, Retention};
 use palisade_sdk::testnet::DATABASE_FILE;
 use palisade_sdk::{Client, Wallet, user_state_dir};
@@ -104,6 +105,10 @@ pub(crate) fn open(global: &Global, genesis_file: Option<&Path>) -> Result<Datab
     if let Some(text) = global.database.clone().or_else(|| variable("PALISADE_DATABASE")) {
         let of_environment = || variable("PALISADE_DATABASE_PASSWORD_FILE").map(PathBuf::from);
         let password_file = global.database_password_file.clone().or_else(of_environment);
+        // A file that is missing is reported by the connection that needs it.
+        if let Some(file) = password_file.as_deref().filter(|file| file.exists()) {
+            check_mode(file)?;
+        }
         return Ok(Database::open(Location::parse(&text, password_file.as_deref())?));
     }
     let dir = genesis_file.and_then(testnet_of).map_or_else(user_dir, Ok)?;

@@ -61,7 +61,7 @@ pub(crate) enum NodeCommand {
     /// beside the installed one. The node keeps running. Its systemd unit switches at the upgrade's height.
     ///
     /// In the trial, the release reads the configuration, loads a snapshot and executes the blocks after it. It
-    /// then executes empty blocks by its own protocol. The copy is made in TMPDIR, and deleted afterwards.
+    /// then executes empty blocks by its own protocol. The copy is made in TMPDIR or /var/tmp, and deleted afterwards.
     Upgrade(upgrade::UpgradeArgs),
     /// Copy the node's data and configuration while it runs, or check such a copy.
     ///

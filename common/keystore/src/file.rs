@@ -7,9 +7,7 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _};
-use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
-};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
 use nix::unistd::geteuid;
@@ -19,6 +17,7 @@ use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::limits::GENESIS_BYTES_MAX;
 
 use super::KeyRole;
+use crate::exposure;
 use crate::format::{KEY_FILE_BYTES_MAX, KeyLabel, Keystore};
 
 /// Ends the name of a file that is being erased.
@@ -105,18 +104,29 @@ fn with_path(path: &Path, mut problem: Problem) -> Problem {
     problem
 }
 
-/// Rejects a regular file whose mode grants any access to the group or to others.
+/// Rejects a file with a secret if other users have access to it. A systemd credential and a
+/// Kubernetes secret pass, although their mode is 0440.
 pub fn check_mode(path: &Path) -> Result<(), Problem> {
     let meta = fs::metadata(path).map_err(|error| io_problem("read", path, &error))?;
-    let mode = meta.permissions().mode() & 0o777;
     // A pipe or a terminal stores nothing, so its mode does not matter.
-    if meta.is_file() && mode & 0o077 != 0 {
-        return Err(Problem::new(
-            ErrorCode::KeyMode,
-            format!("{} has mode {mode:03o}", path.display()),
-        ));
+    if !meta.is_file() {
+        return Ok(());
     }
-    Ok(())
+    let Some(outsider) = exposure::outsider(path, &meta) else {
+        return Ok(());
+    };
+    let name = path.display();
+    let detail = format!("{name} is open to {outsider} (mode {:04o})", meta.mode() & 0o777);
+    let hint = if exposure::is_read_only(path) {
+        format!(
+            "{name} is mounted read-only, so run chmod 600 on its source, as a file of this user. In \
+             Kubernetes, set the volume's defaultMode to 0440, and give the pod an fsGroup of its own. \
+             For a secret of Docker Swarm, set mode=0400 and the uid of this user."
+        )
+    } else {
+        format!("Run chmod 600 {name}, and let the user that needs the file own it.")
+    };
+    Err(Problem::new(ErrorCode::KeyMode, detail).hint(hint))
 }
 
 /// Reads a file of at most `max` bytes. A longer file fails with `key.malformed`.
@@ -334,6 +344,8 @@ impl KeyFile {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     fn label(key: &SecretKey) -> KeyLabel {

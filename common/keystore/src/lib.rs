@@ -23,6 +23,7 @@
 #![forbid(unsafe_code)]
 
 pub mod dev;
+mod exposure;
 pub mod file;
 pub mod format;
 pub mod kdf;

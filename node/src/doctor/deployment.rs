@@ -17,12 +17,13 @@ use super::{CheckRow, DoctorVerdict, host};
 use crate::config::{Config, NodeRole};
 
 /// All rows of the checklist. `expected_chain` comes from `--genesis-hash`, and `sandbox` holds the
-/// results of the sandbox checks.
+/// results of the sandbox checks. `running_tier` is the sandbox tier of the node, if that runs.
 pub fn rows(
     home: &Home,
     config: &Config,
     expected_chain: Option<&ChainId>,
     sandbox: &[CheckRow],
+    running_tier: Option<&str>,
 ) -> Vec<CheckRow> {
     let chain = home.chain();
     let is_validator = config.node.role == NodeRole::Validator;
@@ -39,7 +40,7 @@ pub fn rows(
     if is_validator && let Ok(chain) = &chain {
         rows.push(sign_state(home, chain));
     }
-    rows.push(tier(config, sandbox));
+    rows.push(tier(config, sandbox, running_tier));
     rows.push(listeners(config, chain.as_ref().ok()));
     rows.extend([host::descriptors(), host::clock()].map(with_row_number));
     rows.push(host::storage(&home.data_dir()));
@@ -180,7 +181,10 @@ fn sign_state(home: &Home, chain: &ChainGenesis) -> CheckRow {
 /// Checks the sandbox. Its tier is `full`, which passes, or the missing isolation layers joined by
 /// `+`. Missing layers are waived if `sandbox.allow_degraded` lists all of them. This is stricter
 /// than the node, which runs ONNX jobs without a control group even if `cgroup` is not listed.
-fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
+///
+/// The tier of a running node counts, and not that of this process: systemd delegates control groups to the
+/// service, but not to the shell of its operator.
+fn tier(config: &Config, sandbox: &[CheckRow], running_tier: Option<&str>) -> CheckRow {
     let needed = "every attack is blocked, tier full";
     let remedy =
         "palisade node check --sandbox; or name the missing layer in sandbox.allow_degraded";
@@ -192,8 +196,8 @@ fn tier(config: &Config, sandbox: &[CheckRow]) -> CheckRow {
         );
     }
     let failing = sandbox.iter().find(|row| row.verdict == DoctorVerdict::Fail);
-    let tier =
-        sandbox.iter().find(|row| row.check == "tier").map_or("unknown", |row| row.found.as_str());
+    let own_tier = sandbox.iter().find(|row| row.check == "tier").map(|row| row.found.as_str());
+    let tier = running_tier.or(own_tier).unwrap_or("unknown");
     let is_allowed = |tier_name: &str| {
         let allowed = &config.sandbox.allow_degraded;
         let mut degradations = palisade_sandbox::Degradation::ALL.into_iter();
@@ -255,7 +259,7 @@ mod tests {
     fn missing_sandbox_layers_are_waived_by_name_only() {
         let mut config = Config::default();
         let verdict = |config: &Config, tier_name: &str, test| {
-            tier(config, &sandbox_rows(tier_name, test)).verdict
+            tier(config, &sandbox_rows(tier_name, test), None).verdict
         };
         assert_eq!(verdict(&config, "full", DoctorVerdict::Pass), DoctorVerdict::Pass);
         assert_eq!(verdict(&config, "full", DoctorVerdict::Fail), DoctorVerdict::Fail);
@@ -264,6 +268,15 @@ mod tests {
         assert_eq!(verdict(&config, "no-cgroup", DoctorVerdict::Pass), DoctorVerdict::Waived);
         let both = "no-cgroup+landlock-3";
         assert_eq!(verdict(&config, both, DoctorVerdict::Pass), DoctorVerdict::Fail);
+    }
+
+    #[test]
+    fn the_tier_of_the_running_node_counts() {
+        let verdict = |own, running| {
+            tier(&Config::default(), &sandbox_rows(own, DoctorVerdict::Pass), Some(running)).verdict
+        };
+        assert_eq!(verdict("no-cgroup", "full"), DoctorVerdict::Pass);
+        assert_eq!(verdict("full", "no-cgroup"), DoctorVerdict::Fail);
     }
 
     #[test]

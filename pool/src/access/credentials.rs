@@ -2,11 +2,10 @@
 //! follow, in PEM, the member's key, its certificate and the certificate of the authority.
 
 use std::error::Error;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use palisade_keystore::file::read_limited;
+use palisade_keystore::file::{check_mode, read_limited};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -18,9 +17,6 @@ use super::{AccessError, BrokerAddress, PoolMember};
 
 pub(super) const BROKER_PREFIX: &str = "broker: ";
 const PEM_BYTES_MAX: u64 = 64 << 10;
-/// The mode of a Kubernetes secret or a systemd credential. Root owns such a file, and the service
-/// reads it through its group or an access control list.
-const MOUNTED_SECRET_MODE: u32 = 0o440;
 
 /// What a certificate states. Times are in seconds since 1970.
 pub(super) struct CertificateInfo {
@@ -67,11 +63,8 @@ impl Credentials {
         let bytes = read_limited(file, PEM_BYTES_MAX).map_err(|it| unusable(it.detail))?;
         let credentials = Self::parse(file, &Zeroizing::new(bytes))
             .map_err(|error| unusable(error.to_string()))?;
-        let metadata = file.metadata().map_err(|error| unusable(error.to_string()))?;
-        let mode = metadata.permissions().mode() & 0o777;
-        if mode & 0o077 != 0 && mode != MOUNTED_SECRET_MODE {
-            return Err(AccessError::Exposed { file: file.to_owned(), mode });
-        }
+        check_mode(file)
+            .map_err(|it| AccessError::Exposed { cause: it.detail, remedy: it.hint })?;
         Ok(credentials)
     }
 

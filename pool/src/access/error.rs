@@ -14,11 +14,8 @@ pub enum AccessError {
          --add wrote, and let this user read it"
     )]
     Credentials { file: PathBuf, cause: String },
-    #[error(
-        "other users have access to the private key in {file} (mode {mode:04o}); run chmod 600 \
-         {file}, or mount the secret with mode 0440"
-    )]
-    Exposed { file: PathBuf, mode: u32 },
+    #[error("the private key in {cause}. {remedy}")]
+    Exposed { cause: String, remedy: String },
     #[error(
         "{file} holds the certificate of {found}; give the node the pool's file node.pem, and start a \
          worker with its file workers/NAME.pem"

@@ -67,11 +67,11 @@ fn a_worker_refuses_credentials_that_other_users_can_read() {
         std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
         runtime.block_on(async { BrokerConnection::worker(None, &link).await.err() })
     };
-    for mode in [0o644, 0o640, 0o444, 0o602] {
+    for mode in [0o644, 0o640, 0o444, 0o440, 0o602] {
         let message = error_with(mode).unwrap().to_string();
-        assert!(message.contains(&format!("(mode 0{mode:o}); run chmod 600")), "{message}");
+        assert!(message.contains(&format!("(mode 0{mode:o}). Run chmod 600")), "{message}");
     }
-    for mode in [0o600, 0o400, 0o440] {
+    for mode in [0o600, 0o400] {
         assert!(error_with(mode).is_none(), "{mode:o}");
     }
 }

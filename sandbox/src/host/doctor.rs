@@ -170,7 +170,10 @@ fn cgroups(in_container: bool) -> HostCheck {
         needed: "memory, pids and cpu delegated (v2) or writable (v1)".to_owned(),
         remedy: match in_container {
             true => "none needed for models: the container's --memory and --pids-limit apply",
-            false => "systemd: Delegate=yes in the unit",
+            false => {
+                "systemd gives them to a unit with Delegate=yes, such as ours, but not to a shell; to \
+                      check with them, put systemd-run --scope -p Delegate=yes before this command"
+            }
         },
         verdict: match found {
             Cgroups::None => CheckVerdict::Degraded,

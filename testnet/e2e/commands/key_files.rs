@@ -34,6 +34,45 @@ fn file_permissions_are_checked_and_set() {
     assert_fails(&run_line(dir.path(), "--home h keys list"), "key.mode", 6);
 }
 
+#[test]
+fn the_password_of_a_database_must_be_private() {
+    let dir = tempfile::tempdir().unwrap();
+    write_password_file(dir.path(), 0o644);
+    let line = "--database postgres://palisade@127.0.0.1:1/palisade --database-password-file pw \
+                gateway token list";
+    assert_fails(&run_line(dir.path(), line), "key.mode", 6);
+}
+
+/// Goal: a secret as Kubernetes mounts it is accepted, but only if nobody else can read it.
+#[test]
+#[ignore = "needs root, and unshare"]
+fn a_mounted_secret_may_be_open_to_a_group_of_the_service_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o777)).unwrap();
+    let run_with = |mode: &str, group: u32, mount: &str| {
+        let script = format!(
+            "mkdir -p secret && mount -t tmpfs tmpfs secret && echo secret > secret/pw &&
+             chown 0:{group} secret/pw && chmod {mode} secret/pw && mount -o remount,{mount} secret &&
+             touch palisade && mount --bind \"$0\" palisade &&
+             exec setpriv --reuid 10001 --regid 10001 --groups {group} ./palisade --output json \
+             --home h --password-file secret/pw keys new --role session"
+        );
+        let mut command = std::process::Command::new("unshare");
+        command.args(["--mount", "sh", "-c", &script]).arg(palisade(dir.path()).get_program());
+        command.current_dir(dir.path()).output().unwrap()
+    };
+    // `nobody` is in the group 65534.
+    for (mode, group, mount, remedy) in [
+        ("444", 20002, "ro", "defaultMode"),
+        ("440", 65534, "ro", "fsGroup"),
+        ("440", 20002, "rw", "Run chmod 600 secret/pw"),
+    ] {
+        assert_contains(&assert_fails(&run_with(mode, group, mount), "key.mode", 6).hint, remedy);
+    }
+    let accepted = run_with("440", 20002, "ro");
+    assert!(accepted.status.success(), "{accepted:?}");
+}
+
 const CHANGE_PASSWORD: &str = "--home h --password-file pw keys passwd main --new-password-file pw";
 
 #[test]

@@ -190,11 +190,15 @@ fn check_host(context: &Context, args: &CheckArgs) -> Result<Exit> {
         rows.extend(signer::row(&context.home, status.as_ref()));
         rows.extend(status.as_ref().map(host::history));
         rows.extend(status.as_ref().and_then(host::statements));
+        // Only a validator that runs models itself has a sandbox.
+        let sandbox = status.as_ref().map(|status| &status.sandbox).filter(|sandbox| sandbox.open);
+        let running_tier = sandbox.map(|sandbox| sandbox.tier.clone());
         rows.extend(host::upgrade(&context.home, status));
         rows.extend(host::rows(&context.home, &config));
         if args.profile >= CheckProfile::Deploy {
             let expected = args.genesis_hash.as_ref();
-            rows.extend(deployment::rows(&context.home, &config, expected, &sandbox_rows));
+            let tier = running_tier.as_deref();
+            rows.extend(deployment::rows(&context.home, &config, expected, &sandbox_rows, tier));
         } else {
             rows.extend(deployment::signer_rows(&context.home, &config));
         }

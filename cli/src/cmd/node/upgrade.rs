@@ -1,6 +1,8 @@
 //! `palisade node upgrade`: tries the next release, puts it in place, and switches to it
 //! ([`palisade_node::upgrade`]).
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,11 +15,11 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_terminal::Task;
 use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
 
 use super::progress;
 use crate::cmd::Context;
 use crate::release::{self, Release};
-use crate::temp_dir::TempDir;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct UpgradeArgs {
@@ -107,7 +109,7 @@ fn describe_trial(tried: &TrialDocument) -> String {
 fn try_itself(context: &Context) -> Result<TrialDocument> {
     let _task = Task::new("trying the release");
     let config = context.checked_config()?.config;
-    let scratch = TempDir::new()?;
+    let scratch = scratch_dir()?;
     let trial = trial::run(&context.home, &config, scratch.path(), &mut progress())?;
     Ok(TrialDocument {
         schema: "palisade.upgrade-trial/1".to_owned(),
@@ -116,6 +118,20 @@ fn try_itself(context: &Context) -> Result<TrialDocument> {
         replayed_through: trial.replayed_through.0,
         protocol: trial.protocol,
         conformance: CONFORMANCE_DIGEST.to_string(),
+    })
+}
+
+/// A private folder for a copy of the blocks. Many hosts keep `/tmp` in memory, which the running node
+/// needs, so `file-hierarchy(7)` has `/var/tmp` for large files. Our container image lacks that.
+fn scratch_dir() -> Result<TempDir, Problem> {
+    let on_disk = Path::new("/var/tmp");
+    let is_chosen = std::env::var_os("TMPDIR").is_some();
+    let parent =
+        if !is_chosen && on_disk.is_dir() { on_disk.to_owned() } else { std::env::temp_dir() };
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("palisade-").permissions(Permissions::from_mode(0o700));
+    builder.tempdir_in(parent).map_err(|error| {
+        Problem::new(ErrorCode::StorageFailed, error).hint("Set TMPDIR to a writable folder.")
     })
 }
 

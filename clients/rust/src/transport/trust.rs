@@ -70,7 +70,10 @@ impl Tls {
 /// Reads a certificate that `palisade node certs --client` has created, and its private key.
 fn read_client_certificate(path: &Path) -> Result<ClientCert> {
     let key_file = path.with_extension("key");
-    check_mode(&key_file).map_err(|problem| invalid(&key_file, problem.detail))?;
+    check_mode(&key_file).map_err(|problem| match problem.code {
+        ErrorCode::KeyMode => invalid(&key_file, problem.detail).hint(problem.hint),
+        _ => invalid(&key_file, problem.detail),
+    })?;
     // Reading a pipe or device might never end.
     if let Some(path) = [path, &key_file].into_iter().find(|path| path.exists() && !path.is_file())
     {
