@@ -9,11 +9,12 @@ import json
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import traceback
 
 import book
-from machines import ROOT, Machine, say, shell, wait
+from machines import ROOT, Machine, say, shell
 
 MEDIA = pathlib.Path("/media")
 # What the first boot leaves for the second.
@@ -24,6 +25,8 @@ NODE = f"node.{FIRM}"
 GATEWAY = f"gateway.{FIRM}"
 WORKER = f"worker.{FIRM}"
 API = f"https://{NODE}:8645"
+# Only `myhostname` knows the host's own name.
+OWN_NAME = socket.gethostname()
 CA = "/etc/palisade-ca.pem"
 SERVICES = ["palisade", "palisade-firewall", "palisade-signer", "palisade-gateway"]
 POOL_SERVICES = ["palisade-broker", "palisade-worker"]
@@ -58,11 +61,16 @@ class Founder(book.Operator):
     def __init__(self):
         self.name = FIRM
         self.host = self.offline = Localhost()
-        self.variables = {"NAME": FIRM, "IP": ADDRESS}
+        self.variables = {"NAME": FIRM, "IP": ADDRESS, "ADDRESS": NODE}
 
     def follow(self, page, heading, block=None, **variables):
         say(f"{page}: {heading}")
         return super().follow(page, heading, block, worker=self.host, signer=self.host, **variables)
+
+
+def wait_for(host, command):
+    """Each attempt costs the emulator seconds, so there are few."""
+    host.must(f"until {command}; do sleep 3; done")
 
 
 def prepare_the_host(host):
@@ -71,6 +79,7 @@ def prepare_the_host(host):
         echo nameserver 127.0.0.1 > /etc/resolv.conf
         echo 127.0.0.1 localhost > /etc/hosts
         systemctl enable --now names
+        systemctl mask --now nats-server
         ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519
         cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
         echo {WORKER} "$(cat /etc/ssh/ssh_host_ed25519_key.pub)" > /root/.ssh/known_hosts
@@ -100,12 +109,12 @@ def check_the_sandbox(host):
     assert host.ask("status")["sandbox"] == {"tier": "full", "open": True}
     label = host.must(f"cat /proc/{host.service('MainPID')}/attr/apparmor/current")
     assert label == "palisade (unconfined)", label
-    # Other rows fail, because this host has no time server, and still has the operator's key.
-    report = json.loads(host.run("palisade --output json node check --profile deploy").stdout)
-    verdicts = {row["check"]: row["verdict"] for row in report["checks"]}
-    assert verdicts["D4 sandbox"] == verdicts["speed"] == "pass", report
-    attacks = "systemd-run --scope -p Delegate=yes palisade node check --attacks"
-    say(host.must(attacks).splitlines()[-1])
+    # It passes in a shell, which has neither the control groups nor the limits of the service.
+    host.must("palisade node check --profile deploy")
+    delegated = "systemd-run --scope -p Delegate=yes"
+    report = json.loads(host.must(f"{delegated} palisade --output json node check --attacks"))
+    assert report["ok"], report
+    say(f"the sandbox has the tier full, and blocks all {len(report['attacks'])} attacks")
 
 
 def pay_for_a_job(firm):
@@ -118,26 +127,27 @@ def open_the_api(host):
     settings = book.example("operations/administration", "TLS", "toml")
     config = pathlib.Path(host.must("echo $PALISADE_HOME/node.toml"))
     others = re.sub(r"(?ms)^\[api\]\n.*?(?=^\[|\Z)", "", config.read_text())
-    config.write_text(f"{others}\n[api]\n{settings.replace('node.example', NODE)}")
+    settings = settings.replace('"node.example:8645"', f'"{NODE}:8645", "{OWN_NAME}:8645"')
+    config.write_text(f"{others}\n[api]\n{settings}")
     host.must(f"""
-        palisade node certs --name {NODE}
+        palisade node certs --name {NODE} --name {OWN_NAME}
         systemctl restart palisade
         systemctl reload palisade-firewall
         palisade status --until earning
         install -m 0644 "$PALISADE_HOME"/tls/ca.pem {CA}
         palisade --home wallet --ca {CA} --api {API} chain show
+        palisade --home wallet --ca {CA} --api https://{OWN_NAME}:8645 chain show
     """)
-    say(f"the client reaches {API}")
+    say(f"the client reaches the node as {NODE} and as {OWN_NAME}")
 
 
 def survive_a_crash(host):
     """The node has divided the control group into which systemd has to start it again."""
     host.must("systemctl reload palisade")
-    crashed = host.service("MainPID")
     host.signal("KILL")
-    wait("a new process", lambda: host.service("MainPID") not in (crashed, "0"))
-    host.must("systemctl start palisade; palisade status --until earning")
-    assert host.service("NRestarts") == "1"
+    wait_for(host, "systemctl show -P NRestarts palisade | grep -x 1")
+    wait_for(host, "systemctl is-active palisade")
+    host.must("palisade status --until earning")
     assert host.ask("status")["sandbox"] == {"tier": "full", "open": True}
     say("the validator earns again after a crash")
 
@@ -155,7 +165,7 @@ def move_to_a_signer(firm):
     firm.follow("signer", "4. Name the chain", HEIGHT=host.ask("status")["height"])
     firm.follow("signer", "5. Connect the node", SIGNER_IP=ADDRESS, SIGNER=identity)
     firm.follow("signer", "6. Move a running validator")
-    wait("a vote of the signer", lambda: f"{key} voting" in host.must("palisade-signer keys list"))
+    assert key in host.must("palisade status --signer")
 
 
 def start_the_gateway(firm):
@@ -179,17 +189,16 @@ def call_the_gateway(path, options=""):
 
 
 def wait_for_the_gateway(host):
-    wait("the gateway", lambda: not host.run(call_the_gateway("/v2/health/ready")).returncode)
+    wait_for(host, call_the_gateway("/v2/health/ready"))
 
 
 def add_a_worker(firm):
     host = firm.host
     broker = f"{ADDRESS}:4222"
-    host.must("systemctl mask --now nats-server")
     firm.follow("workers", "The first worker", WORKER="first", BROKER=broker, WORKER_HOST=WORKER)
     firm.follow("workers", "Restrict the broker's port", SUBNET="11.0.0.0/24")
     host.must("systemctl reload palisade-broker; palisade status --until earning")
-    wait("the worker", lambda: not host.run("curl -sSf http://127.0.0.1:9616/readyz").returncode)
+    wait_for(host, "curl -sSf http://127.0.0.1:9616/readyz")
     log = host.must("journalctl --output cat --unit palisade-worker")
     assert '"tier":"full"' in log, log
 
@@ -205,8 +214,13 @@ def prove_a_call(firm):
     answer = json.loads(host.must(call))
     assert {output["name"]: output["data"] for output in answer["outputs"]}["label"] == [4], answer
     job = answer["parameters"]["job"]
-    host.must(call_the_gateway(f"/v1/proofs/{job}", f"{token} --output proof.json"))
-    verify = f"verify proof.json --model digits.onnx --checkpoint {API}"
+    records = "palisade --database /var/lib/palisade-gateway/records.db"
+    create = f"runuser -u palisade-gateway -- {records} gateway token create audits --role read"
+    token = f"--oauth2-bearer {host.must(create).split()[0]}"
+    # The gateway learns of a new token after a moment.
+    wait_for(host, call_the_gateway(f"/v1/proofs/{job}", f"{token} --output proof.json"))
+    checkpoint = host.ask("status")["checkpoint"]
+    verify = f"verify proof.json --model digits.onnx --checkpoint {checkpoint} --history {API}"
     report = host.ask(f"--home wallet --ca {CA} {verify}")
     assert report["verdict"] == "proven", report
     say(f"the worker has run the paid job {job[:12]}, and its proof verifies")
@@ -217,7 +231,8 @@ def assert_units_are_sound(host, units):
         assert host.service("ActiveState", unit) == "active", unit
     assert not host.must("systemctl list-units --failed --no-legend 'palisade*'")
     warnings = host.must("journalctl --boot --quiet --priority warning --identifier systemd")
-    assert "palisade" not in warnings, warnings
+    crash = r"palisade.service: (Main process exited, code=killed|Failed with result 'signal')"
+    assert "palisade" not in re.sub(crash, "", warnings), warnings
 
 
 def first_boot(firm):
@@ -241,6 +256,7 @@ def second_boot(firm):
     survive_a_crash(firm.host)
     add_a_worker(firm)
     wait_for_the_gateway(firm.host)
+    wait_for(firm.host, "palisade-signer keys list | grep voting")
     prove_a_call(firm)
     assert_units_are_sound(firm.host, SERVICES + POOL_SERVICES)
     say("the book works on Debian 13")
