@@ -28,7 +28,8 @@ impl Node {
     /// The name of the group that limits the memory of its jobs.
     fn group(&self) -> String {
         let node = children_now(self.0.id())[0];
-        let launcher = children_now(node.unsigned_abs())[0];
+        // Pid 1 also adopts what the launchers of its self-test have left.
+        let launcher = children_now(node.unsigned_abs()).pop().unwrap();
         let groups = std::fs::read_to_string(format!("/proc/{launcher}/cgroup")).unwrap();
         let line = groups.lines().find(|line| line.contains(":memory:")).unwrap_or(&groups);
         let name = line.split(['/', '\n']).find(|name| name.starts_with("palisade-slot-"));
