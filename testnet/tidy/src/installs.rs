@@ -4,8 +4,9 @@
 use crate::tree::{Tree, Violation, lines, violation};
 
 const PINS: &str = ".ci/requirements.txt";
-/// The Python client, which states the versions that it works with.
-const CLIENT: &str = "./clients/python";
+/// The Python client, which states the versions that it works with: in a checkout, and by its git URL,
+/// whose fragment is cut off like a comment.
+const CLIENT: [&str; 2] = ["./clients/python", "\"git+URL"];
 
 /// Reports each install without the pins, and each package that they do not have.
 pub(crate) fn pip_installs_are_pinned(tree: &Tree) -> Vec<Violation> {
@@ -25,7 +26,7 @@ pub(crate) fn pip_installs_are_pinned(tree: &Tree) -> Vec<Violation> {
                         found.push(violation(path, number, format!("{PINS} lacks `{name}`")));
                     }
                 }
-                None if arguments == CLIENT => {}
+                None if CLIENT.contains(&arguments) => {}
                 None => found.push(violation(path, number, format!("begin with `-c {PINS}`"))),
             }
         }
