@@ -3,8 +3,8 @@
 //! To look up a host or a user, glibc loads the modules that `/etc/nsswitch.conf` names. They are built for the
 //! host's glibc, and crash a process that contains another one. Our own code uses `palisade-resolver`, but the
 //! standard library refers to these functions, and so any dependency can reach them. The linker takes the
-//! definitions below instead of glibc's, and they only fail. The test `the_binary_has_no_name_service_switch`
-//! finds any other function that would bring NSS back.
+//! definitions below instead of glibc's, and they only fail. The test
+//! `nothing_in_the_binary_uses_the_name_service_switch` finds any other function that would ask NSS.
 //!
 //! Only a binary may depend on this crate, because it changes the whole program.
 #![cfg(all(target_env = "gnu", target_feature = "crt-static"))]

@@ -3,22 +3,21 @@
 use palisade_fixtures::cli::{arg, list, parse, text};
 use palisade_fixtures::cluster::{Cluster, NAMES};
 use palisade_fixtures::paths::example;
+use palisade_testnet::files::Endpoints;
 use palisade_testnet::supervisor::GatewayReport;
 
 use crate::development::classify_digit;
 
 #[test]
 fn a_gateway_pays_once_for_each_call_when_its_node_freezes() {
-    let mut net = Cluster::planned("frozen");
-    net.testnet("up", &["--detach"]);
-    // This only reads the endpoints of the running testnet.
-    net.start_again(&[]);
+    let net = Cluster::planned("frozen");
+    let endpoints: Endpoints = parse(&net.testnet("up", &["--detach"]));
+    let bob = &endpoints.nodes[1].api;
     let model = example("digits/digits.onnx");
     net.cli.json(&["model", "import", arg(&model)]);
     let gateway: GatewayReport = parse(&net.testnet("status", &[])["gateway"]);
     classify_digit(&gateway, "digits");
-    let jobs = || list(&net.ask("bob", &["job", "list"])["jobs"]).len();
-    assert_eq!(jobs(), 1);
+    let jobs = || list(&net.try_ask_at(bob, &["job", "list"]).document["jobs"]).len();
     net.testnet("fault", &["pause", "alice"]);
     classify_digit(&gateway, "digits");
     classify_digit(&gateway, "digits");

@@ -18,7 +18,7 @@ const PROXY_VARIABLES: [&str; 5] =
 /// of character sets loads modules too. So this finds any dependency that uses one.
 #[test]
 #[cfg(target_feature = "crt-static")]
-fn the_binary_has_no_name_service_switch() {
+fn nothing_in_the_binary_uses_the_name_service_switch() {
     let output = Command::new("nm").arg(binary()).output().unwrap();
     let listing = String::from_utf8_lossy(&output.stdout);
     let symbols = Vec::from_iter(listing.lines().filter_map(|line| line.rsplit(' ').next()));

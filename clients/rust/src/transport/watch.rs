@@ -4,7 +4,7 @@
 //! node that is quiet, a thread asks it for its status, which a running node answers at once:
 //!
 //! ```text
-//! quiet for 0.5 s -> no status in 0.7 s -> another node answers -> left: its requests end, new ones fail at once
+//! quiet for 0.4 s -> no status in 0.6 s -> another node answers -> left: its requests end, new ones fail at once
 //!                                                                     -> it answers again: it can be used again
 //! ```
 //! An ended request fails with `api.unreachable`, like one whose answer was lost. A payment is therefore sent
@@ -23,9 +23,9 @@ use super::known_nodes::KnownNodes;
 use super::response::{RESPONSE_BYTES_MAX, read_body};
 use crate::lock;
 
-/// With [`PROBE_TIMEOUT`], this leaves 0.8 s to repeat a request, if a frozen node is to cost at most 2 s.
-const QUIET_MAX: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(700);
+/// With [`PROBE_TIMEOUT`], this leaves a second to repeat a request, if a frozen node is to cost at most 2 s.
+const QUIET_MAX: Duration = Duration::from_millis(400);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Clients with one address share its rate limit, which their probes must not use up.
 const QUIET_MAX_WHEN_LIMITED: Duration = Duration::from_secs(5);
 /// For the probes of a node that was left. Each leaves a connection in the queue of a frozen node.
