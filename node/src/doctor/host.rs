@@ -196,15 +196,15 @@ fn port(check: &str, address: &str, bind_error: Option<io::Error>, node_runs: bo
     }
 }
 
-/// Checks the limit of open files.
+/// Checks the hard limit of open files, to which a node raises its own.
 pub(super) fn descriptors() -> CheckRow {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default();
     let needed = "4096 open files";
     let remedy = "LimitNOFILE=65536 in the unit, or ulimit -n 65536";
     CheckRow::new(
         "descriptors",
-        DoctorVerdict::of(soft >= DESCRIPTORS_MIN),
-        format!("{soft} of {hard}"),
+        DoctorVerdict::of(hard >= DESCRIPTORS_MIN),
+        format!("up to {hard}"),
         (needed, remedy),
     )
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, bail};
 use clap::ColorChoice;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use palisade_actors::byzantine::Profiles;
 use palisade_actors::execution::BackendChoice;
 use palisade_actors::node::{NodeHandle, NodeParts, StartError};
@@ -65,6 +66,9 @@ pub fn run(home: &Home, options: RunOptions) -> Result<Exit> {
     if let Some(parent) = options.die_with {
         exit_with_parent(parent)?;
     }
+    // A shell gives its programs 1,024 open files, which is too few for peers and clients.
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
     // Ignore SIGHUP until the node runs. Its default action would end the process.
     signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
     let loaded = home.load_config(options.config_file.as_deref())?;

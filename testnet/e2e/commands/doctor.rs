@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use palisade_fixtures::cli::text;
-use palisade_fixtures::command::{assert_contains, problem, run, stdout};
+use palisade_fixtures::command::{assert_contains, palisade, problem, run, stdout};
 use palisade_fixtures::node;
 use palisade_fixtures::paths::read_repo_file;
 use palisade_protocol::digest::Digest;
@@ -148,6 +148,19 @@ fn a_host_is_checked_before_it_has_a_home() {
     let (document, _) = run_doctor(dir.path(), &[]);
     assert_eq!(row(&document, "configuration")["found"], "no file, all defaults");
     assert!(!dir.path().join("net").exists());
+}
+
+/// Goal: the check passes in a login shell, whose soft limit is 1,024 files.
+#[test]
+fn only_the_hard_limit_of_open_files_counts() {
+    let dir = tempfile::tempdir().unwrap();
+    for (limit, verdict) in [("-S -n 1024", "pass"), ("-n 1024", "fail")] {
+        let script = format!("ulimit {limit} && exec \"$0\" --home h --output json node check");
+        let mut shell = std::process::Command::new("sh");
+        shell.current_dir(&dir).args(["-c", &script]).arg(palisade(dir.path()).get_program());
+        let document = serde_json::from_slice(&shell.output().unwrap().stdout).unwrap();
+        assert_eq!(row(&document, "descriptors")["verdict"], verdict, "{limit}");
+    }
 }
 
 #[test]
