@@ -86,11 +86,11 @@ impl Predecessor {
         }
     }
 
-    /// Starts a node with the tiles.
+    /// Starts a node, and gives it the tiles.
     fn start_node(&self, cluster: &mut InProcessCluster, index: usize) -> HistoryStore {
+        cluster.start_node(index);
         let tiles = cluster.home(index).join("data/history");
         copy_verified(&tiles, &tiles, &cluster.genesis.history, &self.leaves, &mut drop).unwrap();
-        cluster.start_node(index);
         cluster.node(index).storage().history().clone()
     }
 

@@ -17,7 +17,7 @@ use palisade_fixtures::paths::example;
 use palisade_net::{PeerProof, RequestProtocol, Role, Topic};
 use palisade_net_fixtures::raw::{RawPeer, RawReply, frame, hello, protocol_name};
 use palisade_net_fixtures::support::{
-    TestPeer, block_on, chain, consensus_key, node_key, session_key,
+    TestPeer, block_on, chain, consensus_key, node_key, session_key, set_chain,
 };
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
@@ -146,6 +146,7 @@ fn requests(net: &Cluster, protocol: &str, outcome: &str) -> f64 {
 /// Alice and a full node take turns to accept jobs with an input of 4 MiB. Sixteen unstaked peers flood
 /// each of them, and four at each validator never respond.
 fn send_large_inputs_among_hostile_peers(net: &Cluster) -> JobDelay {
+    set_chain(net.genesis().chain_id);
     let address = |name| net.endpoint(name).p2p.parse::<Multiaddr>().unwrap();
     let ip = net.endpoint("alice").p2p.split('/').nth(2).unwrap();
     let listen = format!("/ip4/{ip}/udp/{FULL_NODE_PORT}/quic-v1");
