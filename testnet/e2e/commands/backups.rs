@@ -105,8 +105,7 @@ fn a_damaged_backup_is_refused_before_anything_changes() {
     let has_blocks = || (number(&node.json("/v1/status")["height"]) >= 4).then_some(());
     poll(Duration::from_secs(120), has_blocks).expect("four blocks");
     let url = format!("http://{}/metrics", node.metrics);
-    let last_backup =
-        || required_metric(&url, "palisade_backup_timestamp_seconds", &[]).to_string();
+    let last_backup = || required_metric(&url, "backup_timestamp_seconds", &[]).to_string();
     assert_eq!(last_backup(), "0");
     let started_ms = wall().0;
     let made = json(node.dir.path(), &format!("{HOME} node backup --to backup"));

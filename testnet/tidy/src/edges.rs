@@ -60,7 +60,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "node",
-        "protocol ledger consensus net storage sandbox runner executor actors pool clock metrics api http keystore home heap signer-link",
+        "protocol fs ledger consensus net storage sandbox runner executor actors pool clock metrics api http keystore home heap signer-link",
     ),
     (
         "testnet",
