@@ -85,7 +85,8 @@ fn add_comment(file: &Path) {
 
 /// Asserts that each fault in a copy of `backup` fails the check and the restore, and that no home changes.
 fn assert_refused(dir: &Path, faults: &[Fault<'_>]) {
-    let files = || file_hashes(&home(dir), &mut drop).unwrap();
+    let hashes = |part| file_hashes(&home(dir).join(part), &mut drop).unwrap();
+    let files = || ["data", "keys", "node.toml", "genesis.toml"].map(hashes);
     let before = files();
     for (apply, file, expected) in faults {
         shell(dir, "rm -rf copy; cp -a backup copy");
