@@ -57,7 +57,8 @@ fn as_root_nodes_with_the_same_pid_keep_their_groups_until_they_end() {
     // No process in the new namespaces has the pid of this slot's owner.
     let mut outside = setup::slot();
     let [first, second] = [(); 2].map(|()| Node::start(work.path()));
-    let [ended, running] = [first.group(), second.group()];
+    let ended = first.group();
+    let running = second.group();
     assert_ne!(ended, running);
     let report = setup::run(&mut outside, setup::spec(Profile::Runner, &["exit", "4"]));
     assert_eq!(report.outcome, RunOutcome::Exited(4));
