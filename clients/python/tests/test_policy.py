@@ -62,7 +62,10 @@ def test_the_card_has_the_policy_and_the_favourable_medians(
     approved = CREDIT[SCORECARD.predict_proba(CREDIT)[:, 1] < 0.15]
     medians = approved.drop(columns=WORDS).quantile(0.5, interpolation="lower")
     assert card["table"]["baseline"] == {**medians, **approved[WORDS].mode().iloc[0]}
-    (warning,) = (record.getMessage() for record in caplog.records)
+    shares, warning = caplog.messages
+    counts = np.bincount(np.digitize(SCORECARD.predict_proba(CREDIT)[:, 1], [0.15, 0.3]))
+    expected = [f'"{name}" {n / 10} % ({n})' for name, n in zip(limits, counts, strict=True)]
+    assert shares.endswith("the most favourable first: " + ", ".join(expected))
     assert '"from": 0.15' in warning
     assert f'"amount": {medians["amount"]}' in warning
 
@@ -130,6 +133,19 @@ def test_a_regressor_whose_high_values_are_favourable() -> None:
     assert reasons(far_below) == ["ratio"]
 
 
+def test_the_lowest_limit_of_a_regressor_must_not_cut_off_its_values(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    x = pd.DataFrame({"ratio": np.linspace(0, 1, 100)})
+    original = LinearRegression().fit(x, 801 - 900 * x["ratio"])
+    options: dict[str, Any] = {"sample": x, "name": "points", "baseline": None}
+    with pytest.raises(PalisadeError, match=r'no band for scores below 600.0, where "no" starts'):
+        import_model(original, policy={"yes": 850, "no": 600}, **options)
+    policies = [{"yes": 600, "no": lowest} for lowest in (0, -200, -np.inf)]
+    assert len({import_model(original, policy=it, **options).root for it in policies}) == 1
+    assert caplog.messages[0].endswith('"yes" 23.0 % (23), "no" 77.0 % (77)')
+
+
 def test_without_a_baseline_there_are_no_reasons() -> None:
     model = import_model(SCORECARD, policy=POLICY, baseline=None, **OPTIONS)
     found = responses(model, CREDIT[:20])
@@ -176,6 +192,16 @@ WORST = CREDIT.iloc[SCORECARD.predict_proba(CREDIT)[:, 1].argmax()].to_dict()
         ({"policy": POLICY | {"referred": 0.4}}, "neither rise nor fall"),
         ({"policy": POLICY | {"declined": 30}}, '30.0 as the limit of "declined"'),
         ({"policy": POLICY | {"declined": "30 %"}}, "which is no number"),
+        ({"policy": POLICY | {"declined": True}}, "which is no number"),
+        (
+            {"policy": {"score": "bad", "approved": 0.15, "referred": 0.3, "declined": 1}},
+            'no band for scores below 0.15, where "approved" starts',
+        ),
+        (
+            {"policy": {"score": "good", "approved": 1, "referred": 0.85, "declined": 0.7}},
+            'no band for scores below 0.7, where "declined" starts',
+        ),
+        ({"policy": POLICY | {"declined": 1}}, 'starts "declined" at a probability of 1'),
         ({"policy": None, "baseline": WORST}, "a baseline needs a policy"),
         ({"baseline": WORST}, 'gets the decision "declined", and not "approved"'),
         ({"baseline": {"age": 30}}, 'lacks the column "amount"'),

@@ -42,7 +42,7 @@ def import_model(
 
     `policy` turns a score into a decision. Its key "score" names the label whose probability
     counts, and is left out for a regressor. The other keys are the bands, from the most favourable
-    to the least, each with its lower limit; the lowest band is open below:
+    to the least, each with its lower limit. The lowest band is open below, and starts at 0:
 
         {"score": "bad", "approved": 0, "referred": 0.15, "declined": 0.30}
 

@@ -87,6 +87,10 @@ class Export:
         self._policy = self._choose_policy(policy, answers)
         self._choices = list(self._policy.bands) if self._policy else self._labels
         self._expected = self._outcomes(answers)
+        if self._policy:
+            # A warning is the lowest level that Python shows by default.
+            shares = self._policy.shares(self._expected.choices)
+            _LOG.warning("The decisions for the sample, the most favourable first: %s", shares)
         self._baseline: Array | None = None
         read = original.columns_read
         self._table = table = Table(original.sample, read)
@@ -107,7 +111,7 @@ class Export:
     def _choose_policy(self, given: Mapping[str, Any] | None, answers: Answers) -> Policy | None:
         cut_off = self._original.cut_off(answers.results.dtype)
         if given is not None:
-            return Policy.parse(given, self._labels, cut_off)
+            return Policy.parse(given, self._labels, cut_off, answers.results)
         if cut_off is None:
             return None
         policy = Policy.of_cut_off(cut_off, self._labels, answers.results)

@@ -52,9 +52,12 @@ class Policy:
 
     @classmethod
     def parse(
-        cls, given: Mapping[str, Any], labels: Sequence[str], cut_off: CutOff | None
+        cls, given: Mapping[str, Any], labels: Sequence[str], cut_off: CutOff | None, results: Array
     ) -> Policy:
-        """Reads the argument of `import_model`. It must include the model's own cut-off."""
+        """Reads the argument of `import_model`. It must include the model's own cut-off.
+
+        `results` has the model's probabilities or value for each row of the sample.
+        """
         if not isinstance(given, Mapping):
             raise _refused("is not a mapping")
         label = None if given.get("score") is None else str(given["score"])
@@ -68,7 +71,7 @@ class Policy:
         for name, limit in limits.items():
             if not isinstance(name, str) or not 1 <= len(name.encode()) <= _NAME_BYTES_MAX:
                 raise _refused(f"has a band whose name is not 1 to 64 bytes of text: {name!r}")
-            if not isinstance(limit, Real) or np.isnan(float(limit)):
+            if not isinstance(limit, Real) or isinstance(limit, bool) or np.isnan(float(limit)):
                 raise _refused(f'has {limit!r} as the limit of "{name}", which is no number')
         bands = {name: np.float32(limit) for name, limit in limits.items()}
         position = labels.index(label) if label is not None else 0
@@ -92,6 +95,20 @@ class Policy:
             if name != lowest and not (0 < limit <= 1 if labels else np.isfinite(limit)):
                 allowed = "a probability above 0" if labels else "finite"
                 raise _refused(f'has {limit} as the limit of "{name}", which is not {allowed}')
+        scores = results[:, position].astype(np.float32)
+        # The card leaves the lowest band open, so a limit that scores fall below would be ignored.
+        # It is the mark of a policy that is written with upper limits. Zero stands for no limit.
+        floor = bands[lowest]
+        is_undercut = floor > 0 if labels else (scores < floor).any()
+        if is_undercut and floor != 0:
+            detail = f'the policy has no band for scores below {floor!s}, where "{lowest}" starts'
+            start = "0" if labels else "-math.inf"
+            hint = f"Give each band its lower limit, not its upper one, and the lowest {start}."
+            raise PalisadeError("input.refused", detail, hint)
+        highest = max(bands, key=lambda name: float(bands[name]))
+        is_own = cut_off is not None and bands[highest] == cut_off.limit
+        if labels and bands[highest] == 1 and not is_own and not (scores == 1).any():
+            raise _refused(f'starts "{highest}" at a probability of 1, which no row reaches')
         return cls(label, position, bands | {lowest: np.float32(-np.inf)}, cut_off)
 
     @classmethod
@@ -116,6 +133,14 @@ class Policy:
             for name, limit in self.bands.items()
         ]
         return {"bands": bands} if self.label is None else {"label": self.label, "bands": bands}
+
+    def shares(self, choices: Array) -> str:
+        """Says how many of these decisions each band has, the most favourable first."""
+        counts = np.bincount(choices, minlength=len(self.bands)).tolist()
+        return ", ".join(
+            f'"{name}" {100 * count / len(choices):.1f} % ({count})'
+            for name, count in zip(self.bands, counts, strict=True)
+        )
 
     def decide(self, results: Array, classes: Array) -> Array:
         """Returns the index of each row's band, from what the original has predicted."""
