@@ -155,8 +155,9 @@ def test_early_stopping_and_boosters() -> None:
     assert first.best_iteration + 1 < booster.num_boosted_rounds()
     for original in (first, second, second.booster_, booster):
         data = xgboost.DMatrix(unseen, enable_categorical=True) if original is booster else unseen
-        model = import_model(original, sample=x[:40], name="stopped")
-        assert_same(model, unseen, original.predict(data))
+        scores = original.predict(data)
+        model = import_model(original, sample=unseen[:40], scores=scores[:40], name="stopped")
+        assert_same(model, unseen, scores)
 
 
 def test_the_card_and_the_file(tmp_path: Path) -> None:
@@ -204,7 +205,8 @@ def test_columns_and_categories_are_matched_by_name(library: str) -> None:
         sample[name] = sample[name].cat.reorder_categories(sample[name].cat.categories[::-1])
     booster = fitted.get_booster() if is_xgboost else fitted.booster_
     for each in (fitted, booster):
-        assert_same(import_model(each, sample=sample, name="names"), x, fitted.predict(x))
+        model = import_model(each, sample=sample, scores=fitted.predict(x[:200]), name="names")
+        assert_same(model, x, fitted.predict(x))
 
 
 def test_a_sample_may_lack_the_columns_that_a_pipeline_drops() -> None:

@@ -27,6 +27,9 @@ def import_model(
     labels: Mapping[Any, str] | Sequence[str] | None = None,
     policy: Mapping[str, Any] | None = None,
     baseline: Any = "medians",
+    scores: Any = None,
+    missing: float | None = None,
+    rounds: int | None = None,
     max_differing: float = 0,
     file: PathLike | None = None,
 ) -> Model:
@@ -36,6 +39,12 @@ def import_model(
     the training data. It gives the columns their names and types. The original and the export both
     run on it, and on rows that try what it lacks. `max_differing` is the share of either, from 0
     to 1, in which they may differ.
+
+    `scores` is what your own program predicts for the sample: a row of probabilities for each row,
+    the probability of the second class, or a regressor's value. The import fails unless the model
+    gives the same. A `Booster` of XGBoost needs them, because it does not store how you call it:
+    `missing` is the code for a missing value that you give to `DMatrix`, and `rounds` the number of
+    boosting rounds with which you predict. A `Booster` of LightGBM takes `rounds` too.
 
     `labels` names the classes, as a mapping or in the order of `classes_`. `file` is a path for a
     copy of the ONNX file, which is all that an auditor needs.
@@ -64,6 +73,7 @@ def import_model(
         detail = f"max_differing is {max_differing}"
         raise PalisadeError("input.refused", detail, "Give a share from 0 to 1, such as 0.01.")
     # This is imported late because the rest of the package needs only NumPy.
+    from palisade.conversion.boosters import with_settings
     from palisade.conversion.export import Export
 
     with (
@@ -75,7 +85,7 @@ def import_model(
         warnings.simplefilter("ignore")
         # Proofs show the stem of the file as the model's name.
         path = Path(folder, f"{stem}.onnx")
-        export = Export(model, sample, labels, policy, path)
+        export = Export(with_settings(model, missing, rounds), sample, scores, labels, policy, path)
         if isinstance(baseline, str) and baseline == "medians":
             export.derive_baseline()
         elif baseline is not None:

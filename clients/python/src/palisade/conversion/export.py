@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from palisade.conversion.arrays import where_accepted
+from palisade.conversion.boosters import is_xgboost_booster, scores_hint
 from palisade.conversion.columns import Table
 from palisade.conversion.estimators import Converter
 from palisade.conversion.original import Answers, Original
@@ -68,6 +69,7 @@ class Export:
         self,
         model: Any,
         sample: Any,
+        scores: Any,
         labels: Mapping[Any, str] | Sequence[str] | None,
         policy: Mapping[str, Any] | None,
         path: Path,
@@ -84,6 +86,8 @@ class Export:
             hint = "Train and import one model for each target."
             raise PalisadeError("model.refused", "the model predicts several targets", hint)
         self._labels = _labels(original.classes, labels)
+        self._typical_result = float(np.abs(answers.results.astype(float)).mean())
+        self._check_scores(scores, answers.results)
         self._policy = self._choose_policy(policy, answers)
         self._choices = list(self._policy.bands) if self._policy else self._labels
         self._expected = self._outcomes(answers)
@@ -107,6 +111,33 @@ class Export:
         converter = Converter(table)
         self._onnx = converter.convert(original, self._policy)
         self._probes = probes(table, converter.steps.edges, converter.thresholds)
+
+    def _check_scores(self, given: Any, results: Array) -> None:
+        """Only the user's own scores show that the original is called as the user calls it."""
+        model = self._original.model
+        if given is None and is_xgboost_booster(model):
+            detail = "a Booster of XGBoost needs your own scores of the sample"
+            raise PalisadeError("input.refused", detail, scores_hint(model))
+        if given is None:
+            return
+        try:
+            scores = np.asarray(given, float)
+        except (TypeError, ValueError) as error:
+            detail = f"the scores are not numbers: {error}"
+            raise PalisadeError("input.refused", detail, scores_hint(model)) from error
+        scores = scores[:, None] if scores.ndim == 1 else scores
+        if len(self._labels) == 2 and scores.shape == (len(results), 1):
+            results = results[:, 1:]
+        if scores.shape != results.shape:
+            detail = f"the scores have the shape {scores.shape}, and the model's {results.shape}"
+            raise PalisadeError("input.refused", detail, scores_hint(model))
+        if len(differing := np.flatnonzero(~self._is_close(results, scores))):
+            at = differing[0]
+            detail = (
+                f"the model differs from your scores in {len(differing)} of {len(scores)} rows; "
+                f"for row {at} it gives {results[at]}, and you have {scores[at]}"
+            )
+            raise PalisadeError("model.differs", detail, scores_hint(model))
 
     def _choose_policy(self, given: Mapping[str, Any] | None, answers: Answers) -> Policy | None:
         cut_off = self._original.cut_off(answers.results.dtype)
@@ -208,12 +239,14 @@ class Export:
             is_valid &= ~is_missing[:, at]
         return is_valid
 
-    def _differs(self, expected: Outcomes, actual: Outcomes) -> Array:
+    def _is_close(self, expected: Array, actual: Array) -> Array:
         tolerance: Array | float = _SCORE_TOLERANCE
         if not self._labels:
-            typical = np.abs(self._expected.results).mean()
-            tolerance = _RELATIVE_TOLERANCE * (np.abs(expected.results) + typical)
-        is_close = (np.abs(actual.results - expected.results) <= tolerance).all(axis=1)
+            tolerance = _RELATIVE_TOLERANCE * (np.abs(expected) + self._typical_result)
+        return np.asarray((np.abs(actual - expected) <= tolerance).all(axis=1))
+
+    def _differs(self, expected: Outcomes, actual: Outcomes) -> Array:
+        is_close = self._is_close(expected.results, actual.results)
         return np.asarray(~is_close | (actual.choices != expected.choices))
 
     def _count(self, trial: _Trial) -> str:

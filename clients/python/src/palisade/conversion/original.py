@@ -8,6 +8,7 @@ import numpy as np
 import pandas as pd
 from scipy.special import expit
 
+from palisade.conversion.boosters import is_booster, is_xgboost_booster
 from palisade.conversion.forests import forest_of, library_of
 from palisade.conversion.policy import CutOff
 from palisade.conversion.structure import Usage, members_of, unwrap
@@ -31,7 +32,7 @@ class Original:
     def __init__(self, model: Any, sample: Any) -> None:
         self.model = model
         _, self._final, self._cut_off = unwrap(model)
-        self._is_booster = type(model).__name__ == "Booster"
+        self._is_booster = is_booster(model)
         names = _feature_names(model)
         if is_frame(sample):
             self._takes_frames = True
@@ -66,9 +67,10 @@ class Original:
         return frame.copy() if self._takes_frames else frame.to_numpy(copy=True)
 
     def predict(self, frame: pd.DataFrame) -> Answers:
-        is_xgboost = self._is_booster and library_of(self.model) == "xgboost"
-        predict = self.model.inplace_predict if is_xgboost else self.model.predict
-        predicted = predict(self.data(frame))
+        if is_xgboost_booster(self.model):
+            predicted = self.model.inplace_predict(self.data(frame), missing=self.model.missing)
+        else:
+            predicted = self.model.predict(self.data(frame))
         if self.classes and not self._is_booster:
             indices = np.array([self.classes.index(each) for each in np.ravel(predicted).tolist()])
             return Answers(np.asarray(self.model.predict_proba(self.data(frame))), indices)
