@@ -22,7 +22,7 @@ from sklearn.tree import DecisionTreeClassifier
 from xgboost import XGBRegressor
 
 import lending
-from lending import LOANS, NAMED, NUMBERS, RISK_VALUES, RISKS, WeightOfEvidence
+from lending import FORMS, LOANS, NAMED, NUMBERS, RISK_VALUES, RISKS, WeightOfEvidence
 from palisade import PalisadeError, import_model
 
 PIPELINES = 200
@@ -161,10 +161,19 @@ def check(seed: int) -> str | None:
     }
     class_count = len(set(targets[kind]))
     original = regressor(random) if kind == "value" else classifier(random, class_count)
-    original = clone(original).fit(LOANS, targets[kind])
+    form_name = list(FORMS)[seed % len(FORMS)]
+    form = FORMS[form_name]
+    original = clone(original)
+    if form_name != "pandas":
+        settings = original.get_params().items()
+        imputers = [it for name, it in settings if "words__" in name and type(it) is SimpleImputer]
+        for imputer in imputers:
+            imputer.set_params(missing_values=None)
+    original.fit(form(LOANS), targets[kind])
     policy = {"approved": -100, "referred": 1.5, "declined": 2.5} if kind == "value" else None
     try:
-        sample = LOANS[:SAMPLE_ROWS]
+        # Without gaps in the sample, only the model can tell their form.
+        sample = form((LOANS.dropna() if random.random() < 0.3 else LOANS)[:SAMPLE_ROWS])
         model = import_model(
             original, sample=sample, name="generated", policy=policy, baseline=None
         )
@@ -172,7 +181,7 @@ def check(seed: int) -> str | None:
         if error.code not in ("model.refused", "model.differs"):
             raise
         return f"pipeline {seed}: {error}"
-    unseen = lending.unseen_loans(original, UNSEEN_ROWS, seed=1000 + seed)
+    unseen = form(lending.unseen_loans(original, UNSEEN_ROWS, seed=1000 + seed))
     if policy is None:
         lending.assert_same_decisions(model, original, unseen)
     else:

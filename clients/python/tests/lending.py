@@ -14,6 +14,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
+import polars as pl
 from lightgbm import LGBMClassifier, LGBMModel
 from sklearn.base import BaseEstimator, TransformerMixin
 from sklearn.calibration import CalibratedClassifierCV
@@ -65,6 +66,29 @@ def loans(count: int, seed: int) -> tuple[Any, Any]:
 
 LOANS, RISK_VALUES = loans(600, seed=1)
 RISKS = np.where(RISK_VALUES > 2.5, BAD, GOOD)
+
+
+def with_none(frame: Any) -> Any:
+    """A missing text is None, as it is in rows from a database."""
+    words = {name: frame[name].astype(object).where(frame[name].notna(), None) for name in WORDS}
+    return frame.assign(**words)
+
+
+def polars_with_nan(frame: Any) -> Any:
+    """A missing text is null, and a missing number NaN."""
+    return pl.DataFrame({name: values.tolist() for name, values in with_none(frame).items()})
+
+
+def polars_with_null(frame: Any) -> Any:
+    return polars_with_nan(frame).fill_nan(None)
+
+
+FORMS: dict[str, Callable[[Any], Any]] = {
+    "pandas": lambda frame: frame,
+    "pandas-none": with_none,
+    "polars": polars_with_null,
+    "polars-nan": polars_with_nan,
+}
 
 
 class WeightOfEvidence(TransformerMixin, BaseEstimator):  # type: ignore[misc]

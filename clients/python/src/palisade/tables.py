@@ -35,10 +35,11 @@ def import_model(
 ) -> Model:
     """Converts a fitted classifier, regressor or pipeline, and stores it on this machine as `name`.
 
-    `sample` is a DataFrame or a matrix with rows as the model takes them, such as a few thousand of
-    the training data. It gives the columns their names and types. The original and the export both
-    run on it, and on rows that try what it lacks. `max_differing` is the share of either, from 0
-    to 1, in which they may differ.
+    `sample` is a DataFrame of pandas or Polars, or a matrix, with rows as the model takes them,
+    such as a few thousand of the training data. It gives the columns their names and types. Rows
+    with a category that the model has not learnt are left out. The original and the export both
+    run on the sample, and on rows that try what it lacks. `max_differing` is the share of either,
+    from 0 to 1, in which they may differ.
 
     `scores` is what your own program predicts for the sample: a row of probabilities for each row,
     the probability of the second class, or a regressor's value. The import fails unless the model

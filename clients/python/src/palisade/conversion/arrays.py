@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -10,6 +11,22 @@ import pandas as pd
 from scipy import sparse
 
 from palisade.tensors import Array
+
+
+def is_polars(data: Any) -> bool:
+    """Recognises a frame or a column of Polars, which need not be installed."""
+    return any(kind.__module__.startswith("polars.") for kind in type(data).__mro__)
+
+
+def copied(data: Any) -> Any:
+    return data.clone() if is_polars(data) else data.copy()
+
+
+def rejections() -> tuple[type[Exception], ...]:
+    """Returns the errors with which a model refuses its data."""
+    errors = (ArithmeticError, LookupError, TypeError, ValueError)
+    polars = sys.modules.get("polars")
+    return (*errors, polars.exceptions.PolarsError) if polars else errors
 
 
 def dense(data: Any) -> Array:
@@ -46,7 +63,7 @@ def where_accepted(function: Callable[[Array], Array], matrix: Array) -> tuple[A
         try:
             results.append(function(matrix[rows]))
             accepted.append(rows)
-        except (ArithmeticError, LookupError, TypeError, ValueError):
+        except rejections():
             if len(rows) > 1:
                 pending += reversed(np.array_split(rows, 2))
             elif not pending and not accepted:

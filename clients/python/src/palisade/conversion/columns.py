@@ -26,6 +26,8 @@ class Column:
     categories: list[Any]
     """Empty for a number. A boolean has `[False, True]`."""
     missing: bool = False
+    gap: float | None = np.nan
+    """The form in which the original gets a missing category, if the sample has none."""
 
     @classmethod
     def of(cls, sample: pd.Series, known: Sequence[Any] | None) -> Column:
@@ -62,10 +64,12 @@ class Column:
         dtype = self.sample.dtype
         if self.type == "number":
             return numbers.astype(np.float32 if self.is_float32 else float)
-        # scikit-learn tells None from NaN, so use what the sample uses.
-        absent = next(iter(self.sample[self.sample.isna()]), np.nan)
+        absent = next(iter(self.sample[self.sample.isna()]), self.gap)
         codes = np.nan_to_num(numbers, nan=-1).astype(int)
         values = pd.Series(np.array([*self.categories, absent], object)[codes], dtype=object)
+        if absent is None and (codes < 0).any():
+            # Any other type would make it NaN.
+            return values
         if dtype.name == "category":
             # The sample's categories keep their codes.
             kept = dtype.categories.to_list()

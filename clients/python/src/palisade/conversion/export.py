@@ -10,10 +10,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from palisade.conversion.arrays import where_accepted
+from palisade.conversion.arrays import rejections, where_accepted
 from palisade.conversion.boosters import is_xgboost_booster, scores_hint
 from palisade.conversion.columns import Table
 from palisade.conversion.estimators import Converter
+from palisade.conversion.learnt import learnt_rows, settle_gaps
 from palisade.conversion.original import Answers, Original
 from palisade.conversion.policy import BASELINE_HINT, Policy, given_baseline, median_baseline
 from palisade.conversion.probes import probes
@@ -75,10 +76,12 @@ class Export:
         path: Path,
     ) -> None:
         self._path = path
+        unfit = (AttributeError, NotImplementedError, *rejections())
         try:
             self._original = original = Original(model, sample)
-            answers = original.predict(original.sample)
-        except (AttributeError, LookupError, NotImplementedError, TypeError, ValueError) as error:
+            answers = original.predict_sample()
+            is_kept = learnt_rows(original)
+        except unfit as error:
             detail = f"the model fails on the sample: {error}"
             hint = "Pass a fitted model, and rows with the columns and types of its training data."
             raise PalisadeError("model.refused", detail, hint) from error
@@ -88,6 +91,7 @@ class Export:
         self._labels = _labels(original.classes, labels)
         self._typical_result = float(np.abs(answers.results.astype(float)).mean())
         self._check_scores(scores, answers.results)
+        answers = Answers(answers.results[is_kept], answers.classes[is_kept])
         self._policy = self._choose_policy(policy, answers)
         self._choices = list(self._policy.bands) if self._policy else self._labels
         self._expected = self._outcomes(answers)
@@ -96,17 +100,16 @@ class Export:
             shares = self._policy.shares(self._expected.choices)
             _LOG.warning("The decisions for the sample, the most favourable first: %s", shares)
         self._baseline: Array | None = None
-        read = original.columns_read
-        self._table = table = Table(original.sample, read)
+        read = original.usage.read
+        self._table = table = Table(original.sample[is_kept], read)
         self._ignored = [str(name) for at, name in enumerate(original.sample) if at not in read]
         if self._ignored:
             _LOG.info("Requests leave out the columns that the model ignores: %s", self._ignored)
         self._encode(self._card())  # Too many categories would take long to tabulate.
-        for at, column in enumerate(table.columns):
+        for column in table.columns:
             if len(column.categories) > 50 and 2 * column.sample.nunique() > column.sample.count():
                 _LOG.warning(_LOOKS_LIKE_IDS, column.name, len(column.categories))
-            row = table.variants(at, np.array([np.nan]))
-            column.missing = bool(column.sample.hasnans) or original.accepts(table.frame(row))
+        settle_gaps(original, table)
         _LOG.info("Converting a model of %d columns", len(table.columns))
         converter = Converter(table)
         self._onnx = converter.convert(original, self._policy)

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from palisade.conversion.arrays import floats
+from palisade.conversion.arrays import copied, floats
 from palisade.conversion.graph import Graph
 from palisade.conversion.trees import Branch, Node, Tree, search_tree
 from palisade.tensors import Array
@@ -99,7 +99,7 @@ class Flow:
     def example(self) -> Any:
         """The data that the step gets for `self.rows`."""
         # A step may change its input in place.
-        return self._run(self._previous.example.copy() if self._previous else self.rows)
+        return self._run(copied(self._previous.example) if self._previous else self.rows)
 
     def then(self, function: Callable[[Any], Any]) -> Flow:
         return Flow(function, self.rows, self)

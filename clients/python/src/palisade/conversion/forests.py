@@ -12,6 +12,7 @@ import numpy as np
 from sklearn import ensemble, tree
 from sklearn.dummy import DummyClassifier, DummyRegressor
 
+from palisade.conversion.arrays import is_polars
 from palisade.conversion.trees import Branch, Node, Tree, pruned
 from palisade.tensors import Array
 
@@ -76,6 +77,8 @@ def forest_of(model: Any) -> Forest | None:
 
 def native_categories(model: Any, data: Any) -> dict[int, list[Any]]:
     """For each column that XGBoost or LightGBM encodes itself, its categories in order of code."""
+    if is_polars(data):
+        return _polars_categories(model, data) if library_of(model) == "xgboost" else {}
     dtypes = enumerate(getattr(data, "dtypes", ()))
     found = {at: dtype.categories.to_list() for at, dtype in dtypes if dtype.name == "category"}
     if library_of(model) == "lightgbm":
@@ -84,10 +87,23 @@ def native_categories(model: Any, data: Any) -> dict[int, list[Any]]:
     if library_of(model) != "xgboost" or not found:
         return {}
     # Before version 3.1, XGBoost stores no categories, and uses the codes of the data.
-    stored = _learner(model)["gradient_booster"].get("model", {}).get("cats", {}).get("enc", ())
-    for at, each in enumerate(stored):
+    for at, each in enumerate(_stored_categories(model)):
         if at in found:
             found[at] = _xgboost_names(each, found[at]) if "offsets" in each else each["values"]
+    return found
+
+
+def _stored_categories(model: Any) -> Any:
+    return _learner(model)["gradient_booster"].get("model", {}).get("cats", {}).get("enc", ())
+
+
+def _polars_categories(model: Any, data: Any) -> dict[int, list[Any]]:
+    """XGBoost gets these names through Arrow, whose offsets count bytes. LightGBM takes none."""
+    found = {}
+    for at, each in enumerate(_stored_categories(model)):
+        if each.get("offsets") and not data.dtypes[at].is_numeric():
+            text = bytes(byte % 256 for byte in each["values"])
+            found[at] = [text[start:end].decode() for start, end in pairwise(each["offsets"])]
     return found
 
 

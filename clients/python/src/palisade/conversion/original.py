@@ -8,9 +8,11 @@ import numpy as np
 import pandas as pd
 from scipy.special import expit
 
+from palisade.conversion.arrays import copied, is_polars, rejections
 from palisade.conversion.boosters import is_booster, is_xgboost_booster
 from palisade.conversion.forests import forest_of, library_of
 from palisade.conversion.policy import CutOff
+from palisade.conversion.samples import to_pandas, to_polars
 from palisade.conversion.structure import Usage, members_of, unwrap
 from palisade.errors import PalisadeError
 from palisade.rows import is_frame
@@ -34,18 +36,18 @@ class Original:
         _, self._final, self._cut_off = unwrap(model)
         self._is_booster = is_booster(model)
         names = _feature_names(model)
-        if is_frame(sample):
+        given = sample
+        sample = to_pandas(given)
+        if is_frame(given):
             self._takes_frames = True
-            if not isinstance(sample, pd.DataFrame):
-                sample = pd.DataFrame({name: sample[name].to_list() for name in sample.columns})
         else:
-            sample = pd.DataFrame(np.atleast_2d(sample)).infer_objects()
             self._takes_frames = len(names) == sample.shape[1]
             sample.columns = names if self._takes_frames else [f"x{at}" for at in sample]
         if sample.empty or not sample.columns.is_unique:
             detail = "the sample is empty, or two of its columns have the same name"
             raise PalisadeError("input.refused", detail, "Pass rows of the training data.")
         self.sample = (_in_order(sample, names) if names and self._takes_frames else sample).copy()
+        self._polars = given[list(self.sample)] if is_polars(given) else None
         self.classes: list[Any] = np.asarray(getattr(model, "classes_", ()), object).tolist()
         if self._is_booster and (forest := forest_of(model)):
             count = {"Sigmoid": 2, "Softmax": forest.target_count}.get(forest.link or "", 0)
@@ -54,27 +56,39 @@ class Original:
             detail = f"{type(self._final).__name__} has no predict_proba"
             hint = "Train a classifier that gives probabilities, such as LogisticRegression."
             raise PalisadeError("model.refused", detail, hint)
-        usage = Usage.of(model, self.data(self.sample[:_EXAMPLE_ROWS]))
-        self.columns_read = usage.read
-        for at, known in usage.native.items():
+        self.usage = Usage.of(model, self.data(self.sample[:_EXAMPLE_ROWS]))
+        for at, known in () if self.takes_polars else self.usage.native.items():
             # XGBoost finds a name that is not ASCII only at the place that it had in training.
             column = self.sample.iloc[:, at].astype("category")
             unknown = [each for each in column.dropna().unique() if each not in known]
             self.sample[column.name] = column.cat.set_categories([*known, *unknown])
 
+    @property
+    def takes_polars(self) -> bool:
+        return self._polars is not None
+
     def data(self, frame: pd.DataFrame) -> Any:
-        """Returns a copy, because a step may change its input in place."""
+        """Returns rows in the form of the user's sample. A step may change this copy in place."""
+        if self.takes_polars:
+            return to_polars(frame, self._polars)
         return frame.copy() if self._takes_frames else frame.to_numpy(copy=True)
 
+    def predict_sample(self) -> Answers:
+        """Runs on the user's own frame, so that the comparison covers its conversion too."""
+        return self._predict(self._polars if self.takes_polars else self.data(self.sample))
+
     def predict(self, frame: pd.DataFrame) -> Answers:
+        return self._predict(self.data(frame))
+
+    def _predict(self, data: Any) -> Answers:
         if is_xgboost_booster(self.model):
-            predicted = self.model.inplace_predict(self.data(frame), missing=self.model.missing)
+            predicted = self.model.inplace_predict(copied(data), missing=self.model.missing)
         else:
-            predicted = self.model.predict(self.data(frame))
+            predicted = self.model.predict(copied(data))
         if self.classes and not self._is_booster:
             indices = np.array([self.classes.index(each) for each in np.ravel(predicted).tolist()])
-            return Answers(np.asarray(self.model.predict_proba(self.data(frame))), indices)
-        results = np.asarray(predicted).reshape(len(frame), -1)
+            return Answers(np.asarray(self.model.predict_proba(copied(data))), indices)
+        results = np.asarray(predicted).reshape(len(data), -1)
         if self.classes and results.shape[1] == 1:
             results = np.hstack([1 - results, results])
         return Answers(results, results.argmax(axis=1))
@@ -82,7 +96,7 @@ class Original:
     def accepts(self, frame: pd.DataFrame) -> bool:
         try:
             return bool(np.isfinite(self.predict(frame).results).all())
-        except (LookupError, TypeError, ValueError):
+        except rejections():
             return False
 
     def cut_off(self, score_dtype: np.dtype[Any]) -> CutOff | None:

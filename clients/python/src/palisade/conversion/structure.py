@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, Literal
 
 import pandas as pd
 from sklearn import ensemble, preprocessing
@@ -18,7 +19,7 @@ from sklearn.model_selection import FixedThresholdClassifier, TunedThresholdClas
 from sklearn.pipeline import FeatureUnion, Pipeline
 from sklearn.utils import _safe_indexing
 
-from palisade.conversion.arrays import dense
+from palisade.conversion.arrays import copied, dense
 from palisade.conversion.features import Flow
 from palisade.conversion.forests import native_categories
 from palisade.errors import PalisadeError
@@ -30,6 +31,12 @@ _LIBRARIES = ("sklearn", "xgboost", "lightgbm", "imblearn")
 _PREDICTING = re.compile(r"_*(raw_|inplace_)?(predict|decision_function|transform)")
 
 Visit = Callable[[Any, Flow, list[Any]], list[Any]]
+Gap = Literal["None", "NaN"]
+"""scikit-learn takes these two forms of a missing text for different categories."""
+
+
+def gap_of(value: Any) -> Gap:
+    return "None" if value is None else "NaN"
 
 
 @dataclass
@@ -117,7 +124,7 @@ def _parts(step: Any, flow: Flow, features: list[Any]) -> list[tuple[str, Any, F
             # The data may have its columns in another order, or lack those that are dropped.
             is_single = isinstance(selection, str | int)
             selection = names[indices[0]] if is_single else list(names[indices])
-            indices = [present.get_loc(each) for each in names[indices]]
+            indices = [list(present).index(each) for each in names[indices]]
         select = partial(_safe_indexing, indices=selection, axis=1)
         parts.append((name, part, flow.then(select), [features[at] for at in indices]))
     return parts
@@ -165,12 +172,19 @@ class Usage:
     """The columns that it reads, with the categories that it knows."""
     native: dict[int, list[Any]] = field(default_factory=dict)
     """The categories of the columns that XGBoost or LightGBM encodes itself, in order of code."""
-    _placeholders: set[tuple[int | None, Any]] = field(default_factory=set)
+    gaps: dict[int | None, set[Gap]] = field(default_factory=lambda: defaultdict(set))
+    """The forms of a missing value that its encoders have learnt, or that its imputers fill."""
+    codes: set[tuple[int | None, Any]] = field(default_factory=set)
+    """The values that its imputers take for a missing one, such as "?", with their columns."""
+    placeholders: set[tuple[int | None, Any]] = field(default_factory=set)
+    """The constants that its imputers put in for a missing value, with their columns."""
+    indirect: list[tuple[Flow, dict[int, Any]]] = field(default_factory=list)
+    """The encoders that get computed inputs: their data, and the categories of these inputs."""
 
     @classmethod
     def of(cls, model: Any, data: Any) -> Usage:
         usage = cls()
-        usage._add_model(model, Flow(lambda rows: rows.copy(), data), list(range(data.shape[1])))
+        usage._add_model(model, Flow(copied, data), list(range(data.shape[1])))
         return usage
 
     def _add_model(self, model: Any, flow: Flow, origins: list[int | None]) -> None:
@@ -187,12 +201,21 @@ class Usage:
                     self.native[origin] = known
 
     def _add_step(self, step: Any, flow: Flow, origins: list[int | None]) -> list[int | None]:
-        self._note(origins, dict(enumerate(getattr(step, "categories_", ()))))
+        categories = dict(enumerate(getattr(step, "categories_", ())))
+        self._note(origins, categories)
+        if computed := {at: it for at, it in categories.items() if origins[at] is None}:
+            self.indirect.append((flow, computed))
         kept = []
         if isinstance(step, SimpleImputer):
             kept = [origins[at] for at in imputed_columns(step)]
             if step.strategy == "constant" and step.statistics_.dtype == object:
-                self._placeholders.update(zip(origins, step.statistics_, strict=True))
+                self.placeholders.update(zip(origins, step.statistics_, strict=True))
+            for origin in origins:
+                if not pd.isna(step.missing_values):
+                    self.codes.add((origin, step.missing_values))
+                # With `pandas.NA`, it fills every form.
+                elif step.missing_values is not pd.NA:
+                    self.gaps[origin].add(gap_of(step.missing_values))
         return kept + [None] * (dense(flow.then(step.transform).example).shape[1] - len(kept))
 
     def _note(self, origins: list[int | None], categories: dict[int, Any]) -> None:
@@ -200,6 +223,7 @@ class Usage:
             if origin is not None:
                 self.read.setdefault(origin, None)
             if origin is not None and at in categories:
+                self.gaps[origin].update(gap_of(it) for it in categories[at] if pd.isna(it))
                 known = [it for it in categories[at] if not pd.isna(it)]
-                known = [it for it in known if (origin, it) not in self._placeholders]
+                known = [it for it in known if (origin, it) not in self.placeholders]
                 self.read[origin] = [*(self.read[origin] or ()), *known]
