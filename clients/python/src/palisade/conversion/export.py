@@ -76,7 +76,7 @@ class Export:
         path: Path,
     ) -> None:
         self._path = path
-        unfit = (AttributeError, NotImplementedError, *rejections())
+        unfit: tuple[type[Exception], ...] = (AttributeError, NotImplementedError, *rejections())
         try:
             self._original = original = Original(model, sample)
             answers = original.predict_sample()
