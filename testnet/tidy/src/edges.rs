@@ -47,6 +47,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("home", "protocol api keystore"),
     ("sdk", "protocol requests proof fs clock ledger model-files api terminal keystore resolver"),
     ("records", "protocol proof clock fs api requests sdk resolver"),
+    ("inputs", "api requests"),
     ("requests", "primitives"),
     ("constraint", "requests"),
     ("text", "requests"),
@@ -56,7 +57,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "gateway",
-        "protocol proof clock heap requests metrics api http keystore sdk records constraint models",
+        "protocol proof clock heap requests metrics api http keystore sdk inputs records constraint models",
     ),
     (
         "node",
@@ -68,7 +69,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk records constraint models gateway heap no-nss signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk inputs records constraint models gateway heap no-nss signer-link node testnet",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),

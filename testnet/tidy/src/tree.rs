@@ -82,7 +82,7 @@ pub(crate) fn folder(name: &str) -> String {
             format!("common/{name}")
         }
         "signer" => format!("node/{name}"),
-        "gateway" | "models" | "records" => format!("clients/{name}"),
+        "gateway" | "inputs" | "models" | "records" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
         "net-fixtures" => "net/fixtures".to_owned(),
         "sdk-fixtures" => "clients/rust/fixtures".to_owned(),

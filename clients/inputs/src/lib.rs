@@ -1,0 +1,2 @@
+//! Turns files, frames and JSON into checked requests.
+#![forbid(unsafe_code)]
