@@ -172,6 +172,12 @@ impl Card {
         self.check_policy()
     }
 
+    /// The lowest version of the protocol whose validators run a model with this card.
+    #[must_use]
+    pub fn protocol(&self) -> u32 {
+        if self.table.as_ref().is_some_and(|table| !table.ranges.is_empty()) { 2 } else { 1 }
+    }
+
     fn check_policy(&self) -> Result<(), &'static str> {
         let Some(policy) = &self.policy else {
             let has_baseline = self.table.as_ref().is_some_and(|table| table.baseline.is_some());

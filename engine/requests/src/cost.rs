@@ -28,7 +28,8 @@ pub const ENTRY_FUEL: u64 = 1_000;
 /// For copying and escaping a byte of a label.
 pub const LABEL_BYTE_FUEL: u64 = 8;
 
-/// For finding and coding the value of a column, and for comparing it with one category.
+/// For finding and coding the value of a column, or finding its range, and for comparing the value with
+/// one category or code.
 const COLUMN_FUEL: u64 = 300;
 const CATEGORY_FUEL: u64 = 20;
 /// For starting the graph on a mixed row, and for the logarithm of its score.
@@ -278,7 +279,8 @@ impl Generation {
 #[must_use]
 pub fn table_fuel(table: &Table) -> u64 {
     let categories = table.columns.iter().map(|column| column.categories().len() as u64);
-    sum(categories.map(|count| COLUMN_FUEL + count * CATEGORY_FUEL))
+    let codes = table.ranges.values().map(|range| range.codes.len() as u64);
+    sum(categories.chain(codes).map(|count| COLUMN_FUEL + count * CATEGORY_FUEL))
 }
 
 /// The fuel for comparing a score with the limits of a policy, and for copying that into the response.

@@ -1,14 +1,17 @@
 //! [`Json`]: a JSON value whose objects keep the order of their keys.
 
 use std::fmt;
+use std::marker::PhantomData;
 
 use indexmap::IndexMap;
+use indexmap::map::Entry;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Number;
 
 /// `serde_json::Value` sorts keys, but a model that gives its reasons before its verdict answers
-/// differently from one that gives them afterwards. Of duplicate keys the last one counts, as in Python.
+/// differently from one that gives them afterwards. An object with a repeated key is refused, because
+/// nobody can tell which of its values was meant.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(untagged)]
 pub enum Json {
@@ -105,12 +108,58 @@ impl<'de> Visitor<'de> for JsonVisitor {
         Ok(Json::Array(items))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Json, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, access: A) -> Result<Json, A::Error> {
+        ObjectVisitor(PhantomData).visit_map(access).map(Json::Object)
+    }
+}
+
+/// Reads an object and refuses a repeated key, of which `IndexMap` itself keeps the last value. It is
+/// meant for `#[serde(deserialize_with)]`.
+///
+/// # Errors
+/// For anything but an object with different keys and values of this type.
+pub fn unique_keys<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<IndexMap<String, T>, D::Error> {
+    deserializer.deserialize_map(ObjectVisitor(PhantomData))
+}
+
+struct ObjectVisitor<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
+    type Value = IndexMap<String, T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
         let mut entries = IndexMap::new();
-        while let Some((key, value)) = access.next_entry()? {
-            entries.insert(key, value);
+        while let Some(key) = access.next_key::<String>()? {
+            match entries.entry(key) {
+                Entry::Vacant(entry) => entry.insert(access.next_value()?),
+                Entry::Occupied(entry) => {
+                    let message = format!("the key \"{:.80}\" is there twice", entry.key());
+                    return Err(A::Error::custom(message));
+                }
+            };
         }
         entries.shrink_to_fit();
-        Ok(Json::Object(entries))
+        Ok(entries)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Request;
+
+    #[test]
+    fn a_repeated_key_is_refused() {
+        let nested = serde_json::from_str::<Json>(r#"[{"a": {"age": 41, "age": 14}}]"#);
+        let request = r#"{"task": "table", "row": {"age": 41, "age": 14}}"#;
+        for error in [nested.unwrap_err(), serde_json::from_str::<Request>(request).unwrap_err()] {
+            assert!(error.to_string().starts_with(r#"the key "age" is there twice"#), "{error}");
+        }
     }
 }

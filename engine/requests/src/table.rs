@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use indexmap::IndexMap;
-use serde::{Deserialize, Serialize};
+use serde::de::{Error as _, IgnoredAny};
+use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Json, RequestRefusal};
+use crate::{Json, Range, RequestRefusal, unique_keys};
 
 /// Maximum number of columns of a table.
 pub const COLUMNS_MAX: usize = 1_024;
@@ -16,6 +17,7 @@ pub const COLUMNS_MAX: usize = 1_024;
 const LISTED_MAX: usize = 12;
 
 /// The values of a request by the names of their columns, in any order. `null` is a missing value.
+/// Read a user's row as a [`Json`] or with [`unique_keys`], which refuse a column that is there twice.
 pub type Row = IndexMap<String, Json>;
 
 /// The part of a card that describes the rows of a model, and its answers.
@@ -32,8 +34,38 @@ pub struct Table {
     pub ignored: Vec<String>,
     /// A row that the card's policy decides most favourably. The reasons for a decision are the columns in
     /// which a request does worse than this row, so another baseline gives other reasons.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "read_baseline", skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Row>,
+    /// The numbers that a column takes, by its name. A column without a range takes any. They are not in
+    /// [`Column`], because validators of protocol 1 would overlook them there and decide what others
+    /// refuse. Here they refuse the card.
+    #[serde(default, deserialize_with = "read_ranges", skip_serializing_if = "IndexMap::is_empty")]
+    pub ranges: IndexMap<String, Range>,
+}
+
+/// Validators of protocol 1 take the last value of a repeated key in a baseline, whatever the first is.
+fn read_baseline<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Row>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Value {
+        Json(Json),
+        WithRepeatedKey(IgnoredAny),
+    }
+    let entry = |(name, value)| match value {
+        Value::Json(value) => (name, value),
+        Value::WithRepeatedKey(_) => (name, Json::Object(IndexMap::new())),
+    };
+    let values = Option::<IndexMap<String, Value>>::deserialize(json)?;
+    Ok(values.map(|values| values.into_iter().map(entry).collect()))
+}
+
+/// A card with empty ranges would count as one of protocol 1, whose validators refuse it.
+fn read_ranges<'de, D: Deserializer<'de>>(json: D) -> Result<IndexMap<String, Range>, D::Error> {
+    let ranges = unique_keys(json)?;
+    if ranges.is_empty() {
+        return Err(D::Error::custom("a table without ranges leaves out \"ranges\""));
+    }
+    Ok(ranges)
 }
 
 /// One value of a row.
@@ -60,7 +92,8 @@ pub enum ColumnKind {
 }
 
 impl Table {
-    /// The input of the graph for a row: one number for each column.
+    /// The input of the graph for a row: one number for each column. This is the only check of a row,
+    /// for validators and all clients.
     ///
     /// # Errors
     /// For the first column that is unknown or absent, or does not have such a value.
@@ -73,11 +106,29 @@ impl Table {
                 return Err(refusal(name, &format!("is unknown; the model has {}", list(names()))));
             }
         }
-        let encode = |column: &Column| {
-            let value = row.get(&column.name).ok_or_else(|| "is absent".to_owned());
-            value.and_then(|value| column.encode(value)).map_err(|why| refusal(&column.name, &why))
+        let encode = |(position, name): (usize, &String)| {
+            let value = row.get(name).ok_or_else(|| refusal(name, "is absent"))?;
+            self.encode_value(position, value)
         };
-        self.columns.iter().map(encode).collect()
+        names().enumerate().map(encode).collect()
+    }
+
+    /// The part of [`Self::encode`] for the column at this position.
+    ///
+    /// # Errors
+    /// If the column does not take the value.
+    ///
+    /// # Panics
+    /// If the table has no such position.
+    pub fn encode_value(&self, position: usize, value: &Json) -> Result<f64, RequestRefusal> {
+        let column = &self.columns[position];
+        let number = column.encode(value).map_err(|why| refusal(&column.name, &why))?;
+        match self.ranges.get(&column.name) {
+            Some(range) if *value != Json::Null && !range.contains(number) => {
+                Err(refusal(&column.name, &format!("takes {range}, not {value}")))
+            }
+            _ => Ok(number),
+        }
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
@@ -89,6 +140,13 @@ impl Table {
         if self.columns.iter().flat_map(Column::categories).any(is_nested) {
             return Err("a category is a string, a number or a boolean");
         }
+        let has_range = |column: &&Column| {
+            column.kind == ColumnKind::Number && self.ranges.contains_key(&column.name)
+        };
+        if self.columns.iter().filter(has_range).count() != self.ranges.len() {
+            return Err("a range is for a column of numbers");
+        }
+        self.ranges.values().try_for_each(Range::check)?;
         if self.baseline.as_ref().is_some_and(|row| self.encode(row).is_err()) {
             return Err("the baseline is not a row that the model takes");
         }
@@ -109,7 +167,7 @@ impl Column {
         match (&self.kind, value) {
             (_, Json::Null) if self.missing => Ok(f64::NAN),
             (_, Json::Null) => {
-                Err("needs a value; the model takes no missing one there".to_owned())
+                Err("needs a value; it was never missing in the model's data".to_owned())
             }
             (ColumnKind::Number, _) => {
                 value.as_f64().ok_or_else(|| format!("takes a number, not {}", shown()))
@@ -138,7 +196,7 @@ fn refusal(column: &str, why: &str) -> RequestRefusal {
     RequestRefusal::invalid(&member, format_args!("the column \"{column:.80}\" {why}"))
 }
 
-fn list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
+pub(crate) fn list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
     let more = items.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
     let listed = items.take(LISTED_MAX).map(|item| format!("{:.80}", item.to_string()));
     Vec::from_iter(listed.chain(more.map(|more| format!("and {more} more")))).join(", ")
@@ -147,6 +205,7 @@ fn list(items: impl ExactSizeIterator<Item = impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Card;
 
     fn encode(row: &str) -> Result<String, String> {
         let table = r#"{"labels": [], "columns": [
@@ -187,5 +246,70 @@ mod tests {
             let found = encode(row).unwrap_err();
             assert!(found.starts_with(expected), "{found}");
         }
+    }
+
+    /// `more` follows the columns.
+    fn card(more: &str) -> Option<Card> {
+        let card = format!(
+            r#"{{"task": "table", "fuel": {{"setup": 0, "terms": []}},
+            "policy": {{"bands": [{{"name": "yes"}}, {{"name": "no", "from": 1}}]}},
+            "table": {{"labels": [], "columns": [
+                {{"name": "age", "type": "number", "missing": true, "min": 50}},
+                {{"name": "owner", "type": "boolean", "missing": false}}] {more} }}}}"#
+        );
+        Card::from_bytes(card.as_bytes()).filter(|card| card.check().is_ok())
+    }
+
+    #[test]
+    fn a_range_takes_its_limits_and_its_codes() {
+        let refused = |range: &str, value: &str| {
+            let table = card(&format!(r#", "ranges": {{"age": {range}}}"#)).unwrap().table.unwrap();
+            let row = serde_json::from_str(&format!(r#"{{"age": {value}, "owner": true}}"#));
+            table.encode(&row.unwrap()).err().map(|refusal| refusal.message)
+        };
+        let range = r#"{"min": 0, "max": 800, "codes": [-999]}"#;
+        for value in ["0", "-0.0", "41.5", "800.0", "-999", "-999.0", "null"] {
+            assert_eq!(refused(range, value), None, "{value}");
+        }
+        for (range, value, takes) in [
+            (range, "1994", "a number from 0 to 800, or the code -999"),
+            (range, "-998", "a number from 0 to 800, or the code -999"),
+            (r#"{"min": 0}"#, "-1e-300", "a number of at least 0"),
+            (
+                r#"{"max": 0.5, "codes": [9, 99]}"#,
+                "1",
+                "a number of at most 0.5, or the codes 9, 99",
+            ),
+        ] {
+            let expected = format!(r#"the column "age" takes {takes}, not {value}"#);
+            assert_eq!(refused(range, value), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_card_with_an_impossible_range_is_refused() {
+        for ranges in [
+            "null",
+            "{}",
+            r#"{"Age": {"min": 0}}"#,
+            r#"{"owner": {"min": 0}}"#,
+            r#"{"age": {"min": 2, "max": 1}}"#,
+            r#"{"age": {"codes": [1]}}"#,
+            r#"{"age": {"min": 0, "maximum": 1}}"#,
+            r#"{"age": {"min": 0}, "age": {"max": 1}}"#,
+            r#"{"age": {"max": 40}}, "baseline": {"age": 41, "owner": true}"#,
+        ] {
+            assert_eq!(card(&format!(r#", "ranges": {ranges}"#)), None, "{ranges}");
+        }
+    }
+
+    #[test]
+    fn only_a_card_with_ranges_needs_protocol_2() {
+        assert_eq!(card(r#", "ranges": {"age": {"min": 0}}"#).unwrap().protocol(), 2);
+        // Protocol 1 takes a repeated key here, and overlooks the `min` of the column.
+        let card = card(r#", "baseline": {"age": {"a": 1, "a": 2}, "age": 41, "owner": true}"#);
+        let card = card.unwrap();
+        assert_eq!(card.protocol(), 1);
+        assert!(!String::from_utf8(card.to_bytes()).unwrap().contains("ranges"));
     }
 }
