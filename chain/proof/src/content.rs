@@ -10,12 +10,12 @@ use crate::exchange::DisclosedExchange;
 use crate::failure::Failure;
 use crate::headline;
 use crate::json::RawJson;
-use crate::marks::{Mark, TextPiece, escape};
+use crate::marks::{Mark, TextPiece, escape, is_hidden_or_accent};
 use crate::origin::ClaimedOrigin;
 use crate::proof::Proof;
 use crate::provenance::has_independent_listing;
 use crate::report::notices;
-use crate::rows::{RowLayout, ShownRow, ShownRows};
+use crate::rows::{RowLayout, ShownRow, ShownRows, is_shortened};
 use crate::tensor::Integer;
 use crate::verify::{Expected, ExpectedModel};
 
@@ -56,6 +56,17 @@ notices! {
 }
 
 impl Warning {
+    /// The warnings that every verifier gives about this request and its response, whatever chain,
+    /// checkpoints and model it expects. A client shows them with the answer.
+    ///
+    /// Both must be bytes that the engine has read or written. `request` is `None` if it is withheld.
+    #[must_use]
+    pub fn of_exchange(request: Option<&[u8]>, response: &[u8]) -> Vec<Self> {
+        let exchange = DisclosedExchange::without_tensors(request, response);
+        let withheld = request.is_none().then_some(Self::RequestWithheld);
+        withheld.into_iter().chain(warnings_of_answer(&exchange)).collect()
+    }
+
     /// The few words that name it in a headline. `None` if it leaves a proof conclusive.
     #[must_use]
     pub const fn reservation(self) -> Option<&'static str> {
@@ -167,7 +178,7 @@ impl ProofContent {
         let exchange = DisclosedExchange::of(proof);
         expected.check(proof, &exchange)?;
         let decision = ReportedDecision::of(&exchange);
-        let layout = RowLayout::of(proof, &exchange, expected, decision.as_ref())?;
+        let layout = RowLayout::of(&exchange, expected, decision.as_ref())?;
         let root = proof.statement().model_root;
         let listing = recorded.and_then(|statement| ReportedListing::of(statement, expected));
         let model = ReportedModel {
@@ -180,12 +191,12 @@ impl ProofContent {
                 .model()
                 .and_then(|model| ClaimedOrigin::of(model.origin.as_ref()?)),
         };
-        let warnings = warnings(proof, &model, &exchange, &layout);
+        let warnings = warnings(proof, &model, &exchange);
         let client = recorded.and_then(|statement| statement.client_name.as_ref());
         let (summary, quote) =
             headline::summary(client, &model, &exchange, decision.as_ref(), &warnings);
         let reference = headline::reference(&exchange);
-        let RowLayout { rows, comparison, .. } = layout;
+        let RowLayout { rows, comparison } = layout;
         let visible = [&rows.question, &rows.answer, &rows.settings].into_iter().flatten();
         let marks = visible.flat_map(notable_marks).collect();
         let has_answer = exchange.answer.is_present();
@@ -204,36 +215,55 @@ impl ProofContent {
     }
 }
 
-/// People type all kinds of white space, so it is only drawn. But no honest sender needs it in an allowed
-/// answer.
+/// People type and paste all kinds of white space and formatting, so these are only drawn. But no honest
+/// sender needs them in an allowed answer, and formatting makes a reference that of another case.
 fn notable_marks(row: &ShownRow) -> impl Iterator<Item = Mark> {
     let is_choice = row.member.starts_with("/choices/");
-    let marks = row.text.iter().flat_map(|piece| &piece.marks).copied();
-    marks.filter(move |mark| *mark != Mark::Space || is_choice)
+    let is_notable = move |piece: &TextPiece, mark: Mark| match mark {
+        Mark::Space => is_choice,
+        Mark::Formatting => is_choice || row.member == "/reference",
+        // Many tokenizers remove accents, and the joiners of emoji and of Persian.
+        Mark::Removed => {
+            !(piece.marks.contains(&Mark::Formatting)
+                || piece.text.chars().all(is_hidden_or_accent))
+        }
+        _ => true,
+    };
+    row.text.iter().flat_map(move |piece| {
+        piece.marks.iter().copied().filter(move |mark| is_notable(piece, *mark))
+    })
 }
 
 fn warnings(
     proof: &Proof,
     model: &ReportedModel,
     exchange: &DisclosedExchange<'_>,
-    layout: &RowLayout,
 ) -> Vec<Warning> {
-    let DisclosedExchange { request, answer, .. } = exchange;
     let has_responses = OUTCOMES_WITH_OUTPUT.contains(&proof.statement().outcome.as_str());
+    let of_proof = applying([
+        (Warning::UnconfirmedModel, !model.confirmed),
+        (Warning::RequestWithheld, has_responses && proof.request().is_none()),
+        (Warning::ResponseWithheld, has_responses && proof.response().is_none()),
+    ]);
+    of_proof.chain(warnings_of_answer(exchange)).collect()
+}
+
+fn warnings_of_answer(exchange: &DisclosedExchange<'_>) -> impl Iterator<Item = Warning> + use<> {
+    let DisclosedExchange { request, answer, .. } = exchange;
     let differs = |value: RawJson<'_>, usual| value.is_present() && !value.is(usual);
     let has_token_ids =
         request.get("prompt/tokens").is_present() || differs(answer.get("model_task"), "tensors");
     let is_cut_short = differs(answer.get("end"), "complete") && !exchange.is_scoring();
-    let warnings = [
-        (Warning::UnconfirmedModel, !model.confirmed),
-        (Warning::RequestWithheld, has_responses && proof.request().is_none()),
-        (Warning::ResponseWithheld, has_responses && proof.response().is_none()),
+    applying([
         (Warning::Sampled, !request.get("sampling").is_empty()),
         (Warning::TokenIds, has_token_ids),
-        (Warning::ShortenedInput, layout.is_shortened),
+        (Warning::ShortenedInput, is_shortened(exchange)),
         (Warning::ShortenedAnswer, is_cut_short),
         (Warning::DictatedAnswer, exchange.is_dictated()),
         (Warning::PatternedAnswer, answer.is_present() && exchange.is_patterned()),
-    ];
-    warnings.into_iter().filter_map(|(warning, applies)| applies.then_some(warning)).collect()
+    ])
+}
+
+fn applying<const N: usize>(all: [(Warning, bool); N]) -> impl Iterator<Item = Warning> {
+    all.into_iter().filter_map(|(warning, applies)| applies.then_some(warning))
 }

@@ -76,23 +76,40 @@ pub(crate) struct DisclosedExchange<'a> {
     pub(crate) outputs: Vec<Tensor>,
     /// The `code` of a response that is an error.
     pub(crate) error: RawJson<'a>,
+    /// The disclosed halves, also if they are unreadable.
+    pub(crate) request_bytes: Option<&'a [u8]>,
+    pub(crate) response_bytes: Option<&'a [u8]>,
 }
 
 impl<'a> DisclosedExchange<'a> {
     pub(crate) fn of(proof: &'a Proof) -> Self {
-        let response = proof.response().and_then(|bytes| LeafHalf::RESPONSE.read(bytes));
+        Self::new(proof.request().map(|request| request.bytes), proof.response(), LeafHalf::read)
+    }
+
+    /// For halves that are known to be well-formed. It does not copy the elements of their tensors.
+    pub(crate) fn without_tensors(request: Option<&'a [u8]>, response: &'a [u8]) -> Self {
+        Self::new(request, Some(response), |half, bytes| {
+            Some((RawJson(half.split(bytes).0), Vec::new()))
+        })
+    }
+
+    fn new(
+        request_bytes: Option<&'a [u8]>,
+        response_bytes: Option<&'a [u8]>,
+        read: impl Fn(LeafHalf, &'a [u8]) -> Option<(RawJson<'a>, Vec<Tensor>)>,
+    ) -> Self {
+        let response = response_bytes.and_then(|bytes| read(LeafHalf::RESPONSE, bytes));
         let error = response.as_ref().filter(|(json, _)| json.get("type").is("error"));
         let error = error.map(|(json, _)| json.get("code")).unwrap_or_default();
         let (answer, outputs) = response
             .filter(|(json, _)| json.get("type").string().is_some_and(|kind| kind != "error"))
             .unwrap_or_default();
         // After an error the request may be any bytes, and must not be shown as if a model had read it.
-        let (request, inputs) = proof
-            .request()
-            .filter(|_| answer.is_present() || proof.response().is_none())
-            .and_then(|request| LeafHalf::REQUEST.read(request.bytes))
+        let (request, inputs) = request_bytes
+            .filter(|_| answer.is_present() || response_bytes.is_none())
+            .and_then(|bytes| read(LeafHalf::REQUEST, bytes))
             .unwrap_or_default();
-        Self { request, inputs, answer, outputs, error }
+        Self { request, inputs, answer, outputs, error, request_bytes, response_bytes }
     }
 
     /// Whether the model has only scored the prompt, and was not asked to continue it.

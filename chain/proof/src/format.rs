@@ -4,12 +4,29 @@
 
 use crate::exchange::DisclosedExchange;
 use crate::json::RawJson;
+use crate::marks::{Mark, UnreadSpan};
 use crate::rows::choice_size;
 
 /// The engine nests at most 40 schemas, and each takes up to two levels of JSON.
 const SCHEMA_DEPTH_MAX: usize = 96;
 /// A choice among these is none: each says that there is nothing.
 const EMPTY_VALUES: [&str; 4] = ["null", "[]", "{}", "\"\""];
+/// The keywords of a schema that can hold any words, and restrict nothing. So can those with `x-`.
+const ANNOTATIONS: [&str; 13] = [
+    "$anchor",
+    "$comment",
+    "$id",
+    "default",
+    "deprecated",
+    "description",
+    "discriminator",
+    "enumNames",
+    "example",
+    "examples",
+    "id",
+    "markdownDescription",
+    "title",
+];
 
 impl DisclosedExchange<'_> {
     /// Whether there was a place in the answer at which only one value was allowed, or only ways to say
@@ -78,5 +95,43 @@ fn has_pattern(value: RawJson<'_>, depth_left: usize) -> bool {
                 (name == "pattern" && child.string().is_some()) || search(child)
             })
         }),
+    }
+}
+
+/// The values of a schema's annotations, in its source. They look like instructions, but a schema only
+/// restricts the answer, and is not part of the prompt.
+pub(crate) fn annotation_spans(schema: RawJson<'_>) -> Vec<UnreadSpan> {
+    let mut values = Vec::new();
+    find_annotations(schema, SCHEMA_DEPTH_MAX, &mut values);
+    // The values are slices of the source, in their order. Spans count code points, and not bytes.
+    let mut addresses = (0..)
+        .zip(schema.0.char_indices())
+        .map(|(position, (offset, _))| (position, schema.0.as_ptr().addr().saturating_add(offset)));
+    let spans = values.into_iter().filter_map(|value| {
+        let mut position_of = |address| Some(addresses.find(|one| one.1 == address)?.0);
+        let bytes = value.0.as_bytes().as_ptr_range();
+        let start = position_of(bytes.start.addr())?;
+        Some(UnreadSpan { start, end: position_of(bytes.end.addr())?, mark: Mark::Annotation })
+    });
+    spans.collect()
+}
+
+fn find_annotations<'a>(schema: RawJson<'a>, depth_left: usize, found: &mut Vec<RawJson<'a>>) {
+    let Some(depth_left) = depth_left.checked_sub(1) else { return };
+    for item in schema.items() {
+        find_annotations(item, depth_left, found);
+    }
+    for (keyword, value) in schema.object().unwrap_or_default() {
+        match keyword.as_str() {
+            "const" | "enum" => {}
+            // Their members are names, and a property may well be called "description".
+            "properties" | "patternProperties" | "$defs" | "definitions" => {
+                for (_, named) in value.object().unwrap_or_default() {
+                    find_annotations(named, depth_left, found);
+                }
+            }
+            name if ANNOTATIONS.contains(&name) || name.starts_with("x-") => found.push(value),
+            _ => find_annotations(value, depth_left, found),
+        }
     }
 }

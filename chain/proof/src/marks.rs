@@ -12,6 +12,8 @@ use crate::report::notices;
 const MARKED_PIECES_MAX: usize = 65_536;
 /// Vietnamese has up to two accents on a letter.
 const ACCENTS_MAX: usize = 2;
+/// An address book puts up to two marks before a number. A longer run could spell something to a model.
+const FORMATTING_RUN_MAX: usize = 2;
 
 notices! {
     /// What is unusual about a part of a text.
@@ -22,10 +24,13 @@ notices! {
              do.";
         Space = "space",
             "White space that is easy to miss, drawn as a sign. It can make an allowed answer lose.";
+        Formatting = "formatting",
+            "An invisible character that changes neither a word nor the order, shown by its code.";
         Truncated = "truncated", "Not read by the model: cut off.";
         Unknown = "unknown", "Not read by the model: not in its vocabulary.";
         Removed = "removed", "Not read by the model: removed by its tokenizer.";
         Omitted = "omitted", "Not read by the model: left out by its chat template.";
+        Annotation = "annotation", "Not read by the model: a note in the schema.";
         Excess = "excess", "This part has too many marks to show.";
     }
 }
@@ -76,10 +81,20 @@ impl Marker {
         let mut ends = BTreeMap::<Mark, u64>::new();
         let mut pieces = Vec::<TextPiece>::new();
         let mut marks = Vec::new();
-        for (position, character) in (0..).zip(examine(text)) {
+        let has_right_to_left = text.chars().any(is_right_to_left);
+        let is_formatting =
+            |value| is_formatting(value) || (is_left_to_right_mark(value) && !has_right_to_left);
+        let mut characters = examine(text);
+        mark_formatting(&mut characters, is_formatting);
+        for (position, mut character) in (0..).zip(characters) {
             while let Some(span) = spans.next_if(|span| span.start <= position) {
                 let end = ends.entry(span.mark).or_default();
                 *end = span.end.max(*end);
+            }
+            // Even inside a word it is harmless if the model has read the word without it.
+            let is_removed = ends.get(&Mark::Removed).is_some_and(|end| position < *end);
+            if is_removed && character.mark.is_some() && is_formatting(character.value) {
+                character.mark = Some(Mark::Formatting);
             }
             marks.clear();
             marks.extend(character.mark);
@@ -93,7 +108,7 @@ impl Marker {
             }
             let Some(TextPiece { text, .. }) = pieces.last_mut() else { continue };
             match character.mark {
-                Some(Mark::Invisible) => push_code(text, character.value),
+                Some(Mark::Invisible | Mark::Formatting) => push_code(text, character.value),
                 Some(Mark::Space) => text.push(sign(character.value)),
                 _ => text.push(character.value),
             }
@@ -119,7 +134,7 @@ fn examine(text: &str) -> Vec<Character> {
             let is_needed = match value {
                 '\n' => true,
                 '\u{3000}' => has_cjk,
-                '\u{fe0f}' => is_emoji(before) || after == '\u{20e3}',
+                '\u{fe0e}' | '\u{fe0f}' => is_emoji(before) || after == '\u{20e3}',
                 '\u{200d}' if is_emoji(after) => is_emoji(before) || before == '\u{fe0f}',
                 '\u{200c}' | '\u{200d}' => changes_shape(before, value, after),
                 _ => false,
@@ -168,6 +183,43 @@ fn examine(text: &str) -> Vec<Character> {
         }
     }
     characters
+}
+
+/// Marks the formatting that comes along with pasted text, unless it splits a word or a number.
+fn mark_formatting(characters: &mut [Character], is_formatting: impl Fn(char) -> bool) {
+    let is_candidate = |one: &Character| one.mark.is_some() && is_formatting(one.value);
+    let is_alphanumeric = |value: char| value.is_ascii_digit() || script(value).is_some();
+    let mut before = ' ';
+    let mut runs =
+        characters.chunk_by_mut(|one, next| is_candidate(one) && is_candidate(next)).peekable();
+    while let Some(run) = runs.next() {
+        let after = runs.peek().and_then(|next| next.first()).map_or(' ', |one| one.value);
+        if run.iter().all(is_candidate) && run.len() <= FORMATTING_RUN_MAX {
+            let is_in_word = (is_alphanumeric(before) && is_alphanumeric(after))
+                || (is_cjk(before) && is_cjk(after));
+            if !is_in_word {
+                run.iter_mut().for_each(|one| one.mark = Some(Mark::Formatting));
+            }
+        }
+        before = run.last().map_or(before, |one| one.value);
+    }
+}
+
+/// The soft hyphen, the non-joiner and the byte order mark.
+const fn is_formatting(character: char) -> bool {
+    matches!(character, '\u{ad}' | '\u{200c}' | '\u{feff}')
+}
+
+/// These can change the order only of a text in which something runs from the right.
+fn is_left_to_right_mark(character: char) -> bool {
+    matches!(u32::from(character), 0x200e | 0x202a | 0x202c..=0x202d | 0x2066 | 0x2068..=0x2069)
+}
+
+fn is_right_to_left(character: char) -> bool {
+    matches! { u32::from(character),
+        0x590..=0x8ff | 0x200f | 0x202b | 0x202e | 0x2067 | 0xfb1d..=0xfdff | 0xfe70..=0xfefc
+        | 0x10800..=0x10fff | 0x1e800..=0x1efff
+    }
 }
 
 /// White space that keyboards, forms and word processors put into ordinary texts.
@@ -307,7 +359,11 @@ fn script(character: char) -> Option<Script> {
 
 /// Whether a reader may take a character for a part of a word, unlike an emoji, an accent or a space.
 pub(crate) fn is_wording(character: char) -> bool {
-    !(character == ' ' || is_hidden(character) || is_emoji(character) || is_accent(character))
+    !(character == ' ' || is_emoji(character) || is_hidden_or_accent(character))
+}
+
+pub(crate) fn is_hidden_or_accent(character: char) -> bool {
+    is_hidden(character) || is_accent(character)
 }
 
 /// Controls, format characters, unusual spaces, fillers, variation selectors, private use and the

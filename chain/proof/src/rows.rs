@@ -13,9 +13,9 @@ use crate::content::Comparison;
 use crate::decision::ReportedDecision;
 use crate::exchange::DisclosedExchange;
 use crate::failure::Failure;
+use crate::format::annotation_spans;
 use crate::json::RawJson;
 use crate::marks::{Mark, Marker, TextPiece, UnreadSpan, escape, is_wording};
-use crate::proof::Proof;
 use crate::tensor::ShownTensor;
 use crate::verify::Expected;
 
@@ -145,32 +145,25 @@ pub(crate) struct RowLayout {
     pub(crate) rows: ShownRows,
     /// `None` unless the recipient has given an input.
     pub(crate) comparison: Option<Comparison>,
-    /// Whether the model has missed more of the request than it does of honest ones.
-    pub(crate) is_shortened: bool,
+}
+
+/// Whether the model has missed more of the request than it does of honest ones.
+pub(crate) fn is_shortened(exchange: &DisclosedExchange<'_>) -> bool {
+    let has_missed =
+        || !LayoutBuilder::of_request(exchange, &Expected::default()).missed_members().is_empty();
+    !exchange.answer.get("input/truncated").is_empty()
+        || (!exchange.answer.get("input/unread").is_empty() && has_missed())
 }
 
 impl RowLayout {
     /// # Errors
     /// If the model did not get one of the expected texts.
     pub(crate) fn of(
-        proof: &Proof,
         exchange: &DisclosedExchange<'_>,
         expected: &Expected,
         decision: Option<&ReportedDecision>,
     ) -> Result<Self, Failure> {
-        let mut builder = LayoutBuilder {
-            exchange,
-            expected,
-            unread: UnreadParts::of(exchange.answer),
-            rows: ShownRows::default(),
-            marker: Marker::default(),
-            texts: Vec::new(),
-        };
-        match (exchange.request.object(), proof.request()) {
-            (Some(members), _) => builder.request_members("", members, None),
-            (None, Some(request)) => builder.raw(Question, "Request, as sent", request.bytes),
-            (None, None) => {}
-        }
+        let mut builder = LayoutBuilder::of_request(exchange, expected);
         let missed = builder.missed_members();
         expected.texts.iter().try_for_each(|own| builder.compare(own, &missed))?;
         let unplaced: Vec<&str> = builder.unread.unplaced.values().copied().collect();
@@ -180,14 +173,13 @@ impl RowLayout {
             let text = unplaced.join("\n");
             builder.push(Settings, row("/input/unread", "Not read by the model"), &text, &[]);
         }
-        match (exchange.answer.object(), proof.response()) {
+        match (exchange.answer.object(), exchange.response_bytes) {
             (Some(members), _) => builder.response_members(members, decision),
             (None, Some(response)) => builder.raw(Answer, "Response, as written", response),
             (None, None) => {}
         }
         Ok(Self {
             comparison: expected.has_input().then(|| builder.comparison()),
-            is_shortened: !(missed.is_empty() && exchange.answer.get("input/truncated").is_empty()),
             rows: builder.rows,
         })
     }
@@ -207,7 +199,25 @@ struct LayoutBuilder<'a> {
     texts: Vec<(String, String)>,
 }
 
-impl LayoutBuilder<'_> {
+impl<'a> LayoutBuilder<'a> {
+    /// A builder that has the rows of the request.
+    fn of_request(exchange: &'a DisclosedExchange<'a>, expected: &'a Expected) -> Self {
+        let mut builder = Self {
+            exchange,
+            expected,
+            unread: UnreadParts::of(exchange.answer),
+            rows: ShownRows::default(),
+            marker: Marker::default(),
+            texts: Vec::new(),
+        };
+        match (exchange.request.object(), exchange.request_bytes) {
+            (Some(members), _) => builder.request_members("", members, None),
+            (None, Some(request)) => builder.raw(Question, "Request, as sent", request),
+            (None, None) => {}
+        }
+        builder
+    }
+
     fn push(&mut self, section: RowSection, row: ShownRow, text: &str, unread: &[UnreadSpan]) {
         let rows = match section {
             Question => &mut self.rows.question,
@@ -304,7 +314,10 @@ impl LayoutBuilder<'_> {
             own.compared = self.expected.texts.contains(&text);
             self.texts.push((member.to_owned(), text));
         }
-        let unread = self.unread.place(member, value);
+        let mut unread = self.unread.place(member, value);
+        if member == "/format/json_schema" {
+            unread.extend(annotation_spans(value));
+        }
         self.push(section, own, &value.text(), &unread);
     }
 
