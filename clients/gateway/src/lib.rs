@@ -56,6 +56,7 @@ mod tables;
 mod texts;
 mod timing;
 mod trial;
+mod warning;
 
 use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -29,6 +29,7 @@ use crate::receipt::{FinishedRequest, Receipt};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
+use crate::warning::ProofWarning;
 use crate::{Gateway, blocking, json};
 
 /// How long a job that another program has just sent may take to appear in a block.
@@ -124,6 +125,8 @@ struct JobResponse {
     /// The position of the request in its job.
     index: u32,
     response_bytes: usize,
+    /// What the proof warns of. It is empty for nearly all answers.
+    warnings: Vec<ProofWarning>,
 }
 
 /// The answer to `requests`. Two parts follow this line for each: its response, and the beginning of its
@@ -138,6 +141,8 @@ struct JobResponses {
     answers: Vec<[usize; 4]>,
     /// Why a response is an error, by the position of its request.
     errors: BTreeMap<usize, String>,
+    /// For each request: what its proof warns of.
+    warnings: Vec<Vec<ProofWarning>>,
 }
 
 /// Submit or run a job
@@ -332,6 +337,7 @@ fn answer(finished: &FinishedRequest) -> HttpResponse {
         receipt,
         index: id.index,
         response_bytes: response.len(),
+        warnings: ProofWarning::all_of(proof),
     })
     .body;
     let body = [line, b"\n".to_vec(), response, proof.request_part().into_bytes()].concat();
@@ -343,8 +349,13 @@ fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResp
     let ids = Vec::from_iter(ids);
     let mut jobs = Vec::new();
     let mut parts = Vec::new();
-    let mut line =
-        JobResponses { receipts: Vec::new(), cost, answers: Vec::new(), errors: BTreeMap::new() };
+    let mut line = JobResponses {
+        receipts: Vec::new(),
+        cost,
+        answers: Vec::new(),
+        errors: BTreeMap::new(),
+        warnings: Vec::new(),
+    };
     for (at, (finished, id)) in all.into_iter().zip(&ids).enumerate() {
         if let Err(refusal) = finished.answer(at, fields) {
             line.errors.insert(at, refusal.message);
@@ -357,6 +368,7 @@ fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResp
         let response = finished.proof.response().unwrap_or_default().to_vec();
         let beginning = finished.proof.request_part();
         line.answers.push([receipt, id.index as usize, response.len(), beginning.len()]);
+        line.warnings.push(ProofWarning::all_of(&finished.proof));
         parts.extend([response, beginning.into_bytes()]);
     }
     let body = [HttpResponse::json(&line).body, b"\n".to_vec(), parts.concat()].concat();
