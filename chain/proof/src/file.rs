@@ -101,6 +101,13 @@ impl Proof {
         file
     }
 
+    /// Reads only the request of a [`Self::request_part`], and checks nothing. That is much faster than
+    /// [`Self::parse`], for a search among many.
+    #[must_use]
+    pub fn request_in(request_part: &[u8]) -> Option<Vec<u8>> {
+        Disclosure::parse(request_part)?.request
+    }
+
     /// The rest of the file, which whoever keeps many proofs of a job needs only once.
     #[must_use]
     pub fn job_part(&self) -> String {

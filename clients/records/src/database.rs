@@ -12,6 +12,7 @@ use crate::fair_lock::FairLocks;
 use crate::schema::{self, Migration};
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
+use crate::standing::OpenReferences;
 use crate::{Location, Result, Retention, damaged, lock, retention, unavailable};
 
 /// The most connections that are kept for later. Each of SQLite's has a thread.
@@ -25,6 +26,7 @@ struct DatabaseInner {
     location: Location,
     idle: Mutex<Vec<(Sql, Option<FileIdentity>)>>,
     locks: FairLocks,
+    open_references: Mutex<OpenReferences>,
     /// Once it was there, a database that is missing is lost, and must not be replaced by an empty one.
     has_existed: AtomicBool,
 }
@@ -59,6 +61,7 @@ impl Database {
             location,
             idle: Mutex::default(),
             locks: FairLocks::default(),
+            open_references: Mutex::default(),
             has_existed: AtomicBool::new(false),
         }))
     }
@@ -211,6 +214,10 @@ impl Database {
 
     pub(crate) fn locks(&self) -> &FairLocks {
         &self.0.locks
+    }
+
+    pub(crate) fn open_references(&self) -> &Mutex<OpenReferences> {
+        &self.0.open_references
     }
 
     pub(crate) fn connection(&self) -> Result<Connection<'_>> {

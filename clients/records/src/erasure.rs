@@ -110,6 +110,7 @@ impl Database {
     /// old calls. Returns the number of those records. It only reads if nothing is due.
     pub fn expire(&self, now: TimeMs) -> Result<u64> {
         self.expire_calls(now)?;
+        self.forget_closed_jobs()?;
         let mut expired = 0;
         while !self.read(|sql| due_jobs(sql, now))?.is_empty() {
             expired += self.write_with_reserve(|sql| expire_batch(sql, now))?;

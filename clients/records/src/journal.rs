@@ -14,7 +14,7 @@ use crate::database::Connection;
 use crate::fair_lock::FairLockGuard;
 use crate::private::{self, NewPrivateRows};
 use crate::sql::{Durability, Sql, SqlRow, WRITE_LOCK};
-use crate::{Database, Result, closing, jobs, lock, random, retention, spending, sqlite};
+use crate::{Database, NewCases, Result, closing, jobs, lock, random, retention, spending, sqlite};
 
 /// Whether the requests and responses of an order are written to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +29,7 @@ struct DatabaseJournal {
     database: Database,
     is_local_chain: bool,
     parts: Vec<CallPart>,
+    new: NewCases,
     storage: Persistence,
     daily_limit: Option<Amount>,
     /// The jobs that have claimed `parts` through this journal.
@@ -58,7 +59,14 @@ impl Database {
         Arc::new(DatabaseJournal::new(self, genesis))
     }
 
-    /// A journal for one order, which consists of `parts`. Each of its jobs claims its requests.
+    /// As [`Self::journal`], for one order. It refuses a job with `records.claimed` if another job has got one
+    /// of its cases since they were looked up.
+    #[must_use]
+    pub fn journal_once(&self, genesis: &Genesis, new: NewCases) -> Arc<dyn Journal> {
+        Arc::new(DatabaseJournal { new, ..DatabaseJournal::new(self, genesis) })
+    }
+
+    /// As [`Self::journal_once`], for an order that consists of `parts`. Each of its jobs claims its requests.
     ///
     /// It refuses a payment with `records.daily_limit` if all payments of the account through such journals
     /// would exceed the limit. It refuses a job with `records.claimed` if a job that a part does not know has
@@ -68,11 +76,12 @@ impl Database {
         &self,
         genesis: &Genesis,
         parts: Vec<CallPart>,
+        new: NewCases,
         storage: Persistence,
         daily_limit: Amount,
     ) -> Arc<dyn Journal> {
         let plain = DatabaseJournal::new(self, genesis);
-        Arc::new(DatabaseJournal { parts, storage, daily_limit: Some(daily_limit), ..plain })
+        Arc::new(DatabaseJournal { parts, new, storage, daily_limit: Some(daily_limit), ..plain })
     }
 
     /// How many nonces of an account were used without this database since its first payment here.
@@ -97,6 +106,7 @@ impl DatabaseJournal {
             database: database.clone(),
             is_local_chain: genesis.is_local(),
             parts: Vec::new(),
+            new: NewCases::default(),
             storage: Persistence::Stored,
             daily_limit: None,
             own_jobs: Mutex::default(),
@@ -117,6 +127,7 @@ impl DatabaseJournal {
             if !self.is_local_chain {
                 retention::require(sql, &self.database)?;
             }
+            self.database.require_new(sql, account, nonce, job, &self.new)?;
             let opened = jobs::open(sql, private, account, payment.tx, job, self.storage)?;
             let claimant = Claimant {
                 row: opened.row,

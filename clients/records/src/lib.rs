@@ -8,6 +8,8 @@
 //!    and a [`Claim`] for each [`Call`] of a gateway that it serves.
 //! 2. Before a caller sees an answer: its records and its proven cost. The input is deleted.
 //!
+//! [`Database::run_once`] gives a request with a reference its recorded answer, and pays only for the others.
+//!
 //! ```no_run
 //! use palisade_records::{Database, Filter, Location};
 //!
@@ -25,15 +27,18 @@
 
 pub mod access_log;
 mod calls;
+mod case;
 mod closing;
 pub mod csv;
 mod database;
 mod erasure;
+mod export;
 mod fair_lock;
 mod filter;
 mod jobs;
 mod journal;
 mod location;
+mod once;
 mod postgres;
 mod private;
 mod record;
@@ -43,6 +48,7 @@ mod search;
 mod spending;
 mod sql;
 mod sqlite;
+mod standing;
 pub mod tokens;
 mod totals;
 
@@ -53,15 +59,19 @@ use palisade_api::{ErrorCode, Problem};
 pub use palisade_sdk::Result;
 
 pub use self::calls::{Call, CallEnd, CallPart, Claim, EndedCall, JobState, StoredCall};
+pub use self::case::Case;
 pub use self::database::{Database, DatabaseStatus};
 pub use self::erasure::OpenCase;
+pub use self::export::{AnswerWords, ExportEncoder, ExportFormat};
 pub use self::filter::Filter;
 pub use self::journal::Persistence;
 pub use self::location::Location;
+pub use self::once::{AnswerSource, Decided, Plan};
 pub use self::record::{DecisionRecord, RecordId, RecordState, json_line, response_of};
 pub use self::retention::Retention;
 pub use self::schema::Migration;
 pub use self::search::Export;
+pub use self::standing::{Lookup, NewCases, Scope, Standing, Watermark};
 pub use self::totals::{Counts, NamedModel, Overview, RankedDecision, Totals};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -220,7 +220,7 @@ impl QuotedOrder {
         let genesis = payer.client.genesis();
         let parts = order.shares.iter().flat_map(CallShare::parts).collect();
         let journal =
-            payer.database.journal_for(genesis, parts, order.storage(), payer.limits.daily);
+            payer.database.journal_for(genesis, parts, Default::default(), order.storage(), payer.limits.daily);
         let meter = Arc::new(Meter::new(journal, budget, price, payer.metrics.clone()));
         let _running = payer.running.enter(&meter);
         let on_submitted = order.on_submitted.take();

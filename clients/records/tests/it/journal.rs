@@ -15,8 +15,8 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_records::{
-    Call, CallEnd, CallPart, Claim, Database, EndedCall, Filter, JobState, Persistence, RecordId,
-    RecordState, Result, Retention, StoredCall,
+    Call, CallEnd, CallPart, Claim, Database, EndedCall, Filter, JobState, NewCases, Persistence,
+    RecordId, RecordState, Result, Retention, StoredCall,
 };
 use palisade_sdk::{
     AccountLock, Change, JobEnding, JobOrder, Journal, NewJob, NewPayment, SignedTx, StoredTx,
@@ -84,7 +84,13 @@ fn part(call: Call, requests: Range<usize>) -> CallPart {
 }
 
 fn serving(database: &Database, parts: &[CallPart]) -> Arc<dyn Journal> {
-    database.journal_for(&genesis(), parts.to_vec(), Persistence::Stored, Amount::MAX)
+    database.journal_for(
+        &genesis(),
+        parts.to_vec(),
+        NewCases::default(),
+        Persistence::Stored,
+        Amount::MAX,
+    )
 }
 
 fn lookup(database: &Database, call: Call) -> Option<StoredCall> {
@@ -134,7 +140,13 @@ fn replicas_never_choose_the_same_nonce_or_exceed_the_limit(backend: &mut Backen
     const AFFORDABLE: u64 = 25;
     let limit = Amount(AFFORDABLE * COST.0);
     let replica = |database: Database| {
-        let journal = database.journal_for(&genesis(), Vec::new(), Persistence::Stored, limit);
+        let journal = database.journal_for(
+            &genesis(),
+            Vec::new(),
+            NewCases::default(),
+            Persistence::Stored,
+            limit,
+        );
         let mut paid = 0;
         loop {
             let mut held = lock(&journal);
@@ -160,7 +172,13 @@ fn replicas_never_choose_the_same_nonce_or_exceed_the_limit(backend: &mut Backen
 
 fn a_nonce_counts_once_and_only_proof_frees_it(backend: &mut Backend) {
     let database = backend.open();
-    let journal = database.journal_for(&genesis(), Vec::new(), Persistence::Stored, COST);
+    let journal = database.journal_for(
+        &genesis(),
+        Vec::new(),
+        NewCases::default(),
+        Persistence::Stored,
+        COST,
+    );
     pay(&journal, 0, 1, &[0]).unwrap();
     pay(&journal, 0, 2, &[0]).unwrap();
     assert_eq!(code(pay(&journal, 1, 3, &[0])), Some(ErrorCode::RecordsDailyLimit));
@@ -278,8 +296,13 @@ fn an_unstored_order_writes_no_text_and_its_call_is_forgotten(backend: &mut Back
     let lender = Lender::start();
     let database = backend.open();
     let own = call(1, 1);
-    let journal =
-        database.journal_for(&genesis(), vec![part(own, 0..1)], Persistence::Unstored, Amount::MAX);
+    let journal = database.journal_for(
+        &genesis(),
+        vec![part(own, 0..1)],
+        NewCases::default(),
+        Persistence::Unstored,
+        Amount::MAX,
+    );
     let client = lender.client(journal);
     let requests = [application(GONE, GONE)];
     let open = client.submit(&lender.wallet, &JobOrder::new(&lender.models[0], &requests)).unwrap();
