@@ -58,7 +58,9 @@ impl Cases {
         let text = || source.decode(reader.options.encoding);
         let file = match format {
             // Exports are often given the wrong one of these two extensions.
-            _ if source.is_workbook()? => OpenFile::Rows(Rows::of_workbook(&reader, source)?.into()),
+            _ if source.is_workbook()? => {
+                OpenFile::Rows(Rows::of_workbook(&reader, source)?.into())
+            }
             Format::Csv | Format::Xlsx => OpenFile::Rows(Rows::of_text(&reader, source)?.into()),
             Format::Json => OpenFile::Objects(Objects::new(text()?)),
             Format::Lines => OpenFile::Lines(text()?),
@@ -100,7 +102,8 @@ impl Iterator for Cases {
             return None;
         }
         let item = self.read().transpose();
-        self.progress = if matches!(item, Some(Ok(_))) { Progress::Reading } else { Progress::Ended };
+        self.progress =
+            if matches!(item, Some(Ok(_))) { Progress::Reading } else { Progress::Ended };
         if item.is_none() && before == Progress::NoRowYet {
             let has_header = matches!(self.file, OpenFile::Rows(_));
             return Some(Err(if has_header { Cause::NoRows } else { Cause::Empty }.into()));

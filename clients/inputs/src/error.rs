@@ -115,14 +115,12 @@ pub enum Cause {
     #[error("{0}")]
     Request(String),
 
-    #[error("there is no column {}, only {}", listed(.names), listed(.found))]
+    #[error("{}; there are only {}", absent(.names), listed(.found))]
     MissingColumns { names: Vec<String>, found: Vec<String> },
     #[error("there is no column {} with texts, only {}", quoted(.name), listed(.found))]
     NoTextColumn { name: String, found: Vec<String> },
     #[error("the column {} is there twice", quoted(.column))]
     ColumnTwice { column: String },
-    #[error("the key {} is there twice", quoted(.0))]
-    KeyTwice(String),
     #[error("the model does not read the column {}", quoted(.column))]
     ExtraColumn { column: String },
 
@@ -204,6 +202,13 @@ pub(crate) fn quoted(text: &str) -> String {
     match text.char_indices().nth(CHARS_MAX) {
         Some((end, _)) => format!("{:?}…", &text[..end]),
         None => format!("{text:?}"),
+    }
+}
+
+fn absent(names: &[String]) -> String {
+    match names {
+        [name] => format!("the column {} is absent", quoted(name)),
+        _ => format!("the columns {} are absent", listed(names)),
     }
 }
 

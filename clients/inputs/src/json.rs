@@ -1,7 +1,6 @@
 //! Rows and requests as JSON.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::io::BufRead as _;
 
@@ -82,31 +81,12 @@ impl<'a> FromIterator<(&'a str, &'a Json)> for NamedValues {
 
 /// A whole request, without `reference` and without the member from which its reference was read.
 pub(crate) fn request(object: &str, reference: Option<&str>) -> Result<RequestBody, Cause> {
-    // This comes first because it limits the depth, on which `check_keys` relies.
-    let mut members: indexmap::IndexMap<String, Json> = parse(object)?;
-    check_keys(object)?;
-    members.retain(|name, _| name != "reference" && Some(name.as_str()) != reference);
-    serde_json::from_str(&Json::Object(members).to_string())
-        .map_err(|error| Cause::Request(without_position(&error)))
-}
-
-/// Refuses a key that is there twice, at any depth.
-fn check_keys(json: &str) -> Result<(), Cause> {
-    match json.as_bytes().first() {
-        Some(b'[') => parse::<Vec<&RawValue>>(json)?.iter().try_for_each(|it| check_keys(it.get())),
-        Some(b'{') => {
-            let Members(members) = parse(json)?;
-            let mut seen = BTreeSet::new();
-            members.iter().try_for_each(|(JsonString(name), value)| {
-                if seen.insert(name) {
-                    check_keys(value.get())
-                } else {
-                    Err(Cause::KeyTwice(name.to_string()))
-                }
-            })
-        }
-        _ => Ok(()),
+    let mut request: Json = parse(object)?;
+    if let Json::Object(members) = &mut request {
+        members.retain(|name, _| name != "reference" && Some(name.as_str()) != reference);
     }
+    serde_json::from_str(&request.to_string())
+        .map_err(|error| Cause::Request(without_position(&error)))
 }
 
 fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Cause> {
@@ -197,7 +177,9 @@ impl Objects {
                 (Some(_), _) => {
                     let rest = String::from_utf8_lossy(available);
                     let found = rest.lines().next().unwrap_or_default();
-                    return Err(Cause::Json(format!("expected an object at `{found:.24}`")).at(line));
+                    return Err(
+                        Cause::Json(format!("expected an object at `{found:.24}`")).at(line)
+                    );
                 }
             }
             self.lines.pass(available[0]);

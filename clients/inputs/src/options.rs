@@ -7,7 +7,7 @@ use std::str::FromStr;
 pub struct Options {
     /// For a file without a byte order mark that is not UTF-8.
     pub encoding: Option<Encoding>,
-    /// For numbers that are written as text, such as `52.000`.
+    /// For a number in a CSV file or in a text cell, such as `52.000`.
     pub decimal: Option<DecimalMark>,
     /// By default, the one with which a line names the model's columns.
     pub separator: Option<Separator>,

@@ -4,10 +4,9 @@ use palisade_requests::{Card, RequestBody, Task};
 
 use crate::json::{self, NamedValues};
 use crate::layout::{Layout, Wanted};
-use crate::numbers::Notation;
 use crate::record::Record;
 use crate::references::{self, SeenReferences};
-use crate::values::{self, Columns};
+use crate::values::{self, Columns, Notation};
 use crate::{Case, Cases, Cause, Damage, Format, Input, Options, References, Refusal, Source};
 
 /// An object that has a text and one of these is a request whose `task` was forgotten.
@@ -52,6 +51,8 @@ impl Reader {
     /// Checks one row of named values, as a row of a file is checked. For a table model, the input of
     /// the case is a [`RequestBody::Table`] with the card's names, order and categories.
     ///
+    /// JSON has types, so a string is never taken for a number, a boolean or a gap.
+    ///
     /// `line` is whatever the caller counts its rows by. `given` is a reference that comes beside the
     /// row, which must then have the same or none.
     ///
@@ -74,7 +75,7 @@ impl Reader {
             (None, None) => self.wanted.check_no_reference_is_named(&names).map(|()| None),
             _ => layout.reference_of(&row.values).and_then(|own| references::merge(own, given)),
         };
-        let input = self.input(&layout, &row.values, Notation::given(self.options.decimal));
+        let input = self.input(&layout, &row.values, Notation::Json);
         self.last_layout = Some((names, layout));
         self.case(line, reference, input)
     }
@@ -121,10 +122,11 @@ impl Reader {
                 let row = NamedValues::from_iter(row.iter().map(|(name, it)| (name.as_str(), it)));
                 let layout = self.wanted.layout(&row.names)?;
                 if layout.reference.is_some_and(|at| !layout.inputs.contains(&at)) {
-                    return Err(Cause::Request("a request has its reference beside its row".into()));
+                    return Err(Cause::Request(
+                        "a request has its reference beside its row".into(),
+                    ));
                 }
-                let notation = Notation::given(self.options.decimal);
-                Ok(RequestBody::Table { row: columns.row(&layout, &row.values, notation)? })
+                Ok(RequestBody::Table { row: columns.row(&layout, &row.values, Notation::Json)? })
             }
             (body, _) => Ok(body),
         }

@@ -10,8 +10,8 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 
 use crate::{Cause, Damage, Encoding};
 
-/// Bounds the memory for one row. No request is longer.
-pub(crate) const ROW_BYTES_MAX: usize = palisade_requests::JSON_BYTES_MAX;
+/// Bounds the memory for one row. It is well above the longest request, for columns that are not read.
+pub(crate) const ROW_BYTES_MAX: usize = 16 << 20;
 pub(crate) const ROW_TOO_LONG: Cause = Cause::RowTooLong { mebibytes: ROW_BYTES_MAX >> 20 };
 const BUFFER_BYTES: usize = 64 << 10;
 /// Enough for the signatures of other formats, the last of which is that of OpenDocument.
@@ -86,7 +86,7 @@ impl Source {
     /// The whole source as one text, without the line break at its end.
     ///
     /// # Errors
-    /// If it is blank, longer than a request can be, or not in this encoding.
+    /// If it is blank, longer than 16 MiB, or not in this encoding.
     pub fn text(&self, encoding: Option<Encoding>) -> Result<String, Damage> {
         let mut text = self.decode(encoding)?;
         let mut whole = String::new();
