@@ -12,10 +12,11 @@ use palisade_requests::{
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
-use crate::metadata::Metadata;
 use crate::payer::{Call, CallAnswer, Salt};
+use crate::references::References;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
+use crate::warning::ProofWarning;
 use crate::{Gateway, json};
 
 /// Default limits for the tokens of an answer. Completions have the same default as at OpenAI.
@@ -58,7 +59,7 @@ pub(crate) struct GenerationSettings {
     /// What the caller's reasoning effort asks for.
     pub(crate) thinking: Option<bool>,
     pub(crate) truncation: Option<Truncation>,
-    pub(crate) metadata: Metadata,
+    pub(crate) references: References,
     pub(crate) store: Option<bool>,
 }
 
@@ -74,6 +75,7 @@ pub(crate) enum Truncation {
 pub(crate) struct GeneratedReply {
     pub(crate) id: RequestId,
     pub(crate) generated: Generated,
+    pub(crate) warnings: Vec<ProofWarning>,
 }
 
 impl<'a> Generator<'a> {
@@ -150,18 +152,22 @@ impl<'a> Generator<'a> {
             let generation = self.generation(prompt, settings, &call.salt(), at, fuel_max)?;
             bodies.push(RequestBody::Generation(Box::new(generation)));
         }
-        let requests = settings.metadata.label_all(self.http, bodies).await?;
+        let requests =
+            settings.references.label(self.http, &self.served, self.names.prompt, bodies).await?;
         let answers = call.run(requests).await?;
-        let replies = answers.into_iter().map(|CallAnswer { id, response }| match response {
-            Response::Generation(generated) => Ok(GeneratedReply { id, generated: *generated }),
-            _ => Err(HttpRefusal::unexpected(id)),
-        });
+        let replies =
+            answers.into_iter().map(|CallAnswer { id, response, warnings, .. }| match response {
+                Response::Generation(generated) => {
+                    Ok(GeneratedReply { id, generated: *generated, warnings })
+                }
+                _ => Err(HttpRefusal::unexpected(id)),
+            });
         replies.collect()
     }
 
     fn generation(
         &self,
-        mut prompt: Prompt,
+        prompt: Prompt,
         settings: &GenerationSettings,
         salt: &Salt,
         at: usize,
@@ -171,7 +177,6 @@ impl<'a> Generator<'a> {
         if matches!(&prompt, Prompt::Text(text) if text.is_empty()) {
             return Err(HttpRefusal::invalid(self.names.prompt, "must have at least one token"));
         }
-        add_date(&mut prompt, self.card(), salt);
         let default =
             if matches!(prompt, Prompt::Chat(_)) { CHAT_TOKENS } else { COMPLETION_TOKENS };
         let answer = settings.max_tokens.unwrap_or(default.min(context / 2));

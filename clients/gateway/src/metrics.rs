@@ -120,6 +120,7 @@ pub(crate) struct Metrics {
     pub(crate) phase_seconds: HistogramVec,
     pub(crate) signed: IntCounter,
     pub(crate) joined: IntCounter,
+    pub(crate) earlier_answers: IntCounter,
     pub(crate) gathered: IntCounter,
     pub(crate) waiting: IntGauge,
     pub(crate) calls_queued: IntGauge,
@@ -181,6 +182,10 @@ impl Metrics {
             joined: registry.counter(
                 "palisade_gateway_jobs_joined_total",
                 "Existing jobs that a retry reused instead of paying again.",
+            )?,
+            earlier_answers: registry.counter(
+                "palisade_gateway_earlier_answers_total",
+                "Requests with a reference that got their recorded answer instead of a job.",
             )?,
             gathered: registry.counter(
                 "palisade_gateway_requests_gathered_total",

@@ -11,14 +11,16 @@ use utoipa::{OpenApi, PartialSchema as _};
 use crate::Gateway;
 use crate::blocking::on_cpu;
 use crate::error::Result;
-use crate::metadata::REFERENCE_HEADER;
+use crate::payer::AGAIN_HEADER;
 use crate::protocol::{
     ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
 };
+use crate::references::REFERENCE_HEADER;
 use crate::request::HttpRequest;
-use crate::response::{HttpResponse, JOBS, REQUEST_ID};
+use crate::response::{EARLIER, HttpResponse, JOBS, REQUEST_ID};
 use crate::routes::{self, Route};
 use crate::timing::SERVER_TIMING;
+use crate::warning::WARNINGS;
 
 #[derive(OpenApi)]
 #[openapi(paths(
@@ -46,6 +48,7 @@ use crate::timing::SERVER_TIMING;
     crate::client_api::models::push_model,
     crate::client_api::models::remove_model,
     crate::client_api::jobs::submit_or_run,
+    crate::client_api::check::check_requests,
     crate::client_api::jobs::fetch_result,
     crate::faults::set_fault,
     crate::proofs::list_proofs,
@@ -139,11 +142,17 @@ fn complete(operation: &mut Operation, route: &Route) {
     add(key.description(Some("Requests with the same key are paid once")));
     let reference =
         ParameterBuilder::new().name(REFERENCE_HEADER).parameter_in(ParameterIn::Header);
-    add(reference.description(Some("Your own label for the requests, in place of metadata")));
+    add(reference.description(Some("Your own label for the request, in place of metadata")));
+    let again = ParameterBuilder::new().name(AGAIN_HEADER).parameter_in(ParameterIn::Header);
+    add(again.description(Some(
+        "Whether requests with a recorded answer are decided again; by default only with a new Idempotency-Key",
+    )));
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
         for (name, text) in [
+            (EARLIER, "How many answers were recorded earlier, if any"),
             (REQUEST_ID, "The first request"),
             (JOBS, "All jobs, if at most 48"),
+            (WARNINGS, "The codes of all warnings, each with the positions of its proofs"),
             (SERVER_TIMING, "The milliseconds of each phase"),
         ] {
             answer.headers.insert(

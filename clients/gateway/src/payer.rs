@@ -3,6 +3,7 @@
 //! ```text
 //! attempt: takes its turn among equal requests
 //!    -> call: origin and earlier say what the database has of it
+//!    -> cases: requests with references take the answers that other calls have recorded
 //!    -> queue: small calls for one model share a job
 //!    -> order: the SDK commits the job with its claims, sends it, and records its responses
 //! ```
@@ -10,6 +11,8 @@
 
 mod attempt;
 mod call;
+mod case_lookups;
+mod cases;
 mod delivery;
 mod earlier;
 mod fault;
@@ -38,6 +41,8 @@ use tokio::sync::Semaphore;
 pub(crate) use self::attempt::Attempt;
 use self::attempt::CallLocks;
 pub(crate) use self::call::{Call, CallAnswer, SentJob};
+use self::case_lookups::CaseLookups;
+pub(crate) use self::cases::AGAIN_HEADER;
 pub(crate) use self::delivery::Delivery;
 use self::earlier::Recoveries;
 pub(crate) use self::identity::RetryIdentity;
@@ -82,6 +87,7 @@ pub(crate) struct Payer {
     metrics: Metrics,
     call_locks: Arc<CallLocks>,
     calls: Arc<StoredCalls>,
+    case_lookups: Arc<CaseLookups>,
     queues: Queues,
     recoveries: Recoveries,
     running: RunningMeters,
@@ -103,6 +109,7 @@ impl Payer {
         Self {
             client: client.with_journal(database.journal(client.genesis())),
             calls: Arc::new(StoredCalls::new(database.clone(), limits.retry_window)),
+            case_lookups: Arc::new(CaseLookups::new(database.clone())),
             wallet,
             database,
             limits,
@@ -185,6 +192,7 @@ impl Payer {
                  after palisade model import FILE does so by itself"
                     .to_owned()
             }
+            ErrorCode::ModelNeedsUpgrade if self.mode == Mode::Shared => format!(". {}", problem.hint),
             ErrorCode::ListingWithdrawn => {
                 "; it works again after that member has run palisade model publish".to_owned()
             }

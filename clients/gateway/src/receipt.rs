@@ -26,6 +26,8 @@ pub(crate) struct FinishedRequest {
     pub(crate) earlier_cost: Amount,
     /// What was paid to push the model. The fee includes that of the transaction.
     pub(crate) model_price: ModelPrice,
+    /// Whether another call has recorded it, and has paid for it.
+    pub(crate) is_earlier: bool,
 }
 
 /// The proven end of a job. Amounts are in upal.
@@ -39,6 +41,8 @@ pub(crate) struct Receipt {
     pub(crate) reason: Option<FailureReason>,
     /// Whether each request has a response, which may be an error.
     pub(crate) has_responses: bool,
+    /// Whether this is the recorded answer of an earlier call. All amounts are 0 then.
+    pub(crate) earlier: bool,
     pub(crate) fuel: u64,
     /// An upper bound on the job's cost. It includes the transaction fee if this gateway signed the
     /// job.
@@ -78,7 +82,12 @@ impl FinishedRequest {
             fee: Amount::ZERO,
             earlier_cost: Amount::ZERO,
             model_price: ModelPrice::default(),
+            is_earlier: false,
         }
+    }
+
+    pub(crate) fn earlier(proof: Proof) -> Self {
+        Self { is_earlier: true, ..Self::of(proof) }
     }
 
     /// The response, unless it is an error. `at` is the position of the request in its call.
@@ -136,8 +145,9 @@ impl FinishedRequest {
             status,
             reason,
             has_responses: statement.output_root().is_some(),
+            earlier: self.is_earlier,
             fuel: statement.run.map_or(0, |run| run.fuel.0),
-            cost: statement.cost_max.saturating_add(self.fee).0,
+            cost: if self.is_earlier { 0 } else { statement.cost_max.saturating_add(self.fee).0 },
             earlier_cost: self.earlier_cost.0,
             model_fee: self.model_price.fee.0,
             model_deposit: self.model_price.deposit.0,

@@ -18,6 +18,8 @@ use crate::timing::OrderTiming;
 pub(crate) struct HttpRequest {
     /// The fault that a test has injected, once the request is about to be paid.
     pub(crate) fault: OnceLock<Option<Fault>>,
+    /// The header about the warnings of its answers, once it has these.
+    pub(crate) warnings: OnceLock<Option<String>>,
     pub(crate) connection: ConnectionHandle,
     caller: Caller,
     headers: HeaderMap,
@@ -38,6 +40,7 @@ impl HttpRequest {
     ) -> Self {
         Self {
             fault: OnceLock::new(),
+            warnings: OnceLock::new(),
             connection: http.connection.clone(),
             caller,
             headers: http.headers.clone(),
@@ -88,6 +91,11 @@ impl HttpRequest {
     /// `None` unless the request has signed a job or waited for one.
     pub(crate) fn timing(&self) -> Option<OrderTiming> {
         self.attempt.as_ref()?.timing()
+    }
+
+    /// How many of its answers another call has recorded.
+    pub(crate) fn earlier_answers(&self) -> usize {
+        self.attempt.as_ref().map_or(0, Attempt::earlier_answers)
     }
 
     /// The request's share of the memory budget, for work on other threads.

@@ -12,6 +12,8 @@ use crate::request_id::RequestId;
 pub(crate) const REQUEST_ID: &str = "x-request-id";
 /// The jobs of the answer, separated by commas.
 pub(crate) const JOBS: &str = "x-palisade-jobs";
+/// How many of the answers were recorded earlier, and have cost nothing now. It is left out if none was.
+pub(crate) const EARLIER: &str = "x-palisade-earlier";
 /// Proxies refuse heads of more than 4 KiB.
 const LISTED_JOBS_MAX: usize = 48;
 
@@ -52,6 +54,10 @@ impl HttpResponse {
         self.with_header("cache-control", "no-store")
             .with_header("x-content-type-options", "nosniff")
             .with_header("cross-origin-resource-policy", "same-origin")
+    }
+
+    pub(crate) fn with_earlier_answers(self, count: usize) -> Self {
+        if count == 0 { self } else { self.with_header(EARLIER, count) }
     }
 
     pub(crate) fn of_job(self, job: JobId) -> Self {

@@ -31,7 +31,7 @@ impl Case {
     #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
         let reference = request.reference.clone().filter(|reference| !reference.is_empty())?;
-        Some(Self { reference, fingerprint: fingerprint(&request.body).0 })
+        Some(Self { reference, fingerprint: fingerprint(request).0 })
     }
 
     /// For each case, the position at which the list has it first. `None` is equal to nothing.
@@ -73,10 +73,8 @@ fn is_current(date: &str, sent: TimeMs) -> bool {
     age.is_some_and(|age| age < 2 * DAY_MS)
 }
 
-fn fingerprint(body: &RequestBody) -> Digest {
-    let RequestBody::Table { row } = body else {
-        return sha256(&Request::from(body.clone()).to_bytes());
-    };
+fn fingerprint(request: &Request) -> Digest {
+    let RequestBody::Table { row } = &request.body else { return sha256(&request.to_bytes()) };
     let mut columns: Vec<_> = row.iter().map(|(name, value)| (name, whole(value))).collect();
     columns.sort_unstable_by_key(|(name, _)| *name);
     sha256(&serde_json::to_vec(&columns).expect("all keys are strings"))

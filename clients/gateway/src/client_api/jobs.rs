@@ -15,17 +15,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use super::check::{item_name, read_item, read_only_item};
 use super::require_private;
+use crate::cases::CaseChecker;
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
-use crate::generation::{CHAT_TOKENS, add_date};
+use crate::generation::CHAT_TOKENS;
 use crate::inference::reserve_inputs;
 use crate::json::TextOr;
 use crate::memory::Reservation;
 use crate::metadata::Metadata;
 use crate::payer::{Call, SentJob, TENSOR_COPIES, Terms};
 use crate::receipt::{FinishedRequest, Receipt};
+use crate::refused::refuse_any;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
@@ -35,7 +38,7 @@ use crate::{Gateway, blocking, json};
 /// How long a job that another program has just sent may take to appear in a block.
 const INCLUSION_WAIT: Duration = Duration::from_secs(15);
 const INCLUSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const FIELDS: Fields<'_> = Fields {
+pub(super) const FIELDS: Fields<'_> = Fields {
     name: &|_, member| format!("request{}", without_column(member)),
     truncation: "truncate",
 };
@@ -107,6 +110,8 @@ pub(crate) struct ResultRequest {
 #[derive(Serialize, ToSchema)]
 struct JobSubmitted {
     job: String,
+    /// Whether all requests have a recorded answer. Nothing was paid then, and `job` is that of the first.
+    earlier: bool,
     /// What this request has paid to push the model, in upal.
     model_fee: u64,
     /// What it has locked for the model, in upal.
@@ -124,6 +129,8 @@ struct JobResponse {
     receipt: Receipt,
     /// The position of the request in its job.
     index: u32,
+    /// Whether it is the recorded answer of an earlier call, and has cost nothing now.
+    earlier: bool,
     response_bytes: usize,
     /// What the proof warns of. It is empty for nearly all answers.
     warnings: Vec<ProofWarning>,
@@ -133,12 +140,15 @@ struct JobResponse {
 /// proof file.
 #[derive(Serialize, ToSchema)]
 struct JobResponses {
-    /// One for each job. Its `proof` is only the end of a proof file.
+    /// One for each job, and a second if only some of its answers are earlier ones. Its `proof` is only the
+    /// end of a proof file.
     receipts: Vec<Receipt>,
-    /// Of all jobs and attempts, in upal.
+    /// Of all jobs and attempts, in upal. Earlier answers have no part in it.
     cost: u64,
     /// For each request: the position of its receipt, its index in that job, and the bytes of its parts.
     answers: Vec<[usize; 4]>,
+    /// For each request: whether it has the recorded answer of an earlier call.
+    earlier: Vec<bool>,
     /// Why a response is an error, by the position of its request.
     errors: BTreeMap<usize, String>,
     /// For each request: what its proof warns of.
@@ -149,6 +159,7 @@ struct JobResponses {
 ///
 /// The body is one line of JSON. If the request has tensors, a line feed and their elements follow.
 /// All steps and retries of one job have the same body and the same `Idempotency-Key` header.
+/// With the header `Palisade-Again: false`, a request with a reference gets its recorded answer if it has one.
 #[utoipa::path(post, path = "/client/jobs", tag = "Python package", params(JobQuery),
     request_body(content((JobRequest = "application/octet-stream"))),
     responses(
@@ -171,7 +182,7 @@ pub(crate) async fn submit_or_run(
     let fuel_limit = job.fuel_limit.map(Fuel);
     let is_list = job.requests.is_some();
     let offset = job.offset as usize;
-    let mut requests = job.read(&served, elements.get(1..).unwrap_or_default())?;
+    let requests = job.read(&served, elements.get(1..).unwrap_or_default())?;
     drop(body);
 
     let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
@@ -183,12 +194,6 @@ pub(crate) async fn submit_or_run(
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
     let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
     let call = Call::begin(gateway, http, &served, None, fields).await?.with_terms(terms);
-    for request in &mut requests {
-        if let (RequestBody::Generation(generation), Some(card)) = (&mut request.body, &served.card)
-        {
-            add_date(&mut generation.prompt, card, &call.salt());
-        }
-    }
     let (all, cost) = match step {
         JobAction::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
         JobAction::Result => call.collect(requests).await?,
@@ -211,17 +216,9 @@ impl JobRequest<'_> {
             let why = "must not be empty, and replaces text, request and reference";
             return Err(HttpRefusal::invalid("requests", why));
         }
-        let read = |(at, json): (usize, &RawValue)| {
-            let param = || format!("inputs[{}]", self.offset as usize + at);
-            // The first is faster, and the second explains its errors.
-            match serde_json::from_str(json.get()).or_else(|_| json::decode_at(&param(), json))? {
-                Request { body: RequestBody::Tensors { .. }, .. } => {
-                    Err(HttpRefusal::invalid(&param(), "tensors need a job of their own"))
-                }
-                request => Ok(request),
-            }
-        };
-        list.into_iter().enumerate().map(read).collect()
+        let mut checker = CaseChecker::new(served, &item_name);
+        let items = (self.offset as usize..).zip(list);
+        refuse_any(items.map(|(at, json)| read_item(served, &mut checker, at, json)), item_name)
     }
 
     fn read_one(self, served: &ServedModel, mut elements: &[u8]) -> Result<Request> {
@@ -235,7 +232,7 @@ impl JobRequest<'_> {
                     .and_then(of_text)
                     .ok_or_else(|| HttpRefusal::invalid("text", why))?
             }
-            (None, Some(request)) => json::decode_at("request", request)?,
+            (None, Some(request)) => read_only_item(served, request)?,
             _ => return Err(HttpRefusal::invalid("text", "give either this or request")),
         };
         let wrong = || HttpRefusal::invalid("body", "must end with the elements of its tensors");
@@ -315,11 +312,12 @@ fn wait_for_end(client: &Client, id: &JobId) -> Result<ProvenJob, Problem> {
 fn submitted(sent: &SentJob, max_price: Option<Amount>) -> HttpResponse {
     let (id, new) = match sent {
         SentJob::New(job) => (job.id, Some(job)),
-        SentJob::Earlier(id) => (*id, None),
+        SentJob::Joined(id) | SentJob::Earlier(id) => (*id, None),
     };
     let costs = new.map(|job| job.prior_costs).unwrap_or_default();
     let body = JobSubmitted {
         job: id.to_string(),
+        earlier: matches!(sent, SentJob::Earlier(_)),
         model_fee: costs.model_fee().saturating_add(costs.model_tx_fee()).0,
         model_deposit: costs.model_deposit().0,
         max_price: max_price.map(|limit| limit.saturating_sub(costs.model_fee_max()).0),
@@ -336,6 +334,7 @@ fn answer(finished: &FinishedRequest) -> HttpResponse {
     let line = HttpResponse::json(&JobResponse {
         receipt,
         index: id.index,
+        earlier: finished.is_earlier,
         response_bytes: response.len(),
         warnings: ProofWarning::all_of(proof),
     })
@@ -347,12 +346,13 @@ fn answer(finished: &FinishedRequest) -> HttpResponse {
 fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResponse {
     let ids = all.iter().map(|it| RequestId::of(&it.proof));
     let ids = Vec::from_iter(ids);
-    let mut jobs = Vec::new();
+    let mut receipts = BTreeMap::new();
     let mut parts = Vec::new();
     let mut line = JobResponses {
         receipts: Vec::new(),
         cost,
         answers: Vec::new(),
+        earlier: Vec::new(),
         errors: BTreeMap::new(),
         warnings: Vec::new(),
     };
@@ -360,11 +360,11 @@ fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResp
         if let Err(refusal) = finished.answer(at, fields) {
             line.errors.insert(at, refusal.message);
         }
-        let receipt = jobs.iter().position(|job| *job == id.job).unwrap_or_else(|| {
+        let receipt = *receipts.entry((id.job, finished.is_earlier)).or_insert_with(|| {
             line.receipts.push(finished.job_receipt());
-            jobs.push(id.job);
-            jobs.len() - 1
+            line.receipts.len() - 1
         });
+        line.earlier.push(finished.is_earlier);
         let response = finished.proof.response().unwrap_or_default().to_vec();
         let beginning = finished.proof.request_part();
         line.answers.push([receipt, id.index as usize, response.len(), beginning.len()]);

@@ -5,7 +5,7 @@
 //! work within one process: it is the database that refuses a second payment.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use palisade_clock::wall;
@@ -47,6 +47,7 @@ pub(crate) struct Attempt {
     /// Set once the handler has begun a call.
     origin: Mutex<Option<CallOrigin>>,
     stays_open: AtomicBool,
+    earlier_answers: AtomicUsize,
     timing: Mutex<Option<OrderTiming>>,
 }
 
@@ -93,6 +94,7 @@ impl Attempt {
             calls,
             origin: Mutex::default(),
             stays_open: AtomicBool::new(false),
+            earlier_answers: AtomicUsize::new(0),
             timing: Mutex::default(),
         }
     }
@@ -114,6 +116,15 @@ impl Attempt {
 
     pub(crate) fn timing(&self) -> Option<OrderTiming> {
         lock(&self.timing).clone()
+    }
+
+    pub(super) fn set_earlier_answers(&self, count: usize) {
+        self.earlier_answers.store(count, Ordering::Relaxed);
+    }
+
+    /// How many of its answers another call has recorded.
+    pub(crate) fn earlier_answers(&self) -> usize {
+        self.earlier_answers.load(Ordering::Relaxed)
     }
 
     /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.

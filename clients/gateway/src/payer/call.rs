@@ -1,8 +1,8 @@
 //! [`Call`]: one call of an API, which becomes requests, and those become orders.
 //!
 //! ```text
-//! check all requests -> reserve memory -> read earlier attempts -> join the queue, or split into orders -> answer
-//!                                                  ^------------ if another job has the requests -'
+//! check requests -> reserve memory -> read earlier attempts and answers -> join the queue, or make orders -> answer
+//!                                              ^------------------- if another job has the requests -'
 //! ```
 //! Everything that can be refused is refused before the first job is paid.
 
@@ -16,11 +16,12 @@ use palisade_clock::Deadline;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{self as records, CallEnd, Claim, JobState, Persistence};
-use palisade_requests::{Request, RequestError, Response, Task};
+use palisade_records::{self as records, CallEnd, Case, Claim, JobState, Persistence};
+use palisade_requests::{Request, RequestBody, RequestError, Response, Task};
 use palisade_sdk::SubmittedJob;
 use tokio::sync::oneshot;
 
+use super::cases::{Remainder, cases_of};
 use super::earlier::{CallProgress, still_open};
 use super::order::{
     CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms, quote_all,
@@ -33,11 +34,12 @@ use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::faults::Fault;
 use crate::fields::Fields;
-use crate::metadata::with_header_reference;
+use crate::generation::add_date;
 use crate::metrics::GaugeGuard;
 use crate::receipt::FinishedRequest;
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
+use crate::warning::{self, ProofWarning};
 use crate::{Gateway, blocking};
 
 /// The most jobs of one call that run at once.
@@ -45,20 +47,22 @@ const CALL_JOBS_MAX: usize = 8;
 /// How often a call reads the database again after a [`OrderFailure`], before its caller gets that.
 const REREADS_MAX: usize = 8;
 /// How long a retry waits for a job that another attempt has left open. Such a job can stay open for ever.
-const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
+pub(super) const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
 /// As [`OPEN_JOB_WAIT`], for a job that a node has rejected, and whose nonce the retry could not get.
-const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
+pub(super) const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
 /// After this many rereads, a call stops sharing jobs.
 const SHARED_REREADS_MAX: usize = REREADS_MAX / 2;
 
 #[derive(Clone)]
 pub(crate) struct Call<'a> {
     pub(super) gateway: &'a Arc<Gateway>,
-    http: &'a HttpRequest,
-    served: &'a Arc<ServedModel>,
+    pub(super) http: &'a HttpRequest,
+    pub(super) served: &'a Arc<ServedModel>,
     fields: Fields<'a>,
     terms: Terms,
     origin: CallOrigin,
+    /// The salt that this attempt has drawn. `origin` has another if it continues the call of an earlier one.
+    own_salt: [u8; 32],
     history: CallHistory,
 }
 
@@ -66,6 +70,7 @@ pub(crate) struct Call<'a> {
 pub(crate) struct CallAnswer {
     pub(crate) id: RequestId,
     pub(crate) response: Response,
+    pub(crate) warnings: Vec<ProofWarning>,
 }
 
 /// What a call may do about requests that have no answer yet.
@@ -83,13 +88,31 @@ enum PaymentMode {
 #[derive(Clone)]
 pub(super) struct CheckedRequests {
     requests: Arc<Vec<Request>>,
-    memory: Arc<OutputMemory>,
+    /// One for each request.
+    pub(super) cases: Arc<Vec<Option<Case>>>,
+    /// For each request, the position of the first one with its case.
+    first_positions: Vec<usize>,
+    pub(super) memory: Arc<OutputMemory>,
 }
 
 /// The job that [`Call::send`] has paid for, or has found.
 pub(crate) enum SentJob {
     New(Box<SubmittedJob>),
+    /// An earlier attempt at the call has paid for it.
+    Joined(JobId),
+    /// Each request has a recorded answer, and this job has that of the first.
     Earlier(JobId),
+}
+
+impl CheckedRequests {
+    pub(super) fn has_cases(&self) -> bool {
+        self.cases.iter().any(Option::is_some)
+    }
+
+    /// Leaves out each request that repeats a case, because it gets the response of the first.
+    pub(super) fn distinct_positions(&self) -> Vec<usize> {
+        (0..self.requests.len()).filter(|at| self.first_positions[*at] == *at).collect()
+    }
 }
 
 impl<'a> Call<'a> {
@@ -119,6 +142,7 @@ impl<'a> Call<'a> {
             fields,
             terms: Terms::default(),
             origin: CallOrigin { call: record, storage },
+            own_salt: record.salt,
             history: CallHistory::default(),
         };
         call.reread().await?;
@@ -135,16 +159,21 @@ impl<'a> Call<'a> {
     }
 
     /// Returns an answer for each request, in the same order. It pays only for requests that no earlier attempt
-    /// has put into a job.
+    /// has put into a job, and whose cases have no answer yet.
     pub(crate) async fn run(&self, requests: Vec<Request>) -> Result<Vec<CallAnswer>> {
-        let requests = with_header_reference(self.http, requests).await?;
         let work = self.prepare(requests, |_| true).await?;
         let paid = self.clone().complete(&work, PaymentMode::Shared).await?;
         let read = |(at, finished): (usize, FinishedRequest)| {
             let response = finished.answer(at, self.fields)?;
-            Ok(CallAnswer { id: RequestId::of(&finished.proof), response })
+            let warnings = ProofWarning::all_of(&finished.proof);
+            Ok(CallAnswer { id: RequestId::of(&finished.proof), warnings, response })
         };
-        paid.finished.into_iter().enumerate().map(read).collect()
+        let answers =
+            paid.finished.into_iter().enumerate().map(read).collect::<Result<Vec<_>>>()?;
+        self.http
+            .warnings
+            .get_or_init(|| warning::header(answers.iter().map(|it| &it.warnings[..])));
+        Ok(answers)
     }
 
     /// As [`Self::run`], for a caller that gets the proofs and the cost of all attempts, and therefore jobs of
@@ -163,12 +192,6 @@ impl<'a> Call<'a> {
         self,
         requests: Vec<Request>,
     ) -> Result<(Vec<FinishedRequest>, Amount)> {
-        // Without this check, asking for the result of a forgotten call would pay for a new job.
-        if self.history.claims.is_empty() {
-            let text =
-                "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
-            return Err(HttpRefusal::new(RefusalCode::AnswerNotStored, text));
-        }
         let work = self.prepare(requests, |_| true).await?;
         let paid = self.complete(&work, PaymentMode::Collect).await?;
         Ok((paid.finished, paid.cost))
@@ -176,19 +199,40 @@ impl<'a> Call<'a> {
 
     /// Pays for the first order, and returns once a node has its job. The order goes on, and a later attempt at
     /// the same call gets the results.
-    pub(crate) async fn send(self, requests: Vec<Request>) -> Result<SentJob> {
-        let attempt = self.http.attempt();
-        attempt.leave_open();
+    pub(crate) async fn send(mut self, requests: Vec<Request>) -> Result<SentJob> {
+        self.http.attempt().leave_open();
         let work = self.prepare(requests, |fault| !fault.concerns_result()).await?;
-        let may_run =
-            |claim: &&Claim| claim.requests.start == 0 && claim.state != JobState::Rejected;
-        // An earlier attempt has paid for the first request, so its job is reported instead of a second
-        // one.
+        let mut rereads = 0;
+        loop {
+            let failure = match Box::pin(self.send_first_order(&work)).await {
+                Ok(sent) => return Ok(sent),
+                Err(failure) => failure,
+            };
+            if failure.remedy == Remedy::None || rereads == REREADS_MAX {
+                return Err(failure.refusal);
+            }
+            rereads += 1;
+            self.reread().await?;
+            Box::pin(self.wait_for_rejected_cases(&work)).await?;
+        }
+    }
+
+    async fn send_first_order(&self, work: &CheckedRequests) -> Result<SentJob, OrderFailure> {
+        // If the first requests had recorded answers, the first order begins with a later one.
+        let may_run = |claim: &&Claim| {
+            (claim.requests.start == 0 || work.has_cases()) && claim.state != JobState::Rejected
+        };
+        // An earlier attempt has paid for that order, so its job is reported instead of a second one.
         if let Some(claim) = self.history.claims.iter().rfind(may_run) {
             self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
-            return Ok(SentJob::Earlier(claim.job));
+            return Ok(SentJob::Joined(claim.job));
         }
-        let mut orders = self.orders_of_all(&work).await?;
+        let rest = self.remainder(work, work.distinct_positions()).await?;
+        if let Some(proof) = rest.earlier.values().next().filter(|_| rest.positions.is_empty()) {
+            self.http.attempt().set_earlier_answers(work.requests.len());
+            return Ok(SentJob::Earlier(proof.statement().job));
+        }
+        let mut orders = self.orders(work, self.share(work, &rest, Vec::new()), self.terms).await?;
         let is_only_order = orders.len() == 1;
         let mut order = orders.swap_remove(0);
         let (sender, submitted) = oneshot::channel();
@@ -197,7 +241,7 @@ impl<'a> Call<'a> {
         let origin = self.origin;
         // The order outlives this HTTP request. Its task holds the lock of the call, so that the attempt
         // which collects the result waits for it.
-        let guard = attempt.guard.clone();
+        let guard = self.http.attempt().guard.clone();
         let running = tokio::spawn(async move {
             let result = run_order(&gateway, order).await.result;
             // The SDK has tried all that it could, so the next attempt must not raise any limit again.
@@ -211,8 +255,8 @@ impl<'a> Call<'a> {
             Ok(job) => Ok(SentJob::New(Box::new(job))),
             // The sender was dropped, so the order has ended before a node had its job.
             Err(error) => match running.await.map_err(task_ended)? {
-                Some(failure) => Err(failure.refusal),
-                None => Err(task_ended(error)),
+                Some(failure) => Err(failure),
+                None => Err(task_ended(error).into()),
             },
         }
     }
@@ -220,12 +264,26 @@ impl<'a> Call<'a> {
     /// Also fails if a test has asked for a fault that `applies` to this call.
     async fn prepare(
         &self,
-        requests: Vec<Request>,
+        mut requests: Vec<Request>,
         applies: fn(&Fault) -> bool,
     ) -> Result<CheckedRequests> {
+        // The date that a chat gets here is no part of its case, or that would be a new one after midnight.
+        let cases = cases_of(self.http, &requests)?;
+        for request in &mut requests {
+            if let RequestBody::Generation(generation) = &mut request.body
+                && let Some(card) = &self.served.card
+            {
+                add_date(&mut generation.prompt, card, &self.salt());
+            }
+        }
         self.gateway.checks.check_all(self.served, &requests, self.fields).await?;
         let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), &requests).await?;
-        let work = CheckedRequests { requests: Arc::new(requests), memory: Arc::new(memory) };
+        let work = CheckedRequests {
+            requests: Arc::new(requests),
+            first_positions: Case::first_positions(&cases),
+            cases: Arc::new(cases),
+            memory: Arc::new(memory),
+        };
         let fault = *self.http.fault.get_or_init(|| self.gateway.faults.take(applies));
         if let Some(fault) = fault.filter(|_| !work.requests.is_empty()) {
             Box::pin(self.inject(fault, &work)).await?;
@@ -244,13 +302,15 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Gets a response for each request: from earlier attempts where it can, and otherwise from new jobs.
+    /// Gets a response for each request: from earlier attempts or calls where it can, and otherwise from new jobs.
     async fn complete(
         mut self,
         work: &CheckedRequests,
         mut payment: PaymentMode,
     ) -> Result<PaidResponses> {
         let mut rereads = 0;
+        let mut rereads_max = REREADS_MAX;
+        let mut unpaid = work.requests.len();
         loop {
             // An open job may still answer some requests, so what is left to pay for is known only once all
             // have ended.
@@ -258,16 +318,25 @@ impl<'a> Call<'a> {
             let count = work.requests.len();
             let read =
                 CallProgress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
-            let progress = Box::pin(read).await?;
+            let mut progress = Box::pin(read).await?;
             // A reread finds the same jobs again, which must not be counted twice.
             if rereads == 0 {
                 self.gateway.metrics.joined.inc_by(progress.costs.len() as u64);
             }
-            let failure = match self.pay_for_rest(work, progress, payment).await {
+            if self.repeats_a_call() {
+                progress.forget_answers(&work.cases);
+            }
+            let rest = Box::pin(self.find_rest(work, &progress, payment)).await?;
+            // A long list may lose many races against a rival that sends the same cases in short ones.
+            if rest.positions.len() < unpaid {
+                unpaid = rest.positions.len();
+                rereads_max += 1;
+            }
+            let failure = match self.pay_for_rest(work, progress, rest, payment).await {
                 Ok(paid) => return Ok(paid),
                 Err(failure) => failure,
             };
-            if failure.remedy == Remedy::None || rereads == REREADS_MAX {
+            if failure.remedy == Remedy::None || rereads == rereads_max {
                 return Err(failure.refusal);
             }
             rereads += 1;
@@ -281,8 +350,19 @@ impl<'a> Call<'a> {
                 // A new job can replace a rejected one only by taking its nonce, and that has failed. The first
                 // refusal may have been about another call in a shared job.
                 Box::pin(self.wait_for_jobs(JobState::Rejected, REJECTED_JOB_WAIT)).await?;
+                Box::pin(self.wait_for_rejected_cases(work)).await?;
             }
         }
+    }
+
+    /// Whether the attempt has joined an equal call without saying that it is a retry. It may as well be a batch
+    /// that is run again, and must then be told that its answers are earlier ones.
+    fn repeats_a_call(&self) -> bool {
+        let identity = &self.http.attempt().identity;
+        let is_retry = identity.has_idempotency_key || identity.is_marked_retry;
+        self.origin.call.salt != self.own_salt
+            && self.origin.storage == Persistence::Stored
+            && !is_retry
     }
 
     /// Waits until no job of the call is in this state.
@@ -302,18 +382,19 @@ impl<'a> Call<'a> {
         }
     }
 
-    async fn pay_for_rest(
+    /// What the call's own jobs have left without an answer.
+    async fn find_rest(
         &self,
         work: &CheckedRequests,
-        mut progress: CallProgress,
+        progress: &CallProgress,
         payment: PaymentMode,
-    ) -> Result<PaidResponses, OrderFailure> {
+    ) -> Result<Remainder> {
         // A call that has ended is answered in the same way again, which must cost nothing.
         let has_ended = self.history.end.is_some();
         if (has_ended || payment == PaymentMode::Collect)
             && let Some(refusal) = progress.failure(self.gateway).await?
         {
-            return Err(refusal.into());
+            return Err(refusal);
         }
         // A fuel limit that the caller has set is never raised.
         let may_raise_limits = !has_ended && self.terms.fuel_limit.is_none();
@@ -321,15 +402,36 @@ impl<'a> Call<'a> {
             Some(finished) => may_raise_limits && finished.exceeded_limit().is_some(),
             None => true,
         };
-        let positions: Vec<_> = (0..work.requests.len()).filter(needs_job).collect();
-        let mut cost = progress.cost();
-        if !positions.is_empty() {
-            if has_ended {
-                let text = "this request has ended, and replaying it would need a new job; send it \
-                            with a new Idempotency-Key to pay for that";
-                return Err(HttpRefusal::new(RefusalCode::AnswerNotStored, text).into());
-            }
-            let paid = self.pay(work, &progress, positions.clone(), payment).await;
+        let positions = work.distinct_positions().into_iter().filter(needs_job).collect();
+        let rest = self.remainder(work, positions).await?;
+        let text = if has_ended {
+            "this request has ended, and replaying it would need a new job; send it with a new \
+             Idempotency-Key to pay for that"
+        } else if payment == PaymentMode::Collect && self.history.claims.is_empty() {
+            // Otherwise asking for the result of a forgotten call would pay for a new job.
+            "the gateway no longer knows this request; palisade job watch JOB asks the nodes"
+        } else {
+            return Ok(rest);
+        };
+        if rest.positions.is_empty() {
+            return Ok(rest);
+        }
+        Err(HttpRefusal::new(RefusalCode::AnswerNotStored, text))
+    }
+
+    async fn pay_for_rest(
+        &self,
+        work: &CheckedRequests,
+        mut progress: CallProgress,
+        rest: Remainder,
+        payment: PaymentMode,
+    ) -> Result<PaidResponses, OrderFailure> {
+        // The cost of earlier answers was that of the call which has got them first.
+        let has_own_jobs = !self.repeats_a_call() || progress.finished.iter().any(Option::is_some);
+        let mut cost =
+            if has_own_jobs || !work.has_cases() { progress.cost() } else { Amount::ZERO };
+        if !rest.positions.is_empty() {
+            let paid = self.pay(work, &progress, &rest, payment).await;
             let paid = paid.map_err(|mut failure| {
                 // Even if this attempt has signed nothing, the caller learns of a job that was charged.
                 let earlier = progress.costs.keys().next().map(|job| RequestId::from(*job));
@@ -337,24 +439,35 @@ impl<'a> Call<'a> {
                 failure
             })?;
             cost = cost.saturating_add(paid.cost);
-            for (at, mut finished) in positions.into_iter().zip(paid.finished) {
+            for (at, mut finished) in rest.positions.into_iter().zip(paid.finished) {
                 finished.earlier_cost = finished.earlier_cost.saturating_add(progress.spent[at]);
                 progress.finished[at] = Some(finished);
             }
         }
-        Ok(PaidResponses { finished: progress.finished.into_iter().flatten().collect(), cost })
+        let mut all = progress.finished;
+        for (at, proof) in rest.earlier {
+            all[at] = Some(FinishedRequest::earlier(proof));
+        }
+        for (at, first) in work.first_positions.iter().enumerate().filter(|(at, it)| at != *it) {
+            all[at] = all[*first].clone();
+        }
+        let finished: Vec<_> = all.into_iter().flatten().collect();
+        let earlier = finished.iter().filter(|it| it.is_earlier).count();
+        self.gateway.metrics.earlier_answers.inc_by(earlier as u64);
+        self.http.attempt().set_earlier_answers(earlier);
+        Ok(PaidResponses { finished, cost })
     }
 
-    /// Returns the responses to the requests at these positions.
+    /// Returns the responses to the requests that need a job.
     async fn pay(
         &self,
         work: &CheckedRequests,
         progress: &CallProgress,
-        positions: Vec<usize>,
+        rest: &Remainder,
         payment: PaymentMode,
     ) -> Result<PaidResponses, OrderFailure> {
         let payer = &self.gateway.payer;
-        let share = self.share(work, positions, progress.costs.keys().copied().collect());
+        let share = self.share(work, rest, progress.costs.keys().copied().collect());
         let params = payer.params().await?;
         // The input of a shared job is in the database while it runs.
         let may_share = payment == PaymentMode::Shared
@@ -362,7 +475,7 @@ impl<'a> Call<'a> {
             && self.terms.fuel_limit.is_none()
             && progress.finished.iter().all(Option::is_none);
         if let Some(card) = self.served.card.as_ref().filter(|_| may_share)
-            && let Some(size) = BatchSize::if_small(card, &work.requests, &params)
+            && let Some(size) = BatchSize::if_small(card, &share.selected(), &params)
         {
             let outcome = payer.queues.run(self.gateway, self.served, share, size).await;
             return self.note_timing(outcome);
@@ -426,26 +539,28 @@ impl<'a> Call<'a> {
         outcome.result
     }
 
-    fn share(
-        &self,
-        work: &CheckedRequests,
-        positions: Vec<usize>,
-        ended_jobs: Vec<JobId>,
-    ) -> CallShare {
-        CallShare { origin: self.origin, requests: work.requests.clone(), positions, ended_jobs }
+    fn share(&self, work: &CheckedRequests, rest: &Remainder, ended_jobs: Vec<JobId>) -> CallShare {
+        CallShare {
+            origin: self.origin,
+            requests: work.requests.clone(),
+            cases: work.cases.clone(),
+            watermark: rest.watermark,
+            positions: rest.positions.clone(),
+            ended_jobs,
+        }
     }
 
     /// The orders of a call that has no responses yet.
     pub(super) async fn orders_of_all(&self, work: &CheckedRequests) -> Result<Vec<Order>> {
-        let share = self.share(work, (0..work.requests.len()).collect(), Vec::new());
-        self.orders(work, share, self.terms).await
+        let all = Remainder { positions: work.distinct_positions(), ..Remainder::default() };
+        self.orders(work, self.share(work, &all, Vec::new()), self.terms).await
     }
 
     /// Divides requests into orders that each fit one job.
     async fn orders(
         &self,
         work: &CheckedRequests,
-        share: CallShare,
+        mut share: CallShare,
         terms: Terms,
     ) -> Result<Vec<Order>> {
         // The requests of a job run in turn, and generating takes long.
@@ -463,14 +578,13 @@ impl<'a> Call<'a> {
             };
             blocking::on_nodes(split).await??
         };
-        let mut positions = share.positions.iter().copied();
+        let mut positions = std::mem::take(&mut share.positions).into_iter();
         let order = |length| Order {
             served: self.served.clone(),
-            shares: vec![self.share(
-                work,
-                positions.by_ref().take(length).collect(),
-                share.ended_jobs.clone(),
-            )],
+            shares: vec![CallShare {
+                positions: positions.by_ref().take(length).collect(),
+                ..share.clone()
+            }],
             terms,
             memory: Some(work.memory.clone()),
             on_submitted: None,
@@ -483,10 +597,11 @@ impl<'a> Call<'a> {
         Ok(self.clone().complete(work, PaymentMode::Alone).await?.finished.swap_remove(0))
     }
 
-    /// The same call under a key that no retry has.
-    pub(super) fn detached(&self) -> Result<Self> {
+    /// The same call in a form that no retry finds: under another key, and without records of its cases.
+    pub(super) fn detached(&self, work: &CheckedRequests) -> Result<Self> {
         let call = records::Call { key: random()?, is_idempotent: false, ..self.origin.call };
-        let origin = CallOrigin { call, ..self.origin };
+        let storage = if work.has_cases() { Persistence::Unstored } else { self.origin.storage };
+        let origin = CallOrigin { call, storage };
         Ok(Self { origin, history: CallHistory::default(), ..self.clone() })
     }
 }

@@ -11,7 +11,8 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
-use palisade_records::{Claim, JobState, Persistence, RecordId};
+use palisade_records::{Case, Claim, JobState, Persistence, RecordId};
+use palisade_requests::RequestError;
 use tokio::sync::OnceCell;
 
 use super::origin::{CallHistory, CallOrigin};
@@ -38,7 +39,7 @@ pub(super) struct CallProgress {
 
 /// The checks of open jobs that are under way. The retries of all calls in a job share one.
 #[derive(Default)]
-pub(super) struct Recoveries(Mutex<BTreeMap<JobId, Weak<OnceCell<Result<()>>>>>);
+pub(super) struct Recoveries(Mutex<BTreeMap<JobId, Weak<OnceCell<Result<bool>>>>>);
 
 impl CallProgress {
     fn none(requests: usize) -> Self {
@@ -91,6 +92,14 @@ impl CallProgress {
                 Some(FinishedRequest { fee, earlier_cost, ..FinishedRequest::of(proof) });
         }
         Ok(progress)
+    }
+
+    /// Drops the answers to requests with a case, so that they are found as those of any other call are.
+    pub(super) fn forget_answers(&mut self, cases: &[Option<Case>]) {
+        for (finished, _) in self.finished.iter_mut().zip(cases).filter(|(_, case)| case.is_some())
+        {
+            finished.take_if(|it| it.proof.response().and_then(RequestError::code_of).is_none());
+        }
     }
 
     pub(super) fn cost(&self) -> Amount {
@@ -197,7 +206,8 @@ fn download(
 
 impl Recoveries {
     /// Closes a job if it has ended. Otherwise it makes sure that a node has it, and waits for a moment.
-    pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<()> {
+    /// Returns whether it is closed.
+    pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<bool> {
         let check = {
             let mut checks = lock(&self.0);
             // A finished check is not shared, because the job may have ended since.
@@ -208,10 +218,11 @@ impl Recoveries {
         };
         let advance = || async {
             let gateway = gateway.clone();
-            if !blocking::on_nodes(move || recover(&gateway, job)).await?? {
+            let is_closed = blocking::on_nodes(move || recover(&gateway, job)).await??;
+            if !is_closed {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            Ok(())
+            Ok(is_closed)
         };
         check.get_or_init(advance).await.clone()
     }
@@ -220,9 +231,10 @@ impl Recoveries {
 /// Returns whether the job is closed.
 fn recover(gateway: &Gateway, job: JobId) -> Result<bool> {
     let payer = &gateway.payer;
-    // Its sender, or another replica, may have closed it meanwhile.
-    let Some(open) = payer.database.open_job(&job)? else { return Ok(true) };
-    let recover = || payer.client.recover_job(&payer.wallet, &open).map_err(|it| payer.explain(it));
+    let recover = || {
+        let advanced = payer.database.advance_job(&payer.client, &payer.wallet, &job);
+        advanced.map_err(|problem| payer.explain(problem))
+    };
     let is_closed = payer.on_any_node(recover).map_err(|refusal| refusal.of_job(job))?;
     if is_closed {
         payer.measure_spending();

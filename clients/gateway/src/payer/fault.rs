@@ -38,7 +38,7 @@ impl Call<'_> {
             Fault::Unavailable => Err(of_sdk(ErrorCode::ApiUnreachable)),
             Fault::Expired => {
                 // After a real expiry a retry pays for a new job, so it must not find this one.
-                let finished = self.detached()?.run_for_fault(work).await?;
+                let finished = self.detached(work)?.run_for_fault(work).await?;
                 Err(as_failed(finished, FailureReason::Expired))
             }
             Fault::JobFailed => {

@@ -3,7 +3,8 @@
 use palisade_http::header::{HeaderMap, HeaderValue};
 use palisade_protocol::digest::{ChainId, Digest, sha256};
 
-use crate::metadata::REFERENCE_HEADER;
+use super::cases::AGAIN_HEADER;
+use crate::references::REFERENCE_HEADER;
 
 pub(crate) struct RetryIdentity {
     /// The same for all attempts at a call: the hash of its `Idempotency-Key`, or else its content.
@@ -30,8 +31,16 @@ impl RetryIdentity {
             body,
         ]);
         let key = header("idempotency-key");
+        let name = if !key.is_empty() {
+            hash_all([key])
+        } else if header(AGAIN_HEADER).eq_ignore_ascii_case(b"true") {
+            // It must not be taken for a retry of the call that it repeats.
+            hash_all([&content.0, AGAIN_HEADER.as_bytes(), b"true"])
+        } else {
+            content
+        };
         Self {
-            name: if key.is_empty() { content } else { hash_all([key]) },
+            name,
             has_idempotency_key: !key.is_empty(),
             content,
             // The first attempt has the count 0.

@@ -12,14 +12,16 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::tx::fee_for;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{CallPart, Persistence};
+use palisade_records::{CallPart, Case, NewCases, Persistence, Watermark};
 use palisade_requests::Request;
 use palisade_sdk::{
     JobOrder, OpenOrder, OrderResult, PriorityFee, ProvenJob, Quote, SubmittedJob, TrialRun,
 };
 use tokio::sync::oneshot;
 
-use super::meter::{CallBudget, Meter, check_daily_limit, with_model_fee_note};
+use super::meter::{
+    CallBudget, Meter, check_daily_limit, check_request_limit, with_model_fee_note,
+};
 use super::origin::CallOrigin;
 use super::output_memory::OutputMemory;
 use crate::catalog::ServedModel;
@@ -47,6 +49,10 @@ pub(super) struct CallShare {
     pub(super) origin: CallOrigin,
     /// All requests of the call.
     pub(super) requests: Arc<Vec<Request>>,
+    /// The case of each.
+    pub(super) cases: Arc<Vec<Option<Case>>>,
+    /// That of the lookup which has found no answer for them, if there was one.
+    pub(super) watermark: Option<Watermark>,
     /// Those that are in the order, ascending.
     pub(super) positions: Vec<usize>,
     /// The call's jobs that have ended. If it has any other for these requests, the database refuses to pay.
@@ -135,6 +141,11 @@ impl CallShare {
         }
     }
 
+    /// The case of each of its requests.
+    pub(super) fn selected_cases(&self) -> impl Iterator<Item = Option<&Case>> {
+        self.positions.iter().map(|at| self.cases[*at].as_ref())
+    }
+
     /// One for each run of consecutive requests.
     fn parts(&self) -> impl Iterator<Item = CallPart> {
         self.positions.chunk_by(|at, next| at + 1 == *next).map(|run| CallPart {
@@ -157,7 +168,7 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
             // A fixed limit is never raised, so no call waits for the resubmission of another.
             order.terms.fuel_limit = Some(quote.fuel_limit);
         }
-        let price = quote.price.saturating_add(fee_for(TX_BYTES, 1));
+        let price = price_with_fee(&quote);
         total = total.saturating_add(price);
         // All orders name the same model, whose fee is paid once.
         model_fee = model_fee.max(quote.model_fee);
@@ -181,6 +192,19 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
     Ok(priced.into_iter().map(quoted).collect())
 }
 
+/// Refuses orders that exceed their own price limit, or that of a request.
+pub(super) fn check_price(gateway: &Gateway, orders: &[Order]) -> Result<()> {
+    let mut total = Amount::ZERO;
+    for order in orders {
+        total = total.saturating_add(price_with_fee(&order.quote(gateway)?));
+    }
+    check_request_limit(total, gateway.payer.limits.request)
+}
+
+fn price_with_fee(quote: &Quote) -> Amount {
+    quote.price.saturating_add(fee_for(TX_BYTES, 1))
+}
+
 impl Order {
     pub(super) fn quote(&self, gateway: &Gateway) -> Result<Quote> {
         let payer = &gateway.payer;
@@ -191,6 +215,15 @@ impl Order {
 
     fn storage(&self) -> Persistence {
         self.shares[0].origin.storage
+    }
+
+    fn new_cases(&self) -> NewCases {
+        let cases = self.shares.iter().flat_map(CallShare::selected_cases);
+        let watermark = self.shares.iter().filter_map(|share| share.watermark).min();
+        NewCases {
+            cases: cases.map(Option::<&Case>::cloned).collect(),
+            watermark: watermark.unwrap_or_default(),
+        }
     }
 
     fn requests(&self) -> Cow<'_, [Request]> {
@@ -219,8 +252,13 @@ impl QuotedOrder {
         let payer = &gateway.payer;
         let genesis = payer.client.genesis();
         let parts = order.shares.iter().flat_map(CallShare::parts).collect();
-        let journal =
-            payer.database.journal_for(genesis, parts, Default::default(), order.storage(), payer.limits.daily);
+        let journal = payer.database.journal_for(
+            genesis,
+            parts,
+            order.new_cases(),
+            order.storage(),
+            payer.limits.daily,
+        );
         let meter = Arc::new(Meter::new(journal, budget, price, payer.metrics.clone()));
         let _running = payer.running.enter(&meter);
         let on_submitted = order.on_submitted.take();
@@ -313,7 +351,8 @@ impl RunningOrder<'_> {
         let with_costs = |proof: Proof| {
             let earlier = jobs.iter().take_while(|job| job.id != proof.statement().job).count();
             let fee = jobs.get(earlier).map_or(Amount::ZERO, |job| job.fee);
-            FinishedRequest { proof, fee, earlier_cost: cost_of(&jobs[..earlier]), model_price }
+            let earlier_cost = cost_of(&jobs[..earlier]);
+            FinishedRequest { fee, earlier_cost, model_price, ..FinishedRequest::of(proof) }
         };
         if !last.has_outputs() {
             return Err(with_costs(last.proof().clone()).refusal_of_failed(last));

@@ -4,7 +4,7 @@
 //! or [a burst has ended](BURST_GAP), fewer than [`JOBS_IN_FLIGHT_MAX`] of its jobs are running, and a node has the
 //! previous one. So a lone call starts at once, and under load a few jobs of similar size replace many small ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -234,9 +234,28 @@ async fn batch_calls<T>(
     }
 }
 
+/// A call that has a case of an earlier one stays out of the job, and afterwards finds its answer.
 async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermit) {
-    let Some(served) = calls.first().map(|call| call.served.clone()) else { return };
     gateway.metrics.calls_queued.sub(calls.len().try_into().unwrap_or(i64::MAX));
+    let mut taken = HashSet::new();
+    let (distinct, repeating): (Vec<_>, Vec<_>) = calls.into_iter().partition(|call| {
+        let cases = || call.share.selected_cases().flatten();
+        let is_distinct = !cases().any(|case| taken.contains(case));
+        if is_distinct {
+            taken.extend(cases().cloned());
+        }
+        is_distinct
+    });
+    run_distinct(&gateway, distinct, permit).await;
+    for call in repeating {
+        let refusal = HttpRefusal::busy("another call has the same case");
+        let result = Err(OrderFailure { refusal, remedy: Remedy::Reread });
+        drop(call.reply.send(OrderOutcome { result, timing: None }));
+    }
+}
+
+async fn run_distinct(gateway: &Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermit) {
+    let Some(served) = calls.first().map(|call| call.served.clone()) else { return };
     let (shares, mut replies): (Vec<_>, Vec<_>) = calls
         .into_iter()
         .map(|QueuedCall { share, reply, .. }| {
@@ -253,7 +272,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermi
         drop(submitted.await);
         drop(submitting);
     };
-    let (outcome, ()) = tokio::join!(run_order(&gateway, order), let_next_submit);
+    let (outcome, ()) = tokio::join!(run_order(gateway, order), let_next_submit);
     drop(running);
     // A call that had the job to itself was run as an order of its own, so running it alone again would not
     // help.

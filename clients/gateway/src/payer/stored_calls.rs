@@ -22,7 +22,7 @@ const ENDED_AGE_MIN: Duration = Duration::from_secs(30);
 /// The pause after writing ends, in which further ones collect. No caller waits for them.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after a lookup, in which further ones collect. A statement costs as much as dozens of its keys.
-const LOOKUP_PAUSE: Duration = Duration::from_millis(3);
+pub(super) const LOOKUP_PAUSE: Duration = Duration::from_millis(3);
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 
 type CallKey = [u8; 32];

@@ -55,8 +55,13 @@ impl Payer {
     pub(crate) fn start(gateway: &Arc<Gateway>) -> Result<(), Problem> {
         gateway.metrics.daily_limit.set(gauge(gateway.payer.limits.daily.0));
         let calls = gateway.payer.calls.clone();
+        let cases = gateway.payer.case_lookups.clone();
         tokio::spawn(async move {
-            tokio::join!(calls.look_up_for_ever(), calls.write_ends_for_ever());
+            tokio::join!(
+                calls.look_up_for_ever(),
+                calls.write_ends_for_ever(),
+                cases.look_up_for_ever()
+            );
         });
         for duty in DUTIES {
             let gateway = gateway.clone();

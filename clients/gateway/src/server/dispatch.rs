@@ -31,6 +31,7 @@ use crate::request::{HttpRequest, decode_form};
 use crate::response::HttpResponse;
 use crate::routes::{self, Handler, HandlerFn, Route};
 use crate::timing::SERVER_TIMING;
+use crate::warning::WARNINGS;
 
 /// The most requests that are handled at once, including those whose callers have left.
 const REQUESTS_MAX: usize = 1_536;
@@ -289,6 +290,11 @@ impl RequestDispatcher {
         let task = async move {
             let _permit = permit;
             let result = handler(&gateway, &request, body).await;
+            let result = result.map(|it| it.with_earlier_answers(request.earlier_answers()));
+            let result = result.map(|response| match request.warnings.get() {
+                Some(Some(warnings)) => response.with_header(WARNINGS, warnings),
+                _ => response,
+            });
             let fault = request.fault.get().copied().flatten();
             let histogram = &gateway.metrics.phase_seconds;
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));

@@ -3,7 +3,7 @@
 import contextlib
 import json
 import socket
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import httpx
 import pytest
@@ -27,15 +27,19 @@ class Request:
     body: dict
     jobs: int = 1
     proofs: int = 1
+    headers: dict = field(default_factory=dict)
 
     def but(self, **fields):
         return replace(self, body=self.body | fields)
+
+    def with_headers(self, headers):
+        return replace(self, headers=self.headers | headers)
 
     def unstored(self):
         return self.but(parameters={"store": False}) if self.path.endswith("/infer") else self.but(store=False)
 
     def send(self, gateway, key=None, reference=None):
-        headers = {"Idempotency-Key": key, "Palisade-Reference": reference}
+        headers = self.headers | {"Idempotency-Key": key, "Palisade-Reference": reference}
         return gateway.http.post(self.path, content=json.dumps(self.body), headers={name: value for name, value in headers.items() if value})
 
     @contextlib.contextmanager

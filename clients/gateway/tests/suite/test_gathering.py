@@ -62,7 +62,7 @@ def test_a_response_is_the_same_alone_and_among_others(share, requests):
     job_shared_by(answers)
     assert all("consensus;dur=" in answer.headers["server-timing"] for answer in answers)
     assert shared.paid() == 1 and gateway.metric("requests_gathered_total") >= len(requests)
-    assert [proven(answer) for answer in answers] == [proven(asked.send(gateway)) for asked in requests]
+    assert [proven(answer) for answer in answers] == [proven(asked.with_headers({"Palisade-Again": "true"}).send(gateway)) for asked in requests]
     assert shared.paid() == 1 + len(requests)
 
 

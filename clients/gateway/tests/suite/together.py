@@ -28,7 +28,7 @@ class Call:
         self.key = key or str(uuid.uuid4())
         url = httpx.URL(gateway.url)
         self.connection = http.client.HTTPConnection(url.host, url.port, timeout=300)
-        self.connection.request("POST", asked.path, json.dumps(asked.body).encode(), gateway.headers | {"Idempotency-Key": self.key})
+        self.connection.request("POST", asked.path, json.dumps(asked.body).encode(), gateway.headers | asked.headers | {"Idempotency-Key": self.key})
 
     def answer(self):
         with contextlib.closing(self.connection):

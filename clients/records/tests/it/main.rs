@@ -11,6 +11,7 @@ mod full_disk;
 mod journal;
 mod lender;
 mod location;
+mod once;
 mod releases;
 mod retention;
 mod search;

@@ -8,7 +8,8 @@ use palisade_proof::{Expected, Proof, Report, verify};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::TimeMs;
 use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, Filter, RecordId, RecordState};
+use palisade_records::{Case, Database, Filter, RecordId, RecordState, Scope, Standing};
+use palisade_sdk::Request;
 
 use crate::harness::{Backend, case, found, logged, officer, records, with_decision};
 use crate::lender::{DAY_MS, Lender, application};
@@ -66,6 +67,11 @@ fn assert_is_usable(backend: &Backend, export: &Path, kind: &str) {
     let declined = [RecordId::of(&exported[1])];
     assert_eq!(found(&database, &case(&reference)), declined);
     assert_eq!(found(&database, &with_decision("declined")), declined);
+    let record = database.record(declined[0]).unwrap().unwrap();
+    let scope = Scope { chain: record.chain, wallet: record.wallet, model: record.model };
+    let request = Request::from_bytes(exported[1].request().unwrap().bytes).unwrap();
+    let lookup = database.look_up(&scope, &[Case::of(&request)]).unwrap();
+    assert_eq!(lookup.standings, [Standing::Answered(record.id)]);
     assert!(backend.holds(&reference));
     assert_eq!(database.erase(&case(&reference), &officer()).unwrap(), 1);
     assert!(!backend.holds(&reference));
