@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
 
 use palisade_clock::timestamp::parse_date;
 use palisade_protocol::digest::{Digest, sha256};
@@ -19,7 +20,7 @@ const EXACT_INTEGER_LIMIT: f64 = (1_u64 << 53) as f64;
 /// Its hash can confirm a guess at the request, and is therefore never stored.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Case {
-    pub(crate) reference: String,
+    pub(crate) reference: Arc<str>,
     fingerprint: [u8; 32],
 }
 
@@ -30,8 +31,8 @@ impl Case {
     /// date of its own day, so that a batch can resume after midnight.
     #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
-        let reference = request.reference.clone().filter(|reference| !reference.is_empty())?;
-        Some(Self { reference, fingerprint: fingerprint(request).0 })
+        let reference = request.reference.as_deref().filter(|reference| !reference.is_empty())?;
+        Some(Self { reference: reference.into(), fingerprint: fingerprint(request).0 })
     }
 
     /// For each case, the position at which the list has it first. `None` is equal to nothing.

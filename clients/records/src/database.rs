@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 use palisade_api::{ErrorCode, Problem, refuse};
 
 use crate::fair_lock::FairLocks;
+use crate::open_references::OpenReferences;
 use crate::schema::{self, Migration};
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
-use crate::standing::OpenReferences;
 use crate::{Location, Result, Retention, damaged, lock, retention, unavailable};
 
 /// The most connections that are kept for later. Each of SQLite's has a thread.

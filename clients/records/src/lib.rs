@@ -39,6 +39,7 @@ mod jobs;
 mod journal;
 mod location;
 mod once;
+mod open_references;
 mod postgres;
 mod private;
 mod record;

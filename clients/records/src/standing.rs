@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use palisade_api::{ErrorCode, refuse};
 use palisade_proof::Proof;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
-use palisade_protocol::job_files::decode_input;
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::NewJob;
 
-use crate::record::reference_of;
+use crate::open_references::StoredJob;
 use crate::sql::{Sql, SqlRow, SqlValue};
 use crate::{Case, Database, RecordId, Result, damaged, lock};
 
@@ -75,15 +74,6 @@ pub struct NewCases {
     pub watermark: Watermark,
 }
 
-/// The hashes of the references in open jobs, so that a process reads an input only once, unless it has a
-/// wanted reference.
-#[derive(Default)]
-pub(crate) struct OpenReferences {
-    jobs: BTreeSet<JobId>,
-    /// Ordered, so that the jobs of a hash are one range.
-    hashes: BTreeSet<(i64, JobId)>,
-}
-
 /// The cases to look for.
 struct Wanted<'a> {
     account: u64,
@@ -91,19 +81,6 @@ struct Wanted<'a> {
     cases: HashSet<&'a Case>,
     /// For the hash of each reference, the number of its cases.
     references: BTreeMap<i64, usize>,
-}
-
-/// An open job whose input is stored.
-#[derive(Clone, Copy)]
-struct StoredJob {
-    id: JobId,
-    first_job: JobId,
-    account: u64,
-    model: Digest,
-    nonce: u64,
-    is_rejected: bool,
-    input: u64,
-    opened: TimeMs,
 }
 
 /// A record that may answer a wanted case.
@@ -206,78 +183,6 @@ impl Database {
             })?;
         }
         Ok(found)
-    }
-}
-
-impl OpenReferences {
-    /// Returns all open jobs that have an input, and forgets the others.
-    fn refresh(&mut self, sql: &mut Sql) -> Result<Vec<StoredJob>> {
-        let text =
-            "SELECT job, first_job, account, model_root, nonce, is_rejected, input, opened_ms
-                    FROM jobs WHERE cost IS NULL AND is_stored = 1";
-        let jobs: Vec<_> =
-            sql.query(text, &[])?.iter().map(StoredJob::read).collect::<Result<_>>()?;
-        let open: BTreeSet<JobId> = jobs.iter().map(|job| job.id).collect();
-        if !self.jobs.is_subset(&open) {
-            self.jobs.retain(|job| open.contains(job));
-            self.hashes.retain(|(_, job)| open.contains(job));
-        }
-        Ok(jobs)
-    }
-
-    fn add(&mut self, sql: &mut Sql, job: &StoredJob) -> Result<()> {
-        if self.jobs.contains(&job.id) {
-            return Ok(());
-        }
-        let mut hashes = Vec::new();
-        let has_input = job.for_each_request(sql, |sql, reference, _| {
-            hashes.push((sql.keyed_hash(reference.as_bytes())?, job.id));
-            Ok(())
-        })?;
-        if has_input {
-            self.jobs.insert(job.id);
-            self.hashes.extend(hashes);
-        }
-        Ok(())
-    }
-
-    fn jobs_with(&self, hash: i64) -> impl Iterator<Item = JobId> {
-        let from = self.hashes.range((hash, JobId(Digest::ZERO))..);
-        from.take_while(move |(other, _)| *other == hash).map(|(_, job)| *job)
-    }
-}
-
-impl StoredJob {
-    fn read(row: &SqlRow) -> Result<Self> {
-        Ok(Self {
-            id: row.get(0)?,
-            first_job: row.get(1)?,
-            account: row.get(2)?,
-            model: row.get(3)?,
-            nonce: row.get(4)?,
-            is_rejected: row.get(5)?,
-            input: row.get(6)?,
-            opened: row.get(7)?,
-        })
-    }
-
-    /// Visits the reference and the bytes of each request that has one. Returns `false` if the input is gone,
-    /// because the job was closed or sent again since it was listed.
-    fn for_each_request(
-        &self,
-        sql: &mut Sql,
-        mut visit: impl FnMut(&Sql, &str, &[u8]) -> Result<()>,
-    ) -> Result<bool> {
-        let text = "SELECT value FROM private WHERE id = ? AND value IS NOT NULL";
-        let Some(row) = sql.query_one(text, &[self.input.into()])? else { return Ok(false) };
-        let input: Vec<u8> = row.get(0)?;
-        let unreadable = |_| damaged(format!("the input of job {} is unreadable", self.id));
-        for request in decode_input(&input).map_err(unreadable)? {
-            if let Some(reference) = reference_of(request.bytes) {
-                visit(sql, &reference, request.bytes)?;
-            }
-        }
-        Ok(true)
     }
 }
 

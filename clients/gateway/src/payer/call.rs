@@ -16,10 +16,8 @@ use palisade_clock::Deadline;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{self as records, CallEnd, Case, Claim, JobState, Persistence};
+use palisade_records::{self as records, Case, JobState, Persistence};
 use palisade_requests::{Request, RequestBody, RequestError, Response, Task};
-use palisade_sdk::SubmittedJob;
-use tokio::sync::oneshot;
 
 use super::cases::{Remainder, cases_of};
 use super::earlier::{CallProgress, still_open};
@@ -29,7 +27,7 @@ use super::order::{
 use super::origin::{Arrival, CallHistory, CallOrigin, Salt};
 use super::output_memory::OutputMemory;
 use super::queue::BatchSize;
-use super::{run_order, run_quoted, task_ended};
+use super::{run_order, run_quoted};
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::faults::Fault;
@@ -45,7 +43,7 @@ use crate::{Gateway, blocking};
 /// The most jobs of one call that run at once.
 const CALL_JOBS_MAX: usize = 8;
 /// How often a call reads the database again after a [`OrderFailure`], before its caller gets that.
-const REREADS_MAX: usize = 8;
+pub(super) const REREADS_MAX: usize = 8;
 /// How long a retry waits for a job that another attempt has left open. Such a job can stay open for ever.
 pub(super) const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
 /// As [`OPEN_JOB_WAIT`], for a job that a node has rejected, and whose nonce the retry could not get.
@@ -59,11 +57,11 @@ pub(crate) struct Call<'a> {
     pub(super) http: &'a HttpRequest,
     pub(super) served: &'a Arc<ServedModel>,
     fields: Fields<'a>,
-    terms: Terms,
-    origin: CallOrigin,
+    pub(super) terms: Terms,
+    pub(super) origin: CallOrigin,
     /// The salt that this attempt has drawn. `origin` has another if it continues the call of an earlier one.
     own_salt: [u8; 32],
-    history: CallHistory,
+    pub(super) history: CallHistory,
 }
 
 /// A verified response, which is not an error.
@@ -87,21 +85,12 @@ enum PaymentMode {
 /// The checked requests of a call, and the memory for their responses.
 #[derive(Clone)]
 pub(super) struct CheckedRequests {
-    requests: Arc<Vec<Request>>,
+    pub(super) requests: Arc<Vec<Request>>,
     /// One for each request.
     pub(super) cases: Arc<Vec<Option<Case>>>,
     /// For each request, the position of the first one with its case.
     first_positions: Vec<usize>,
     pub(super) memory: Arc<OutputMemory>,
-}
-
-/// The job that [`Call::send`] has paid for, or has found.
-pub(crate) enum SentJob {
-    New(Box<SubmittedJob>),
-    /// An earlier attempt at the call has paid for it.
-    Joined(JobId),
-    /// Each request has a recorded answer, and this job has that of the first.
-    Earlier(JobId),
 }
 
 impl CheckedRequests {
@@ -197,72 +186,8 @@ impl<'a> Call<'a> {
         Ok((paid.finished, paid.cost))
     }
 
-    /// Pays for the first order, and returns once a node has its job. The order goes on, and a later attempt at
-    /// the same call gets the results.
-    pub(crate) async fn send(mut self, requests: Vec<Request>) -> Result<SentJob> {
-        self.http.attempt().leave_open();
-        let work = self.prepare(requests, |fault| !fault.concerns_result()).await?;
-        let mut rereads = 0;
-        loop {
-            let failure = match Box::pin(self.send_first_order(&work)).await {
-                Ok(sent) => return Ok(sent),
-                Err(failure) => failure,
-            };
-            if failure.remedy == Remedy::None || rereads == REREADS_MAX {
-                return Err(failure.refusal);
-            }
-            rereads += 1;
-            self.reread().await?;
-            Box::pin(self.wait_for_rejected_cases(&work)).await?;
-        }
-    }
-
-    async fn send_first_order(&self, work: &CheckedRequests) -> Result<SentJob, OrderFailure> {
-        // If the first requests had recorded answers, the first order begins with a later one.
-        let may_run = |claim: &&Claim| {
-            (claim.requests.start == 0 || work.has_cases()) && claim.state != JobState::Rejected
-        };
-        // An earlier attempt has paid for that order, so its job is reported instead of a second one.
-        if let Some(claim) = self.history.claims.iter().rfind(may_run) {
-            self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
-            return Ok(SentJob::Joined(claim.job));
-        }
-        let rest = self.remainder(work, work.distinct_positions()).await?;
-        if let Some(proof) = rest.earlier.values().next().filter(|_| rest.positions.is_empty()) {
-            self.http.attempt().set_earlier_answers(work.requests.len());
-            return Ok(SentJob::Earlier(proof.statement().job));
-        }
-        let mut orders = self.orders(work, self.share(work, &rest, Vec::new()), self.terms).await?;
-        let is_only_order = orders.len() == 1;
-        let mut order = orders.swap_remove(0);
-        let (sender, submitted) = oneshot::channel();
-        order.on_submitted = Some(sender);
-        let gateway = self.gateway.clone();
-        let origin = self.origin;
-        // The order outlives this HTTP request. Its task holds the lock of the call, so that the attempt
-        // which collects the result waits for it.
-        let guard = self.http.attempt().guard.clone();
-        let running = tokio::spawn(async move {
-            let result = run_order(&gateway, order).await.result;
-            // The SDK has tried all that it could, so the next attempt must not raise any limit again.
-            if result.is_ok() && is_only_order && origin.call.is_idempotent {
-                gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::wall()));
-            }
-            drop(guard);
-            result.err()
-        });
-        match submitted.await {
-            Ok(job) => Ok(SentJob::New(Box::new(job))),
-            // The sender was dropped, so the order has ended before a node had its job.
-            Err(error) => match running.await.map_err(task_ended)? {
-                Some(failure) => Err(failure),
-                None => Err(task_ended(error).into()),
-            },
-        }
-    }
-
     /// Also fails if a test has asked for a fault that `applies` to this call.
-    async fn prepare(
+    pub(super) async fn prepare(
         &self,
         mut requests: Vec<Request>,
         applies: fn(&Fault) -> bool,
@@ -291,7 +216,7 @@ impl<'a> Call<'a> {
         Ok(work)
     }
 
-    async fn reread(&mut self) -> Result<()> {
+    pub(super) async fn reread(&mut self) -> Result<()> {
         let payer = &self.gateway.payer;
         let attempt = self.http.attempt();
         let arrival =
@@ -539,7 +464,12 @@ impl<'a> Call<'a> {
         outcome.result
     }
 
-    fn share(&self, work: &CheckedRequests, rest: &Remainder, ended_jobs: Vec<JobId>) -> CallShare {
+    pub(super) fn share(
+        &self,
+        work: &CheckedRequests,
+        rest: &Remainder,
+        ended_jobs: Vec<JobId>,
+    ) -> CallShare {
         CallShare {
             origin: self.origin,
             requests: work.requests.clone(),
@@ -557,7 +487,7 @@ impl<'a> Call<'a> {
     }
 
     /// Divides requests into orders that each fit one job.
-    async fn orders(
+    pub(super) async fn orders(
         &self,
         work: &CheckedRequests,
         mut share: CallShare,

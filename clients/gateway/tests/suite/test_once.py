@@ -201,7 +201,7 @@ def test_an_answer_belongs_to_its_model_and_outlives_the_listing(start, palisade
     ids, _ = decide(gateway, by_listing)
     assert decide(gateway, batch(0))[1] == 0
     assert decide(gateway, Request(f"/v1/models/{name}:predict", batch(0).body)) == (ids, 1)
-    palisade.json("--key", "client-1", "model", "withdraw", listing, "--yes")
+    palisade.json("--key", "client-1", "model", "remove", listing, "--yes")
     assert decide(gateway, by_listing) == (ids, 1)
     assert Request(by_listing.path, batch(1).body).send(gateway).is_client_error
 
