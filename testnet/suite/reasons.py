@@ -37,7 +37,7 @@ def measure(net, client, model, rows):
     """Returns rows a second, and the validators' microseconds of processor time for a row."""
     cpu_before = net.cpu_seconds()
     start = time.perf_counter()
-    for result in client.map(model, rows):
+    for result in client.map(model, rows, no_references=True):
         result.proof.to_bytes()
     seconds = time.perf_counter() - start
     return len(rows) / seconds, 1e6 * (net.cpu_seconds() - cpu_before) / len(rows)
@@ -55,7 +55,7 @@ def main():
             print("| |rows a second through `map`|CPU of all nodes for a row|\n|---|--:|--:|")
             for at, (kind, options) in enumerate(kinds.items()):
                 model = import_model(pipeline, sample=loans, name=f"credit-{at}", **options)
-                client.map(model, loans[:10])
+                client.map(model, loans[:10], no_references=True)
                 batches = (loans.sample(ROWS, replace=True, random_state=seed) for seed in range(ROUNDS))
                 rounds = [measure(net, client, model, rows) for rows in batches]
                 rate, cpu = map(statistics.median, zip(*rounds, strict=True))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import re
 import subprocess
@@ -39,6 +40,12 @@ class Net(Network):
 
     def run(self, *arguments: object) -> Any:
         return run_command(*map(str, arguments), cwd=self.directory)
+
+    def run_csv(self, *arguments: object) -> list[dict[str, str]]:
+        """Returns the rows that `palisade run --csv` prints."""
+        command = [str(find_binary()), "run", "--csv", *map(str, arguments)]
+        printed = subprocess.check_output(command, cwd=self.directory, encoding="utf-8-sig")
+        return list(csv.DictReader(printed.splitlines()))
 
     def read(self, path: str) -> bytes:
         with urlopen(self.url + path, timeout=60) as response:

@@ -46,7 +46,7 @@ def test_a_result_has_the_decision_and_the_reasons(client: Client) -> None:
     assert "declined from 0.25" in repr(model)
 
     reasons = (Reason("debts", 2, 0), Reason("months", 20, 12))
-    declined, approved = client.map(model, [DECLINED, BASELINE])
+    declined, approved = client.map(model, [DECLINED, BASELINE], no_references=True)
     assert (approved.decision.band, approved.reasons) == ("approved", ())
     for result in declined, client.run(model, DECLINED):
         assert next(iter(result.labels)) == "good"

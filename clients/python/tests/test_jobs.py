@@ -12,7 +12,7 @@ import onnx
 import pytest
 from onnx import helper, numpy_helper
 
-from palisade import Amount, Client, JobError, MapError, PalisadeError, Result, verify
+from palisade import Amount, BadRowsError, Client, JobError, MapError, PalisadeError, Result, verify
 from support import DIGITS, ECHO, EXAMPLES, IMAGES, LABELS, Net, paid_for
 
 
@@ -141,7 +141,7 @@ def test_mistakes_are_named_and_cost_nothing(net: Net, client: Client) -> None:
     for call, words in mistakes:
         with pytest.raises(PalisadeError, match=words) as caught:
             call()
-        assert type(caught.value) is PalisadeError, words
+        assert type(caught.value) in (PalisadeError, BadRowsError), words
     assert net.balance(client.address) == before
     with pytest.raises(TypeError, match=r"Amount.pal\(0.5\)"):
         Amount(wrong)

@@ -39,7 +39,7 @@ def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
     with closing(names["log"]) as log, net.client() as client:
         # Nothing is left to prove.
         names["prove"](client)
-        # As after a crash before the update, this case is proven a second time.
+        # As after a crash before the update, this case is asked for a second time.
         log.execute("UPDATE decided SET proven_band = NULL WHERE rowid = 1")
         # A row of pandas has NumPy's values, and the model does not know this further column.
         names["decide"]("from pandas", dict(names["loans"].iloc[3]) | {"branch": "north"})
@@ -50,7 +50,8 @@ def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
         names["LIMITS"]["declined"] = 0
         application = client.model(LISTING).baseline
         assert names["decide"]("wrong limit", application) == "declined"
-        names["prove"](client)
+        with pytest.warns(palisade.PalisadeWarning, match="skipped"):
+            names["prove"](client)
         found = names["mismatches"]()[["reference", "band", "proven_band"]]
         assert found.to_numpy().tolist() == [["wrong limit", "declined", "approved"]]
         errors = dict(log.execute("SELECT reference, error FROM decided WHERE proven_band IS NULL"))
@@ -67,5 +68,5 @@ def test_the_comparison_finds_a_mismatch_that_the_audit_cannot(
         checkpoint=net.url,
     )
     assert rows.attrs["verdict"] == "clean"
-    assert len(rows) == len(proven) + 1
+    assert len(rows) == len(proven)
     assert dict(zip(rows["reference"], rows["decision"], strict=True)) == proven

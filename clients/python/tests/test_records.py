@@ -133,11 +133,11 @@ def test_one_reference_for_several_rows_is_refused(net: Net, client: Client, mod
     rows = SAMPLE[:2]
     mistakes: list[tuple[Any, dict[str, Any], str]] = [
         (rows, {"reference": "a"}, "one reference cannot stand for several"),
-        (rows, {"references": ["a", "a"]}, r"inputs\[0\] and inputs\[1\] have the same"),
-        (applicants("a", "b", "a"), {}, r"inputs\[0\] and inputs\[2\] have the same"),
-        (applicants("a", None), {}, r"inputs\[1\]: a reference is a string"),
-        (applicants("a", " "), {}, r"inputs\[1\] is empty"),
-        (applicants("a", "b"), {"references": ["a", "c"]}, r"inputs\[1\] has the references"),
+        (rows, {"references": ["a", "a"]}, r"inputs\[1\], case 'a': inputs\[0\] has the same"),
+        (applicants("a", "b", "a"), {}, r"inputs\[2\], case 'a': inputs\[0\] has the same"),
+        (applicants("a", None), {}, r"inputs\[1\]: it has no reference"),
+        (applicants("a", " "), {}, r"inputs\[1\]: it has no reference"),
+        (applicants("a", "b"), {"references": ["a", "c"]}, r"inputs\[1\]: it has the references"),
     ]
     before = net.balance(client.address)
     for inputs, options, message in mistakes:

@@ -72,7 +72,6 @@ def test_a_regressor_on_a_matrix(client: Client) -> None:
 def test_mistakes_name_the_column_and_cost_nothing(net: Net, client: Client, model: Model) -> None:
     mistakes: list[tuple[dict[str, Any], str]] = [
         (ROW | {"housing": "boat"}, "housing"),
-        (ROW | {"height": 180}, "height"),
         ({"age": 41, "housing": "rent"}, "income"),
         (ROW | {"age": "41"}, "age"),
         (ROW | {"age": np.inf}, "age"),

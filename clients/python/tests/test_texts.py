@@ -11,11 +11,13 @@ import pandas as pd
 import pytest
 
 from palisade import (
+    BadRowError,
     Client,
     FalseProofError,
     JobError,
     MapError,
     PalisadeError,
+    PalisadeWarning,
     Result,
     Verified,
     verify,
@@ -89,7 +91,27 @@ def test_a_long_text_is_an_error_unless_it_may_be_shortened(client: Client, root
     proven = verified(caught.value, model=model)
     assert not proven
     assert proven.response["code"] == "too_long"
-    assert "shortened_input" in verified(client.run(model, text, truncate=True)).warnings
+    with pytest.warns(PalisadeWarning, match="shortened_input"):
+        result = client.run(model, text, truncate=True)
+    assert set(verified(result, model=model).warnings) == {"local_chain", *result.warnings}
+
+
+@pytest.mark.parametrize("call", ["map", "imap"])
+def test_many_texts_with_a_warning_give_one(client: Client, roots: Roots, call: str) -> None:
+    texts = ["apples", *["a " * 70] * 20]
+    with pytest.warns(PalisadeWarning, match=r"inputs\[1\].*shortened_input") as warned:
+        results = list(getattr(client, call)(roots["classification"], texts, truncate=True))
+    assert [warning.filename for warning in warned] == [__file__]
+    assert [list(result.warnings) for result in results] == [[]] + [["shortened_input"]] * 20
+
+
+@pytest.mark.parametrize("per_job", [None, 1])
+def test_skipped_texts_keep_their_places(client: Client, roots: Roots, per_job: int | None) -> None:
+    texts: list[Any] = ["apples", None, "a " * 70, "pears"]
+    with pytest.warns(PalisadeWarning, match="skipped"):
+        entries = client.map(roots["classification"], texts, skip_bad_rows=True, per_job=per_job)
+    assert list(map(type, entries)) == [Result, BadRowError, JobError, Result]
+    assert "inputs[1]" not in str(entries[2])
 
 
 def test_a_text_that_fails_affects_no_other_of_its_job(

@@ -14,10 +14,13 @@ from palisade.auditor import audit
 from palisade.client import Client
 from palisade.decisions import Decision, Policy, Reason
 from palisade.errors import (
+    BadRowError,
+    BadRowsError,
     FalseProofError,
     JobError,
     MapError,
     PalisadeError,
+    PalisadeWarning,
     ProofError,
     QueueFullError,
     RetentionError,
@@ -33,6 +36,8 @@ from palisade.tables import import_model
 
 __all__ = [
     "Amount",
+    "BadRowError",
+    "BadRowsError",
     "Client",
     "Decision",
     "FalseProofError",
@@ -42,6 +47,7 @@ __all__ = [
     "MapError",
     "Model",
     "PalisadeError",
+    "PalisadeWarning",
     "Policy",
     "ProofError",
     "QueueFullError",

@@ -5,9 +5,10 @@ from __future__ import annotations
 import getpass
 import sys
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, overload
 
 from palisade import register
 from palisade.amount import Amount
@@ -22,16 +23,19 @@ from palisade.arguments import (
     http_address,
     upal,
 )
-from palisade.batch import Batch, Group
+from palisade.batch import Batch
+from palisade.checks import Checker, good_of
 from palisade.deadline import Deadline
-from palisade.errors import PalisadeError, UnavailableError
+from palisade.errors import BadRowError, PalisadeError, UnavailableError
 from palisade.gateway import Gateway, PrivateGateway, RunningGateway
-from palisade.jobs import Job, Jobs, PriorityFee, Terms
+from palisade.groups import groups_of, requests_per_job
+from palisade.inputs import ManyInputs, can_be_read_twice
+from palisade.jobs import Job, Jobs, Order, PriorityFee, Terms
 from palisade.models import Inputs, Model, ModelSource, Registration, open_model
 from palisade.process import run_command
-from palisade.references import ONE_EACH, Reference, index_references, reference_of, with_references
-from palisade.requests import each_input
+from palisade.references import ONE_EACH, Reference, ReferenceColumn
 from palisade.results import Result
+from palisade.stream import Stream
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -160,16 +164,18 @@ class Client:
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         reference: Reference | None = None,
+        reference_column: str | None = None,
+        again: bool = False,
         timeout: float | None = None,
         **options: Any,
     ) -> Result:
         """Submits a job and waits for its verified result. See `submit` and `Job.result`."""
         deadline = Deadline(timeout)
         jobs = self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options, again=again)
         model = open_model(jobs.gateway, model, deadline)
-        reference = reference_of(model, inputs, reference, "inputs")
-        with jobs.borrow(terms.order(model, inputs, reference=reference)) as job, job._explaining():
+        order = _order_of_one(model, inputs, reference, reference_column, terms)
+        with jobs.borrow(order) as job, job._explaining():
             job._submit(deadline)
             return job._result(deadline)
 
@@ -183,6 +189,8 @@ class Client:
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         reference: Reference | None = None,
+        reference_column: str | None = None,
+        again: bool = False,
         timeout: float | None = None,
         **options: Any,
     ) -> Job:
@@ -208,69 +216,159 @@ class Client:
         amounts as "0.5 PAL"; an `int` counts upal, which are millionths of a PAL.
 
         `reference` is your own label, such as a case number, by which you find and erase the
-        record. A row can have it in a column named "reference" instead. The model does not read
-        it, but the validators see it, and so does the reader of a proof with its input.
+        record. A row can have it in a column instead: `reference_column`, by default "reference".
+        The model does not read it, but the validators see it, and so does the reader of a proof
+        with its input. If this wallet has had the same model answer the same request under that
+        reference, you get the recorded answer for free, and `result.earlier` is true. `again=True`
+        pays for a new one.
 
         Raises `QueueFullError`, `UnavailableError` or another `PalisadeError`. An equal call on
         this client then continues with the same job, and does not pay for a second one.
         """
         deadline = Deadline(timeout)
         jobs = self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options, again=again)
         model = open_model(jobs.gateway, model, deadline)
-        reference = reference_of(model, inputs, reference, "inputs")
-        with jobs.borrow(terms.order(model, inputs, reference=reference)) as job:
+        order = _order_of_one(model, inputs, reference, reference_column, terms)
+        with jobs.borrow(order) as job:
             job._submit(deadline)
             return job
+
+    @overload
+    def map(
+        self,
+        model: ModelSource,
+        inputs: ManyInputs,
+        *,
+        skip_bad_rows: Literal[False] = False,
+        **options: Any,
+    ) -> list[Result]: ...
+
+    @overload
+    def map(
+        self, model: ModelSource, inputs: ManyInputs, *, skip_bad_rows: bool, **options: Any
+    ) -> list[Result | PalisadeError]: ...
 
     def map(
         self,
         model: ModelSource,
-        inputs: Iterable[Inputs],
+        inputs: ManyInputs,
         *,
         parallel: int | None = None,
         per_job: int | None = None,
         references: Iterable[Reference] | None = None,
+        reference_column: str | None = None,
+        no_references: bool = False,
+        skip_bad_rows: bool = False,
+        again: bool = False,
         outputs: Sequence[str] = (),
         fuel_limit: int | None = None,
         max_price: Money | None = None,
         priority_fee: PriorityFee = None,
         timeout: float | None = None,
         **options: Any,
-    ) -> list[Result]:
+    ) -> list[Any]:
         """Runs a model on many inputs, and returns their results in the same order.
 
-        Rows of a table, as in a DataFrame, share jobs by the thousand, and texts for an encoder by
-        the dozen. Each still has a proof of its own. `per_job` sets that number. For arrays, it
-        joins that many along their first axis into one request, whose outputs are split along
-        theirs. That is right if the model treats rows independently.
+        `inputs` is a DataFrame, or any iterable of inputs or of DataFrames. Rows of a table share
+        jobs by the thousand, and texts for an encoder by the dozen. Each still has a proof of its
+        own. `per_job` sets that number. For arrays, it joins that many along their first axis into
+        one request, whose outputs are split along theirs. That is right if the model treats rows
+        independently.
 
-        Each input has its own reference: `references`, or a column or index named "reference".
-        One reference for several inputs is refused.
+        Each input has its own reference: in `references`, or in the column or index that
+        `reference_column` names, by default "reference". A model with a policy needs them, unless
+        you pass `no_references=True`. A case that has been decided gets its recorded answer, so a
+        batch that was cut off resumes when you run it again.
+
+        All inputs are checked before anything is paid, and `BadRowsError` lists the bad ones. With
+        `skip_bad_rows=True` the others are decided, and each bad one has its error in place of a
+        result: a `BadRowError`, or a `JobError` if only the validators could tell.
 
         `parallel` jobs run at a time, at most 256. The default is 32, or more if validators have
         many workers. The other arguments are those of `submit`, and apply to each job.
 
-        Nothing is sent unless all rows or arrays fit the model. An error of one request in a shared
-        job affects no other. After a job has failed no more start, and those that run are waited
-        for. `MapError.results` then has the state of each input, also after a timeout, and so has
-        the attribute `results` of a `KeyboardInterrupt`.
+        An error of one request in a shared job affects no other. After a job has failed no more
+        start, and those that run are waited for. `MapError.results` then has the state of each
+        input, also after a timeout, and so has the attribute `results` of a `KeyboardInterrupt`.
         """
-        deadline = Deadline(timeout)
-        jobs = self._jobs()
-        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options)
-        if "reference" in options:
-            raise PalisadeError("usage", "one reference cannot stand for several inputs", ONE_EACH)
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options, again=again)
+        checker = self._checker(
+            model, terms, references, reference_column, timeout, no_references=no_references
+        )
         per_job = None if per_job is None else count("per_job", per_job)
-        model = open_model(jobs.gateway, model, deadline)
-        if references is None:
-            references = index_references(model, inputs)
-        labelled = with_references(model, each_input(model, inputs), references)
-        groups = list(Group.all_of(model, labelled, per_job, terms, deadline))
-        if parallel is None:
-            hosts = self._status(deadline)["hosts"] if len(groups) > _PARALLEL_MIN else 1
-            parallel = max(_JOBS_PER_HOST * hosts, _PARALLEL_MIN)
-        return Batch(jobs, groups, deadline).run(min(count("parallel", parallel), _PARALLEL_MAX))
+        checked = [each for block in checker.check(inputs, references) for each in block]
+        skipped: deque[BadRowError] | None = deque() if skip_bad_rows else None
+        groups = list(groups_of(checker.model, good_of([checked], skipped), per_job, terms))
+        if parallel is None and len(groups) <= _PARALLEL_MIN:
+            parallel = _PARALLEL_MIN
+        parallel = self._parallel(parallel, checker.deadline)
+        return Batch(checker.jobs, parallel, skipped, checker.deadline).run(groups)
+
+    @overload
+    def imap(
+        self,
+        model: ModelSource,
+        inputs: ManyInputs,
+        *,
+        skip_bad_rows: Literal[False] = False,
+        **options: Any,
+    ) -> Iterator[Result]: ...
+
+    @overload
+    def imap(
+        self, model: ModelSource, inputs: ManyInputs, *, skip_bad_rows: bool, **options: Any
+    ) -> Iterator[Result | PalisadeError]: ...
+
+    def imap(
+        self,
+        model: ModelSource,
+        inputs: ManyInputs,
+        *,
+        parallel: int | None = None,
+        per_job: int | None = None,
+        references: Iterable[Reference] | None = None,
+        reference_column: str | None = None,
+        no_references: bool = False,
+        skip_bad_rows: bool = False,
+        again: bool = False,
+        outputs: Sequence[str] = (),
+        fuel_limit: int | None = None,
+        max_price: Money | None = None,
+        priority_fee: PriorityFee = None,
+        timeout: float | None = None,
+        **options: Any,
+    ) -> Iterator[Any]:
+        """As `map`, but yields the results, in memory that does not grow with the inputs.
+
+        It holds `parallel` jobs, and reads `inputs` only as far as these need. So that can be a
+        file of any size, as in `pd.read_csv(file, chunksize=10_000)`. `timeout` limits the wait for
+        each result.
+
+        A list or a DataFrame is checked as a whole before this returns. What can be read only once
+        is checked in blocks of up to 1,024 inputs. `BadRowsError`, or an error of the iterable
+        itself, then follows the results of all that has been paid for.
+
+        Jobs that were sent go on after an error, Ctrl-C or `break`. Running it again pays for no
+        case twice. Inputs without references are recognised only by this `Client`, and only in jobs
+        whose results you have not all got.
+        """
+        terms = Terms(outputs, fuel_limit, max_price, priority_fee, options, again=again)
+        checker = self._checker(
+            model, terms, references, reference_column, timeout, no_references=no_references
+        )
+        per_job = None if per_job is None else count("per_job", per_job)
+        parallel = self._parallel(parallel, checker.deadline)
+        is_repeatable = can_be_read_twice(inputs) and can_be_read_twice(
+            () if references is None else references
+        )
+        if is_repeatable and not skip_bad_rows:
+            checker.require_good(inputs, references)
+        ahead = parallel * requests_per_job(checker.model, per_job)
+        blocks = checker.check(inputs, references, ahead)
+        skipped: deque[BadRowError] | None = deque() if skip_bad_rows else None
+        groups = groups_of(checker.model, good_of(blocks, skipped), per_job, terms)
+        return Stream(checker.jobs, parallel, skipped, checker.deadline).results(groups)
 
     def model(self, source: ModelSource, *, timeout: float | None = None) -> Model:
         """Opens a model, so that later calls need not read and hash its file again.
@@ -389,8 +487,45 @@ class Client:
                 self._current = Jobs(self._start())
             return self._current
 
+    def _checker(
+        self,
+        model: ModelSource,
+        terms: Terms,
+        references: object,
+        reference_column: str | None,
+        timeout: float | None,
+        *,
+        no_references: bool,
+    ) -> Checker:
+        """Begins a call with many inputs."""
+        deadline = Deadline(timeout)
+        jobs = self._jobs()
+        if "reference" in terms.options:
+            raise PalisadeError("usage", "one reference cannot stand for several inputs", ONE_EACH)
+        if (references is not None) + (reference_column is not None) + no_references > 1:
+            detail = "references, reference_column and no_references exclude each other"
+            raise PalisadeError("usage", detail, "Give only one of them.")
+        model = open_model(jobs.gateway, model, deadline)
+        column = ReferenceColumn(model, reference_column, is_absent=no_references)
+        return Checker(jobs, model, terms, column, deadline)
+
+    def _parallel(self, given: int | None, deadline: Deadline) -> int:
+        if given is None:
+            given = max(_JOBS_PER_HOST * self._status(deadline)["hosts"], _PARALLEL_MIN)
+        return min(count("parallel", given), _PARALLEL_MAX)
+
     def _status(self, deadline: Deadline) -> dict[str, Any]:
         return self._jobs().gateway.call("status", None, deadline, "the state of the chain")
+
+
+def _order_of_one(
+    model: Model, inputs: Inputs, given: Reference | None, column: str | None, terms: Terms
+) -> Order:
+    beside = () if given is None else (given,)
+    inputs, reference = ReferenceColumn(model, column).take(inputs, beside)
+    if reference == "":
+        raise PalisadeError("input.refused", "the reference is empty", "Give one, or leave it out.")
+    return terms.order(model, inputs, reference)
 
 
 def _database_options(

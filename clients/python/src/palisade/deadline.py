@@ -31,6 +31,9 @@ class Deadline:
             hint = "Give zero or more seconds, or None for no limit."
             raise PalisadeError("usage", f"timeout={timeout!r} is not a time limit", hint)
         self._seconds = float(timeout)
+        self.restart()
+
+    def restart(self) -> None:
         self._end = time.monotonic() + self._seconds
 
     def check(self, awaited: str) -> float:

@@ -21,6 +21,9 @@ _HINTS = {
     'keep="forever", or run `palisade database retention PERIOD` on that database.',
     "key.password": "The password is missing or wrong. Pass it as password=, without a line end.",
 }
+_SKIP = "Correct them, or pass skip_bad_rows=True to decide the others."
+# A traceback with a million lines would block a notebook.
+_LISTED_ROWS_MAX = 1_000
 
 
 def printable(text: object) -> str:
@@ -76,6 +79,42 @@ class JobError(PalisadeError):
     """What it has locked for the model."""
 
 
+class BadRowError(PalisadeError):
+    """One of the inputs of a `map` does not fit the model, so it was not sent."""
+
+    def __init__(
+        self, position: int, label: object, reference: str | None, cause: str, hint: str
+    ) -> None:
+        name = f"inputs[{position}]"
+        if label is not None and not (isinstance(label, int) and label == position):
+            name += f", index {label!r:.80}"
+        if reference is not None:
+            name += f", case {reference!r:.80}"
+        super().__init__("input.refused", f"{name}: {cause}", hint)
+        self.position = position
+        """It counts from 0, through all chunks."""
+        self.label = label
+        """The row's label in the index of pandas, or `None`."""
+        self.reference = reference
+
+
+class BadRowsError(PalisadeError):
+    """Inputs of a `map` do not fit the model. The message has a line for each."""
+
+    def __init__(self, rows: Sequence[BadRowError]) -> None:
+        hints = [*dict.fromkeys(row.hint for row in rows if row.hint), _SKIP]
+        super().__init__("input.refused", rows[0].detail, " ".join(hints))
+        self.rows = list(rows)
+        """The error of each bad row, in order."""
+
+    def __str__(self) -> str:
+        lines = [f"  {row.detail}" for row in self.rows[:_LISTED_ROWS_MAX]]
+        if more := len(self.rows) - len(lines):
+            lines.append(f"  and {more:,} more, which error.rows has")
+        counted = "1 input is" if len(self.rows) == 1 else f"{len(self.rows):,} inputs are"
+        return "\n".join([f"{counted} refused ({self.code}):", *lines, self.hint])
+
+
 class MapError(PalisadeError):
     """Some inputs of a `map` have no result. The code is that of the first failure."""
 
@@ -87,7 +126,14 @@ class MapError(PalisadeError):
         super().__init__(cause.code, cause.detail, cause.hint if is_refused else hint)
         self.job = cause.job
         self.results = list(results)
-        """For each input its `Result`, its error, its running `Job`, or `None` if not sent."""
+        """For each input its `Result`, its error, its running `Job`, or `None` if not sent.
+
+        After `imap`, it has only the inputs that were read and not yet handed out.
+        """
+
+
+class PalisadeWarning(UserWarning):
+    """A proof has a warning, or a `map` has skipped rows."""
 
 
 class ProofError(PalisadeError):

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlencode
 
@@ -20,8 +20,9 @@ from palisade.deadline import Deadline, in_background
 from palisade.errors import JobError, PalisadeError
 from palisade.gateway import Gateway, PrivateGateway, Response
 from palisade.models import Inputs, Model, arrays_for
+from palisade.notices import Notices
 from palisade.requests import is_worded, worded_request
-from palisade.results import Outcome, Result, read_outcomes
+from palisade.results import Outcome, Result, as_earlier, read_outcomes
 
 PriorityFee = Money | None
 _UNFINISHED_MAX = 1_024
@@ -41,6 +42,8 @@ class Order:
     references: Sequence[str | None] = field(compare=False)
     """That of each request in the body."""
     is_list: bool = False
+    again: bool = False
+    """Whether cases that have a recorded answer are decided anew."""
 
 
 class Terms:
@@ -53,7 +56,10 @@ class Terms:
         max_price: Money | None,
         priority_fee: PriorityFee,
         options: Mapping[str, Any],
+        *,
+        again: bool,
     ) -> None:
+        self._again = again
         if isinstance(outputs, str):
             raise PalisadeError("usage", f"outputs must be a list, such as [{outputs!r}]")
         self._prices: dict[str, int | str] = {}
@@ -63,42 +69,39 @@ class Terms:
             self._prices["priority_fee"] = "auto"
         elif priority_fee is not None:
             self._prices["priority_fee"] = f"{upal('priority_fee', priority_fee)}upal"
-        self._options = {**options, "outputs": list(outputs)} if outputs else {**options}
+        self.options = {**options, "outputs": list(outputs)} if outputs else {**options}
         self._fields: dict[str, Any] = {}
         if fuel_limit is not None:
             self._fields["fuel_limit"] = count("fuel_limit", fuel_limit)
 
-    def order(
-        self, model: Model, inputs: Inputs, label: str = "inputs", reference: str | None = None
-    ) -> Order:
-        """`label` names the argument in an error."""
+    def order(self, model: Model, inputs: Inputs, reference: str | None = None) -> Order:
         if is_worded(model, inputs):
-            request = self.request(model, inputs, label, reference)
-            rest = b""
-        else:
-            encoded = [tensors.encode(*each) for each in arrays_for(model, inputs, label).items()]
-            described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
-            request = _encode({**self._with(reference), **described}, label)
-            rest = b"\n" + b"".join(elements for _, elements in encoded)
-        return Order(self._body(model, f'"request":{request}') + rest, self._prices, [reference])
+            return self.order_of_request(model, self.request(model, inputs, reference), reference)
+        encoded = [tensors.encode(*each) for each in arrays_for(model, inputs).items()]
+        described = {"task": "tensors", "tensors": [it for it, _ in encoded]}
+        order = self.order_of_request(
+            model, _encode({**self._with(reference), **described}), reference
+        )
+        return replace(order, body=b"".join([order.body, b"\n", *(it for _, it in encoded)]))
 
-    def request(self, model: Model, inputs: Inputs, label: str, reference: str | None) -> str:
+    def request(self, model: Model, inputs: Inputs, reference: str | None) -> str:
         """Returns the JSON for a text or a row."""
-        try:
-            request = worded_request(model, inputs, self._with(reference))
-        except PalisadeError as error:
-            raise PalisadeError(error.code, f"{label}: {error.detail}", error.hint) from None
-        return _encode(request, label)
+        return _encode(worded_request(model, inputs, self._with(reference)))
+
+    def order_of_request(self, model: Model, request: str, reference: str | None) -> Order:
+        body = self._body(model, f'"request":{request}')
+        return Order(body, self._prices, [reference], again=self._again)
 
     def order_of_list(
         self, model: Model, requests: Sequence[str], references: Sequence[str | None], offset: int
     ) -> Order:
         """`offset` is the position of the first request among all inputs."""
         members = f'"offset":{offset},"requests":[{",".join(requests)}]'
-        return Order(self._body(model, members), self._prices, references, is_list=True)
+        body = self._body(model, members)
+        return Order(body, self._prices, references, is_list=True, again=self._again)
 
     def _with(self, reference: str | None) -> Mapping[str, Any]:
-        return self._options if reference is None else {**self._options, "reference": reference}
+        return self.options if reference is None else {**self.options, "reference": reference}
 
     def _body(self, model: Model, members: str) -> bytes:
         return f"{json.dumps({**self._fields, 'model': model._selector})[:-1]},{members}}}".encode()
@@ -107,12 +110,12 @@ class Terms:
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
-def _encode(request: Mapping[str, Any], label: str) -> str:
+def _encode(request: Mapping[str, Any]) -> str:
     try:
         text = _ENCODER.encode(request)
         text.encode()  # Half of a surrogate pair fails here.
     except (TypeError, ValueError) as error:
-        raise PalisadeError("input.refused", f"{label}: {error}") from None
+        raise PalisadeError("input.refused", error) from None
     return text
 
 
@@ -143,6 +146,13 @@ class Job:
 
     def _result(self, deadline: Deadline) -> Result:
         return _require(self._collect(self._start(), deadline)[0])
+
+    def _reopen(self, handed_out: int) -> None:
+        """Lets a repeated call find this job, of whose results the caller has only the first."""
+        self._is_collected = False
+        if handed_out and self._ending and self._order and self._order.is_list:
+            outcomes = self._ending.result()
+            outcomes[:handed_out] = map(as_earlier, outcomes[:handed_out])
 
     def _submit(self, deadline: Deadline) -> None:
         """Waits until a node has the job."""
@@ -203,7 +213,8 @@ class Job:
         if self._submitted.get("max_price") is not None:
             query["max_price"] = self._submitted["max_price"]
         path = f"jobs?{urlencode(query)}"
-        headers = {"Idempotency-Key": self._key}
+        # The key is for retries. Without the second header, it would also ask for a new decision.
+        headers = {"Idempotency-Key": self._key, "Palisade-Again": str(order.again).lower()}
         response = self._gateway.request(path, order.body, headers)
         self.id = response.document.get("job") or self.id
         return response
@@ -253,6 +264,7 @@ class JobPart(Job):
 def _require(outcome: Outcome) -> Result:
     if isinstance(outcome, JobError):
         raise outcome
+    Notices().show(outcome)
     return outcome
 
 
@@ -263,18 +275,18 @@ class Jobs:
         self.gateway = gateway
         self._unfinished: deque[Job] = deque(maxlen=_UNFINISHED_MAX)
         self._unfinished_map: tuple[object, dict[int, list[Outcome]]] = (None, {})
-        self._lock = threading.Lock()
+        # Garbage collection can end an `imap`, which puts back its jobs, while this is held.
+        self._lock = threading.RLock()
 
-    def check(self, order: Order, deadline: Deadline) -> None:
+    def check(self, model: Model, requests: Sequence[str]) -> Future[Response]:
         """Has the gateway check a list of requests, which costs nothing."""
-        if order.is_list:
-            asked = in_background(lambda: self.gateway.request("jobs?step=check", order.body, {}))
-            deadline.result(asked, "the check of the inputs").checked()
+        body = f'{{"model":{json.dumps(model._selector)},"requests":[{",".join(requests)}]}}'
+        return in_background(lambda: self.gateway.request("jobs/check", body.encode(), {}))
 
     def take(self, order: Order) -> Job:
         """Returns an unfinished job for an equal order, or else a new one."""
         with self._lock:
-            for job in self._unfinished:
+            for job in list(self._unfinished):
                 if job._order == order and not job._is_collected:
                     self._unfinished.remove(job)
                     job._order = order

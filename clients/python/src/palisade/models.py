@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Protocol
 from uuid import UUID
@@ -100,6 +101,16 @@ class Model:
         """How a request to the gateway names it."""
         return self.listing or self.root
 
+    @cached_property
+    def _columns(self) -> tuple[str, ...]:
+        """The names of the columns that a table model reads."""
+        return tuple(it["name"] for it in (self._card.get("table") or {}).get("columns", ()))
+
+    @cached_property
+    def _ignored(self) -> frozenset[str]:
+        """The other columns of its sample."""
+        return frozenset((self._card.get("table") or {}).get("ignored", ()))
+
     @property
     def task(self) -> str:
         """Such as `table`, `classification` or `generation`, or `tensors` for arrays only."""
@@ -187,8 +198,8 @@ def name_or_path(source: ModelSource) -> Iterator[str | Path]:
         raise PalisadeError("model.refused", detail, "Convert it, such as with skl2onnx.to_onnx.")
 
 
-def arrays_for(model: Model, inputs: Inputs, label: str = "inputs") -> dict[str, Array]:
-    """Returns a copy of each input as an array. `label` names the argument in an error."""
+def arrays_for(model: Model, inputs: Inputs) -> dict[str, Array]:
+    """Returns a copy of each input as an array."""
     names = [each.name for each in model.inputs]
     try:
         if not isinstance(inputs, Mapping):
@@ -200,4 +211,4 @@ def arrays_for(model: Model, inputs: Inputs, label: str = "inputs") -> dict[str,
         return {each.name: each.convert(inputs[each.name]) for each in model.inputs}
     except ValueError as error:
         hint = f"The model takes {', '.join(map(str, model.inputs))}."
-        raise PalisadeError("input.refused", f"{label}: {error}", hint) from None
+        raise PalisadeError("input.refused", error, hint) from None

@@ -9,62 +9,128 @@ from __future__ import annotations
 import hashlib
 import operator
 import re
-from collections.abc import Iterable, Iterator, Mapping
-from itertools import zip_longest
+import sqlite3
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from decimal import Decimal
+from functools import lru_cache
 from typing import Any, SupportsIndex
 
 from palisade.errors import PalisadeError
 from palisade.models import Inputs, Model
 from palisade.requests import is_worded
-from palisade.rows import is_frame, is_reference, members_of
+from palisade.rows import is_frame, is_missing, is_reference, members_of
 
 Reference = str | SupportsIndex
 """A whole number stands for its digits, because pandas reads case numbers as integers."""
-ONE_EACH = 'Give each input its own, with references=[…] or in a column named "reference".'
-_NO_MORE = object()
+ONE_EACH = (
+    'Give each input its own reference, with references=[…] or in a column named "reference".'
+)
+_AS_TEXT = 'Read the column as text, as in pd.read_csv(file, dtype={"reference": str}).'
+# What pandas and Polars append to the name of a column that a file has twice.
+_RENAMED_COPY = re.compile(r"(.+)(\.\d+|_duplicated_\d+)")
 # `palisade run` names files by the same rule.
 _STEM_CHARACTERS_MAX = 100
 _STEM_HASH_BYTES = 8
 
 
-def reference_of(model: Model, inputs: Inputs, given: Reference | None, label: str) -> str | None:
-    """Returns the reference of one input: the one in its row or request, or else `given`.
+class ReferenceColumn:
+    """Finds the references of inputs in the column or index `name`, by default "reference"."""
 
-    `label` names the input in an error.
+    def __init__(self, model: Model, name: str | None, *, is_absent: bool = False) -> None:
+        if not isinstance(name, str | None):
+            hint = "For the references themselves, use references=."
+            raise PalisadeError("usage", "reference_column is the name of a column", hint)
+        self._model = model
+        self.name = name
+        self.is_absent = is_absent
+        """Whether the caller says that there are none, so that no column is read as such."""
+        # All rows of a batch have the same few sets of names.
+        self._roles = lru_cache(maxsize=16)(self._find_roles)
+
+    def matches(self, name: object) -> bool:
+        if self.name is None:
+            return not self.is_absent and is_reference(name, self._model._columns)
+        return _folded(name) == _folded(self.name)
+
+    def in_index(self, inputs: Any) -> Iterable[object] | None:
+        """Returns the index of a DataFrame or a Series, or the level of it, that has the name."""
+        index: Any = getattr(inputs, "index", None)
+        levels = (name for name in getattr(index, "names", ()) if self.matches(name))
+        return next((map(_unpadded, index.get_level_values(name)) for name in levels), None)
+
+    def take(self, inputs: Inputs, given: Sequence[object]) -> tuple[Inputs, str | None]:
+        """Returns an input without its reference, and that: its own, or the one in `given`.
+
+        The reference is empty if the input has a place for it, but nothing there.
+        """
+        found = list(given)
+        if self._model.task == "table" and (members := members_of(inputs)) is not None:
+            if is_frame(inputs) and (indexed := self.in_index(inputs)) is not None:
+                found += indexed
+            holders, dropped = self._roles(tuple(members.keys()))
+            found += (_unpadded(members[name]) for name in holders)
+            inputs = {name: value for name, value in members.items() if name not in dropped}
+        elif isinstance(inputs, Mapping) and is_worded(self._model, inputs):
+            found += [] if inputs.get("reference") is None else [inputs["reference"]]
+        if self.name is not None and not found:
+            raise self.not_found()
+        texts = {"" if is_missing(each) else reference_text(each) for each in found}
+        if len(texts) > 1:
+            detail = f"it has the references {sorted(texts)}"
+            raise PalisadeError("input.refused", detail, "Give it only one.")
+        reference = next(iter(texts), None)
+        return inputs, "" if reference and reference.isspace() else reference
+
+    def not_found(self) -> PalisadeError:
+        detail = f'there is no column or index "{self.name}" with references'
+        return PalisadeError("input.refused", detail, "Check reference_column.")
+
+    def refuse_renamed_copies(self, names: Collection[object]) -> None:
+        """The gateway would take such a copy for an extra column, and decide by the first."""
+        read = set(map(_folded, self._model._columns))
+        known = read | set(map(_folded, self._model._ignored))
+        for name in names:
+            copy = _RENAMED_COPY.fullmatch(str(name))
+            if not copy or copy[1] not in names or _folded(name) in known:
+                continue
+            if _folded(copy[1]) in read or self.matches(copy[1]):
+                detail = f'the column "{copy[1]}" is there twice, the second time as "{name}"'
+                raise PalisadeError("input.refused", detail, "Drop the one that is not meant.")
+
+    def _find_roles(self, names: tuple[object, ...]) -> tuple[list[object], set[object]]:
+        """Returns the columns that hold the reference, and those that are no part of the row."""
+        self.refuse_renamed_copies(names)
+        read = self._model._columns
+        holders = [name for name in names if self.matches(name)]
+        # Beside a named column, the gateway would take one named "reference" for a second.
+        unread = (name for name in names if name in holders or is_reference(name, read))
+        return holders, {name for name in unread if name not in read}
+
+
+class SeenReferences:
+    """The references of a batch so far, in memory that does not grow with them.
+
+    SQLite moves them to a file without a name. They are hashed, because no erasure reaches that.
     """
-    found = _own_references(model, inputs)
-    if given is not None:
-        found.append(given)
-    references = sorted({reference_text(each, label) for each in found})
-    if len(references) > 1:
-        raise PalisadeError(
-            "usage", f"{label} has the references {references}", "Give it only one."
-        )
-    return references[0] if references else None
 
+    def __init__(self) -> None:
+        # A generator may be continued by another thread.
+        self._database = sqlite3.connect("", check_same_thread=False)
+        self._database.execute("CREATE TABLE seen (hash PRIMARY KEY, position) WITHOUT ROWID")
 
-def with_references(
-    model: Model, inputs: Iterable[Inputs], references: Iterable[Reference] | None
-) -> Iterator[tuple[Inputs, str | None]]:
-    """Yields each input with its reference. Raises `PalisadeError` if two have the same."""
-    positions: dict[str, int] = {}
-    for at, (each, given) in enumerate(_paired(inputs, references)):
-        reference = reference_of(model, each, given, f"inputs[{at}]")
-        if reference is not None and not reference.strip():
-            raise PalisadeError("usage", f"the reference of inputs[{at}] is empty", ONE_EACH)
-        if reference is not None and (first := positions.setdefault(reference, at)) != at:
-            detail = f"inputs[{first}] and inputs[{at}] have the same reference, {reference!r}"
-            raise PalisadeError("usage", detail, ONE_EACH)
-        yield each, reference
+    def add(self, reference: str, position: int) -> int:
+        """Returns the position of the first input with this reference."""
+        key = hashlib.blake2b(
+            reference.strip().encode(errors="surrogatepass"), digest_size=16
+        ).digest()
+        insert = "INSERT OR IGNORE INTO seen VALUES (?, ?)"
+        if self._database.execute(insert, (key, position)).rowcount:
+            return position
+        (first,) = self._database.execute("SELECT position FROM seen WHERE hash = ?", (key,))
+        return int(first[0])
 
-
-def index_references(model: Model, inputs: Any) -> list[Any] | None:
-    """Returns the index of a DataFrame or a Series, or a level of it, that is named "reference"."""
-    index: Any = getattr(inputs, "index", None)
-    for name in getattr(index, "names", ()):
-        if is_reference(name, _columns(model)):
-            return list(index.get_level_values(name))
-    return None
+    def close(self) -> None:
+        self._database.close()
 
 
 def file_stem(reference: str) -> str:
@@ -79,44 +145,22 @@ def file_stem(reference: str) -> str:
     return f"{stem}~{hashlib.sha256(reference.encode()).digest()[:_STEM_HASH_BYTES].hex()}"
 
 
-def _columns(model: Model) -> list[str]:
-    if model.task != "table":
-        return []
-    return [column["name"] for column in model._card["table"]["columns"]]
+def _folded(name: object) -> str:
+    return str(name).strip().casefold().replace(" ", "_")
 
 
-def _paired(
-    inputs: Iterable[Inputs], references: Iterable[Reference] | None
-) -> Iterator[tuple[Any, Any]]:
-    if references is None:
-        yield from ((each, None) for each in inputs)
-        return
-    wrong = PalisadeError("usage", "references is a list with a string for each input")
-    if isinstance(references, str):
-        raise wrong
-    for each, reference in zip_longest(inputs, references, fillvalue=_NO_MORE):
-        if each is _NO_MORE or reference is _NO_MORE or reference is None:
-            raise wrong
-        yield each, reference
+def _unpadded(cell: object) -> object:
+    """The spaces around a cell are no part of its reference, as in the files of `palisade run`."""
+    return cell.strip() if isinstance(cell, str) else cell
 
 
-def _own_references(model: Model, inputs: Inputs) -> list[object]:
-    """Returns what a row, or a whole request as a dictionary, gives as its reference."""
-    if model.task == "table":
-        columns = _columns(model)
-        members = members_of(inputs)
-        items = () if members is None else members.items()
-        indexed = index_references(model, inputs) if is_frame(inputs) else None
-        return [value for name, value in items if is_reference(name, columns)] + (indexed or [])
-    if isinstance(inputs, Mapping) and is_worded(model, inputs):
-        return [] if inputs.get("reference") is None else [inputs["reference"]]
-    return []
-
-
-def reference_text(reference: object, label: str) -> str:
+def reference_text(reference: object) -> str:
+    """A float is refused, even a whole one, because it may have lost digits."""
     if isinstance(reference, str):
         return str(reference)
     if isinstance(reference, SupportsIndex) and not isinstance(reference, bool):
         return str(operator.index(reference))
-    detail = f'{label}: a reference is a string, such as "case 17", and not {reference!r:.80}'
-    raise PalisadeError("usage", detail)
+    if isinstance(reference, Decimal) and reference.as_tuple().exponent == 0:
+        return str(reference)
+    detail = f'a reference is a string, such as "case 17", and not {reference!r:.80}'
+    raise PalisadeError("input.refused", detail, _AS_TEXT if isinstance(reference, float) else "")

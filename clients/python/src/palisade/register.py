@@ -30,7 +30,7 @@ def search_filter(
     decision: str | None,
 ) -> dict[str, str | None]:
     return {
-        "reference": None if reference is None else reference_text(reference, "reference"),
+        "reference": None if reference is None else reference_text(reference),
         "from": None if start is None else day("start", start),
         "to": None if end is None else day("end", end),
         "model": model.root if isinstance(model, Model) else model,

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
-
-import numpy as np
 
 from palisade.arguments import count
 from palisade.errors import PalisadeError
 from palisade.models import Model
-from palisade.rows import is_frame, records_of, row_of
+from palisade.rows import request_row
 
 _MAX_TOKENS = 128
 _FORMATS = {"choices": "choices", "schema": "json_schema"}
@@ -27,20 +25,8 @@ def worded_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dic
     """Returns the JSON of a request. `Client.submit` explains the arguments."""
     if model.task != "table":
         return _text_request(model, inputs, options)
-    table = model._card["table"]
-    columns = [column["name"] for column in table["columns"]]
-    return {"task": "table", "row": row_of(inputs, columns, table.get("ignored", ())), **options}
-
-
-def each_input(model: Model, inputs: Iterable[Any]) -> Iterable[Any]:
-    """Iterating a DataFrame would give the names of its columns."""
-    if isinstance(inputs, str | bytes | Mapping) or not np.iterable(inputs):
-        detail = "map takes a DataFrame, or a list of texts, rows or arrays"
-        raise PalisadeError("usage", detail, "For one, use client.run.")
-    if is_frame(inputs) and model.task != "table":
-        detail = "only a table model takes a DataFrame"
-        raise PalisadeError("usage", detail, 'Give one column, such as frame["text"], or arrays.')
-    return records_of(inputs)
+    row = request_row(inputs, model._columns, model._ignored)
+    return {"task": "table", "row": row, **options}
 
 
 def _text_request(model: Model, inputs: Any, options: Mapping[str, Any]) -> dict[str, Any]:

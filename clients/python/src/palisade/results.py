@@ -6,7 +6,7 @@ import json
 import tempfile
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
@@ -18,6 +18,8 @@ from palisade.errors import JobError, PalisadeError, printable
 from palisade.gateway import Response, split_json
 from palisade.references import file_stem
 from palisade.tensors import Array
+
+_FREE = Amount(0)
 
 
 @dataclass(frozen=True)
@@ -200,6 +202,10 @@ class Result(Answer):
     """What this call has also paid to push the model, by a node's figures. Usually 0."""
     model_deposit: Amount
     """What it has locked for the model. That returns when the model is removed or dropped."""
+    earlier: bool
+    """Whether this case had been decided before. It is then the recorded answer, and costs 0."""
+    warnings: dict[str, str]
+    """What the recipient of its proof is warned of: the message for each code. Usually empty."""
 
     @property
     def reference(self) -> str | None:
@@ -220,10 +226,19 @@ class Result(Answer):
         if self.reference is not None:
             shown = f"{self.reference}: {shown}"
         push = f", model fee {self.model_fee}, deposit {self.model_deposit}"
-        return printable(f"Result({shown}; {self.cost}{push if self.model_fee else ''})")
+        paid = "decided earlier" if self.earlier else f"{self.cost}{push if self.model_fee else ''}"
+        warned = "".join(f"; warning: {code}" for code in self.warnings)
+        return printable(f"Result({shown}; {paid}{warned})")
 
 
 Outcome = Result | JobError
+
+
+def as_earlier(outcome: Outcome) -> Outcome:
+    """Returns a result for a caller who has had it, and its cost, before."""
+    if isinstance(outcome, JobError):
+        return outcome
+    return replace(outcome, earlier=True, cost=_FREE, model_fee=_FREE, model_deposit=_FREE)
 
 
 def read_outcomes(
@@ -241,7 +256,8 @@ def read_outcomes(
     receipt = document["receipt"]
     if receipt is None:
         raise response.error()
-    cost = Amount(receipt["cost"] + receipt["earlier_cost"])
+    earlier = document.get("earlier", False)
+    cost = Amount(0 if earlier else receipt["cost"] + receipt["earlier_cost"])
     fee, deposit = _model_price(submitted, [receipt])
     # A job without any answer has one error, which belongs to none of several requests.
     reference = references[0] if len(references) == 1 else None
@@ -255,7 +271,8 @@ def read_outcomes(
         raise error
     size = document["response_bytes"]
     proof = _read_proof(receipt, bytes(rest[size:]), reference, document.get("index", 0))
-    return [Result(*_read_answer(bytes(rest[:size])), proof, cost, fee, deposit)]
+    warned = _read_warnings(document["warnings"])
+    return [Result(*_read_answer(bytes(rest[:size])), proof, cost, fee, deposit, earlier, warned)]
 
 
 def _model_price(
@@ -272,22 +289,27 @@ def _model_price(
 def _read_list(
     response: Response, submitted: Mapping[str, Any], references: Sequence[str | None]
 ) -> Iterator[Outcome]:
-    """The requests share the cost equally, and the first has the model's fee and deposit."""
+    """The newly decided requests share the cost equally, and the first has the model's price."""
     document = response.document
     rest = bytes(response.binary)
     end = 0
     receipts = document["receipts"]
     answers = document["answers"]
     jobs = [vars(_read_proof(receipt, b"", None)) for receipt in receipts]
-    share, remainder = divmod(document["cost"], len(answers))
-    fee, deposit = _model_price(submitted, receipts)
+    earlier = document["earlier"]
+    # A call can have paid for a failed attempt, and then have found that another has answered all.
+    payers = [at for at, is_earlier in enumerate(earlier) if not is_earlier] or [0]
+    share, remainder = divmod(document["cost"], len(payers))
+    costs = {at: share + (rank < remainder) for rank, at in enumerate(payers)}
+    model_price = _model_price(submitted, receipts)
     for at, (job, index, answer_bytes, beginning_bytes) in enumerate(answers):
         start = end
         middle = start + answer_bytes
         end = middle + beginning_bytes
         own = {"index": index, "reference": references[at], "_beginning": rest[middle:end]}
         proof = JobProof(**jobs[job] | own)
-        cost = Amount(share + (at < remainder))
+        cost = Amount(costs.get(at, 0))
+        fee, deposit = model_price if at == payers[0] else (_FREE, _FREE)
         if detail := document["errors"].get(str(at)):
             error = JobError("request.failed", detail, "Change this input, and send it again.")
             error.job = proof.job
@@ -297,8 +319,13 @@ def _read_list(
             error.model_deposit = deposit
             yield error
         else:
-            yield Result(*_read_answer(rest[start:middle]), proof, cost, fee, deposit)
-        fee = deposit = Amount(0)
+            warned = _read_warnings(document["warnings"][at])
+            answer = _read_answer(rest[start:middle])
+            yield Result(*answer, proof, cost, fee, deposit, earlier[at], warned)
+
+
+def _read_warnings(listed: Sequence[Mapping[str, str]]) -> dict[str, str]:
+    return {each["code"]: each["message"] for each in listed}
 
 
 def _read_answer(encoded: bytes) -> tuple[dict[str, Any], dict[str, Array]]:

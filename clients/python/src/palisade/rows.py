@@ -3,31 +3,54 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 import numpy as np
 
 from palisade.errors import PalisadeError
 
 Row = dict[str, Any]
+_SLICE_ROWS = 1_024
+
+
+class Frame(Protocol):
+    """A table of pandas, Polars or Arrow."""
+
+    @property
+    def columns(self) -> Any: ...
 
 
 def is_frame(inputs: object) -> bool:
-    """Whether this is a DataFrame of pandas or Polars, neither of which need be installed."""
+    """Whether this is a table of pandas, Polars or Arrow, none of which need be installed."""
     return hasattr(type(inputs), "columns") and hasattr(inputs, "shape")
 
 
-def records_of(inputs: Any) -> Iterable[Any]:
-    """Splits a DataFrame into dictionaries. A matrix or a list is returned as it is."""
+def column_names(frame: Any) -> list[str]:
+    names = [str(name) for name in (frame.schema.names if _is_arrow(frame) else frame.columns)]
+    if twice := [name for name, count in Counter(names).items() if count > 1]:
+        detail = f'the column "{twice[0]}" is there twice'
+        raise PalisadeError("input.refused", detail, "Drop the one that is not meant.")
+    return names
+
+
+def records_of(inputs: Any) -> Iterator[Any]:
+    """Splits a frame into dictionaries, a slice at a time. A matrix or a list gives its rows."""
     if not is_frame(inputs):
-        return cast("Iterable[Any]", inputs)
-    names = [str(name) for name in inputs.columns]
-    if len(set(names)) < len(names):
-        raise PalisadeError("input.refused", f"two columns have the same name: {names}")
-    values = [inputs[name].to_list() for name in inputs.columns]
-    return (dict(zip(names, row, strict=True)) for row in zip(*values, strict=True))
+        yield from inputs
+        return
+    names = column_names(inputs)
+    for start in range(0, len(inputs), _SLICE_ROWS):
+        part = (inputs.iloc if hasattr(type(inputs), "iloc") else inputs)[
+            start : start + _SLICE_ROWS
+        ]
+        if _is_arrow(part):
+            values = [column.to_pylist() for column in part.columns]
+        else:
+            values = [part[name].to_list() for name in part.columns]
+        yield from (dict(zip(names, row, strict=True)) for row in zip(*values, strict=True))
 
 
 def rows_of(inputs: Any, columns: Sequence[str], ignored: Collection[str] = ()) -> Iterable[Row]:
@@ -36,16 +59,36 @@ def rows_of(inputs: Any, columns: Sequence[str], ignored: Collection[str] = ()) 
 
 
 def row_of(record: Any, columns: Sequence[str], ignored: Collection[str] = ()) -> Row:
-    """Converts what `members_of` takes, or values in the order of `columns`. Drops a reference."""
-    members = members_of(record)
-    if members is None:
-        values = np.ravel(np.array(record, object))
-        if len(values) != len(columns):
-            detail = f"a row has {len(columns)} values, and this has {len(values)}"
-            raise PalisadeError("input.refused", detail, f"The columns are {', '.join(columns)}.")
-        members = dict(zip(columns, values, strict=True))
-    kept = ((str(name), value) for name, value in members.items() if str(name) not in ignored)
-    return {name: _value(name, value) for name, value in kept if not is_reference(name, columns)}
+    """Converts a row that no gateway will check, such as a baseline. Drops a reference."""
+    row = {}
+    for name, given in _named(record, columns).items():
+        if str(name) in ignored or is_reference(name, columns):
+            continue
+        row[str(name)] = _value(given)
+        if isinstance(row[str(name)], str) and not isinstance(given, str):
+            hint = "A value is a finite number, a string, a boolean or None."
+            raise PalisadeError("input.refused", f'the column "{name}" has {given!r:.80}', hint)
+    return row
+
+
+def request_row(record: Any, columns: Sequence[str], ignored: Collection[str]) -> Row:
+    """Converts a row as it is, for the gateway to judge.
+
+    The `ignored` columns, such as a customer's name, need not leave this program.
+    """
+    cells = _named(record, columns).items()
+    return {str(name): _value(value) for name, value in cells if name not in ignored}
+
+
+def _named(record: Any, columns: Sequence[str]) -> Mapping[Any, Any]:
+    """Takes what `members_of` takes, or values in the order of `columns`."""
+    if (members := members_of(record)) is not None:
+        return members
+    values = np.ravel(np.array(record, object))
+    if len(values) != len(columns):
+        detail = f"a row has {len(columns)} values, and this has {len(values)}"
+        raise PalisadeError("input.refused", detail, f"The columns are {', '.join(columns)}.")
+    return dict(zip(columns, values, strict=True))
 
 
 def members_of(record: Any) -> Mapping[Any, Any] | None:
@@ -53,6 +96,8 @@ def members_of(record: Any) -> Mapping[Any, Any] | None:
 
     The row is a mapping, a Series, a named tuple, a NumPy record or a DataFrame of one row.
     """
+    if type(record) is dict:
+        return record
     if is_frame(record):
         if len(record) != 1:
             detail = f"this takes one row, and the DataFrame has {len(record)}"
@@ -70,16 +115,24 @@ def is_reference(name: object, columns: Collection[str]) -> bool:
     return str(name).strip().lower() == "reference" and name not in columns
 
 
-def _value(column: object, given: Any) -> str | float | None:
-    """NaN and `pandas.NA` are missing values. 52000.0 becomes 52000, which a proof shows better."""
-    value = given.item() if isinstance(given, np.generic) else given
+def is_missing(value: object) -> bool:
+    return _value(value) is None
+
+
+def _is_arrow(frame: object) -> bool:
+    return hasattr(type(frame), "to_pylist")
+
+
+def _value(given: Any) -> str | float | None:
+    """NaN and `pandas.NA` are missing values. 52000.0 becomes 52000, which a proof shows better.
+
+    What JSON cannot hold, such as a date or infinity, becomes a text that fits no column. So it is
+    refused only if the model reads it.
+    """
+    value = given.item() if isinstance(given, np.number | np.bool_ | np.str_) else given
     if value is None or isinstance(value, str | int):
         return value
     if isinstance(value, float | Decimal) and not math.isinf(number := float(value)):
         is_whole = number.is_integer() and abs(number) < 2**53
         return None if math.isnan(number) else int(number) if is_whole else number
-    if type(value).__name__ == "NAType":
-        return None
-    detail = f'the column "{column}" has {value!r:.80}'
-    hint = "A value is a finite number, a string, a boolean or None."
-    raise PalisadeError("input.refused", detail, hint)
+    return None if type(value).__name__ == "NAType" else f"<{value!r:.80}>"

@@ -1,0 +1,179 @@
+"""Checks the inputs of a `map` before they are paid for.
+
+The gateway checks each request. Only what concerns several inputs, their references, is checked
+here, because the gateway sees a block of them at a time.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from concurrent.futures import Future
+from contextlib import closing
+from dataclasses import dataclass
+
+from palisade.deadline import Deadline
+from palisade.errors import BadRowError, BadRowsError, PalisadeError
+from palisade.gateway import Response
+from palisade.inputs import Item, ManyInputs, items_of
+from palisade.jobs import Jobs, Terms
+from palisade.models import Model, arrays_for
+from palisade.references import ONE_EACH, Reference, ReferenceColumn, SeenReferences
+from palisade.requests import is_worded
+from palisade.tensors import Array
+
+# The first block shows whether a batch has references.
+_BLOCK_INPUTS_MIN = 32
+_BLOCK_INPUTS_MAX = 1_024
+# A gateway takes 262,144 values at once, and a value has at least four bytes with its name.
+LIST_BYTES_MAX = 512 << 10
+_ABOUT_ONE_INPUT = "input.refused"
+_NAME_THE_COLUMN = (
+    'Name the column of case numbers, as in reference_column="application_id", or give '
+    "references=[…]. If there are none, pass no_references=True: these decisions cannot be found, "
+    "erased or resumed by case, and fail an audit."
+)
+
+
+@dataclass(slots=True)
+class Checked:
+    """An input, encoded at once, because the caller may reuse its buffer for the next."""
+
+    position: int
+    label: object
+    reference: str | None = None
+    """It is empty if the input has a place for one, but nothing in it."""
+    content: str | dict[str, Array] | None = None
+    """The JSON of a text or a row, or arrays."""
+    size_bytes: int = 0
+    error: BadRowError | None = None
+
+    def refuse(self, cause: str, hint: str = "") -> None:
+        """Keeps the first cause."""
+        if self.error is None:
+            self.error = BadRowError(self.position, self.label, self.reference or None, cause, hint)
+
+
+@dataclass(frozen=True)
+class Checker:
+    """Checks the inputs of one call."""
+
+    jobs: Jobs
+    model: Model
+    terms: Terms
+    column: ReferenceColumn
+    deadline: Deadline
+
+    def check(
+        self,
+        inputs: ManyInputs,
+        references: Iterable[Reference] | None,
+        ahead: int = _BLOCK_INPUTS_MAX,
+    ) -> Iterator[list[Checked]]:
+        """Yields all inputs, the bad ones too, in blocks of about `ahead`."""
+        items = items_of(self.model, inputs, references, self.column)
+        size = min(max(ahead, _BLOCK_INPUTS_MIN), _BLOCK_INPUTS_MAX)
+        return self._judged(self._with_references(self._blocks(items, size)))
+
+    def require_good(self, inputs: ManyInputs, references: Iterable[Reference] | None) -> None:
+        """Raises `BadRowsError`, and keeps nothing of the good inputs."""
+        if bad := [
+            it.error for block in self.check(inputs, references) for it in block if it.error
+        ]:
+            raise BadRowsError(bad)
+
+    def _judged(self, blocks: Iterable[list[Checked]]) -> Iterator[list[Checked]]:
+        """The gateway checks one block while the next is encoded."""
+        asked: deque[tuple[list[Checked], Future[Response] | None]] = deque()
+        for block in blocks:
+            asked.append((block, self._ask(block)))
+            if len(asked) > 1:
+                yield self._answered(*asked.popleft())
+        if asked:
+            yield self._answered(*asked.popleft())
+
+    def _blocks(self, items: Iterable[Item], block_inputs: int) -> Iterator[list[Checked]]:
+        block: list[Checked] = []
+        size_bytes = 0
+        for item in items:
+            self.deadline.check("the inputs")
+            block.append(self._encode(item))
+            size_bytes += block[-1].size_bytes
+            if len(block) == block_inputs or size_bytes > LIST_BYTES_MAX:
+                yield block
+                block = []
+                size_bytes = 0
+        if block:
+            yield block
+
+    def _encode(self, item: Item) -> Checked:
+        checked = Checked(item.position, item.label)
+        try:
+            inputs, checked.reference = self.column.take(item.inputs, item.references)
+            if is_worded(self.model, inputs):
+                checked.content = self.terms.request(self.model, inputs, checked.reference or None)
+                checked.size_bytes = len(checked.content.encode())
+            else:
+                checked.content = arrays_for(self.model, inputs)
+                checked.size_bytes = sum(array.nbytes for array in checked.content.values())
+        except PalisadeError as error:
+            if error.code != _ABOUT_ONE_INPUT:
+                raise
+            checked.refuse(error.detail, error.hint)
+        return checked
+
+    def _with_references(self, blocks: Iterable[list[Checked]]) -> Iterator[list[Checked]]:
+        """Either every input has a reference of its own, or none has one."""
+        has_references = None
+        with closing(SeenReferences()) as seen:
+            for block in blocks:
+                # An input that could not be read may have had a reference.
+                known = [it for it in block if it.reference is not None or it.error is None]
+                referenced = [it for it in known if it.reference is not None]
+                if has_references is None and known:
+                    has_references = bool(referenced)
+                    self._check_presence(referenced)
+                if has_references:
+                    _check_references(known, seen)
+                elif referenced:
+                    detail = f"inputs[{referenced[0].position}] is the first with a reference"
+                    raise PalisadeError("input.refused", detail, ONE_EACH)
+                yield block
+
+    def _check_presence(self, referenced: list[Checked]) -> None:
+        if not (referenced or self.column.is_absent) and self.model.policy:
+            detail = f"{self.model.name} makes decisions, and these inputs have no references"
+            raise PalisadeError("usage", detail, _NAME_THE_COLUMN)
+
+    def _ask(self, block: list[Checked]) -> Future[Response] | None:
+        requests = [it.content for it in block if isinstance(it.content, str) and not it.error]
+        return self.jobs.check(self.model, requests) if requests else None
+
+    def _answered(self, block: list[Checked], answer: Future[Response] | None) -> list[Checked]:
+        if answer is not None:
+            sent = [it for it in block if isinstance(it.content, str) and not it.error]
+            found = self.deadline.result(answer, "the check of the inputs").checked()
+            for refused in found["refused"]:
+                sent[refused["index"]].refuse(refused["message"])
+        return block
+
+
+def good_of(
+    blocks: Iterable[list[Checked]], skipped: deque[BadRowError] | None
+) -> Iterator[Checked]:
+    """Adds the bad inputs to `skipped`. Without that, it raises for the first block with any."""
+    for block in blocks:
+        bad = [each.error for each in block if each.error]
+        if skipped is not None:
+            skipped += bad
+        elif bad:
+            raise BadRowsError(bad)
+        yield from (each for each in block if not each.error)
+
+
+def _check_references(block: list[Checked], seen: SeenReferences) -> None:
+    for checked in block:
+        if not checked.reference:
+            checked.refuse("it has no reference", ONE_EACH)
+        elif (first := seen.add(checked.reference, checked.position)) != checked.position:
+            checked.refuse(f"inputs[{first}] has the same reference", ONE_EACH)

@@ -1,0 +1,134 @@
+"""Divides the checked inputs of a `map` among jobs."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+import numpy as np
+
+from palisade.amount import Amount
+from palisade.checks import LIST_BYTES_MAX, Checked
+from palisade.errors import JobError, PalisadeError
+from palisade.jobs import Job, JobPart, Order, Terms
+from palisade.models import Model, arrays_for
+from palisade.results import Outcome, Result
+
+Entry = Result | Job | PalisadeError | None
+_APART = "Leave out per_job, so that each input is a job of its own."
+# How many requests share a job by default. Beyond that, a job's own cost no longer matters.
+_PER_JOB = {"table": 1_024, "embedding": 16, "classification": 16, "token-classification": 16}
+
+
+def requests_per_job(model: Model, per_job: int | None) -> int:
+    return per_job or _PER_JOB.get(model.task, 1)
+
+
+def groups_of(
+    model: Model, inputs: Iterable[Checked], per_job: int | None, terms: Terms
+) -> Iterator[Group]:
+    """Texts and rows share jobs by default, and arrays only with `per_job`."""
+    per_list = requests_per_job(model, per_job)
+    shared: list[Checked] = []
+    size_bytes = 0
+    for each in inputs:
+        is_worded = isinstance(each.content, str)
+        if shared and isinstance(shared[0].content, str) != is_worded:
+            if (per_job or 1) > 1:
+                raise PalisadeError("usage", "per_job cannot join arrays with texts", _APART)
+            yield _group(model, shared, per_list, terms)
+            shared = []
+            size_bytes = 0
+        if not is_worded and each.reference is not None and (per_job or 1) > 1:
+            detail = "arrays that per_job joins have one proof, and so one reference"
+            raise PalisadeError("usage", detail, _APART)
+        shared.append(each)
+        size_bytes += each.size_bytes if is_worded else 0
+        if len(shared) == (per_list if is_worded else per_job or 1) or size_bytes > LIST_BYTES_MAX:
+            yield _group(model, shared, per_list, terms)
+            shared = []
+            size_bytes = 0
+    if shared:
+        yield _group(model, shared, per_list, terms)
+
+
+def _group(model: Model, inputs: Sequence[Checked], per_list: int, terms: Terms) -> Group:
+    positions = [each.position for each in inputs]
+    references = [each.reference for each in inputs]
+    requests = [each.content for each in inputs if isinstance(each.content, str)]
+    arrays = [each.content for each in inputs if isinstance(each.content, dict)]
+    if requests and per_list > 1:
+        return Group(terms.order_of_list(model, requests, references, positions[0]), positions)
+    if requests:
+        return Group(terms.order_of_request(model, requests[0], references[0]), positions)
+    if len(arrays) == 1:
+        return Group(terms.order(model, arrays[0], references[0]), positions)
+    columns = {name: [each[name] for each in arrays] for name in arrays[0]}
+    try:
+        joined = arrays_for(model, {name: np.concatenate(it) for name, it in columns.items()})
+        (rows,) = {tuple(map(len, column)) for column in columns.values()}
+    except (ValueError, PalisadeError):
+        detail = f"these inputs cannot be joined along their first axis for {model}"
+        raise PalisadeError("input.refused", detail, _APART) from None
+    return Group(terms.order(model, joined), positions, rows)
+
+
+@dataclass(eq=False)
+class Group:
+    """The inputs that share one job."""
+
+    order: Order
+    positions: Sequence[int]
+    """That of each input among all. Those of skipped rows are left out."""
+    rows: Sequence[int] = ()
+    """If arrays are joined, the length of each one's first axis."""
+    entries: Sequence[Entry] = field(init=False)
+    """What is known so far about each input."""
+    job: Job | None = None
+    """Unless it has failed."""
+    is_answered: bool = False
+
+    def __post_init__(self) -> None:
+        self.entries = [None] * len(self.positions)
+
+    def begin(self, job: Job) -> None:
+        self.job = job
+        count = len(self.entries)
+        self.entries = [JobPart(job, at) if self.order.is_list else job for at in range(count)]
+
+    def fail(self, error: PalisadeError) -> None:
+        self.job = None
+        self.entries = [error] * len(self.entries)
+
+    def end(self, outcomes: list[Outcome]) -> None:
+        first = outcomes[0]
+        self.entries = self._split(first) if self.rows and isinstance(first, Result) else outcomes
+        self.is_answered = True
+        for position, outcome in zip(self.positions, outcomes, strict=False):
+            if isinstance(outcome, JobError):
+                # The gateway counts without the skipped rows.
+                outcome.detail = re.sub(r"^inputs\[\d+\]", f"inputs[{position}]", outcome.detail)
+
+    def _split(self, result: Result) -> list[Result]:
+        """Returns a result for each input. They share proof and cost.
+
+        The first has the model's fee and deposit.
+        """
+        for name, array in result.outputs.items():
+            if array.shape[:1] != (sum(self.rows),):
+                detail = f"output {name} has shape {list(array.shape)}, not {sum(self.rows)} rows"
+                error = PalisadeError("model.refused", detail, _APART)
+                error.job = result.proof.job
+                raise error
+        share, remainder = divmod(result.cost, len(self.rows))
+        results = []
+        start = 0
+        for at, rows in enumerate(self.rows):
+            outputs = {name: array[start : start + rows] for name, array in result.outputs.items()}
+            part = replace(result, outputs=outputs, cost=Amount(share + (at < remainder)))
+            if at:
+                part = replace(part, model_fee=Amount(0), model_deposit=Amount(0))
+            results.append(part)
+            start += rows
+        return results
