@@ -6,6 +6,7 @@ use crate::json::{self, NamedValues};
 use crate::layout::{Layout, Wanted};
 use crate::record::Record;
 use crate::references::{self, SeenReferences};
+use crate::spelling::is_total;
 use crate::values::{self, Columns, Notation};
 use crate::{Case, Cases, Cause, Damage, Format, Input, Options, References, Refusal, Source};
 
@@ -76,6 +77,11 @@ impl Reader {
             _ => layout.reference_of(&row.values).and_then(|own| references::merge(own, given)),
         };
         let input = self.input(&layout, &row.values, Notation::Json);
+        let input = match &reference {
+            // A frame that was read from a spreadsheet still has its row of sums.
+            Ok(Some(reference)) if is_total(reference) => input.and(Err(Cause::Total)),
+            _ => input,
+        };
         self.last_layout = Some((names, layout));
         self.case(line, reference, input)
     }
