@@ -14,6 +14,10 @@ from palisade.errors import PalisadeError
 
 Row = dict[str, Any]
 _SLICE_ROWS = 1_024
+# These are tested for each cell, and building a union each time would double the cost of that.
+_NUMPY_SCALARS = (np.number, np.bool_, np.str_)
+_AS_THEY_ARE = (str, int)
+_FRACTIONAL = (float, Decimal)
 
 
 class Frame(Protocol):
@@ -129,10 +133,10 @@ def _value(given: Any) -> str | float | None:
     What JSON cannot hold, such as a date or infinity, becomes a text that fits no column. So it is
     refused only if the model reads it.
     """
-    value = given.item() if isinstance(given, np.number | np.bool_ | np.str_) else given
-    if value is None or isinstance(value, str | int):
+    value = given.item() if isinstance(given, _NUMPY_SCALARS) else given
+    if value is None or isinstance(value, _AS_THEY_ARE):
         return value
-    if isinstance(value, float | Decimal) and not math.isinf(number := float(value)):
+    if isinstance(value, _FRACTIONAL) and not math.isinf(number := float(value)):
         is_whole = number.is_integer() and abs(number) < 2**53
         return None if math.isnan(number) else int(number) if is_whole else number
     return None if type(value).__name__ == "NAType" else f"<{value!r:.80}>"
