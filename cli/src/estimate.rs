@@ -3,6 +3,8 @@
 //! `palisade run` calls it before it pays for tensors, and with `--local`. The main result is the job's
 //! [`Fuel`]: a deterministic measure of computational cost, comparable to gas.
 
+use std::sync::Once;
+
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_protocol::job::{JobSecret, Outcome};
 use palisade_protocol::job_files::input_len;
@@ -15,7 +17,7 @@ use palisade_sdk::{JobInput, ModelHandle, Request, Response, Result};
 
 use crate::cmd::Context;
 use crate::cmd::job::answer;
-use crate::local::{self, MeasuredUsage};
+use crate::local::{LocalModel, MeasuredUsage};
 
 /// Result and resource usage of a trial run.
 #[derive(Debug, Default)]
@@ -56,6 +58,7 @@ impl Estimate {
 /// how much fuel a job needs that exceeds its own limit.
 pub(crate) fn run(
     context: &Context,
+    loaded: &LocalModel,
     model: &ModelHandle,
     requests: &[Request],
     params: &Params,
@@ -66,7 +69,8 @@ pub(crate) fn run(
         memory_bytes: params.job_mem_bytes_max,
     };
     let JobInput { bundle, .. } = JobInput::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
-    let (report, usage) = local::measure(context, model, &bundle, limits)?;
+    let (report, usage) =
+        context.output.while_busy("running the model", || loaded.run(model, &bundle, limits))?;
     let (outcome, fuel, output_bytes, responses) = match (&report.result, report.responses()) {
         (RunnerResult::Completed { fuel, blob }, Some(all)) if all.len() == requests.len() => {
             (Outcome::Ok, *fuel, blob.len(), all)
@@ -76,10 +80,11 @@ pub(crate) fn run(
     };
     let for_time = usage.map_or(Fuel(0), |usage| usage.fuel_for_time);
     if outcome == Outcome::Ok && for_time > fuel {
-        context.output.notice(&format!(
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| context.output.notice(&format!(
             "this run is slow for its {fuel} fuel: with a fuel limit below {for_time}, validators may \
              stop it, and the client pays all the same"
-        ));
+        )));
     }
     // A job's input is longer than this one if it hides the values of its rows.
     let padded = |card| requests.iter().map(|one| one.padded_bytes(&card)).sum();

@@ -21,7 +21,6 @@ use palisade_protocol::units::Fuel;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
 use palisade_sdk::{ModelHandle, Result};
 
-use crate::cmd::Context;
 use crate::output::Output;
 
 /// What the sandbox has measured of a run.
@@ -42,7 +41,8 @@ pub(crate) struct LocalEngine {
     loaded: Mutex<BTreeMap<Digest, LocalModel>>,
 }
 
-enum LocalModel {
+/// A model that is loaded on this machine.
+pub(crate) enum LocalModel {
     #[cfg(node)]
     Sandboxed(sandboxed::LoadedImage),
     InProcess(Box<Trial>),
@@ -68,24 +68,12 @@ pub(crate) fn check_host(model: &ModelHandle) -> Result<()> {
         .map_err(|error| declined(DeclineReason::UnsupportedCpu, &error.to_string()))
 }
 
-/// Loads a model, and runs the input file of a job. Returns what the run has used if there is a sandbox.
-pub(crate) fn measure(
-    context: &Context,
-    model: &ModelHandle,
-    bundle: &[u8],
-    limits: JobLimits,
-) -> Result<(RunnerReport, Option<MeasuredUsage>)> {
-    let loaded = LocalModel::new(context.output, model)?;
-    let task = run_task(model, bundle, limits);
-    context.output.while_busy("running the model", || loaded.measure(&task, bundle))
-}
-
 fn run_task(model: &ModelHandle, bundle: &[u8], limits: JobLimits) -> RunnerTask {
     RunnerTask::Run(Box::new(RunRequest::local(&model.manifest, bundle, limits)))
 }
 
 impl LocalModel {
-    fn new(output: Output, model: &ModelHandle) -> Result<Self> {
+    pub(crate) fn new(output: Output, model: &ModelHandle) -> Result<Self> {
         static ANNOUNCED: Once = Once::new();
         check_host(model)?;
         let missing = missing_sandbox()?;
@@ -104,6 +92,16 @@ impl LocalModel {
             Ok(trial) => Ok(Self::InProcess(Box::new(trial))),
             Err(error) => refuse!(ErrorCode::ModelRefused, "{error}"),
         }
+    }
+
+    /// Runs the input file of a job. Returns what the run has used if there is a sandbox.
+    pub(crate) fn run(
+        &self,
+        model: &ModelHandle,
+        bundle: &[u8],
+        limits: JobLimits,
+    ) -> Result<(RunnerReport, Option<MeasuredUsage>)> {
+        self.measure(&run_task(model, bundle, limits), bundle)
     }
 
     fn measure(

@@ -30,6 +30,7 @@ mod output;
 #[cfg(all(test, node))]
 mod reference;
 mod release;
+mod scratch;
 mod shared_options;
 mod suggestions;
 #[cfg(node)]

@@ -111,7 +111,15 @@ impl Output {
         std::process::exit(i32::from(self.problem(problem).code()))
     }
 
-    fn print_line(&self, text: impl Into<Text>) {
+    /// Prints the beginning of a line that is too long to keep.
+    pub(crate) fn print_part(&self, text: impl Into<Text>) {
+        if let Err(error) = palisade_terminal::print_part(&text.into()) {
+            self.exit_on_write_error(&error);
+        }
+    }
+
+    /// Prints data that the caller has formatted.
+    pub(crate) fn print_line(&self, text: impl Into<Text>) {
         if let Err(error) = palisade_terminal::print(&text.into()) {
             self.exit_on_write_error(&error);
         }

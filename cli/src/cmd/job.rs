@@ -11,6 +11,7 @@ pub(super) mod row_name;
 pub(super) mod save;
 pub(super) mod summary;
 pub(super) mod text;
+pub(super) mod warnings;
 pub(super) mod watch;
 
 use anyhow::Result;

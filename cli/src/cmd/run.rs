@@ -1,30 +1,46 @@
 //! `palisade run`: reads a model and its requests, and gets their answers from validators.
 //!
-//! `--estimate` stops once the job has its price, and `--no-wait` once a block has it. `--local` answers the
-//! same requests on this machine.
+//! `requests` takes the arguments, and `check` reads all their rows before anything is paid. `stream` then
+//! reads them again in batches, has `paid` decide several at a time, and prints them in their order.
+//!
+//! `--estimate` stops once the jobs have their price, and `--no-wait` once a block has the job. `--local` answers
+//! the same requests on this machine.
 
 mod answers;
+mod batch;
+mod budget;
+mod check;
+mod file_options;
 mod inputs;
 mod local;
+mod no_wait;
 mod order;
 mod paid;
+mod pipeline;
+mod printer;
 mod probe;
 pub(crate) mod references;
 mod requests;
+mod snapshot;
+mod stream;
 
 use std::path::Path;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::ChainGenesis;
+use palisade_inputs::References;
 use palisade_models::ModelStore;
 use palisade_protocol::names::ListingName;
+use palisade_sdk::ModelHandle;
 use palisade_sdk::requests::Tensor;
-use palisade_sdk::{ModelHandle, Request};
 
-use self::order::{CostArgs, DescribedJob};
-use self::paid::PricedOrder;
-use self::requests::RequestArgs;
+use self::answers::Layout;
+use self::check::CheckedInput;
+use self::order::{CostArgs, Terms};
+use self::paid::Payer;
+use self::printer::Style;
+use self::requests::{RequestArgs, Requests};
 use super::Context;
 use super::job::save::SaveArgs;
 use super::model::listings::suggest_listing;
@@ -53,7 +69,12 @@ pub(crate) struct RunArgs {
     requests: RequestArgs,
     #[command(flatten, next_help_heading = "Cost")]
     cost: CostArgs,
-    /// Print the answers as CSV, with the columns reference, answer, score, reasons, error and id.
+    /// Decide each case anew. Otherwise a request with a reference gets its recorded answer, for free, if this
+    /// wallet has sent the same request to the same model before.
+    #[arg(long, help_heading = "Cost")]
+    again: bool,
+    /// Print the answers as CSV, with the columns reference, answer, score, reasons, error, id, earlier and
+    /// warnings.
     #[arg(long, help_heading = "Results")]
     csv: bool,
     #[command(flatten, next_help_heading = "Results")]
@@ -76,10 +97,10 @@ struct ModeArgs {
         conflicts_with_all = ["CostArgs", "proof", "keep", "checkpoint"]
     )]
     local: bool,
-    /// Print the fuel limit and the price of the job, and what it costs to push the model. Nothing is paid.
+    /// Print the fuel limit and the price of the jobs, and what it costs to push the model. Nothing is paid.
     #[arg(long, help_heading = "Mode", conflicts_with_all = ["SaveArgs", "csv", "keep"])]
     estimate: bool,
-    /// Pay for the job and print its id. `palisade job watch` gets its answers later.
+    /// Pay for one job and print its id. `palisade job watch` gets its answers later.
     #[arg(long, help_heading = "Mode", conflicts_with_all = ["SaveArgs", "csv"])]
     no_wait: bool,
 }
@@ -87,8 +108,10 @@ struct ModeArgs {
 pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
     check_destinations(context, args)?;
     if args.mode.local {
-        let (model, requests) = args.requests.read(|| open_local(context, &args.model))?;
-        return local::run(context, args, &model, &requests);
+        let inputs = args.requests.read()?;
+        let model = open_local(context, &args.model)?;
+        let requests = args.requests.for_model(&model, inputs)?;
+        return local::run(context, args, &args.check(context, &model, &requests)?);
     }
     let waits = !args.mode.estimate && !args.mode.no_wait;
     if waits {
@@ -106,16 +129,41 @@ pub(crate) fn run(context: &Context, args: &RunArgs) -> Result<Exit> {
             error
         }
     })?;
-    args.save.prepare_for(requests.len())?;
+    let input = args.check(context, &model, &requests)?;
+    args.save.prepare_for(input.rows)?;
     if !waits && model.listing.is_none() {
         suggest_listing(context, &node.transport, &model.root());
     }
-    let job = DescribedJob::new(context, &node, &chain, &args.cost, model, requests);
+    let terms = Terms::new(context, &node, &chain, &args.cost, &model);
     if args.mode.estimate {
-        return job.print_estimate(&node.client(&chain));
+        return terms.print_estimate(&node.client(&chain), &input);
     }
-    let order = PricedOrder::new(context, &node, &chain, &job, &args.keep)?;
-    if waits { order.pay_and_wait(&node, args) } else { order.pay() }
+    let payer = Payer::new(context, &node, &chain, &terms, args)?;
+    if waits { stream::decide(&payer, &input) } else { no_wait::submit(&payer, &input) }
+}
+
+impl RunArgs {
+    fn check<'a>(
+        &self,
+        context: &Context,
+        model: &'a ModelHandle,
+        requests: &'a Requests<'a>,
+    ) -> Result<CheckedInput<'a>> {
+        let is_recorded = !self.mode.local && !self.mode.estimate;
+        let needs_references =
+            is_recorded && requests.has_file() && self.requests.reference.is_none();
+        let references = if needs_references { References::Expected } else { References::Optional };
+        check::check(context.output, model, requests, self.requests.reader_options(references))
+    }
+
+    fn layout(&self, context: &Context, input: &CheckedInput<'_>) -> Layout<'_> {
+        let style = match context.output.format {
+            Format::Human if self.csv => Style::Csv,
+            Format::Human => Style::Text,
+            Format::Json | Format::Jsonl => Style::Json,
+        };
+        Layout { style, save: &self.save, rows: input.rows, name_chars: input.name_chars }
+    }
 }
 
 /// If the model is the testnet's example and the error has this code, says how to get the example.
@@ -165,25 +213,26 @@ fn open_local(context: &Context, name: &str) -> Result<ModelHandle> {
     model::open(context, name, None)
 }
 
-/// Reads the requests, and opens the model or downloads its manifest.
-fn read_job(
+/// Copies the inputs, and opens the model or downloads its manifest.
+fn read_job<'a>(
     context: &Context,
     node: &NodeClient,
     chain: &ChainGenesis,
-    args: &RunArgs,
-) -> Result<(ModelHandle, Vec<Request>)> {
+    args: &'a RunArgs,
+) -> Result<(ModelHandle, Requests<'a>)> {
     if args.probe_attack {
         if !chain.genesis.is_local() {
             refuse!(ErrorCode::ConfigChain, "the probe engine is for local chains");
         }
         // Every job has a request, although the probe reads none.
-        return Ok((probe::model(&args.model), vec![Vec::<Tensor>::new().into()]));
+        let requests = args.requests.with_requests(vec![Vec::<Tensor>::new().into()]);
+        return Ok((probe::model(&args.model), requests));
     }
-    let (model, requests) = args.requests.read(|| {
-        // A missing network is reported before a download that may take minutes.
-        node.transport.wait_until_ready()?;
-        model::open(context, &args.model, Some(&node.transport))
-    })?;
+    let inputs = args.requests.read()?;
+    // A missing network is reported before a download that may take minutes.
+    node.transport.wait_until_ready()?;
+    let model = model::open(context, &args.model, Some(&node.transport))?;
+    let requests = args.requests.for_model(&model, inputs)?;
     let name = printable(&model.manifest.name);
     context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
     Ok((model, requests))

@@ -27,7 +27,7 @@ static SANDBOX: OnceLock<Sandbox> = OnceLock::new();
 static BUSY: Mutex<()> = Mutex::new(());
 
 /// What the loader has made of a model's file.
-pub(super) struct LoadedImage {
+pub(crate) struct LoadedImage {
     file: SharedFile,
     /// The loader's limit, which also covers a runner's copy of the graph.
     memory_bytes: u64,

@@ -37,6 +37,7 @@ mod reader;
 mod record;
 mod references;
 mod rows;
+mod shared_file;
 mod source;
 mod spelling;
 mod values;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use encoding_rs::UTF_8;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
+use crate::shared_file::SharedFile;
 use crate::{Cause, Damage, Encoding};
 
 /// Bounds the memory for one row. It is well above the longest request, for columns that are not read.
@@ -21,6 +22,8 @@ const HEAD_BYTES: u64 = 128;
 #[derive(Clone, Debug)]
 pub enum Source {
     File(PathBuf),
+    /// A file that may have no name.
+    Open(Arc<File>),
     Bytes(Arc<[u8]>),
 }
 
@@ -103,6 +106,7 @@ impl Source {
     pub(crate) fn open(&self) -> Result<Box<dyn Seekable>, Damage> {
         Ok(match self {
             Self::File(path) => Box::new(BufReader::new(File::open(path)?)),
+            Self::Open(file) => Box::new(BufReader::new(SharedFile::new(file.clone()))),
             Self::Bytes(bytes) => Box::new(Cursor::new(bytes.clone())),
         })
     }

@@ -172,7 +172,11 @@ impl ModelHandle {
         Ok(())
     }
 
-    fn check_request(&self, request: &Request, card: Option<&Card>) -> Result<()> {
+    /// As [`Self::check_requests`], for a caller that checks many one by one. `card` is [`Self::card`].
+    ///
+    /// # Errors
+    /// `input.refused` or `output.refused`.
+    pub fn check_request(&self, request: &Request, card: Option<&Card>) -> Result<()> {
         let refused = |text: String| {
             let problem = Problem::new(ErrorCode::InputRefused, printable(&text));
             match request.body {

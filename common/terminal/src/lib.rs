@@ -101,6 +101,14 @@ pub fn print(text: &Text) -> io::Result<()> {
     task::above_bars(|| writeln!(anstream::stdout().lock(), "{}", text.0.trim_end_matches('\n')))
 }
 
+/// Prints the beginning of a line on stdout, which [`print()`] ends later.
+///
+/// # Errors
+/// If stdout cannot be written.
+pub fn print_part(text: &Text) -> io::Result<()> {
+    task::above_bars(|| anstream::stdout().lock().write_all(text.0.as_bytes()))
+}
+
 /// Prints a message on stderr if progress is shown.
 pub fn note(message: &str) {
     let is_wanted = !ARE_NOTES_HIDDEN.load(Ordering::Relaxed) || message.starts_with("warning:");

@@ -14,7 +14,10 @@ pub(in crate::cmd) enum RowName<'a> {
 
 impl<'a> RowName<'a> {
     pub(in crate::cmd) fn of(request: Option<&'a Request>, index: usize) -> Self {
-        let reference = request.and_then(|request| request.reference.as_deref());
+        Self::new(request.and_then(|request| request.reference.as_deref()), index)
+    }
+
+    pub(in crate::cmd) fn new(reference: Option<&'a str>, index: usize) -> Self {
         reference.map_or(Self::Number(index + 1), Self::Reference)
     }
 

@@ -6,8 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::private_dir;
+use palisade_sdk::proof::Proof;
 
 use super::outputs;
+use super::row_name::RowName;
+use crate::cmd::proof::files;
 
 /// Files to write when a job has ended.
 #[derive(clap::Args, Debug)]
@@ -23,9 +26,29 @@ pub(crate) struct SaveArgs {
 
 /// Where proofs are saved.
 #[derive(Clone, Copy)]
-pub(super) enum ProofTarget<'a> {
+pub(in crate::cmd) enum ProofTarget<'a> {
     File(&'a Path),
     Dir(&'a Path),
+}
+
+impl ProofTarget<'_> {
+    /// Returns what was written. `row` is `None` for the only proof of a command.
+    pub(in crate::cmd) fn save(
+        self,
+        proof: Proof,
+        row: Option<&RowName<'_>>,
+    ) -> Result<(Proof, PathBuf)> {
+        match (self, row) {
+            (Self::File(file), _) => files::save(proof, Some(file), palisade_fs::parent_dir(file)),
+            // The number is the one that is printed. The job tells it from that row of another run.
+            (Self::Dir(dir), Some(number @ RowName::Number(_))) => {
+                let file =
+                    dir.join(format!("proof-{:.12}-{}.json", proof.id(), number.file_stem()));
+                files::save(proof, Some(&file), dir)
+            }
+            (Self::Dir(dir), _) => files::save(proof, None, dir),
+        }
+    }
 }
 
 impl SaveArgs {
@@ -36,7 +59,7 @@ impl SaveArgs {
     }
 
     /// `None` if the user has not asked for proofs.
-    pub(super) fn proof_target(&self, requests: usize) -> Option<ProofTarget<'_>> {
+    pub(in crate::cmd) fn proof_target(&self, requests: usize) -> Option<ProofTarget<'_>> {
         match self.proof_file() {
             Some(file) if requests <= 1 => Some(ProofTarget::File(file)),
             _ => self.proof.as_deref().or(self.output_dir.as_deref()).map(ProofTarget::Dir),

@@ -193,11 +193,15 @@ pub(in crate::cmd) fn warn_if_chain_stops(context: &Context, transport: &Transpo
     });
 }
 
-/// Makes Ctrl-C print the command that resumes watching the job, before it ends this process.
 fn hand_over_on_interrupt(output: Output, job: JobId) {
-    static WATCHED: Mutex<Option<JobId>> = Mutex::new(None);
-    let watched = || WATCHED.lock().unwrap_or_else(PoisonError::into_inner);
-    if watched().replace(job).is_some() {
+    advise_on_interrupt(output, format!("palisade job watch {job}"));
+}
+
+/// Makes Ctrl-C print how to resume, before it ends this process. Later advice replaces earlier.
+pub(in crate::cmd) fn advise_on_interrupt(output: Output, advice: String) {
+    static ADVICE: Mutex<Option<String>> = Mutex::new(None);
+    let current = || ADVICE.lock().unwrap_or_else(PoisonError::into_inner);
+    if current().replace(advice).is_some() {
         return;
     }
     let Ok(mut signals) = Signals::new([SIGINT]) else {
@@ -205,9 +209,9 @@ fn hand_over_on_interrupt(output: Output, job: JobId) {
     };
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            let job = *watched();
-            if let Some(job) = job {
-                output.notice(&format!("\nnext: palisade job watch {job}"));
+            let advice = current().clone();
+            if let Some(advice) = advice {
+                output.notice(&format!("\nnext: {advice}"));
             }
             drop(emulate_default_handler(signal));
         }

@@ -121,16 +121,11 @@ fn try_itself(context: &Context) -> Result<TrialDocument> {
     })
 }
 
-/// A private folder for a copy of the blocks. Many hosts keep `/tmp` in memory, which the running node
-/// needs, so `file-hierarchy(7)` has `/var/tmp` for large files. Our container image lacks that.
+/// A private folder for a copy of the blocks.
 fn scratch_dir() -> Result<TempDir, Problem> {
-    let on_disk = Path::new("/var/tmp");
-    let is_chosen = std::env::var_os("TMPDIR").is_some();
-    let parent =
-        if !is_chosen && on_disk.is_dir() { on_disk.to_owned() } else { std::env::temp_dir() };
     let mut builder = tempfile::Builder::new();
     builder.prefix("palisade-").permissions(Permissions::from_mode(0o700));
-    builder.tempdir_in(parent).map_err(|error| {
+    builder.tempdir_in(crate::scratch::parent_dir()).map_err(|error| {
         Problem::new(ErrorCode::StorageFailed, error).hint("Set TMPDIR to a writable folder.")
     })
 }

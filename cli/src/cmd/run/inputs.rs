@@ -1,4 +1,4 @@
-//! Decides what an `INPUT` argument is, and reads it.
+//! Decides what an `INPUT` argument is.
 //!
 //! A wrong guess costs money or discloses a file. So an argument that looks like a file name is never sent
 //! as a text, and only a file with a known extension is read.
@@ -7,51 +7,54 @@ use std::io::{IsTerminal as _, Read as _};
 use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
-use palisade_keystore::file::read_user_file;
+use palisade_inputs::{Cases, Damage, Encoding, Format, Reader, Source};
 use palisade_protocol::limits::INPUT_BYTES_MAX;
-use palisade_sdk::requests::{Column, ColumnKind, Json, Row, Table};
-use palisade_sdk::{Request, Result, npy, read_array};
+use palisade_sdk::{Result, npy, read_array};
 
-const EXTENSIONS: [&str; 5] = ["csv", "json", "jsonl", "npy", "txt"];
+use super::file_options::advice;
+use super::snapshot;
+
+const EXTENSIONS: [&str; 7] = ["csv", "json", "jsonl", "npy", "tsv", "txt", "xlsx"];
 const STDIN: &str = "standard input";
-/// The column that gives each row its reference, unless the model reads a column of this name.
-pub(super) const REFERENCE: &str = "reference";
-
-/// A text or a row, with the reference that its file gives it.
-pub(super) type Referenced<T> = (T, Option<String>);
+const NPY_MAGIC: &[u8] = b"\x93NUMPY";
 
 /// The contents of one argument.
 pub(super) enum InputContents {
     Text(String),
-    Json(JsonInput),
-    Csv(JsonInput),
-    /// From standard input: a text, or CSV if the model or `--column` calls for that.
-    Piped(JsonInput),
+    Rows(InputFile),
+    /// A `.txt` file or standard input: one text, or CSV if the model or an option calls for that.
+    TextOrRows(InputFile),
     /// With the name of the model's input, if the user has given one.
     Array(Option<String>, npy::Array),
 }
 
-pub(super) struct JsonInput {
-    /// Where it comes from, for error messages.
-    pub(super) location: String,
-    pub(super) text: String,
+/// Rows, texts or requests that have not been read yet.
+pub(super) struct InputFile {
+    /// `None` for JSON in an argument.
+    pub(super) name: Option<String>,
+    source: Source,
+    pub(super) format: Format,
 }
 
 impl InputContents {
-    pub(super) fn read(argument: &str) -> Result<Self> {
+    pub(super) fn read(argument: &str, encoding: Option<Encoding>) -> Result<Self> {
         if argument == "-" {
-            return Self::from_stdin();
+            return Self::from_stdin(encoding);
         }
         if is_json(argument) {
-            return JsonInput::new("INPUT", argument.into()).map(Self::Json);
+            // With a byte order mark, the encoding of the files does not apply to it.
+            let source = Source::Bytes(format!("\u{feff}{argument}").into_bytes().into());
+            return Ok(Self::Rows(InputFile { name: None, source, format: Format::Json }));
         }
         let path = Path::new(argument);
-        let file = || JsonInput::read(argument, path);
-        match extension(argument).as_deref() {
-            Some("npy") => Self::array(argument),
-            Some("csv") if path.exists() => file().map(Self::Csv),
-            Some("json" | "jsonl") if path.exists() => file().map(Self::Json),
-            Some("txt") if path.exists() => Ok(Self::Text(file()?.into_text())),
+        let format = path.exists().then(|| Format::of_path(path)).transpose();
+        let format = format.map_err(|damage| damaged(argument, &damage))?.flatten();
+        match (extension(argument).as_deref(), format) {
+            (Some("npy"), _) => Self::array(argument),
+            (_, Some(format)) => InputFile::copy(path, format).map(Self::Rows),
+            (Some("txt"), _) if path.exists() => {
+                InputFile::copy(path, Format::Csv).map(Self::TextOrRows)
+            }
             _ => check_is_text(argument).map(|()| Self::Text(argument.to_owned())),
         }
     }
@@ -62,116 +65,57 @@ impl InputContents {
         Ok(Self::Array(name, read_array(&path)?))
     }
 
-    fn from_stdin() -> Result<Self> {
-        let bytes = read_stdin()?;
-        if bytes.starts_with(b"\x93NUMPY") {
+    fn from_stdin(encoding: Option<Encoding>) -> Result<Self> {
+        let mut stdin = stdin();
+        let mut bytes = Vec::new();
+        let mut read = |bytes: &mut Vec<u8>, length| {
+            stdin.by_ref().take(length).read_to_end(bytes).map_err(|it| malformed(STDIN, it))
+        };
+        read(&mut bytes, NPY_MAGIC.len() as u64)?;
+        if bytes == NPY_MAGIC {
+            read(&mut bytes, INPUT_BYTES_MAX)?;
+            if bytes.len() as u64 > INPUT_BYTES_MAX {
+                refuse!(ErrorCode::InputRefused, "{STDIN} is longer than {INPUT_BYTES_MAX} bytes");
+            }
             let array = npy::read(&bytes).map_err(|error| malformed(STDIN, error))?;
             return Ok(Self::Array(None, array));
         }
-        let document = JsonInput::new(STDIN, bytes)?;
-        Ok(if is_json(&document.text) { Self::Json(document) } else { Self::Piped(document) })
-    }
-}
-
-impl JsonInput {
-    /// Reads a file, or standard input if the path is `-`.
-    pub(super) fn read(location: &str, path: &Path) -> Result<Self> {
-        if path == Path::new("-") {
-            return Self::new(location, read_stdin()?);
-        }
-        Self::new(location, read_user_file(path, INPUT_BYTES_MAX, ErrorCode::InputRefused)?)
-    }
-
-    fn new(location: &str, bytes: Vec<u8>) -> Result<Self> {
-        let text =
-            String::from_utf8(bytes).map_err(|_| malformed(location, "it is not UTF-8 text"))?;
-        // Spreadsheets begin their files with a byte order mark.
-        let text = text.trim_start_matches('\u{feff}').to_owned();
-        if text.trim().is_empty() {
-            return Err(malformed(location, "it is empty"));
-        }
-        Ok(Self { location: location.to_owned(), text })
-    }
-
-    /// Without the line break at its end, which `verify --text-file` ignores too.
-    pub(super) fn into_text(self) -> String {
-        let text = self.text.strip_suffix('\n').unwrap_or(&self.text);
-        text.strip_suffix('\r').unwrap_or(text).to_owned()
-    }
-
-    /// The texts of a CSV file: those in `column`, or else in the one named `text`, or in the only one beside
-    /// the references.
-    pub(super) fn texts(&self, column: Option<&str>) -> Result<Vec<Referenced<String>>> {
-        let (header, records) = self.records()?;
-        let others: Vec<_> = (0..header.len()).filter(|at| !is_reference(&header[*at])).collect();
-        let position = match (column, &others[..]) {
-            (None, [only]) => *only,
-            _ => self.position(&header, column.unwrap_or("text")).map_err(|problem| {
-                problem.hint("Name the column that has the texts: --column NAME")
-            })?,
-        };
-        let references = reference_position(&header, &[position]);
-        let text = |record: &csv::StringRecord| {
-            (record[position].to_owned(), references.map(|at| record[at].trim().to_owned()))
-        };
-        Ok(records.iter().map(text).collect())
-    }
-
-    /// A request for each row of a CSV file. Other columns than the model's and the references are not sent.
-    pub(super) fn rows(&self, table: &Table) -> Result<Vec<Request>> {
-        let (header, records) = self.records()?;
-        let positions = table.columns.iter().map(|column| self.position(&header, &column.name));
-        let positions = positions.collect::<Result<Vec<_>>>()?;
-        let references = reference_position(&header, &positions);
-        let request = |(record, number): (&csv::StringRecord, u32)| {
-            let cells = table.columns.iter().zip(&positions);
-            let row: Row = cells
-                .map(|(column, at)| (column.name.clone(), cell(column, &record[*at])))
-                .collect();
-            let reference = references.map(|at| record[at].trim().to_owned());
-            match table.encode(&row) {
-                Ok(_) => Ok(Request { reference, ..row.into() }),
-                Err(why) => Err(malformed(&format!("row {number} of {}", self.location), why)),
-            }
-        };
-        records.iter().zip(1..).map(request).collect()
-    }
-
-    /// The header and the other records, which all have its length.
-    fn records(&self) -> Result<(csv::StringRecord, Vec<csv::StringRecord>)> {
-        let mut reader = csv::Reader::from_reader(self.text.as_bytes());
-        let failed = |error| malformed(&self.location, error);
-        let header = reader.headers().map_err(failed)?.clone();
-        let records = reader.records().collect::<Result<Vec<_>, _>>().map_err(failed)?;
-        if records.is_empty() {
-            return Err(malformed(
-                &self.location,
-                "no row follows the line that names the columns",
-            ));
-        }
-        Ok((header, records))
-    }
-
-    fn position(&self, header: &csv::StringRecord, name: &str) -> Result<usize> {
-        header.iter().position(|column| column.trim() == name).ok_or_else(|| {
-            let location = &self.location;
-            let found = format!("{:?}", Vec::from_iter(header));
-            let text = format!("{location} has no column {name:?}, only {found:.400}");
-            Problem::new(ErrorCode::InputRefused, text).hint(
-                "Its first line must name the columns, separated by commas. palisade model show \
-                 MODEL lists them.",
-            )
+        // A terminal would wait for a second Ctrl-D.
+        let rest = if bytes.len() < NPY_MAGIC.len() { 0 } else { u64::MAX };
+        let source = snapshot::of_stream(STDIN, bytes.as_slice().chain(stdin.take(rest)))?;
+        let format = Format::of_contents(&source, encoding).map_err(|it| damaged(STDIN, &it))?;
+        let file = |format| InputFile { name: Some(STDIN.to_owned()), source, format };
+        Ok(match format {
+            Some(format) => Self::Rows(file(format)),
+            None => Self::TextOrRows(file(Format::Csv)),
         })
     }
 }
 
-fn is_reference(column: &str) -> bool {
-    column.trim().eq_ignore_ascii_case(REFERENCE)
-}
+impl InputFile {
+    /// Of a file, or of standard input if the path is `-`.
+    pub(super) fn copy(path: &Path, format: Format) -> Result<Self> {
+        let (name, source) = if path == Path::new("-") {
+            (STDIN.to_owned(), snapshot::of_stream(STDIN, stdin())?)
+        } else {
+            (path.display().to_string(), snapshot::of_file(path)?)
+        };
+        Ok(Self { name: Some(name), source, format })
+    }
 
-/// The column with the references. `read` are the positions of those that the model reads.
-fn reference_position(header: &csv::StringRecord, read: &[usize]) -> Option<usize> {
-    (0..header.len()).find(|at| is_reference(&header[*at]) && !read.contains(at))
+    /// Where it comes from, for error messages.
+    pub(super) fn location(&self) -> &str {
+        self.name.as_deref().unwrap_or("INPUT")
+    }
+
+    pub(super) fn open(&self, reader: Reader) -> Result<Cases> {
+        reader.open(&self.source, self.format).map_err(|it| damaged(self.location(), &it))
+    }
+
+    /// Without the line break at its end, which `verify --text-file` ignores too.
+    pub(super) fn text(&self, encoding: Option<Encoding>) -> Result<String> {
+        self.source.text(encoding).map_err(|it| damaged(self.location(), &it))
+    }
 }
 
 /// Whether an argument is a single word that would be sent as a text.
@@ -180,21 +124,6 @@ pub(super) fn is_word(argument: &str) -> bool {
         && !argument.contains(char::is_whitespace)
         && !is_json(argument)
         && !looks_like_path(argument)
-}
-
-/// CSV has no types, so the column decides whether `3` is a number or the name of a category.
-fn cell(column: &Column, text: &str) -> Json {
-    let mut categories = column.categories().iter();
-    let is_named = |it: &&Json| it.as_str().is_some_and(|name| name == text || name == text.trim());
-    if let Some(category) = categories.find(is_named) {
-        return category.clone();
-    }
-    match (text.trim().to_ascii_lowercase().as_str(), &column.kind) {
-        ("", _) => Json::Null,
-        ("true", _) | ("1", ColumnKind::Boolean) => Json::Bool(true),
-        ("false", _) | ("0", ColumnKind::Boolean) => Json::Bool(false),
-        (number, _) => number.parse().map_or_else(|_| Json::String(text.to_owned()), Json::Number),
-    }
 }
 
 /// Whether a text begins as an object or a list of objects does.
@@ -215,8 +144,9 @@ fn check_is_text(argument: &str) -> Result<()> {
         return Err(malformed("INPUT", "it is empty"));
     }
     if Path::new(argument).exists() {
-        let text =
-            format!("{argument} exists, but is not a .csv, .json, .jsonl, .npy or .txt file");
+        let text = format!(
+            "{argument} exists, but is not a .csv, .tsv, .xlsx, .json, .jsonl, .npy or .txt file"
+        );
         let hint = format!("To send the text in a file, write - < FILE. {OR_TEXT}");
         return Err(Problem::new(ErrorCode::InputRefused, text).hint(hint));
     }
@@ -239,21 +169,25 @@ fn looks_like_path(argument: &str) -> bool {
     argument.contains('/') || extension.is_some()
 }
 
-fn read_stdin() -> Result<Vec<u8>> {
+fn stdin() -> std::io::Stdin {
     let stdin = std::io::stdin();
-    let mut bytes = Vec::new();
     if stdin.is_terminal() {
         palisade_terminal::notice("type the input, and end it with Ctrl-D");
     }
-    let read = stdin.take(INPUT_BYTES_MAX + 1).read_to_end(&mut bytes);
-    if read.map_err(|error| malformed(STDIN, error))? as u64 > INPUT_BYTES_MAX {
-        refuse!(ErrorCode::InputRefused, "{STDIN} is longer than {INPUT_BYTES_MAX} bytes");
-    }
-    Ok(bytes)
+    stdin
+}
+
+/// The error for a whole file, with the option that settles it if there is one.
+pub(super) fn damaged(location: &str, damage: &Damage) -> Problem {
+    let problem = match damage.line {
+        Some(line) => malformed(&format!("{location}, line {line}"), &damage.cause),
+        None => malformed(location, &damage.cause),
+    };
+    damage.cause.setting().map(advice).into_iter().fold(problem, Problem::hint)
 }
 
 pub(super) fn malformed(location: &str, why: impl std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::InputRefused, format!("{location}: {why}"))
+    Problem::new(ErrorCode::InputRefused, printable(&format!("{location}: {why}")))
         .hint("Correct it. palisade run --help describes the kinds of input.")
 }
 
@@ -286,27 +220,6 @@ mod tests {
         for path in ["a.csv", "a.cvs", "data/a", "my reviews.CSV", "./my reviews", "x.parquet"] {
             assert!(looks_like_path(path), "{path}");
         }
-    }
-
-    #[test]
-    fn the_column_decides_the_type_of_a_cell() {
-        let table = r#"{"labels": [], "columns": [
-            {"name": "n", "type": "number", "missing": true},
-            {"name": "b", "type": "boolean", "missing": false},
-            {"name": "c", "type": "category", "categories": ["1", 2, "a, b"], "missing": false}]}"#;
-        let file = "\u{feff}c,id,b,n\r\n1,7,1,1\r\n2,8,False,\r\n\"a, b\",9,TRUE, -0.5\r\n";
-        let rows =
-            JsonInput::new("", file.into()).unwrap().rows(&serde_json::from_str(table).unwrap());
-        let expected = r#"[{"n":1,"b":true,"c":"1"},{"n":null,"b":false,"c":2},{"n":-0.5,"b":true,"c":"a, b"}]"#;
-        let expected: Vec<Row> = serde_json::from_str(expected).unwrap();
-        assert_eq!(rows.unwrap(), Vec::from_iter(expected.into_iter().map(Request::from)));
-    }
-
-    #[test]
-    fn a_column_that_the_model_reads_is_no_reference() {
-        let file = JsonInput::new("", "Reference,body\n 2027-114 ,hello\n".into()).unwrap();
-        assert_eq!(file.texts(None).unwrap(), [("hello".to_owned(), Some("2027-114".to_owned()))]);
-        assert_eq!(file.texts(Some("Reference")).unwrap(), [(" 2027-114 ".to_owned(), None)]);
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! The job that the arguments of `palisade run` describe, and its price.
+//! The jobs that the arguments of `palisade run` describe, and their price.
 //!
 //! The SDK chooses fuel limit and price. This program contains the engine, so it offers the SDK a trial run
 //! for tensors. The fuel of a text follows from the model's card, so its file is never downloaded for one.
 
 use std::sync::OnceLock;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use palisade_api::amount::{format_pal, parse_amount};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::ChainGenesis;
@@ -20,25 +20,28 @@ use palisade_sdk::{
 };
 use serde::Serialize;
 
+use super::check::CheckedInput;
 use crate::client::node_client::NodeClient;
 use crate::cmd::Context;
 use crate::cmd::account::IncludedTx;
 use crate::cmd::job::answer;
 use crate::estimate::{self, Estimate};
-use crate::local;
+use crate::local::{self, LocalModel};
+
+pub(super) const SUBMIT_SCHEMA: &str = "palisade.job-submit/1";
 
 /// What a job may cost.
 #[derive(clap::Args, Debug)]
 pub(super) struct CostArgs {
-    /// Maximum fuel that the job may use, rounded up to 100000; by default from the model's card, or
+    /// Maximum fuel that each job may use, rounded up to 100000; by default from the model's card, or
     /// from a trial run on this machine.
     #[arg(long, value_name = "FUEL")]
     fuel_limit: Option<u64>,
-    /// The most to spend on the job, its priority fee, retries, and the fee for pushing the model, such as
+    /// The most to spend on all jobs together, their priority fees, retries, and the fee for pushing the model, such as
     /// 1.5PAL or 300000upal. The model's deposit does not count, because it is returned.
     #[arg(long, value_name = "AMOUNT", value_parser = parse_amount)]
     max_price: Option<u64>,
-    /// Fee for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
+    /// Fee of each job for starting before other queued jobs; none by default. `auto` takes the node's suggestion,
     /// within --max-price or else up to the job's own price.
     #[arg(long, value_name = "AMOUNT|auto")]
     priority_fee: Option<PriorityFee>,
@@ -52,26 +55,33 @@ pub(super) struct CostArgs {
     no_trial: bool,
 }
 
-/// The job that the arguments describe.
-pub(super) struct DescribedJob<'a> {
+/// What all jobs of a command have in common.
+pub(super) struct Terms<'a> {
     context: &'a Context,
     args: &'a CostArgs,
     transport: Transport,
-    model: ModelHandle,
-    requests: Vec<Request>,
+    access: Access,
+    pub(super) model: &'a ModelHandle,
+}
+
+/// One job.
+pub(super) struct DescribedJob<'a> {
+    terms: &'a Terms<'a>,
+    requests: &'a [Request],
     /// Whether the job is first run on this machine, which needs the model's file or a node that sends it.
     has_trial: bool,
     /// The run on this machine, if there was one.
     estimate: OnceLock<Estimate>,
 }
 
-/// The output of `run --estimate`.
+/// The output of `run --estimate`. Fuel, price and priority fee are those of all jobs together.
 #[derive(Serialize)]
 struct EstimateDocument {
     schema: &'static str,
     model: String,
     listing: Option<String>,
     engine: u16,
+    jobs: usize,
     fuel_limit: u64,
     lane: &'static str,
     max_price: String,
@@ -96,76 +106,69 @@ pub(super) struct SubmitDocument {
     plan: EstimateDocument,
 }
 
-impl<'a> DescribedJob<'a> {
+impl<'a> Terms<'a> {
     pub(super) fn new(
         context: &'a Context,
         node: &NodeClient,
         chain: &ChainGenesis,
         args: &'a CostArgs,
-        model: ModelHandle,
-        requests: Vec<Request>,
+        model: &'a ModelHandle,
     ) -> Self {
         let transport = node.transport.clone();
+        Self { context, args, transport, access: chain.genesis.params.access, model }
+    }
+
+    pub(super) fn max_price(&self) -> Option<Amount> {
+        self.args.max_price.map(Amount)
+    }
+
+    pub(super) fn job<'b>(&'b self, requests: &'b [Request]) -> DescribedJob<'b> {
+        let model = self.model;
         let has_tensors = requests.iter().any(|it: &Request| it.body.task() == Task::Tensors);
         let can_download =
-            || chain.genesis.params.access == Access::Open && !model.is_file_missing_at(&transport);
+            || self.access == Access::Open && !model.is_file_missing_at(&self.transport);
         let has_trial = model.manifest.kind == ModelKind::Onnx
             && has_tensors
-            && !args.no_trial
+            && !self.args.no_trial
             && (!model.file.is_empty() || can_download());
-        let estimate = OnceLock::new();
-        Self { context, args, transport, model, requests, has_trial, estimate }
+        DescribedJob { terms: self, requests, has_trial, estimate: OnceLock::new() }
     }
 
-    pub(super) fn order(&self) -> JobOrder<'_> {
-        let args = self.args;
-        JobOrder {
-            model: &self.model,
-            requests: &self.requests,
-            fuel_limit: args.fuel_limit.map(Fuel),
-            trial: self.has_trial.then_some(self),
-            max_price: args.max_price.map(Amount),
-            priority_fee: args.priority_fee.unwrap_or_default(),
-            expiry_blocks: args.expiry,
-        }
-    }
-
-    /// Prices the job. A limit that the user has given is tested by a run too.
-    pub(super) fn quote(&self, client: &Client) -> Result<Quote, Problem> {
-        let order = self.order();
-        let quote = client.quote(&order)?;
-        if let (Some(trial), Some(_)) = (order.trial, order.fuel_limit) {
-            trial.fuel(order.model, order.requests, &client.params()?)?;
-        }
-        Ok(quote)
-    }
-
-    pub(super) fn print_estimate(&self, client: &Client) -> Result<Exit> {
-        let quote = match (self.quote(client), self.estimate.get()) {
-            // A run that fails has a price too.
-            (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
-                let limit = self.args.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
-                client.quote(&self.order().with_fuel_limit(limit))?
+    /// Prices all good rows. It needs no wallet, and so does not know which cases are decided.
+    pub(super) fn print_estimate(&self, client: &Client, input: &CheckedInput<'_>) -> Result<Exit> {
+        let params = client.params()?;
+        let mut total: Option<Quote> = None;
+        let mut trial = None;
+        let mut jobs = 0;
+        for batch in input.batches(&params) {
+            let batch = batch?;
+            if batch.requests.is_empty() {
+                continue;
             }
-            (quote, _) => quote?,
-        };
-        let text = || format_quote(&quote, self.estimate.get());
-        self.context.output.document(&self.plan(&quote), text);
+            let job = self.job(&batch.requests);
+            let quote = job.quote_despite_failure(client)?;
+            total = Some(total.map_or(quote, |total| sum(total, &quote)));
+            trial = trial.or(job.estimate.into_inner());
+            jobs += 1;
+        }
+        let total = total.context("no row is left")?;
+        if jobs > 1 {
+            self.check_limit(total.price.saturating_add(total.model_fee))?;
+        }
+        let document = EstimateDocument { jobs, ..self.plan(&total, trial.as_ref()) };
+        self.context.output.document(&document, || format_quote(&total, jobs, trial.as_ref()));
         Ok(Exit::Ok)
     }
 
-    pub(super) fn document(&self, job: &SubmittedJob, inclusion: &Inclusion) -> SubmitDocument {
-        SubmitDocument {
-            tx: IncludedTx::new("palisade.job-submit/1", &job.tx, inclusion),
-            job: job.id.to_string(),
-            job_id: job.id.to_string(),
-            model_fee: job.prior_costs.model_fee().to_string(),
-            model_deposit: job.prior_costs.model_deposit().to_string(),
-            plan: self.plan(&job.quote),
-        }
+    /// Fails if the price of several jobs exceeds `--max-price`.
+    pub(super) fn check_limit(&self, total: Amount) -> Result<(), Problem> {
+        let Some(limit) = self.max_price().filter(|limit| total > *limit) else { return Ok(()) };
+        let [total, limit] = [total, limit].map(|amount| format_pal(amount.0));
+        let text = format!("these rows may cost up to {total}, but the limit is {limit}");
+        Err(Problem::new(ErrorCode::JobPriceLimit, text))
     }
 
-    fn plan(&self, quote: &Quote) -> EstimateDocument {
+    fn plan(&self, quote: &Quote, trial: Option<&Estimate>) -> EstimateDocument {
         EstimateDocument {
             schema: "palisade.job-estimate/1",
             model: self.model.root().to_string(),
@@ -174,6 +177,7 @@ impl<'a> DescribedJob<'a> {
                 ModelKind::Onnx => ENGINE_ONNX,
                 ModelKind::Probe => ENGINE_PROBE,
             },
+            jobs: 1,
             fuel_limit: quote.fuel_limit.0,
             lane: quote.lane.name(),
             max_price: quote.price.to_string(),
@@ -182,8 +186,64 @@ impl<'a> DescribedJob<'a> {
             queued_jobs: quote.queued_jobs,
             model_fee: quote.model_fee.to_string(),
             model_deposit: quote.model_deposit.to_string(),
-            outcome: self.estimate.get().map(|estimate| estimate.outcome),
-            remark: self.estimate.get().map(|estimate| estimate.remark.clone()),
+            outcome: trial.map(|estimate| estimate.outcome),
+            remark: trial.map(|estimate| estimate.remark.clone()),
+        }
+    }
+}
+
+fn sum(mut total: Quote, other: &Quote) -> Quote {
+    total.fuel_limit = total.fuel_limit.saturating_add(other.fuel_limit);
+    total.price = total.price.saturating_add(other.price);
+    total.priority_fee = total.priority_fee.saturating_add(other.priority_fee);
+    total
+}
+
+impl DescribedJob<'_> {
+    pub(super) fn order(&self) -> JobOrder<'_> {
+        let args = self.terms.args;
+        JobOrder {
+            model: self.terms.model,
+            requests: self.requests,
+            fuel_limit: args.fuel_limit.map(Fuel),
+            trial: self.has_trial.then_some(self),
+            max_price: args.max_price.map(Amount),
+            priority_fee: args.priority_fee.unwrap_or_default(),
+            expiry_blocks: args.expiry,
+        }
+    }
+
+    /// The SDK makes no trial run if the user has given a fuel limit, but that may be too low.
+    pub(super) fn try_given_limit(&self, client: &Client) -> Result<(), Problem> {
+        let order = self.order();
+        if let (Some(trial), Some(_)) = (order.trial, order.fuel_limit) {
+            // This refuses a limit that no job may have.
+            client.quote(&order)?;
+            trial.fuel(order.model, order.requests, &client.params()?)?;
+        }
+        Ok(())
+    }
+
+    /// A run that fails has a price too.
+    fn quote_despite_failure(&self, client: &Client) -> Result<Quote, Problem> {
+        let quote = self.try_given_limit(client).and_then(|()| client.quote(&self.order()));
+        match (quote, self.estimate.get()) {
+            (Err(problem), Some(run)) if problem.code == ErrorCode::JobHopeless => {
+                let limit = self.terms.args.fuel_limit.map_or(run.fuel.max(Fuel(1)), Fuel);
+                client.quote(&self.order().with_fuel_limit(limit))
+            }
+            (quote, _) => quote,
+        }
+    }
+
+    pub(super) fn document(&self, job: &SubmittedJob, inclusion: &Inclusion) -> SubmitDocument {
+        SubmitDocument {
+            tx: IncludedTx::new(SUBMIT_SCHEMA, &job.tx, inclusion),
+            job: job.id.to_string(),
+            job_id: job.id.to_string(),
+            model_fee: job.prior_costs.model_fee().to_string(),
+            model_deposit: job.prior_costs.model_deposit().to_string(),
+            plan: self.terms.plan(&job.quote, self.estimate.get()),
         }
     }
 }
@@ -203,11 +263,13 @@ impl TrialRun for DescribedJob<'_> {
             return Err(Problem::new(ErrorCode::CheckSandbox, text)
                 .hint("Give the model's file, or add --no-trial."));
         }
-        let download = || ModelHandle::download(&self.transport, &model.root());
+        let download = || ModelHandle::download(&self.terms.transport, &model.root());
         let downloaded = model.file.is_empty().then(download).transpose()?;
         let model = downloaded.as_ref().unwrap_or(model);
-        let mut run = estimate::run(self.context, model, requests, params)?;
-        if let Some(limit) = self.args.fuel_limit {
+        let context = self.terms.context;
+        let loaded = LocalModel::new(context.output, model)?;
+        let mut run = estimate::run(context, &loaded, model, requests, params)?;
+        if let Some(limit) = self.terms.args.fuel_limit {
             run.apply_fuel_limit(Fuel(limit).rounded_up());
         }
         let run = self.estimate.get_or_init(|| run);
@@ -220,7 +282,7 @@ impl TrialRun for DescribedJob<'_> {
     }
 }
 
-fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
+fn format_quote(quote: &Quote, jobs: usize, run: Option<&Estimate>) -> String {
     let outcome = run.map_or("not run", |run| run.outcome);
     let [price, fee, suggested] =
         [quote.price, quote.priority_fee, quote.suggested_priority_fee].map(|it| format_pal(it.0));
@@ -229,6 +291,7 @@ fn format_quote(quote: &Quote, run: Option<&Estimate>) -> String {
     let queued = quote.queued_jobs;
     let lines = [
         Some(format!("outcome {outcome}, fuel {fuel} in the {lane} lane, locks {price}")),
+        (jobs > 1).then(|| format!("that is the sum of {jobs} jobs; cases that are decided already cost nothing")),
         run.filter(|run| run.outcome != "ok").map(|run| format!("why: {}", run.remark)),
         Some("it pays for its run, for a tenth of its unused fuel, and for a load if the model was idle; \
               the rest is refunded".to_owned()),

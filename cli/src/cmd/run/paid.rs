@@ -1,145 +1,249 @@
-//! Pays for the job of `palisade run`, and waits for its answers.
+//! Gets the answers to one batch: from the database for cases that are decided, and from a job for the rest.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::Result;
-use palisade_api::amount::format_pal;
 use palisade_api::jobs::Job;
 use palisade_api::{ErrorCode, Exit, Problem, printable};
-use palisade_clock::Stopwatch;
 use palisade_home::ChainGenesis;
-use palisade_protocol::units::{Amount, UPAL_PER_PAL};
-use palisade_records::Filter;
+use palisade_protocol::statement::Statement;
+use palisade_protocol::units::Amount;
+use palisade_records::access_log::AccessAction;
+use palisade_records::{
+    AnswerSource, Case, Database, Decided, Filter, Plan, RecordId, Scope, response_of,
+};
+use palisade_sdk::proof::Proof;
 use palisade_sdk::{
-    Client, EndedJob, JobOrder, OpenOrder, OrderResult, Request, SubmittedJob, Wallet,
+    Client, EndedJob, JobOrder, OpenOrder, OrderResult, Request, SubmittedJob, VerifiedAnswer,
+    Wallet,
 };
 
 use super::RunArgs;
-use super::answers::{self, AnsweredRequest};
-use super::order::DescribedJob;
+use super::answers::{Answer, Layout};
+use super::batch::Batch;
+use super::budget::Budget;
+use super::order::{DescribedJob, Terms};
+use super::printer::Page;
 use crate::client::node_client::NodeClient;
-use crate::client::records::KeepArg;
 use crate::cmd::Context;
+use crate::cmd::decisions::actor;
+use crate::cmd::job::answer;
 use crate::cmd::job::node_watch::NodeWatch;
-use crate::cmd::job::summary::{JobSummary, SavedFiles};
-use crate::cmd::job::text;
+use crate::cmd::job::row_name::RowName;
 use crate::cmd::job::watch::{JobProgress, warn_if_chain_stops};
 use crate::output::{Format, from_error};
 
-/// Differing decisions are looked for in jobs of up to this many requests, because each takes a query.
-const COMPARED_REQUESTS_MAX: usize = 100;
+/// Differing decisions are looked for in commands of up to this many rows, because each takes a query.
+const COMPARED_ROWS_MAX: usize = 100;
 /// How many of a case's newest records are compared.
 const COMPARED_RECORDS_MAX: usize = 100;
 
-/// An order that has been checked and priced, with the wallet that pays for it.
-pub(super) struct PricedOrder<'a> {
-    context: &'a Context,
-    job: &'a DescribedJob<'a>,
-    order: JobOrder<'a>,
-    client: Client,
-    wallet: Wallet,
+/// The wallet of a command, with the database that records its jobs.
+pub(super) struct Payer<'a> {
+    pub(super) context: &'a Context,
+    pub(super) args: &'a RunArgs,
+    pub(super) terms: &'a Terms<'a>,
+    pub(super) client: Client,
+    pub(super) wallet: Wallet,
+    pub(super) database: Database,
     _node_watch: NodeWatch,
+}
+
+/// How the batches of a command relate to each other.
+pub(super) enum Sharing {
+    /// The only batch has the whole of `--max-price`, and shows the progress of its job.
+    Alone,
+    Several(Option<Budget>),
+}
+
+/// What has become of a batch.
+#[derive(Default)]
+pub(super) struct BatchEnd {
+    pub(super) page: Page,
+    pub(super) payment: Option<Payment>,
+    /// That of the last answer that was decided earlier.
+    pub(super) earlier: Option<Statement>,
+    pub(super) last_id: Option<RecordId>,
+    pub(super) proofs: SavedProofs,
+    /// Why a request has an error for its answer. Further batches are decided all the same.
+    pub(super) request_error: Option<Problem>,
+    /// Why no further batch is begun.
+    pub(super) obstacle: Option<Problem>,
+}
+
+/// What the jobs of a batch have cost.
+pub(super) struct Payment {
+    /// With the model's fee.
+    pub(super) total: Amount,
+    pub(super) model_fee: Amount,
+    pub(super) model_deposit: Amount,
+    pub(super) last_job: EndedJob,
+}
+
+#[derive(Default)]
+pub(super) struct SavedProofs {
+    pub(super) last: Option<String>,
+    pub(super) failures: usize,
+    pub(super) first_failure: Option<anyhow::Error>,
 }
 
 /// An order that has ended, and whose answers are recorded.
 struct PaidOrder {
     last_submitted: SubmittedJob,
-    last_ended: EndedJob,
     result: OrderResult,
 }
 
-impl PaidOrder {
-    /// Makes an error say that the job must not be paid for again.
-    fn in_doubt(&self, error: &anyhow::Error) -> Problem {
-        self.last_submitted.in_doubt(from_error(error))
-    }
-}
-
-impl<'a> PricedOrder<'a> {
+impl<'a> Payer<'a> {
     pub(super) fn new(
         context: &'a Context,
         node: &NodeClient,
         chain: &ChainGenesis,
-        job: &'a DescribedJob<'a>,
-        keep: &KeepArg,
+        terms: &'a Terms<'a>,
+        args: &'a RunArgs,
     ) -> Result<Self> {
-        let order = job.order();
-        // This comes before the paying client, which starts to close the jobs that others have left open.
-        refuse_open_cases(node, chain, order.requests)?;
         let wallet = node.wallet(chain)?;
-        // This comes before the quote, whose prices would age while the user thinks.
-        keep.apply_or_ask(&node.database()?, chain)?;
+        let database = node.database()?;
+        // This comes before any quote, whose prices would age while the user thinks.
+        args.keep.apply_or_ask(&database, chain)?;
         let client = node.paying_client(chain, &wallet)?;
         let node_watch = NodeWatch::start(&node.transport);
         client.check_access(wallet.address())?;
-        job.quote(&client)?;
         warn_if_chain_stops(context, &node.transport);
-        Ok(Self { context, job, order, client, wallet, _node_watch: node_watch })
+        Ok(Self { context, args, terms, client, wallet, database, _node_watch: node_watch })
     }
 
-    /// Returns once a block has the job. It stays open in the database, with its input, until `job watch` or a
-    /// later payment closes it.
-    pub(super) fn pay(&self) -> Result<Exit> {
-        let mut order = self.client.submit(&self.wallet, &self.order)?;
-        let inclusion = order.wait_for_block()?;
-        let text = || format!("{0}\nnext: palisade job watch {0}", order.job().id);
-        self.context.output.document(&self.job.document(order.job(), &inclusion), text);
-        Ok(Exit::Ok)
+    /// `None` stands for a request that is decided whatever the database has.
+    pub(super) fn cases<'b>(&self, batch: &'b Batch) -> Cow<'b, [Option<Case>]> {
+        if self.args.again { vec![None; batch.cases.len()].into() } else { (&batch.cases).into() }
     }
 
-    /// Saves and prints the answers once they are verified.
-    pub(super) fn pay_and_wait(&self, node: &NodeClient, args: &RunArgs) -> Result<Exit> {
-        let context = self.context;
-        let requests = self.order.requests;
-        let started = Stopwatch::start();
-        let paid = self.finish(self.client.submit(&self.wallet, &self.order)?)?;
-        let time = started.elapsed();
-        paid.result.require_outputs()?;
+    /// Which requests of a batch would be paid for now.
+    pub(super) fn plan(&self, batch: &Batch) -> Result<Plan, Problem> {
+        let scope = Scope {
+            chain: self.client.genesis().chain_id,
+            wallet: self.wallet.address(),
+            model: self.terms.model.root(),
+        };
+        let cases = self.cases(batch);
+        Ok(self.database.look_up(&scope, &cases)?.plan(&cases))
+    }
 
-        let summary = JobSummary::of_order(&paid.last_ended, &paid.result, requests);
-        let saved =
-            summary.save(context, node, &args.save).map_err(|error| paid.in_doubt(&error))?;
-        // These do not fail the command, because the answers are paid for and recorded.
-        for error in &saved.proof_errors {
-            context.output.notice(&format!("warning: proof not saved: {error:#}"));
+    /// Returns once the answers are verified, recorded and saved, or that has failed.
+    pub(super) fn decide(&self, batch: &Batch, sharing: &Sharing, layout: &Layout<'_>) -> BatchEnd {
+        let mut end = BatchEnd::default();
+        if let Err(problem) = self.try_decide(batch, sharing, layout, &mut end) {
+            end.page = layout.page_without_answers(batch, &problem);
+            end.obstacle = Some(problem);
         }
-        if let Err(error) = warn_of_differing_decisions(context, node, &paid.last_ended, requests) {
-            context.output.notice(&format!("warning: earlier decisions not compared: {error:#}"));
+        end
+    }
+
+    fn try_decide(
+        &self,
+        batch: &Batch,
+        sharing: &Sharing,
+        layout: &Layout<'_>,
+        end: &mut BatchEnd,
+    ) -> Result<(), Problem> {
+        let pay = |client: &Client, positions: &[usize]| {
+            self.pay(client, &batch.select(positions), sharing)
+        };
+        let model = self.terms.model.root();
+        let Decided { answers, paid } = self.database.decide_once(
+            &self.client,
+            &self.wallet,
+            model,
+            &self.cases(batch),
+            pay,
+        )?;
+        let Some(PaidOrder { last_submitted, result }) = paid else {
+            return self.show(batch, &answers, &[], layout, end).map_err(|it| from_error(&it));
+        };
+        // From here on, an error must say that the job is paid for.
+        let last_job = self.client.ended_job(result.last_job());
+        end.payment = Some(Payment {
+            total: result.total_cost(),
+            model_fee: result.model_fee(),
+            model_deposit: result.model_deposit(),
+            last_job: last_job.map_err(|problem| last_submitted.in_doubt(problem))?,
+        });
+        result.require_outputs()?;
+        let paid = Vec::from_iter(result.answers());
+        self.show(batch, &answers, &paid, layout, end)
+            .map_err(|error| last_submitted.in_doubt(from_error(&error)))?;
+        // This does not fail the command, because the answers are paid for and recorded.
+        if layout.rows <= COMPARED_ROWS_MAX
+            && let Err(error) = self.warn_of_differing_decisions(&batch.requests)
+        {
+            self.context
+                .output
+                .notice(&format!("warning: earlier decisions not compared: {error:#}"));
         }
-        let answered: Vec<_> = requests
-            .iter()
-            .zip(paid.result.answers())
-            .map(|(request, one)| AnsweredRequest {
-                request,
-                response: one.response(),
-                id: Some(one.id()),
-            })
-            .collect();
-        let receipt = receipt(time, &paid, &location(&saved, requests, &paid.result));
-        answers::print(context, args, &saved.document, &answered, receipt)
-            .map_err(|error| paid.in_doubt(&error))?;
-        summary.exit(paid.result.require_answers())
+        match result.require_answers() {
+            Err(problem) if Exit::of(problem.exit_code) == Exit::JobFailed => {
+                let error = answer::first_error(paid.iter().map(|one| one.response()));
+                end.request_error = Some(answer::with_advice(problem, error));
+            }
+            other => end.obstacle = other.err(),
+        }
+        Ok(())
+    }
+
+    fn pay(
+        &self,
+        client: &Client,
+        requests: &[Request],
+        sharing: &Sharing,
+    ) -> Result<PaidOrder, Problem> {
+        let job = self.terms.job(requests);
+        job.try_given_limit(client)?;
+        let Sharing::Several(Some(budget)) = sharing else {
+            return self.finish(&job, client.submit(&self.wallet, &job.order())?, sharing);
+        };
+        let quote = client.quote(&JobOrder { max_price: None, ..job.order() })?;
+        let share = budget.take(quote.price.saturating_add(quote.model_fee));
+        let submitted =
+            client.submit(&self.wallet, &JobOrder { max_price: Some(share), ..job.order() });
+        let paid = submitted.and_then(|order| self.finish(&job, order, sharing));
+        let spent = match &paid {
+            // Another process has got a case first, so no job was sent.
+            Err(problem) if problem.code == ErrorCode::RecordsClaimed => quote.model_fee,
+            Err(_) => share,
+            Ok(paid) => paid.spent_max().unwrap_or(share),
+        };
+        budget.give_back(share.saturating_sub(spent));
+        paid
     }
 
     /// Waits for a job, and for further ones with the requests whose limits were too low. These are the steps
     /// of [`OpenOrder::wait`], with their progress shown.
-    fn finish(&self, mut order: OpenOrder<'_>) -> Result<PaidOrder> {
+    fn finish(
+        &self,
+        job: &DescribedJob<'_>,
+        mut order: OpenOrder<'_>,
+        sharing: &Sharing,
+    ) -> Result<PaidOrder, Problem> {
         let output = self.context.output;
-        // In the other formats, stdout has only the answers.
-        let prints_events = output.format == Format::Jsonl;
+        let is_alone = matches!(sharing, Sharing::Alone);
+        // Otherwise stdout has only the answers.
+        let prints_events = is_alone && output.format == Format::Jsonl;
         let on_status = |report: &Job, line: &str| {
             if prints_events {
                 output.event(report, line);
             }
         };
         let mut follow = || loop {
-            let mut progress = JobProgress::start(self.context, order.job().id);
+            let mut progress = is_alone.then(|| JobProgress::start(self.context, order.job().id));
             if prints_events {
                 let inclusion = order.wait_for_block()?;
-                output.event(&self.job.document(order.job(), &inclusion), "submitted");
+                output.event(&job.document(order.job(), &inclusion), "submitted");
             }
-            let end = order.wait_for_end(|report| progress.show(report, on_status))?;
+            let end = order.wait_for_end(|report| {
+                if let Some(progress) = &mut progress {
+                    progress.show(report, on_status);
+                }
+            })?;
             drop(progress);
             if let Some(result) = order.finish(&end)? {
                 return Ok(result);
@@ -148,98 +252,119 @@ impl<'a> PricedOrder<'a> {
         let followed: Result<OrderResult, Problem> = follow();
         let last_submitted = order.job().clone();
         let result = followed.or_else(|problem| order.abandon(problem))?;
-        let last_ended = self.client.ended_job(result.last_job());
-        let last_ended = last_ended.map_err(|problem| last_submitted.in_doubt(problem))?;
-        Ok(PaidOrder { last_submitted, last_ended, result })
+        Ok(PaidOrder { last_submitted, result })
+    }
+
+    /// Saves the files of the answers, and lays out their page.
+    fn show(
+        &self,
+        batch: &Batch,
+        sources: &[AnswerSource],
+        paid: &[VerifiedAnswer<'_>],
+        layout: &Layout<'_>,
+        end: &mut BatchEnd,
+    ) -> Result<()> {
+        let earlier = Vec::from_iter(sources.iter().filter_map(|source| match source {
+            AnswerSource::Earlier(proof) => Some(&**proof),
+            AnswerSource::Paid(_) => None,
+        }));
+        if let Some(last) = earlier.last() {
+            let ids = Vec::from_iter(earlier.iter().map(|proof| RecordId::of(proof)));
+            self.database.log_access(&actor(), AccessAction::Read, &ids)?;
+            end.earlier = Some(last.statement().clone());
+        }
+        let target = layout.save.proof_target(layout.rows);
+        let requests = batch.rows().filter_map(|(index, row)| Some((index, row.ok()?)));
+        let mut answers = Vec::with_capacity(sources.len());
+        for ((index, request), source) in requests.zip(sources) {
+            let mut answer = match source {
+                AnswerSource::Earlier(proof) => earlier_answer(proof)?,
+                AnswerSource::Paid(at) => paid_answer(paid[*at]),
+            };
+            if let Some(target) = target {
+                let proof = match source {
+                    AnswerSource::Earlier(proof) => Ok(Proof::clone(proof)),
+                    AnswerSource::Paid(at) => paid[*at].proof(),
+                };
+                let name = (layout.rows > 1).then(|| RowName::of(Some(request), index));
+                let saved = proof.map_err(Into::into).and_then(|it| target.save(it, name.as_ref()));
+                answer.proof = end.proofs.note(saved.map(|(_, path)| path.display().to_string()));
+            }
+            end.last_id = answer.id;
+            answers.push(answer);
+        }
+        end.page = layout.page(batch, answers)?;
+        Ok(())
+    }
+
+    /// Warns of each case that the model has decided in more than one way.
+    fn warn_of_differing_decisions(&self, requests: &[Request]) -> Result<()> {
+        for reference in requests.iter().filter_map(|it| it.reference.as_deref()) {
+            let filter = Filter {
+                reference: Some(reference.to_owned()),
+                model: Some(self.terms.model.root().to_string()),
+                chain: Some(self.client.genesis().chain_id),
+                ..Filter::default()
+            };
+            let records = self.database.find_newest(&filter, None, COMPARED_RECORDS_MAX)?;
+            let decisions = BTreeSet::from_iter(records.into_iter().filter_map(|it| it.decision));
+            if decisions.len() > 1 {
+                self.context.output.notice(&format!(
+                    "warning: the case \"{}\" now has differing decisions ({}), which an audit reports",
+                    printable(reference),
+                    printable(&Vec::from_iter(decisions).join(", "))
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
-/// Repeating an interrupted command would decide its cases twice. The jobs of other chains do not count,
-/// because `job watch` could not finish them on this one.
-fn refuse_open_cases(node: &NodeClient, chain: &ChainGenesis, requests: &[Request]) -> Result<()> {
-    let references: BTreeSet<&str> =
-        requests.iter().filter_map(|request| request.reference.as_deref()).collect();
-    if references.is_empty() {
-        return Ok(());
+impl PaidOrder {
+    /// `None` if it is not known how its last job has ended.
+    fn spent_max(&self) -> Option<Amount> {
+        let last = self.result.last_job();
+        let prior = last.prior_costs();
+        let jobs = last.cost().saturating_add(prior.earlier_jobs());
+        (last.job() == self.last_submitted.id).then(|| jobs.saturating_add(prior.model_fee_max()))
     }
-    let database = node.database()?;
-    match database.require_existing() {
-        Err(problem) if problem.code == ErrorCode::RecordsMissing => return Ok(()),
-        checked => checked?,
-    }
-    let cases = database.open_cases(&references)?;
-    let Some(case) = cases.iter().find(|case| case.chain == chain.id) else { return Ok(()) };
-    let text = format!(
-        "job {:.12} with the case \"{}\" is still open, so nothing was sent or paid now",
-        case.job,
-        printable(&case.reference)
-    );
-    let hint = format!("palisade job watch {} prints and records its answers.", case.job);
-    Err(Problem::new(ErrorCode::RecordsJobOpen, text).hint(hint).into())
 }
 
-/// Warns of each case that the model of a recorded job has decided in more than one way.
-fn warn_of_differing_decisions(
-    context: &Context,
-    node: &NodeClient,
-    job: &EndedJob,
-    requests: &[Request],
-) -> Result<()> {
-    let references = Vec::from_iter(requests.iter().filter_map(|it| it.reference.as_deref()));
-    if references.is_empty() || references.len() > COMPARED_REQUESTS_MAX {
-        return Ok(());
-    }
-    let database = node.database()?;
-    let statement = job.proven().statement();
-    for reference in references {
-        let filter = Filter {
-            reference: Some(reference.to_owned()),
-            model: Some(statement.model_root.to_string()),
-            chain: Some(statement.chain),
-            ..Filter::default()
-        };
-        let records = database.find_newest(&filter, None, COMPARED_RECORDS_MAX)?;
-        let decisions = BTreeSet::from_iter(records.into_iter().filter_map(|it| it.decision));
-        if decisions.len() > 1 {
-            context.output.notice(&format!(
-                "warning: the case \"{}\" now has differing decisions ({}), which an audit reports",
-                printable(reference),
-                printable(&Vec::from_iter(decisions).join(", "))
-            ));
+impl SavedProofs {
+    fn note(&mut self, saved: Result<String>) -> Option<String> {
+        match saved {
+            Ok(path) => Some(self.last.insert(path).clone()),
+            Err(error) => {
+                self.failures += 1;
+                self.first_failure.get_or_insert(error);
+                None
+            }
         }
     }
-    Ok(())
-}
 
-/// Where the proofs are: in the files that were saved, or else under what the database finds them.
-fn location(saved: &SavedFiles, requests: &[Request], result: &OrderResult) -> String {
-    if let Some(path) = saved.proof_location() {
-        return printable(&path.to_string_lossy());
-    }
-    match (requests, result.answers().next()) {
-        ([Request { reference: Some(reference), .. }], _) => {
-            format!("recorded as {}", printable(reference))
-        }
-        ([_], Some(only)) => format!("recorded as {:.12}-{}", only.id(), only.index()),
-        _ => format!("{} answers recorded", requests.len()),
+    pub(super) fn merge(&mut self, later: Self) {
+        self.last = later.last.or(self.last.take());
+        self.failures += later.failures;
+        self.first_failure = self.first_failure.take().or(later.first_failure);
     }
 }
 
-fn receipt(time: Duration, paid: &PaidOrder, location: &str) -> String {
-    let PaidOrder { last_ended: job, result, .. } = paid;
-    let mut cost = rounded(result.total_cost().saturating_sub(result.model_fee()));
-    if result.model_fee() > Amount::ZERO {
-        cost += &format!(" + {} model fee", rounded(result.model_fee()));
+fn paid_answer(answer: VerifiedAnswer<'_>) -> Answer<'_> {
+    Answer {
+        response: Cow::Borrowed(answer.response()),
+        id: Some(RecordId { job: answer.job(), index: answer.index() }),
+        earlier: None,
+        proof: None,
     }
-    if result.model_deposit() > Amount::ZERO {
-        cost += &format!(" + {} deposit", rounded(result.model_deposit()));
-    }
-    let validators = text::attester_names(job.report(), &job.proven().statement().attesters);
-    format!("{:.1} s · {cost} · run by {validators} · {location}", time.as_secs_f64())
 }
 
-/// To a hundredth of a PAL, unless the amount is less than that.
-fn rounded(Amount(upal): Amount) -> String {
-    const STEP: u64 = UPAL_PER_PAL / 100;
-    format_pal(if upal < STEP { upal } else { upal.saturating_add(STEP / 2) / STEP * STEP })
+fn earlier_answer(proof: &Proof) -> Result<Answer<'static>, Problem> {
+    let lost =
+        || Problem::new(ErrorCode::RecordsDamaged, format!("{} has no response", proof.id()));
+    Ok(Answer {
+        response: Cow::Owned(response_of(proof)?.ok_or_else(lost)?),
+        id: Some(RecordId::of(proof)),
+        earlier: Some(proof.statement().time_ms),
+        proof: None,
+    })
 }

@@ -3,17 +3,12 @@
 //! A reference says whose answer and whose proof something is. So a command refuses, before it pays,
 //! whatever could put one person's data under the reference of another.
 
-use std::collections::BTreeMap;
-
 use clap::ArgMatches;
 use clap::error::ErrorKind;
 use palisade_api::{ErrorCode, Problem};
 use palisade_sdk::{Request, Result};
 
 use super::inputs::is_word;
-
-const OWN_REFERENCES: &str =
-    "Give each row its own reference, in a column of the CSV file that is named reference.";
 
 /// Refuses `--reference case 2027-115`, in which the shell has made the second word an input.
 pub(crate) fn check_quoted(command: &ArgMatches) -> Result<(), clap::Error> {
@@ -36,42 +31,28 @@ pub(crate) fn check_quoted(command: &ArgMatches) -> Result<(), clap::Error> {
     Err(clap::Error::raw(ErrorKind::InvalidValue, text))
 }
 
-/// Gives the only request the value of `--reference`. Then checks that each request has a reference of its
-/// own, or that none has any.
-pub(super) fn assign(requests: &mut [Request], option: Option<&str>) -> Result<()> {
-    match (option, &mut *requests) {
-        (None, _) => {}
-        (Some(option), [Request { reference: Some(own), .. }]) if own != option => {
-            let text =
-                format!("--reference is {option:?}, and the request has the reference {own:?}");
-            return Err(refused(&text).hint("Leave out --reference."));
+/// Gives a request the value of `--reference`.
+pub(super) fn assign(request: &mut Request, option: Option<&str>) -> Result<()> {
+    let Some(option) = option else { return Ok(()) };
+    let text = match &request.reference {
+        _ if option.trim().is_empty() => "--reference is empty".to_owned(),
+        Some(own) if own != option => {
+            format!("--reference is {option:?}, and the request has the reference {own:?}")
         }
-        (Some(option), [only]) => only.reference = Some(option.to_owned()),
-        (Some(_), all) => {
-            return Err(refused(&format!(
-                "--reference is one reference for {} requests",
-                all.len()
-            )));
+        _ => {
+            request.reference = Some(option.to_owned());
+            return Ok(());
         }
-    }
-    if requests.iter().all(|request| request.reference.is_none()) {
-        return Ok(());
-    }
-    let mut rows = BTreeMap::new();
-    for (request, row) in requests.iter().zip(1_usize..) {
-        let Some(reference) = request.reference.as_deref().filter(|it| !it.trim().is_empty())
-        else {
-            return Err(refused(&format!("row {row} has no reference")));
-        };
-        if let Some(first) = rows.insert(reference, row) {
-            return Err(refused(&format!(
-                "rows {first} and {row} have the same reference {reference:?}"
-            )));
-        }
-    }
-    Ok(())
+    };
+    Err(Problem::new(ErrorCode::InputRefused, text).hint("Leave out --reference."))
 }
 
-fn refused(why: &str) -> Problem {
-    Problem::new(ErrorCode::InputRefused, why).hint(OWN_REFERENCES)
+/// Refuses `--reference` for more than one request.
+pub(super) fn check_count(option: Option<&str>, requests: usize) -> Result<()> {
+    if option.is_none() || requests <= 1 {
+        return Ok(());
+    }
+    let text = format!("--reference is one reference for {requests} requests");
+    Err(Problem::new(ErrorCode::InputRefused, text)
+        .hint("Give each row its own reference, in a column that is named reference."))
 }

@@ -4,17 +4,16 @@ use std::path::PathBuf;
 
 use clap::ArgGroup;
 use palisade_api::{ErrorCode, Problem, printable};
+use palisade_inputs::{self as inputs, Input, Reader, References};
 use palisade_keystore::file::read_user_file;
-use palisade_protocol::limits::REQUESTS_MAX;
 use palisade_sdk::requests::{
-    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Json, Message, MessageRole, Prompt,
-    RequestBody, Row, Side, Table, Task, Truncate,
+    Aggregation, Card, Format, Generation, JSON_BYTES_MAX, Message, MessageRole, Prompt,
+    RequestBody, Side, Table, Task, Truncate,
 };
 use palisade_sdk::{ModelHandle, Request, Result, npy};
-use serde::de::DeserializeOwned;
 
-use super::inputs::{InputContents, JsonInput, REFERENCE, Referenced, malformed};
-use super::references;
+use super::file_options::FileOptions;
+use super::inputs::{InputContents, InputFile, damaged, malformed};
 
 const MAX_TOKENS_DEFAULT: u32 = 128;
 /// The most that a message shows of a row or of the names of its columns.
@@ -25,7 +24,7 @@ const HINT: &str = "palisade model show MODEL says what it takes, and palisade r
 #[derive(clap::Args, Debug)]
 #[command(group(ArgGroup::new("kind").args(["inputs", "text", "prompt", "requests", "input"])))]
 pub(super) struct RequestArgs {
-    /// A text in quotes; a row or a request as JSON; a .csv, .json, .jsonl or .txt file; a tensor as
+    /// A text in quotes; a row or a request as JSON; a .csv, .xlsx, .json, .jsonl or .txt file; a tensor as
     /// [NAME=]FILE.npy; or - for standard input. Each text or row gets its own answer. A reranker takes the
     /// query and then the documents.
     #[arg(value_name = "INPUT")]
@@ -49,7 +48,9 @@ pub(super) struct RequestArgs {
     /// Your own label for a single request, such as a case number. The decision is found by it, its proof shows
     /// it, and the model does not read it. Several rows take theirs from a column named reference.
     #[arg(long, value_name = "TEXT", help_heading = "Requests")]
-    reference: Option<String>,
+    pub(super) reference: Option<String>,
+    #[command(flatten)]
+    pub(super) files: FileOptions,
     #[command(flatten)]
     options: TextOptions,
 }
@@ -59,7 +60,7 @@ pub(super) struct RequestArgs {
 #[group(multiple = true, conflicts_with_all = ["requests", "input"])]
 #[command(next_help_heading = "Texts")]
 struct TextOptions {
-    /// The column of a CSV file that has the texts; by default the only one, or the one named text.
+    /// The column of a file that has the texts; by default the only one, or the one named text.
     #[arg(long, value_name = "NAME")]
     column: Option<String>,
     /// The second text for a classifier of pairs, such as a hypothesis.
@@ -89,83 +90,113 @@ struct TextOptions {
     truncate: bool,
 }
 
-impl RequestArgs {
-    /// Reads the inputs, opens the model, and checks the requests against its manifest. The inputs come
-    /// first, because opening a model can mean a long download.
-    pub(super) fn read(
-        &self,
-        open_model: impl FnOnce() -> anyhow::Result<ModelHandle>,
-    ) -> anyhow::Result<(ModelHandle, Vec<Request>)> {
-        let texts =
-            self.text.iter().chain(&self.prompt).map(|text| Ok(InputContents::Text(text.clone())));
-        let json = self.requests.iter().map(|path| JsonInput::read("--requests", path));
-        let inputs = (self.inputs.iter().map(|argument| InputContents::read(argument)))
-            .chain(texts)
-            .chain(json.map(|document| document.map(InputContents::Json)))
-            .chain(self.input.iter().map(|argument| InputContents::array(argument)))
-            .collect::<Result<_>>()?;
-        let model = open_model()?;
-        let card = model.card();
-        let mut requests = self.of_inputs(&model, inputs)?;
-        let reads_date = card.and_then(|card| card.chat).is_some_and(|chat| chat.reads_date);
-        references::assign(&mut requests, self.reference.as_deref())?;
-        for request in &mut requests {
-            if let RequestBody::Generation(generation) = &mut request.body {
-                if let (Prompt::Chat(chat), true) = (&mut generation.prompt, reads_date) {
-                    chat.date.get_or_insert_with(today);
-                }
-                palisade_constraint::check(generation).map_err(|error| {
-                    refused(&error.to_string()).hint("Simplify the schema or the choices.")
-                })?;
-            }
-        }
-        model.check_requests(&requests)?;
-        Ok((model, requests))
+/// The inputs of a command in their order, with what it takes to make requests of their texts.
+pub(super) struct Requests<'a> {
+    pub(super) args: &'a RequestArgs,
+    pub(super) parts: Vec<Part>,
+    card: Option<Card>,
+    /// For a reranker.
+    documents: Vec<String>,
+    format: Option<Format>,
+}
+
+pub(super) enum Part {
+    /// From a text or from tensors.
+    Request(Request),
+    File(InputFile),
+}
+
+enum TextOrFile {
+    Text(String),
+    File(InputFile),
+}
+
+impl Requests<'_> {
+    pub(super) fn body_of_text(&self, text: String) -> Result<RequestBody> {
+        let card = self.card.as_ref().ok_or_else(|| wrong_kind(Task::Tensors, None))?;
+        self.args.body(card, text, &self.documents, self.format.clone())
     }
 
-    fn of_inputs(&self, model: &ModelHandle, inputs: Vec<InputContents>) -> Result<Vec<Request>> {
+    /// Whether rows come from a file or a pipe, and not only from arguments.
+    pub(super) fn has_file(&self) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::File(file) if file.name.is_some()))
+    }
+}
+
+impl RequestArgs {
+    /// This comes before the model is opened, which can mean a long download.
+    pub(super) fn read(&self) -> Result<Vec<InputContents>> {
+        let texts =
+            self.text.iter().chain(&self.prompt).map(|text| Ok(InputContents::Text(text.clone())));
+        let json = self.requests.iter().map(|path| InputFile::copy(path, inputs::Format::Json));
+        (self.inputs.iter().map(|argument| InputContents::read(argument, self.files.encoding)))
+            .chain(texts)
+            .chain(json.map(|file| file.map(InputContents::Rows)))
+            .chain(self.input.iter().map(|argument| InputContents::array(argument)))
+            .collect()
+    }
+
+    /// For requests that need no reading.
+    pub(super) fn with_requests(&self, requests: Vec<Request>) -> Requests<'_> {
+        let parts = requests.into_iter().map(Part::Request).collect();
+        Requests { args: self, parts, card: None, documents: Vec::new(), format: None }
+    }
+
+    pub(super) fn reader_options(&self, references: References) -> inputs::Options {
+        self.files.for_reader(references, self.options.column.clone())
+    }
+
+    /// Checks that the inputs and options are of the kind that the model takes.
+    pub(super) fn for_model(
+        &self,
+        model: &ModelHandle,
+        inputs: Vec<InputContents>,
+    ) -> Result<Requests<'_>> {
         let card = model.card();
-        let column = self.options.column.as_deref();
         let task = card.as_ref().map_or(Task::Tensors, |card| card.task);
         let table = card.as_ref().and_then(|card| card.table.as_ref());
-        let mut texts = Vec::new();
+        let has_columns =
+            table.is_some() || self.options.column.is_some() || self.files.names_a_column();
         let mut arrays = Vec::new();
-        let mut requests = Vec::new();
+        let mut others = Vec::new();
         for input in inputs {
-            match (input, table) {
-                (InputContents::Array(name, array), None) => arrays.push((name, array)),
+            match input {
+                InputContents::Array(name, array) if table.is_none() => arrays.push((name, array)),
                 _ if task == Task::Tensors => return Err(wrong_kind(task, table)),
-                (InputContents::Json(json), _) => requests.extend(read_json(&json, task, table)?),
-                (InputContents::Csv(csv) | InputContents::Piped(csv), Some(table)) => {
-                    requests.extend(csv.rows(table)?);
+                InputContents::Rows(file) => others.push(TextOrFile::File(file)),
+                InputContents::TextOrRows(file) if has_columns => {
+                    others.push(TextOrFile::File(file))
                 }
-                (_, Some(_)) => return Err(wrong_kind(task, table)),
-                (InputContents::Text(text), _) => texts.push((text, None)),
-                (InputContents::Piped(text), _) if column.is_none() => {
-                    texts.push((text.into_text(), None))
+                InputContents::TextOrRows(file) => {
+                    others.push(TextOrFile::Text(file.text(self.files.encoding)?));
                 }
-                (InputContents::Csv(csv) | InputContents::Piped(csv), _) => {
-                    texts.extend(csv.texts(column)?)
+                InputContents::Text(text) if table.is_none() => others.push(TextOrFile::Text(text)),
+                InputContents::Text(_) | InputContents::Array(..) => {
+                    return Err(wrong_kind(task, table));
                 }
             }
         }
         let has_tensors = !arrays.is_empty() || task == Task::Tensors;
-        match (card.as_ref().filter(|_| !texts.is_empty()), has_tensors, !requests.is_empty()) {
-            (None, false, false) => Err(refused(&format!(
+        match (card.as_ref().filter(|_| !others.is_empty()), has_tensors) {
+            (None, false) => Err(refused(&format!(
                 "there is no input; {}. `-` reads standard input",
                 takes(task, table)
             ))),
-            (_, false, _) if !self.output_name.is_empty() => {
+            (_, false) if !self.output_name.is_empty() => {
                 Err(refused("--output-name is only for tensors"))
             }
-            (None, ..) if self.options != TextOptions::default() => {
-                Err(refused("the options for texts cannot be used with rows, requests or tensors"))
+            (Some(_), true) => Err(refused("give either tensors, or texts and JSON")),
+            _ if (has_tensors || table.is_some()) && self.options != TextOptions::default() => {
+                Err(misplaced_text_options())
             }
-            (Some(card), false, false) => self.of_texts(card, texts),
-            (None, true, false) => self.of_arrays(model, arrays),
-            (None, false, true) => Ok(requests),
-            _ => Err(refused("give either texts, or JSON, or tensors")),
+            (Some(card), false) => self.of_texts_and_files(card, others),
+            (None, true) => Ok(self.with_requests(self.of_arrays(model, arrays)?)),
         }
+    }
+
+    /// A request from JSON has its own settings.
+    pub(super) fn check_no_text_options(&self) -> Result<()> {
+        if self.options == TextOptions::default() { Ok(()) } else { Err(misplaced_text_options()) }
     }
 
     /// One request, or one for each array if the model has only one input.
@@ -185,31 +216,71 @@ impl RequestArgs {
         Ok(vec![request(arrays)?])
     }
 
-    fn of_texts(&self, card: &Card, texts: Vec<Referenced<String>>) -> Result<Vec<Request>> {
-        let (mut texts, references): (Vec<_>, Vec<_>) = texts.into_iter().unzip();
+    fn of_texts_and_files(&self, card: &Card, mut inputs: Vec<TextOrFile>) -> Result<Requests<'_>> {
         self.check_task(card.task)?;
         let mut documents = self.options.document.clone();
-        if card.task == Task::Reranking && documents.is_empty() && !self.inputs.is_empty() {
-            documents = texts.split_off(1);
-        }
-        if texts.len() > 1 && texts == self.inputs && !texts.concat().contains(char::is_whitespace)
+        let has_json = inputs
+            .iter()
+            .any(|it| matches!(it, TextOrFile::File(file) if file.format == inputs::Format::Json));
+        if card.task == Task::Reranking
+            && documents.is_empty()
+            && !self.inputs.is_empty()
+            && !has_json
         {
-            let text = format!("each of the {} words would be a request of its own", texts.len());
+            let mut texts = self.all_texts(card, inputs)?;
+            documents = texts.split_off(1);
+            inputs = texts.into_iter().map(TextOrFile::Text).collect();
+        }
+        let is_word = |(input, argument): (&TextOrFile, &String)| matches!(input, TextOrFile::Text(text) if text == argument && !text.contains(char::is_whitespace));
+        if inputs.len() > 1
+            && inputs.len() == self.inputs.len()
+            && inputs.iter().zip(&self.inputs).all(is_word)
+        {
+            let text = format!("each of the {} words would be a request of its own", inputs.len());
             return Err(Problem::new(ErrorCode::Usage, text)
                 .hint("Put the text in quotes. To send single words, put --text before each."));
         }
         let format = match (&self.options.schema, &self.options.choice[..]) {
             (Some(path), _) => {
                 let file = read_user_file(path, JSON_BYTES_MAX as u64, ErrorCode::InputRefused)?;
-                Some(Format::JsonSchema(parse(&file, "--schema")?))
+                Some(Format::JsonSchema(serde_json::from_slice(&file).map_err(|error| {
+                    refused(&format!("--schema: {error}")).hint("Correct the file.")
+                })?))
             }
             (None, []) => None,
             (None, choices) => Some(Format::Choices(choices.to_vec())),
         };
-        let request = |(text, reference)| {
-            Ok(Request { body: self.body(card, text, &documents, format.clone())?, reference })
-        };
-        texts.into_iter().zip(references).map(request).collect()
+        let card = Some(card.clone());
+        let mut requests = Requests { args: self, parts: Vec::new(), card, documents, format };
+        for input in inputs {
+            requests.parts.push(match input {
+                TextOrFile::Text(text) => Part::Request(requests.body_of_text(text)?.into()),
+                TextOrFile::File(file) => Part::File(file),
+            });
+        }
+        Ok(requests)
+    }
+
+    /// The query and the documents of one request. There is at least one text.
+    fn all_texts(&self, card: &Card, inputs: Vec<TextOrFile>) -> Result<Vec<String>> {
+        let mut texts = Vec::new();
+        for input in inputs {
+            let file = match input {
+                TextOrFile::Text(text) => {
+                    texts.push(text);
+                    continue;
+                }
+                TextOrFile::File(file) => file,
+            };
+            for row in file.open(Reader::new(card, self.reader_options(References::Optional)))? {
+                let row = row.map_err(|damage| damaged(file.location(), &damage))?;
+                match row.map_err(|refusal| malformed(file.location(), refusal))?.input {
+                    Input::Text(text) => texts.push(text),
+                    Input::Request(_) => return Err(wrong_kind(card.task, None)),
+                }
+            }
+        }
+        Ok(texts)
     }
 
     /// An option that the task would ignore is a mistake.
@@ -287,61 +358,6 @@ impl RequestArgs {
     }
 }
 
-/// Reads objects that follow each other, as in JSON Lines, or that are in a list.
-fn read_json(
-    JsonInput { location, text }: &JsonInput,
-    task: Task,
-    table: Option<&Table>,
-) -> Result<Vec<Request>> {
-    let mut requests = Vec::new();
-    for value in serde_json::Deserializer::from_str(text).into_iter::<Json>() {
-        let value =
-            value.map_err(|error| malformed(location, format_args!("invalid JSON: {error}")))?;
-        for object in value.as_array().unwrap_or(std::slice::from_ref(&value)) {
-            if requests.len() == REQUESTS_MAX as usize {
-                return Err(malformed(
-                    location,
-                    format_args!("a job has up to {REQUESTS_MAX} requests"),
-                ));
-            }
-            let location = format!("object {} of {location}", requests.len() + 1);
-            let json = object.to_string();
-            let is_request = object.get("task").is_some();
-            // A table may have a column named `task`, but no value of a row is an object.
-            let request: Request = if task == Task::Table
-                && object.get("row").and_then(Json::as_object).is_none()
-            {
-                row_request(parse(json.as_bytes(), &location)?, table, &location)?
-            } else if is_request {
-                parse(json.as_bytes(), &location)?
-            } else {
-                return Err(refused(&format!("{location} has no \"task\"; {}", takes(task, table))).hint(
-                    "docs/reference/requests.md describes requests. To send JSON as a text, put --text before it.",
-                ));
-            };
-            if request.body.task() == Task::Tensors {
-                return Err(refused(&format!("{location}: give tensors as .npy files")));
-            }
-            requests.push(request);
-        }
-    }
-    Ok(requests)
-}
-
-/// Takes the member `reference` out of a row, unless the model reads it.
-fn row_request(mut row: Row, table: Option<&Table>, location: &str) -> Result<Request> {
-    if table.is_some_and(|table| table.columns.iter().any(|column| column.name == REFERENCE)) {
-        return Ok(row.into());
-    }
-    let reference = match row.shift_remove(REFERENCE) {
-        None => return Ok(row.into()),
-        Some(Json::String(text)) => text,
-        Some(Json::Number(number)) => number.to_string(),
-        Some(_) => return Err(malformed(location, "its reference is neither a text nor a number")),
-    };
-    Ok(Request { reference: Some(reference), ..row.into() })
-}
-
 fn takes(task: Task, table: Option<&Table>) -> String {
     let input: &str = match (task, table) {
         (Task::Tensors, _) => "tensors, as .npy files that numpy.save writes",
@@ -368,17 +384,8 @@ fn wrong_kind(task: Task, table: Option<&Table>) -> Problem {
     refused(&takes(task, table))
 }
 
-fn parse<T: DeserializeOwned>(json: &[u8], location: &str) -> Result<T> {
-    serde_json::from_slice(json).map_err(|error| {
-        refused(&format!("{location}: {error}"))
-            .hint("docs/reference/requests.md lists the members.")
-    })
-}
-
-/// The day in UTC, such as `2027-01-31`.
-fn today() -> String {
-    let now = palisade_clock::timestamp::rfc3339(palisade_clock::unix_seconds());
-    now.chars().take_while(|character| *character != 'T').collect()
+fn misplaced_text_options() -> Problem {
+    refused("the options for texts cannot be used with rows, requests or tensors")
 }
 
 fn refused(why: &str) -> Problem {

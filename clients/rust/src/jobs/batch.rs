@@ -63,22 +63,29 @@ impl Client {
     pub fn split<'r>(
         &self,
         model: &ModelHandle,
-        mut requests: &'r [Request],
+        requests: &'r [Request],
     ) -> Result<Vec<&'r [Request]>> {
         model.check_requests(requests)?;
-        let params = self.params()?;
-        let card = text_card(model, requests);
+        Ok(model.split(requests, &self.params()?))
+    }
+}
+
+impl ModelHandle {
+    /// As [`Client::split`], for requests that are checked. It asks no node.
+    #[must_use]
+    pub fn split<'r>(&self, mut requests: &'r [Request], params: &Params) -> Vec<&'r [Request]> {
+        let card = text_card(self, requests);
         let mut parts = Vec::new();
-        let fuel = SPLIT_FUEL.min(request_fuel_max(card.as_ref(), &params));
+        let fuel = SPLIT_FUEL.min(request_fuel_max(card.as_ref(), params));
         while !requests.is_empty() {
             let needs =
                 requests.iter().map(|request| (request, Need::estimate(request, card.as_ref())));
             // A request that fits no job gets a part of its own, so the loop always advances.
             parts.extend(
-                requests.split_off(..count_fitting(needs, card.as_ref(), fuel, &params).max(1)),
+                requests.split_off(..count_fitting(needs, card.as_ref(), fuel, params).max(1)),
             );
         }
-        Ok(parts)
+        parts
     }
 }
 
