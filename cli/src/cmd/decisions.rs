@@ -59,7 +59,7 @@ pub(crate) enum DecisionsCommand {
         #[arg(long, value_name = "FILE", conflicts_with = "dir")]
         file: Option<PathBuf>,
     },
-    /// Write the proofs of many decisions as JSON lines, or a table of them as CSV.
+    /// Write the proofs of many decisions as JSON lines, or a table of them as CSV or xlsx.
     Export(export::ExportArgs),
     /// Erase the requests, answers and references of decisions, for ever.
     ///

@@ -10,10 +10,9 @@ use futures::future::select_ok;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::Bytes;
 use palisade_records::access_log::{AccessAction, Principal};
-use palisade_records::csv::{self, AnswerWords};
 use palisade_records::tokens::TokenRole;
 use palisade_records::{
-    Database, DecisionRecord, Export, Filter, RecordId, RecordState, json_line,
+    self as records, Database, DecisionRecord, Export, ExportEncoder, Filter, RecordId, RecordState,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -30,8 +29,9 @@ use crate::response::HttpResponse;
 const RECORD_STATE: &str = "x-palisade-record";
 const JSON_LINES: &str = "application/x-ndjson";
 const CSV: &str = "text/csv; charset=utf-8";
+const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 /// Without it, Excel reads a table in the computer's legacy encoding.
-const BYTE_ORDER_MARK: char = '\u{feff}';
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 const PAGE_DEFAULT: usize = 100;
 pub(crate) const PAGE_MAX: usize = 1_000;
 /// How often a proof is in memory while it is read, checked and written again.
@@ -118,10 +118,11 @@ struct ProofCheckpoint {
     checkpoint: String,
 }
 
-/// `csv` is a table for a spreadsheet, and `jsonl` has one proof a line, for an auditor.
+/// `xlsx` and `csv` are a table for a spreadsheet, and `jsonl` has one proof a line, for an auditor.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ExportFormat {
+    Xlsx,
     Csv,
     Jsonl,
 }
@@ -298,16 +299,15 @@ pub(crate) async fn export(
     filter: &Filter,
     format: ExportFormat,
 ) -> Result<HttpResponse> {
-    let (content_type, mut start) = match format {
-        ExportFormat::Csv => {
-            (CSV, format!("{BYTE_ORDER_MARK}{}\n", csv::RECORD_COLUMNS.join(",")).into_bytes())
-        }
-        ExportFormat::Jsonl => (JSON_LINES, Vec::new()),
+    let (content_type, prefix, format) = match format {
+        ExportFormat::Xlsx => (XLSX, "", records::ExportFormat::Xlsx),
+        ExportFormat::Csv => (CSV, BYTE_ORDER_MARK, records::ExportFormat::Csv),
+        ExportFormat::Jsonl => (JSON_LINES, "", records::ExportFormat::Jsonl),
     };
+    let mut start = prefix.as_bytes().to_vec();
     let exporter = Exporter {
         pages: gateway.database.export(filter),
-        format,
-        answer_words: gateway.answer_words,
+        encoder: Some(ExportEncoder::new(format, gateway.answer_words)?),
         database: gateway.database.clone(),
         actor: http.actor(),
         memory: http.memory().sibling(),
@@ -341,8 +341,8 @@ pub(crate) async fn export(
 /// An export in progress. It has no thread and no transaction while its client reads.
 struct Exporter {
     pages: Export,
-    format: ExportFormat,
-    answer_words: AnswerWords,
+    /// `None` once the file is complete.
+    encoder: Option<ExportEncoder>,
     database: Database,
     actor: Principal,
     /// For the page that is being sent.
@@ -358,17 +358,25 @@ impl Exporter {
         on_database(move || Ok(self.read_page()?.map(|lines| (lines, self)))).await?
     }
 
+    /// Reads until there is something to send. `None` at the end of the file.
     fn read_page(&mut self) -> Result<Option<Bytes>, Problem> {
-        let Some(page) = self.pages.next().transpose()? else { return Ok(None) };
-        let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
-        self.database.log_access(&self.actor, AccessAction::Export, &ids)?;
-        let line = |(record, proof)| match self.format {
-            ExportFormat::Csv => csv::record_line(&record, &proof, self.answer_words),
-            ExportFormat::Jsonl => Ok(json_line(&proof)),
-        };
-        let lines = page.into_iter().map(line).collect::<Result<String, Problem>>()?;
-        self.memory.set(lines.len());
-        Ok(Some(lines.into()))
+        while let Some(mut encoder) = self.encoder.take() {
+            let bytes = match self.pages.next().transpose()? {
+                Some(page) => {
+                    let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
+                    self.database.log_access(&self.actor, AccessAction::Export, &ids)?;
+                    let bytes = encoder.page(&page)?;
+                    self.encoder = Some(encoder);
+                    bytes
+                }
+                None => encoder.finish()?,
+            };
+            if !bytes.is_empty() {
+                self.memory.set(bytes.len());
+                return Ok(Some(bytes.into()));
+            }
+        }
+        Ok(None)
     }
 }
 

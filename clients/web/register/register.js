@@ -637,6 +637,7 @@ const CLICKS = {
   "end-search": endSearch,
   "newer": () => turnPage(list.cursors.slice(0, -1)),
   "older": () => turnPage([...list.cursors, list.lastId]),
+  "download-xlsx": () => download("xlsx", list.filter),
   "download-csv": () => download("csv", list.filter),
   "ask-export": askExport,
   "export": () => download("jsonl", auditFilter()),

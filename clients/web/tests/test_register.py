@@ -9,6 +9,7 @@ import json
 import os
 import re
 import time
+import zipfile
 from collections import Counter
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -195,6 +196,9 @@ def test_the_filters_pages_chart_and_csv_agree(officer, march, token):
         # The file begins with the oldest, and the table with the newest.
         declined = [row["reference"] for row in csv.DictReader(file)][::-1]
     assert sorted(declined) == sorted(case for case in march if march[case] == "declined")
+    officer.press("#download-xlsx")
+    sheet = zipfile.ZipFile(officer.downloaded("*.xlsx")).read("xl/worksheets/sheet1.xml").decode()
+    assert re.findall(r'<c r="A\d+" t="inlineStr"><is><t>(.*?)</t>', sheet)[:0:-1] == declined
     first_page = officer.rows()
     officer.press("#older")
     assert [row[0] for row in first_page + officer.rows()] == declined[: 2 * PAGE_RECORDS]

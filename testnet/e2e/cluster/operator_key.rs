@@ -3,7 +3,7 @@
 
 use palisade_fixtures::cli::{CommandOutput, arg, text};
 use palisade_fixtures::cluster::Cluster;
-use palisade_fixtures::command::{run, stdout};
+use palisade_fixtures::command::run;
 use palisade_keystore::file::write_private;
 
 /// Runs a command in the home `desk`, which has the new keys.
@@ -39,9 +39,8 @@ fn exported(net: &Cluster, account: &str, period: &[&str], kind: &str) -> u64 {
     let args = [&["--api", &api, "validator", "earnings", account], period].concat();
     let output = run(&net.cli.path(""), &args);
     assert!(output.status.success(), "{output:?}");
-    let csv = stdout(&output);
-    let rows = csv.lines().skip(1).map(|line| line.split(',').collect::<Vec<_>>());
-    let amounts = rows.filter(|row| row[3] == kind).map(|row| row[7].replace('.', ""));
+    let rows = csv::Reader::from_reader(&output.stdout[..]).into_records().map(Result::unwrap);
+    let amounts = rows.filter(|row| &row[3] == kind).map(|row| row[7].replace('.', ""));
     amounts.map(|upal| upal.parse::<u64>().unwrap()).sum()
 }
 

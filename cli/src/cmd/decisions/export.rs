@@ -1,13 +1,12 @@
 //! `palisade decisions export`: writes records page by page, so that its memory does not grow with them.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, DecisionRecord, Filter, csv, json_line};
-use palisade_sdk::proof::Proof;
+use palisade_records::{Database, ExportEncoder, ExportFormat, Filter};
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
@@ -23,9 +22,26 @@ pub(crate) struct ExportArgs {
     /// Write a table for a spreadsheet, which has neither requests nor proofs.
     #[arg(long)]
     csv: bool,
+    /// Write that table as an Excel workbook, in which a reference such as 00123 stays text.
+    #[arg(long, conflicts_with = "csv")]
+    xlsx: bool,
     /// New file to write, which only you can read. Without it, the export goes to stdout.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
+}
+
+impl ExportArgs {
+    /// No program opens a file named `.xlsx` that is no workbook, so that name needs no option.
+    fn format(&self) -> ExportFormat {
+        let extension = self.file.as_deref().and_then(Path::extension).unwrap_or_default();
+        if self.xlsx || (!self.csv && extension.eq_ignore_ascii_case("xlsx")) {
+            ExportFormat::Xlsx
+        } else if self.csv {
+            ExportFormat::Csv
+        } else {
+            ExportFormat::Jsonl
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -69,6 +85,10 @@ fn to_stdout(
     filter: &Filter,
     args: &ExportArgs,
 ) -> Result<()> {
+    if args.xlsx && io::stdout().is_terminal() {
+        let problem = Problem::new(ErrorCode::Usage, "a terminal cannot show a workbook");
+        return Err(problem.hint("Add --file NAME.xlsx.").into());
+    }
     match write(database, filter, args, &mut io::stdout()) {
         Ok(exported) => context.output.progress(&format!("exported {}", decisions(exported))),
         Err(error) => context.output.exit_on_write_error(&error.downcast::<io::Error>()?),
@@ -85,21 +105,15 @@ fn write(
 ) -> Result<u64> {
     let actor = actor();
     let mut exported = 0;
-    if args.csv {
-        writeln!(to, "{}", csv::RECORD_COLUMNS.join(","))?;
-    }
+    let mut encoder = ExportEncoder::new(args.format(), answer_lines)?;
     for page in database.export(filter) {
         let page = page?;
         let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
         database.log_access(&actor, AccessAction::Export, &ids)?;
-        let line = |(record, proof): &(DecisionRecord, Proof)| match args.csv {
-            true => csv::record_line(record, proof, answer_lines),
-            false => Ok(json_line(proof)),
-        };
-        let lines = page.iter().map(line).collect::<Result<String, Problem>>()?;
-        to.write_all(lines.as_bytes())?;
+        to.write_all(&encoder.page(&page)?)?;
         exported += page.len() as u64;
     }
+    to.write_all(&encoder.finish()?)?;
     to.flush()?;
     Ok(exported)
 }

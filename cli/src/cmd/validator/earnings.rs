@@ -6,6 +6,7 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::timestamp::{parse_date, rfc3339};
 use palisade_protocol::digest::Address;
 use palisade_protocol::units::{TimeMs, UPAL_PER_PAL};
+use palisade_records::csv;
 use palisade_sdk::{Transport, faulty_node};
 use serde::Serialize;
 
@@ -15,7 +16,8 @@ use crate::cmd::account::address_of;
 use crate::cmd::sender::own_operator;
 
 const DAY_MS: u64 = 86_400_000;
-const CSV_HEADER: &str = "date,first_height,last_height,kind,validator,owner,paid_to,amount_pal";
+const CSV_HEADER: [&str; 8] =
+    ["date", "first_height", "last_height", "kind", "validator", "owner", "paid_to", "amount_pal"];
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct EarningsArgs {
@@ -79,8 +81,8 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
     let account = account.to_string();
     let export = EarningsDocument { schema, account, through, rows };
     context.output.document(&export, || {
-        let lines = std::iter::once(CSV_HEADER.to_owned()).chain(export.rows.iter().map(csv_line));
-        lines.collect::<Vec<_>>().join("\n")
+        let lines = std::iter::once(csv::line(CSV_HEADER)).chain(export.rows.iter().map(csv_line));
+        lines.collect::<String>().trim_end().to_owned()
     });
     Ok(Exit::Ok)
 }
@@ -149,7 +151,6 @@ fn row(earning: &Earning) -> EarningsRow {
     }
 }
 
-/// No field can contain a comma or a quote, so none is escaped.
 fn csv_line(row: &EarningsRow) -> String {
     let EarningsRow { date, first_height, last_height, kind, validator, owner, paid_to, amount } =
         row;
@@ -157,9 +158,16 @@ fn csv_line(row: &EarningsRow) -> String {
     let upal = amount.unsigned_abs();
     let whole = upal / u128::from(UPAL_PER_PAL);
     let fraction = upal % u128::from(UPAL_PER_PAL);
-    format!(
-        "{date},{first_height},{last_height},{kind},{validator},{owner},{paid_to},{sign}{whole}.{fraction:06}"
-    )
+    csv::line([
+        date,
+        &first_height.to_string(),
+        &last_height.to_string(),
+        &kind.to_string(),
+        validator,
+        owner,
+        paid_to,
+        &format!("{sign}{whole}.{fraction:06}"),
+    ])
 }
 
 #[cfg(test)]
@@ -186,6 +194,6 @@ mod tests {
             paid_to: "p".to_owned(),
             amount: -50,
         };
-        assert_eq!(csv_line(&row), "2026-01-02,3,4,slash,v,o,p,-0.000050");
+        assert_eq!(csv_line(&row).trim_end(), r#""2026-01-02",3,4,"slash","v","o","p",-0.000050"#);
     }
 }

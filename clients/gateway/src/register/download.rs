@@ -33,7 +33,8 @@ pub(crate) struct DownloadForm {
 #[utoipa::path(post, path = "/v1/register/download", tag = "Register", security(()),
     request_body(content = DownloadForm, content_type = "application/x-www-form-urlencoded"),
     responses((status = 200, description = "An attachment, with the oldest record first",
-        content((String = "text/csv"), (String = "application/x-ndjson")))))]
+        content((String = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"),
+            (String = "text/csv"), (String = "application/x-ndjson")))))]
 pub(crate) async fn register_download(
     gateway: &Arc<Gateway>,
     http: &HttpRequest,
@@ -59,6 +60,7 @@ fn file_name(filter: &Filter, format: ExportFormat) -> String {
         name += &format!("-to-{}", day_of(last));
     }
     match format {
+        ExportFormat::Xlsx => name + ".xlsx",
         ExportFormat::Csv => name + ".csv",
         ExportFormat::Jsonl => name + ".jsonl",
     }

@@ -5,7 +5,9 @@ import csv
 import io
 import json
 import threading
+import zipfile
 from urllib.parse import urljoin
+from xml.etree import ElementTree
 
 import httpx
 import pytest
@@ -81,7 +83,7 @@ def test_a_mistake_in_a_filter_never_widens_it(gateway):
     ]:
         answer = gateway.http.post(f"/v1/register/{route}", json=body)
         assert answer.status_code == 400 and complaint in answer.text, (body, answer.text)
-    assert download(gateway, "csv", case="1").status_code == download(gateway, "xlsx").status_code == 400
+    assert download(gateway, "csv", case="1").status_code == download(gateway, "ods").status_code == 400
     assert download(gateway, "csv", token="x" * 20_000).status_code == 413
 
 
@@ -99,6 +101,25 @@ def test_downloads_equal_the_commands_and_have_no_formula(start, palisade, datab
     one = download(gateway, "jsonl", reference=HOSTILE[2])
     assert len(one.text.splitlines()) == 1 and one.headers["content-disposition"] == 'attachment; filename="decisions.jsonl"'
     assert download(gateway, "csv", reference="nobody").content == table.content.splitlines(keepends=True)[0]
+
+
+def text_cells(workbook):
+    """The cells of the first sheet that are stored as text, by their names."""
+    sheet = ElementTree.fromstring(zipfile.ZipFile(workbook).read("xl/worksheets/sheet1.xml"))
+    return {cell.get("r"): "".join(cell.itertext()) for cell in sheet.iterfind(".//{*}c[@t='inlineStr']")}
+
+
+def test_a_workbook_keeps_references_as_text(start, palisade, database, tmp_path):
+    gateway = start()
+    references = ["00123", "1E5", "20270000000000000000001", HOSTILE[0]]
+    decide(gateway, application(REFUSED, *references))
+    workbook = download(gateway, "xlsx").raise_for_status()
+    assert workbook.headers["content-disposition"] == 'attachment; filename="decisions.xlsx"'
+    cells = text_cells(io.BytesIO(workbook.content))
+    assert [cells[f"A{row}"] for row in range(1, 6)] == ["reference", *references] and cells["D2"] == "refuse"
+    palisade.run(*database.options, "decisions", "export", "--file", tmp_path / "march.xlsx")
+    assert text_cells(tmp_path / "march.xlsx") == cells
+    assert list(text_cells(io.BytesIO(download(gateway, "xlsx", reference="nobody").content))) == [f"{column}1" for column in "ABCDEFGHI"]
 
 
 def test_a_case_shows_while_its_job_is_open_and_then_gets_a_checkpoint_only_from_a_node(start, node):
