@@ -4,6 +4,7 @@
 //! Whatever reads a file that the caller names, bypasses the spending limits or returns the outputs of
 //! another request begins with [`require_private`].
 
+pub(crate) mod check;
 pub(crate) mod jobs;
 pub(crate) mod models;
 

@@ -13,9 +13,11 @@ use crate::error::{HttpRefusal, Result};
 use crate::json::{TextOr, neutral};
 use crate::metadata::Metadata;
 use crate::ranking::RankingCall;
+use crate::references::References;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::texts::Texts;
+use crate::warning::ProofWarning;
 
 /// The field of a document that is ranked.
 const TEXT: &str = "text";
@@ -71,11 +73,14 @@ struct CohereResult {
     relevance_score: f32,
     #[serde(skip_serializing_if = "Option::is_none")]
     document: Option<CohereDocument>,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Serialize, ToSchema)]
 struct CohereMeta {
-    /// Names the documents that were truncated.
+    /// Names the documents that were truncated, and then has the message of each warning.
     warnings: Vec<String>,
 }
 
@@ -122,7 +127,7 @@ async fn rerank(
         texts: Texts {
             param: "documents",
             truncation: setting,
-            metadata: body.metadata,
+            references: References::new(body.metadata, None),
             store: body.store,
         },
     };
@@ -131,13 +136,16 @@ async fn rerank(
     let results = best.map(|ranked| CohereResult {
         id: ranked.id.to_string(),
         index: ranked.index,
+        warnings: ranked.warnings.clone(),
         relevance_score: ranked.score,
         document: body.return_documents.then(|| match body.documents[ranked.index].clone() {
             TextOr::Text(text) => CohereDocument([(TEXT.to_owned(), text)].into()),
             TextOr::Other(document) => document,
         }),
     });
-    let warnings = ranking.truncated.iter().map(|text| format!("{text} was truncated")).collect();
+    let truncated = ranking.truncated.iter().map(|text| format!("{text} was truncated"));
+    let warnings =
+        truncated.chain(ranking.warnings.iter().map(|it| it.message.to_owned())).collect();
     let answer = CohereRanking {
         id: ranking.ids[0].short(),
         results: results.collect(),

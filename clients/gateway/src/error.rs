@@ -23,7 +23,7 @@ const NOT_STARTED: &str = "; try again, and if validators are missing, the error
 const NO_NODE: &str = "; try again, and if it lasts, have the gateway's owner check its nodes: palisade --api URL status";
 
 /// A message may quote the request, and is outside the memory budget.
-const MESSAGE_CHARS_MAX: usize = 4096;
+pub(crate) const MESSAGE_CHARS_MAX: usize = 4096;
 
 /// The cause of a [`HttpRefusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,6 +238,7 @@ impl HttpRefusal {
                     | ErrorCode::MemberRequired
                     | ErrorCode::ListingSuspended
                     | ErrorCode::ListingWithdrawn
+                    | ErrorCode::ModelNeedsUpgrade
                     | ErrorCode::ModelNotRegistered
                     | ErrorCode::ModelNoDeposit,
                 ..
@@ -257,9 +258,10 @@ impl From<Problem> for HttpRefusal {
             | ErrorCode::JobPriceLimit
             | ErrorCode::AuthRole
             | ErrorCode::ModelPriceTooHigh => 402,
-            ErrorCode::MemberRequired | ErrorCode::ModelNoDeposit | ErrorCode::MemberNotAccount => {
-                403
-            }
+            ErrorCode::MemberRequired
+            | ErrorCode::ModelNoDeposit
+            | ErrorCode::ModelNeedsUpgrade
+            | ErrorCode::MemberNotAccount => 403,
             // The SDK has pushed the model if it could, so a retry would not help.
             ErrorCode::ListingSuspended
             | ErrorCode::ListingWithdrawn

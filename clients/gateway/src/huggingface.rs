@@ -11,6 +11,7 @@ use crate::catalog::ServedModel;
 use crate::decision::PolicyDecision;
 use crate::error::{HttpRefusal, Result};
 use crate::payer::CallAnswer;
+use crate::warning::ProofWarning;
 
 /// A text, and the second one if it is a pair.
 type TextInput = (String, Option<String>);
@@ -26,6 +27,9 @@ struct Prediction {
     score: f32,
     /// The id of the proof for this text.
     id: String,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 /// To Hugging Face, a reranker is a classifier of pairs with one label.
@@ -55,7 +59,7 @@ fn predictions(
     wanted: Option<Activation>,
     count: usize,
 ) -> Result<Vec<Vec<Prediction>>> {
-    let lists = answers.iter().map(|CallAnswer { id, response }| {
+    let lists = answers.iter().map(|CallAnswer { id, response, warnings, .. }| {
         let (mut labels, own) = match response {
             Response::Classification { labels, activation, .. } => (labels.clone(), *activation),
             Response::Reranking { ranking, .. } => {
@@ -78,12 +82,14 @@ fn predictions(
                 label: decision.band.clone(),
                 // Clients read this as the confidence in the label, and some take the highest.
                 score: 1.0,
+                warnings: warnings.clone(),
                 id: id.to_string(),
             }),
             _ => None,
         };
         let labels = labels.into_iter().map(|Label { label, score, .. }| Prediction {
             decision: None,
+            warnings: warnings.clone(),
             label,
             score,
             id: id.to_string(),

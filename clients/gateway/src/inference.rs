@@ -8,6 +8,7 @@ mod elements;
 mod table;
 mod tensors;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use palisade_protocol::limits::INPUT_BYTES_MAX;
@@ -25,9 +26,11 @@ use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
 use crate::payer::{Call, Terms};
+use crate::references::{Reference, References};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
+use crate::warning::ProofWarning;
 use crate::{Gateway, json, tables};
 
 /// The one version of every model.
@@ -61,6 +64,8 @@ struct InferenceParameters {
     fuel_limit: Option<u64>,
     #[serde(default)]
     metadata: Metadata,
+    /// A reference for each row of a table, in place of `metadata` or an input named `reference`.
+    references: Option<Vec<Reference>>,
     /// Whether the database keeps the input and the output.
     store: Option<bool>,
 }
@@ -93,6 +98,16 @@ struct InferenceResponse<'a> {
 struct InferenceJob {
     job: String,
     model_root: String,
+    /// The codes of what the proof warns of, separated by commas, because a parameter cannot be a list.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    warnings: String,
+}
+
+/// The outputs of a call, with the ids of its requests and the warnings of their proofs.
+struct InferenceResult {
+    ids: Vec<RequestId>,
+    tensors: Vec<Tensor>,
+    warnings: BTreeSet<ProofWarning>,
 }
 
 pub(crate) fn body_bytes_max() -> usize {
@@ -135,10 +150,11 @@ pub(crate) async fn infer(
     }
     let names = chosen.iter().map(|output| output.name.clone()).collect();
     let inference = Inference { gateway, http, served: &served, parameters: &parameters, terms };
-    let (ids, tensors) = match served.card.as_ref().and_then(|card| card.table.as_ref()) {
-        Some(table) => inference.of_rows(table, arrays, names).await?,
-        None => inference.of_tensors(arrays, names).await?,
-    };
+    let InferenceResult { ids, tensors, warnings } =
+        match served.card.as_ref().and_then(|card| card.table.as_ref()) {
+            Some(table) => inference.of_rows(table, arrays, names).await?,
+            None => inference.of_tensors(arrays, names).await?,
+        };
 
     let job = ids[0].job;
     let mut outputs = Vec::new();
@@ -157,7 +173,9 @@ pub(crate) async fn infer(
     http.memory().set(2 * (id.len() + tensors.iter().map(|it| it.elements.len()).sum::<usize>()));
     let json_bytes = outputs.iter().flat_map(|it| &it.data).map(Elements::json_bytes_max).sum();
     http.reserve(json_bytes).await.map_err(|refusal| refusal.of_job(job))?;
-    let parameters = InferenceJob { job: job.to_string(), model_root: served.root.to_string() };
+    let warnings = Vec::from_iter(warnings.iter().map(|warning| warning.code)).join(",");
+    let parameters =
+        InferenceJob { job: job.to_string(), model_root: served.root.to_string(), warnings };
     let answer = InferenceResponse { model_name, model_version: VERSION, id, parameters, outputs };
     Ok(respond(&answer, &binary).of_requests(ids))
 }
@@ -170,20 +188,24 @@ struct Inference<'a> {
     terms: Terms,
 }
 
-/// Both take the inputs and the names of the chosen outputs, and return the requests' ids and the outputs.
+/// `of_tensors` and `of_rows` take the inputs and the names of the chosen outputs.
 impl Inference<'_> {
     async fn of_tensors(
         &self,
         inputs: Vec<(Option<String>, Array)>,
         outputs: Vec<String>,
-    ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
+    ) -> Result<InferenceResult> {
         let tensors = self.served.model.tensors(inputs)?;
         self.served.model.check_outputs(&outputs)?;
-        let request = self.parameters.metadata.label(RequestBody::Tensors { tensors, outputs });
-        let answer =
-            self.call(&|_, _| "inputs".to_owned()).await?.run(vec![request]).await?.remove(0);
+        let bodies = vec![RequestBody::Tensors { tensors, outputs }];
+        let requests = self.references().label(self.http, self.served, "inputs", bodies).await?;
+        let answer = self.call(&|_, _| "inputs".to_owned()).await?.run(requests).await?.remove(0);
         match answer.response {
-            Response::Tensors { tensors, .. } => Ok((vec![answer.id], tensors)),
+            Response::Tensors { tensors, .. } => Ok(InferenceResult {
+                ids: vec![answer.id],
+                tensors,
+                warnings: answer.warnings.into_iter().collect(),
+            }),
             _ => Err(HttpRefusal::unexpected(answer.id)),
         }
     }
@@ -193,7 +215,7 @@ impl Inference<'_> {
         table: &Table,
         inputs: Vec<(Option<String>, Array)>,
         chosen: Vec<String>,
-    ) -> Result<(Vec<RequestId>, Vec<Tensor>)> {
+    ) -> Result<InferenceResult> {
         let rows = table::rows(self.http, table, inputs).await?;
         let policy = self.served.card.as_ref().and_then(|card| card.policy.as_ref());
         let all = table::outputs(table, policy, rows.len() as u64);
@@ -205,12 +227,23 @@ impl Inference<'_> {
         };
         let mut outputs = outputs
             .ok_or_else(|| HttpRefusal::invalid("outputs", format!("the model has {names:?}")))?;
-        let requests = tables::requests_of(self.http, &self.parameters.metadata, rows).await?;
-        let answers = self.call(&|at, _| format!("inputs, row {at}")).await?.run(requests).await?;
+        let place = |at| format!("inputs, row {at}");
+        let rows = rows.into_iter().map(Ok);
+        let requests =
+            tables::requests_of(self.http, self.served, &self.references(), rows, &place).await?;
+        let answers = self.call(&|at, _| place(at)).await?.run(requests).await?;
         for output in &mut outputs {
             answers.iter().try_for_each(|answer| table::append(output, table, answer))?;
         }
-        Ok((answers.iter().map(|answer| answer.id).collect(), outputs))
+        Ok(InferenceResult {
+            ids: answers.iter().map(|answer| answer.id).collect(),
+            tensors: outputs,
+            warnings: answers.into_iter().flat_map(|answer| answer.warnings).collect(),
+        })
+    }
+
+    fn references(&self) -> References {
+        References::new(self.parameters.metadata.clone(), self.parameters.references.clone())
     }
 
     async fn call<'a>(

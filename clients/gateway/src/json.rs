@@ -2,6 +2,7 @@
 
 mod decoder;
 mod forms;
+mod keys;
 mod size;
 
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,10 @@ use crate::error::{HttpRefusal, RefusalCode, Result};
 /// Decodes a body that has passed [`decoded_bytes_max`].
 pub(crate) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
     let why = match serde_json::from_slice::<&RawValue>(body) {
-        Ok(object) if object.get().starts_with('{') => return decode_at("", object),
+        Ok(object) if object.get().starts_with('{') => {
+            keys::check_unique_keys(object)?;
+            return decode_at("", object);
+        }
         Ok(_) => String::new(),
         Err(error) => format!(": {error}"),
     };

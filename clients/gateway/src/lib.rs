@@ -22,6 +22,7 @@
 
 mod access;
 mod blocking;
+mod cases;
 mod catalog;
 mod checks;
 mod client_api;
@@ -46,6 +47,8 @@ mod proofs;
 mod protocol;
 mod ranking;
 mod receipt;
+mod references;
+mod refused;
 mod register;
 mod request;
 mod request_id;
@@ -62,8 +65,7 @@ use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_records::Database;
-use palisade_records::csv::AnswerWords;
+use palisade_records::{AnswerWords, Database};
 use palisade_sdk::{Client, Transport, Wallet};
 
 use crate::catalog::Catalog;

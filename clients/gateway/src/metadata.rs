@@ -2,16 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use palisade_requests::{Request, RequestBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::error::{HttpRefusal, Result};
-use crate::json::TEXT_COPIES;
-use crate::request::HttpRequest;
-
-/// Sets the reference for a caller whose framework passes on headers, but not `metadata`.
-pub(crate) const REFERENCE_HEADER: &str = "Palisade-Reference";
 
 /// OpenAI's limits.
 const ENTRIES_MAX: usize = 16;
@@ -23,7 +15,7 @@ const _: () = assert!(
         <= palisade_requests::REFERENCE_BYTES_MAX
 );
 
-/// Up to 16 labels. They become the `reference` of each request, which its proof shows.
+/// Up to 16 labels. They become the `reference` of the request, which its proof shows.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(try_from = "BTreeMap<String, String>")]
 pub(crate) struct Metadata(BTreeMap<String, String>);
@@ -38,39 +30,6 @@ impl Metadata {
             _ => Some(lines.collect::<Vec<_>>().join("\n")),
         }
     }
-
-    pub(crate) fn label(&self, body: RequestBody) -> Request {
-        Request { body, reference: self.reference() }
-    }
-
-    /// Also reserves the memory for a copy of the reference in each request.
-    pub(crate) async fn label_all(
-        &self,
-        http: &HttpRequest,
-        bodies: Vec<RequestBody>,
-    ) -> Result<Vec<Request>> {
-        let reference = self.reference();
-        let bytes = serde_json::to_vec(&reference).map_or(0, |json| json.len());
-        http.reserve(bodies.len() * TEXT_COPIES * bytes).await?;
-        Ok(bodies.into_iter().map(|body| Request { body, reference: reference.clone() }).collect())
-    }
-}
-
-/// The requests of a call, with the reference in its [`REFERENCE_HEADER`].
-pub(crate) async fn with_header_reference(
-    http: &HttpRequest,
-    mut requests: Vec<Request>,
-) -> Result<Vec<Request>> {
-    let Some(reference) = http.header(REFERENCE_HEADER) else { return Ok(requests) };
-    if reference.is_empty() || requests.iter().any(|request| request.reference.is_some()) {
-        let why = "must be a text in UTF-8, and the body must not give a reference too";
-        return Err(HttpRefusal::invalid(REFERENCE_HEADER, why));
-    }
-    http.reserve(requests.len() * TEXT_COPIES * reference.len()).await?;
-    for request in &mut requests {
-        request.reference = Some(reference.to_owned());
-    }
-    Ok(requests)
 }
 
 impl TryFrom<BTreeMap<String, String>> for Metadata {

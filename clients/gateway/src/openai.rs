@@ -10,3 +10,9 @@ pub(crate) mod models;
 mod parameters;
 pub(crate) mod responses;
 mod tools;
+
+/// The text of a message with several parts. Without a separator, `Debt: 900` and `52000 income` would
+/// become one number. vLLM uses the same one.
+fn join_parts(parts: &[String]) -> String {
+    parts.join("\n")
+}

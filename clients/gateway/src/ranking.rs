@@ -19,6 +19,7 @@ use crate::payer::{Call, CallAnswer};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::texts::Texts;
+use crate::warning::ProofWarning;
 
 pub(crate) struct RankingCall<'a> {
     pub(crate) query: &'a str,
@@ -36,6 +37,8 @@ pub(crate) struct Ranking {
     pub(crate) documents: Vec<RankedDocument>,
     /// The caller's names for the texts that were truncated.
     pub(crate) truncated: BTreeSet<String>,
+    /// Of all its proofs.
+    pub(crate) warnings: BTreeSet<ProofWarning>,
 }
 
 pub(crate) struct RankedDocument {
@@ -43,6 +46,8 @@ pub(crate) struct RankedDocument {
     pub(crate) index: usize,
     pub(crate) score: f32,
     pub(crate) logit: f32,
+    /// Of the proof that contains it.
+    pub(crate) warnings: Vec<ProofWarning>,
 }
 
 impl RankingCall<'_> {
@@ -52,11 +57,14 @@ impl RankingCall<'_> {
         http: &HttpRequest,
         served: &Arc<ServedModel>,
     ) -> Result<Ranking> {
-        let Texts { param, truncation, ref metadata, store } = self.texts;
+        let Texts { param, truncation, ref references, store } = self.texts;
         self.texts.check_count(self.documents.len())?;
         let size = self.documents_per_request(gateway, http, served).await?;
-        let bodies = self.documents.chunks(size).map(|documents| self.body(documents)).collect();
-        let requests = metadata.label_all(http, bodies).await?;
+        // A ranking is one decision, also if it is split.
+        let parts = self.documents.chunks(size);
+        let references = references.shared(http, parts.len()).await?;
+        let request = |(documents, reference)| Request { body: self.body(documents), reference };
+        let requests = parts.zip(references).map(request).collect();
         let name =
             |at, member: &str| match member.strip_prefix("/documents/").map(str::parse::<usize>) {
                 Some(Ok(index)) => format!("{param}[{}]", index.saturating_add(at * size)),
@@ -66,14 +74,22 @@ impl RankingCall<'_> {
         let call =
             Call::begin(gateway, http, served, store, Fields { name: &name, truncation }).await?;
         let mut all = Ranking::default();
-        for (at, CallAnswer { id, response }) in call.run(requests).await?.into_iter().enumerate() {
+        for (at, answer) in call.run(requests).await?.into_iter().enumerate() {
+            let CallAnswer { id, response, warnings, .. } = answer;
             let Response::Reranking { ranking, input } = response else {
                 return Err(HttpRefusal::unexpected(id));
             };
             all.ids.push(id);
             all.documents.extend(ranking.into_iter().map(|Rank { index, score, logit }| {
-                RankedDocument { id, index: at * size + index as usize, score, logit }
+                RankedDocument {
+                    id,
+                    index: at * size + index as usize,
+                    score,
+                    logit,
+                    warnings: warnings.clone(),
+                }
             }));
+            all.warnings.extend(warnings);
             let cut = input.unread.iter().filter(|part| part.reason == UnreadReason::Truncated);
             all.truncated.extend(cut.map(|part| name(at, &part.member)));
         }
@@ -91,8 +107,9 @@ impl RankingCall<'_> {
     ) -> Result<usize> {
         let card = served.card_for(&[Task::Reranking])?;
         let fuel_max = gateway.payer.params().await?.job_fuel_max.0.saturating_sub(card.fuel.setup);
+        let reference = self.texts.references.shared(http, 1).await?.remove(0);
         let fits = |documents: &[String]| {
-            let request: Request = self.texts.metadata.label(self.body(documents));
+            let request = Request { body: self.body(documents), reference: reference.clone() };
             request.to_bytes().len() <= JSON_BYTES_MAX
                 && request.fuel(card, &request.estimate_tokens(card)).0 <= fuel_max
         };

@@ -1,20 +1,24 @@
 //! Rows of a table, as records in the form of KServe's first protocol and of TensorFlow Serving.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
-use palisade_requests::{Json, Request, RequestBody, Response, Row, Table, Task};
+use palisade_inputs::NamedValues;
+use palisade_requests::{Json, Request, RequestBody, Response, Table, Task};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::Gateway;
+use crate::cases::CaseChecker;
 use crate::catalog::ServedModel;
 use crate::decision::{PolicyDecision, RowReason};
 use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
 use crate::metadata::Metadata;
 use crate::payer::Call;
+use crate::references::{Reference, References};
+use crate::refused::{RefusedItem, refuse_any};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
@@ -24,11 +28,11 @@ pub(crate) const ROWS_MAX: usize = 16_384;
 #[serde(deny_unknown_fields)]
 pub(crate) struct PredictRows {
     /// The rows. Each is an object with a value for every column, or a list in the order of the
-    /// model's columns.
+    /// model's columns. An object may have its own `reference`. Its other members are left out.
     #[schema(value_type = Vec<Value>)]
-    instances: Vec<Json>,
-    /// Your own label for each row, such as a case number.
-    references: Option<Vec<String>>,
+    instances: Vec<Box<RawValue>>,
+    /// A reference for each row, in place of `metadata`.
+    references: Option<Vec<Reference>>,
     #[serde(default)]
     metadata: Metadata,
     /// Whether the database keeps the rows and their answers.
@@ -64,22 +68,6 @@ struct RowPrediction<'a> {
     value: Option<f32>,
 }
 
-/// Records are found and erased by reference, so one for two rows would hand one person's data to another.
-fn check_references(references: &[String]) -> Result<()> {
-    let mut positions = BTreeMap::new();
-    for (at, reference) in references.iter().enumerate() {
-        let why = match positions.insert(reference, at) {
-            Some(first) => {
-                format!("is the same as references[{first}], and each row needs its own")
-            }
-            None if reference.trim().is_empty() => "must not be empty".to_owned(),
-            None => continue,
-        };
-        return Err(HttpRefusal::invalid(&format!("references[{at}]"), why));
-    }
-    Ok(())
-}
-
 /// Predict rows of a table
 ///
 /// Each row has a proof of its own.
@@ -93,28 +81,11 @@ pub(crate) async fn predict_rows(
     let served = gateway.catalog.get(http.path("model")).await?;
     let table = table_of(&served)?;
     check_count("instances", body.instances.len())?;
-    let rows = body.instances.into_iter().enumerate().map(|(at, one)| match one {
-        Json::Object(row) => Ok(row),
-        Json::Array(values) if values.len() == table.columns.len() => Ok(named(table, values)),
-        _ => {
-            let why = format!("must be an object, or a list of {} values", table.columns.len());
-            Err(HttpRefusal::invalid(&format!("instances[{at}]"), why))
-        }
-    });
-    let rows = rows.collect::<Result<_>>()?;
-    let mut requests = requests_of(http, &body.metadata, rows).await?;
-    if let Some(references) = body.references {
-        if references.len() != requests.len() || body.metadata.reference().is_some() {
-            let why = "must have one entry for each of the instances, and replaces metadata";
-            return Err(HttpRefusal::invalid("references", why));
-        }
-        check_references(&references)?;
-        requests.iter_mut().zip(references).for_each(|(one, text)| one.reference = Some(text));
-    }
-    let name = |at, member: &str| match member {
-        "/reference" => format!("references[{at}]"),
-        _ => format!("instances[{at}]"),
-    };
+    let references = References::new(body.metadata, body.references);
+    let rows = body.instances.iter().map(|instance| read_instance(table, instance));
+    let place = |at| format!("instances[{at}]");
+    let requests = requests_of(http, &served, &references, rows, &place).await?;
+    let name = |at, _: &str| place(at);
     let fields = Fields { name: &name, truncation: "" };
     let answers = Call::begin(gateway, http, &served, body.store, fields)
         .await?
@@ -161,19 +132,38 @@ pub(crate) fn check_count(param: &str, rows: usize) -> Result<()> {
     Ok(())
 }
 
-/// A row whose values are in the order of the model's columns.
-pub(crate) fn named(table: &Table, values: impl IntoIterator<Item = Json>) -> Row {
-    table.columns.iter().map(|column| column.name.clone()).zip(values).collect()
+/// The error says what is wrong with the instance.
+fn read_instance(table: &Table, instance: &RawValue) -> Result<NamedValues, String> {
+    if instance.get().starts_with('{') {
+        return NamedValues::parse(instance.get()).map_err(|cause| cause.to_string());
+    }
+    match serde_json::from_str::<Vec<Json>>(instance.get()) {
+        Ok(values) if values.len() == table.columns.len() => Ok(named(table, &values)),
+        _ => Err(format!("must be an object, or a list of {} values", table.columns.len())),
+    }
 }
 
+/// A row whose values are in the order of the model's columns.
+pub(crate) fn named(table: &Table, values: &[Json]) -> NamedValues {
+    table.columns.iter().map(|column| column.name.as_str()).zip(values).collect()
+}
+
+/// A request for each row, or an error that lists the bad ones. `name` is the caller's for a position.
 pub(crate) async fn requests_of(
     http: &HttpRequest,
-    metadata: &Metadata,
-    rows: Vec<Row>,
+    served: &ServedModel,
+    references: &References,
+    rows: impl ExactSizeIterator<Item = Result<NamedValues, String>>,
+    name: &(dyn Fn(usize) -> String + Sync),
 ) -> Result<Vec<Request>> {
     // Rows that arrive as lists get a copy of every name.
-    let name_bytes: usize = rows.iter().flat_map(Row::keys).map(|name| 128 + name.len()).sum();
-    http.reserve(crate::json::TEXT_COPIES * name_bytes).await?;
-    let bodies = rows.into_iter().map(|row| RequestBody::Table { row }).collect();
-    metadata.label_all(http, bodies).await
+    let name_bytes: usize = table_of(served)?.columns.iter().map(|it| 128 + it.name.len()).sum();
+    http.reserve(crate::json::TEXT_COPIES * rows.len() * name_bytes).await?;
+    let given = references.of_items(http, served, rows.len()).await?;
+    let mut checker = CaseChecker::new(served, name);
+    let checked = rows.zip(given).enumerate().map(|(at, (row, given))| match row {
+        Ok(row) => checker.row(at, &row, given.as_deref()),
+        Err(why) => Err(RefusedItem::new(at, given.as_deref(), why)),
+    });
+    refuse_any(checked, name)
 }

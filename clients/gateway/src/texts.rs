@@ -9,8 +9,8 @@ use crate::Gateway;
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, Result};
 use crate::fields::Fields;
-use crate::metadata::Metadata;
 use crate::payer::{Call, CallAnswer};
+use crate::references::References;
 use crate::request::HttpRequest;
 
 /// The most texts of a call, as at OpenAI.
@@ -22,7 +22,7 @@ pub(crate) struct Texts {
     pub(crate) param: &'static str,
     /// As [`Fields::truncation`].
     pub(crate) truncation: &'static str,
-    pub(crate) metadata: Metadata,
+    pub(crate) references: References,
     pub(crate) store: Option<bool>,
 }
 
@@ -36,7 +36,7 @@ impl Texts {
         bodies: Vec<RequestBody>,
     ) -> Result<Vec<CallAnswer>> {
         self.check_count(bodies.len())?;
-        let requests = self.metadata.label_all(http, bodies).await?;
+        let requests = self.references.label(http, served, self.param, bodies).await?;
         let name = |at, _: &str| format!("{}[{at}]", self.param);
         let fields = Fields { name: &name, truncation: self.truncation };
         Call::begin(gateway, http, served, self.store, fields).await?.run(requests).await

@@ -54,7 +54,7 @@ fn without_column(member: &str) -> &str {
 #[into_params(parameter_in = Query)]
 struct JobQuery {
     /// `submit` returns once a node has the job, `result` waits for a submitted job, and `run` does
-    /// both. `check` only validates the request, and costs nothing.
+    /// both.
     #[param(inline)]
     step: JobAction,
     /// The most to pay in upal for the model's fee, the priority fee and all attempts. Transaction fees
@@ -68,7 +68,6 @@ struct JobQuery {
 #[serde(rename_all = "snake_case")]
 #[schema(as = Step)]
 enum JobAction {
-    Check,
     Submit,
     Result,
     Run,
@@ -187,17 +186,13 @@ pub(crate) async fn submit_or_run(
 
     let name = |at, member: &str| format!("inputs[{}]{}", offset + at, without_column(member));
     let fields = if is_list { Fields { name: &name, ..FIELDS } } else { FIELDS };
-    if matches!(step, JobAction::Check) {
-        gateway.checks.check_all(&served, &requests, fields).await?;
-        return Ok(HttpResponse::json(&serde_json::Map::new()));
-    }
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
     let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
     let call = Call::begin(gateway, http, &served, None, fields).await?.with_terms(terms);
     let (all, cost) = match step {
         JobAction::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
         JobAction::Result => call.collect(requests).await?,
-        JobAction::Check | JobAction::Run => call.prove(requests).await?,
+        JobAction::Run => call.prove(requests).await?,
     };
     if is_list {
         return Ok(answers(all, cost.0, fields));

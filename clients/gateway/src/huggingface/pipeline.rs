@@ -17,10 +17,12 @@ use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
 use crate::metadata::Metadata;
 use crate::payer::CallAnswer;
+use crate::references::{Reference, References};
 use crate::request::HttpRequest;
 use crate::request_id::RequestId;
 use crate::response::HttpResponse;
 use crate::texts::{Texts, truncate_to};
+use crate::warning::ProofWarning;
 
 const TRUNCATION: &str = "parameters.truncation to true";
 
@@ -32,6 +34,8 @@ pub(crate) struct PipelineRequest {
     parameters: PipelineParameters,
     #[serde(default)]
     metadata: Metadata,
+    /// A reference for each text, in place of `metadata`.
+    references: Option<Vec<Reference>>,
     /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
     #[serde(rename = "options")]
@@ -116,6 +120,9 @@ struct FoundEntity {
     end: u32,
     /// The id of the proof for this text.
     id: String,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -165,7 +172,8 @@ async fn classify(
     });
     let truncate = parameters.truncate(card)?;
     let bodies = texts.into_iter().map(|text| classification(card, text, truncate)).collect();
-    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies).await?;
+    let call = inputs(References::new(body.metadata, body.references), body.store);
+    let answers = call.run(gateway, http, served, bodies).await?;
     let count = parameters.top_k.map_or(usize::MAX, NonZeroUsize::get);
     let labels = PipelineAnswer::Labels(predictions(card, &answers, activation, count)?);
     Ok(HttpResponse::json(&labels).of_requests(answers.iter().map(|answer| answer.id)))
@@ -189,17 +197,20 @@ async fn find_entities(
     let aggregation = parameters.aggregation_strategy.unwrap_or_default();
     let request = |(text, _)| RequestBody::TokenClassification { text, aggregation, truncate };
     let bodies = texts.into_iter().map(request).collect();
-    let answers = inputs(body.metadata, body.store).run(gateway, http, served, bodies).await?;
+    let call = inputs(References::new(body.metadata, body.references), body.store);
+    let answers = call.run(gateway, http, served, bodies).await?;
 
     let ignored = parameters.ignore_labels.unwrap_or_else(|| ["O".to_owned()].into());
     let mut ids = Vec::new();
     let mut lists = Vec::new();
-    for CallAnswer { id, response } in answers {
+    for CallAnswer { id, response, warnings, .. } in answers {
         let Response::TokenClassification { entities, .. } = response else {
             return Err(HttpRefusal::unexpected(id));
         };
         let wanted = entities.into_iter().filter(|entity| !ignored.contains(&entity.label));
-        lists.push(wanted.map(|entity| FoundEntity::new(entity, aggregation, id)).collect());
+        lists.push(
+            wanted.map(|entity| FoundEntity::new(entity, aggregation, id, &warnings)).collect(),
+        );
         ids.push(id);
     }
     let answer = match body.inputs {
@@ -209,8 +220,8 @@ async fn find_entities(
     Ok(HttpResponse::json(&answer).of_requests(ids))
 }
 
-fn inputs(metadata: Metadata, store: Option<bool>) -> Texts {
-    Texts { param: "inputs", truncation: TRUNCATION, metadata, store }
+fn inputs(references: References, store: Option<bool>) -> Texts {
+    Texts { param: "inputs", truncation: TRUNCATION, references, store }
 }
 
 /// Refuses a parameter of the other task.
@@ -249,12 +260,17 @@ impl PipelineParameters {
 }
 
 impl FoundEntity {
-    fn new(entity: Entity, aggregation: Aggregation, id: RequestId) -> Self {
+    fn new(
+        entity: Entity,
+        aggregation: Aggregation,
+        id: RequestId,
+        warnings: &[ProofWarning],
+    ) -> Self {
         let Entity { label: name, score, word, span: [start, end], token: index } = entity;
         let label = match aggregation {
             Aggregation::None => EntityLabel::Token { entity: name, index },
             _ => EntityLabel::Group { entity_group: name },
         };
-        Self { label, score, word, start, end, id: id.to_string() }
+        Self { label, score, word, start, end, id: id.to_string(), warnings: warnings.to_vec() }
     }
 }

@@ -15,9 +15,11 @@ use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, Result};
 use crate::metadata::Metadata;
 use crate::ranking::RankingCall;
+use crate::references::{Reference, References};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::texts::Texts;
+use crate::warning::ProofWarning;
 
 const TRUNCATION: &str = "truncate to true";
 
@@ -38,6 +40,8 @@ pub(crate) struct PredictRequest {
     truncation_direction: Side,
     #[serde(default)]
     metadata: Metadata,
+    /// A reference for each text or pair, in place of `metadata`.
+    references: Option<Vec<Reference>>,
     /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
 }
@@ -92,6 +96,9 @@ struct Rank {
     score: f32,
     #[serde(skip_serializing_if = "Option::is_none")]
     text: Option<String>,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 /// Classify texts or pairs with the model in the body, or the only classifier.
@@ -115,7 +122,7 @@ pub(crate) async fn predict(
     let call = Texts {
         param: "inputs",
         truncation: TRUNCATION,
-        metadata: body.metadata,
+        references: References::new(body.metadata, body.references),
         store: body.store,
     };
     let answers = call.run(gateway, http, &served, bodies).await?;
@@ -157,7 +164,7 @@ pub(crate) async fn rerank(
         texts: Texts {
             param: "texts",
             truncation: TRUNCATION,
-            metadata: body.metadata,
+            references: References::new(body.metadata, None),
             store: body.store,
         },
     };
@@ -165,6 +172,7 @@ pub(crate) async fn rerank(
     let ranks = ranking.documents.iter().map(|ranked| Rank {
         id: ranked.id.to_string(),
         index: ranked.index,
+        warnings: ranked.warnings.clone(),
         score: if body.raw_scores { ranked.logit } else { ranked.score },
         text: body.return_text.then(|| body.texts[ranked.index].clone()),
     });

@@ -1,7 +1,8 @@
 //! Lets clients of the inference protocol use a model for tables: tensors become rows, and back.
 
+use palisade_inputs::NamedValues;
 use palisade_protocol::tensor::{Dtype, Tensor};
-use palisade_requests::{Column, ColumnKind, Json, Policy, REASONS_MAX, Response, Row, Table};
+use palisade_requests::{Column, ColumnKind, Json, Policy, REASONS_MAX, Response, Table};
 use palisade_sdk::npy::Array;
 
 use super::elements::Elements;
@@ -18,38 +19,42 @@ pub(super) async fn rows(
     http: &HttpRequest,
     table: &Table,
     inputs: Vec<(Option<String>, Array)>,
-) -> Result<Vec<Row>> {
+) -> Result<Vec<NamedValues>> {
     let count = inputs.first().and_then(|(_, array)| array.dims.first()).map_or(0, |it| *it);
     let length = usize::try_from(count).unwrap_or(usize::MAX);
     check_count("inputs", length)?;
     let width = table.columns.len();
-    http.reserve(length * width.max(inputs.len()) * VALUE_BYTES).await?;
+    let name_bytes: usize = inputs.iter().flat_map(|(name, _)| name).map(String::len).sum();
+    http.reserve(length * (width.max(inputs.len()) * VALUE_BYTES + name_bytes)).await?;
     if let [(_, matrix)] = &inputs[..]
         && matrix.dims == [count, width as u64]
     {
-        let values = values(matrix);
-        let row = |row: &[Json]| named(table, table.columns.iter().zip(row).map(cell));
-        return Ok(values.chunks(width).map(row).collect());
+        let values = Vec::from_iter(table.columns.iter().cycle().zip(values(matrix)).map(cell));
+        return Ok(values.chunks(width).map(|row| named(table, row)).collect());
     }
-    let mut rows = vec![Row::new(); length];
-    for (at, (name, array)) in inputs.into_iter().enumerate() {
-        let name = name.unwrap_or_default();
-        if !(array.dims == [count] || array.dims == [count, 1]) || rows[0].contains_key(&name) {
+    let mut columns = Vec::new();
+    for (at, (name, array)) in inputs.iter().enumerate() {
+        let values = values(array);
+        if !(array.dims == [count] || array.dims == [count, 1]) || values.len() != length {
             let why = format!(
                 "each column needs one input of the shape [{count}], or all {width} need one matrix"
             );
             return Err(HttpRefusal::invalid(&format!("inputs[{at}]"), why));
         }
-        let Some(column) = table.columns.iter().find(|column| column.name == name) else {
-            let why =
-                format!("the column \"{name:.80}\" is unknown; GET /v2/models/NAME lists all");
-            return Err(HttpRefusal::invalid(&format!("inputs[{at}]"), why));
+        let name = name.as_deref().unwrap_or_default();
+        let is_float = matches!(array.dtype, Dtype::F16 | Dtype::Bf16 | Dtype::F32 | Dtype::F64);
+        let values = match table.columns.iter().find(|column| column.name == name) {
+            Some(column) => std::iter::repeat(column).zip(values).map(cell).collect(),
+            None if is_float && name.trim().eq_ignore_ascii_case("reference") => {
+                let why = "a float may have lost digits of a reference; send BYTES or integers";
+                return Err(HttpRefusal::invalid(&format!("inputs[{at}]"), why));
+            }
+            None => values,
         };
-        for (row, value) in rows.iter_mut().zip(values(&array)) {
-            row.insert(name.clone(), cell((column, &value)));
-        }
+        columns.push((name, values));
     }
-    Ok(rows)
+    let row = |at: usize| columns.iter().map(|(name, values)| (*name, &values[at])).collect();
+    Ok((0..length).map(row).collect())
 }
 
 /// A missing number is NaN, and an `f32` has the digits that its sender wrote.
@@ -71,12 +76,12 @@ fn values(array: &Array) -> Vec<Json> {
 }
 
 /// A tensor has no `null`, and a matrix of numbers has no booleans.
-fn cell((column, value): (&Column, &Json)) -> Json {
+fn cell((column, value): (&Column, Json)) -> Json {
     match (&column.kind, value.as_f64()) {
         (ColumnKind::Boolean, Some(0.0)) => Json::Bool(false),
         (ColumnKind::Boolean, Some(1.0)) => Json::Bool(true),
-        _ if value.as_str() == Some("") && !column.categories().contains(value) => Json::Null,
-        _ => value.clone(),
+        _ if value.as_str() == Some("") && !column.categories().contains(&value) => Json::Null,
+        _ => value,
     }
 }
 

@@ -5,7 +5,7 @@ use crate::error::{HttpRefusal, RefusalCode, Result};
 
 /// The most JSON in a request.
 pub(crate) const BYTES_MAX: usize = 16 << 20;
-const VALUES_MAX: usize = 1 << 18;
+pub(super) const VALUES_MAX: usize = 1 << 18;
 /// Objects and arrays.
 const CONTAINERS_MAX: usize = 1 << 15;
 const DEPTH_MAX: usize = 100;
@@ -50,18 +50,22 @@ pub(crate) fn decoded_bytes_max(json: &[u8], streamed: Option<&str>) -> Result<u
             return Err(HttpRefusal::new(RefusalCode::InvalidJson, text));
         }
         if values >= VALUES_MAX || containers > CONTAINERS_MAX {
-            let text = format!(
-                "the body may have {VALUES_MAX} JSON values, and {CONTAINERS_MAX} objects and \
-                 arrays; split it into several requests"
-            );
-            return Err(HttpRefusal::new(RefusalCode::RequestTooLarge, text));
+            return Err(too_many_values());
         }
     }
     Ok(values * VALUE_BYTES + containers * CONTAINER_BYTES + text_bytes * TEXT_COPIES)
 }
 
+pub(super) fn too_many_values() -> HttpRefusal {
+    let text = format!(
+        "the body may have {VALUES_MAX} JSON values, and {CONTAINERS_MAX} objects and arrays; split \
+         it into several requests"
+    );
+    HttpRefusal::new(RefusalCode::RequestTooLarge, text)
+}
+
 /// Takes a string whose opening quote has been read, and its closing quote.
-fn take_string<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
+pub(super) fn take_string<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     let mut end = 0;
     while let Some(byte) = rest.get(end).filter(|byte| **byte != b'"') {
         end += if *byte == b'\\' { 2 } else { 1 };

@@ -20,6 +20,7 @@ use crate::generation::{GenerationSettings, Generator};
 use crate::json::neutral;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
+use crate::warning::ProofWarning;
 
 generation_request! {
     struct ChatRequest {
@@ -62,6 +63,9 @@ struct ChatChoice {
     message: AssistantMessage,
     logprobs: Option<ChatLogprobs>,
     finish_reason: FinishReason,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -86,6 +90,9 @@ struct ChatChunkChoice {
     delta: MessageDelta,
     logprobs: Option<ChatLogprobs>,
     finish_reason: Option<FinishReason>,
+    /// What the proof warns of, in the chunk with the `finish_reason`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Default, Serialize, ToSchema)]
@@ -146,7 +153,8 @@ pub(crate) async fn chat(
         reasoning_content: reply.generated.reasoning_content.clone(),
         tool_calls: tools::calls_of(&reply),
     };
-    let choice = ChatChoice { index: 0, message, logprobs, finish_reason };
+    let warnings = reply.warnings.clone();
+    let choice = ChatChoice { index: 0, message, logprobs, finish_reason, warnings };
     let job = reply.id.job;
     let answers = [reply];
     let response = if body.stream {
@@ -177,6 +185,7 @@ impl ChatChoice {
             ChatChunkChoice { delta, logprobs: self.logprobs, ..ChatChunkChoice::default() },
             ChatChunkChoice {
                 finish_reason: Some(self.finish_reason),
+                warnings: self.warnings,
                 ..ChatChunkChoice::default()
             },
         ]

@@ -13,8 +13,10 @@ use crate::Gateway;
 use crate::error::{HttpRefusal, Result};
 use crate::generation::{GeneratedReply, Generator, ParameterNames};
 use crate::json::neutral;
+use crate::references::Reference;
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
+use crate::warning::ProofWarning;
 
 const PROMPTS_MAX: usize = 256;
 const NAMES: ParameterNames =
@@ -30,6 +32,8 @@ generation_request! {
         logprobs: Option<u32>,
         /// Only 1 is supported.
         best_of: Option<u32>,
+        /// A reference for each prompt, in place of `metadata`.
+        references: Option<Vec<Reference>>,
     }
 }
 
@@ -52,6 +56,9 @@ struct CompletionChoice {
     text: String,
     logprobs: Option<CompletionLogprobs>,
     finish_reason: Option<FinishReason>,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 /// Continue or score prompts
@@ -69,6 +76,7 @@ pub(crate) async fn completions(
 ) -> Result<HttpResponse> {
     neutral("best_of", body.best_of, 1)?;
     let mut settings = body.take_settings()?;
+    settings.references.list = body.references;
     if let Some((param, _)) = settings.format
         && body.echo
     {
@@ -98,7 +106,14 @@ pub(crate) async fn completions(
         let text = if body.echo { prompt + text } else { text.clone() };
         let finish_reason =
             Some(if answer.is_complete() { FinishReason::Stop } else { FinishReason::Length });
-        CompletionChoice { index, id: answer.id.to_string(), text, logprobs, finish_reason }
+        CompletionChoice {
+            index,
+            id: answer.id.to_string(),
+            text,
+            logprobs,
+            finish_reason,
+            warnings: answer.warnings.clone(),
+        }
     };
     let choices = prompts.into_iter().zip(&answers).enumerate().map(choice);
     let envelope =
@@ -134,8 +149,14 @@ fn batch<T>(items: Vec<T>, prompt: fn(T) -> Prompt) -> Result<Vec<Prompt>> {
 }
 
 impl CompletionChoice {
-    fn into_chunks(self) -> [Self; 2] {
-        let end = Self { id: self.id.clone(), text: String::new(), logprobs: None, ..self };
+    fn into_chunks(mut self) -> [Self; 2] {
+        let end = Self {
+            id: self.id.clone(),
+            text: String::new(),
+            logprobs: None,
+            warnings: std::mem::take(&mut self.warnings),
+            ..self
+        };
         [Self { finish_reason: None, ..self }, end]
     }
 }

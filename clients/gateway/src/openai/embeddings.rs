@@ -13,9 +13,11 @@ use crate::Gateway;
 use crate::error::{HttpRefusal, Result};
 use crate::json::{OneOrMany, TextOr, decode_at};
 use crate::metadata::Metadata;
+use crate::references::{Reference, References};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 use crate::texts::{Texts, truncate_to};
+use crate::warning::ProofWarning;
 
 /// How far the length of a normalised vector may be from 1, if the model computes in half precision.
 const UNIT_TOLERANCE: f32 = 1e-3;
@@ -40,6 +42,8 @@ pub(crate) struct EmbeddingRequest {
     truncation_side: Side,
     #[serde(default)]
     metadata: Metadata,
+    /// A reference for each text, in place of `metadata`.
+    references: Option<Vec<Reference>>,
     /// Whether the database keeps the texts and their answers.
     store: Option<bool>,
     /// Accepted for compatibility, and ignored.
@@ -77,6 +81,9 @@ struct Embedding {
     #[serde(rename = "embedding")]
     #[schema(inline)]
     vector: TextOr<Vec<f32>>,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -102,7 +109,8 @@ pub(crate) async fn embeddings(
     let truncate = body.truncate_prompt_tokens.map(to_length).transpose()?;
     let bodies = texts.into_iter().map(|text| RequestBody::Embedding { text, truncate }).collect();
     let truncation = "truncate_prompt_tokens to -1";
-    let call = Texts { param: "input", truncation, metadata: body.metadata, store: body.store };
+    let references = References::new(body.metadata, body.references);
+    let call = Texts { param: "input", truncation, references, store: body.store };
     let answers = call.run(gateway, http, &served, bodies).await?;
 
     let inputs = answers.iter().filter_map(|answer| answer.response.input());
@@ -113,7 +121,13 @@ pub(crate) async fn embeddings(
         let whole: Vec<f32> = numbers.map(|bytes| f32::from_le_bytes(*bytes)).collect();
         let vector = kept.map(|kept| shorten(&whole, kept)).unwrap_or(whole);
         let vector = body.encoding_format.apply(vector);
-        Embedding { object: "embedding", index, id: answer.id.to_string(), vector }
+        Embedding {
+            object: "embedding",
+            index,
+            id: answer.id.to_string(),
+            warnings: answer.warnings.clone(),
+            vector,
+        }
     });
     let list = EmbeddingList {
         id: answers[0].id.short(),

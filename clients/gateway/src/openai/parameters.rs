@@ -125,7 +125,7 @@ macro_rules! generation_request {
                     thinking: None,
                     format: format::constraint(take(&mut self.response_format), structured, guided)?,
                     truncation: parameters::truncation(self.truncate_prompt_tokens)?,
-                    metadata: take(&mut self.metadata),
+                    references: crate::references::References::new(take(&mut self.metadata), None),
                     store: self.store,
                 })
             }

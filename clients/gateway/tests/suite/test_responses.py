@@ -38,7 +38,7 @@ def test_a_response_equals_the_chat_of_the_same_conversation(gateway, responses)
     ]
     messages = [
         {"role": "system", "content": "Be brief"},
-        {"role": "user", "content": "Hi"},
+        {"role": "user", "content": "H\ni"},
         {"role": "assistant", "content": "So", "tool_calls": [{"id": one, "function": call} for one in "12"]},
         {"role": "tool", "tool_call_id": "1", "content": "3"},
     ]

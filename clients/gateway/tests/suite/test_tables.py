@@ -63,8 +63,8 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
     gateway = start()
     before, _ = account(node_url, gateway.account)
     for asked, words in [
-        (rows(ROW, ROW | {"Age": 1}), ["instances[1]", '"Age" is unknown']),
-        (rows({"age": 1, "housing": "own"}), ["instances[0]", '"verified" is absent']),
+        (rows(ROW, ROW | {"Age": 1}), ["instances[1]", "there twice"]),
+        (rows({"age": 1, "housing": "own"}), ["instances[0]", 'no column "verified"']),
         (rows(ROW | {"age": None}), ['"age" needs a value']),
         (rows(ROW | {"age": "40"}), ['"age" takes a number']),
         (rows(ROW | {"verified": 1}), ['"verified" takes true or false']),
@@ -72,9 +72,9 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
         (rows(ROW, [40, "rent"]), ["instances[1]", "list of 3 values"]),
         (rows(), ["instances", "1 to 16384 rows"]),
         (rows(ROW, references=["a", "b"]), ["references"]),
-        (rows(ROW, ROW, ROW, references=["a", "b", "a"]), ["references[2]", "same as references[0]"]),
-        (rows(ROW, references=[""]), ["references[0]", "empty"]),
-        (rows(ROW, ROW, references=["a", " "]), ["references[1]", "empty"]),
+        (rows(ROW, ROW, ROW, references=["a", "b", "a"]), ['instances[2] (case "a"): instances[0] has the same reference']),
+        (rows(ROW, references=[""]), ["instances[0]: it has no reference"]),
+        (rows(ROW, ROW, references=["a", " "]), ["instances[1]: it has no reference"]),
         (rows(ROW, references=["a"], metadata={"case": "b"}), ["references"]),
         (Request(f"/v1/models/{EMBEDDER}:predict", {"instances": [ROW]}), ["/v1/embeddings"]),
         (REQUESTS["embeddings"].but(model=LOAN), [":predict"]),
@@ -82,11 +82,11 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
         refused = asked.send(gateway)
         assert refused.status_code == 400 and all(one in str(refused.json()["error"]) for one in words), refused.text
     for arrays, words in [
-        (COLUMNS | {"income": np.zeros(2)}, '"income" is unknown'),
+        (COLUMNS | {"reference": np.float32([16_777_217, 7])}, "may have lost digits"),
         (COLUMNS | {"age": np.zeros(3)}, r"inputs\[1\].*shape \[2\]"),
         (COLUMNS | {"age": np.array([1, np.nan])}, 'row 1.*"age" needs a value'),
         (COLUMNS | {"age": np.float32([1, np.inf])}, 'row 1.*"age" takes a number'),
-        ({"age": np.zeros(2)}, '"housing" is absent'),
+        ({"age": np.zeros(2)}, 'no column "housing"'),
         ({"rows": np.array([[b"\xff"] * 3], object)}, "inputs"),
     ]:
         with pytest.raises(InferenceServerException, match=rf"^\[400\].*{words}"):
@@ -94,6 +94,42 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
     with pytest.raises(InferenceServerException, match="outputs.*scores"):
         infer(gateway, LOAN, COLUMNS, True, ["value"])
     assert (account(node_url, gateway.account)[0], gateway.metric("spent_today_upal")) == (before, 0)
+
+
+def test_a_row_is_read_as_in_a_file_and_keeps_the_digits_of_its_reference(gateway):
+    digits = 20270000000000000000001
+    saved = {"Verified": False, "branch": "north", "HOUSING": " Rent", "age": 40}
+    for asked, reference in (rows(saved | {"reference": digits}), digits), (rows(saved, references=[digits + 1]), digits + 1):
+        (found,) = predictions(gateway, asked)
+        assert gateway.proven(found["id"])[0] == {"task": "table", "row": ROW, "reference": str(reference)}
+    more = {"branch": np.zeros(2), "reference": np.array([b"00123", b"1E5"], object)}
+    proven = [gateway.proven(one)[0] for one in strings(infer(gateway, LOAN, COLUMNS | more, True).as_numpy("id"))]
+    assert [(one["row"], one["reference"]) for one in proven] == list(zip(ROWS, ["00123", "1E5"]))
+
+
+def test_every_bad_row_is_listed_with_its_case_before_anything_is_paid(start, tiny):
+    gateway = start()
+    instances = [ROW, ROW | {"age": None}, ROW, ROW | {"housing": "boat"}, ROW]
+    references = ["a", "b", "c", "d", "c"]
+    messages = {
+        1: 'the column "age" needs a value; the model takes no missing one there',
+        3: 'the column "housing" has no category "boat"; it has "own", "rent"',
+        4: "instances[2] has the same reference, and each needs its own",
+    }
+    refused = rows(*instances, references=references).send(gateway)
+    assert refused.status_code == 400
+    assert refused.json()["error"].splitlines() == [f'instances[{at}] (case "{references[at]}"): {why}' for at, why in messages.items()]
+    *listed, rest = rows(*[instances[1]] * 5000).send(gateway).json()["error"].splitlines()
+    assert rest == f"and {5000 - len(listed)} more"
+
+    requests = [{"task": "table", "row": row, "reference": case} for row, case in zip(instances, references)]
+    body = {"model": tiny[LOAN]["root"], "requests": requests, "offset": 100}
+    expected = [{"index": 100 + at, "reference": references[at], "message": why.replace("instances[2]", "inputs[102]")} for at, why in messages.items()]
+    assert gateway.http.post("/client/jobs/check", json=body).json() == {"refused": expected}
+    assert gateway.http.post("/client/jobs/check", json=body | {"requests": requests[:1]}).json() == {"refused": []}
+    run = gateway.http.post("/client/jobs?step=run", json=body)
+    assert run.status_code == 400 and len(run.json()["detail"].splitlines()) == 3
+    assert gateway.metric("spent_today_upal") == 0
 
 
 def test_the_metadata_has_the_columns(gateway):
@@ -143,7 +179,7 @@ def test_kserve_sends_records(gateway):
 
 
 def test_a_header_gives_the_reference_and_tells_requests_apart(gateway):
-    for asked in rows(*ROWS), REQUESTS["embeddings"], REQUESTS["infer"]:
+    for asked in rows(ROW), REQUESTS["embeddings"], REQUESTS["infer"]:
         ids = listed(gateway, request=job_of(asked.send(gateway, reference="Fall Ü-7".encode())))
         assert {gateway.proven(one)[0]["reference"] for one in ids} == {"Fall Ü-7"}
     chat = gateway.openai.chat.completions.create(**SAMPLE.body, extra_headers={"Palisade-Reference": "case-8"})

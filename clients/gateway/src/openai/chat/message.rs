@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
+use crate::openai::join_parts;
 use crate::openai::tools::{ToolCall, earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
 
@@ -44,7 +45,7 @@ enum ChatRole {
     Tool,
 }
 
-/// The parts of a message are joined without a separator.
+/// The parts of a message are joined by line feeds.
 #[derive(Deserialize, ToSchema)]
 struct ChatPart {
     /// Only `text` is supported.
@@ -92,7 +93,9 @@ impl ChatMessage {
         let text = |part: ChatPart| part.text.filter(|_| part.r#type == "text");
         let content = match self.content {
             Some(TextOr::Text(text)) => Some(text),
-            Some(TextOr::Other(parts)) => parts.into_iter().map(text).collect(),
+            Some(TextOr::Other(parts)) => {
+                parts.into_iter().map(text).collect::<Option<Vec<_>>>().as_deref().map(join_parts)
+            }
             None => {
                 (!self.tool_calls.is_empty() || self.reasoning_content.is_some()).then(String::new)
             }

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 
 use crate::error::{HttpRefusal, Result};
 use crate::json::TextOr;
+use crate::openai::join_parts;
 use crate::openai::tools::{earlier_call, reserve_arguments};
 use crate::request::HttpRequest;
 
@@ -54,7 +55,7 @@ enum InputRole {
     Assistant,
 }
 
-/// The parts of a message are joined without a separator.
+/// The parts of a message are joined by line feeds.
 #[derive(Deserialize, Serialize, ToSchema)]
 struct InputPart {
     /// `input_text`, `output_text` or `reasoning_text`.
@@ -163,6 +164,8 @@ fn text_of(param: &str, content: TextOr<Vec<InputPart>>) -> Result<String> {
     };
     match content {
         TextOr::Text(text) => Ok(text),
-        TextOr::Other(parts) => parts.into_iter().map(text).collect(),
+        TextOr::Other(parts) => {
+            Ok(join_parts(&parts.into_iter().map(text).collect::<Result<Vec<_>>>()?))
+        }
     }
 }

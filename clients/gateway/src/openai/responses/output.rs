@@ -8,6 +8,7 @@ use super::parameters::ResponsesRequest;
 use crate::generation::GeneratedReply;
 use crate::openai::logprobs::{self, TokenLogprob};
 use crate::openai::tools::calls_of;
+use crate::warning::ProofWarning;
 
 #[derive(Serialize, ToSchema)]
 pub(super) struct ResponseObject {
@@ -34,6 +35,9 @@ pub(super) struct ResponseOutcome {
     incomplete_details: Option<IncompleteDetails>,
     pub(super) output: Vec<OutputItem>,
     usage: Option<ResponseUsage>,
+    /// What its proof warns of. Absent for nearly all answers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<ProofWarning>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Serialize, ToSchema)]
@@ -118,7 +122,7 @@ impl ResponseObject {
 
 impl ResponseOutcome {
     pub(super) fn of(reply: &GeneratedReply) -> Self {
-        let GeneratedReply { id, generated } = reply;
+        let GeneratedReply { id, generated, warnings, .. } = reply;
         let (status, incomplete_details) = if reply.is_complete() {
             (ResponseStatus::Completed, None)
         } else {
@@ -163,6 +167,7 @@ impl ResponseOutcome {
             incomplete_details,
             output: reasoning.into_iter().chain(message).chain(calls).collect(),
             usage,
+            warnings: warnings.clone(),
         }
     }
 }

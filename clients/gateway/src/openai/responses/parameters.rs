@@ -14,6 +14,7 @@ use crate::metadata::Metadata;
 use crate::openai::format::ResponseFormatType;
 use crate::openai::parameters::ReasoningEffort;
 use crate::openai::tools::{self, FunctionDefinition, ToolChoice, ToolType};
+use crate::references::References;
 
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -186,7 +187,7 @@ impl ResponsesRequest {
             thinking: effort.map(|effort| effort != ReasoningEffort::None),
             format: constraint.map(|one| ("text.format", one)),
             truncation: (self.truncation == TruncationMode::Auto).then_some(Truncation::ToFit),
-            metadata: self.metadata.clone(),
+            references: References::new(self.metadata.clone(), None),
             store: self.store,
             ..GenerationSettings::default()
         })
