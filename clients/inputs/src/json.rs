@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
-use std::io::BufRead as _;
+use std::io::{BufRead as _, Read as _};
 
 use palisade_requests::{Json, RequestBody};
 use serde::de::{MapAccess, Visitor};
@@ -15,6 +15,8 @@ use crate::{Cause, Damage};
 
 const AN_OBJECT: &str = "an object";
 const A_LIST: &str = "a list";
+/// So much of invalid JSON is shown.
+const EXCERPT_LENGTH: usize = 24;
 
 /// The values of one row with their names, before any check.
 ///
@@ -94,7 +96,11 @@ fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, Cause> {
         let line = json.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
         let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
         let why = without_position(&error);
-        Cause::Json(if rest.is_empty() { why } else { format!("{why} at `{rest:.24}`") })
+        Cause::Json(if rest.is_empty() {
+            why
+        } else {
+            format!("{why} at `{rest:.EXCERPT_LENGTH$}`")
+        })
     })
 }
 
@@ -175,11 +181,11 @@ impl Objects {
                 (Some(b']'), Some(_)) => self.list = None,
                 (Some(b',' | b' ' | b'\t' | b'\r' | b'\n'), _) => {}
                 (Some(_), _) => {
-                    let rest = String::from_utf8_lossy(available);
+                    let mut rest = Vec::new();
+                    self.text.bytes.by_ref().take(EXCERPT_LENGTH as u64).read_to_end(&mut rest)?;
+                    let rest = String::from_utf8_lossy(&rest);
                     let found = rest.lines().next().unwrap_or_default();
-                    return Err(
-                        Cause::Json(format!("expected an object at `{found:.24}`")).at(line)
-                    );
+                    return Err(Cause::Json(format!("expected an object at `{found}`")).at(line));
                 }
             }
             self.lines.pass(available[0]);

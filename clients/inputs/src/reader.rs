@@ -112,7 +112,11 @@ impl Reader {
             }
             return self.row(line, &members, None);
         }
-        let reference = self.reference_in(&members);
+        // A request's own reference counts whatever the model's columns and the options are.
+        let reference = match (self.reference_in(&members), members.get("reference")) {
+            (Ok(None), Some(own)) => references::read(own),
+            (named, _) => named,
+        };
         let input = self.request(object, &members).map(Input::Request);
         self.case(line, reference, input)
     }

@@ -33,7 +33,7 @@ pub(crate) struct Workbook {
     formulas: Formulas,
 }
 
-/// A program that writes formulas cannot compute them, and stores no result or a zero.
+/// A program that writes formulas cannot compute them, and stores no result, a zero or an empty text.
 #[derive(Default)]
 struct Formulas {
     exist: bool,
@@ -107,9 +107,10 @@ impl Workbook {
     fn uncomputed(&mut self, sheet: &str) -> Result<BTreeSet<(u32, u32)>, Damage> {
         let mut positions = BTreeSet::new();
         if self.formulas.exist {
+            let placeholders = [DataRef::Float(0.0), DataRef::String(String::new())];
             let mut cells = self.xlsx.worksheet_cells_reader(sheet).map_err(damaged)?;
             while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(damaged)? {
-                let is_placeholder = self.formulas.are_stale && cell.value == DataRef::Float(0.0);
+                let is_placeholder = self.formulas.are_stale && placeholders.contains(&cell.value);
                 if cell.formula.is_some() && (cell.value == DataRef::Empty || is_placeholder) {
                     positions.insert(cell.pos);
                 }

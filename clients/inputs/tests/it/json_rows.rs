@@ -97,3 +97,10 @@ fn a_row_by_itself_is_checked_as_one_of_a_file() {
     let two = Cause::TwoReferences { own: "A-1".into(), given: "A-3".into() };
     assert_eq!(check(4, FIRST, Some("A-3")), Err(two));
 }
+
+#[test]
+fn a_request_keeps_its_reference_beside_a_column_of_that_name() {
+    let card = table(r#"{"name": "reference", "type": "number", "missing": false}"#);
+    let file = r#"{"task": "table", "row": {"reference": 7}, "reference": "A-1"}"#;
+    assert_eq!(read(&card, Format::Json, Options::default(), file), ["A-1: 7"]);
+}
