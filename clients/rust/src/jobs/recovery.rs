@@ -32,10 +32,10 @@ impl Client {
         }
         let input = || job.input.clone().map(|bundle| Arc::new(JobInput::from_bundle(bundle)));
         // The statement is tried first, because it needs no old block, which nodes may have pruned.
-        let no_statement = match self.ask_each(|node| self.proven_at(node, &id)) {
-            Ok(proven) => return self.close_ended(wallet, &proven, input()).map(|()| true),
-            Err(errors) => most_informative(errors.into_iter().map(|(_, problem)| problem)),
-        };
+        let prove = || self.ask_each(|node| self.proven_at(node, &id));
+        if let Ok(proven) = prove() {
+            return self.close_ended(wallet, &proven, input()).map(|()| true);
+        }
         if self.is_running_everywhere(job) {
             return Ok(false);
         }
@@ -53,7 +53,14 @@ impl Client {
             ProvenState::Included if self.is_failure_confirmed(&tx) => {
                 self.close_void(job, &tx, None)
             }
-            ProvenState::Included => self.expect_statement(job, no_statement).map(|()| false),
+            // Its sender may have sent it only after the first question, so that is asked again.
+            ProvenState::Included => match prove() {
+                Ok(proven) => self.close_ended(wallet, &proven, input()).map(|()| true),
+                Err(errors) => {
+                    let cause = most_informative(errors.into_iter().map(|(_, problem)| problem));
+                    self.expect_statement(job, cause).map(|()| false)
+                }
+            },
         }
     }
 
