@@ -30,6 +30,7 @@ pub(crate) fn order(number: u8) -> RunOrder {
         job: job(number),
         client: Address([1; 20]),
         spec,
+        protocol: 1,
         lane: Lane::Short,
         work: Fuel(100),
         priority: 0,

@@ -19,7 +19,7 @@ use palisade_protocol::params::Lane;
 use thiserror::Error;
 
 /// Raise this with every change of an encoding in this file.
-const FORMAT: u16 = 2;
+const FORMAT: u16 = 3;
 const RELEASE_BYTES_MAX: usize = 64;
 /// Maximum length of a message after its first line.
 pub const BODY_BYTES_MAX: usize = 2 * CHUNK_BYTES;

@@ -12,6 +12,7 @@ mod zones;
 use std::collections::BTreeMap;
 
 use palisade_api::Problem;
+use palisade_ledger::PROTOCOL_VERSION;
 use palisade_protocol::genesis::{is_local_name, moniker_is_valid};
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
@@ -123,6 +124,9 @@ pub struct GenesisSection {
     /// The money from which blocks are paid, such as `"1000 PAL"`; by default ten minimum bonds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reward_pool: Option<toml::Value>,
+    /// The protocol of the first block; by default the newest. An earlier one is for trying an upgrade.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<u32>,
     /// Chain parameters by name. `block_time` sets `block_interval_ms`, and a short one also scales
     /// the default periods, which are counted in blocks. `idle_block_time` sets
     /// `idle_block_interval_ms`; it defaults to `block_time` if the manifest contains that key.
@@ -228,6 +232,10 @@ impl Manifest {
         if !is_local_name(&self.chain_name) {
             let reason = "a testnet's chain name starts with palisade-local- or palisade-dev-";
             return Err(invalid_value("chain_name", reason));
+        }
+        if self.genesis.protocol.is_some_and(|it| !(1..=PROTOCOL_VERSION).contains(&it)) {
+            let reason = format!("this release has the protocols 1 to {PROTOCOL_VERSION}");
+            return Err(invalid_value("genesis.protocol", reason));
         }
         self.check_names()?;
         self.check_workers()?;
@@ -412,6 +420,7 @@ mod tests {
         assert!(error_for("stake = \"1000 PAL\"", "stake = \"0 PAL\"").contains("minimum bond"));
         assert!(error_for("[node.bob]", "[node.bob]\nstart_at = 9").contains("third of the stake"));
         assert!(error_for("seat_base", "seat_bas").contains("did you mean `seat_base`"));
+        assert!(error_for("[genesis]", "[genesis]\nprotocol = 0").contains("the protocols 1 to"));
         assert!(error_for("[genesis]", "[genesys]").contains("genesys"));
         assert!(
             error_for("\"1000 PAL\"\n        [node.alice]", "\"x\"\n        [node.alice]")

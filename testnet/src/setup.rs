@@ -5,6 +5,7 @@ use anyhow::{Context, Result};
 use palisade_keystore::dev::{self, FAUCET_INDEX};
 use palisade_keystore::{KeyRole, mnemonic};
 use palisade_protocol::digest::ChainId;
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, CONFORMANCE_DIGEST_1};
 use palisade_protocol::genesis::founding::{RulesTemplate, read_rules};
 use palisade_protocol::genesis::{
     Genesis, GenesisAccount, GenesisMember, GenesisValidator, is_local_name,
@@ -289,14 +290,15 @@ impl<'a> NetSetup<'a> {
         };
         let params = self.manifest.params()?;
         let treasury = founding_treasury(params.access)?;
+        let protocol = self.manifest.genesis.protocol.unwrap_or(palisade_ledger::PROTOCOL_VERSION);
         Ok(Genesis {
             history: Frontier::new(),
             // A placeholder: `Genesis::parse` computes the chain id from the text of the file.
             chain_id: ChainId::ZERO,
             chain_name: self.manifest.chain_name.clone(),
             time_ms: self.genesis_time,
-            conformance: palisade_protocol::engine::CONFORMANCE_DIGEST,
-            protocol: palisade_ledger::PROTOCOL_VERSION,
+            conformance: if protocol == 1 { CONFORMANCE_DIGEST_1 } else { CONFORMANCE_DIGEST },
+            protocol,
             reward_pool: self.manifest.reward_pool()?,
             treasury,
             guardian: None,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use palisade_executor::Requirements;
 use palisade_ledger::State;
 use palisade_protocol::digest::{Digest, ValidatorId};
+use palisade_protocol::engine::required_digest;
 use palisade_protocol::params::Params;
 
 use crate::blob_fetch::Artifact;
@@ -49,7 +50,7 @@ impl JobsActor {
         let length = |root: &Digest| Some((*root, state.models.get(root)?.model.file_bytes));
         let own = self.effects.submitter.keys.serving_validator(state);
         self.host.backend.require(Requirements {
-            conformance: state.governance().conformance,
+            conformance: required_digest(state.governance().conformance),
             models: stored.iter().filter_map(length).collect(),
             urgent: own.map(|own| urgent_seats(state, &own)).unwrap_or_default(),
         });

@@ -50,6 +50,7 @@ fn order(number: u16, lane: Lane, deadline: u64) -> RunOrder {
         job: job(number),
         client: Address([1; 20]),
         spec,
+        protocol: 1,
         lane,
         work: Fuel(100),
         priority: 0,

@@ -209,6 +209,7 @@ impl SeatView {
             client: head.client,
             work: head.work,
             spec,
+            protocol: state.protocol(),
             lane: head.lane,
             priority: head.place.priority,
             model_memory: state.model_memory_of(&seat.validator, head.lane),

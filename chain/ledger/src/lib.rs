@@ -110,4 +110,4 @@ pub use transaction::TxOutcome;
 
 /// The newest version of the rules that this release implements. It executes the blocks of all earlier
 /// versions too: a rule that changes depends on [`State::protocol`].
-pub const PROTOCOL_VERSION: u32 = if cfg!(feature = "rehearsal") { 2 } else { 1 };
+pub const PROTOCOL_VERSION: u32 = if cfg!(feature = "rehearsal") { 3 } else { 2 };

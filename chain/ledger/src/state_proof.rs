@@ -6,7 +6,7 @@ use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use thiserror::Error;
 
 use crate::account::Account;
-use crate::governance::ChangedParams;
+use crate::governance::{ChangedParams, Governance};
 use crate::layout::SingletonKey;
 use crate::root::{ProofError, TreeProof};
 use crate::staking::Validator;
@@ -16,7 +16,7 @@ use crate::table::leaf_key;
 /// A record with the proof that the state contains it, or the proof that there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProvenRecord {
-    /// Canonical bytes of an [`Account`], a [`Validator`] or [`ChangedParams`].
+    /// Canonical bytes of an [`Account`], a [`Validator`], [`ChangedParams`] or [`Governance`].
     pub record: Option<Vec<u8>>,
     pub proof: TreeProof,
 }
@@ -50,6 +50,13 @@ impl State {
     pub fn prove_params(&self) -> ProvenRecord {
         let record = self.changed_params.get(&SingletonKey).map(encode);
         ProvenRecord { record, proof: self.prove::<ChangedParams>(&SingletonKey) }
+    }
+
+    /// Proves what else governance has decided, such as the protocol, under the root of this state.
+    #[must_use]
+    pub fn prove_governance(&self) -> ProvenRecord {
+        let record = Some(encode(&self.governance()));
+        ProvenRecord { record, proof: self.prove::<Governance>(&SingletonKey) }
     }
 }
 
@@ -92,5 +99,18 @@ pub fn verify_params(
     proof: &TreeProof,
 ) -> Result<ChangedParams, RecordError> {
     proof.verify(root, &leaf_key::<ChangedParams>(&SingletonKey), record)?;
+    Ok(decode_canonical(record.ok_or(ProofError::Leaf)?)?)
+}
+
+/// Verifies and decodes the result of [`State::prove_governance`].
+///
+/// # Errors
+/// As [`verify_params`].
+pub fn verify_governance(
+    root: &Digest,
+    record: Option<&[u8]>,
+    proof: &TreeProof,
+) -> Result<Governance, RecordError> {
+    proof.verify(root, &leaf_key::<Governance>(&SingletonKey), record)?;
     Ok(decode_canonical(record.ok_or(ProofError::Leaf)?)?)
 }

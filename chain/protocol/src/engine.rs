@@ -1,7 +1,8 @@
 //! Engine numbers and the conformance digest.
 //!
 //! An engine is the interpreter that runs a model, and each job names one by number. Validators
-//! compare results bit by bit, so a change to any bit of an engine's results requires a new number.
+//! compare results bit by bit, so a change to any bit of an engine's results requires a new protocol.
+//! A run is told the protocol of its chain, and gives the results of that protocol in every release.
 //! Number 1 was never part of a release.
 //!
 //! Conformance vectors are fixed test computations. The genesis, or the last upgrade, names the digest
@@ -18,11 +19,30 @@ pub const ENGINE_PROBE: u16 = 0;
 /// ONNX models, run by the crate `onnx`.
 pub const ENGINE_ONNX: u16 = 2;
 
+/// The last protocol that has changed [`ENGINE_ONNX`]. Runs outside a chain follow it.
+pub const ENGINE_PROTOCOL: u32 = 2;
+
 /// Digest of the conformance vectors of this release's [`ENGINE_ONNX`]. A new genesis names it.
 pub const CONFORMANCE_DIGEST: Digest = Digest([
+    0x1d, 0xee, 0x7e, 0x09, 0x32, 0x01, 0x31, 0x8a, 0x73, 0xd5, 0x86, 0xaf, 0x97, 0xd8, 0xf5, 0x3b,
+    0xf9, 0x69, 0xa2, 0x5c, 0xbf, 0xbf, 0x28, 0xa6, 0xe8, 0xef, 0x00, 0x7e, 0xd8, 0x5c, 0x0c, 0x83,
+]);
+
+/// Digest of the vectors of protocol 1, with which those of this release begin.
+pub const CONFORMANCE_DIGEST_1: Digest = Digest([
     0x5a, 0x07, 0xa3, 0x77, 0x8a, 0xc0, 0x93, 0xf5, 0x6f, 0x02, 0x81, 0x54, 0x29, 0x97, 0x3c, 0x74,
     0x67, 0xa8, 0x8e, 0x1a, 0x3e, 0x7f, 0x19, 0x84, 0xc2, 0x81, 0xf1, 0x0e, 0x0e, 0xb3, 0x70, 0x6d,
 ]);
+
+/// The digest that this release's vectors must have on a chain that names this one. They include the
+/// vectors of earlier protocols, so a host that passes them can run the jobs of those too.
+#[must_use]
+pub const fn required_digest(of_chain: Digest) -> Digest {
+    match of_chain {
+        CONFORMANCE_DIGEST_1 => CONFORMANCE_DIGEST,
+        other => other,
+    }
+}
 
 /// Nanoseconds of processor time for each unit of a job's fuel limit, after which a host stops the run.
 /// The reference host needs about one.

@@ -109,7 +109,7 @@ struct OverviewDocument {
 
 fn print_overview(context: &Context, node: &NodeClient) -> Result<()> {
     let list = node.transport.proposals()?;
-    let governance = node.transport.governance()?;
+    let governance = Governance { proof: None, ..node.transport.governance()? };
     let members = node.transport.members()?;
     let document = OverviewDocument { list, governance };
     context.output.document(&document, || {

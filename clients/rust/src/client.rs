@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use palisade_api::status::Status;
@@ -41,6 +42,8 @@ pub struct Client {
     pub(crate) ready_models: Arc<ReadyModels>,
     pub(crate) certified: Arc<Certified>,
     pub(crate) params: Arc<KnownParams>,
+    /// The newest protocol that an upgrade is proven to have begun; 0 before any proof.
+    pub(crate) proven_protocol: Arc<AtomicU32>,
     pub(crate) members: Arc<KnownMembers>,
 }
 
@@ -60,6 +63,7 @@ impl Client {
             ready_models: Arc::default(),
             certified: Arc::default(),
             params: Arc::default(),
+            proven_protocol: Arc::default(),
             members: Arc::default(),
         }
     }
@@ -84,7 +88,13 @@ impl Client {
     pub fn with_checkpoint(self, source: CheckpointSource) -> Self {
         let trust = Arc::new(Trust::new(self.trust.state_dir.clone(), Some(source)));
         // What was verified under the old source of trust must not count as verified under the new one.
-        Self { trust, certified: Arc::default(), params: Arc::default(), ..self }
+        Self {
+            trust,
+            certified: Arc::default(),
+            params: Arc::default(),
+            proven_protocol: Arc::default(),
+            ..self
+        }
     }
 
     /// The transport, for single requests whose answers are not verified.

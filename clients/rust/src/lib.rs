@@ -19,6 +19,7 @@ mod staking;
 pub mod testnet;
 mod transport;
 mod trust;
+mod upgrades;
 mod upload;
 mod verifier;
 mod wallet;

@@ -186,7 +186,7 @@ impl Client {
     ///
     /// # Errors
     /// `model.price_too_high`, `model.registry_full`, `model.no_deposit` if only members have access and
-    /// `model` lacks its file, or as [`Self::transact`].
+    /// `model` lacks its file, `model.needs_upgrade`, or as [`Self::transact`].
     pub fn push_model(
         &self,
         wallet: &Wallet,
@@ -202,6 +202,7 @@ impl Client {
         }
         self.check_access(wallet.address())?;
         model.check_size(&self.params()?)?;
+        self.check_protocol(&model.manifest)?;
         let request = PushRequest { wallet, model, purpose: PushPurpose::Deposit(order) };
         let (cost, tx) = self.register(request)?.unzip();
         let ModelPrice { fee, deposit } = cost.unwrap_or_default().expected;

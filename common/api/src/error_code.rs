@@ -255,6 +255,7 @@ registry! {
         MempoolReplaceFee "mempool.replace_fee" 422 Rejected "Another pending transaction has this nonce" "Wait for it (palisade account show), or pay a fee that is at least a tenth higher.";
         MempoolSignerFull "mempool.signer_full" 429 Unavailable "Too many pending transactions of this sender" "Wait until some are included: palisade account show.";
         MempoolSuperseded "mempool.superseded" 409 Rejected "This validator already has a pending transaction for the same purpose" "Nothing to do: the mempool keeps the newest report and activation of a validator, and one copy of its evidence.";
+        ModelNeedsUpgrade "model.needs_upgrade" 422 Rejected "The model needs a newer protocol than the chain has" "Nothing was paid. The validators can upgrade the chain: docs/operations/upgrades.md. Until then, import the model with ranges=None: gaps are still refused, but any number is decided.";
         ModelNoDeposit "model.no_deposit" 422 Rejected "You have no deposit on this model" "With its file, palisade model push FILE makes one, and waits until it counts. Without the file, name a listing of the model: palisade model list --listed. palisade model list shows all deposits.";
         ModelNotReady "model.not_ready" 422 Rejected "Too few validators hold the model yet" "palisade model push FILE uploads it and waits until it is ready.";
         ModelNotRegistered "model.not_registered" 422 Rejected "The model is not registered" "palisade model push FILE";

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 
 use crate::amount::format_pal;
 use crate::duration::format_duration;
+use crate::history::StateProof;
 use crate::wire::{self, schema_tag};
 use crate::{named, printable};
 
@@ -51,6 +52,11 @@ pub struct Governance {
     #[serde(deserialize_with = "Option::deserialize")]
     #[schema(required)]
     pub guardian: Option<Guardian>,
+    /// Proves the record of governance before the newest block. Missing until the node has committed
+    /// a block since its start, and in release 0.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub proof: Option<StateProof>,
 }
 
 /// A change to another version of the protocol.

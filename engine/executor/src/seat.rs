@@ -15,6 +15,8 @@ pub struct RunOrder {
     /// The client that submitted the job.
     pub client: Address,
     pub spec: JobSpec,
+    /// The chain's protocol. No seat stays open across an upgrade, so all seats of a job have the same.
+    pub protocol: u32,
     pub lane: Lane,
     pub work: Fuel,
     /// The priority fee for each unit of work, as the ledger ranks it.
@@ -132,6 +134,7 @@ pub(crate) mod fixtures {
             job: job(number),
             client: Address([1; 20]),
             spec,
+            protocol: 1,
             lane,
             work: Fuel(100),
             priority: 0,

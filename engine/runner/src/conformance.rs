@@ -15,7 +15,7 @@ use palisade_onnx::{Budget, Image, Limits, Model};
 use palisade_protocol::digest::{Digest, Tag, sha256, tagged_hash};
 use palisade_protocol::job::DeclineReason;
 
-pub use self::requests::{deciding_model, run_requests, text_model};
+pub use self::requests::{REQUESTS, deciding_model, ranged_model, run_requests, text_model};
 use crate::report::{RunnerReport, RunnerResult};
 
 macro_rules! vectors {
@@ -63,7 +63,9 @@ pub fn run_vectors() -> Result<Vec<String>, Box<dyn Error>> {
         lines.push(format!("{name}/fuel {} {}", image.fuel(), budget.fuel_used()));
     }
     lines.extend(palisade_text::conformance_lines());
-    lines.extend(run_requests()?);
+    for (protocol, requests) in (1..).zip(REQUESTS) {
+        lines.extend(run_requests(requests, protocol)?);
+    }
     Ok(lines)
 }
 

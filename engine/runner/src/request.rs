@@ -4,7 +4,7 @@
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::Canonical;
 use palisade_protocol::digest::{Digest, JobId};
-use palisade_protocol::engine::THREADS_MAX;
+use palisade_protocol::engine::{ENGINE_PROTOCOL, THREADS_MAX};
 use palisade_protocol::manifest::{
     FileDigest, INPUT_MANIFEST_BYTES_MAX, InputManifest, MANIFEST_BYTES_MAX, MANIFEST_VERSION,
     ModelManifest,
@@ -30,6 +30,8 @@ pub struct RunRequest {
     pub model: ModelManifest,
     pub input: InputManifest,
     pub limits: JobLimits,
+    /// The protocol of the job's chain, whose rules the run follows.
+    pub protocol: u32,
     /// Threads of the run, which change neither results nor fuel.
     pub threads: u16,
 }
@@ -39,7 +41,14 @@ impl RunRequest {
     #[must_use]
     pub fn local(model: &ModelManifest, bundle: &[u8], limits: JobLimits) -> Self {
         let input = InputManifest { version: MANIFEST_VERSION, bundle: FileDigest::of(bundle) };
-        Self { job: JobId::ZERO, model: model.clone(), input, limits, threads: local_threads() }
+        Self {
+            job: JobId::ZERO,
+            model: model.clone(),
+            input,
+            limits,
+            protocol: ENGINE_PROTOCOL,
+            threads: local_threads(),
+        }
     }
 }
 

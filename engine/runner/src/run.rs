@@ -183,7 +183,7 @@ impl JobExecution<'_> {
         model: &AcceptedModel<'_>,
         bundle: &[u8],
     ) -> Result<Vec<u8>, JobAbort> {
-        let RunRequest { job, model: manifest, limits, .. } = self.request;
+        let RunRequest { job, model: manifest, limits, protocol, .. } = self.request;
         let setup = model.graph.opening_fuel()
             + model.text.as_ref().map_or(0, Text::setup_fuel)
             + manifest.card.len() as u64 * JSON_BYTE_FUEL;
@@ -194,7 +194,7 @@ impl JobExecution<'_> {
             GraphForm::Model(graph, _) => graph,
         };
         check_manifest(manifest, graph)?;
-        let card = read_card(manifest, model)?;
+        let card = read_card(manifest, model, *protocol)?;
         let records = read_requests(bundle, *limits)?;
 
         let start = (self.runs.clock)();
@@ -305,12 +305,18 @@ fn check_manifest(manifest: &ModelManifest, graph: &Model) -> Result<(), RunFail
 fn read_card(
     manifest: &ModelManifest,
     model: &AcceptedModel<'_>,
+    protocol: u32,
 ) -> Result<Option<Card>, RunFailure> {
     if manifest.card.is_empty() {
         return Ok(None);
     }
     let card =
         Card::from_bytes(&manifest.card).ok_or_else(|| bad_model("the card is malformed"))?;
+    // An earlier release finds such a card malformed. Outcome, code and fuel must be the same here, or
+    // validators of two releases would contradict each other.
+    if card.protocol() > protocol {
+        return Err(bad_model(format!("the card needs protocol {}", card.protocol())));
+    }
     card.check().map_err(bad_model)?;
     if model.text.is_none() && card.table.is_none() {
         return Err(bad_model("the model has a card, but no tokenizer"));

@@ -10,7 +10,7 @@ use palisade_api::status::Status;
 use palisade_executor::{EngineStatus, Runner};
 use palisade_home::Home;
 use palisade_protocol::digest::Digest;
-use palisade_protocol::engine::CONFORMANCE_DIGEST;
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, required_digest};
 use palisade_protocol::params::Params;
 use palisade_sandbox::{CancelToken, Degradation, Sandbox, SandboxConfig};
 use palisade_storage::blobs::{capacity_for_models, store_capacity};
@@ -86,7 +86,7 @@ fn processor() -> CheckRow {
 pub fn conformance(home: &Home, required: Option<Digest>, sandbox: SandboxConfig) -> CheckRow {
     let expected = required
         .or_else(|| Some(crate::home::likely_conformance(&home.chain().ok()?)))
-        .unwrap_or(CONFORMANCE_DIGEST);
+        .map_or(CONFORMANCE_DIGEST, required_digest);
     let check = |settings| -> anyhow::Result<EngineStatus> {
         let runner = open_runner(settings)?;
         Ok(EngineStatus::of(runner.run_vectors(0, &CancelToken::new()?), &expected))

@@ -428,7 +428,7 @@ def two_hosts_are_lost_for_good(ada, bob, cyd, dan):
     ada.host.type(f"palisade --home wallet-2 {JOB} --proof successor.json")
     for proof in ["proof.json", "successor.json"]:
         book.assert_proven(ada.host, proof, ada.host)
-    assert get(bob.host, "/v1/governance")["protocol"] == 2
+    assert get(bob.host, "/v1/governance")["protocol"] == 3
     bob.host.install(BINARY)
     bob.host.run("systemctl restart palisade")
     wait("the old release to stop", lambda: "exit 74" in bob.host.run("palisade status").stdout)

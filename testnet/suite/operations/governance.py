@@ -128,7 +128,7 @@ def upgrade(ada, bob, cyd, dan):
         shutil.copy(NEXT, operator.media / "palisade-next")
     cyd.run_release(NEXT)
     tried = ada.follow("upgrades", "Try it first")
-    assert "with protocol 2" in tried and NEXT_HASH in tried
+    assert "with protocol 3" in tried and NEXT_HASH in tried
     first = height(ada.host) + 130
     ada.follow("upgrades", "1. Propose", HEIGHT=first)
     decide(ada, [ada, bob, dan])
@@ -161,7 +161,7 @@ def upgrade(ada, bob, cyd, dan):
     wait("the last switch", lambda: status(dan.host).get("height", 0) > first)
 
     (reason,) = stops(ada.host)
-    assert f"block {first} needs protocol 2" in reason and NEXT_HASH in reason
+    assert f"block {first} needs protocol 3" in reason and NEXT_HASH in reason
     assert [stops(it.host) for it in (bob, cyd, dan)] == [[reason], [], [reason]]
     say(reason)
 
@@ -171,7 +171,7 @@ def a_new_node_joins(ada, *_):
     # It has begun at a snapshot, and now executes the blocks of both protocols.
     eve.host.must("systemctl stop palisade; palisade node restore --from-peers; systemctl start palisade")
     eve.host.must("palisade status --until synced; palisade chain show 1")
-    assert status(eve.host)["governance"]["protocol"] == 2
+    assert status(eve.host)["governance"]["protocol"] == 3
     proofs = list(ada.media.glob("fetched-*.json"))
     assert len(proofs) == 2
     for proof in proofs:
@@ -180,7 +180,7 @@ def a_new_node_joins(ada, *_):
 
 
 def burned_in_a_block(host):
-    """On an idle chain: nothing under protocol 1, and one upal under that of the rehearsal."""
+    """On an idle chain: nothing under protocol 2, and one upal under that of the rehearsal."""
     start = get(host, "/v1/chain")
     blocks_pass(host, 3)
     end = get(host, "/v1/chain")

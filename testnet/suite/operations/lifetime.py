@@ -141,7 +141,7 @@ def an_upgrade(_users, *founders):
     (ada.media / "reasons.md").write_text("As discussed.\n")
     ada.follow("upgrades", "1. Propose", HEIGHT=height(ada.host) + 110)
     book.decide(ada, founders[:3])
-    wait("the upgrade", lambda: get(founders[-1].host, "/v1/governance")["protocol"] == 2)
+    wait("the upgrade", lambda: get(founders[-1].host, "/v1/governance")["protocol"] == 3)
     return founders[-1]
 
 

@@ -11,6 +11,7 @@ use palisade_clock::timestamp::rfc3339;
 use palisade_ledger::TxError;
 use palisade_models::ModelStore;
 use palisade_protocol::digest::Digest;
+use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::{Access, ModelPrice};
 use palisade_protocol::tx::{LISTING_FEE, ListModel, TxBody};
@@ -109,6 +110,10 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
         }
         _ => {}
     }
+    let manifest = find_manifest(&node, &args.model, &root)?;
+    if let Some(manifest) = &manifest {
+        node.client(&node.chain()?).check_protocol(manifest)?;
+    }
     let state = entry.own_deposit.as_ref().map(|deposit| deposit.state);
     let push = match (state, sender.wallet()) {
         (Some(DepositState::Active), _) => None,
@@ -119,7 +124,7 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     if push.is_none() {
         note_if_not_ready();
     }
-    show_policy(context, &node, &args.model, &root)?;
+    show_policy(context, manifest.as_ref());
     // With an offline key, `account sign` asks.
     if sender.wallet().is_some() {
         context.output.notice(&format!(
@@ -146,25 +151,29 @@ pub(super) fn publish(context: &Context, args: &PublishArgs) -> Result<Exit> {
     })
 }
 
-/// Whoever lists a model approves its policy and its baseline with it.
-fn show_policy(context: &Context, node: &NodeClient, model: &str, root: &Digest) -> Result<()> {
+/// `None` if neither this machine nor the node has the model.
+fn find_manifest(node: &NodeClient, model: &str, root: &Digest) -> Result<Option<ModelManifest>> {
     let store = ModelStore::of_user();
-    let manifest = if store.contains(root) {
-        store.manifest(root)?
+    Ok(if store.contains(root) {
+        Some(store.manifest(root)?)
     } else if Path::new(model).is_file() {
-        super::read_file(model, None, LICENCE_UNKNOWN)?.manifest
-    } else if let Ok(manifest) = ModelHandle::find(&node.transport, root) {
-        manifest
+        Some(super::read_file(model, None, LICENCE_UNKNOWN)?.manifest)
     } else {
+        ModelHandle::find(&node.transport, root).ok()
+    })
+}
+
+/// Whoever lists a model approves its policy and its baseline with it.
+fn show_policy(context: &Context, manifest: Option<&ModelManifest>) {
+    let Some(manifest) = manifest else {
         context.output.notice(
             "Neither this machine nor the node has the model, so any policy in it cannot be shown.",
         );
-        return Ok(());
+        return;
     };
-    for (key, value) in CardDocument::of(&manifest).policy_rows() {
+    for (key, value) in CardDocument::of(manifest).policy_rows() {
         context.output.notice(&format!("{key:<9} {}", printable(&value)));
     }
-    Ok(())
 }
 
 /// The model with its file, without which there is no deposit.

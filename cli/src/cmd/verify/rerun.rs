@@ -6,7 +6,7 @@
 use std::fmt;
 
 use palisade_protocol::digest::Digest;
-use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX};
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, ENGINE_ONNX, required_digest};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{decode_output, encode_input};
 use palisade_protocol::limits::{JOB_FUEL_MAX, JOB_MEM_BYTES_MAX, OUTPUT_BYTES_MAX};
@@ -97,10 +97,12 @@ pub(crate) fn compare(
         RunnerResult::Failed { .. } if limits == statement.limits => false,
         _ => return Err(unfinished(&run.remark)),
     };
-    match (statement.engine, statement.conformance) {
+    match (statement.engine, required_digest(statement.conformance)) {
         _ if is_equal => Ok(()),
         (ENGINE_ONNX, CONFORMANCE_DIGEST) => Err(NotReproduced::Different),
-        (engine, conformance) => Err(NotReproduced::OtherEngine { engine, conformance }),
+        (engine, _) => {
+            Err(NotReproduced::OtherEngine { engine, conformance: statement.conformance })
+        }
     }
 }
 

@@ -92,7 +92,8 @@ impl Client {
     /// # Errors
     /// `job.price_limit` or `model.price_too_high` if it exceeds the order's `max_price`,
     /// `model.not_registered` or `model.no_deposit` if the model would have to be pushed and lacks its file,
-    /// and the errors of its trial run and of [`ModelHandle::check_requests`](crate::ModelHandle::check_requests).
+    /// `model.needs_upgrade`, and the errors of its trial run and of
+    /// [`ModelHandle::check_requests`](crate::ModelHandle::check_requests).
     pub fn quote(&self, order: &JobOrder<'_>) -> Result<Quote> {
         self.quote_next(None, order, &Batch::first(order)?, &PriorCosts::default())
     }
@@ -111,6 +112,7 @@ impl Client {
     ) -> Result<Quote> {
         let params = self.params()?;
         check(order, &params)?;
+        self.check_protocol(&order.model.manifest)?;
         batch.check_size(&params)?;
         let limit = self.preparations.fuel.limit(order, batch, &params)?;
         let spec = spec_of(batch, limit.fuel, &params);

@@ -15,5 +15,6 @@ mod registry;
 mod requests;
 mod specification;
 mod trusted_header;
+mod upgrades;
 mod uploads;
 mod verifier;

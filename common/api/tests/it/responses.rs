@@ -81,6 +81,7 @@ const TYPES: &[(&str, Rewrite)] = &[
 const OPTIONAL: &[(&str, &str)] = &[
     ("", "/exit_code"),
     ("", "/request_id"),
+    ("palisade.governance/1", "/proof"),
     ("palisade.node-config/1", "/config/"),
     ("palisade.params/1", "/params/"),
     ("palisade.rotation/1", "/session"),

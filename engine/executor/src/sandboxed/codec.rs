@@ -29,6 +29,7 @@ pub(super) fn run_request(work: &SeatWork) -> Vec<u8> {
         model: work.model.clone(),
         input: work.input.clone(),
         limits: spec.limits(),
+        protocol: work.order.protocol,
         threads: work.allowance.threads,
     })))
 }

@@ -6,6 +6,7 @@ use std::error::Error;
 use palisade_model_files::describe::{FREE_AXIS_MAX, create_manifest};
 use palisade_onnx::Image;
 use palisade_protocol::digest::sha256;
+use palisade_protocol::engine::ENGINE_PROTOCOL;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{RequestLimits, RequestRecord, encode_input};
 use palisade_protocol::manifest::ModelManifest;
@@ -20,11 +21,17 @@ use palisade_text::TextFiles;
 use super::{FUEL_MAX, MEMORY_BYTES_MAX};
 use crate::{LoadRequest, RunRequest, RunnerResult, load, run};
 
+/// The requests of each protocol, from 1 on. Those of a released protocol never change.
+///
 /// Each line has the task of a model, a name, and a request. Empty members may be left out, and a line
 /// that is no request is sent as it is.
-const REQUESTS: &str = include_str!("../../vectors/requests.txt");
+pub const REQUESTS: [&str; ENGINE_PROTOCOL as usize] =
+    [include_str!("../../vectors/requests.txt"), include_str!("../../vectors/requests-2.txt")];
 /// Follows the task of a line whose model has a policy.
 const POLICY_SUFFIX: &str = "+policy";
+/// In place of the task, for [`ranged_model`].
+const RANGED_TABLE: &str = "table+ranges";
+const RANGES: &str = r#"{"age":{"min":0.1,"max":120,"codes":[-999]}}"#;
 const TABLE: &[u8] = include_bytes!("../../vectors/table.onnx");
 const BASELINE: &str = r#"{"age":45,"home":"own","known":true}"#;
 const TEMPLATE: &str = "{% for message in messages %}<s>{{ message.role }}\n{{ message.content }}</s>{% endfor %}<s>assistant\n";
@@ -92,29 +99,49 @@ pub fn deciding_model(task: Task) -> Result<(ModelManifest, Vec<u8>), Box<dyn Er
     Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
 }
 
+/// The table of [`deciding_model`] with a range for its number, which needs protocol 2.
+///
+/// # Errors
+/// If the vectors are damaged.
+pub fn ranged_model() -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    let (manifest, file) = deciding_model(Task::Table)?;
+    let mut card = Card::from_bytes(&manifest.card).ok_or("the model has no card")?;
+    card.table.as_mut().ok_or("the model has no table")?.ranges = serde_json::from_str(RANGES)?;
+    Ok((ModelManifest { card: card.to_bytes(), ..manifest }, file))
+}
+
+/// The model that the first word of a line names.
+fn model_named(name: &str) -> Result<(ModelManifest, Vec<u8>), Box<dyn Error>> {
+    if name == RANGED_TABLE {
+        return ranged_model();
+    }
+    let task = name.trim_end_matches(POLICY_SUFFIX);
+    match serde_json::from_value(task.into())? {
+        deciding if task != name => deciding_model(deciding),
+        Task::Tensors => with_manifest(include_bytes!("../../vectors/labels.onnx")),
+        Task::Table => with_manifest(TABLE),
+        task => text_model(task),
+    }
+}
+
 /// Runs each request as a job. Its line says whether it was answered, and has the exact fuel and a hash of
 /// output and trace.
 ///
 /// # Errors
 /// If a job has no output.
-pub fn run_requests() -> Result<Vec<String>, Box<dyn Error>> {
+pub fn run_requests(requests: &str, protocol: u32) -> Result<Vec<String>, Box<dyn Error>> {
     let cases: Vec<Vec<&str>> =
-        REQUESTS.lines().map(|line| line.splitn(3, ' ').collect()).collect();
+        requests.lines().map(|line| line.splitn(3, ' ').collect()).collect();
     let mut lines = Vec::new();
     for cases in cases.chunk_by(|case, next| case[0] == next[0]) {
         let task = cases[0][0];
-        let plain_task = task.trim_end_matches(POLICY_SUFFIX);
-        let (manifest, file) = match serde_json::from_value(plain_task.into())? {
-            deciding if plain_task != task => deciding_model(deciding)?,
-            Task::Tensors => with_manifest(include_bytes!("../../vectors/labels.onnx"))?,
-            Task::Table => with_manifest(TABLE)?,
-            task => text_model(task)?,
-        };
+        let (manifest, file) = model_named(task)?;
         let mut image = Vec::new();
         load::write(load::load(&LoadRequest::of(&manifest), &mut &file[..])?, &mut image)?;
         let image = Image::leak(&image);
         for case in cases {
-            lines.push(format!("{task}/{} {}", case[1], run_request(&manifest, image, case[2])?));
+            let result = run_request(&manifest, image, case[2], protocol)?;
+            lines.push(format!("{task}/{} {result}", case[1]));
         }
     }
     Ok(lines)
@@ -124,6 +151,7 @@ fn run_request(
     manifest: &ModelManifest,
     image: &'static [u8],
     json: &str,
+    protocol: u32,
 ) -> Result<String, Box<dyn Error>> {
     let mut bytes = json.as_bytes().to_vec();
     if let Ok(request) = serde_json::from_str::<Request>(json) {
@@ -133,7 +161,8 @@ fn run_request(
     }
     let record = RequestRecord { limits: RequestLimits::share_of(LIMITS, 1), bytes: &bytes };
     let bundle = encode_input(&JobSecret([0; JobSecret::LEN]), &[record])?;
-    let request = RunRequest { threads: 1, ..RunRequest::local(manifest, &bundle, LIMITS) };
+    let request =
+        RunRequest { protocol, threads: 1, ..RunRequest::local(manifest, &bundle, LIMITS) };
     let report = run::run(&request, load::read(image).ok_or("a damaged image")?, &bundle, None);
     let (RunnerResult::Completed { fuel, blob }, Some(trace)) = (&report.result, report.trace)
     else {

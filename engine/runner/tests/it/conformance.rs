@@ -4,12 +4,14 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use palisade_protocol::engine::CONFORMANCE_DIGEST;
-use palisade_runner::RunnerResult;
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, CONFORMANCE_DIGEST_1, ENGINE_PROTOCOL};
+use palisade_runner::conformance::{REQUESTS, digest_of, run_requests};
+use palisade_runner::{ENGINE_ONNX, RunnerResult};
 
 use crate::support::engine;
 
 const EXPECTED: &str = include_str!("../../vectors/expected.txt");
+const LINES_OF_PROTOCOL_1: usize = 251;
 
 /// On failure, the report's remark names the outputs that differ.
 #[test]
@@ -22,11 +24,28 @@ fn this_host_conforms() {
 /// Equal errors would say little about a task.
 #[test]
 fn only_the_requests_that_are_meant_to_fail_get_an_error() {
-    let lines = palisade_runner::conformance::run_requests().unwrap();
-    assert_eq!(lines.len(), include_str!("../../vectors/requests.txt").lines().count());
-    for line in lines {
-        assert_eq!(line.contains("/error-"), line.contains(" error "), "{line}");
+    for (protocol, requests) in (1..).zip(REQUESTS) {
+        let lines = run_requests(requests, protocol).unwrap();
+        assert_eq!(lines.len(), requests.lines().count());
+        for line in lines {
+            assert_eq!(line.contains("/error-"), line.contains(" error "), "{line}");
+        }
     }
+}
+
+/// A host that passes this release's vectors takes jobs on a chain of protocol 1, so they must
+/// include all of that protocol's, unchanged.
+#[test]
+fn the_vectors_begin_with_those_of_protocol_1() {
+    let lines = EXPECTED.lines().take(LINES_OF_PROTOCOL_1).map(str::to_owned);
+    assert_eq!(digest_of(ENGINE_ONNX, &Vec::from_iter(lines)), CONFORMANCE_DIGEST_1);
+}
+
+/// `verify --rerun` runs the request of an old proof under the newest protocol.
+#[test]
+fn the_models_of_protocol_1_keep_their_answers() {
+    let under = |protocol| run_requests(REQUESTS[0], protocol).unwrap();
+    assert_eq!(under(ENGINE_PROTOCOL), under(1));
 }
 
 /// Path of the example `conformance`, which prints the results of the vectors. Cargo builds it

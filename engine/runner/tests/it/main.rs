@@ -11,6 +11,7 @@ mod limits;
 mod many_tensors;
 mod mutated_models;
 mod onnx;
+mod protocols;
 mod requests;
 mod support;
 mod text;

@@ -11,6 +11,7 @@ use palisade_api::status::GovernanceStatus;
 use palisade_api::{ErrorCode, Problem};
 use palisade_ledger::{PROTOCOL_VERSION, State};
 
+use crate::history::state_proof;
 use crate::server::api_state::ApiState;
 use crate::server::request::ApiRequest;
 
@@ -54,7 +55,8 @@ impl ApiState {
 
 /// `GET /v1/governance`.
 pub(crate) fn show(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Governance, Problem> {
-    let state = &shared.snapshot().state;
+    let snapshot = shared.snapshot();
+    let state = &snapshot.state;
     let row = state.governance();
     Ok(Governance {
         schema: GovernanceSchema,
@@ -68,6 +70,7 @@ pub(crate) fn show(shared: &Arc<ApiState>, _: &ApiRequest) -> Result<Governance,
             until: deadline(role.until),
             requests: role.requests.iter().map(|(address, _)| *address).collect(),
         }),
+        proof: state_proof(&snapshot, State::prove_governance),
     })
 }
 

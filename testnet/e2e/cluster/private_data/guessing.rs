@@ -49,6 +49,7 @@ fn four_small_numbers_cannot_be_found_by_trying() {
             model: model.manifest.clone(),
             input: input.manifest.clone(),
             limits: statement.limits,
+            protocol: palisade_protocol::engine::ENGINE_PROTOCOL,
             threads: 1,
         };
         let report = engine.run(&request, model.file.to_vec().unwrap(), &input.bundle);
