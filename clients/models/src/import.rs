@@ -36,7 +36,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::limits::MODEL_BYTES_MAX;
 use palisade_protocol::manifest::LABEL_BYTES_MAX;
 use palisade_requests::cost::JSON_BYTE_FUEL;
-use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Policy, Task};
+use palisade_requests::{Card, ChatFeatures, FuelFormula, Head, Task, WrittenPolicy};
 use palisade_runner::report::TextFacts;
 use palisade_sdk::{LICENCE_UNKNOWN, ModelFile, ModelHandle, ProgressCallback, Result};
 use palisade_terminal as terminal;
@@ -104,7 +104,7 @@ pub struct ImportOptions {
     /// Leaves out the chat template, so that the model only completes texts.
     pub no_chat_template: bool,
     /// Makes a text classifier decide.
-    pub policy: Option<Policy>,
+    pub policy: Option<WrittenPolicy>,
 }
 
 /// The result of [`import`]. Its file is deleted unless it is given to [`ModelStore::add`].
@@ -252,8 +252,8 @@ fn stage(
         fuel: FuelFormula::default(),
         sources: BTreeMap::new(),
     };
-    if options.policy.is_some() {
-        card.policy.clone_from(&options.policy);
+    if let Some(written) = &options.policy {
+        card.policy = Some(written.policy.clone());
         card.check().map_err(policy::invalid)?;
     }
     let mut notices = Vec::new();

@@ -194,8 +194,16 @@ impl Policy {
     }
 }
 
+/// A policy with the limit that its author wrote for the lowest band. That limit has no effect, but shows
+/// an import whether the author meant the others as lower limits.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WrittenPolicy {
+    pub policy: Policy,
+    pub lowest_limit: f32,
+}
+
 /// Reads `LABEL:BAND=LIMIT,BAND=LIMIT`, without the label for a model that gives a value. See [`Policy::new`].
-impl FromStr for Policy {
+impl FromStr for WrittenPolicy {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -207,11 +215,21 @@ impl FromStr for Policy {
             let (name, limit) = band.rsplit_once('=')?;
             Some((name.trim().to_owned(), limit.trim().parse().ok()?))
         };
-        let bands = bands.split(',').map(read_band).collect::<Option<_>>().ok_or(
+        let bands: Vec<(String, f32)> = bands.split(',').map(read_band).collect::<Option<_>>().ok_or(
             "write the label and then each band with its lower limit, the most favourable first, \
              such as toxic:keep=0,remove=0.8",
         )?;
-        Self::new(label, bands)
+        let lowest_limit = bands.iter().map(|band| band.1).fold(f32::INFINITY, f32::min);
+        Ok(Self { policy: Policy::new(label, bands)?, lowest_limit })
+    }
+}
+
+/// Reads the form of a [`WrittenPolicy`].
+impl FromStr for Policy {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(|written: WrittenPolicy| written.policy)
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use palisade_models::Precision;
 use palisade_protocol::manifest::{ModelManifest, ModelOrigin};
 use palisade_sdk::proof::import_command;
-use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Policy, Row, Task};
+use palisade_sdk::requests::{Card, ChatFeatures, Column, ColumnKind, Policy, Range, Row, Task};
 use serde::Serialize;
 
 /// It is the word of the model's author, so its strings are untrusted.
@@ -16,6 +16,9 @@ pub(super) struct CardDocument {
     labels: Option<Vec<String>>,
     /// Null unless it is a model of tables.
     columns: Option<Vec<Column>>,
+    /// The numbers that a column takes, by its name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    ranges: BTreeMap<String, Range>,
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<Policy>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +54,7 @@ impl CardDocument {
             tokens_max: card.filter(|_| table.is_none()).map(|card| card.tokens_max),
             labels: labels.filter(|labels| !labels.is_empty()).cloned(),
             columns: table.map(|table| table.columns.clone()),
+            ranges: table.into_iter().flat_map(|table| table.ranges.clone()).collect(),
             policy: card.and_then(|card| card.policy.clone()),
             baseline: table.and_then(|table| table.baseline.clone()),
             chat: card.and_then(|card| card.chat),
@@ -66,7 +70,7 @@ impl CardDocument {
         rows.extend(self.tokens_max.map(|max| ("context", format!("{max} tokens"))));
         rows.extend(self.precision.clone().map(|precision| ("precision", precision)));
         rows.extend(self.labels.iter().map(|labels| ("labels", labels.join(", "))));
-        rows.extend(self.columns.iter().flatten().map(|column| ("column", describe(column))));
+        rows.extend(self.columns().map(|column| ("column", column)));
         rows.extend(self.policy_rows());
         if let Some(ChatFeatures { thinks, calls_tools, .. }) = self.chat {
             let features = [(true, "yes"), (thinks, ", thinks"), (calls_tools, ", calls tools")];
@@ -82,6 +86,11 @@ impl CardDocument {
             rows.extend(command.clone().map(|command| ("check the root", command)));
         }
         rows
+    }
+
+    /// Each column with the values that it takes, not yet escaped.
+    pub(super) fn columns(&self) -> impl Iterator<Item = String> {
+        self.columns.iter().flatten().map(|column| describe(column, self.ranges.get(&column.name)))
     }
 
     /// The whole policy and baseline, as part of [`Self::rows`]. Nothing is shortened, because each
@@ -105,9 +114,9 @@ impl CardDocument {
     }
 }
 
-fn describe(Column { name, kind, missing }: &Column) -> String {
+fn describe(Column { name, kind, missing }: &Column, range: Option<&Range>) -> String {
     let values = match kind {
-        ColumnKind::Number => "a number".to_owned(),
+        ColumnKind::Number => range.map_or_else(|| "a number".to_owned(), Range::to_string),
         ColumnKind::Boolean => "true or false".to_owned(),
         ColumnKind::Category { categories } => {
             Vec::from_iter(categories.iter().map(ToString::to_string)).join(", ")

@@ -9,7 +9,7 @@ use palisade_models::{
     trial_answer,
 };
 use palisade_protocol::digest::Digest;
-use palisade_sdk::requests::{Policy, Task};
+use palisade_sdk::requests::{Task, WrittenPolicy};
 use palisade_sdk::{ModelHandle, ProgressCallback};
 use serde::Serialize;
 
@@ -55,7 +55,7 @@ pub(crate) struct ImportArgs {
     /// Make a text classifier decide: a label, and bands on its score with their lower limits, from the
     /// most favourable to the least, such as toxic:keep=0,remove=0.8.
     #[arg(long, value_name = "LABEL:BAND=FROM,...")]
-    policy: Option<Policy>,
+    policy: Option<WrittenPolicy>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -164,6 +164,9 @@ impl ImportDocument<'_> {
         let file =
             |file: &EmbeddedDocument| format!("{:>12} B  {}", file.bytes, printable(&file.name));
         lines.extend(self.embedded.iter().map(file));
+        lines.extend(card.columns().map(|column| format!("column {}", printable(&column))));
+        let policy_row = |(key, value): (_, String)| format!("{key} {}", printable(&value));
+        lines.extend(card.policy_rows().into_iter().map(policy_row));
         lines.extend(self.trial.iter().map(|answer| format!("trial: {answer}")));
         let route = match card.task {
             Task::Tensors => format!("/v2/models/{name}/infer"),

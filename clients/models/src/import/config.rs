@@ -78,12 +78,27 @@ impl Config {
         if is_implemented { Ok(()) } else { Err(self.refuse(key)) }
     }
 
+    /// Refuses a setting that none of these lists has.
+    pub(super) fn only_keys(&self, known: &[&[&str]]) -> Result<()> {
+        let Self { file, path, value } = self;
+        if !value.is_object() && !value.is_null() {
+            let text = format!("{file}: {:?} is not an object", path.trim_end_matches('.'));
+            return Err(Problem::new(ErrorCode::ModelRefused, text));
+        }
+        let is_known = |key: &str| known.iter().any(|keys| keys.contains(&key));
+        let mut settings = value.as_object().into_iter().flatten();
+        let unknown = settings.find(|(key, value)| !value.is_null() && !is_known(key));
+        unknown.map_or(Ok(()), |(key, _)| Err(self.refuse(key)))
+    }
+
     /// The error for a setting that is missing or whose value is not supported.
     pub(super) fn refuse(&self, key: &str) -> Problem {
         let Self { file, path, value } = self;
         let text = match &value[key] {
             Value::Null => format!("{file} does not set {path}{key}"),
-            value => format!("{file}: {path}{key} = {:.200} is not supported", value.to_string()),
+            value => {
+                format!("{file}: {path}{key:.100} = {:.200} is not supported", value.to_string())
+            }
         };
         Problem::new(ErrorCode::ModelRefused, text)
     }

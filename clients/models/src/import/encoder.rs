@@ -7,7 +7,7 @@
 
 mod family;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use palisade_requests::{Activation, Head, Task, ports};
 use palisade_sdk::Result;

@@ -75,6 +75,7 @@ pub(super) fn draft(
         _ => None,
     };
     let modules = Modules::read(original.as_ref().unwrap_or(source))?;
+    modules.check(task, options)?;
     let head = head::read(config, &modules, task)?;
     policy::check(options, task, head.as_ref())?;
     let mut files = Tokenization::read_files(source, task, &modules, options)?;
@@ -98,6 +99,7 @@ pub(super) fn draft(
         let text = format!("{source} does not say how many tokens the model takes");
         return Err(Problem::new(ErrorCode::ModelRefused, text).hint("Add --tokens-max N."));
     };
+    modules.check_lengths(tokens_max, options)?;
     let other_files = original.iter().flat_map(|original| {
         let qualify = move |file: SourceFile| SourceFile {
             name: format!("{original}/{}", file.name),
@@ -211,10 +213,14 @@ fn embed(
         return Err(unsupported("the model has no input attention_mask"));
     }
     let output = |name: &str| graph.output.iter().find(|port| port.name == name).cloned();
-    // Such an export contains all modules already, but does not know where a prompt ends.
+    // Such an export contains all modules already. It does not know where a prompt ends, and keeps all
+    // dimensions.
     let is_complete = options.pooling.is_none()
         && (text.files.settings.default_prompt.is_empty() || modules.includes_prompt()?);
-    if let Some(pooled) = output(POOLED).filter(|_| is_complete) {
+    let kept = modules.kept_dimensions()?.map(dim);
+    let is_kept_whole =
+        |pooled: &Port| kept.is_none_or(|kept| pooled.length(1).is_some_and(|all| all <= kept));
+    if let Some(pooled) = output(POOLED).filter(|pooled| is_complete && is_kept_whole(pooled)) {
         embedding::set_output(model, model.builder(), POOLED, pooled.length(1));
         return Ok(());
     }

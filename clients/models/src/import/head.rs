@@ -30,9 +30,10 @@ pub(super) fn read(config: &Config, modules: &Modules, task: Task) -> Result<Opt
     }
     modules.require_none()?;
     let labels = labels(config)?;
+    let saved = saved_activation(config, &modules.general);
     // As the pipelines of `transformers` choose it.
     let activation = match (task, config.get::<String>("problem_type")?.as_deref(), labels.len()) {
-        (Task::Reranking, _, 1) => reranker_activation(config, &modules.general)?,
+        (Task::Reranking, _, 1) => reranker_activation(saved.as_ref())?,
         (Task::Reranking, _, count) => {
             let text = format!("a reranker gives one score, but this model has {count} labels");
             return Err(
@@ -45,6 +46,9 @@ pub(super) fn read(config: &Config, modules: &Modules, task: Task) -> Result<Opt
         (_, None | Some("single_label_classification"), _) => Activation::Softmax,
         _ => return Err(config.refuse("problem_type")),
     };
+    if let Some(saved) = saved.filter(|_| task == Task::Classification) {
+        check_agrees(&saved, activation)?;
+    }
     Ok(Some(Head { labels, activation }))
 }
 
@@ -63,18 +67,45 @@ fn labels(config: &Config) -> Result<Vec<String>> {
     Ok(labels.into_values().collect())
 }
 
-/// As `CrossEncoder` of sentence-transformers chooses it, whose versions save it in three places.
-fn reranker_activation(config: &Config, general: &Config) -> Result<Activation> {
-    let section = config.section("sentence_transformers");
-    let sections = [Some(general), section.as_ref()].into_iter().flatten();
-    let sections = sections.map(|section| (section, "activation_fn"));
-    for (section, key) in sections.chain([(config, "sbert_ce_default_activation_function")]) {
-        match operator_of(section, key)? {
-            None => {}
-            Some("Identity") => return Ok(Activation::Identity),
-            Some("Sigmoid") => break,
-            Some(_) => return Err(section.refuse(key)),
-        }
+/// The setting that names the class which `CrossEncoder` of sentence-transformers applies to the logits.
+struct SavedActivation {
+    section: Config,
+    key: &'static str,
+}
+
+/// The library's versions save it in three places.
+fn saved_activation(config: &Config, general: &Config) -> Option<SavedActivation> {
+    let places = [
+        (Some(general.clone()), "activation_fn"),
+        (config.section("sentence_transformers"), "activation_fn"),
+        (Some(config.clone()), "sbert_ce_default_activation_function"),
+    ];
+    places.into_iter().find_map(|(section, key)| {
+        let section = section.filter(|section| section.section(key).is_some())?;
+        Some(SavedActivation { section, key })
+    })
+}
+
+fn reranker_activation(saved: Option<&SavedActivation>) -> Result<Activation> {
+    let Some(SavedActivation { section, key }) = saved else { return Ok(Activation::Sigmoid) };
+    match operator_of(section, key)? {
+        Some("Identity") => Ok(Activation::Identity),
+        Some("Sigmoid") => Ok(Activation::Sigmoid),
+        _ => Err(section.refuse(key)),
     }
-    Ok(Activation::Sigmoid)
+}
+
+/// `Identity` is the library's default for a classifier, and leaves the probabilities to its caller.
+fn check_agrees(saved: &SavedActivation, activation: Activation) -> Result<()> {
+    let SavedActivation { section, key } = saved;
+    let class: String = section.require(key)?;
+    match (class.rsplit('.').next(), activation) {
+        (Some("Identity"), _)
+        | (Some("Sigmoid"), Activation::Sigmoid)
+        | (Some("Softmax"), Activation::Softmax) => Ok(()),
+        _ => Err(section.refuse(key).hint(
+            "A classifier's scores follow from problem_type in config.json. For a sigmoid, set it to \
+             multi_label_classification in a copy of the model, and import the copy.",
+        )),
+    }
 }

@@ -1,16 +1,38 @@
 //! Reads what sentence-transformers does before and after a transformer: `modules.json`, and the
 //! configuration files of its modules in their old and new formats.
+//!
+//! These files hold only what the library reads, so an unknown setting is refused: a later version may
+//! have given it an effect.
+
+#[cfg(test)]
+mod tests;
+mod transformer;
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_requests::Task;
 use palisade_sdk::Result;
 use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
+use self::transformer::Transformer;
 use super::checkpoint::Checkpoint;
 use super::config::Config;
-use super::{ImportSource, Pooling};
+use super::{ImportOptions, ImportSource, Pooling};
 
 pub(super) const LIST: &str = "modules.json";
+pub(super) const GENERAL: &str = "config_sentence_transformers.json";
+const GENERAL_SETTINGS: [&str; 9] = [
+    "model_type",
+    "prompts",
+    "default_prompt_name",
+    "truncate_dim",
+    "activation_fn",
+    // These change no result.
+    "__version__",
+    "requirements",
+    "similarity_fn_name",
+    "keep_in_fp32_modules",
+];
 const MODULES_MAX: usize = 16;
 /// The vector of a whole text, as modules and exports name it.
 pub(super) const POOLED: &str = "sentence_embedding";
@@ -28,6 +50,7 @@ const MODES: [(Pooling, &str, &str); 6] = [
 pub(super) struct Modules<'a> {
     source: &'a ImportSource,
     list: Vec<Module>,
+    transformer: Transformer,
     pub(super) general: Config,
     pub(super) lowercase: bool,
     pub(super) tokens_max: Option<u32>,
@@ -74,22 +97,57 @@ impl Module {
 
 impl<'a> Modules<'a> {
     pub(super) fn read(source: &'a ImportSource) -> Result<Self> {
-        let files = ["bert", "roberta", "distilbert", "xlm-roberta"]
-            .map(|family| format!("sentence_{family}_config.json"));
-        let file = files.iter().find(|file| source.has(file)).unwrap_or(&files[0]);
-        let transformer = Config::read(source, file)?;
-        for key in ["processing_kwargs", "config_args", "config_kwargs"] {
-            transformer.only(key, Map::new())?;
-        }
-        transformer.only("query_expansion", Value::Null)?;
-        let tokens_max = transformer.get::<std::num::NonZeroU32>("max_seq_length")?;
+        let transformer = Transformer::read(source)?;
         Ok(Self {
             source,
             list: source.parse(LIST)?.unwrap_or_default(),
-            general: Config::read(source, "config_sentence_transformers.json")?,
-            lowercase: transformer.get("do_lower_case")?.unwrap_or(false),
-            tokens_max: tokens_max.map(Into::into),
+            general: Config::read(source, GENERAL)?,
+            lowercase: transformer.lowercase()?,
+            tokens_max: transformer.tokens_max()?,
+            transformer,
         })
+    }
+
+    /// Refuses the settings with which the library would give other results for this task. Those of the
+    /// later modules are checked when they are read.
+    pub(super) fn check(&self, task: Task, options: &ImportOptions) -> Result<()> {
+        if task == Task::Generation {
+            return Ok(());
+        }
+        self.check_settings(options).map_err(|problem| {
+            // An export, which the usual hint advises, would not follow the setting either.
+            problem.hint(
+                "Without this setting, the results may differ from those of sentence-transformers. \
+                 To accept that, remove it from a copy of the model, and import the copy.",
+            )
+        })?;
+        let folder = self.list.first().map_or("", |first| &first.path);
+        if self.source.has(&format!("{folder}/config.json")) {
+            let text = format!("{LIST}: the first module is in the folder {folder:.200}");
+            return Err(Problem::new(ErrorCode::ModelRefused, text)
+                .hint("Load and save the model with sentence-transformers, and import the copy."));
+        }
+        Ok(())
+    }
+
+    fn check_settings(&self, options: &ImportOptions) -> Result<()> {
+        self.general.only_keys(&[&GENERAL_SETTINGS])?;
+        self.transformer.check_input()?;
+        if options.pooling.is_some() {
+            return Ok(());
+        }
+        if self.general.model_type() != "CrossEncoder" {
+            self.general.only("model_type", "SentenceTransformer")?;
+        }
+        self.transformer.check_output()
+    }
+
+    /// Refuses further limits on a text that differ from the model's, unless the user has chosen that.
+    pub(super) fn check_lengths(&self, tokens_max: u32, options: &ImportOptions) -> Result<()> {
+        if options.tokens_max.is_some() {
+            return Ok(());
+        }
+        self.transformer.check_lengths(tokens_max)
     }
 
     /// Whether other modules follow the transformer.
@@ -98,7 +156,11 @@ impl<'a> Modules<'a> {
     }
 
     pub(super) fn require_none(&self) -> Result<()> {
-        if self.has_pipeline() { Err(self.unsupported()) } else { Ok(()) }
+        match &self.list[..] {
+            [] => Ok(()),
+            [only] if only.kind() == "Transformer" => Ok(()),
+            _ => Err(self.unsupported()),
+        }
     }
 
     /// The pipeline for the user's choice, which is normalised, or else that of the source.
@@ -119,11 +181,15 @@ impl<'a> Modules<'a> {
         let rest = rest.iter().filter(|module| module.kind() != "Dropout");
         let mut steps =
             rest.map(|module| self.step(module)).collect::<Result<Vec<PipelineStep>>>()?;
-        if self.general.section("truncate_dim").is_some() {
-            steps.push(PipelineStep::Truncate(self.general.size("truncate_dim")?));
-        }
+        steps.extend(self.kept_dimensions()?.map(PipelineStep::Truncate));
         let includes_prompt = self.includes_prompt()?;
         Ok(Some(Pipeline { poolings: poolings(&pooling)?, includes_prompt, steps }))
+    }
+
+    /// How many dimensions of its embeddings the model keeps, if it says so.
+    pub(super) fn kept_dimensions(&self) -> Result<Option<usize>> {
+        const KEY: &str = "truncate_dim";
+        self.general.section(KEY).map(|_| self.general.size(KEY)).transpose()
     }
 
     pub(super) fn includes_prompt(&self) -> Result<bool> {
@@ -132,12 +198,17 @@ impl<'a> Modules<'a> {
     }
 
     fn step(&self, module: &Module) -> Result<PipelineStep> {
+        const NAMES: [&str; 2] = ["module_input_name", "module_output_name"];
+        const DENSE: [&str; 5] =
+            ["in_features", "out_features", "bias", "activation_function", "use_residual"];
         let config = self.config_of(module)?;
-        config.only("module_input_name", POOLED)?;
-        config.only("module_output_name", POOLED)?;
+        for key in NAMES {
+            config.only(key, POOLED)?;
+        }
         match module.kind() {
-            "Normalize" => Ok(PipelineStep::Normalize),
+            "Normalize" => config.only_keys(&[&NAMES]).map(|()| PipelineStep::Normalize),
             "Dense" => {
+                config.only_keys(&[&NAMES, &DENSE])?;
                 config.only("use_residual", false)?;
                 Ok(PipelineStep::Dense(Dense {
                     widths: [config.size("in_features")?, config.size("out_features")?],
@@ -181,48 +252,20 @@ pub(super) fn operator_of(config: &Config, key: &str) -> Result<Option<&'static 
 /// A `Pooling` module names one mode or a list of them, or has a flag for each.
 fn poolings(config: &Config) -> Result<Vec<Pooling>> {
     const KEY: &str = "pooling_mode";
+    const OTHERS: [&str; 4] =
+        [KEY, "include_prompt", "embedding_dimension", "word_embedding_dimension"];
+    config.only_keys(&[&OTHERS, &MODES.map(|mode| mode.2)])?;
     let named = |name: &Value| MODES.iter().find(|mode| name == mode.1).map(|mode| mode.0);
     let found: Option<Vec<Pooling>> = match &config.raw()[KEY] {
         Value::Null => {
-            let settings = config.raw().as_object().into_iter().flatten();
-            for (flag, _) in settings.filter(|(key, on)| key.starts_with(KEY) && **on != false) {
-                config.only(flag, MODES.iter().any(|mode| mode.2 == flag))?;
+            let mut flagged = Vec::new();
+            for (mode, _, flag) in MODES {
+                flagged.extend(config.get(flag)?.unwrap_or(false).then_some(mode));
             }
-            let flagged = MODES.iter().filter(|mode| config.raw()[mode.2] == true);
-            Some(flagged.map(|mode| mode.0).collect())
+            Some(flagged)
         }
         Value::Array(names) => names.iter().map(named).collect(),
         name => named(name).map(|mode| vec![mode]),
     };
     found.filter(|modes| (1..=MODES.len()).contains(&modes.len())).ok_or_else(|| config.refuse(KEY))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn pooling_modes_are_read_in_both_formats() {
-        use Pooling::{Cls, LastToken, Max, Mean};
-        for (config, expected) in [
-            (
-                json!({"pooling_mode_mean_tokens": true, "pooling_mode_max_tokens": false}),
-                &[Mean][..],
-            ),
-            (
-                json!({"pooling_mode_lasttoken": true, "pooling_mode_max_tokens": true}),
-                &[Max, LastToken],
-            ),
-            (json!({"pooling_mode": "cls"}), &[Cls]),
-            (json!({"pooling_mode": ["mean", "cls"]}), &[Mean, Cls]),
-            (json!({"pooling_mode": ["mean", "median"]}), &[]),
-            (json!({"pooling_mode_mean_tokens": true, "pooling_mode_median": true}), &[]),
-            (Value::Null, &[]),
-        ] {
-            let found = poolings(&Config::new("config.json", config.clone())).ok();
-            assert_eq!(found.as_deref(), Some(expected).filter(|all| !all.is_empty()), "{config}");
-        }
-    }
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::checkpoint::Checkpoint;
 use super::config::Config;
 use super::embedding::{self, HIDDEN_STATES, Hidden};
-use super::modules::Modules;
+use super::modules::{self, Modules};
 use super::{
     BuiltGraph, Draft, DraftKind, ImportOptions, ImportSource, Pooling, Precision, Tokenization,
     count, decoder, encoder, head, policy,
@@ -53,6 +53,7 @@ pub(super) fn draft(
     progress: &ProgressCallback,
 ) -> Result<Draft> {
     refuse_other_implementations(config)?;
+    refuse_adapter(source)?;
     let modules = Modules::read(source)?;
     let prefix = encoder::prefix(config.model_type());
     let task = match options.task {
@@ -63,6 +64,7 @@ pub(super) fn draft(
     let usual_precision = if prefix.is_some() { Precision::F32 } else { Precision::Int8 };
     let precision = options.precision.unwrap_or(usual_precision);
     check_choices(config, task, precision, options)?;
+    modules.check(task, options)?;
     let head = head::read(config, &modules, task)?;
     policy::check(options, task, head.as_ref())?;
     policy::check_fits_origin(options, source)?;
@@ -104,6 +106,7 @@ pub(super) fn draft(
         }
         wanted => wanted.or(advised).map_or(tokens_max, |wanted| wanted.min(tokens_max)),
     };
+    modules.check_lengths(tokens_max, options)?;
     let made = DraftKind::ByRecipe { precision, fuel };
     Ok(Draft { model, task, text, tokens_max, head, made })
 }
@@ -119,7 +122,7 @@ pub(super) fn origin(
         options.pooling.map(|pooling| format!("--pooling {}", pooling.name())),
         options.tokens_max.map(|tokens| format!("--tokens-max {tokens}")),
         options.no_chat_template.then(|| "--no-chat-template".to_owned()),
-        options.policy.as_ref().map(|policy| format!("--policy {policy}")),
+        options.policy.as_ref().map(|written| format!("--policy {}", written.policy)),
     ];
     Some(ModelOrigin {
         repository: source.repository()?.to_owned(),
@@ -140,6 +143,17 @@ fn refuse_other_implementations(config: &Config) -> Result<()> {
     // It names another file for the weights.
     config.only("transformers_weights", Value::Null)?;
     if has_own_code(config) { Err(config.refuse("auto_map")) } else { Ok(()) }
+}
+
+/// sentence-transformers would add it to the weights.
+fn refuse_adapter(source: &ImportSource) -> Result<()> {
+    if source.has(modules::LIST) && source.has("adapter_config.json") {
+        return Err(Problem::new(ErrorCode::ModelRefused, format!("{source} has an adapter"))
+            .hint(
+                "Merge it into the weights with PEFT's merge_and_unload, and import the result.",
+            ));
+    }
+    Ok(())
 }
 
 pub(super) fn has_own_code(config: &Config) -> bool {

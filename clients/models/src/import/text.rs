@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use super::json::VOCABULARY_MEMORY_MAX;
 use super::tokenizer::special_tokens;
-use super::{ImportSource, unsupported};
+use super::{ImportSource, modules, unsupported};
 
 const TOKENIZER_CONFIG: &str = "tokenizer_config.json";
 const TOKEN_MAP: &str = "special_tokens_map.json";
@@ -73,7 +73,7 @@ pub(super) fn settings(
 
 /// What sentence-transformers puts before a text if its caller names no prompt.
 pub(super) fn default_prompt(source: &ImportSource) -> Result<String> {
-    let file: Prompts = source.parse("config_sentence_transformers.json")?.unwrap_or_default();
+    let file: Prompts = source.parse(modules::GENERAL)?.unwrap_or_default();
     let Some(name) = file.default_prompt_name else {
         return Ok(String::new());
     };

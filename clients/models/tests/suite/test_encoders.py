@@ -142,6 +142,34 @@ def test_modules_of_sentence_transformers(palisade, save_tiny, tmp_path, include
     assert_close(embed(palisade, imported, texts), model.encode(texts))
 
 
+def test_a_text_inside_a_chat_template_is_refused(palisade, save_tiny, tmp_path):
+    folder = save_tiny(tiny("bert", "embedding"))
+    (folder / "chat_template.jinja").write_text("{% for message in messages %}k {{ message.content }} l{% endfor %}")
+    model = SentenceTransformer(modules=[modules.Transformer(str(folder)), modules.Pooling(24)])
+    model.save(str(tmp_path), create_model_card=False)
+    assert "modality_config.message" in palisade.fails("model", "import", tmp_path)["detail"]
+
+
+def test_the_user_chooses_the_limit_of_queries(palisade, save_tiny, tmp_path):
+    transformer = modules.Transformer(str(save_tiny(tiny("bert", "embedding"))), query_length=5)
+    model = SentenceTransformer(modules=[transformer, modules.Pooling(24)])
+    model.save(str(tmp_path), create_model_card=False)
+    assert "query_length" in palisade.fails("model", "import", tmp_path)["detail"]
+    imported = palisade.import_model(tmp_path, "--tokens-max", 5)
+    texts = ["a", "b c d e f g h"]
+    assert_close(embed(palisade, imported, texts), model.encode_query(texts))
+
+
+def test_settings_in_a_file_with_an_older_name(palisade, save_tiny, tmp_path):
+    layers = [modules.Transformer(str(save_tiny(tiny("bert", "embedding")))), modules.Pooling(24)]
+    SentenceTransformer(modules=layers).save(str(tmp_path), create_model_card=False)
+    (tmp_path / "sentence_bert_config.json").unlink()
+    (tmp_path / "sentence_camembert_config.json").write_text('{"max_seq_length": 5, "do_lower_case": true}')
+    texts = ["A", "b C d e f g h"]
+    expected = SentenceTransformer(str(tmp_path)).encode(texts)
+    assert_close(embed(palisade, palisade.import_model(tmp_path), texts), expected)
+
+
 def test_a_model_that_fails_its_trial_is_not_stored(palisade, save_tiny):
     model = tiny("bert", "classification")
     model.resize_token_embeddings(2)

@@ -73,14 +73,14 @@ fn fixture(family: &EncoderFamily, task: Task, width: usize) -> Fixture {
     Fixture::new(config, &tensors)
 }
 
-fn bert_with(task: Task, key: &str, value: Value) -> Fixture {
+pub(in crate::import) fn bert_with(task: Task, key: &str, value: Value) -> Fixture {
     let (mut config, tensors) = checkpoint(&FAMILIES[0], task, WIDTH);
     config[key] = value;
     Fixture::new(config, &tensors)
 }
 
 /// BERT with all modes of pooling, and then the given modules.
-fn bert_with_modules(kinds: &[&str]) -> Fixture {
+pub(in crate::import) fn bert_with_modules(kinds: &[&str]) -> Fixture {
     let fixture = fixture(&FAMILIES[0], Task::Embedding, WIDTH);
     let module =
         |kind| json!({"path": kind, "type": format!("sentence_transformers.models.{kind}")});
@@ -292,6 +292,16 @@ fn options_that_do_not_fit_the_model_are_refused() {
         let detail = fixture.import(&options).unwrap_err().detail;
         assert!(detail.contains(expected), "{detail}");
     }
+}
+
+#[test]
+fn a_named_recipe_derives_the_root_of_a_policy_that_new_models_cannot_have() {
+    let fixture = fixture(&FAMILIES[0], Task::Classification, WIDTH);
+    let policy = Some("LABEL_0:keep=0,remove=1".parse().unwrap());
+    let new = ImportOptions { policy, ..ImportOptions::default() };
+    assert!(fixture.import(&new).unwrap_err().detail.contains("probability of 1"));
+    let derived = fixture.import(&ImportOptions { recipe: Some(1), ..new }).unwrap();
+    assert_eq!(derived.card().unwrap().policy.unwrap().to_string(), "LABEL_0:keep=0,remove=1");
 }
 
 #[test]

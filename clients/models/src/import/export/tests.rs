@@ -33,12 +33,16 @@ fn export(config: Value, labels: i64) -> Fixture {
     builder.node("Cast", &[ports::SCORES], &[ports::LOGITS], &[int("to", F32)]);
     let inputs = vec![Port::new(ports::INPUT_IDS, I64, &[None, None])];
     let outputs = vec![Port::new(ports::LOGITS, F32, &dims)];
+    fixture_of(config, builder.into_model("export", inputs, outputs))
+}
+
+fn fixture_of(config: Value, model: ModelProto) -> Fixture {
     let mut file = Vec::new();
     let mut write = |bytes: &[u8]| {
         file.extend_from_slice(bytes);
         Ok(())
     };
-    builder.into_model("export", inputs, outputs).write(&mut write).unwrap();
+    model.write(&mut write).unwrap();
     let fixture = Fixture::new(config, &[]);
     fixture.write("model.onnx", file);
     fixture
@@ -108,6 +112,57 @@ fn a_policy_needs_a_classifier_and_one_of_its_labels() {
         assert_eq!(refused.code, ErrorCode::Usage);
         assert!(refused.detail.contains(reason), "{}", refused.detail);
     }
+}
+
+#[test]
+fn limits_without_an_effect_are_refused() {
+    const VALUE: Option<&str> = Some("regression");
+    for (problem_type, limits, reason) in [
+        (None, "approved=.15,referred=.3,declined=1", Some("no band for scores below 0.15")),
+        (None, "approved=1,referred=.85,declined=.7", Some("no band for scores below 0.7")),
+        (None, "approved=0,referred=.3,declined=1", Some(r#""declined" at a probability of 1"#)),
+        (None, "approved=0,referred=.15,declined=.3", None),
+        (None, "approved=.7,declined=-1", None),
+        (VALUE, "low=-.3,middle=.3,high=1", Some("no band for scores below -0.3")),
+        (VALUE, "low=-inf,middle=-.3,high=1", None),
+        (VALUE, "high=3,low=0", None),
+    ] {
+        let mut config = config(SEQUENCE, &["good", "bad"]);
+        config["problem_type"] = json!(problem_type);
+        let refused = export(config, 2).import(&with_policy(&format!("bad:{limits}"))).err();
+        let detail = refused.map(|problem| problem.detail).unwrap_or_default();
+        assert!(reason.map_or(detail.is_empty(), |why| detail.contains(why)), "{limits}: {detail}");
+    }
+}
+
+#[test]
+fn an_export_with_all_modules_keeps_only_the_saved_dimensions() {
+    let mut builder = Builder::default();
+    let ids = builder.reshape(ports::INPUT_IDS, &[1, -1, 1]);
+    let factors = builder.ints(&[1, 2, 3]);
+    let states = builder.apply("Mul", &[&ids, &factors]);
+    builder.node("Cast", &[&states], &[HIDDEN_STATES[1]], &[int("to", F32)]);
+    let first = builder.pick(HIDDEN_STATES[1], 1, 0);
+    builder.node("Identity", &[&first], &[POOLED], &[]);
+    let inputs = INPUTS[..2].iter().map(|name| Port::new(name, I64, &[None, None])).collect();
+    let outputs = vec![
+        Port::new(HIDDEN_STATES[1], F32, &[None, None, Some(3)]),
+        Port::new(POOLED, F32, &[None, Some(3)]),
+    ];
+    let fixture = fixture_of(config("NovelModel", &[]), builder.into_model("all", inputs, outputs));
+    let module =
+        |kind| json!({"path": kind, "type": format!("sentence_transformers.models.{kind}")});
+    fixture.write(modules::LIST, json!(["Transformer", "Pooling"].map(module)).to_string());
+    fixture.write("Pooling/config.json", r#"{"pooling_mode": "cls"}"#);
+    for (kept, dimensions) in [(None, 3), (Some(9), 3), (Some(2), 2)] {
+        fixture.write(modules::GENERAL, json!({"truncate_dim": kept}).to_string());
+        let card = fixture.import(&ImportOptions::default()).unwrap().card().unwrap();
+        assert_eq!(card.dimensions, Some(dimensions));
+    }
+    fixture.write("sentence_bert_config.json", r#"{"modality_config": {"message": {}}}"#);
+    assert!(
+        fixture.import(&ImportOptions::default()).unwrap_err().detail.contains("chat template")
+    );
 }
 
 #[test]
