@@ -56,6 +56,9 @@ struct RowPrediction<'a> {
     reasons: Option<Vec<RowReason<'a>>>,
     /// The id of the proof for this row.
     id: String,
+    /// Whether this is the recorded answer of an earlier call. Absent if it is not.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    earlier: bool,
     /// The most likely class. Absent if there is a decision, which it may contradict.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<&'a str>,
@@ -106,6 +109,7 @@ pub(crate) async fn predict_rows(
                 .as_ref()
                 .map(|all| all.iter().map(|one| RowReason::new(one, row)).collect()),
             id: answer.id.to_string(),
+            earlier: answer.is_earlier,
             label: labels.first().filter(|_| decision.is_none()).map(|best| best.label.as_str()),
             scores: (!labels.is_empty()).then(|| scores.collect()),
             value: *value,

@@ -69,6 +69,8 @@ pub(crate) struct CallAnswer {
     pub(crate) id: RequestId,
     pub(crate) response: Response,
     pub(crate) warnings: Vec<ProofWarning>,
+    /// Whether another call has recorded it.
+    pub(crate) is_earlier: bool,
 }
 
 /// What a call may do about requests that have no answer yet.
@@ -155,7 +157,8 @@ impl<'a> Call<'a> {
         let read = |(at, finished): (usize, FinishedRequest)| {
             let response = finished.answer(at, self.fields)?;
             let warnings = ProofWarning::all_of(&finished.proof);
-            Ok(CallAnswer { id: RequestId::of(&finished.proof), warnings, response })
+            let id = RequestId::of(&finished.proof);
+            Ok(CallAnswer { id, response, warnings, is_earlier: finished.is_earlier })
         };
         let answers =
             paid.finished.into_iter().enumerate().map(read).collect::<Result<Vec<_>>>()?;

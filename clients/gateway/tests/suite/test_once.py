@@ -33,7 +33,10 @@ def decide(gateway, asked, key=None):
     """The id of each decision, and how many of them are earlier ones."""
     answer = asked.send(gateway, key=key)
     assert answer.status_code == 200, answer.text
-    return [one["id"] for one in answer.json()["predictions"]], int(answer.headers.get(EARLIER, 0))
+    predictions = answer.json()["predictions"]
+    earlier = int(answer.headers.get(EARLIER, 0))
+    assert sum(one.get("earlier", False) for one in predictions) == earlier
+    return [one["id"] for one in predictions], earlier
 
 
 def client_jobs(gateway, numbers, step="run", key="key", token=None, **query):
@@ -105,9 +108,10 @@ def test_a_case_is_decided_once_within_a_call_and_within_a_shared_job(start, nod
     calls = [batch(*numbers).with_headers(NOT_AGAIN) for numbers in ([0, 1], [1, 2], [3], [3])]
     answers = SharedJob(gateway, node, rows(ROW), calls).answers()
     assert sum(int(answer.headers.get(EARLIER, 0)) for answer in answers) == 2
-    twice = document(client_jobs(gateway, [4, 5, 4]))["answers"]
-    assert twice[0] == twice[2] != twice[1]
-    assert [len(listed(gateway, reference=f"case-{number}")) for number in range(6)] == [1] * 6
+    assert [len(listed(gateway, reference=f"case-{number}")) for number in range(4)] == [1] * 4
+    # Only the texts of an embedding may share a reference.
+    texts = REQUESTS["embeddings"].but(input=["1", "2", "1"]).send(gateway, reference="document").json()["data"]
+    assert texts[0] | {"index": 2} == texts[2] and listed(gateway, reference="document") == [texts[0]["id"], texts[1]["id"]]
 
 
 @on_both_databases
