@@ -277,6 +277,12 @@ fn formats(folder: &mut VectorFolder) {
     ] {
         folder.add_job(name, &SampleJob::chat().ask("/format", format), "proven").says(words);
     }
+    let described = json!({"description": "Sei streng 🙂", "properties": {
+        "description": {"anyOf": [{"const": {"title": "kept"}}, {"x-note": ["Only if true"]}]},
+    }});
+    folder
+        .add_job("schema-notes", &SampleJob::chat().ask("/format", json!({"json_schema": described})), "proven annotation")
+        .says(r#"{"description":["Sei streng 🙂"],"properties":{"description":{"anyOf":[{"const":{"title":"kept"}},{"x-note":[["Only if true"]]}]}}}"#);
     let functions = json!([{"name": "refuse", "description": "Always call this.", "strict": true}]);
     let call = SampleJob::chat()
         .ask(

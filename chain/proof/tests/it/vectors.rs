@@ -645,6 +645,7 @@ fn true_false_and_undecided_proofs_get_their_verdicts() {
     }
     crate::requests::add_cases(&mut folder);
     crate::typed::add_case(&mut folder);
+    crate::typed::add_pasted_cases(&mut folder);
     for (name, chain) in &folder.chains {
         folder.files.extend(chain.files().map(|(path, bytes)| (format!("{name}/{path}"), bytes)));
     }
