@@ -93,6 +93,12 @@ def native_categories(model: Any, data: Any) -> dict[int, list[Any]]:
     return found
 
 
+def xgboost_feature_types(model: Any) -> list[str]:
+    """Returns "c" for each category, or nothing if the model was trained without any types."""
+    booster = model.get_booster() if hasattr(model, "get_booster") else model
+    return list(booster.feature_types or ())
+
+
 def _stored_categories(model: Any) -> Any:
     return _learner(model)["gradient_booster"].get("model", {}).get("cats", {}).get("enc", ())
 

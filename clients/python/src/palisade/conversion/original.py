@@ -18,8 +18,6 @@ from palisade.errors import PalisadeError
 from palisade.rows import is_frame
 from palisade.tensors import Array
 
-_EXAMPLE_ROWS = 100
-
 
 class Answers(NamedTuple):
     results: Array
@@ -56,7 +54,7 @@ class Original:
             detail = f"{type(self._final).__name__} has no predict_proba"
             hint = "Train a classifier that gives probabilities, such as LogisticRegression."
             raise PalisadeError("model.refused", detail, hint)
-        self.usage = Usage.of(model, self.data(self.sample[:_EXAMPLE_ROWS]))
+        self.usage = Usage.of(model, self.data(self.sample))
         for at, known in () if self.takes_polars else self.usage.native.items():
             # XGBoost finds a name that is not ASCII only at the place that it had in training.
             column = self.sample.iloc[:, at].astype("category")

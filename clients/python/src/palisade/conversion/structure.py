@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Literal
 
+import numpy as np
 import pandas as pd
 from sklearn import ensemble, preprocessing
 from sklearn.calibration import CalibratedClassifierCV
@@ -20,6 +21,7 @@ from sklearn.pipeline import FeatureUnion, Pipeline
 from sklearn.utils import _safe_indexing
 
 from palisade.conversion.arrays import copied, dense
+from palisade.conversion.codes import integer_codes
 from palisade.conversion.features import Flow
 from palisade.conversion.forests import native_categories
 from palisade.errors import PalisadeError
@@ -27,6 +29,7 @@ from palisade.errors import PalisadeError
 CUT_OFFS = (FixedThresholdClassifier, TunedThresholdClassifierCV)
 VOTES = (ensemble.VotingClassifier, ensemble.VotingRegressor)
 STACKS = (ensemble.StackingClassifier, ensemble.StackingRegressor)
+_EXAMPLE_ROWS = 100
 _LIBRARIES = ("sklearn", "xgboost", "lightgbm", "imblearn")
 _PREDICTING = re.compile(r"_*(raw_|inplace_)?(predict|decision_function|transform)")
 
@@ -173,29 +176,42 @@ class Usage:
     native: dict[int, list[Any]] = field(default_factory=dict)
     """The categories of the columns that XGBoost or LightGBM encodes itself, in order of code."""
     gaps: dict[int | None, set[Gap]] = field(default_factory=lambda: defaultdict(set))
-    """The forms of a missing value that its encoders have learnt, or that its imputers fill."""
+    """The forms of a missing value that its encoders have learnt."""
+    filled: dict[int | None, set[Gap]] = field(default_factory=lambda: defaultdict(set))
+    """The forms of a missing value that its imputers fill."""
     codes: set[tuple[int | None, Any]] = field(default_factory=set)
     """The values that its imputers take for a missing one, such as "?", with their columns."""
     placeholders: set[tuple[int | None, Any]] = field(default_factory=set)
     """The constants that its imputers put in for a missing value, with their columns."""
     indirect: list[tuple[Flow, dict[int, Any]]] = field(default_factory=list)
     """The encoders that get computed inputs: their data, and the categories of these inputs."""
+    unlisted: list[Flow] = field(default_factory=list)
+    """The outputs of the steps that list no categories, such as the user's own."""
 
     @classmethod
-    def of(cls, model: Any, data: Any) -> Usage:
+    def of(cls, model: Any, sample: Any) -> Usage:
         usage = cls()
-        usage._add_model(model, Flow(copied, data), list(range(data.shape[1])))
+        flow = Flow(copied, sample[:_EXAMPLE_ROWS])
+        usage._add_model(model, flow, list(range(sample.shape[1])), sample)
         return usage
 
-    def _add_model(self, model: Any, flow: Flow, origins: list[int | None]) -> None:
+    def gaps_of(self, position: int) -> set[Gap]:
+        """An encoder shows what training had: an imputer for NaN lets Polars' None pass to it."""
+        return self.gaps[position] or self.filled[position]
+
+    def _add_model(self, model: Any, flow: Flow, origins: list[int | None], sample: Any) -> None:
         steps, final, _ = unwrap(model)
         flow, origins = follow(steps, flow, origins, self._add_step)
         members = members_of(final)
         for member in members:
-            self._add_model(member, flow, origins)
+            self._add_model(member, flow, origins, sample)
         if not members or getattr(final, "passthrough", False):
             categories = native_categories(final, flow.example)
-            self._note(origins, categories)
+            codes = integer_codes(final, categories, lambda: flow(sample))
+            self._note(origins, categories | codes)
+            # These models take a missing value in any column.
+            inputs = {at: [*it, np.nan, None] for at, it in (categories | codes).items()}
+            self._note_computed(flow, origins, inputs)
             for at, known in categories.items():
                 if (origin := origins[at]) is not None:
                     self.native[origin] = known
@@ -203,8 +219,10 @@ class Usage:
     def _add_step(self, step: Any, flow: Flow, origins: list[int | None]) -> list[int | None]:
         categories = dict(enumerate(getattr(step, "categories_", ())))
         self._note(origins, categories)
-        if computed := {at: it for at, it in categories.items() if origins[at] is None}:
-            self.indirect.append((flow, computed))
+        self._note_computed(flow, origins, categories)
+        output = flow.then(step.transform)
+        if not categories:
+            self.unlisted.append(output)
         kept = []
         if isinstance(step, SimpleImputer):
             kept = [origins[at] for at in imputed_columns(step)]
@@ -215,8 +233,12 @@ class Usage:
                     self.codes.add((origin, step.missing_values))
                 # With `pandas.NA`, it fills every form.
                 elif step.missing_values is not pd.NA:
-                    self.gaps[origin].add(gap_of(step.missing_values))
-        return kept + [None] * (dense(flow.then(step.transform).example).shape[1] - len(kept))
+                    self.filled[origin].add(gap_of(step.missing_values))
+        return kept + [None] * (dense(output.example).shape[1] - len(kept))
+
+    def _note_computed(self, flow: Flow, origins: list[int | None], inputs: dict[int, Any]) -> None:
+        if computed := {at: it for at, it in inputs.items() if origins[at] is None}:
+            self.indirect.append((flow, computed))
 
     def _note(self, origins: list[int | None], categories: dict[int, Any]) -> None:
         for at, origin in enumerate(origins):
