@@ -65,7 +65,9 @@ def close(expected):
 
 
 def without_id(members):
-    return {name: value for name, value in members.items() if name != "id" and value is not None}
+    """Leaves out what a result says about its proof. Cohere's `meta` has no id, and keeps its warnings."""
+    of_proof = ("id", "warnings") if "id" in members else ()
+    return {name: value for name, value in members.items() if name not in of_proof and value is not None}
 
 
 def post(gateway, path, **body):
@@ -129,7 +131,7 @@ def test_truncation_on_request_is_in_the_proof(gateway, reference, auditor):
     assert end[0] == end[1]
     ranking, _ = post(gateway, "/v2/rerank", model=RERANKER, query="c d e", documents=[LONG, "a a"], max_tokens_per_doc=2)
     assert len({one["relevance_score"] for one in ranking["results"]}) == 1
-    assert ranking["meta"]["warnings"] == ["documents[0] was truncated"]
+    assert ranking["meta"]["warnings"] == ["documents[0] was truncated", "The model did not get all of the input."]
 
 
 def test_a_ranking_is_one_request_unless_that_is_too_large(gateway):
