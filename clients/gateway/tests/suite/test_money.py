@@ -52,6 +52,9 @@ def test_retries_pay_once_until_the_answer_is_delivered(start, node, node_url, t
     (first,) = set(map(job_of, retries))
     assert account(node_url, gateway.account)[0] - before == asked.jobs
     assert len(listed(gateway, request=first)) == asked.proofs
+    if "references" in asked.body:
+        assert job_of(asked.send(gateway)) == first
+        asked = asked.with_headers({"Palisade-Again": "true"})
     assert job_of(asked.send(gateway)) != first
     assert account(node_url, gateway.account)[0] - before == 2 * asked.jobs
 

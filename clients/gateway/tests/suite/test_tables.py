@@ -205,9 +205,10 @@ def test_proofs_are_found_by_model_reference_and_time(start, tiny):
     gateway = start()
     loans = []
     texts = []
+    again = {"Palisade-Again": "true"}
     for store in True, False, True:
-        loans += [one["id"] for one in predictions(gateway, rows(ROW, ROW, ROW, references=["a", "ab", "ac"], store=store))]
-        texts += [job_of(REQUESTS["embeddings"].but(input="1").send(gateway, reference="a")) + "-0"]
+        loans += [one["id"] for one in predictions(gateway, rows(ROW, ROW, ROW, references=["a", "ab", "ac"], store=store).with_headers(again))]
+        texts += [job_of(REQUESTS["embeddings"].but(input="1").with_headers(again).send(gateway, reference="a")) + "-0"]
     everything = gateway.http.get("/v1/proofs").json()["data"]
     assert [proof["id"] for proof in everything if proof["model"] == tiny[LOAN]["root"]] == loans
     assert paged(model=LOAN) == paged(model=tiny[LOAN]["root"]) == loans and paged(model=EMBEDDER) == texts
