@@ -22,7 +22,7 @@ from sklearn.tree import DecisionTreeClassifier
 from xgboost import XGBRegressor
 
 import lending
-from lending import FORMS, LOANS, NAMED, NUMBERS, RISK_VALUES, RISKS, WeightOfEvidence
+from lending import FORMS, LOANS, NAMED, NUMBERS, OPEN_RULES, RISK_VALUES, RISKS, WeightOfEvidence
 from palisade import PalisadeError, import_model
 
 PIPELINES = 200
@@ -164,7 +164,8 @@ def check(seed: int) -> str | None:
     form_name = list(FORMS)[seed % len(FORMS)]
     form = FORMS[form_name]
     original = clone(original)
-    if form_name != "pandas":
+    # An imputer that is left to look for NaN lets None pass, which the encoder then learns.
+    if form_name != "pandas" and random.random() < 0.5:
         settings = original.get_params().items()
         imputers = [it for name, it in settings if "words__" in name and type(it) is SimpleImputer]
         for imputer in imputers:
@@ -175,7 +176,12 @@ def check(seed: int) -> str | None:
         # Without gaps in the sample, only the model can tell their form.
         sample = form((LOANS.dropna() if random.random() < 0.3 else LOANS)[:SAMPLE_ROWS])
         model = import_model(
-            original, sample=sample, name="generated", policy=policy, baseline=None
+            original,
+            sample=sample,
+            name="generated",
+            policy=policy,
+            baseline=None,
+            rules=OPEN_RULES,
         )
     except PalisadeError as error:
         if error.code not in ("model.refused", "model.differs"):
@@ -194,7 +200,8 @@ def check(seed: int) -> str | None:
 @pytest.mark.parametrize("case", NAMED)
 def test_no_named_model_is_refused(case: str) -> None:
     original = NAMED[case]().fit(LOANS, RISKS)
-    model = import_model(original, sample=LOANS[:SAMPLE_ROWS], name="named", baseline=None)
+    sample = LOANS[:SAMPLE_ROWS]
+    model = import_model(original, sample=sample, name="named", baseline=None, rules=OPEN_RULES)
     unseen = lending.unseen_loans(original, UNSEEN_ROWS, seed=2)
     lending.assert_same_decisions(model, original, unseen)
 

@@ -41,6 +41,12 @@ NUMBERS = ["late", "amount", "income", "ratio"]
 WORDS = ["housing", "purpose"]
 GOOD = 0
 BAD = 1
+NO_RANGE: dict[str, Any] = {"min": None, "max": None}
+# These take any loan, whatever the sample lacks, and any value at a threshold.
+OPEN_RULES = dict.fromkeys(NUMBERS, NO_RANGE) | {
+    "income": NO_RANGE | {"missing": True},
+    "purpose": {"missing": True},
+}
 
 
 def loans(count: int, seed: int) -> tuple[Any, Any]:

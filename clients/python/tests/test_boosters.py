@@ -37,7 +37,7 @@ OPTIONS: dict[str, Any] = {
 
 def test_xgboost_takes_the_code_for_a_missing_value_and_the_rounds() -> None:
     before = BOOSTER.save_raw()
-    model = import_model(BOOSTER, **OPTIONS)
+    model = import_model(BOOSTER, rules={"income": {"missing": True}}, **OPTIONS)
     # In a request, the code and an empty value mean the same.
     for rows in (ROWS, ROWS.assign(income=LOANS["income"])):
         found = responses(model, rows)

@@ -62,7 +62,7 @@ def test_the_card_has_the_policy_and_the_favourable_medians(
     approved = CREDIT[SCORECARD.predict_proba(CREDIT)[:, 1] < 0.15]
     medians = approved.drop(columns=WORDS).quantile(0.5, interpolation="lower")
     assert card["table"]["baseline"] == {**medians, **approved[WORDS].mode().iloc[0]}
-    shares, warning = caplog.messages
+    shares, _rules, warning = caplog.messages
     counts = np.bincount(np.digitize(SCORECARD.predict_proba(CREDIT)[:, 1], [0.15, 0.3]))
     expected = [f'"{name}" {n / 10} % ({n})' for name, n in zip(limits, counts, strict=True)]
     assert shares.endswith("the most favourable first: " + ", ".join(expected))

@@ -18,6 +18,7 @@ from lending import (
     FORMS,
     LOANS,
     NUMBERS,
+    OPEN_RULES,
     RISKS,
     WORDS,
     assert_same_decisions,
@@ -46,7 +47,7 @@ def column(model: Model, name: str) -> Any:
 def test_a_gap_has_the_form_that_the_model_has_learnt(form: str, sample: Any) -> None:
     rows = FORMS[form](LOANS)
     original = scorecard().fit(rows, RISKS)
-    model = import_model(original, sample=FORMS[form](sample), name="gaps")
+    model = import_model(original, sample=FORMS[form](sample), name="gaps", rules=OPEN_RULES)
     assert_same_decisions(model, original, rows)
 
 
@@ -63,10 +64,32 @@ def test_a_sample_of_another_kind_does_not_change_what_a_gap_means() -> None:
     for original, sample in ((of_polars, LOANS), (of_pandas, POLARS)):
         with pytest.raises(PalisadeError, match='for a missing value in the column "purpose"'):
             import_model(original, sample=sample, name="other")
-    model = import_model(of_polars, sample=LOANS.dropna()[:60], name="other")
+    model = import_model(of_polars, sample=LOANS.dropna()[:60], name="other", rules=OPEN_RULES)
     assert_same_decisions(model, of_polars, POLARS)
-    model = import_model(of_pandas, sample=POLARS.drop_nulls()[:60], name="other")
-    assert not column(model, "purpose")["missing"]
+    with pytest.raises(PalisadeError, match='no answer for a row without "purpose"'):
+        import_model(of_pandas, sample=POLARS.drop_nulls()[:60], name="other", rules=OPEN_RULES)
+
+
+def test_a_column_with_both_forms_of_a_gap_is_refused() -> None:
+    rows = with_none(LOANS)
+    rows.loc[::2, "purpose"] = LOANS["purpose"][::2].astype(object)
+    with pytest.raises(PalisadeError, match='both None and NaN in the column "purpose"'):
+        import_model(scorecard().fit(rows, RISKS), sample=rows, name="both")
+
+
+STEPS = {
+    "imputer": SimpleImputer(strategy="constant", fill_value="unknown"),
+    "own-step": FunctionTransformer(lambda x: x[WORDS]),
+}
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_a_step_before_the_encoder_does_not_hide_the_form_of_a_gap(step: str) -> None:
+    original = scorecard(STEPS[step]).fit(POLARS, RISKS)
+    with pytest.raises(PalisadeError, match=r'has NaN for a .* "purpose", .* knows only None'):
+        import_model(original, sample=LOANS, name="other")
+    model = import_model(original, sample=LOANS.dropna()[:60], name="other", rules=OPEN_RULES)
+    assert_same_decisions(model, original, POLARS)
 
 
 def typed() -> Any:
@@ -122,12 +145,19 @@ def categorical(frame: Any) -> Any:
     return frame.astype(dict.fromkeys(WORDS, "category"))
 
 
+def mapped(frame: Any) -> Any:
+    housing = frame["housing"].map({name: code for code, name in enumerate(HOUSING)})
+    return frame.assign(housing=housing, purpose=frame["purpose"] == "café").astype(float)
+
+
 STRIP = FunctionTransformer(lambda x: x.assign(housing=x["housing"].str.strip()))
 SLIPS = {
     "one-hot": (scorecard(), FORMS["pandas"]),
     "polars": (scorecard(), polars_with_null),
     "behind-own-step": (scorecard(STRIP), FORMS["pandas"]),
     "lightgbm": (lightgbm(), categorical),
+    "own-cast": (make_pipeline(FunctionTransformer(categorical), lightgbm()), FORMS["pandas"]),
+    "own-mapping": (make_pipeline(FunctionTransformer(mapped), lightgbm()), FORMS["pandas"]),
 }
 
 
@@ -141,7 +171,7 @@ def test_a_category_that_the_model_has_not_learnt_stays_out_of_the_card(
     sample.loc[0, "housing"] = "OWN"
     model = import_model(original, sample=form(sample), name="slip")
     assert sorted(column(model, "housing")["categories"]) == HOUSING
-    (warning,) = caplog.messages
+    warning, _rules = caplog.messages
     assert "has not learnt ['OWN'] in the column \"housing\"" in warning
     assert_same_decisions(model, original, form(LOANS))
 

@@ -9,7 +9,7 @@ import warnings
 from collections.abc import Mapping, Sequence
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
 
@@ -27,6 +27,8 @@ def import_model(
     labels: Mapping[Any, str] | Sequence[str] | None = None,
     policy: Mapping[str, Any] | None = None,
     baseline: Any = "medians",
+    rules: Mapping[Any, Mapping[str, Any]] | None = None,
+    ranges: Literal["sample"] | None = "sample",
     scores: Any = None,
     missing: float | None = None,
     rounds: int | None = None,
@@ -58,7 +60,18 @@ def import_model(
 
     `baseline` is the favourable row with which a request is compared to give reasons. By default it
     has the medians and commonest categories of the sample's favourable rows. With `None`, decisions
-    have no reasons. Policy and baseline are as public as the model's card.
+    have no reasons.
+
+    Validators refuse a row that breaks a column's rules. By default, a value may be missing only if
+    the sample has gaps there, and a number must lie in a wide range around the sample's. The import
+    prints these rules, and `rules` changes those that it names. `None` removes a limit:
+
+        {"age": {"min": 18, "max": 120}, "income": {"max": None, "codes": [-1], "missing": True}}
+
+    With `ranges=None`, a number has no limits but those in `rules`. A chain that still has
+    protocol 1 runs only models without any.
+
+    Policy, baseline and rules are as public as the model's card.
 
     Raises `PalisadeError`: `model.differs` with some rows that differ, `model.refused`, or
     `input.refused` for an argument.
@@ -73,6 +86,9 @@ def import_model(
     if not 0 <= max_differing <= 1:
         detail = f"max_differing is {max_differing}"
         raise PalisadeError("input.refused", detail, "Give a share from 0 to 1, such as 0.01.")
+    if ranges not in ("sample", None):
+        hint = 'Give "sample" or None, and the limits of single columns in rules=.'
+        raise PalisadeError("input.refused", f"ranges is {ranges!r:.80}", hint)
     # This is imported late because the rest of the package needs only NumPy.
     from palisade.conversion.boosters import with_settings
     from palisade.conversion.export import Export
@@ -86,7 +102,8 @@ def import_model(
         warnings.simplefilter("ignore")
         # Proofs show the stem of the file as the model's name.
         path = Path(folder, f"{stem}.onnx")
-        export = Export(with_settings(model, missing, rounds), sample, scores, labels, policy, path)
+        original = with_settings(model, missing, rounds)
+        export = Export(original, sample, scores, labels, policy, rules, ranges, path)
         if isinstance(baseline, str) and baseline == "medians":
             export.derive_baseline()
         elif baseline is not None:

@@ -4,7 +4,7 @@
 use palisade_protocol::units::Fuel;
 use palisade_requests::{Card, Request, RequestBody, RequestError, Response, Row, Task};
 use palisade_runner::RefusalReason;
-use palisade_runner::conformance::deciding_model;
+use palisade_runner::conformance::{deciding_model, ranged_model};
 
 use crate::support::{TestJob, error, fuel, refusal, response};
 
@@ -129,6 +129,25 @@ fn a_card_with_a_wrong_policy_or_baseline_is_refused() {
     for change in changes {
         let report = with_card(job_of(&[APPROVED]), change).run();
         assert_eq!(refusal(&report), Ok(RefusalReason::BadModel));
+    }
+}
+
+/// The job is built by hand, as a sender would who skips the checks of a client.
+#[test]
+fn a_row_that_breaks_a_rule_gets_no_decision() {
+    let job = |age: &str| {
+        let row = request(&format!(r#"{{"age":{age},"home":"other","known":false}}"#));
+        let mut job = TestJob::new(ranged_model().unwrap(), std::slice::from_ref(&row));
+        job.requests[0].0.fuel = row.fuel(&card_of(&job), &[]);
+        job
+    };
+    for age in ["1994", "120.00000000000001", "-3", "-998", "null"] {
+        let expected = RequestError::Invalid { member: "/row/age".into() };
+        assert_eq!(response(&job(age).run()), Response::Error(expected), "{age}");
+    }
+    for (age, band) in [("0.1", "declined"), ("-999", "declined"), ("120", "referred")] {
+        assert_eq!(outcome(&job(age)).0, band, "{age}");
+        assert_eq!(fuel_and_size(&job(age)), fuel_and_size(&job("41")), "{age}");
     }
 }
 

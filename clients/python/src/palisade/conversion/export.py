@@ -6,7 +6,7 @@ import json
 import logging
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 
@@ -18,6 +18,7 @@ from palisade.conversion.learnt import learnt_rows, settle_gaps
 from palisade.conversion.original import Answers, Original
 from palisade.conversion.policy import BASELINE_HINT, Policy, given_baseline, median_baseline
 from palisade.conversion.probes import probes
+from palisade.conversion.rules import choose_rules
 from palisade.errors import PalisadeError
 from palisade.process import run_command
 from palisade.tensors import Array
@@ -73,6 +74,8 @@ class Export:
         scores: Any,
         labels: Mapping[Any, str] | Sequence[str] | None,
         policy: Mapping[str, Any] | None,
+        rules: Mapping[Any, Mapping[str, Any]] | None,
+        ranges: Literal["sample"] | None,
         path: Path,
     ) -> None:
         self._path = path
@@ -110,10 +113,32 @@ class Export:
             if len(column.categories) > 50 and 2 * column.sample.nunique() > column.sample.count():
                 _LOG.warning(_LOOKS_LIKE_IDS, column.name, len(column.categories))
         settle_gaps(original, table)
+        self._set_rules(rules, ranges)
         _LOG.info("Converting a model of %d columns", len(table.columns))
         converter = Converter(table)
         self._onnx = converter.convert(original, self._policy)
-        self._probes = probes(table, converter.steps.edges, converter.thresholds)
+        self._probes = probes(table, self._rules, converter.steps.edges, converter.thresholds)
+
+    def _set_rules(self, given: Any, ranges: Literal["sample"] | None) -> None:
+        table = self._table
+        code = getattr(self._original.model, "missing", None)
+        codes = [*self._original.usage.codes, *((at, code) for at in table.positions)]
+        self._rules = choose_rules(table, given, ranges, codes)
+        self._is_legal = np.ones(len(table.matrix), bool)
+        lines = []
+        for column, rule, values in zip(table.columns, self._rules, table.matrix.T, strict=True):
+            # The whole sample is compared, even with gaps that no request may have.
+            column.missing = rule.missing or bool(np.isnan(values).any())
+            is_accepted = rule.accepts(values)
+            self._is_legal &= is_accepted
+            count = len(values) - is_accepted.sum()
+            remark = f"  # refuses {count} of the sample's {len(values)} rows" if count else ""
+            lines.append(f"  {column.name!r}: {rule},{remark}")
+        listed = "\n".join(lines)
+        if not self._is_legal.any():
+            detail = f"the rules refuse every row of the sample:\n{listed}"
+            raise PalisadeError("input.refused", detail, "Widen them, or pass another sample.")
+        _LOG.warning("A row must keep to these rules, which rules= can change:\n%s", listed)
 
     def _check_scores(self, given: Any, results: Array) -> None:
         """Only the user's own scores show that the original is called as the user calls it."""
@@ -164,10 +189,15 @@ class Export:
     def derive_baseline(self) -> None:
         """Does nothing without a policy."""
         if self._policy is not None:
-            favourable = self._table.matrix[self._expected.choices == 0]
+            favourable = self._table.matrix[self._is_legal & (self._expected.choices == 0)]
             self._adopt(median_baseline(self._table, favourable), "the row of favourable medians")
 
     def _adopt(self, baseline: Array, what: str) -> None:
+        values = self._table.rows(baseline[None])[0].items()
+        for (name, value), rule, number in zip(values, self._rules, baseline, strict=True):
+            if not rule.accepts(number):
+                detail = f'{what} has {value!r} in the column "{name}", whose rule is {rule}'
+                raise PalisadeError("input.refused", detail, BASELINE_HINT)
         frame = self._table.frame(baseline[None])
         band = None
         if self._original.accepts(frame):
@@ -186,16 +216,15 @@ class Export:
         made_up, expected = self._answer(self._probes)
         count = len(table.matrix)
         _LOG.info("Comparing the export with the original on %d rows", count + len(made_up))
-        # With a baseline, each row would run three more times for each column.
+        # With a baseline, each row would run three more times for each column. With the ranges,
+        # rows outside them would not run at all.
         self._write(self._card())
         actual, _ = self._run(np.vstack([table.matrix, made_up]))
         on_sample = _Trial(
             "rows of the sample", table.matrix, self._expected, actual.of(slice(count))
         )
-        actual = actual.of(slice(count, None))
-        kept = self._require_values(made_up, self._differs(expected, actual))
         what = "rows that try thresholds, categories, and extreme and missing values"
-        trials = [on_sample, _Trial(what, made_up[kept], expected.of(kept), actual.of(kept))]
+        trials = [on_sample, _Trial(what, made_up, expected, actual.of(slice(count, None)))]
         shares = [self._differs(it.expected, it.actual).mean() for it in trials]
         hint = "Replace the step or estimator that differs with one that docs/run/tables.md lists."
         if self._choices and not any(it.is_reversed.any() for it in trials):
@@ -220,27 +249,6 @@ class Export:
         is_finite = np.isfinite(answers.astype(np.float32)).all(axis=1)
         answers = answers[is_finite]
         return matrix[accepted[is_finite]], Outcomes(answers[:, :-1], answers[:, -1].astype(int))
-
-    def _require_values(self, matrix: Array, differs: Array) -> Array:
-        """Forbids a missing value that the export gets wrong, unless the sample has it.
-
-        Returns which rows are still valid requests.
-        """
-        is_missing = np.isnan(matrix)
-        is_valid = np.ones(len(matrix), bool)
-        needed = np.isnan(self._table.matrix).any(axis=0)
-        if self._baseline is not None:
-            needed |= np.isnan(self._baseline)
-        is_missing &= ~needed
-        if differs[~is_missing.any(axis=1)].any():
-            return is_valid
-        is_alone = is_missing.sum(axis=1) == 1
-        for at in np.flatnonzero(is_missing[differs & is_alone].any(axis=0)):
-            column = self._table.columns[at]
-            _LOG.warning("Requests must have %s: without it, the export differs", column.name)
-            column.missing = False
-            is_valid &= ~is_missing[:, at]
-        return is_valid
 
     def _is_close(self, expected: Array, actual: Array) -> Array:
         tolerance: Array | float = _SCORE_TOLERANCE
@@ -283,11 +291,18 @@ class Export:
     def finish(self) -> dict[str, Any]:
         """Measures the fuel, writes the final file, and returns its card."""
         card = self._card()
+        ranges = {}
+        for column, rule in zip(card["table"]["columns"], self._rules, strict=True):
+            column["missing"] = rule.missing
+            if entry := rule.range():
+                ranges[column["name"]] = entry
         if self._baseline is not None:
             card["table"]["baseline"] = self._table.rows(self._baseline[None])[0]
+        if ranges:
+            card["table"]["ranges"] = ranges
         self._write(card)
         # Each byte of a request costs fuel, so this measures a long row.
-        matrix = self._table.matrix[:1000]
+        matrix = self._table.matrix[self._is_legal][:1000]
         longest = np.argmax([len(json.dumps(row)) for row in self._table.rows(matrix)])
         _, one_row = self._run(matrix[[longest]])
         _, two_rows = self._run(matrix[[longest] * 2])
@@ -304,7 +319,7 @@ class Export:
         return card
 
     def _card(self) -> dict[str, Any]:
-        """Returns the card without baseline and fuel."""
+        """Returns the card without ranges, baseline and fuel."""
         columns = [column.card() for column in self._table.columns]
         table: dict[str, Any] = {"columns": columns, "labels": self._labels}
         table |= {"ignored": self._ignored} if self._ignored else {}
@@ -315,8 +330,10 @@ class Export:
         text = json.dumps(card, separators=(",", ":"), ensure_ascii=False)
         if len(text.encode()) > _CARD_BYTES:
             largest = max(self._table.columns, key=lambda column: len(column.categories))
-            detail = "the names of the columns, categories and labels take more than 128 KiB"
+            detail = "the columns with their categories and ranges take more than 128 KiB"
             hint = f'Use fewer categories: "{largest.name}" has {len(largest.categories)}.'
+            if not largest.categories:
+                hint = "Use fewer columns, or shorter names."
             raise PalisadeError("model.refused", detail, hint)
         return text
 

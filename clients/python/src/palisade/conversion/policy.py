@@ -193,7 +193,7 @@ def _encode(column: Column, row: Mapping[str, Any]) -> float:
         detail = f'the baseline lacks the column "{column.name}"'
         raise PalisadeError("input.refused", detail, "Give it a value for each column.")
     value = row[column.name]
-    if value is None and column.missing:
+    if value is None:
         return np.nan
     if value in column.categories:
         return column.categories.index(value)

@@ -9,6 +9,7 @@ import numpy as np
 
 from palisade.conversion.columns import Table
 from palisade.conversion.edges import above
+from palisade.conversion.rules import Rule
 from palisade.conversion.thresholds import Threshold
 from palisade.tensors import Array
 
@@ -26,7 +27,10 @@ _THRESHOLDS_MAX = 20_000
 
 
 def probes(
-    table: Table, edges: Mapping[int, Collection[float]], thresholds: Sequence[Threshold]
+    table: Table,
+    rules: Sequence[Rule],
+    edges: Mapping[int, Collection[float]],
+    thresholds: Sequence[Threshold],
 ) -> Array:
     """`edges` has the thresholds of the steps, by column, and `thresholds` those of the trees."""
     # The same import always tries the same rows.
@@ -46,6 +50,7 @@ def probes(
         else:
             magnitude = np.nanmax(np.abs(table.matrix[:, at]), initial=1)
             blocks.append(in_rows(at, magnitude * _FAR_FACTORS, 2))
+            blocks.append(in_rows(at, rules[at].edges, _ROWS_PER_VALUE))
             on = np.array(sorted(edges.get(at, ())), float)
             around = np.unique([np.nextafter(on, -np.inf), on, above(on)])
             blocks.append(in_rows(at, around, _ROWS_PER_VALUE))
