@@ -25,7 +25,8 @@ pub(crate) enum Command {
     ///
     /// Imports and registers the model if necessary, pays for a job, verifies the answer, and records it
     /// with its proof in the database. Only the nodes that handle the job see requests and answers. On an open
-    /// chain, the model becomes public. After Ctrl-C the job continues, and `palisade job watch` resumes waiting.
+    /// chain, the model becomes public. A file is checked whole before anything is paid. If its rows have references,
+    /// running it again resumes it after an interruption.
     Run(Box<cmd::run::RunArgs>),
     /// Create the home directory of a client or a node.
     Init(cmd::init::InitArgs),

@@ -52,6 +52,31 @@ def table():
     save("table", nodes, value("row", TensorProto.DOUBLE), value("scores", TensorProto.FLOAT), card=card)
 
 
+def loans():
+    """Declines a loan if late payments outweigh the income. Only `job` may be missing, and it has no effect."""
+    nodes = [
+        helper.make_node("Gather", ["row", "numbers"], ["chosen"], "choose", axis=1),
+        helper.make_node("Cast", ["chosen"], ["narrow"], "narrow", to=TensorProto.FLOAT),
+        helper.make_node("MatMul", ["narrow", "weights"], ["logits"], "weigh"),
+        helper.make_node("Softmax", ["logits"], ["scores"], "compare"),
+    ]
+    weights = [
+        numpy_helper.from_array(np.array([0, 1], np.int64), "numbers"),
+        numpy_helper.from_array(np.array([[2e-5, 0], [0, 1]], np.float32), "weights"),
+    ]
+    columns = [{"name": name, "type": "number", "missing": False} for name in ("income", "late_payments")]
+    columns.append({"name": "job", "type": "category", "categories": ["clerk", "nurse", "Bäcker"], "missing": True})
+    card = {
+        "task": "table",
+        "table": {"columns": columns, "labels": ["good", "bad"]},
+        "policy": {"label": "bad", "bands": [{"name": "approved", "from": None}, {"name": "declined", "from": 0.5}]},
+        "fuel": {"setup": 250_000, "terms": [{"coefficient": 30_000, "factors": []}]},
+    }
+    row = helper.make_tensor_value_info("row", TensorProto.DOUBLE, ["N", 3])
+    scores = helper.make_tensor_value_info("scores", TensorProto.FLOAT, ["N", 2])
+    save("loans", nodes, [row], [scores], weights, card)
+
+
 def wide():
     """Returns its input as `y`, and five million copies of its maximum as `wide`."""
     length = 5_000_000
@@ -184,6 +209,7 @@ def main():
     tiny_chat()
     echo()
     table()
+    loans()
     spin()
     wide()
     fragment()

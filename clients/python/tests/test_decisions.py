@@ -74,7 +74,7 @@ def test_the_chain_shows_the_same_for_opposite_decisions(
     for band, row in ("approved", BASELINE), ("declined", {"months": 20.1234567, "debts": 2}):
         rows = tmp_path / f"{band}.jsonl"
         rows.write_text((json.dumps(row) + "\n") * 100)
-        ended = net.run(f"--api={liar.url}", "run", model.name, rows)
+        ended = net.run(f"--api={liar.url}", "run", model.name, rows, "--no-references")
         assert ended["results"][0]["response"]["decision"]["band"] == band
         job = net.get(f"/v1/jobs/{ended['job']}")
         answer = job["answer"]

@@ -49,9 +49,9 @@ def test_one_search_finds_a_case_however_it_was_asked(
     frame = applicants("loan-001", "loan-002")
     files_before = set(net.directory.iterdir())
     mapped = client.map(model, frame)[1]
-    alone = client.run(model, frame.iloc[1])
+    alone = client.run(model, frame.iloc[1], again=True)
     frame.to_csv(tmp_path / "rows.csv", index=False)
-    typed = net.run("run", "cases", tmp_path / "rows.csv")
+    typed = net.run("run", "cases", tmp_path / "rows.csv", "--again")
     expected = [mapped.proof.id, alone.proof.id, f"{typed['job']}-1"]
     assert recorded(net, "loan-002") == expected
     assert set(net.directory.iterdir()) == files_before

@@ -16,14 +16,14 @@ fn mistakes_are_explained_and_cost_nothing() {
     for (name, contents) in [
         ("posts.csv", "id,body\n1,hello\n"),
         ("rows.csv", "a,b\n1,2\n3,many\n"),
-        ("semicolons.csv", "a;b\n1;2\n"),
+        ("hashes.csv", "a#b\n1#2\n"),
         ("ragged.csv", "a,b\n1\n"),
         ("two.csv", "a,b\n1,2\n3,4\n"),
         ("cases.csv", "reference,a,b\n114,1,2\n"),
         ("twice.csv", "reference,a,b\n114,1,2\n115,1,2\n114,3,4\n"),
         ("gap.csv", "reference,a,b\n114,1,2\n,3,4\n"),
         ("header.csv", "a,b\n"),
-        ("posts.xlsx", "PK"),
+        ("posts.xlsx", "PK\x03\x04"),
         ("long.txt", &"a ".repeat(40_000)),
         ("pointer.onnx", "version https://git-lfs.github.com/spec/v1\n"),
     ] {

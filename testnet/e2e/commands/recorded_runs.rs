@@ -22,13 +22,13 @@ use crate::verify::names_in;
 const ROW: &str = r#"{"a":1,"b":0}"#;
 
 /// A user with a home, and with the working directory `work` beside it.
-struct User {
-    node: SingleNode,
+pub(crate) struct User {
+    pub(crate) node: SingleNode,
     home: &'static str,
 }
 
 impl User {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let node = SingleNode::start();
         // This creates the home.
         client(node.dir.path(), "");
@@ -41,12 +41,12 @@ impl User {
         Self { node, home }
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.node.dir.path().join(name)
     }
 
     /// The arguments are separated by spaces.
-    fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = palisade(self.node.dir.path());
         command.current_dir(self.path("work"));
         command.args(["--home", self.home, "--api", &format!("http://{}", self.node.api)]);
@@ -55,14 +55,14 @@ impl User {
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> Output {
+    pub(crate) fn run(&self, line: &str) -> Output {
         let output = self.command(line).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         output
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub(crate) fn json(&self, line: &str) -> Value {
         serde_json::from_slice(&self.run(&format!("--output=json {line}")).stdout).unwrap()
     }
 
@@ -132,7 +132,7 @@ fn answers_as_csv_have_no_formulas() {
     let mut reader = csv::Reader::from_reader(&output.stdout[..]);
     assert_eq!(
         reader.headers().unwrap(),
-        vec!["reference", "answer", "score", "reasons", "error", "id"]
+        vec!["reference", "answer", "score", "reasons", "error", "id", "earlier", "warnings"]
     );
     let rows: Vec<_> = reader.records().map(Result::unwrap).collect();
     let shown = |row: &csv::StringRecord| format!("{}|{}|{:.4}", &row[0], &row[1], &row[2]);
@@ -146,7 +146,7 @@ fn answers_as_csv_have_no_formulas() {
     user.run(
         "model import ../demo/tiny-classifier --name posts --policy flag:kept=0,removed=0.9999",
     );
-    assert_contains(&stdout(&user.run("run posts ../posts.csv --csv")), "\npost-7,kept,0.");
+    assert_contains(&stdout(&user.run("run posts ../posts.csv --csv")), "\n\"post-7\",\"kept\",0.");
     assert!(names_in(&user.path("work")).is_empty());
 }
 
@@ -184,20 +184,22 @@ fn a_case_in_an_open_job_is_pointed_out_and_not_decided_again() {
     for line in ["decisions find open", "decisions export open"] {
         assert_contains(&stderr(user.run(line)), &watch);
     }
-    fs::write(user.path("two.csv"), "reference,a,b\nother,1,0\nopen,0,2\n").unwrap();
-    let run = "run ../table.onnx ../two.csv";
-    for line in ["decisions show open", "decisions save open", run] {
+    for line in ["decisions show open", "decisions save open"] {
         let refused = user.command(line).output().unwrap();
         assert!(!refused.status.success(), "{line}");
         assert_contains(&stderr(refused), &watch);
     }
-    user.run(&format!("job watch {job}"));
-    assert_eq!(user.json("database status")["records"], 1);
+    assert_eq!(user.json(&submit)["earlier_jobs"], json!([job]));
+    fs::write(user.path("two.csv"), "reference,a,b\nother,0,2\nopen,1,0\n").unwrap();
+    let both = user.json("run ../table.onnx ../two.csv");
+    let [other, open] = list(&both["results"]) else { panic!("{both}") };
+    assert_eq!((&other["earlier"], &open["earlier"]), (&json!(false), &json!(true)));
+    assert_eq!(open["id"], format!("{job}-0"));
+    assert_eq!(user.json("database status")["records"], 2);
     assert_eq!(user.json("decisions find open")["open_jobs"], json!([]));
-    user.run(run);
 
     // The recorded decisions of a case may not be its last.
-    let later = text(&user.json(&submit)["job"]).to_owned();
+    let later = text(&user.json(&format!("{submit} --again"))["job"]).to_owned();
     assert_contains(&stderr(user.run("decisions show open")), &format!("job watch {later}"));
 }
 

@@ -102,7 +102,7 @@ pub(super) fn decide(payer: &Payer<'_>, input: &CheckedInput<'_>) -> Result<Exit
     if let Some(mut problem) = totals.obstacle {
         if matches!(sharing, Sharing::Several(_)) && answers > 0 {
             problem.detail += &format!("; {answers} of {} rows have their answers", input.rows);
-            problem.hint += &format!(" Then {}.", advice_to_resume(payer, input));
+            output.notice(&format!("note: to finish, {}", advice_to_resume(payer, input)));
         }
         return Err(problem.into());
     }
@@ -111,9 +111,9 @@ pub(super) fn decide(payer: &Payer<'_>, input: &CheckedInput<'_>) -> Result<Exit
 
 fn advice_to_resume(payer: &Payer<'_>, input: &CheckedInput<'_>) -> &'static str {
     if input.first_reference.is_none() {
-        "leave out the rows that palisade decisions find lists, because without references they would be decided twice"
+        "run only the rows without an answer, because without references all would be decided anew"
     } else if payer.args.again {
-        "run the command with the rows that have no new answer yet, because --again would decide all anew"
+        "run only the rows without an answer, because --again would decide all anew"
     } else {
         "run the same command again, which pays only for the cases that are left"
     }
