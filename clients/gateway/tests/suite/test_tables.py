@@ -64,7 +64,7 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
     before, _ = account(node_url, gateway.account)
     for asked, words in [
         (rows(ROW, ROW | {"Age": 1}), ["instances[1]", "there twice"]),
-        (rows({"age": 1, "housing": "own"}), ["instances[0]", 'no column "verified"']),
+        (rows({"age": 1, "housing": "own"}), ["instances[0]", '"verified" is absent']),
         (rows(ROW | {"age": None}), ['"age" needs a value']),
         (rows(ROW | {"age": "40"}), ['"age" takes a number']),
         (rows(ROW | {"verified": 1}), ['"verified" takes true or false']),
@@ -86,7 +86,7 @@ def test_a_wrong_row_is_named_with_its_column_and_costs_nothing(start, node_url)
         (COLUMNS | {"age": np.zeros(3)}, r"inputs\[1\].*shape \[2\]"),
         (COLUMNS | {"age": np.array([1, np.nan])}, 'row 1.*"age" needs a value'),
         (COLUMNS | {"age": np.float32([1, np.inf])}, 'row 1.*"age" takes a number'),
-        ({"age": np.zeros(2)}, 'no column "housing"'),
+        ({"age": np.zeros(2)}, '"housing".* absent'),
         ({"rows": np.array([[b"\xff"] * 3], object)}, "inputs"),
     ]:
         with pytest.raises(InferenceServerException, match=rf"^\[400\].*{words}"):
@@ -112,7 +112,7 @@ def test_every_bad_row_is_listed_with_its_case_before_anything_is_paid(start, ti
     instances = [ROW, ROW | {"age": None}, ROW, ROW | {"housing": "boat"}, ROW]
     references = ["a", "b", "c", "d", "c"]
     messages = {
-        1: 'the column "age" needs a value; the model takes no missing one there',
+        1: 'the column "age" needs a value; it was never missing in the model\'s data',
         3: 'the column "housing" has no category "boat"; it has "own", "rent"',
         4: "instances[2] has the same reference, and each needs its own",
     }
