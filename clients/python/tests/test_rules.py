@@ -104,14 +104,13 @@ def test_a_slip_costs_nothing(net: Net, client: Client, model: Model) -> None:
         with pytest.raises(PalisadeError, match=message):
             client.map(model, [ROW, ROW | slip], references=["rules-2", "rules-3"])
     assert net.balance(client.address) == before
-    shown = net.run("model", "show", model.root)
-    assert "income: a number from 1000 to 2000000\n" in shown
 
 
 def test_the_command_line_imports_a_file_with_its_rules(tmp_path: Path) -> None:
     file = tmp_path / "rules.onnx"
     model = import_model(ORIGINAL, file=file, **OPTIONS)
     assert "late_payments: a number from 0 to 50\n" in palisade("model", "import", file).stdout
+    assert "income: a number from 1000 to 2000000\n" in palisade("model", "show", "rules").stdout
     document = json.loads(palisade("model", "import", file, "--output=json").stdout)
     assert (document["root"], document["ranges"]) == (model.root, model._card["table"]["ranges"])
 
