@@ -38,8 +38,14 @@ def recorded(client: Client, prefix: str) -> pd.DataFrame:
     return register[register["reference"].str.startswith(f"{prefix}-", na=False)]
 
 
-def cost_of_jobs(results: list[Result]) -> int:
-    return sum({result.proof.job: result.proof.cost for result in results}.values())
+def paid_jobs(net: Net, client: Client) -> int:
+    """Counts the account's transactions once all are settled. Each is a job in these tests."""
+    net.balance(client.address)
+    return int(net.get(f"/v1/accounts/{client.address}")["nonce"])
+
+
+def jobs_of(results: list[Result]) -> int:
+    return len({result.proof.job for result in results})
 
 
 def test_a_case_is_decided_once_unless_it_is_asked_again(
@@ -83,7 +89,7 @@ def test_a_map_that_is_killed_resumes(
         input()
     """
     account = f"/v1/accounts/{client.address}"
-    before = net.balance(client.address)
+    jobs_before = paid_jobs(net, client)
     moments = random.Random(7)
     for attempt in range(4):
         nonce = net.get(account)["next_nonce"]
@@ -97,7 +103,7 @@ def test_a_map_that_is_killed_resumes(
 
     results = client.map(model, frame)
     assert 0 < sum(result.earlier for result in results) < len(frame)
-    assert before - net.balance(client.address) == cost_of_jobs(results)
+    assert paid_jobs(net, client) - jobs_before == jobs_of(results)
     register = recorded(client, "killed")
     assert sorted(register["id"]) == sorted(result.proof.id for result in results)
 
@@ -122,14 +128,14 @@ def test_chunks_give_the_results_of_the_whole(client: Client, model: Model) -> N
 
 
 def test_leaving_an_endless_loop_loses_nothing(net: Net, client: Client, model: Model) -> None:
-    before = net.balance(client.address)
+    jobs_before = paid_jobs(net, client)
     rows = cases("left")
     with net.client() as first:
         seen = list(islice(first.imap(model, rows, per_job=10, parallel=3), 15))
     assert int(next(rows)["reference"].removeprefix("left-")) <= 128, "it has read too far ahead"
     results = client.map(model, islice(cases("left"), 60))
     assert [it.proof.id for it in results[:15]] == [it.proof.id for it in seen]
-    assert before - net.balance(client.address) == cost_of_jobs(results)
+    assert paid_jobs(net, client) - jobs_before == jobs_of(results)
     assert len(recorded(client, "left")) == 60
 
 

@@ -50,7 +50,8 @@ class JobProof:
     """Why the job has failed, such as `requests_failed` or `expired`."""
     fuel: int
     cost: Amount
-    """The most that this job costs. After `Client.job`, that lacks the fee of its transaction."""
+    """The most that this job costs, or 0 for an earlier answer. After `Client.job`, that lacks the
+    fee of its transaction."""
     client_name: str | None
     """The member that asked, if the account belongs to one."""
     listing: str | None
