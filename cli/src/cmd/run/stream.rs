@@ -26,9 +26,9 @@ use crate::cmd::job::text;
 use crate::cmd::job::watch::advise_on_interrupt;
 use crate::output::{Format, from_error};
 
-/// A job takes a few blocks however small it is, so validators need many at once to stay busy. Each takes a
-/// few megabytes here.
-const BATCHES_AT_ONCE: usize = 16;
+/// A job takes a few blocks however small it is, so validators need many at once to stay busy. Each takes up
+/// to about 10 MiB here.
+const BATCHES_AT_ONCE: usize = 12;
 
 /// The members of the JSON output that follow `results`.
 #[derive(Serialize)]
