@@ -6,7 +6,6 @@ use palisade_requests::RequestBody;
 
 use crate::json::Objects;
 use crate::rows::Rows;
-use crate::source::{Text, without_line_end};
 use crate::{Cause, Damage, Format, Reader, Refusal, Source};
 
 /// A row that has passed its checks.
@@ -43,7 +42,6 @@ pub struct Cases {
 enum OpenFile {
     Rows(Box<Rows>),
     Objects(Objects),
-    Lines(Text),
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -55,15 +53,15 @@ enum Progress {
 
 impl Cases {
     pub(crate) fn open(reader: Reader, source: &Source, format: Format) -> Result<Self, Damage> {
-        let text = || source.decode(reader.options.encoding);
         let file = match format {
             // Exports are often given the wrong one of these two extensions.
             _ if source.is_workbook()? => {
                 OpenFile::Rows(Rows::of_workbook(&reader, source)?.into())
             }
             Format::Csv | Format::Xlsx => OpenFile::Rows(Rows::of_text(&reader, source)?.into()),
-            Format::Json => OpenFile::Objects(Objects::new(text()?)),
-            Format::Lines => OpenFile::Lines(text()?),
+            Format::Json => {
+                OpenFile::Objects(Objects::new(source.decode(reader.options.encoding)?))
+            }
         };
         Ok(Self { reader, file, progress: Progress::NoRowYet })
     }
@@ -79,15 +77,6 @@ impl Cases {
             OpenFile::Rows(rows) => rows.next(&mut self.reader),
             OpenFile::Objects(objects) => {
                 Ok(objects.next()?.map(|(line, object)| self.reader.object(line, object)))
-            }
-            OpenFile::Lines(text) => {
-                while let Some(line) = text.next_line()? {
-                    if !line.trim().is_empty() {
-                        let input = Ok(Input::Text(without_line_end(line).to_owned()));
-                        return Ok(Some(self.reader.case(text.line, Ok(None), input)));
-                    }
-                }
-                Ok(None)
             }
         }
     }

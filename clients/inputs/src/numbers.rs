@@ -38,11 +38,15 @@ impl Readings {
 /// Reads digits with a decimal point and an exponent. `52000.0` becomes `52000`, so that a case is
 /// the same request in every format.
 pub(crate) fn plain(text: &str) -> Option<Number> {
-    let whole = text.parse::<i64>().map(Number::from);
-    if let Ok(whole) = whole.or_else(|_| text.parse::<u64>().map(Number::from)) {
-        return Some(whole);
+    if let Ok(whole) = text.parse::<i64>() {
+        return Some(whole.into());
     }
     let number: f64 = text.parse().ok()?;
+    if number >= WHOLE_MAX
+        && let Ok(whole) = text.parse::<u64>()
+    {
+        return Some(whole.into());
+    }
     if number.fract() == 0.0 && number.abs() < WHOLE_MAX {
         #[expect(clippy::cast_possible_truncation, reason = "it is whole and in range")]
         return Some((number as i64).into());

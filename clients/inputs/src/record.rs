@@ -110,6 +110,11 @@ impl Record {
 
 /// Also removes the invisible marks that come with pasted text and with files that were joined.
 pub(crate) fn trim(text: &str) -> &str {
+    // Most cells have nothing to remove, which their bytes show without decoding.
+    let ends = [text.as_bytes().first(), text.as_bytes().last()];
+    if ends.iter().flatten().all(|byte| byte.is_ascii_graphic()) {
+        return text;
+    }
     text.trim_matches(|c: char| {
         c.is_whitespace()
             || matches!(

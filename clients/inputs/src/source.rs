@@ -36,8 +36,6 @@ pub enum Format {
     /// Objects in a list or after each other, as in JSON Lines. Each is a row, has a text, or is a
     /// whole request.
     Json,
-    /// A text in each line that is not blank.
-    Lines,
 }
 
 impl Format {

@@ -43,7 +43,7 @@ pub(crate) fn is_equivalent(one: &str, other: &str) -> bool {
 }
 
 pub(crate) fn is_gap(text: &str) -> bool {
-    GAPS.contains(&text)
+    !text.starts_with(|c: char| c.is_ascii_digit()) && GAPS.contains(&text)
 }
 
 pub(crate) fn truth(text: &str) -> Option<bool> {

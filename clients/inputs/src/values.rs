@@ -166,6 +166,9 @@ fn number(column: &Column, cell: Cell, notation: Notation) -> Result<Option<Numb
         return Ok(numbers::plain(cell.text));
     }
     let text = trim(cell.text);
+    if let Ok(whole) = text.parse::<i64>() {
+        return Ok(Some(whole.into()));
+    }
     if let Notation::Given(mark) | Notation::Suggested(mark) = notation
         && let Some(number) = numbers::read(text, mark)
     {

@@ -40,6 +40,7 @@ fn a_bad_object_is_refused_by_its_line_and_case() {
         ("4", "NaN", ": invalid JSON: expected value at `NaN,"),
         ("\"A-1\"", "null", ": it has no reference"),
         ("\"A-1\"", "true", ": its reference is true, and must be a text"),
+        ("A-1", "Total", r#", case "Total": the row is a total"#),
         ("A-1", "A-2", r#", case "A-2": line 1 has the same reference"#),
     ] {
         let found = json(format!("{SECOND}\r\n\r{}\n", FIRST.replace(from, to)));

@@ -60,8 +60,7 @@ fn an_object_has_a_text_or_is_a_request() {
 }
 
 #[test]
-fn a_file_is_one_text_or_a_text_in_each_line() {
+fn a_text_file_loses_only_its_last_line_end() {
     let file = "a, \"b\r\n\r\n c\r\n";
-    assert_eq!(texts(Format::Lines, None, file), ["a, \"b", " c"]);
     assert_eq!(source(utf16(file)).text(None).unwrap(), "a, \"b\r\n\r\n c");
 }
