@@ -26,7 +26,10 @@ pub const APPLICATION: &str =
 /// Those of `palisade model publish`.
 pub(crate) fn publish(api: &str, dir: &NetDir) -> Result<()> {
     let file = dir.file(FILE);
-    write_atomically(&file, ONNX)?;
+    // A listing never changes its model, so a testnet keeps the example of the release that listed it.
+    if !file.exists() {
+        write_atomically(&file, ONNX)?;
+    }
     let file = file.display().to_string();
     let arguments = ["--key", AUDITOR_KEY, "model", "publish", &file, LISTING, "--yes"];
     PalisadeCli::new(api, dir).json::<IgnoredAny>(&arguments).map(drop)
