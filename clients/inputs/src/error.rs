@@ -167,7 +167,12 @@ impl Cause {
         match self {
             Self::Encoding { .. } => Some(Setting::Encoding),
             Self::AmbiguousNumber { .. } | Self::OtherDecimalMark { .. } => Some(Setting::Decimal),
-            Self::MissingColumns { found, .. } if found.len() == 1 => Some(Setting::Separator),
+            Self::MissingColumns { found, .. } => match &found[..] {
+                [whole_line] if !whole_line.chars().all(char::is_alphanumeric) => {
+                    Some(Setting::Separator)
+                }
+                _ => None,
+            },
             Self::NoSuchSheet { .. } | Self::SeveralSheets(_) => Some(Setting::Sheet),
             Self::NoReferences | Self::NoReferenceColumn { .. } => Some(Setting::References),
             Self::NoTextColumn { .. } => Some(Setting::TextColumn),

@@ -4,7 +4,7 @@ use palisade_requests::{Card, RequestBody, Task};
 
 use crate::json::{self, NamedValues};
 use crate::layout::{Layout, Wanted};
-use crate::record::Record;
+use crate::record::{Kind, Record};
 use crate::references::{self, SeenReferences};
 use crate::spelling::is_total;
 use crate::values::{self, Columns, Notation};
@@ -113,10 +113,11 @@ impl Reader {
             return self.row(line, &members, None);
         }
         // A request's own reference counts whatever the model's columns and the options are.
-        let reference = match (self.reference_in(&members), members.get("reference")) {
-            (Ok(None), Some(own)) => references::read(own),
-            (named, _) => named,
-        };
+        let named =
+            self.wanted.reference_position(&members.names).map(|at| members.values.cell(at));
+        let named = named.filter(|cell| cell.kind != Kind::Null);
+        let cell = named.or_else(|| members.get("reference"));
+        let reference = cell.map_or(Ok(None), references::read_exactly);
         let input = self.request(object, &members).map(Input::Request);
         self.case(line, reference, input)
     }

@@ -12,8 +12,13 @@ use crate::record::{Cell, Kind, trim};
 
 /// Without the spaces around it. An empty one stays empty, for [`SeenReferences`] to refuse.
 pub(crate) fn read(cell: Cell) -> Result<Option<String>, Cause> {
+    read_exactly(Cell { text: trim(cell.text), ..cell })
+}
+
+/// For a whole request, which a program has written as its proof is to show it.
+pub(crate) fn read_exactly(cell: Cell) -> Result<Option<String>, Cause> {
     let what = match cell.kind {
-        Kind::Text | Kind::Number => return Ok(Some(trim(cell.text).to_owned())),
+        Kind::Text | Kind::Number => return Ok(Some(cell.text.to_owned())),
         Kind::Null => return Ok(None),
         Kind::AlteredNumber => {
             format!("the number {:.40}, which the spreadsheet may have changed", cell.text)

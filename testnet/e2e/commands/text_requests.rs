@@ -94,7 +94,7 @@ fn nothing_that_a_user_asks_for_is_ignored() {
     for (options, why) in [
         ("--text=a --choice=b", "--choice is for generation"),
         ("--text=a --document=b", "--document is for reranking"),
-        ("--requests=lines", "object 1 of --requests: unknown field `piar`"),
+        ("--requests=lines", "lines, line 2: unknown field `piar`"),
         ("--requests=lines --truncate", "cannot be used with"),
         ("--requests=lines --text=a", "cannot be used with"),
         ("--truncate", "there is no input"),
