@@ -16,6 +16,8 @@ pub(crate) struct Delimited {
     separator: Option<char>,
     /// The lines of a record that has several.
     lines: String,
+    /// Whether the last record began with a quote.
+    is_quoted: bool,
 }
 
 /// Where a line ends.
@@ -30,13 +32,19 @@ struct TextAfterQuote;
 
 impl Delimited {
     pub(crate) fn new(text: Text, separator: Option<Separator>) -> Self {
-        Self { text, separator: separator.map(|it| char::from(it.0)), lines: String::new() }
+        Self {
+            text,
+            separator: separator.map(|it| char::from(it.0)),
+            lines: String::new(),
+            is_quoted: false,
+        }
     }
 
     /// Reads the next record that is not blank. Returns whether there is one.
     pub(crate) fn next(&mut self, record: &mut Record) -> Result<bool, Damage> {
         while self.read(record)? {
-            if !record.is_blank() {
+            // In a single column, `""` is how programs tell an empty cell from a blank line.
+            if !record.is_blank() || (self.separator.is_none() && self.is_quoted) {
                 return Ok(true);
             }
         }
@@ -49,6 +57,7 @@ impl Delimited {
         let Some(line) = self.text.next_line()? else {
             return Ok(false);
         };
+        self.is_quoted = line.starts_with('"');
         let mut place = split(line, Place::BetweenCells, self.separator, record);
         if let Ok(Place::InQuotes) = place {
             line.clone_into(&mut self.lines);
@@ -160,7 +169,7 @@ fn has_several_rows(lines: &str, separator: char, width: usize) -> bool {
         })
 }
 
-fn are_similar_codes(one: &str, other: &str) -> bool {
+pub(crate) fn are_similar_codes(one: &str, other: &str) -> bool {
     let codes = [one, other].map(|cell| cell.trim_matches([' ', '"']));
     let is_code = |code: &&str| code.contains(|c: char| c.is_ascii_digit()) && !code.contains(' ');
     let [one_frame, other_frame] = codes.map(|code| code.bytes().filter(|it| !it.is_ascii_digit()));

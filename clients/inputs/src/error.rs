@@ -105,6 +105,8 @@ pub enum Cause {
     Ragged { found: usize, expected: usize },
     #[error("this row stands above the line that names the columns")]
     RowAboveHeader,
+    #[error("this line names the columns again, but not as the first does; split the file here")]
+    OtherHeader,
     #[error("the row is a total, and not a case")]
     Total,
     #[error("invalid JSON: {0}")]

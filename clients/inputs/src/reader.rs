@@ -6,7 +6,7 @@ use crate::json::{self, NamedValues};
 use crate::layout::{Layout, Wanted};
 use crate::record::{Kind, Record};
 use crate::references::{self, SeenReferences};
-use crate::spelling::is_total;
+use crate::spelling::is_reference_of_total;
 use crate::values::{self, Columns, Notation};
 use crate::{Case, Cases, Cause, Damage, Format, Input, Options, References, Refusal, Source};
 
@@ -79,7 +79,9 @@ impl Reader {
         let input = self.input(&layout, &row.values, Notation::Json);
         let input = match &reference {
             // A frame that was read from a spreadsheet still has its row of sums.
-            Ok(Some(reference)) if is_total(reference) => input.and(Err(Cause::Total)),
+            Ok(Some(reference)) if is_reference_of_total(reference, &row.values) => {
+                input.and(Err(Cause::Total))
+            }
             _ => input,
         };
         self.last_layout = Some((names, layout));

@@ -4,12 +4,12 @@ use std::cmp::Reverse;
 
 use palisade_requests::ColumnKind;
 
-use crate::delimited::Delimited;
+use crate::delimited::{Delimited, are_similar_codes};
 use crate::header::{Fit, TOP_RECORDS, Top};
 use crate::layout::Layout;
 use crate::numbers::Readings;
 use crate::record::{Record, trim};
-use crate::spelling::is_total;
+use crate::spelling::{has_digit, is_reference_of_total, is_total, mentions_total};
 use crate::values::Notation;
 use crate::workbook::{Sheet, Workbook};
 use crate::{
@@ -111,6 +111,8 @@ impl Rows {
         &mut self,
         reader: &mut Reader,
     ) -> Result<Option<Result<Case, Refusal>>, Damage> {
+        let above = trim(self.record.cell(0).text);
+        let is_below_code = has_digit(above) && !above.contains(' ');
         loop {
             let has_record = match &mut self.records {
                 Records::Csv(csv) => csv.records.next(&mut self.record)?,
@@ -120,7 +122,7 @@ impl Rows {
                 return Ok(None);
             }
             // Files that were joined repeat their header.
-            if self.header.len() == 1 || !self.record.names().eq(self.header.names()) {
+            if self.header.len() == 1 || !self.repeats_header()? {
                 break;
             }
         }
@@ -128,9 +130,28 @@ impl Rows {
             Some(cause) => Err(cause),
             None => self.input(reader)?.map(|input| self.without_padding(input)),
         };
-        let input =
-            input.and_then(|input| if self.is_total() { Err(Cause::Total) } else { Ok(input) });
+        let is_total = self.is_total() || (is_below_code && self.begins_as_total());
+        let input = input.and_then(|input| if is_total { Err(Cause::Total) } else { Ok(input) });
         Ok(Some(reader.case(self.record.line, self.layout.reference_of(&self.record), input)))
+    }
+
+    /// # Errors
+    /// If it has the names in other places, because the rows below it would be misread.
+    fn repeats_header(&self) -> Result<bool, Damage> {
+        let Self { header, record, .. } = self;
+        if !header.names().all(|name| record.names().any(|it| it.eq_ignore_ascii_case(name))) {
+            return Ok(false);
+        }
+        let is_in_place =
+            |at| trim(record.cell(at).text).eq_ignore_ascii_case(trim(header.cell(at).text));
+        if (0..header.len().max(record.len())).all(is_in_place) {
+            return Ok(true);
+        }
+        // A row can happen to have one name, or names such as `0` and `1`.
+        if header.names().filter(|name| name.contains(char::is_alphabetic)).count() < 2 {
+            return Ok(false);
+        }
+        Err(Cause::OtherHeader.at(record.line))
     }
 
     /// Why the cells may not stand under their names.
@@ -194,13 +215,21 @@ impl Rows {
     /// A row of sums can have values that the model takes.
     fn is_total(&self) -> bool {
         match self.layout.reference {
-            Some(position) => is_total(self.record.cell(position).text),
+            Some(position) => {
+                is_reference_of_total(trim(self.record.cell(position).text), &self.record)
+            }
             None => {
                 is_total(self.record.cell(0).text)
                     && !self.layout.inputs.contains(&0)
                     && (0..self.header.len()).any(|at| self.record.cell(at).is_blank())
             }
         }
+    }
+
+    /// Below a case number or a date, a first cell that is not read needs no other sign.
+    fn begins_as_total(&self) -> bool {
+        let first = trim(self.record.cell(0).text);
+        !self.layout.inputs.contains(&0) && (is_total(first) || mentions_total(first))
     }
 }
 
@@ -219,7 +248,13 @@ fn layout(reader: &Reader, top: &Top, index: usize) -> Result<Layout, Damage> {
     let is_row = |record: &&Record| {
         let notation = Notation::Suggested(DecimalMark::Point);
         let is_as_full = record.names().count() > header.names().count() / 2;
-        reader.columns.is_some() && is_as_full && reader.input(&layout, record, notation).is_ok()
+        let fits = reader.columns.is_some() && reader.input(&layout, record, notation).is_ok();
+        // Any title is a valid text, so a row of texts is known only by its case number.
+        let position = layout.reference.or((!layout.inputs.contains(&0)).then_some(0));
+        let is_like_next = position
+            .zip(top.records.get(index + 1))
+            .is_some_and(|(at, next)| are_similar_codes(record.cell(at).text, next.cell(at).text));
+        is_as_full && (fits || is_like_next)
     };
     match top.records[..index].iter().find(is_row) {
         Some(row) => Err(Cause::RowAboveHeader.at(row.line)),

@@ -2,7 +2,7 @@
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::record::trim;
+use crate::record::{Cell, Record, trim};
 
 /// What pandas, R, SQL and Python write for a missing value. A dash is not among them, because
 /// accountants write it for zero, and neither is `#N/A`, which is a lookup that has failed.
@@ -12,16 +12,44 @@ const GAPS: [&str; 11] =
 const TRUE: [&str; 11] =
     ["true", "t", "yes", "y", "ja", "wahr", "vrai", "verdadero", "vero", "waar", "verdadeiro"];
 const FALSE: [&str; 9] = ["false", "f", "no", "n", "nein", "falsch", "faux", "falso", "onwaar"];
-const TOTALS: [&str; 9] = [
+/// As [`fold`] writes them. `Suma` and `Soma` are left out, because they are also names.
+const TOTALS: &[&str] = &[
     "total",
     "totals",
     "subtotal",
+    "sub total",
+    "sub-total",
     "grand total",
     "sum",
     "summe",
     "gesamt",
+    "gesamtsumme",
+    "zwischensumme",
+    "insgesamt",
+    "ergebnis",
     "gesamtergebnis",
+    "total général",
+    "sous-total",
+    "somme",
+    "total general",
+    "total geral",
     "totale",
+    "totale complessivo",
+    "totaal",
+    "eindtotaal",
+    "totalt",
+    "summa",
+    "razem",
+    "celkem",
+    "toplam",
+    "итого",
+    "итог",
+    "общий итог",
+    "合计",
+    "总计",
+    "合計",
+    "総計",
+    "합계",
 ];
 
 /// The same for texts that differ only in letter case, in spaces, or in how Unicode encodes them.
@@ -52,7 +80,25 @@ pub(crate) fn truth(text: &str) -> Option<bool> {
 
 /// Whether this is what a spreadsheet has at the start of the row with its sums.
 pub(crate) fn is_total(text: &str) -> bool {
-    is_among(trim(text).trim_end_matches(':'), &TOTALS)
+    // A case number is not worth folding.
+    !has_digit(text) && TOTALS.contains(&fold(text).trim_matches([':', '*', ' ']))
+}
+
+/// Whether this names some sums, as `Total (31 rows)` and `North Total` do. So might a company, which is
+/// why the row must show another sign.
+pub(crate) fn mentions_total(text: &str) -> bool {
+    let words = [text.split_once(' ').map(|it| it.0), text.rsplit_once(' ').map(|it| it.1)];
+    // `Sum` is also a surname.
+    words.into_iter().flatten().any(|word| !word.eq_ignore_ascii_case("sum") && is_total(word))
+}
+
+pub(crate) fn has_digit(text: &str) -> bool {
+    text.bytes().any(|byte| byte.is_ascii_digit())
+}
+
+/// Whether this is the reference of a row of sums, which leaves empty what cannot be added up.
+pub(crate) fn is_reference_of_total(reference: &str, row: &Record) -> bool {
+    is_total(reference) || (mentions_total(reference) && row.cells().any(Cell::is_blank))
 }
 
 fn is_among(text: &str, words: &[&str]) -> bool {

@@ -82,6 +82,37 @@ fn a_row_of_sums_is_no_case() {
 }
 
 #[test]
+fn a_row_of_sums_is_known_in_other_words_and_columns() {
+    for label in ["Gesamtsumme", "TOTAL GÉNÉRAL :", "Итого", "Total (2 rows)", "North Total"]
+    {
+        let found = csv(format!("{}{label},113000,4,\n", clean()));
+        assert_eq!(found[2], format!("line 4, case {label:?}: the row is a total, and not a case"));
+    }
+    assert_eq!(
+        csv(format!("{HEADER}\nTotal Care Ltd,1,0,clerk\nTOTAL-7,1,0,\nEric Sum,1,0,\n")),
+        [r#"Total Care Ltd: 1 0 "clerk""#, "TOTAL-7: 1 0 null", "Eric Sum: 1 0 null"]
+    );
+    let card = table(r#"{"name": "income", "type": "number", "missing": false}"#);
+    let read = |file| read(&card, Format::Csv, Options::default(), file);
+    assert_eq!(
+        read("id,income\n1,900\nTotal,900\n"),
+        ["900", "line 3: the row is a total, and not a case"]
+    );
+    assert_eq!(
+        read("no,income,reference\n1,900,A-1\nTotal,900,1\n"),
+        ["A-1: 900", r#"line 3, case "1": the row is a total, and not a case"#]
+    );
+}
+
+#[test]
+fn a_second_header_with_another_order_damages_the_file() {
+    let found = csv(format!("{}reference,late_payments,income,job\nA-3,4,40,clerk\n", clean()));
+    let why = "this line names the columns again, but not as the first does; split the file here";
+    assert_eq!(found, [CLEAN[0], CLEAN[1], format!("damage: line 4: {why}").as_str()]);
+    assert_eq!(csv(format!("{}{}\n", clean(), HEADER.to_uppercase())), CLEAN);
+}
+
+#[test]
 fn a_thousands_comma_does_not_move_a_value_into_a_gap() {
     let card = table(
         r#"{"name": "income", "type": "number", "missing": false},

@@ -44,6 +44,17 @@ fn a_text_that_is_empty_or_has_swallowed_others_is_refused() {
 }
 
 #[test]
+fn no_text_is_taken_for_a_title_or_a_blank_line() {
+    let csv = |file| texts(Format::Csv, None, file);
+    assert_eq!(
+        csv("A-1,bad\nreference,text\nA-2,very good\n"),
+        ["damage: line 1: this row stands above the line that names the columns"]
+    );
+    assert_eq!(csv("Exported,2027-03-01\nreference,text\nA-2,good\n"), ["A-2: good"]);
+    assert_eq!(csv("text\na\n\n\"\"\nb\n"), ["a", "line 4: the text is empty", "b"]);
+}
+
+#[test]
 fn an_object_has_a_text_or_is_a_request() {
     let file = r#"{"reference": 1, "text": "a", "stars": 5}
         {"reference": 2, "task": "classification", "text": "a", "pair": "b"}
