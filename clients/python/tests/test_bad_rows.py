@@ -150,6 +150,16 @@ def test_a_column_that_the_frame_has_twice(client: Client, model: Model) -> None
             client.map(model, pd.concat([frame, copy], axis=1))
 
 
+@free
+def test_a_column_that_a_series_has_twice(client: Client, model: Model) -> None:
+    frame = applications("series", 1)
+    row = pd.concat([frame, frame["income"] + 1], axis=1).iloc[0]
+    with pytest.raises(PalisadeError, match='"income" is there twice'):
+        client.run(model, row)
+    with pytest.raises(BadRowsError, match='"income" is there twice'):
+        client.map(model, [row])
+
+
 @pytest.mark.parametrize("call", ["map", "imap"])
 def test_the_good_rows_can_be_decided_anyway(
     net: Net, client: Client, model: Model, call: str

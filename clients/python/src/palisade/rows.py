@@ -34,10 +34,14 @@ def is_frame(inputs: object) -> bool:
 
 def column_names(frame: Any) -> list[str]:
     names = [str(name) for name in (frame.schema.names if _is_arrow(frame) else frame.columns)]
+    _require_unique(names)
+    return names
+
+
+def _require_unique(names: Iterable[object]) -> None:
     if twice := [name for name, count in Counter(names).items() if count > 1]:
         detail = f'the column "{twice[0]}" is there twice'
         raise PalisadeError("input.refused", detail, "Drop the one that is not meant.")
-    return names
 
 
 def records_of(inputs: Any) -> Iterator[Any]:
@@ -111,6 +115,8 @@ def members_of(record: Any) -> Mapping[Any, Any] | None:
         record = record._asdict()
     elif isinstance(record, np.void) and record.dtype.names:
         record = dict(zip(record.dtype.names, record.item(), strict=True))
+    elif hasattr(record, "iloc"):
+        _require_unique(record.index)
     return cast("Mapping[Any, Any]", record) if hasattr(record, "items") else None
 
 
