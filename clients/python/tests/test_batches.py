@@ -74,6 +74,34 @@ def test_a_case_is_decided_once_unless_it_is_asked_again(
     assert before - net.balance(client.address) == sum(map(paid_for, [first, *batch, *anew]))
 
 
+@pytest.mark.filterwarnings("ignore::palisade.PalisadeWarning")
+def test_the_id_of_a_job_with_a_recorded_answer_names_its_own_case(
+    client: Client, model: Model
+) -> None:
+    _, second = client.map(model, islice(cases("named"), 2))
+    job = client.submit(model, DECLINED, reference="named-1")
+    assert job.id == f"{second.proof.job}-1"
+    assert client.job(job.id).result().proof.id == job.result().proof.id == second.proof.id
+
+
+@pytest.mark.filterwarnings("ignore::palisade.PalisadeWarning")
+def test_imap_does_not_pile_up_skipped_rows(client: Client, model: Model) -> None:
+    good = [1, 17_000, 39_999]
+    read = 0
+
+    def rows() -> Iterator[dict[str, Any]]:
+        nonlocal read
+        for read, row in enumerate(islice(cases("piled"), 40_000)):
+            yield row if read in good else row | {"late_payments": -3}
+
+    results = client.imap(model, rows(), skip_bad_rows=True)
+    first = next(results)
+    assert read < 20_000
+    everything = [first, *results]
+    assert [it.reference for it in everything] == [f"piled-{at}" for at in range(40_000)]
+    assert [at for at, it in enumerate(everything) if isinstance(it, Result)] == good
+
+
 def test_a_map_that_is_killed_resumes(
     net: Net, client: Client, model: Model, tmp_path: Path
 ) -> None:

@@ -35,7 +35,7 @@ from palisade.models import Inputs, Model, ModelSource, Registration, open_model
 from palisade.process import run_command
 from palisade.references import ONE_EACH, Reference, ReferenceColumn
 from palisade.results import Result
-from palisade.stream import Stream
+from palisade.stream import Stream, with_pauses
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -367,7 +367,9 @@ class Client:
         ahead = parallel * requests_per_job(checker.model, per_job)
         blocks = checker.check(inputs, references, ahead)
         skipped: deque[BadRowError] | None = deque() if skip_bad_rows else None
-        groups = groups_of(checker.model, good_of(blocks, skipped), per_job, terms)
+        groups = with_pauses(
+            blocks, lambda some: groups_of(checker.model, good_of(some, skipped), per_job, terms)
+        )
         return Stream(checker.jobs, parallel, skipped, checker.deadline).results(groups)
 
     def model(self, source: ModelSource, *, timeout: float | None = None) -> Model:

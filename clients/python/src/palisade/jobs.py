@@ -126,7 +126,8 @@ class Job:
         self.id = identifier
         """64 digits. It changes if the job is sent again, as after running out of fuel.
 
-        For a job of an interrupted `map`, it may be empty until the job has ended.
+        For a job of an interrupted `map`, it may be empty until the job has ended. A recorded
+        answer that was not the first of its job has `JOB-INDEX`.
         """
         self._gateway = gateway
         self._order = order
@@ -165,6 +166,9 @@ class Job:
             if self._submission is None or _needs_retry(self._submission):
                 self._submission = in_background(self._request_submission)
             deadline.result(self._submission, "a node to accept the job")
+            if self._submitted.get("earlier"):
+                # Only the answer says which request of that job this is.
+                deadline.result(self._start(), "the recorded answer")
 
     def _start(self) -> Future[list[Outcome]]:
         """Asks for the result, unless a request for it is under way or has been answered."""
@@ -191,10 +195,14 @@ class Job:
         if self._submission is not None:
             # It decides which step is next.
             self._submission.exception()
-        response = self._request("result" if self._submitted else "run")
+        is_paid = self._submitted and not self._submitted.get("earlier")
+        response = self._request("result" if is_paid else "run")
         references = self._order.references if self._order else [None]
         outcomes = read_outcomes(response, self._submitted, references)
-        self.id = outcomes[0].proof.job if self._order else self.id
+        if self._order:
+            proof = outcomes[0].proof
+            # The job's id alone names its first request, which may be another customer's.
+            self.id = proof.id if proof.index and not self._order.is_list else proof.job
         return outcomes
 
     def _request(self, step: str) -> Response:

@@ -2,13 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
+from itertools import chain
 
 from palisade.batch import Batch
+from palisade.checks import Checked
 from palisade.errors import PalisadeError
 from palisade.groups import Entry, Group
 from palisade.notices import Notices
 from palisade.results import Result
+
+# With so many skipped rows that the caller has yet to get, reading pauses.
+_SKIPPED_MAX = 16_384
+
+
+def with_pauses(
+    blocks: Iterator[list[Checked]], group: Callable[[Iterable[list[Checked]]], Iterator[Group]]
+) -> Iterator[Group | None]:
+    """Yields `None` after many bad rows, which would pile up while a group waits for good ones."""
+
+    def until_pause(first: list[Checked]) -> Iterator[list[Checked]]:
+        bad = 0
+        for block in chain([first], blocks):
+            yield block
+            bad += sum(each.error is not None for each in block)
+            if bad >= _SKIPPED_MAX:
+                return
+
+    for first in blocks:
+        yield from group(until_pause(first))
+        yield None
 
 
 class Stream(Batch):
@@ -17,7 +40,9 @@ class Stream(Batch):
     _next_position = 0
     _input_error: Exception | None = None
 
-    def results(self, source: Iterator[Group]) -> Generator[Result | PalisadeError, None, None]:
+    def results(
+        self, source: Iterator[Group | None]
+    ) -> Generator[Result | PalisadeError, None, None]:
         notices = Notices()
         with self._attempt():
             self._read(source)
@@ -42,12 +67,14 @@ class Stream(Batch):
         if self._input_error:
             raise self._input_error
 
-    def _read(self, source: Iterator[Group]) -> bool:
+    def _read(self, source: Iterator[Group | None]) -> bool:
         """Takes groups while there is room, and returns whether it has taken any."""
         count = len(self._groups)
-        while len(self._groups) < self._parallel and not (self._failure or self._input_error):
+        while self._has_room() and not (self._failure or self._input_error):
             try:
-                group = next(source, None)
+                group = next(source)
+            except StopIteration:
+                break
             except Exception as error:  # noqa: BLE001
                 # It is raised after the results of what has been sent, and nothing more is sent.
                 self._input_error = error
@@ -55,11 +82,16 @@ class Stream(Batch):
                     self._groups.pop()
                     self._waiting.pop()
                 break
-            if group is None:
-                break
-            self._groups.append(group)
-            self._waiting.append(group)
+            if group is not None:
+                self._groups.append(group)
+                self._waiting.append(group)
         return len(self._groups) > count
+
+    def _has_room(self) -> bool:
+        if len(self._skipped) < _SKIPPED_MAX:
+            return len(self._groups) < self._parallel
+        # The next input may be in a group that has not been read.
+        return not self._groups and self._skipped[0].position != self._next_position
 
     def _next_entry(self) -> Result | PalisadeError | None:
         """Returns what the caller gets next, if that is known."""
