@@ -28,6 +28,7 @@ use super::origin::{Arrival, CallHistory, CallOrigin, Salt};
 use super::output_memory::OutputMemory;
 use super::queue::BatchSize;
 use super::{run_order, run_quoted};
+use crate::access::{READERS, is_allowed};
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, RefusalCode, Result};
 use crate::faults::Fault;
@@ -50,6 +51,8 @@ pub(super) const OPEN_JOB_WAIT: Duration = Duration::from_secs(900);
 pub(super) const REJECTED_JOB_WAIT: Duration = Duration::from_secs(10);
 /// After this many rereads, a call stops sharing jobs.
 const SHARED_REREADS_MAX: usize = REREADS_MAX / 2;
+const FORGOTTEN: &str =
+    "the gateway no longer knows this request; palisade job watch JOB asks the nodes";
 
 #[derive(Clone)]
 pub(crate) struct Call<'a> {
@@ -184,6 +187,10 @@ impl<'a> Call<'a> {
         self,
         requests: Vec<Request>,
     ) -> Result<(Vec<FinishedRequest>, Amount)> {
+        // A wrong guess at a case would be refused for nothing, and a right one answered.
+        if self.history.claims.is_empty() && !is_allowed(self.http.role(), READERS) {
+            return Err(HttpRefusal::new(RefusalCode::AnswerNotStored, FORGOTTEN));
+        }
         let work = self.prepare(requests, |_| true).await?;
         let paid = self.complete(&work, PaymentMode::Collect).await?;
         Ok((paid.finished, paid.cost))
@@ -337,7 +344,7 @@ impl<'a> Call<'a> {
              Idempotency-Key to pay for that"
         } else if payment == PaymentMode::Collect && self.history.claims.is_empty() {
             // Otherwise asking for the result of a forgotten call would pay for a new job.
-            "the gateway no longer knows this request; palisade job watch JOB asks the nodes"
+            FORGOTTEN
         } else {
             return Ok(rest);
         };

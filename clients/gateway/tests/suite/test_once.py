@@ -227,6 +227,9 @@ def test_a_token_that_only_spends_pays_for_a_wrong_guess_and_is_logged_for_a_rig
     # A price limit that no job meets must not tell a known case from an unknown one.
     known, unknown = (client_jobs(gateway, [number], key=str(number), token=token, max_price=1) for number in (0, 7))
     assert known.is_client_error and (known.status_code, known.text) == (unknown.status_code, unknown.text)
+    # Nor must the step that never pays.
+    known, unknown = (client_jobs(gateway, [number], "result", key=f"result {number}", token=token) for number in (0, 7))
+    assert (known.status_code, known.text) == (410, unknown.text)
     wrong = send(rows(row(5), references=["case-0"]))
     assert job_of(wrong)[:64] != ids[0][:64] and EARLIER not in wrong.headers and reads() == []
 
