@@ -35,7 +35,10 @@ VALUES = [
 ]
 NAMES = ["new", "__proto__", "prompt/text", "text", "tensors", "labels", "role", "0", "title"]
 TEXTS = [
-    *(text.encode() for text in "\0\1\2\n\r\t\\\x7f\xa0\xadé\u200c\u202a\u202e\ufeff\ufffd\U0001f600\U000e0041"),
+    *(
+        text.encode()
+        for text in "\0\1\2\n\r\t\\\x7f\xa0\xadé\u200c\u202a\u202e\ufeff\ufffd\U0001f600\U000e0041"
+    ),
     *map(bytes.fromhex, ["", "ff", "c080", "e282", "e09f80", "eda080", "f08f8080", "f4908080"]),
 ]
 SYNTAX = [

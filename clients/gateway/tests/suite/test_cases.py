@@ -1,4 +1,5 @@
-"""Goal: a model gets what its caller wrote, each decision has its own reference, and a caller gets the warnings of its proof."""
+"""Goal: a model gets what its caller wrote, each decision has its own reference, and a caller gets
+the warnings of its proof."""
 
 import json
 
@@ -30,10 +31,19 @@ def test_parts_are_joined_by_line_feeds(gateway):
         return [{"type": kind, "text": text} for text in ("Debt: 900", "52000 income")]
 
     call = {"type": "function_call", "call_id": "1", "name": "f", "arguments": "{}"}
-    items = [{"role": "user", "content": parts("input_text")}, call, {"type": "function_call_output", "call_id": "1", "output": parts("input_text")}]
-    for asked, count in (SAMPLE.but(messages=[{"role": "user", "content": parts("text")}]), 1), (REQUESTS["responses"].but(input=items), 2):
+    items = [
+        {"role": "user", "content": parts("input_text")},
+        call,
+        {"type": "function_call_output", "call_id": "1", "output": parts("input_text")},
+    ]
+    for asked, count in (
+        (SAMPLE.but(messages=[{"role": "user", "content": parts("text")}]), 1),
+        (REQUESTS["responses"].but(input=items), 2),
+    ):
         messages = gateway.proven(job_of(asked.send(gateway)))[0]["prompt"]["chat"]["messages"]
-        assert [one["content"] for one in messages if one["content"]] == ["Debt: 900\n52000 income"] * count
+        assert [one["content"] for one in messages if one["content"]] == [
+            "Debt: 900\n52000 income"
+        ] * count
 
 
 @pytest.mark.parametrize("route", [*of_texts(), "embeddings"])
@@ -42,7 +52,9 @@ def test_each_text_has_its_own_reference(gateway, route):
     asked = of_texts(*texts).get(route) or REQUESTS[route].but(input=texts)
     job_of(asked.but(references=[f"{route}-{text}" for text in texts]).send(gateway))
     for text in texts:
-        (request,) = (gateway.proven(one)[0] for one in listed(gateway, reference=f"{route}-{text}"))
+        (request,) = (
+            gateway.proven(one)[0] for one in listed(gateway, reference=f"{route}-{text}")
+        )
         assert request.get("prompt", request)["text"] == text
 
 
@@ -50,12 +62,19 @@ def test_one_reference_for_several_decisions_is_refused_for_free(start):
     gateway = start()
     for asked in *of_texts("ann", "bob").values(), rows(ROW, ROW):
         for refused, words in [
-            (asked.but(metadata={"case": "7"}).send(gateway), "metadata: is one reference for 2 decisions"),
-            (asked.send(gateway, reference="7"), "Palisade-Reference: is one reference for 2 decisions"),
+            (
+                asked.but(metadata={"case": "7"}).send(gateway),
+                "metadata: is one reference for 2 decisions",
+            ),
+            (
+                asked.send(gateway, reference="7"),
+                "Palisade-Reference: is one reference for 2 decisions",
+            ),
             (asked.but(references=["7", 7]).send(gateway), "[0] has the same reference"),
             (asked.but(references=["7"]).send(gateway), "one entry for each of 2 inputs"),
         ]:
-            assert refused.status_code == 400 and words in refused.text, refused.text
+            assert refused.status_code == 400, refused.text
+            assert words in refused.text
     assert gateway.metric("spent_today_upal") == 0
 
 
@@ -67,13 +86,24 @@ def test_chunks_and_rankings_may_share_a_reference(gateway):
 
 def test_a_key_that_is_there_twice_is_refused(gateway):
     for path, body, place in [
-        (f"/v1/models/{LOAN}:predict", '{"instances": [{"age": 1, "housing": "own", "verified": true, "age": 2}]}', "instances[0].age"),
+        (
+            f"/v1/models/{LOAN}:predict",
+            '{"instances": [{"age": 1, "housing": "own", "verified": true, "age": 2}]}',
+            "instances[0].age",
+        ),
         (f"/models/{CLASSIFIER}", '{"inputs": "a", "inputs": "b"}', "inputs"),
-        (f"/models/{CLASSIFIER}", '{"inputs": "a", "metadata": {"case": "1", "case": "2"}}', "metadata.case"),
+        (
+            f"/models/{CLASSIFIER}",
+            '{"inputs": "a", "metadata": {"case": "1", "case": "2"}}',
+            "metadata.case",
+        ),
         ("/v2/models/digits/infer", '{"inputs": [{"data": [1], "data": [2]}]}', "inputs[0].data"),
     ]:
         refused = gateway.http.post(path, content=body)
-        assert (refused.status_code, refused.json()["error"]) == (400, f"{place}: is there twice; remove one")
+        assert (refused.status_code, refused.json()["error"]) == (
+            400,
+            f"{place}: is there twice; remove one",
+        )
 
 
 @pytest.mark.parametrize("route", ["classification", "entities", "predict", "embeddings"])
@@ -82,8 +112,16 @@ def test_only_the_text_of_unknown_words_has_a_warning_also_in_an_earlier_answer(
     asked = of_texts(*texts).get(route) or REQUESTS[route].but(input=texts)
     ids = []
     for _ in range(2):
-        answer = asked.but(references=[f"warned-{route}-{at}" for at in range(2)]).send(gateway).raise_for_status()
-        items = answer.json()["data"] if route == "embeddings" else [entries[0] for entries in answer.json()]
+        answer = (
+            asked.but(references=[f"warned-{route}-{at}" for at in range(2)])
+            .send(gateway)
+            .raise_for_status()
+        )
+        items = (
+            answer.json()["data"]
+            if route == "embeddings"
+            else [entries[0] for entries in answer.json()]
+        )
         assert [item.get("warnings") for item in items] == [None, SHORTENED]
         assert answer.headers[HEADER] == "shortened_input=(1)"
         ids.append([item["id"] for item in items])
@@ -92,8 +130,12 @@ def test_only_the_text_of_unknown_words_has_a_warning_also_in_an_earlier_answer(
 
 def test_a_pasted_phone_number_raises_nothing_anywhere(gateway, recipient):
     answer = REQUESTS["classification"].but(inputs=PHONE).send(gateway)
-    report = recipient.report(gateway.proof(job_of(answer)), gateway.http.get(f"/v1/models/{CLASSIFIER}").json()["root"])
-    assert HEADER not in answer.headers and report["conclusive"] and report["marks"] == []
+    report = recipient.report(
+        gateway.proof(job_of(answer)), gateway.http.get(f"/v1/models/{CLASSIFIER}").json()["root"]
+    )
+    assert HEADER not in answer.headers
+    assert report["conclusive"]
+    assert report["marks"] == []
 
 
 def test_rankings_and_the_client_api_have_warnings(gateway, tiny):
@@ -102,18 +144,31 @@ def test_rankings_and_the_client_api_have_warnings(gateway, tiny):
     assert [one["warnings"] for one in ranks + cohere["results"]] == [SHORTENED] * 4
     assert cohere["meta"]["warnings"] == [SHORTENED[0]["message"]]
     requests = [{"task": "classification", "text": text} for text in (PHONE, UNKNOWN)]
-    for inputs, expected in ({"requests": requests}, [[], SHORTENED]), ({"text": UNKNOWN}, SHORTENED):
-        answer = gateway.http.post("/client/jobs?step=run", json={"model": tiny[CLASSIFIER]["root"], **inputs})
+    for inputs, expected in (
+        ({"requests": requests}, [[], SHORTENED]),
+        ({"text": UNKNOWN}, SHORTENED),
+    ):
+        answer = gateway.http.post(
+            "/client/jobs?step=run", json={"model": tiny[CLASSIFIER]["root"], **inputs}
+        )
         assert json.loads(answer.content.split(b"\n")[0])["warnings"] == expected
 
 
 @pytest.mark.parametrize("stream", [False, True])
 @pytest.mark.parametrize("route", ["stream", "responses", "completions"])
-def test_a_generated_answer_has_the_warnings_of_its_verifier(gateway, recipient, tiny, route, stream):
+def test_a_generated_answer_has_the_warnings_of_its_verifier(
+    gateway, recipient, tiny, route, stream
+):
     asked = REQUESTS[route].but(stream=stream, temperature=1)
     answer = (asked.but(prompt="a") if route == "completions" else asked).send(gateway)
-    _, *verified = recipient.report(gateway.proof(job_of(answer)), tiny[asked.body["model"]]["root"])["warnings"]
-    events = [line.removeprefix("data: ") for line in answer.text.splitlines() if line.startswith("data: {")]
+    _, *verified = recipient.report(
+        gateway.proof(job_of(answer)), tiny[asked.body["model"]]["root"]
+    )["warnings"]
+    events = [
+        line.removeprefix("data: ")
+        for line in answer.text.splitlines()
+        if line.startswith("data: {")
+    ]
     last = json.loads(events[-1] if stream else answer.text)
     holder = last["choices"][0] if "choices" in last else last.get("response", last)
     assert holder["warnings"] == [{"code": one["code"], "message": one["text"]} for one in verified]
