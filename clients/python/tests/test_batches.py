@@ -97,7 +97,7 @@ def test_imap_does_not_pile_up_skipped_rows(client: Client, model: Model) -> Non
     results = client.imap(model, rows(), skip_bad_rows=True)
     first = next(results)
     assert read < 20_000
-    everything = [first, *results]
+    everything: list[Any] = [first, *results]
     assert [it.reference for it in everything] == [f"piled-{at}" for at in range(40_000)]
     assert [at for at, it in enumerate(everything) if isinstance(it, Result)] == good
 

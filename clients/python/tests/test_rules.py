@@ -23,12 +23,13 @@ from support import Net
 
 RANDOM = np.random.default_rng(0)
 COUNT = 1_000
+JOBS = np.array(["clerk", "nurse", "Bäcker", None], object)
 SAMPLE = pd.DataFrame(
     {
         "income": RANDOM.integers(10_000, 200_000, COUNT),
         "age": RANDOM.integers(18, 80, COUNT),
         "late_payments": RANDOM.integers(0, 6, COUNT),
-        "job": pd.Categorical(RANDOM.choice(["clerk", "nurse", "Bäcker", None], COUNT)),
+        "job": pd.Categorical(RANDOM.choice(JOBS, COUNT)),
     }
 )
 ORIGINAL = LGBMClassifier(n_estimators=20, num_leaves=4, n_jobs=1, verbose=-1)
@@ -39,7 +40,7 @@ OPTIONS: dict[str, Any] = {
     "policy": {"score": "bad", "approved": 0, "declined": 0.3},
 }
 ROW = {"income": 52_000, "age": 41, "late_payments": 4, "job": "clerk"}
-SLIPS = [
+SLIPS: list[tuple[dict[str, Any], str]] = [
     ({"late_payments": None}, '"late_payments" needs a value; it was never missing'),
     ({"income": 52}, '"income" takes a number from 1000 to 2000000, not 52'),
     ({"age": 1994}, '"age" takes a number from 1.5 to 1000, not 1994'),
@@ -49,7 +50,8 @@ SLIPS = [
 
 @pytest.fixture(scope="module")
 def model() -> Model:
-    return import_model(ORIGINAL, **(OPTIONS | {"name": "default-rules"}))
+    options: dict[str, Any] = OPTIONS | {"name": "default-rules"}
+    return import_model(ORIGINAL, **options)
 
 
 def palisade(*arguments: object) -> subprocess.CompletedProcess[str]:

@@ -36,8 +36,7 @@ class Rule:
     @property
     def edges(self) -> Array:
         """The limits and the codes."""
-        numbers = np.array([self.low, self.high, *self.codes], float)
-        return numbers[np.isfinite(numbers)]
+        return np.array([*filter(math.isfinite, (self.low, self.high, *self.codes))], float)
 
     def accepts(self, values: Array) -> Array:
         """Picks rows of the sample for the import. Requests are checked by the engine."""
