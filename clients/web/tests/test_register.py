@@ -267,7 +267,9 @@ def test_a_reference_is_found_by_what_the_table_or_a_report_shows(officer, lende
         "C:\\new\t↵\xa0\r\n": r"C:\new\u{9}\u{21b5}\u{a0}\u{d}↵",
         "\u05d0\u05d1-5": "\u200f\u05d0\u05d1-5",
     }
-    lender.decide(list(shown), "2026-12")
+    # One batch cannot have two spellings of a case.
+    for reference in shown:
+        lender.decide([reference], "2026-12")
     officer.sign_in(token)
 
     def found(text):
