@@ -32,7 +32,10 @@ def check(document, response, status):
     assert response.status_code == status, response.text
     described = operation_of(document, response.request)["responses"]["200" if status == 200 else "default"]
     kind = response.headers["content-type"].split(";")[0]
-    assert kind in described["content"] and all(name in response.headers for name in described.get("headers", []))
+    assert kind in described["content"]
+    # An answer has these two only if it is an earlier one, or has warnings.
+    promised = set(described.get("headers", [])) - {"x-palisade-earlier", "x-palisade-warnings"}
+    assert all(name in response.headers for name in promised)
     if kind == "application/json":
         validate(document, described, response.content)
 
