@@ -46,6 +46,7 @@
 )]
 
 pub mod audit;
+mod case;
 mod content;
 mod decision;
 mod exchange;
@@ -65,6 +66,7 @@ mod rows;
 mod tensor;
 mod verify;
 
+pub use case::CaseName;
 pub use failure::{Failure, ProofPart, Verdict};
 pub use file::PROOF_BYTES_MAX;
 pub use job::JobProofs;
