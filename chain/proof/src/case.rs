@@ -82,9 +82,13 @@ fn value_of<'a>(entry: &'a str, key: &str) -> Option<&'a str> {
 
 /// A key ends with a colon and a space, so `urn:7` and `12:30` have none.
 fn split_key(entry: &str) -> Option<(&str, &str)> {
-    let (key, rest) = entry.split_once(':')?;
-    let rest = rest.trim_start_matches(|character| is_hidden(character) && !is_space(character));
-    Some((key, rest.strip_prefix(is_space)?))
+    let is_unseen = |character| is_hidden(character) && !is_space(character);
+    entry.match_indices(':').find_map(|(at, colon)| {
+        let (key, rest) = entry.split_at_checked(at)?;
+        let value =
+            rest.strip_prefix(colon)?.trim_start_matches(is_unseen).strip_prefix(is_space)?;
+        Some((key, value))
+    })
 }
 
 fn is_space(character: char) -> bool {
@@ -114,6 +118,7 @@ mod tests {
             ("Ca\u{200b}se :\u{200b}\u{a0}2041", "2041"),
             ("app: x\ncase: 2041\ntrace: 7f", "2041"),
             ("note: two\nlines\nreference: 2041\r\ntrace: 7f", "2041"),
+            ("case: 2041\notel:trace: 7f", "2041"),
             ("reference: 7\ncase: 2041", "2041"),
             ("case: 2041\nB\ntrace: 7f", "2041B"),
             ("case: \nreference: 2041", "2041"),

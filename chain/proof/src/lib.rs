@@ -56,6 +56,7 @@ mod format;
 mod headline;
 mod job;
 mod json;
+mod leaves;
 mod marks;
 pub mod note;
 mod origin;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use palisade_proof::CaseName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,20 +16,32 @@ const _: () = assert!(
         <= palisade_requests::REFERENCE_BYTES_MAX
 );
 
-/// Up to 16 labels. They become the `reference` of the request, which its proof shows.
+/// Up to 16 labels. The key `case`, or else `reference`, names the case, and the others are tags. Together
+/// they become the `reference` of the request, which its proof shows.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(try_from = "BTreeMap<String, String>")]
 pub(crate) struct Metadata(BTreeMap<String, String>);
 
 impl Metadata {
-    /// A line `key: value` for each entry, or only the value if the one key is `reference`.
+    /// The case alone, or else a line `key: value` for each entry. The case comes first, so that no text in a
+    /// tag can pass for it.
     pub(crate) fn reference(&self) -> Option<String> {
-        let lines = self.0.iter().map(|(key, value)| format!("{key}: {value}"));
-        match (self.0.len(), self.0.get("reference")) {
-            (0, _) => None,
-            (1, Some(value)) => Some(value.clone()),
-            _ => Some(lines.collect::<Vec<_>>().join("\n")),
+        let case = self.case();
+        let tags = self.0.iter().filter(|(key, _)| case.is_none_or(|(naming, _)| naming != *key));
+        let mut lines = Vec::from_iter(tags.map(|(key, value)| format!("{key}: {value}")));
+        match case {
+            Some((_, name)) if lines.is_empty() => return Some(name.clone()),
+            Some((_, name)) => lines.insert(0, format!("{}: {name}", CaseName::KEYS[0])),
+            None => {}
         }
+        (!lines.is_empty()).then(|| lines.join("\n"))
+    }
+
+    /// The entry that names the case.
+    fn case(&self) -> Option<(&String, &String)> {
+        let with_key =
+            |wanted: &&str| self.0.iter().find(|(key, _)| key.eq_ignore_ascii_case(wanted));
+        CaseName::KEYS.iter().find_map(with_key)
     }
 }
 
@@ -45,6 +58,50 @@ impl TryFrom<BTreeMap<String, String>> for Metadata {
                  characters and values of up to {VALUE_CHARS_MAX}"
             ));
         }
-        Ok(Self(entries))
+        let metadata = Self(entries);
+        if let Some(((key, name), reference)) = metadata.case().zip(metadata.reference())
+            && CaseName::of(&reference) != CaseName::of(name)
+        {
+            return Err(format!(
+                "`{key}` names the case, so it must not be empty, and neither it nor a key may \
+                 have a line break"
+            ));
+        }
+        Ok(metadata)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn one_key_names_the_case_and_the_others_are_tags() {
+        for (entries, reference) in [
+            (json!({}), None),
+            (json!({"case": "2041"}), Some("2041")),
+            (json!({"Reference": "2041"}), Some("2041")),
+            (json!({"app": "x", "case": "2041", "trace": ""}), Some("case: 2041\napp: x\ntrace: ")),
+            (json!({"case": "2041", "reference": "7"}), Some("case: 2041\nreference: 7")),
+            (json!({"a": "x\ncase: 7", "reference": "2041"}), Some("case: 2041\na: x\ncase: 7")),
+            (json!({"order": "7", "shop": "b"}), Some("order: 7\nshop: b")),
+        ] {
+            let metadata: Metadata = serde_json::from_value(entries).unwrap();
+            assert_eq!(metadata.reference().as_deref(), reference);
+        }
+    }
+
+    #[test]
+    fn entries_that_would_name_another_case_are_refused() {
+        for entries in [
+            json!({"case": " ", "trace": "7f"}),
+            json!({"case": "20\nb: 41", "trace": "7f"}),
+            json!({"case": "2041", "two\nlines": "7f"}),
+        ] {
+            let error = serde_json::from_value::<Metadata>(entries).unwrap_err();
+            assert!(error.to_string().starts_with("`case` names the case"), "{error}");
+        }
     }
 }

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::hash::{DefaultHasher, Hasher as _};
 
+use palisade_proof::CaseName;
+
 use crate::Cause;
 use crate::record::{Cell, Kind, trim};
 
@@ -43,7 +45,7 @@ pub(crate) fn merge(own: Option<String>, given: Option<&str>) -> Result<Option<S
 pub(crate) struct SeenReferences {
     is_required: bool,
     first_line_without: Option<u64>,
-    /// The line of each reference, by its hash. Among a million references, two hashes are equal in
+    /// The line of each case, by the hash of its name. Among a million, two hashes are equal in
     /// one of 37 million batches, and that refuses a row, but never lets one pass. A tree does not
     /// double its memory while it grows.
     lines: BTreeMap<u64, u32>,
@@ -75,7 +77,7 @@ impl SeenReferences {
     fn insert(&mut self, line: u64, reference: &str) -> Result<(), Cause> {
         // Its keys are fixed, so a second reading of a batch refuses the same rows.
         let mut hasher = DefaultHasher::new();
-        hasher.write(reference.as_bytes());
+        hasher.write(CaseName::of(reference).as_str().as_bytes());
         match self.lines.entry(hasher.finish()) {
             Entry::Occupied(first) => {
                 Err(Cause::RepeatedReference { first: (*first.get()).into() })

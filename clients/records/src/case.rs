@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use palisade_clock::timestamp::parse_date;
+use palisade_proof::CaseName;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::units::TimeMs;
 use palisade_requests::{Json, Prompt, Request, RequestBody};
@@ -14,13 +15,13 @@ use crate::DAY_MS;
 /// Below this, each whole number has a float of its own.
 const EXACT_INTEGER_LIMIT: f64 = (1_u64 << 53) as f64;
 
-/// A request with a reference. Two are equal if they have the same reference and the model gets the same
-/// input, so neither the order of a row's columns counts, nor whether it has 3 or 3.0.
+/// A request with a reference. Two are equal if they have the same [`CaseName`] and the model gets the same
+/// input, so neither tags count, nor the order of a row's columns, nor whether it has 3 or 3.0.
 ///
 /// Its hash can confirm a guess at the request, and is therefore never stored.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Case {
-    pub(crate) reference: Arc<str>,
+    pub(crate) name: Arc<CaseName>,
     fingerprint: [u8; 32],
 }
 
@@ -31,8 +32,9 @@ impl Case {
     /// date of its own day, so that a batch can resume after midnight.
     #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
-        let reference = request.reference.as_deref().filter(|reference| !reference.is_empty())?;
-        Some(Self { reference: reference.into(), fingerprint: fingerprint(request).0 })
+        let name = CaseName::of(request.reference.as_deref()?);
+        let is_named = !name.as_str().is_empty();
+        is_named.then(|| Self { name: name.into(), fingerprint: fingerprint(&request.body).0 })
     }
 
     /// For each case, the position at which the list has it first. `None` is equal to nothing.
@@ -74,8 +76,10 @@ fn is_current(date: &str, sent: TimeMs) -> bool {
     age.is_some_and(|age| age < 2 * DAY_MS)
 }
 
-fn fingerprint(request: &Request) -> Digest {
-    let RequestBody::Table { row } = &request.body else { return sha256(&request.to_bytes()) };
+fn fingerprint(body: &RequestBody) -> Digest {
+    let RequestBody::Table { row } = body else {
+        return sha256(&Request { body: body.clone(), reference: None }.to_bytes());
+    };
     let mut columns: Vec<_> = row.iter().map(|(name, value)| (name, whole(value))).collect();
     columns.sort_unstable_by_key(|(name, _)| *name);
     sha256(&serde_json::to_vec(&columns).expect("all keys are strings"))
@@ -124,6 +128,7 @@ mod tests {
             assert_eq!(row("7", one) == row("7", other), is_equal, "{one} and {other}");
         }
         assert_ne!(row("7", "{}"), row("07", "{}"));
+        assert_eq!(row("7", "{}"), row("case: 7\ntrace: 1", "{}"));
         assert_eq!(row("", "{}"), None);
     }
 

@@ -6,14 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use palisade_api::{ErrorCode, refuse};
-use palisade_proof::Proof;
+use palisade_proof::Halves;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::NewJob;
 
+use crate::chain_time::Clocks;
 use crate::open_references::StoredJob;
 use crate::sql::{Sql, SqlRow, SqlValue};
-use crate::{Case, Database, RecordId, Result, damaged, lock};
+use crate::{Case, Database, RecordId, Result, body, lock};
 
 /// How many of a reference's newest records are compared, and how many bytes of them. Without a limit, a label
 /// that all requests share would make each lookup read the whole database.
@@ -24,7 +25,7 @@ const CHUNK_REFERENCES: usize = 256;
 /// About so many bytes of records are in memory at a time.
 const PAGE_BYTES: usize = 4 << 20;
 
-/// Only kept records have the hash of a reference.
+/// Only stored records have the hash of a reference.
 const SELECT_CANDIDATES: &str = "
     SELECT records.id, records.reference_hash, records.is_error, records.body, records.bytes,
         records.time_ms, jobs.job, records.id - jobs.first_record, jobs.account, jobs.model_root,
@@ -176,7 +177,7 @@ impl Database {
         let mut found = Vec::new();
         for job in jobs.iter().filter(|job| with_reference.contains(&job.id)) {
             job.for_each_request(sql, |sql, reference, request| {
-                if wanted.references.contains_key(&sql.keyed_hash(reference.as_bytes())?) {
+                if wanted.references.contains_key(&sql.case_hash(reference)?) {
                     found.extend(wanted.matches(request, job.opened).map(|case| (case, *job)));
                 }
                 Ok(())
@@ -196,7 +197,7 @@ impl<'a> Wanted<'a> {
         let cases: HashSet<_> = cases.collect();
         let mut references = BTreeMap::new();
         for case in &cases {
-            *references.entry(sql.keyed_hash(case.reference.as_bytes())?).or_default() += 1;
+            *references.entry(sql.keyed_hash(case.name.as_str().as_bytes())?).or_default() += 1;
         }
         Ok(Self { account, model, cases, references })
     }
@@ -239,8 +240,7 @@ impl<'a> Wanted<'a> {
     }
 
     /// Those of the rows that can answer a case of this wallet and model, the newest first.
-    fn candidates(&self, rows: &[SqlRow]) -> Result<Vec<Candidate>> {
-        let now = palisade_clock::wall();
+    fn candidates(&self, rows: &[SqlRow], now: TimeMs) -> Result<Vec<Candidate>> {
         let mut candidates = Vec::new();
         for row in rows {
             let is_error: bool = row.get(2)?;
@@ -271,7 +271,11 @@ impl<'a> Wanted<'a> {
 
     /// For each wanted case that one of these rows answers, the newest such record.
     fn answered(&self, sql: &mut Sql, rows: &[SqlRow]) -> Result<HashMap<Case, RecordId>> {
-        let candidates = self.candidates(rows)?;
+        if rows.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let now = Clocks::of_account(sql, self.account, palisade_clock::wall())?.earlier();
+        let candidates = self.candidates(rows, now)?;
         let largest = candidates.iter().map(|it| it.bytes).max().unwrap_or_default();
         let mut answered = HashMap::new();
         for page in candidates.chunks(PAGE_BYTES.div_ceil(largest.max(1))) {
@@ -283,8 +287,12 @@ impl<'a> Wanted<'a> {
             for Candidate { body, time, id, .. } in page {
                 // It was erased since it was listed.
                 let Some(body) = bodies.get(body) else { continue };
-                let unreadable = || damaged(format!("the request of {id} is unreadable"));
-                for case in self.matches(&Proof::request_in(body).ok_or_else(unreadable)?, *time) {
+                // An unanswered request has no response, and an import may have brought only one half.
+                let Halves { request: Some(request), response: Some(_) } = body::decode(*id, body)?
+                else {
+                    continue;
+                };
+                for case in self.matches(&request.bytes, *time) {
                     answered.entry(case).or_insert(*id);
                 }
             }

@@ -47,7 +47,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("home", "protocol api keystore"),
     ("sdk", "protocol requests proof fs clock ledger model-files api terminal keystore resolver"),
     ("records", "protocol proof clock fs api requests sdk resolver"),
-    ("inputs", "api requests"),
+    ("inputs", "proof api requests"),
     ("requests", "primitives"),
     ("constraint", "requests"),
     ("text", "requests"),

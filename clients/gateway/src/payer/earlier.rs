@@ -164,7 +164,9 @@ impl ProofSource {
                 blocking::on_database(move || gateway.payer.database.proofs(&ids)).await??;
             found.into_iter().map(|(_, proof)| Some(proof)).collect()
         } else {
-            let proofs: Vec<_> = ids.iter().map(|id| gateway.payer.unstored_proof(*id)).collect();
+            let (held_by, wanted) = (gateway.clone(), ids.clone());
+            let proofs =
+                blocking::on_database(move || held_by.payer.unstored_proofs(&wanted)).await??;
             if self == Self::MemoryOrNodes && proofs.contains(&None) {
                 return blocking::on_nodes(move || download(&gateway, &ids, &memory)).await?;
             }

@@ -1,18 +1,23 @@
 //! [`UnstoredProofs`]: holds the proofs of calls with `store: false` in memory, for a while.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use palisade_api::Problem;
 use palisade_proof::Proof;
+use palisade_records::{RecordId, UNSTORED_AGE_MAX};
 
+use super::Payer;
+use crate::lock;
 use crate::request_id::RequestId;
 
-pub(super) const AGE_MAX: Duration = Duration::from_secs(600);
+pub(super) const AGE_MAX: Duration = UNSTORED_AGE_MAX;
 const BYTES_MAX: usize = 64 << 20;
 /// An upper bound on the memory of a proof, without its request and its response.
 const PROOF_BYTES: usize = 4 << 10;
 
-pub(super) type UnstoredProofs = RecentMap<RequestId, Proof>;
+pub(super) type UnstoredProofs = RecentMap<RequestId, Arc<Proof>>;
 
 /// A map that drops its oldest entries when it is full.
 pub(super) struct RecentMap<K, V> {
@@ -32,7 +37,31 @@ impl UnstoredProofs {
     pub(super) fn add(&mut self, proof: &Proof) {
         let request_bytes = proof.request().map_or(0, |request| request.bytes.len());
         let bytes = PROOF_BYTES + request_bytes + proof.response().map_or(0, <[u8]>::len);
-        self.insert(RequestId::of(proof), || proof.clone(), bytes, palisade_clock::now());
+        self.insert(RequestId::of(proof), || Arc::new(proof.clone()), bytes, palisade_clock::now());
+    }
+}
+
+impl Payer {
+    /// The proofs of recent requests with `store: false` that this process has answered, unless any process
+    /// has erased them. This blocks.
+    pub(crate) fn unstored_proofs(&self, ids: &[RequestId]) -> Result<Vec<Option<Proof>>, Problem> {
+        let held = Vec::from_iter(ids.iter().map(|id| lock(&self.unstored).get(id).cloned()));
+        let erased = self.database.erased_among(held.iter().flatten().map(Arc::as_ref))?;
+        let unless_erased = |proof: Option<Arc<Proof>>| {
+            proof.filter(|proof| !erased.contains(&RecordId::of(proof))).map(Arc::unwrap_or_clone)
+        };
+        Ok(held.into_iter().map(unless_erased).collect())
+    }
+
+    /// Drops those that are too old, or were erased. This blocks.
+    pub(crate) fn forget_unstored(&self) -> Result<(), Problem> {
+        lock(&self.unstored).remove_expired(palisade_clock::now());
+        let held = Vec::from_iter(lock(&self.unstored).values.values().cloned());
+        let erased = self.database.erased_among(held.iter().map(Arc::as_ref))?;
+        if !erased.is_empty() {
+            lock(&self.unstored).remove_if(|proof| erased.contains(&RecordId::of(proof)));
+        }
+        self.database.remove_old_notices(palisade_clock::wall())
     }
 }
 
@@ -54,20 +83,17 @@ impl<K: Ord + Copy, V> RecentMap<K, V> {
         self.entries.push_back(RecentEntry { key, bytes, added: now });
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<&V> {
+    fn get(&self, key: &K) -> Option<&V> {
         self.values.get(key)
     }
 
-    /// Returns how many values it has removed.
-    pub(super) fn remove_if(&mut self, mut is_removed: impl FnMut(&V) -> bool) -> usize {
-        let count = self.values.len();
+    fn remove_if(&mut self, mut is_removed: impl FnMut(&V) -> bool) {
         self.values.retain(|_, value| !is_removed(value));
         self.entries.retain(|entry| self.values.contains_key(&entry.key));
         self.bytes = self.entries.iter().map(|entry| entry.bytes).sum();
-        count - self.values.len()
     }
 
-    pub(super) fn remove_expired(&mut self, now: Instant) {
+    fn remove_expired(&mut self, now: Instant) {
         while self.entries.front().is_some_and(|entry| entry.added + AGE_MAX < now) {
             self.remove_oldest();
         }
@@ -96,7 +122,7 @@ mod tests {
         }
         recent.insert('x', || 'x', BYTES_MAX + 1, at(5));
         assert_eq!(keys(&recent), "abc");
-        assert_eq!(recent.remove_if(|value| *value == 'b'), 1);
+        recent.remove_if(|value| *value == 'b');
         recent.insert('e', || 'e', BYTES_MAX / 3, at(6));
         assert_eq!(keys(&recent), "ace");
         recent.remove_expired(at(5) + AGE_MAX);

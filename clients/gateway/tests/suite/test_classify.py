@@ -268,7 +268,7 @@ def test_embeddings_are_shortened_and_truncated_on_request(gateway, minilm):
     short = embed(model=name, input=LONG, dimensions=64, extra_body={"truncate_prompt_tokens": 4, "metadata": {"case": "7"}})
     np.testing.assert_allclose(short.data[0].embedding, start / np.linalg.norm(start), atol=1e-6)
     request, response = gateway.proven(short.id)
-    assert (request["text"], request["reference"]) == (LONG, "case: 7")
+    assert (request["text"], request["reference"]) == (LONG, "7")
     assert (response["input"]["tokens"], response["input"]["truncated"]) == (4, True)
 
 

@@ -36,7 +36,7 @@ def chat(ask):
 def test_a_chat_is_shown_with_its_reference(recipient, gateway, chat, clerk):
     report = recipient.report(gateway.proof(chat), clerk, "--text", QUESTION)
     assert (texts(report["question"]), texts(report["answer"])) == ([QUESTION], ["Yes"])
-    assert "case: 2041" in texts(report["settings"]) and warnings(report) == []
+    assert "2041" in texts(report["settings"]) and warnings(report) == []
 
 
 def test_a_proof_without_its_request_has_nothing_of_it(recipient, gateway, chat, clerk):

@@ -5,6 +5,7 @@
 mod harness;
 
 mod access_log;
+mod cases;
 mod damage;
 mod erasure;
 mod full_disk;
