@@ -61,6 +61,8 @@ pub(crate) enum RefusalCode {
     RateLimitExceeded,
     Internal,
     NotReady,
+    /// The response is too large to be sent with its length.
+    Http11Required,
     /// The database has not said for some time which tokens are valid.
     TokensUnavailable,
     /// An error of the SDK or of a node, which keeps its own code.
@@ -106,6 +108,7 @@ impl RefusalCode {
             Self::RateLimitExceeded => (429, "rate_limit_exceeded"),
             Self::Internal => (500, "internal"),
             Self::NotReady => (503, "not_ready"),
+            Self::Http11Required => (505, "http_1_1_required"),
             Self::TokensUnavailable => (503, ErrorCode::RecordsUnavailable.as_str()),
             Self::Sdk { code, status } => (*status, code.as_str()),
         }
