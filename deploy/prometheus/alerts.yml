@@ -49,6 +49,14 @@ groups:
           summary: A gateway cannot write to its database.
           description: "{{ $labels.instance }} refuses all requests, because it could not record them."
           runbook_url: http://127.0.0.1:8645/runbooks#gateway-database-down
+      - alert: PalisadeGatewayExpiryOverdue
+        expr: sum without (kind) (palisade_gateway_overdue) > 0
+        for: 15m
+        labels: { severity: warning, incident_level: INC-3 }
+        annotations:
+          summary: A gateway keeps data whose period has ended by its clock.
+          description: "The database of {{ $labels.instance }} has {{ $value }} overdue records, calls or addresses. Their chain is silent, or the host's clock is ahead."
+          runbook_url: http://127.0.0.1:8645/runbooks#gateway-expiry-overdue
       # A gateway that starts with earlier ones has no increase, so each is reported once.
       - alert: PalisadeGatewayWalletShared
         expr: delta(palisade_gateway_foreign_nonces[1h]) > 0

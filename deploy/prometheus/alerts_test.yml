@@ -73,6 +73,17 @@ tests:
         eval_time: 40m
         exp_samples:
           - { labels: '{alertname="PalisadeGatewayDatabaseDown",instance="a"}', value: 1 }
+  - name: GatewayExpiryOverdue
+    interval: 1m
+    input_series:
+      - { series: 'palisade_gateway_overdue{instance="a",kind="records"}', values: 0x20 500x19 }
+      - { series: 'palisade_gateway_overdue{instance="a",kind="calls"}', values: 0x20 3x19 }
+      - { series: 'palisade_gateway_overdue{instance="briefly-ahead",kind="records"}', values: 0x38 500 500 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PalisadeGatewayExpiryOverdue",instance="a"}', value: 1 }
   - name: GatewayWalletShared
     interval: 1m
     input_series:

@@ -152,6 +152,7 @@ fn testnet_of(genesis_file: &Path) -> Option<PathBuf> {
 /// and a later command does what is left or has failed.
 pub(super) fn start_upkeep(database: Database, client: Client, wallet: Wallet) {
     let upkeep = move || {
+        drop(database.catch_up_if_due(&client));
         drop(database.expire(palisade_clock::wall()));
         drop(database.recover_jobs(&client, &wallet, ABANDONED_AGE_MIN));
     };

@@ -7,7 +7,7 @@ use palisade_api::ErrorCode;
 use palisade_api::jobs::JobStatus;
 use palisade_api::phases::BUCKETS_SECONDS;
 use palisade_metrics::{
-    Error, Family, Gauge, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
+    Error, Family, Gauge, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry,
 };
 use palisade_requests::{RequestError, Response};
 use palisade_sdk::OrderResult;
@@ -37,6 +37,8 @@ const OUTCOMES: [&str; 11] = [
     "internal",
     "unavailable",
 ];
+
+pub(crate) const OVERDUE_KINDS: [&str; 3] = ["records", "calls", "addresses"];
 
 fn outcome_of(refusal: &HttpRefusal) -> &'static str {
     match (refusal.code, refusal.status()) {
@@ -132,6 +134,7 @@ pub(crate) struct Metrics {
     pub(crate) database_up: IntGauge,
     pub(crate) database_bytes: IntGauge,
     pub(crate) open_jobs: IntGauge,
+    pub(crate) overdue: IntGaugeVec,
     pub(crate) foreign_nonces: IntGauge,
     pub(crate) refused_access: IntCounter,
 }
@@ -227,6 +230,11 @@ impl Metrics {
             open_jobs: registry.gauge(
                 "palisade_gateway_open_jobs",
                 "Jobs of the wallet that are paid for, and whose end is not recorded yet.",
+            )?,
+            overdue: registry.gauges(
+                "palisade_gateway_overdue",
+                "What has expired by this host's clock, and stays because its chain's time is over ten minutes earlier.",
+                &[("kind", &OVERDUE_KINDS)],
             )?,
             foreign_nonces: registry.gauge(
                 "palisade_gateway_foreign_nonces",

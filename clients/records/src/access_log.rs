@@ -14,7 +14,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
 
 use crate::sql::{Sql, SqlRow};
-use crate::{Database, RecordId, Result, damaged};
+use crate::{Database, RecordId, Result, addresses, damaged, private};
 
 /// The most callers whose refusals are counted apart in one hour. Further ones are counted together,
 /// without an address, and by name if they have a valid token.
@@ -24,21 +24,20 @@ pub const REFUSAL_ENTRIES_MAX: usize = 10_000;
 /// The most records in one entry, which bounds the memory for reading a page of the log.
 const ENTRY_RECORDS_MAX: usize = 1_000;
 const HOUR_MS: u64 = 3_600_000;
+const SELECT_ENTRIES: &str = "
+    SELECT access_log.id, time_ms, actor, private.value, action, count, subject
+    FROM access_log LEFT JOIN private ON private.id = access_log.address";
 
 /// Who does something.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Principal {
     /// The name of a token, or `user:LOGIN` for a command. Empty for a caller without a valid token.
     pub name: String,
-    /// Where an HTTP call came from.
+    /// Where an HTTP call came from. An entry loses it after [`Database::address_retention`].
     pub address: Option<IpAddr>,
 }
 
 impl Principal {
-    fn address_text(&self) -> String {
-        self.address.map(|address| address.to_string()).unwrap_or_default()
-    }
-
     fn without_address(&self) -> Self {
         Self { name: self.name.clone(), address: None }
     }
@@ -59,10 +58,16 @@ pub enum AccessAction {
     SetRetention,
     /// Copied the whole database.
     Backup,
+    Import,
+    /// Removed records whose retention had ended.
+    Expire,
+    /// Confirmed the host's clock, so that what was overdue expired.
+    ConfirmTime,
+    SetAddressRetention,
 }
 
 impl AccessAction {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 13] = [
         Self::List,
         Self::Read,
         Self::Export,
@@ -72,6 +77,10 @@ impl AccessAction {
         Self::RevokeToken,
         Self::SetRetention,
         Self::Backup,
+        Self::Import,
+        Self::Expire,
+        Self::ConfirmTime,
+        Self::SetAddressRetention,
     ];
 
     #[must_use]
@@ -86,6 +95,10 @@ impl AccessAction {
             Self::RevokeToken => "revoke_token",
             Self::SetRetention => "set_retention",
             Self::Backup => "backup",
+            Self::Import => "import",
+            Self::Expire => "expire",
+            Self::ConfirmTime => "confirm_time",
+            Self::SetAddressRetention => "set_address_retention",
         }
     }
 }
@@ -109,10 +122,8 @@ impl AccessEntry {
     fn from_row(row: &SqlRow) -> Result<Self> {
         let number: u64 = row.get(0)?;
         let unreadable = || damaged(format!("entry {number} of the access log is unreadable"));
-        let address = match row.get::<String>(3)?.as_str() {
-            "" => None,
-            text => Some(text.parse().map_err(|_| unreadable())?),
-        };
+        let decode = |bytes: Vec<u8>| addresses::decode(&bytes).ok_or_else(unreadable);
+        let address = row.get::<Option<Vec<u8>>>(3)?.map(decode).transpose()?;
         let name: String = row.get(4)?;
         let action = AccessAction::ALL.into_iter().find(|action| action.name() == name);
         let mut entry = Self {
@@ -142,10 +153,10 @@ impl Database {
 
     /// Up to `limit` entries whose numbers are above `after`, the oldest first.
     pub fn access_log(&self, after: Option<u64>, limit: usize) -> Result<Vec<AccessEntry>> {
-        let query = "SELECT id, time_ms, actor, address, action, count, subject FROM access_log \
-                     WHERE id > ? ORDER BY id LIMIT ?";
+        let query =
+            format!("{SELECT_ENTRIES} WHERE access_log.id > ? ORDER BY access_log.id LIMIT ?");
         let values = [after.unwrap_or(0).into(), limit.into()];
-        self.read(|sql| sql.query(query, &values)?.iter().map(AccessEntry::from_row).collect())
+        self.read(|sql| sql.query(&query, &values)?.iter().map(AccessEntry::from_row).collect())
     }
 }
 
@@ -191,7 +202,8 @@ impl Refusals {
     }
 }
 
-/// Writes an entry in the transaction that does what it says.
+/// Writes an entry in the transaction that does what it says. An address takes a row of `private`, so the
+/// transaction must have none that are still to be appended.
 pub(crate) fn append(
     sql: &mut Sql,
     by: &Principal,
@@ -221,58 +233,62 @@ fn insert(
     count: u64,
     subject: &str,
 ) -> Result<()> {
+    let now = palisade_clock::wall();
+    let address = by.address.map(|address| addresses::store(sql, address, now)).transpose()?;
+    let (address, since) = address.unzip();
     let row = [
-        palisade_clock::wall().into(),
+        now.into(),
         by.name.as_str().into(),
-        by.address_text().into(),
+        address.into(),
+        since.into(),
         action.name().into(),
         count.into(),
         subject.into(),
     ];
-    sql.insert("access_log (time_ms, actor, address, action, count, subject)", vec![row])?;
-    Ok(())
+    sql.insert(
+        "access_log (time_ms, actor, address, address_ms, action, count, subject)",
+        vec![row],
+    )
 }
 
 fn count_refusals(sql: &mut Sql, counts: &BTreeMap<Principal, u64>) -> Result<()> {
-    let refused = AccessAction::Refused.name();
-    let hour = TimeMs(palisade_clock::wall().0 / HOUR_MS * HOUR_MS);
-    let query = "SELECT id FROM access_log WHERE action = ? AND time_ms >= ?";
-    let mut entries = sql.query(query, &[refused.into(), hour.into()])?.len();
-    let entries_before = entries;
+    let mut entries = refusals_of_this_hour(sql)?;
+    let entries_before = entries.len();
     for (caller, &count) in counts {
-        if add_to_entry(sql, hour, caller, count)? {
-            continue;
-        }
-        let has_room = entries < REFUSED_CALLERS_MAX;
+        let has_room = entries.len() < REFUSED_CALLERS_MAX || entries.contains_key(caller);
         let caller = if has_room { caller.clone() } else { caller.without_address() };
-        if has_room || !add_to_entry(sql, hour, &caller, count)? {
+        if let Some(&number) = entries.get(&caller) {
+            let text = "UPDATE access_log SET count = count + ? WHERE id = ?";
+            sql.execute(text, &[count.into(), number.into()])?;
+        } else {
             insert(sql, &caller, AccessAction::Refused, count, "")?;
-            entries += 1;
+            entries.insert(caller, sql.number("SELECT MAX(id) FROM access_log", &[])?);
         }
     }
     // Only refusals are deleted, so that a flood of them cannot push other entries out of the log.
-    if entries > entries_before {
-        sql.execute(
+    if entries.len() > entries_before {
+        let refused = AccessAction::Refused.name();
+        let deleted = sql.query(
             "DELETE FROM access_log WHERE action = ? AND id <= \
-             (SELECT id FROM access_log WHERE action = ? ORDER BY id DESC LIMIT 1 OFFSET ?)",
+             (SELECT id FROM access_log WHERE action = ? ORDER BY id DESC LIMIT 1 OFFSET ?) \
+             RETURNING address",
             &[refused.into(), refused.into(), REFUSAL_ENTRIES_MAX.into()],
         )?;
+        let addresses: Vec<Option<u64>> =
+            deleted.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
+        private::wipe(sql, addresses.into_iter().flatten())?;
     }
     Ok(())
 }
 
-/// Returns whether the caller has an entry in this hour.
-fn add_to_entry(sql: &mut Sql, hour: TimeMs, caller: &Principal, count: u64) -> Result<bool> {
-    let statement = "UPDATE access_log SET count = count + ? WHERE id = (SELECT MAX(id) FROM \
-                     access_log WHERE action = ? AND time_ms >= ? AND actor = ? AND address = ?)";
-    let values = [
-        count.into(),
-        AccessAction::Refused.name().into(),
-        hour.into(),
-        caller.name.as_str().into(),
-        caller.address_text().into(),
-    ];
-    Ok(sql.execute(statement, &values)? > 0)
+/// The number of each caller's entry.
+fn refusals_of_this_hour(sql: &mut Sql) -> Result<BTreeMap<Principal, u64>> {
+    let hour = palisade_clock::wall().0 / HOUR_MS * HOUR_MS;
+    // A clock that was ahead may have left entries of later hours.
+    let query = format!("{SELECT_ENTRIES} WHERE action = ? AND time_ms >= ? AND time_ms < ?");
+    let values = [AccessAction::Refused.name().into(), hour.into(), (hour + HOUR_MS).into()];
+    let read = |row: &SqlRow| AccessEntry::from_row(row).map(|entry| (entry.actor, entry.number));
+    sql.query(&query, &values)?.iter().map(read).collect()
 }
 
 /// Writes consecutive requests of a job as `JOB:FIRST-LAST`. An export of a million records would

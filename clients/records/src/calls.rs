@@ -12,14 +12,10 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, TimeMs};
 
+use crate::call_expiry::CALL_LIFETIME;
 use crate::private::{self, NewPrivateRows};
 use crate::sql::{Sql, SqlRow, SqlValue};
-use crate::{DAY_MS, Database, Persistence, Result};
-
-/// How long a call is remembered, unless it has an open job.
-const CALL_LIFETIME: TimeMs = TimeMs(DAY_MS);
-/// The most calls that expire in one transaction.
-const EXPIRY_BATCH: usize = 2_000;
+use crate::{Database, Persistence, Result};
 
 /// The values that the first attempt at a call chose. Key and salt together identify it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -161,43 +157,15 @@ impl Database {
                 let Some(&id) = unended.get(secrets.as_flattened()) else { continue };
                 let (CallEnd::Delivered(time) | CallEnd::Failed(time)) = one.end;
                 let has_failed = matches!(one.end, CallEnd::Failed(_));
-                let lifetime_end = one.call.created.saturating_add(CALL_LIFETIME);
-                let due = one.wipe_at.map_or(lifetime_end, |time| time.min(lifetime_end));
+                let due = one.wipe_at.unwrap_or(TimeMs::MAX);
                 rows.entry(id).or_insert([id.into(), time.into(), has_failed.into(), due.into()]);
             }
             let text = "UPDATE calls
-                        SET ended_ms = ended.column2, has_failed = ended.column3, due_ms = ended.column4
+                        SET ended_ms = ended.column2, has_failed = ended.column3,
+                            due_ms = CASE WHEN ended.column4 < forget_ms THEN ended.column4 ELSE forget_ms END
                         FROM (VALUES (?*)) AS ended WHERE calls.id = ended.column1";
             sql.execute_rows(text, rows.into_values().flatten().collect(), 4)
         })
-    }
-
-    /// Wipes or deletes the calls whose time has come.
-    pub(crate) fn expire_calls(&self, now: TimeMs) -> Result<()> {
-        // A call is kept however old it is while it has an open job that was not rejected. Without its claims,
-        // a retry would pay again.
-        let due = format!(
-            "SELECT id, created_ms FROM calls WHERE due_ms <= ? AND NOT EXISTS (
-                SELECT 1 FROM claims LEFT JOIN jobs ON jobs.id = claims.job
-                WHERE claims.call = calls.id AND jobs.cost IS NULL AND jobs.is_rejected = 0)
-             LIMIT {EXPIRY_BATCH}"
-        );
-        // This runs every few seconds and mostly finds nothing, so it reads before it takes the lock for
-        // writing.
-        while self.read(|sql| sql.query_one(&due, &[now.into()]))?.is_some() {
-            self.write_with_reserve(|sql| {
-                let mut old = Vec::new();
-                let mut recent = Vec::new();
-                for row in sql.query(&due, &[now.into()])? {
-                    let is_old = row.get::<TimeMs>(1)?.saturating_add(CALL_LIFETIME) <= now;
-                    let list = if is_old { &mut old } else { &mut recent };
-                    list.push(row.get(0)?);
-                }
-                delete(sql, &old)?;
-                wipe(sql, &recent)
-            })?;
-        }
-        Ok(())
     }
 }
 
@@ -367,9 +335,11 @@ pub(crate) fn claim(
                 let due = created.saturating_add(CALL_LIFETIME);
                 new_calls.push([
                     id.into(),
+                    claimant.account.into(),
                     hash.into(),
                     is_idempotent.into(),
                     created.into(),
+                    due.into(),
                     due.into(),
                 ]);
                 id
@@ -395,7 +365,10 @@ pub(crate) fn claim(
             }
         }
     }
-    sql.insert("calls (id, key_hash, is_idempotent, created_ms, due_ms)", new_calls)?;
+    sql.insert(
+        "calls (id, account, key_hash, is_idempotent, created_ms, due_ms, forget_ms)",
+        new_calls,
+    )?;
     sql.insert("claims (job, call, position, count, first_index)", new_claims)
 }
 
@@ -446,12 +419,10 @@ pub(crate) fn wipe(sql: &mut Sql, ids: &[u64]) -> Result<()> {
     }
     delete(sql, &others)?;
     private::wipe(sql, idempotent.clone())?;
-    let text =
-        format!("UPDATE calls SET due_ms = created_ms + {} WHERE id IN (?*)", CALL_LIFETIME.0);
-    sql.query_in(&text, idempotent).map(drop)
+    sql.query_in("UPDATE calls SET due_ms = forget_ms WHERE id IN (?*)", idempotent).map(drop)
 }
 
-fn delete(sql: &mut Sql, ids: &[u64]) -> Result<()> {
+pub(crate) fn delete(sql: &mut Sql, ids: &[u64]) -> Result<()> {
     private::wipe(sql, ids.to_vec())?;
     sql.query_in("DELETE FROM claims WHERE call IN (?*)", ids.to_vec())?;
     sql.query_in("DELETE FROM calls WHERE id IN (?*)", ids.to_vec()).map(drop)

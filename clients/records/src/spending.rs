@@ -3,13 +3,17 @@
 //! From the moment it is signed, a payment counts with the most that it can cost. The proven cost of a job
 //! replaces that. A node that says it has rejected a payment may be lying, so that frees nothing. But the
 //! chain includes only one transaction for each nonce, so a nonce counts once, with its dearest one.
+//!
+//! A day ends when both the host's clock and the chain say so. Otherwise each step of a clock would renew the
+//! limit.
 
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, refuse};
 use palisade_protocol::digest::{Address, ChainId, TxId};
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, TimeMs};
 use palisade_sdk::NewPayment;
 
+use crate::chain_time::Clocks;
 use crate::sql::Sql;
 use crate::{DAY_MS, Database, Result, damaged};
 
@@ -18,13 +22,29 @@ impl Database {
     pub fn spent_today(&self, chain: &ChainId, account: &Address) -> Result<Amount> {
         let text =
             "SELECT spent FROM accounts WHERE chain = ? AND address = ? AND spending_day >= ?";
-        let values = [(*chain).into(), (*account).into(), today().into()];
-        self.read(|sql| sql.query_one(text, &values))?.map_or(Ok(Amount::ZERO), |row| row.get(0))
+        let row = self.read(|sql| {
+            let today = day_of(Clocks::of_chain(sql, *chain, palisade_clock::wall())?.earlier());
+            sql.query_one(text, &[(*chain).into(), (*account).into(), today.into()])
+        })?;
+        row.map_or(Ok(Amount::ZERO), |row| row.get(0))
+    }
+
+    /// Moves spending to today if a clock that was ahead has dated it. The limit would otherwise not be
+    /// renewed until that day has passed.
+    pub(crate) fn redate_spending(&self, chain: ChainId, clocks: Clocks) -> Result<()> {
+        let last = day_of(clocks.latest_credible());
+        let any = "SELECT id FROM accounts WHERE chain = ? AND spending_day > ?";
+        if self.read(|sql| sql.query_one(any, &[chain.into(), last.into()]))?.is_none() {
+            return Ok(());
+        }
+        let text = "UPDATE accounts SET spending_day = ? WHERE chain = ? AND spending_day > ?";
+        let values = [day_of(clocks.later()).into(), chain.into(), last.into()];
+        self.write_with_reserve(|sql| sql.execute(text, &values)).map(drop)
     }
 }
 
-fn today() -> u64 {
-    palisade_clock::wall().0 / DAY_MS
+const fn day_of(time: TimeMs) -> u64 {
+    time.0 / DAY_MS
 }
 
 /// Counts a payment.
@@ -43,12 +63,13 @@ pub(crate) fn charge(
                 WHERE accounts.id = ?";
     let row = sql.query_one(text, &[nonce.into(), account.into()])?;
     let row = row.ok_or_else(|| damaged("an account is missing"))?;
-    let last_day: u64 = row.get(0)?;
+    let mut day: u64 = row.get(0)?;
     let mut spent: Amount = row.get(1)?;
     let mut before = row.get::<Option<Amount>>(2)?.unwrap_or_default();
-    // A clock that is behind that of another replica does not begin a new day.
-    let day = today().max(last_day);
-    if day > last_day {
+    let clocks = Clocks::of_account(sql, account, palisade_clock::wall())?;
+    // An account that was never charged has day 0, and its chain may have no proven time yet.
+    if day == 0 || day_of(clocks.earlier()) > day {
+        day = day_of(clocks.later());
         sql.execute("DELETE FROM charges WHERE account = ?", &[account.into()])?;
         spent = Amount::ZERO;
         before = Amount::ZERO;

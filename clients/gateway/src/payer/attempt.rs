@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
-use palisade_clock::wall;
+use palisade_clock::steady_wall;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::units::TimeMs;
 use palisade_records::CallEnd;
@@ -85,8 +85,8 @@ impl Attempt {
         identity: RetryIdentity,
     ) -> Self {
         // Read before the wait: an attempt that arrived before the answer was delivered is a retry, even if
-        // its turn comes afterwards.
-        let arrived = wall();
+        // its turn comes afterwards. A step of the clock must not end the window for retries.
+        let arrived = steady_wall();
         Self {
             guard: Arc::new(call_locks.wait(identity.name).await),
             identity,
@@ -135,12 +135,12 @@ impl Attempt {
         let Some(refusal) = refusal else {
             // The call ends only when its answer is written. A client that hangs up before then gets the
             // same answer with its retry.
-            return Delivery::new(move || calls.end(&origin, CallEnd::Delivered(wall())));
+            return Delivery::new(move || calls.end(&origin, CallEnd::Delivered(steady_wall())));
         };
         // A retry would pay for the same failure, so the error is replayed. After any other refusal the
         // call stays open, and a retry continues it.
         if refusal.is_paid_failure() {
-            calls.end(&origin, CallEnd::Failed(wall()));
+            calls.end(&origin, CallEnd::Failed(steady_wall()));
         }
         Delivery::default()
     }

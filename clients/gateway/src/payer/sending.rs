@@ -70,7 +70,7 @@ impl Call<'_> {
             let result = run_order(&gateway, order).await.result;
             // The SDK has tried all that it could, so the next attempt must not raise any limit again.
             if result.is_ok() && is_only_order && origin.call.is_idempotent {
-                gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::wall()));
+                gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::steady_wall()));
             }
             drop(guard);
             result.err()

@@ -9,12 +9,14 @@ use palisade_api::amount::format_pal;
 use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::params::Params;
-use palisade_protocol::units::Amount;
+use palisade_protocol::units::{Amount, TimeMs};
+use palisade_records::ExpiryCounts;
 
 use super::Payer;
 use crate::error::{HttpRefusal, RefusalCode, Result};
+use crate::metrics::OVERDUE_KINDS;
 use crate::options::Mode;
-use crate::{Gateway, blocking, lock};
+use crate::{Gateway, blocking};
 
 /// Short enough that the SDK finds its trusted header recent, and so asks nothing more before it pays.
 const CHAIN_INTERVAL: Duration = Duration::from_secs(20);
@@ -122,17 +124,19 @@ impl Payer {
 
     /// Follows the validator set even without requests. Otherwise an idle gateway would trust keys that were
     /// retired meanwhile, and would need a checkpoint once its header is older than the unbonding period.
+    /// Nothing in its database would expire either.
     #[expect(clippy::cast_precision_loss, reason = "metrics are floats")]
     fn follow_chain(&self) -> Result<(), Problem> {
-        self.client.catch_up()?;
+        let chain = self.client.genesis().chain_id;
+        // The balance is measured also while the database is down.
+        let advanced = self.database.advance_chain_time(&chain, self.client.catch_up()?.time_ms());
         if self.mode == Mode::Private {
-            return Ok(());
+            return advanced;
         }
         let account = self.account();
         self.metrics.balance.set(self.client.transport().account(&account)?.balance.0 as f64);
         // The nonce is proven, so that a lying node cannot raise the alarm.
         let next_nonce = self.client.proven_nonce(&account)?;
-        let chain = self.client.genesis().chain_id;
         let foreign = gauge(self.database.foreign_nonces(&chain, &account, next_nonce)?);
         if foreign > self.metrics.foreign_nonces.get() {
             tracing::warn!(
@@ -142,7 +146,7 @@ impl Payer {
             );
         }
         self.metrics.foreign_nonces.set(foreign);
-        Ok(())
+        advanced
     }
 
     fn recover_jobs(&self) -> Result<(), Problem> {
@@ -154,15 +158,33 @@ impl Payer {
     }
 
     fn maintain_database(&self) -> Result<(), Problem> {
-        lock(&self.unstored).remove_expired(palisade_clock::now());
+        let forgotten = self.forget_unstored();
         self.measure_spending();
         let writable = self.check_database();
         // These work on a full disk too, where expiry may make room.
         let status = self.database.status()?;
         self.metrics.database_bytes.set(gauge(status.bytes));
         self.metrics.open_jobs.set(gauge(status.open_jobs));
-        self.database.expire(palisade_clock::wall())?;
-        writable
+        let now = palisade_clock::wall();
+        let expired = self.database.expire(now);
+        self.measure_overdue(now)?;
+        expired.and(forgotten).and(writable)
+    }
+
+    fn measure_overdue(&self, now: TimeMs) -> Result<(), Problem> {
+        let ExpiryCounts { records, calls, addresses } = self.database.overdue(now)?.counts;
+        for (kind, count) in OVERDUE_KINDS.into_iter().zip([records, calls, addresses]) {
+            let overdue = self.metrics.overdue.with_label_values(&[kind]);
+            if count > 0 && overdue.get() == 0 {
+                tracing::warn!(
+                    count,
+                    next = "palisade database status",
+                    "{kind} have expired by this host's clock but not by their chain's, so they stay"
+                );
+            }
+            overdue.set(gauge(count));
+        }
+        Ok(())
     }
 }
 

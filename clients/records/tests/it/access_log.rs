@@ -85,11 +85,13 @@ fn a_flood_from_many_addresses_is_counted_in_few_entries(backend: &mut Backend) 
 fn old_refusals_make_room_and_other_entries_stay(backend: &mut Backend) {
     let database = backend.open();
     database.log_access(&officer(), AccessAction::Read, &[id("a", 0)]).unwrap();
+    let oldest = Principal { name: String::new(), address: Some([198, 51, 100, 9].into()) };
+    database.log_access(&oldest, AccessAction::Refused, &[]).unwrap();
     backend.sql(&format!(
         "WITH RECURSIVE numbers(n) AS \
          (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {REFUSAL_ENTRIES_MAX}) \
-         INSERT INTO access_log (time_ms, actor, address, action, count, subject) \
-         SELECT n, '', '', 'refused', 1, '' FROM numbers ORDER BY n"
+         INSERT INTO access_log (time_ms, actor, action, count, subject) \
+         SELECT n, '', 'refused', 1, '' FROM numbers ORDER BY n"
     ));
     let refusals = Refusals::default();
     (0..3).for_each(|number| refusals.note(stranger(number)));
@@ -100,6 +102,9 @@ fn old_refusals_make_room_and_other_entries_stay(backend: &mut Backend) {
     assert_eq!(entries[0].time.0, 4);
     assert_eq!(entries.last().unwrap().actor, stranger(2));
     assert_eq!(logged(&database, AccessAction::Read).len(), 1);
+    // Closing the database empties SQLite's log.
+    drop(database);
+    assert!(!backend.holds("198.51.100.9"));
 }
 
 fn refusals_outlast_a_failed_write(backend: &mut Backend) {

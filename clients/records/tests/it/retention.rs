@@ -3,6 +3,7 @@
 use palisade_protocol::units::TimeMs;
 use palisade_records::{Database, RecordId, RecordState, Retention};
 
+use crate::expiry::expire_at;
 use crate::harness::{Backend, case, found, officer};
 use crate::lender::{DAY_MS, Lender, application};
 
@@ -26,10 +27,10 @@ fn a_restart_without_options_deletes_nothing(backend: &mut Backend) {
     // This is what `--keep 30d` does.
     let kept = restarted.set_retention_if_unset(Retention::Days(30), &officer()).unwrap();
     assert_eq!(kept, Retention::Days(3_650));
-    assert_eq!(restarted.expire(days_from_now(400)).unwrap(), 0);
+    assert_eq!(expire_at(&restarted, days_from_now(400)), 0);
     assert_eq!(found(&restarted, &case("early")), early);
     assert_eq!(found(&restarted, &case("late")), late);
-    assert_eq!(restarted.expire(days_from_now(3_651)).unwrap(), 2);
+    assert_eq!(expire_at(&restarted, days_from_now(3_651)), 2);
 }
 
 fn a_new_period_applies_only_to_new_records(backend: &mut Backend) {
@@ -46,10 +47,10 @@ fn a_new_period_applies_only_to_new_records(backend: &mut Backend) {
     let short = database.record(ids[1]).unwrap().unwrap();
     let end = short.expires.unwrap();
     assert!(end.0 >= short.time.0 + 30 * DAY_MS && end <= days_from_now(30), "{end:?}");
-    assert_eq!(database.expire(TimeMs(end.0 - 1)).unwrap(), 0);
-    assert_eq!(database.expire(TimeMs(end.0 + 1)).unwrap(), 1);
+    assert_eq!(expire_at(&database, TimeMs(end.0 - 1)), 0);
+    assert_eq!(expire_at(&database, TimeMs(end.0 + 1)), 1);
     assert_eq!(states(), [RecordState::Kept, RecordState::Expired, RecordState::Kept]);
-    assert_eq!(database.expire(days_from_now(100_000)).unwrap(), 1);
+    assert_eq!(expire_at(&database, days_from_now(100_000)), 1);
     assert_eq!(states(), [RecordState::Expired, RecordState::Expired, RecordState::Kept]);
     assert_eq!(found(&database, &case("case")), [ids[2]]);
 }
