@@ -8,7 +8,6 @@ use serde::Serialize;
 use crate::exchange::DisclosedExchange;
 use crate::json::RawJson;
 use crate::marks::{Marker, TextPiece, escape};
-use crate::proof::Proof;
 use crate::rows::{MISSING_VALUE, ScoreScale, cell};
 
 /// No runner gives more.
@@ -68,12 +67,12 @@ fn pieces(text: &str) -> Vec<TextPiece> {
     Marker::default().pieces(text, &[])
 }
 
-impl Proof {
-    /// The score of its decision as a report would show it, such as `31 %`. This verifies nothing.
-    #[must_use]
-    pub fn score_text(&self) -> Option<String> {
-        ReportedDecision::of(&DisclosedExchange::of(self)).map(|decision| decision.score)
-    }
+/// The score of an encoded response's decision as a report would show it, such as `31 %`. This verifies
+/// nothing.
+#[must_use]
+pub fn score_text(response: &[u8]) -> Option<String> {
+    let exchange = DisclosedExchange::without_tensors(None, response);
+    ReportedDecision::of(&exchange).map(|decision| decision.score)
 }
 
 impl ReportedDecision {

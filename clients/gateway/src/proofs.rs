@@ -9,10 +9,11 @@ use futures::StreamExt as _;
 use futures::future::select_ok;
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::Bytes;
-use palisade_records::access_log::{AccessAction, Principal};
+use palisade_records::access_log::AccessAction;
 use palisade_records::tokens::TokenRole;
 use palisade_records::{
-    self as records, Database, DecisionRecord, Export, ExportEncoder, Filter, RecordId, RecordState,
+    Database, DecisionRecord, ExportFile, ExportFormat, ExportOptions, Filter, RecordId,
+    RecordState,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -46,7 +47,7 @@ const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RecordFilter {
-    /// Only requests with exactly this reference.
+    /// Only requests of the case with this reference.
     reference: Option<String>,
     /// Only records of this day or later, such as 2027-03-01. A record has its block's day in UTC.
     from: Option<String>,
@@ -96,7 +97,8 @@ struct ProofEntry {
     reference: Option<String>,
     /// Null for a token with the role `delete`, and for a model without a policy.
     decision: Option<String>,
-    /// `kept` if the record has its request and its response. Otherwise `erased`, `expired` or `unstored`.
+    /// `kept` if the record has its request and its response, and `unanswered` if the response was lost.
+    /// Otherwise `erased`, `expired` or `unstored`.
     state: &'static str,
 }
 
@@ -116,15 +118,6 @@ pub(crate) struct ErasedProofs {
 struct ProofCheckpoint {
     /// Written `SIZE:ROOT`.
     checkpoint: String,
-}
-
-/// `xlsx` and `csv` are a table for a spreadsheet, and `jsonl` has one proof a line, for an auditor.
-#[derive(Clone, Copy, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum ExportFormat {
-    Xlsx,
-    Csv,
-    Jsonl,
 }
 
 /// List the proofs
@@ -221,10 +214,10 @@ fn find_in_call(
 ///
 /// Its id is `JOB-INDEX`. The id of a job alone means its first request. The proof has the request and
 /// the response; `palisade proof redact` withholds either. Once its record is erased or has expired, it
-/// has neither.
+/// has neither. An unanswered record has the proof of its job alone.
 #[utoipa::path(get, path = "/v1/proofs/{id}", tag = "Gateway",
     responses((status = 200, description = "The file that verifiers take", body = Object,
-        headers(("x-palisade-record" = String, description = "`kept`, `erased`, `expired` or `unstored`")))))]
+        headers(("x-palisade-record" = String, description = "`kept`, `unanswered`, `erased`, `expired` or `unstored`")))))]
 pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Result<HttpResponse> {
     http.query::<EmptyQuery>()?;
     let record = record_in_path(gateway, http).await?;
@@ -232,12 +225,14 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
     let gateway = gateway.clone();
     let actor = http.actor();
     let read = move || {
-        let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(not_found)?;
+        let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(no_statement)?;
         let id = RequestId { job: record.id.job, index: record.id.index };
-        let is_unstored = record.state == RecordState::Unstored;
-        // The copy in memory is used only for a record that was never stored. An erasure does not change that
-        // state, so only one through this process drops the copy before it expires.
-        let proof = gateway.payer.unstored_proof(id).filter(|_| is_unstored).unwrap_or(stored);
+        let proof = match record.state {
+            RecordState::Unstored => {
+                gateway.payer.unstored_proofs(&[id])?.pop().flatten().unwrap_or(stored)
+            }
+            _ => stored,
+        };
         gateway.database.log_access(&actor, AccessAction::Read, &[record.id])?;
         let response = HttpResponse::new("application/json", proof.to_bytes());
         Ok(response.with_header(RECORD_STATE, record.state.name()))
@@ -259,7 +254,7 @@ pub(crate) async fn get_checkpoint(
     http.reserve(record.bytes.saturating_mul(COPIES_PERCENT) / 100).await?;
     let database = gateway.database.clone();
     let (_, proof) =
-        on_database(move || database.proof(record.id)).await??.ok_or_else(not_found)?;
+        on_database(move || database.proof(record.id)).await??.ok_or_else(no_statement)?;
     let size = proof.checkpoint().size;
     // All nodes are asked at once, because one that hangs takes longer to fail than a person waits.
     let questions = gateway.checkpoint_nodes.iter().map(|node| {
@@ -290,28 +285,33 @@ pub(crate) async fn export_proofs(
     http: &HttpRequest,
 ) -> Result<HttpResponse> {
     let filter = http.query::<RecordFilter>()?.resolve(gateway)?;
-    export(gateway, http, &filter, ExportFormat::Jsonl).await
+    export(gateway, http, filter, ExportFormat::Jsonl, false).await
 }
 
 pub(crate) async fn export(
     gateway: &Gateway,
     http: &HttpRequest,
-    filter: &Filter,
+    filter: Filter,
     format: ExportFormat,
+    has_inputs: bool,
 ) -> Result<HttpResponse> {
-    let (content_type, prefix, format) = match format {
-        ExportFormat::Xlsx => (XLSX, "", records::ExportFormat::Xlsx),
-        ExportFormat::Csv => (CSV, BYTE_ORDER_MARK, records::ExportFormat::Csv),
-        ExportFormat::Jsonl => (JSON_LINES, "", records::ExportFormat::Jsonl),
+    let (content_type, prefix) = match format {
+        ExportFormat::Xlsx => (XLSX, ""),
+        ExportFormat::Csv => (CSV, BYTE_ORDER_MARK),
+        ExportFormat::Jsonl | ExportFormat::Columns { .. } => (JSON_LINES, ""),
     };
     let mut start = prefix.as_bytes().to_vec();
-    let exporter = Exporter {
-        pages: gateway.database.export(filter),
-        encoder: Some(ExportEncoder::new(format, gateway.answer_words)?),
-        database: gateway.database.clone(),
-        actor: http.actor(),
-        memory: http.memory().sibling(),
+    let options = ExportOptions { format, has_inputs, words: gateway.answer_words };
+    let (database, actor) = (gateway.database.clone(), http.actor());
+    let memory = http.memory().sibling();
+    memory.add(EXPORT_PAGE_BYTES).await?;
+    let open = move || -> Result<Exporter> {
+        Ok(Exporter { file: ExportFile::new(&database, &filter, options, actor)?, memory })
     };
+    let exporter = on_database(open).await??;
+    if !http.takes_chunks {
+        return Ok(HttpResponse::new(content_type, exporter.read_all(start, http).await?));
+    }
     // An error of the first page still gets its status.
     let Some((first, exporter)) = exporter.next_page().await? else {
         return Ok(HttpResponse::new(content_type, start));
@@ -340,16 +340,32 @@ pub(crate) async fn export(
 
 /// An export in progress. It has no thread and no transaction while its client reads.
 struct Exporter {
-    pages: Export,
-    /// `None` once the file is complete.
-    encoder: Option<ExportEncoder>,
-    database: Database,
-    actor: Principal,
+    file: ExportFile,
     /// For the page that is being sent.
     memory: Reservation,
 }
 
 impl Exporter {
+    /// For HTTP/1.0, in which only its length tells a complete body from one that is cut.
+    async fn read_all(mut self, start: Vec<u8>, http: &HttpRequest) -> Result<Vec<u8>> {
+        const BYTES_MAX: usize = 64 << 20;
+        let mut bytes = start.len();
+        let mut pages = vec![Bytes::from(start)];
+        while let Some((page, rest)) = self.next_page().await? {
+            self = rest;
+            bytes += page.len();
+            if bytes > BYTES_MAX {
+                let text = "an export of more than 64 MiB needs HTTP/1.1, in which a cut one cannot look \
+                            complete. If nginx is in between, set proxy_http_version 1.1";
+                return Err(HttpRefusal::new(RefusalCode::Http11Required, text));
+            }
+            // Joining the pages copies them.
+            http.reserve(2 * page.len()).await?;
+            pages.push(page);
+        }
+        Ok(pages.concat())
+    }
+
     async fn next_page(mut self) -> Result<Option<(Bytes, Self)>> {
         // The previous page has been handed over. Holding its memory while waiting for more could block
         // other exports.
@@ -358,25 +374,11 @@ impl Exporter {
         on_database(move || Ok(self.read_page()?.map(|lines| (lines, self)))).await?
     }
 
-    /// Reads until there is something to send. `None` at the end of the file.
+    /// `None` at the end of the file.
     fn read_page(&mut self) -> Result<Option<Bytes>, Problem> {
-        while let Some(mut encoder) = self.encoder.take() {
-            let bytes = match self.pages.next().transpose()? {
-                Some(page) => {
-                    let ids: Vec<RecordId> = page.iter().map(|(record, _)| record.id).collect();
-                    self.database.log_access(&self.actor, AccessAction::Export, &ids)?;
-                    let bytes = encoder.page(&page)?;
-                    self.encoder = Some(encoder);
-                    bytes
-                }
-                None => encoder.finish()?,
-            };
-            if !bytes.is_empty() {
-                self.memory.set(bytes.len());
-                return Ok(Some(bytes.into()));
-            }
-        }
-        Ok(None)
+        let part = self.file.next_part()?;
+        self.memory.set(part.as_ref().map_or(0, Vec::len));
+        Ok(part.map(Bytes::from))
     }
 }
 
@@ -425,8 +427,8 @@ pub(crate) async fn erase(
     let erase = move || {
         let erased = gateway.database.erase(&filter, &actor);
         // Also after an error, because the database may have erased some of the records by then.
-        gateway.payer.forget_unstored(&filter);
-        erased
+        let forgotten = gateway.payer.forget_unstored();
+        erased.and_then(|count| forgotten.map(|()| count))
     };
     Ok(on_database(erase).await??)
 }
@@ -472,6 +474,12 @@ fn parse_id(text: &str) -> Option<RecordId> {
 
 fn unknown_cursor() -> HttpRefusal {
     HttpRefusal::invalid("after", "must be the last_id of a page; begin again without it")
+}
+
+fn no_statement() -> HttpRefusal {
+    let text = "this record has no proof, because no node had its job any more when it was closed; palisade \
+                decisions show ID shows what the database has";
+    HttpRefusal::new(RefusalCode::ProofNotFound, text)
 }
 
 fn not_found() -> HttpRefusal {

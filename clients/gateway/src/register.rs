@@ -7,6 +7,7 @@
 pub(crate) mod download;
 pub(crate) mod page;
 pub(crate) mod search;
+pub(crate) mod table;
 pub(crate) mod totals;
 
 use std::sync::Arc;

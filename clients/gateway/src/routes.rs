@@ -58,6 +58,7 @@ pub(crate) fn all() -> Vec<Route> {
         Route::get("/v1/register/overview", "register", OpenAi, register::totals::register_overview),
         Route::post("/v1/register/totals", "register", OpenAi, register::totals::register_totals),
         Route::post("/v1/register/search", "register", OpenAi, register::search::register_search),
+        Route::post("/v1/register/table", "register", OpenAi, register::table::register_table),
         Route::form("/v1/register/download", "register", OpenAi, register::download::register_download),
         Route::post("/v1/register/erase", "register", OpenAi, register::register_erase),
         Route::get("/metrics", "metrics", OpenAi, metrics::metrics),

@@ -80,6 +80,11 @@ def test_the_register_is_a_data_frame_of_any_length(net: Net, client: Client) ->
     assert len(client.decisions(model=model, decision="old")) == bands[1:].count("old") > 0
     assert list(client.decisions(70_114)["id"]) == [results[114].proof.id]
 
+    inputs = client.decisions(model=model, inputs=True)
+    assert list(inputs.columns) == [*register.columns, "input.age", "input.months"]
+    assert inputs["input.age"].isna().tolist() == [True] + [False] * 1_000
+    assert list(inputs["input.age"][1:]) == list(more_than_a_page["age"][1:])
+
     nothing = client.decisions("no such case")
     assert (nothing.empty, list(nothing.columns)) == (True, list(register.columns))
     assert (nothing["time"].dtype, nothing["score"].dtype) == (register["time"].dtype, float)

@@ -180,11 +180,12 @@ function partsOf(allCounts) {
   for (const [name, count] of allCounts.flatMap((counts) => Object.entries(counts.decisions))) {
     decisions.set(name, (decisions.get(name) ?? 0) + count);
   }
-  const sumOf = (member) => total(allCounts.map((counts) => counts[member]));
+  const sumOf = (member) => total(allCounts.map((counts) => counts[member] ?? 0));
   const parts = [
     ...Array.from(decisions, ([decision, count]) => ({ count, decision, tone: toneOf(decision) })),
     { count: sumOf("answers"), words: "answered without a decision", tone: "neutral" },
     { count: sumOf("errors"), words: "failed", tone: "absent" },
+    { count: sumOf("unanswered"), words: "unanswered", tone: "absent" },
     { count: sumOf("erased"), words: "erased or not kept", tone: "absent" },
   ];
   return parts.filter(({ count }) => count > 0);
@@ -243,11 +244,13 @@ let selection = {};
 
 const SELECTION_FIELDS = { from: "from-field", to: "to-field", model: "model-field", decision: "decision-field" };
 const ABSENCES = {
+  unanswered: { word: "unanswered", title: "The answer to this request was lost" },
   erased: { word: "erased", title: "This record was erased" },
   expired: { word: "expired", title: "This record has expired" },
   unstored: { word: "not kept", title: "This record was not kept" },
 };
 
+const hasRequest = (state) => state === "kept" || state === "unanswered";
 const muted = (text) => element("span", { class: "muted" }, text);
 const modelName = (name, root) => name ?? `Unnamed model ${root.slice(0, 8)}`;
 
@@ -279,7 +282,7 @@ function showOutcome({ state, error, decision, score_text: score }) {
 
 function showRow(record) {
   const { id, reference, time, model, model_name: name, reasons, state } = record;
-  const title = reference ? showReference(reference) : muted(state === "kept" ? "No reference" : "No longer known");
+  const title = reference ? showReference(reference) : muted(hasRequest(state) ? "No reference" : "No longer known");
   const cells = [
     element("button", {}, title),
     element("time", { datetime: time }, shortTime(time)),
@@ -300,7 +303,7 @@ function showRemark({ data, open_jobs: openJobs }, { reference }) {
   if (openJobs > 0) return [element("p", {}, "A request for this case is still open. Its record appears here once it has ended.")];
   if (data.length > 0) return [];
   if (reference !== undefined) {
-    const advice = "Enter the whole reference, with the same capitals and spaces. An erased case cannot be found.";
+    const advice = "Enter the whole reference. An erased case cannot be found.";
     return [element("p", {}, "No case has the reference ", foreign(reference)), hint(advice)];
   }
   if (overview.last_day === null) return [element("p", {}, "Nothing has been recorded yet.")];
@@ -424,10 +427,10 @@ async function turnPage(cursors) {
 // 5. Downloads
 
 /** A form lets the browser stream a file of any size to the disk. Its body carries the token, which no address may. */
-async function download(format, filter) {
+async function download(format, filter, inputs = false) {
   // The browser would leave the register to show the refusal of a form.
   await get("v1/register/session");
-  const fields = { token: session.token, format, filter: JSON.stringify(filter) };
+  const fields = { token: session.token, format, filter: JSON.stringify(filter), inputs: String(inputs) };
   const form = byId("download");
   form.replaceChildren(...Object.entries(fields).map(([name, value]) => element("input", { type: "hidden", name, value })));
   form.submit();
@@ -462,7 +465,9 @@ function showAbsence({ time, model, model_name: name }, state) {
   return showState(
     ABSENCES[state].title,
     ["On ", longDay(time), ", the model ", foreign(modelName(name, model)), " was asked."],
-    "The register does not have the question, the answer or the reference. An export still has this record, so that an auditor can count it.",
+    hasRequest(state)
+      ? "Nobody collected the answer in time, so the case can be sent again. The register has the question and the reference, and a table with inputs shows them."
+      : "The register does not have the question, the answer or the reference. An export still has this record, so that an auditor can count it.",
   );
 }
 
@@ -493,17 +498,20 @@ function openRecord(record) {
   byId("proof").hidden = false;
   showView("record-view");
   return load("proof", async (signal) => {
-    const response = await request(`v1/proofs/${id}`, { signal });
+    // A request whose answer was lost may have no proof at all.
+    const response = record.state === "kept" ? await request(`v1/proofs/${id}`, { signal }) : null;
     // Somebody else may have erased it since the list was loaded.
-    const state = response.headers.get("x-palisade-record");
-    if (state !== "kept") return byId("proof").replaceChildren(showAbsence(record, state));
-    current.proof = await response.blob();
+    const state = response?.headers.get("x-palisade-record") ?? record.state;
+    if (!hasRequest(state)) return byId("proof").replaceChildren(showAbsence(record, state));
+    current.proof = await response?.blob();
     if (reference) {
       const { all } = await post("v1/register/totals", { filter: { reference } }, signal);
       current.caseRecords = all.total;
       byId("siblings").replaceChildren(...showSiblings(reference, all));
     }
-    for (const control of ["save", "ask-erase"]) byId(control).disabled = false;
+    byId("ask-erase").disabled = false;
+    if (state !== "kept") return byId("proof").replaceChildren(showAbsence(record, state));
+    byId("save").disabled = false;
     const checkpoint = await checkpointOf(id, signal);
     // The verifier would ask for a checkpoint, which an officer has nowhere to enter.
     if (checkpoint === null) return byId("proof").replaceChildren(showState("Not checked", NO_CHECKPOINT));
@@ -637,8 +645,8 @@ const CLICKS = {
   "end-search": endSearch,
   "newer": () => turnPage(list.cursors.slice(0, -1)),
   "older": () => turnPage([...list.cursors, list.lastId]),
-  "download-xlsx": () => download("xlsx", list.filter),
-  "download-csv": () => download("csv", list.filter),
+  "download-xlsx": () => download("xlsx", list.filter, byId("with-inputs").checked),
+  "download-csv": () => download("csv", list.filter, byId("with-inputs").checked),
   "ask-export": askExport,
   "export": () => download("jsonl", auditFilter()),
   "back": () => history.back(),

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
-use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, ExportEncoder, ExportFormat, Filter};
+use palisade_fs::NewFile;
+use palisade_records::{Database, ExportFile, ExportFormat, ExportOptions, Filter};
 use serde::Serialize;
-use tempfile::NamedTempFile;
 
 use super::record::answer_lines;
 use super::selection::{self, FilterArgs};
@@ -19,12 +18,15 @@ use crate::cmd::Context;
 pub(crate) struct ExportArgs {
     #[command(flatten)]
     filter: FilterArgs,
-    /// Write a table for a spreadsheet, which has neither requests nor proofs.
+    /// Write a table for a spreadsheet, which has no proofs.
     #[arg(long)]
     csv: bool,
     /// Write that table as an Excel workbook, in which a reference such as 00123 stays text.
     #[arg(long, conflicts_with = "csv")]
     xlsx: bool,
+    /// Add to that table what each model was given, with a column for each of its own.
+    #[arg(long)]
+    inputs: bool,
     /// New file to write, which only you can read. Without it, the export goes to stdout.
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -52,26 +54,24 @@ struct ExportDocument {
 }
 
 pub(super) fn run(context: &Context, database: &Database, args: &ExportArgs) -> Result<()> {
+    if args.inputs && args.format() == ExportFormat::Jsonl {
+        let problem = Problem::new(ErrorCode::Usage, "--inputs adds columns to a table");
+        return Err(problem.hint("Add --csv or --xlsx. Proofs always have their requests.").into());
+    }
     let filter = args.filter.resolve(database)?;
     selection::warn_of_unknown_values(database, &filter)?;
     selection::warn_of_open_jobs(database, filter.reference.as_deref())?;
     let Some(path) = &args.file else {
         return to_stdout(context, database, &filter, args);
     };
-    if path.symlink_metadata().is_ok() {
-        return Err(file_problem(path, &ErrorKind::AlreadyExists.into()).into());
-    }
-    // The file gets its name when it is complete, so that nobody takes a part for the whole.
-    let mut file = NamedTempFile::new_in(palisade_fs::parent_dir(path))
-        .map_err(|error| file_problem(path, &error))?;
+    let mut file = NewFile::create(path).map_err(|error| file_problem(path, &error))?;
     let written =
         context.output.while_busy("exporting", || write(database, &filter, args, &mut file));
     let exported = written.map_err(|error| match error.downcast_ref::<io::Error>() {
         Some(error) => file_problem(path, error).into(),
         None => error,
     })?;
-    file.as_file().sync_all().map_err(|error| file_problem(path, &error))?;
-    file.persist_noclobber(path).map_err(|failure| file_problem(path, &failure.error))?;
+    file.publish().map_err(|error| file_problem(path, &error))?;
     let file = path.display().to_string();
     let text = format!("exported {} to {}", decisions(exported), printable(&file));
     let document = ExportDocument { schema: "palisade.decisions-export/1", exported, file };
@@ -103,19 +103,14 @@ fn write(
     args: &ExportArgs,
     to: &mut dyn Write,
 ) -> Result<u64> {
-    let actor = actor();
-    let mut exported = 0;
-    let mut encoder = ExportEncoder::new(args.format(), answer_lines)?;
-    for page in database.export(filter) {
-        let page = page?;
-        let ids: Vec<_> = page.iter().map(|(record, _)| record.id).collect();
-        database.log_access(&actor, AccessAction::Export, &ids)?;
-        to.write_all(&encoder.page(&page)?)?;
-        exported += page.len() as u64;
+    let options =
+        ExportOptions { format: args.format(), has_inputs: args.inputs, words: answer_lines };
+    let mut file = ExportFile::new(database, filter, options, actor())?;
+    while let Some(part) = file.next_part()? {
+        to.write_all(&part)?;
     }
-    to.write_all(&encoder.finish()?)?;
     to.flush()?;
-    Ok(exported)
+    Ok(file.records())
 }
 
 fn file_problem(path: &Path, error: &io::Error) -> Problem {

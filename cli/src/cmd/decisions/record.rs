@@ -9,19 +9,19 @@ use palisade_models::ModelStore;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::names::ListingName;
 use palisade_protocol::units::TimeMs;
-use palisade_records::{DecisionRecord, RecordState, response_of};
-use palisade_sdk::proof::Proof;
-use palisade_sdk::requests::RequestBody;
+use palisade_records::{
+    DecisionRecord, InputColumns, Inputs, RecordContent, RecordState, decode_response,
+};
+use palisade_sdk::requests::{Json, RequestBody};
 use palisade_sdk::{Request, Response};
 use serde::Serialize;
 
 use super::{columns, short_id};
 use crate::cmd::job::{answer, outputs};
-use crate::cmd::proof::files::request_of;
 
 /// What a table shows for a missing value.
 pub(super) const NONE: &str = "-";
-/// The most characters of a model's name or a decision in a list, so that one cannot widen all rows.
+/// The most characters of a model's name, a decision or an input in a list, so that one cannot widen all rows.
 const CELL_CHARS_MAX: usize = 60;
 
 /// A record without its request and response.
@@ -58,7 +58,7 @@ impl<'a> From<&'a DecisionRecord> for RecordDocument<'a> {
     }
 }
 
-/// A record with what its proof discloses.
+/// A record with its request and response.
 #[derive(Serialize)]
 pub(super) struct ShownRecord<'a> {
     #[serde(flatten)]
@@ -70,9 +70,11 @@ pub(super) struct ShownRecord<'a> {
 }
 
 impl<'a> ShownRecord<'a> {
-    pub(super) fn new(record: &'a DecisionRecord, proof: &Proof) -> Result<Self> {
-        let response = response_of(proof)?;
-        Ok(Self { document: record.into(), request: request_of(proof), response, record })
+    pub(super) fn new(content: &'a RecordContent) -> Result<Self> {
+        let record = &content.record;
+        let request = content.request.as_deref().and_then(|it| Request::from_bytes(it).ok());
+        let response = content.response.as_deref().map(|it| decode_response(record.id, it));
+        Ok(Self { document: record.into(), request, response: response.transpose()?, record })
     }
 
     /// Texts of other people are indented or follow a label, so that none can pose as a line of this program.
@@ -83,6 +85,7 @@ impl<'a> ShownRecord<'a> {
             .map_or_else(|| "for ever".to_owned(), |at| format!("until {}", clock(at)));
         let state = match record.state {
             RecordState::Kept => format!("kept {until}"),
+            RecordState::Unanswered => format!("kept {until}, but its answer was lost"),
             RecordState::Erased => "erased".to_owned(),
             RecordState::Expired => "erased, because its retention period has ended".to_owned(),
             RecordState::Unstored => "never stored, as its sender asked".to_owned(),
@@ -133,10 +136,17 @@ fn request_lines(request: &Request) -> Vec<String> {
     given.map(|(name, value)| format!("{name}: {value}")).collect()
 }
 
-/// The reference comes last, so that spaces in it cannot imitate the other columns.
-pub(super) fn list(records: &[DecisionRecord], names: &ImportNames) -> String {
+/// `inputs` is empty, or has those of each record. The reference comes last, so that spaces in it cannot
+/// imitate the other columns, and the texts among the inputs are quoted.
+pub(super) fn list(
+    records: &[DecisionRecord],
+    inputs: &[Option<Inputs>],
+    names: &ImportNames,
+) -> String {
+    let mut input_columns = InputColumns::default();
+    inputs.iter().flatten().for_each(|inputs| input_columns.add(inputs));
     let cell = |text: &str| format!("{:.CELL_CHARS_MAX$}", printable(text));
-    let row = |record: &DecisionRecord| {
+    let row = |(position, record): (usize, &DecisionRecord)| {
         let decision = match record.state {
             RecordState::Kept if record.is_error => "(error)".to_owned(),
             RecordState::Kept => cell(record.decision.as_deref().unwrap_or(NONE)),
@@ -145,10 +155,18 @@ pub(super) fn list(records: &[DecisionRecord], names: &ImportNames) -> String {
         let model =
             names.of(record).map_or_else(|| format!("{:.12}", record.model.to_string()), cell);
         let reference = printable(record.reference.as_deref().unwrap_or(NONE));
-        [short_id(record.id), clock(record.time), model, decision, reference]
+        let values = input_columns.cells(inputs.get(position).cloned().flatten());
+        let values = values.iter().map(|value| match value {
+            Json::Null => NONE.to_owned(),
+            value => cell(&value.to_string()),
+        });
+        let own = [short_id(record.id), clock(record.time), model, decision];
+        Vec::from_iter(own.into_iter().chain(values).chain([reference]))
     };
-    let mut rows = vec![["ID", "DECIDED", "MODEL", "DECISION", "CASE"].map(str::to_owned)];
-    rows.extend(records.iter().map(row));
+    let mut header = Vec::from(["ID", "DECIDED", "MODEL", "DECISION"].map(str::to_owned));
+    header.extend(input_columns.names().map(|name| cell(&name)).chain(["CASE".to_owned()]));
+    let mut rows = vec![header];
+    rows.extend(records.iter().enumerate().map(row));
     columns(&rows)
 }
 

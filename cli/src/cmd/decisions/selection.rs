@@ -18,7 +18,7 @@ const CASE_RECORDS_MAX: usize = 1_000;
 /// A record must match all that are given.
 #[derive(clap::Args, Debug)]
 pub(crate) struct FilterArgs {
-    /// Only decisions with exactly this reference.
+    /// Only decisions of the case with this reference.
     reference: Option<String>,
     /// Only the decision with this id: JOB-INDEX, with at least 8 digits of the job.
     #[arg(long, value_name = "ID")]

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use palisade_protocol::units::TimeMs;
-use palisade_records::Filter;
+use palisade_records::{self as records, Filter};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::totals::day_of;
 use crate::error::{HttpRefusal, Result};
-use crate::proofs::{self, ExportFormat, RecordFilter};
+use crate::proofs::{self, RecordFilter};
 use crate::request::{HttpRequest, decode_form};
 use crate::response::HttpResponse;
 use crate::{Gateway, json};
@@ -24,6 +24,19 @@ pub(crate) struct DownloadForm {
     format: ExportFormat,
     /// A `RecordFilter` as JSON. Without it, all records are exported.
     filter: Option<String>,
+    /// With `true`, a table has `input.NAME` for each column of a table model, and `input` for what other
+    /// models were given.
+    #[serde(default)]
+    inputs: bool,
+}
+
+/// `xlsx` and `csv` are a table for a spreadsheet, and `jsonl` has one proof a line, for an auditor.
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum ExportFormat {
+    Xlsx,
+    Csv,
+    Jsonl,
 }
 
 /// Download a table or an export
@@ -45,7 +58,12 @@ pub(crate) async fn register_download(
     let filter = filter.map_err(|refusal| HttpRefusal::invalid("filter", refusal.message))?;
     let filter = filter.unwrap_or_default().resolve(gateway)?;
     let disposition = format!("attachment; filename=\"{}\"", file_name(&filter, form.format));
-    let response = proofs::export(gateway, http, &filter, form.format).await?;
+    let format = match form.format {
+        ExportFormat::Xlsx => records::ExportFormat::Xlsx,
+        ExportFormat::Csv => records::ExportFormat::Csv,
+        ExportFormat::Jsonl => records::ExportFormat::Jsonl,
+    };
+    let response = proofs::export(gateway, http, filter, format, form.inputs).await?;
     Ok(response.with_header("content-disposition", disposition))
 }
 

@@ -1,14 +1,14 @@
 //! The rows of the register's table.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use palisade_api::Problem;
 use palisade_clock::timestamp::rfc3339;
-use palisade_proof::Proof;
+use palisade_proof::score_text;
 use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, DecisionRecord, RecordId, csv, response_of};
-use palisade_requests::Response;
+use palisade_records::{Database, DecisionRecord, Outcome, RecordContent, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -19,7 +19,7 @@ use crate::proofs::{self, EXPORT_PAGE_BYTES, RecordFilter};
 use crate::request::HttpRequest;
 use crate::response::HttpResponse;
 
-/// Proofs are read together until they have this many bytes.
+/// Responses are read together until they have this many bytes.
 const BATCH_BYTES: usize = 2 << 20;
 
 #[derive(Deserialize, ToSchema)]
@@ -61,7 +61,8 @@ struct RegisterRow {
     reasons: Vec<String>,
     /// Why the request has no answer.
     error: Option<String>,
-    /// `kept` if the record has its request and its response. Otherwise `erased`, `expired` or `unstored`.
+    /// `kept` if the record has its request and its response, and `unanswered` if the response was lost.
+    /// Otherwise `erased`, `expired` or `unstored`.
     state: &'static str,
 }
 
@@ -95,40 +96,43 @@ pub(crate) async fn register_search(
     on_database(list).await?
 }
 
-fn count_open_jobs(database: &Database, reference: Option<&str>) -> Result<usize, Problem> {
+pub(super) fn count_open_jobs(
+    database: &Database,
+    reference: Option<&str>,
+) -> Result<usize, Problem> {
     let Some(reference) = reference else { return Ok(0) };
     Ok(database.open_cases(&BTreeSet::from([reference]))?.len())
 }
 
-/// Reads only the proofs of decisions and errors. Those of other answers add nothing, and may be large.
+/// Reads only the responses of decisions and errors. Other answers add nothing, and may be large.
 fn rows(database: &Database, records: Vec<DecisionRecord>) -> Result<Vec<RegisterRow>, Problem> {
     let mut rows = Vec::with_capacity(records.len());
     let mut batch = Vec::new();
     let mut batch_bytes = 0;
     for record in records {
         if record.decision.is_some() || record.is_error {
-            batch.push((rows.len(), record.id));
+            batch.push((rows.len(), record.clone()));
             batch_bytes += record.bytes;
         }
         rows.push(RegisterRow::new(record));
         if batch_bytes >= BATCH_BYTES {
-            complete(database, &mut rows, &std::mem::take(&mut batch))?;
+            complete(database, &mut rows, std::mem::take(&mut batch))?;
             batch_bytes = 0;
         }
     }
-    complete(database, &mut rows, &batch)?;
+    complete(database, &mut rows, batch)?;
     Ok(rows)
 }
 
-/// Adds what their proofs say to the rows at the positions in `batch`.
+/// Adds what their responses say to the rows at the positions in `batch`.
 fn complete(
     database: &Database,
     rows: &mut [RegisterRow],
-    batch: &[(usize, RecordId)],
+    batch: Vec<(usize, DecisionRecord)>,
 ) -> Result<(), Problem> {
-    let ids: Vec<RecordId> = batch.iter().map(|(_, id)| *id).collect();
-    for ((position, _), (record, proof)) in batch.iter().zip(database.proofs(&ids)?) {
-        rows[*position] = RegisterRow::new(record).with_response(&proof)?;
+    let (positions, records): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+    for (position, content) in positions.into_iter().zip(database.contents(records)?) {
+        rows[position] = RegisterRow::with_response(content)?;
     }
     Ok(())
 }
@@ -150,16 +154,15 @@ impl RegisterRow {
         }
     }
 
-    fn with_response(self, proof: &Proof) -> Result<Self, Problem> {
-        Ok(match response_of(proof)? {
-            None => self,
-            Some(Response::Error(error)) => Self { error: Some(error.to_string()), ..self },
-            Some(response) => Self {
-                score: response.decision().map(|decision| decision.score),
-                score_text: proof.score_text(),
-                reasons: csv::reason_columns(&response),
-                ..self
-            },
+    fn with_response(content: RecordContent) -> Result<Self, Problem> {
+        let response = content.response.as_deref();
+        let Outcome { score, reasons, error, .. } = Outcome::of(content.record.id, response)?;
+        Ok(Self {
+            score,
+            score_text: response.and_then(score_text),
+            reasons: reasons.into_iter().map(Cow::into_owned).collect(),
+            error,
+            ..Self::new(content.record)
         })
     }
 }

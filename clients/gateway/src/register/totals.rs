@@ -42,6 +42,9 @@ struct OutcomeCounts {
     /// Answers of models without a policy.
     answers: u64,
     errors: u64,
+    /// Requests whose answers were lost. It is left out if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unanswered: Option<u64>,
     /// Records that were erased, have expired or were never stored.
     erased: u64,
 }
@@ -158,8 +161,9 @@ impl From<Totals> for RegisterTotals {
 impl From<Counts> for OutcomeCounts {
     fn from(counts: Counts) -> Self {
         let total = counts.total();
-        let Counts { decisions, answers, errors, erased } = counts;
-        Self { total, decisions, answers, errors, erased }
+        let Counts { decisions, answers, errors, unanswered, erased } = counts;
+        let unanswered = Some(unanswered).filter(|count| *count > 0);
+        Self { total, decisions, answers, errors, unanswered, erased }
     }
 }
 

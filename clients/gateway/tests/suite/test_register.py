@@ -16,7 +16,7 @@ from harness import TLS, wait_for
 from paid import ROW, Request, jobs_held, rows
 from test_decisions import BASELINE, POLICY, REFUSED, RISK
 from test_records import decide
-from tiny import import_table
+from tiny import CLASSIFIER, import_table
 from together import Call
 
 pytestmark = pytest.mark.usefixtures("tiny", "root")
@@ -39,9 +39,9 @@ def ask(gateway, route, **body):
     return gateway.http.post(f"/v1/register/{route}", json=body).raise_for_status().json()
 
 
-def download(gateway, kind, headers=None, token=None, **conditions):
+def download(gateway, kind, headers=None, token=None, inputs=False, **conditions):
     """As a browser sends the form: without the header `Authorization`."""
-    form = {"token": token or gateway.token, "format": kind, "filter": json.dumps(conditions)}
+    form = {"token": token or gateway.token, "format": kind, "filter": json.dumps(conditions), "inputs": json.dumps(inputs)}
     return httpx.post(f"{gateway.url}/v1/register/download", data=form, headers=headers, timeout=300, verify=TLS)
 
 
@@ -120,6 +120,49 @@ def test_a_workbook_keeps_references_as_text(start, palisade, database, tmp_path
     palisade.run(*database.options, "decisions", "export", "--file", tmp_path / "march.xlsx")
     assert text_cells(tmp_path / "march.xlsx") == cells
     assert list(text_cells(io.BytesIO(download(gateway, "xlsx", reference="nobody").content))) == [f"{column}1" for column in "ABCDEFGHI"]
+
+
+@on_both_databases
+def test_tables_show_the_inputs_of_several_models_on_request(start, palisade, database):
+    gateway = start()
+    decide(gateway, application(REFUSED, "kept"))
+    decide(gateway, application(BASELINE, "gone"))
+    # Another model with the same columns, in another order.
+    decide(gateway, rows({"verified": False, "housing": "own", "age": 40.5}))
+    Request(f"/models/{CLASSIFIER}", {"inputs": "=1+1"}).send(gateway).raise_for_status()
+    ask(gateway, "erase", reference="gone")
+    expected = {
+        "input": [None, None, None, "=1+1"],
+        "input.age": [48, None, 40.5, None],
+        "input.housing": ["rent", None, "own", None],
+        "input.verified": [True, None, False, None],
+    }
+
+    def inputs_of(columns):
+        return {name: cells for name, cells in columns.items() if name.startswith("input")}
+
+    for inputs in False, True:
+        page, end = map(json.loads, gateway.http.post("/v1/register/table", json={"inputs": inputs}).raise_for_status().text.splitlines())
+        assert (inputs_of(page["columns"]), end) == (expected if inputs else {}, {"open_jobs": 0})
+        assert page["columns"]["reasons"] == [["housing", "age"], [], [], []]
+
+    assert b"input" not in download(gateway, "csv").content.splitlines()[0]
+    table = download(gateway, "csv", inputs=True).raise_for_status().content.decode("utf-8-sig")
+    assert table == palisade.run(*database.options, "decisions", "export", "--csv", "--inputs").stdout
+    refused, erased, _, text = map(inputs_of, csv.DictReader(io.StringIO(table)))
+    assert (float(refused["input.age"]), refused["input.housing"], refused["input.verified"]) == (48, "rent", "true")
+    assert (set(erased.values()), text["input"]) == ({""}, "'=1+1")
+    assert "input" not in next(csv.reader(io.StringIO(download(gateway, "csv", inputs=True, model=MODEL).text)))
+
+    cells = text_cells(io.BytesIO(download(gateway, "xlsx", inputs=True).raise_for_status().content))
+    assert {cells[f"{column}1"] for column in "JKLM"} == set(expected)
+    # Numbers and truth values are no text cells.
+    assert [text for name, text in cells.items() if name[0] >= "J" and name[1:] != "1"] == ["rent", "own", "=1+1"]
+
+    listed = palisade.json(*database.options, "decisions", "find", "--inputs")["decisions"]
+    assert [listed[at]["input"] for at in (0, 1, 3)] == [REFUSED, None, "=1+1"]
+    assert "input.housing" in palisade.run(*database.options, "decisions", "find", "--inputs").stdout
+    assert "input" not in palisade.json(*database.options, "decisions", "find")["decisions"][0]
 
 
 def test_a_case_shows_while_its_job_is_open_and_then_gets_a_checkpoint_only_from_a_node(start, node):

@@ -97,11 +97,12 @@ def test_the_register_has_the_same_roles_and_the_same_log(start, create_token, a
     assert allowed(lambda token: send(gateway, token, "GET", f"/v1/proofs/{decision}/checkpoint")) == readers
     assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/search", json={"filter": case})) == readers
     assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/totals", json={"filter": case})) == readers
+    assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/table", json={"filter": case, "inputs": True})) == readers
     assert allowed(download) == readers and download("wrong").status_code == download("").status_code == 401
     assert allowed(lambda token: send(gateway, token, "POST", "/v1/register/erase", json=case)) == erasers
 
     entries = [entry for entry in access_log() if entry["action"] != "refused"]
-    reads = [(who, action) for action in ("list", "list", "export") for who in ("erika", "olivia")]
+    reads = [(who, action) for action in ("list", "list", "read", "export") for who in ("erika", "olivia")]
     assert [(entry["who"], entry["action"]) for entry in entries] == [*reads, ("privacy-office", "erase")]
     assert all(entry["ids"] == [decision] for entry in entries) and CASE not in json.dumps(entries)
 

@@ -437,6 +437,7 @@ class Client:
         end: Day | None = None,
         model: str | Model | None = None,
         decision: str | None = None,
+        inputs: bool = False,
         timeout: float | None = None,
     ) -> DataFrame:
         """Returns the register as a DataFrame: a row for each recorded request, the oldest first.
@@ -445,14 +446,16 @@ class Client:
         `model` is a name, a listing or a root, and `decision` a band such as "declined".
 
         The columns are `reference`, `time`, `model`, `decision`, `score`, `reasons` (the names of
-        columns), `error`, `state` (`kept`, `erased`, `expired` or `unstored`) and `id`.
+        columns), `error`, `state` (`kept`, `unanswered`, `erased`, `expired` or `unstored`) and
+        `id`. With `inputs`, each column of a table model follows as `input.NAME`, and what other
+        models were given as `input`. A record without such a value has a missing one.
 
         This is what the database says, and verifies nothing; `palisade.audit` does. It needs
         pandas, and at a shared gateway a token that may read. The access log records it.
         """
         deadline = Deadline(timeout)
         wanted = register.search_filter(reference, start, end, model, decision)
-        return register.read(self._jobs().gateway, wanted, deadline)
+        return register.read(self._jobs().gateway, wanted, inputs, deadline)
 
     def checkpoint(self, *, timeout: float | None = None) -> str:
         """Returns the newest verified checkpoint, as `SIZE:ROOT`."""

@@ -80,8 +80,8 @@ class Gateway(ABC):
         """Sends a POST, or without a body a GET, and waits for as long as the gateway takes."""
 
     @abstractmethod
-    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns a page of the register."""
+    def table(self, query: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+        """Yields the lines of the register's table as they arrive."""
 
     def call(self, path: str, body: object, deadline: Deadline, awaited: str) -> dict[str, Any]:
         """Exchanges JSON within a deadline. `awaited` is for the message of a timeout."""
@@ -121,13 +121,20 @@ class RunningGateway(Gateway):
     def proof(self, identifier: str) -> bytes:
         """Returns a proof file that the gateway has stored, with its request."""
         with self._exchange(f"v1/proofs/{identifier}", None, {}) as response:
-            return _checked_body(response)
+            _check_status(response)
+            return response.read(_RESPONSE_BYTES_MAX)
 
-    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
+    def table(self, query: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
         body = json.dumps(query).encode()
         headers = {"Content-Type": "application/json"}
-        with self._exchange("v1/register/search", body, headers) as response:
-            return dict(json.loads(_checked_body(response)))
+        with self._exchange("v1/register/table", body, headers) as response:
+            _check_status(response)
+            part: dict[str, Any] = {}
+            for part in map(json.loads, response):
+                yield part
+            # A proxy can pass on a body that was cut as if it had ended.
+            if "open_jobs" not in part:
+                raise ValueError("the table is incomplete")
 
     @contextmanager
     def _exchange(
@@ -183,9 +190,9 @@ class PrivateGateway(Gateway):
         with self._started() as gateway:
             return gateway.request(path, body, headers)
 
-    def search(self, query: Mapping[str, Any]) -> dict[str, Any]:
+    def table(self, query: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
         with self._started() as gateway:
-            return gateway.search(query)
+            yield from gateway.table(query)
 
     @contextmanager
     def _started(self) -> Iterator[RunningGateway]:
@@ -237,13 +244,12 @@ def _read(response: http.client.HTTPResponse) -> Response:
     return Response(response.status, document, rest)
 
 
-def _checked_body(response: http.client.HTTPResponse) -> bytes:
-    """Reads the answer of a route under `/v1`, whose errors have OpenAI's format."""
-    body = response.read(_RESPONSE_BYTES_MAX)
+def _check_status(response: http.client.HTTPResponse) -> None:
+    """Raises the error of a route under `/v1`, which has OpenAI's format."""
     if response.status == 200:
-        return body
+        return
     try:
-        error = json.loads(body)["error"]
+        error = json.loads(response.read(_RESPONSE_BYTES_MAX))["error"]
         kind = UnavailableError if response.status in (429, 503) else PalisadeError
         raise kind(error["code"], error["message"])
     except (KeyError, TypeError):

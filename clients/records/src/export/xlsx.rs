@@ -4,9 +4,10 @@ use std::io::{self, Write};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use palisade_api::{ErrorCode, Problem, printable};
+use palisade_requests::Json;
 use rust_xlsxwriter::{Workbook, XlsxError};
 
-use super::{COLUMNS, Cells};
+use super::sheet::{COLUMNS, Cells};
 use crate::Result;
 
 /// Excel's limits. Further rows go on the next sheet, and a longer text is cut.
@@ -15,9 +16,11 @@ const CELL_UTF16_UNITS_MAX: usize = 32_767;
 const CUT_NOTICE: &str = " [cut here; the proof has the whole text]";
 /// In characters, and in the order of [`COLUMNS`].
 const WIDTHS: [u16; COLUMNS.len()] = [26, 21, 26, 14, 12, 36, 36, 10, 70];
+const INPUT_WIDTH: u16 = 18;
 
 pub(super) struct StreamingWorkbook {
     workbook: Workbook,
+    header: Vec<String>,
     /// What the workbook has written so far.
     written: Receiver<Vec<u8>>,
     sheets: usize,
@@ -40,21 +43,27 @@ impl Write for ChannelWriter {
 }
 
 impl StreamingWorkbook {
-    pub(super) fn new() -> Result<Self> {
+    pub(super) fn new(header: Vec<String>) -> Result<Self> {
         let (sender, written) = channel();
         let mut workbook = Workbook::new();
         workbook.save_to_writer_start(ChannelWriter(sender)).map_err(problem)?;
-        let mut new =
-            Self { workbook, written, sheets: 0, sheet_rows_max: SHEET_ROWS_MAX, next_row: 0 };
+        let mut new = Self {
+            workbook,
+            header,
+            written,
+            sheets: 0,
+            sheet_rows_max: SHEET_ROWS_MAX,
+            next_row: 0,
+        };
         new.add_sheet().map_err(problem)?;
         Ok(new)
     }
 
-    pub(super) fn push(&mut self, cells: &Cells) -> Result<()> {
+    pub(super) fn push(&mut self, cells: &Cells<'_>, inputs: &[Json]) -> Result<()> {
         if self.next_row == self.sheet_rows_max {
             self.add_sheet().map_err(problem)?;
         }
-        self.write_row(cells).map_err(problem)
+        self.write_row(cells, inputs).map_err(problem)
     }
 
     pub(super) fn take_bytes(&self) -> Vec<u8> {
@@ -75,20 +84,33 @@ impl StreamingWorkbook {
             number => format!("Decisions {number}"),
         })?;
         sheet.set_freeze_panes(1, 0)?;
-        for (column, width) in (0..).zip(WIDTHS) {
+        let widths = WIDTHS.into_iter().chain(std::iter::repeat(INPUT_WIDTH));
+        for (column, width) in (0..).zip(widths.take(self.header.len())) {
             sheet.set_column_width(column, width)?;
         }
-        sheet.write_row(0, 0, COLUMNS)?;
+        sheet.write_row(0, 0, self.header.iter().map(|name| fitted(printable(name))))?;
         Ok(())
     }
 
-    /// Only the score is a number. A text cell is never a formula, so it needs no apostrophe.
-    fn write_row(&mut self, cells: &Cells) -> Result<(), XlsxError> {
+    /// Of `cells`, only the score is a number. A text cell is never a formula, so it needs no apostrophe.
+    fn write_row(&mut self, cells: &Cells<'_>, inputs: &[Json]) -> Result<(), XlsxError> {
         let sheet = self.workbook.worksheet_from_index(self.sheets - 1)?;
         for (column, (name, text)) in (0..).zip(COLUMNS.into_iter().zip(cells)) {
             match text.parse::<f64>() {
                 Ok(score) if name == "score" => sheet.write_number(self.next_row, column, score)?,
                 _ => sheet.write_string(self.next_row, column, fitted(printable(text)))?,
+            };
+        }
+        let row = self.next_row;
+        for (column, value) in (0..).skip(COLUMNS.len()).zip(inputs) {
+            match (value, value.as_f64()) {
+                (Json::Null, _) => continue,
+                (_, Some(number)) => sheet.write_number(row, column, number)?,
+                (Json::Bool(truth), _) => sheet.write_boolean(row, column, *truth)?,
+                (Json::String(text), _) => {
+                    sheet.write_string(row, column, fitted(printable(text)))?
+                }
+                _ => sheet.write_string(row, column, fitted(printable(&value.to_string())))?,
             };
         }
         self.next_row += 1;
@@ -122,12 +144,13 @@ mod tests {
 
     /// The rows of each sheet, for records with these references.
     fn read_back(references: &[&str], sheet_rows_max: u32) -> Vec<Vec<Vec<Data>>> {
+        let header = COLUMNS.map(str::to_owned).to_vec();
         let mut workbook =
-            StreamingWorkbook { sheet_rows_max, ..StreamingWorkbook::new().unwrap() };
+            StreamingWorkbook { sheet_rows_max, ..StreamingWorkbook::new(header).unwrap() };
         let mut file = Vec::new();
         for reference in references {
-            let cells = [reference, "", "", "", "0.25", "", "", "", "id"];
-            workbook.push(&cells.map(str::to_owned)).unwrap();
+            let cells = [*reference, "", "", "", "0.25", "", "", "", "id"];
+            workbook.push(&cells.map(Into::into), &[]).unwrap();
             file.extend(workbook.take_bytes());
         }
         file.extend(workbook.finish().unwrap());
