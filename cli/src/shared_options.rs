@@ -95,6 +95,8 @@ const USES: &[OptionUse] = &[
         &[
             &["run"],
             &["job"],
+            // It collects the open jobs that have a case before it erases that.
+            &["decisions", "erase"],
             &["model", "push"],
             &["model", "remove"],
             &["model", "publish"],

@@ -14,18 +14,20 @@ use palisade_api::status::Status;
 use palisade_api::{ErrorCode, Problem, printable, refuse};
 use palisade_home::{ChainGenesis, Home};
 use palisade_keystore::{KeyRole, dev, file, password};
+use palisade_models::{ModelStore, StoredModels};
 use palisade_protocol::digest::Address;
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::tx::TxBody;
 use palisade_records::Database;
 use palisade_sdk::{
-    CheckpointSource, Client, Inclusion, SignedTx, Timeouts, Tls, Transport, TransportOptions,
-    Wallet,
+    CheckpointSource, Client, Inclusion, ModelHandle, SignedTx, Timeouts, Tls, Transport,
+    TransportOptions, Wallet,
 };
 
 use super::discovery::{default_source, genesis_file, known_nodes, local_chain};
 use super::records;
 use crate::global_options::Global;
+use crate::local::LocalEngine;
 use crate::output::{Output, from_error};
 use crate::shared_options::SharedOption;
 
@@ -109,7 +111,21 @@ impl NodeClient {
 
     /// The client with which `wallet` pays. It commits each transaction to the database before it sends it.
     pub(crate) fn paying_client(&self, chain: &ChainGenesis, wallet: &Wallet) -> Result<Client> {
+        self.paying_client_with(chain, wallet, None)
+    }
+
+    /// As [`Self::paying_client`]. `model` can compute the answers of its jobs that nobody has collected.
+    pub(crate) fn paying_client_with(
+        &self,
+        chain: &ChainGenesis,
+        wallet: &Wallet,
+        model: Option<&ModelHandle>,
+    ) -> Result<Client> {
         let client = self.client_with_journal(chain)?;
+        // This precedes the upkeep, which would otherwise record such a job as unanswered.
+        if let Some(model) = model {
+            client.offer_model(model);
+        }
         let database = self.database()?;
         self.upkeep.call_once(|| records::start_upkeep(database, client.clone(), wallet.clone()));
         Ok(client)
@@ -133,7 +149,10 @@ impl NodeClient {
     }
 
     fn client_trusting(&self, chain: &ChainGenesis, source: Option<CheckpointSource>) -> Client {
-        let client = Client::new(self.transport.clone(), chain.genesis.clone());
+        let engine =
+            LocalEngine::new(Output { format: self.global.output, quiet: self.global.quiet });
+        let client = Client::new(self.transport.clone(), chain.genesis.clone())
+            .with_local_models(StoredModels { store: ModelStore::of_user(), engine });
         match source {
             Some(source) => client.with_checkpoint(source.with_tls(tls(&self.global, &self.home))),
             None => client,

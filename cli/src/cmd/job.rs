@@ -6,7 +6,7 @@ mod decision;
 mod narration;
 pub(super) mod node_watch;
 pub(super) mod outputs;
-mod recorded;
+pub(super) mod recorded;
 pub(super) mod row_name;
 pub(super) mod save;
 pub(super) mod summary;

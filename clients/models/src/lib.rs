@@ -32,6 +32,7 @@
 
 mod engine;
 mod import;
+mod recompute;
 mod runnable;
 mod store;
 mod trial;
@@ -40,6 +41,7 @@ pub use engine::{ImportEngine, InProcess, LoadedModel};
 pub use import::{
     ImportOptions, ImportSource, Pooling, Precision, RECIPE, SourceFile, StagedModel, import,
 };
+pub use recompute::StoredModels;
 pub use runnable::{check_runnable, read_runnable};
 pub use store::{ModelStore, NamedRoot};
 pub use trial::trial_answer;

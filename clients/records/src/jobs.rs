@@ -8,11 +8,9 @@ use palisade_protocol::units::TimeMs;
 use palisade_sdk::{Client, NewJob, OpenJob, SignedTx, Wallet};
 
 use crate::private::{self, NewPrivateRows};
+use crate::record::parse_job_part;
 use crate::sql::Sql;
-use crate::{Database, Persistence, Result, damaged};
-
-/// How a proof file begins if it has only a statement.
-const STATEMENT_ONLY: &[u8] = b"{\"schema\": \"palisade.proof/1\"";
+use crate::{Database, Persistence, Result, unanswered};
 
 /// The result of [`open`].
 pub(crate) struct Opened {
@@ -25,8 +23,10 @@ pub(crate) struct Opened {
 impl Database {
     /// `None` if the job is closed, or was not paid through this database.
     pub fn open_job(&self, job: &JobId) -> Result<Option<OpenJob>> {
+        // What an erasure leaves of an input is not the job's input any more.
         let text = "SELECT tx, private.value, is_rejected
-                    FROM jobs LEFT JOIN private ON private.id = jobs.input WHERE job = ? AND cost IS NULL";
+                    FROM jobs LEFT JOIN private ON private.id = jobs.input AND jobs.erased IS NULL
+                    WHERE job = ? AND cost IS NULL";
         let Some(row) = self.read(|sql| sql.query_one(text, &[(*job).into()]))? else {
             return Ok(None);
         };
@@ -44,12 +44,12 @@ impl Database {
         let Some(row) = self.read(|sql| sql.query_one(text, &[(*job).into()]))? else {
             return Ok(None);
         };
-        let proof = Proof::parse(&[STATEMENT_ONLY, &row.get::<Vec<u8>>(0)?].concat());
-        proof.map(Some).map_err(|why| damaged(format!("the statement of {job} is damaged: {why}")))
+        parse_job_part(*job, &row.get::<Vec<u8>>(0)?).map(Some)
     }
 
     /// Makes one pass over the wallet's open jobs that were signed at least `age_min` ago. It closes those
     /// that have ended, and sends the same bytes again for the others. Returns how many it has closed.
+    /// It ends with [`Self::answer_locally`].
     ///
     /// # Errors
     /// The first error, after all jobs were tried.
@@ -71,16 +71,19 @@ impl Database {
         is_skipped: impl Fn(JobId) -> bool,
     ) -> Result<usize> {
         let genesis = client.genesis();
-        // Without an age, a job counts even if the clock of its sender was ahead.
-        let opened_by = match u64::try_from(age_min.as_millis()) {
-            Ok(0) => TimeMs::MAX,
-            age => palisade_clock::wall().saturating_sub(TimeMs(age.unwrap_or(u64::MAX))),
-        };
+        let age_min = TimeMs(u64::try_from(age_min.as_millis()).unwrap_or(u64::MAX));
+        let now = palisade_clock::wall();
+        // A job from the future counts too, because the clock of its sender was ahead.
         let text = "SELECT job FROM jobs
-                    WHERE cost IS NULL AND opened_ms <= ?
+                    WHERE cost IS NULL AND (opened_ms <= ? OR opened_ms > ?)
                         AND account = (SELECT id FROM accounts WHERE chain = ? AND address = ?)
                     ORDER BY nonce";
-        let values = [opened_by.into(), genesis.chain_id.into(), wallet.address().into()];
+        let values = [
+            now.saturating_sub(age_min).into(),
+            now.into(),
+            genesis.chain_id.into(),
+            wallet.address().into(),
+        ];
         let client = client.with_journal(self.journal(genesis));
         let mut closed = 0;
         let mut first_problem = None;
@@ -97,7 +100,8 @@ impl Database {
                 Err(problem) => first_problem = first_problem.or(Some(problem)),
             }
         }
-        first_problem.map_or(Ok(closed), Err)
+        let answered = self.answer_locally(&client, None);
+        first_problem.map_or(answered.map(|_| closed), Err)
     }
 }
 
@@ -136,7 +140,7 @@ pub(crate) fn open(
     let positions = job.positions.iter().flat_map(|position| (*position as u64).to_be_bytes());
     sql.insert(
         "jobs (id, job, first_job, account, nonce, tx_id, fee, model_root, opened_ms, is_rejected,
-               is_stored, input, first_input, tx, positions)",
+               is_stored, input, first_input, tx, positions, missing_count)",
         vec![[
             row.into(),
             job.id.into(),
@@ -153,13 +157,17 @@ pub(crate) fn open(
             first_input.into(),
             tx.bytes.as_slice().into(),
             positions.collect::<Vec<u8>>().into(),
+            0_u32.into(),
         ]],
     )?;
     Ok(Opened { row, has_ended: false })
 }
 
-/// Wipes the secrets that were kept with the rejected transactions of these jobs' nonces.
+/// Wipes what still has the secrets of these jobs: their spare inputs, and the rejected transactions of their
+/// nonces.
 pub(crate) fn wipe_secrets(sql: &mut Sql, job_rows: impl IntoIterator<Item = u64>) -> Result<()> {
+    let job_rows = Vec::from_iter(job_rows);
+    unanswered::forget_inputs(sql, &job_rows)?;
     let text = "SELECT transactions.secret FROM jobs
                 LEFT JOIN transactions ON transactions.account = jobs.account AND transactions.nonce = jobs.nonce
                 WHERE jobs.id IN (?*)";

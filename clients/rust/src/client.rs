@@ -12,7 +12,7 @@ use palisade_protocol::digest::ChainId;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Height;
 
-use crate::jobs::{Certified, Notices, Preparations};
+use crate::jobs::{Certified, Notices, Preparations, Recomputer};
 use crate::members::KnownMembers;
 use crate::params::KnownParams;
 use crate::payments::Accounts;
@@ -45,6 +45,7 @@ pub struct Client {
     /// The newest protocol that an upgrade is proven to have begun; 0 before any proof.
     pub(crate) proven_protocol: Arc<AtomicU32>,
     pub(crate) members: Arc<KnownMembers>,
+    pub(crate) recomputer: Option<Arc<Recomputer>>,
 }
 
 impl Client {
@@ -65,6 +66,7 @@ impl Client {
             params: Arc::default(),
             proven_protocol: Arc::default(),
             members: Arc::default(),
+            recomputer: None,
         }
     }
 

@@ -6,12 +6,14 @@
 mod attempts;
 mod batch;
 mod fuel;
+mod lost;
 mod notices;
 mod order;
 mod pending;
 mod prepare;
 mod proven;
 mod quote;
+mod recompute;
 mod recovery;
 mod results;
 
@@ -36,6 +38,8 @@ pub(crate) use self::prepare::{JobFiles, Preparations};
 pub(crate) use self::proven::Certified;
 pub use self::proven::ProvenJob;
 pub use self::quote::{PriorityFee, Quote};
+pub use self::recompute::LocalModels;
+pub(crate) use self::recompute::Recomputer;
 pub use self::results::{JobResult, OrderResult, VerifiedAnswer};
 use crate::payments::is_retryable;
 use crate::transport::{POLL_INTERVAL, most_informative};
@@ -220,11 +224,13 @@ impl Client {
         OutputGrant::sign(&self.genesis.chain_id, job, now, &wallet.key)
     }
 
-    /// Names the job's model in its proof, if a node still has it. A proof is true without that.
+    /// Names the job's model in its proof, if this machine or a node still has it. A proof is true without that.
     fn with_found_model(&self, proven: &ProvenJob) -> Result<ProvenJob> {
-        let find = |node| ModelHandle::find(&node, &proven.statement().model_root).ok();
-        let model =
-            proven.proof().model().is_none().then(|| self.transport.each_node().find_map(find));
+        let root = &proven.statement().model_root;
+        let at_nodes =
+            || self.transport.each_node().find_map(|node| ModelHandle::find(&node, root).ok());
+        let find = || self.local_model(root).map(|model| model.manifest).or_else(at_nodes);
+        let model = proven.proof().model().is_none().then(find);
         model.flatten().map_or_else(|| Ok(proven.clone()), |model| proven.with_model(&model))
     }
 

@@ -26,8 +26,8 @@ pub trait Journal: Debug + Send + Sync {
     /// The bytes of a stored transaction of any account, unless it was rejected.
     fn find_tx(&self, chain: &ChainId, id: &TxId) -> Result<Option<Vec<u8>>>;
 
-    /// Stores how a job has ended, and forgets its input. This does nothing if the job is closed already.
-    /// The caller holds no [`AccountLock`].
+    /// Stores how a job has ended, and forgets its input. This does nothing if the job is closed already,
+    /// except that answers may follow [`JobEnding::Unanswered`]. The caller holds no [`AccountLock`].
     fn close_job(&self, job: &JobId, ending: JobEnding<'_>) -> Result<()>;
 }
 
@@ -113,7 +113,7 @@ pub struct OpenJob {
     pub id: JobId,
     /// Canonical encoding of the `Signed<Tx>`.
     pub tx: Vec<u8>,
-    /// `None` if its sender did not want the requests stored.
+    /// `None` if its sender did not want the requests stored, or if one of them was erased.
     pub input: Option<Vec<u8>>,
     /// Whether its sender was told that it was rejected. Nobody else may send it again then.
     pub is_rejected: bool,
@@ -134,6 +134,9 @@ pub enum JobEnding<'a> {
     Answered(&'a JobResult),
     /// Its statement shows that it has no output.
     Failed(&'a ProvenJob),
+    /// Nodes no longer have its output, and this machine cannot compute it. `None` if they do not even have its
+    /// statement, so that it is unknown whether it has run.
+    Unanswered(Option<&'a ProvenJob>),
     /// It has never run and never will: it has expired, the ledger has refused it, or another
     /// transaction, which is given, has used its nonce.
     Void { replaced_by: Option<TxId> },

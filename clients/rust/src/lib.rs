@@ -19,6 +19,7 @@ mod staking;
 pub mod testnet;
 mod transport;
 mod trust;
+mod trusted_history;
 mod upgrades;
 mod upload;
 mod verifier;
@@ -35,8 +36,8 @@ pub use palisade_requests::{self as requests, Request, Response};
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::{Mirror, Mirrored};
 pub use self::jobs::{
-    EXPIRY_BLOCKS, EndedJob, JobOrder, JobResult, OpenOrder, OrderResult, PriorCosts, PriorityFee,
-    ProvenJob, Quote, SubmittedJob, TrialRun, VerifiedAnswer,
+    EXPIRY_BLOCKS, EndedJob, JobOrder, JobResult, LocalModels, OpenOrder, OrderResult, PriorCosts,
+    PriorityFee, ProvenJob, Quote, SubmittedJob, TrialRun, VerifiedAnswer,
 };
 pub use self::journal::{
     AccountLock, Change, JobEnding, Journal, MemoryJournal, NewJob, NewPayment, OpenJob, StoredTx,

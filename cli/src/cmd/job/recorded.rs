@@ -1,16 +1,20 @@
-//! What `job watch` takes from the database about a job that another command has submitted.
+//! What `job watch` and an erasure take from the database about a job that another command has submitted.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
-use palisade_api::ErrorCode;
+use palisade_api::{ErrorCode, Problem};
 use palisade_home::ChainGenesis;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::Tx;
 use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, RecordId};
+use palisade_records::{Database, Filter, RecordId};
 use palisade_sdk::proof::Proof;
+use palisade_sdk::{JobEnding, JobResult, ProvenJob};
 
 use crate::client::node_client::NodeClient;
+use crate::cmd::Context;
 use crate::cmd::decisions::actor;
 
 /// A job, which the user's database may or may not have.
@@ -48,6 +52,7 @@ impl<'a> RecordedJob<'a> {
         if included.is_err() {
             // A job that can never run must not stay open. The first error is the one that says why.
             drop(self.close());
+            self.refuse_unanswered()?;
         }
         Ok(included.map(drop)?)
     }
@@ -66,6 +71,39 @@ impl<'a> RecordedJob<'a> {
         Ok(())
     }
 
+    /// Records answers that a node has sent after the job was given up.
+    pub(super) fn add_late_answers(&self, result: &JobResult) -> Result<()> {
+        if let Some(database) = &self.database
+            && database.count_unanswered(self.id)? > 0
+        {
+            database
+                .journal(&self.chain.genesis)
+                .close_job(&self.id, JobEnding::Answered(result))?;
+        }
+        Ok(())
+    }
+
+    /// The result of a job whose output nodes no longer have: from its records, or else computed here.
+    pub(super) fn result(&self, proven: &ProvenJob) -> Result<Option<JobResult>> {
+        let Some(database) = &self.database else { return Ok(None) };
+        database.answer_job(&self.node.client(self.chain), self.id)?;
+        self.refuse_unanswered()?;
+        Ok(database.recorded_result(proven)?)
+    }
+
+    /// Fails if the job's requests are recorded as unanswered.
+    pub(super) fn refuse_unanswered(&self) -> Result<()> {
+        let count = self.database.as_ref().map(|database| database.count_unanswered(self.id));
+        let Some(count @ 1..) = count.transpose()? else { return Ok(()) };
+        let text = format!(
+            "nobody has collected job {} in time, so {count} of its requests are recorded as unanswered",
+            self.id
+        );
+        let hint = "Send them again with palisade run. With the model's file, that first tries to compute \
+                    the lost answers, and pays only for the cases that still have none.";
+        Err(Problem::new(ErrorCode::RequestFailed, text).hint(hint).into())
+    }
+
     /// The recorded proof of each of these requests, if there is one. The access log gets an entry.
     pub(super) fn proofs(&self, indices: impl Iterator<Item = u32>) -> Result<Vec<Option<Proof>>> {
         let Some(database) = &self.database else {
@@ -79,4 +117,35 @@ impl<'a> RecordedJob<'a> {
         }
         Ok(found.into_iter().map(|stored| stored.map(|(_, proof)| proof)).collect())
     }
+}
+
+/// Closes the open jobs that have ended and have a matching request. Once one of their requests is erased, the
+/// answers to the others can no longer be computed. An erasure needs neither a node nor a key, so a failure is
+/// only a warning.
+pub(in crate::cmd) fn close_before_erasure(
+    context: &Context,
+    database: &Database,
+    filter: &Filter,
+) -> Result<()> {
+    let jobs: BTreeSet<JobId> = database.open_requests(filter)?.iter().map(|id| id.job).collect();
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    let close = || -> Result<()> {
+        let node = context.node_client()?;
+        let chain = node.chain()?;
+        let client = node.client(&chain);
+        // Any other job would be sent again, which no erasure should cause.
+        let has_ended = |job: &JobId| client.proven_job(job).is_ok();
+        let close = |id| {
+            RecordedJob { node: &node, chain: &chain, id, database: Some(database.clone()) }.close()
+        };
+        // One job that fails must not keep the others open.
+        let results = Vec::from_iter(jobs.iter().copied().filter(has_ended).map(close));
+        results.into_iter().collect()
+    };
+    if let Err(error) = close() {
+        context.output.notice(&format!("warning: an open job is not collected first: {error:#}"));
+    }
+    Ok(())
 }

@@ -63,7 +63,7 @@ pub(super) fn run(context: &Context, args: &WatchArgs) -> Result<Exit> {
     let mut result = None;
     if !args.no_answers {
         recorded.close()?;
-        result = download_answers(&node, &chain, &proven, save)?;
+        result = find_answers(&node, &chain, &recorded, &proven, save)?;
     }
     let (_, index) = args.job.split();
     let answers = result.as_ref().map_or(Ok(Vec::new()), |result| select(result, index))?;
@@ -98,14 +98,19 @@ fn wait_for_end(
         return Ok((proven, None));
     }
     let on_status = |report: &Job, line: &str| context.output.event(report, line);
-    let job = client.wait(&id, |report| progress.show(report, on_status))?;
+    let job = client.wait(&id, |report| progress.show(report, on_status));
+    if job.as_ref().is_err_and(|problem| problem.code == ErrorCode::JobUnknown) {
+        recorded.refuse_unanswered()?;
+    }
+    let job = job?;
     Ok((job.proven().clone(), Some(job.report().clone())))
 }
 
 /// `None` if the job has no answers, or if somebody else is its client.
-fn download_answers(
+fn find_answers(
     node: &NodeClient,
     chain: &ChainGenesis,
+    recorded: &RecordedJob<'_>,
     proven: &ProvenJob,
     save: &SaveArgs,
 ) -> Result<Option<JobResult>> {
@@ -119,14 +124,20 @@ fn download_answers(
             Ok(None)
         };
     };
-    let result = node.client(chain).result(proven, &wallet).map_err(|problem| {
-        if !is_withheld(&problem) {
-            return problem;
-        }
-        let hint = format!("{} With --no-answers, the job is verified without them.", problem.hint);
-        problem.hint(hint)
-    })?;
-    Ok(Some(result))
+    let problem = match node.client(chain).result(proven, &wallet) {
+        Ok(result) => return recorded.add_late_answers(&result).map(|()| Some(result)),
+        Err(problem) => problem,
+    };
+    if matches!(problem.code, ErrorCode::BlobMissing | ErrorCode::ApiOverloaded)
+        && let Some(result) = recorded.result(proven)?
+    {
+        return Ok(Some(result));
+    }
+    if !is_withheld(&problem) {
+        return Err(problem.into());
+    }
+    let hint = format!("{} With --no-answers, the job is verified without them.", problem.hint);
+    Err(problem.hint(hint).into())
 }
 
 /// All answers, or the one with this index.

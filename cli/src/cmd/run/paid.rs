@@ -106,7 +106,7 @@ impl<'a> Payer<'a> {
         let database = node.database()?;
         // This comes before any quote, whose prices would age while the user thinks.
         args.keep.apply_or_ask(&database, chain)?;
-        let client = node.paying_client(chain, &wallet)?;
+        let client = node.paying_client_with(chain, &wallet, Some(terms.model))?;
         let node_watch = NodeWatch::start(&node.transport);
         client.check_access(wallet.address())?;
         warn_if_chain_stops(context, &node.transport);

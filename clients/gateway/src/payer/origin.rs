@@ -88,7 +88,9 @@ impl CallOrigin {
 
     pub(super) fn answer_gone(&self) -> HttpRefusal {
         let (code, why) = match self.storage {
-            Persistence::Stored => (RefusalCode::Erased, "was erased or has expired"),
+            Persistence::Stored => {
+                (RefusalCode::Erased, "was erased or has expired, or nobody collected it in time")
+            }
             Persistence::Unstored => (RefusalCode::AnswerNotStored, "was not stored"),
         };
         let advice = "send it with a new Idempotency-Key to pay for a new job";

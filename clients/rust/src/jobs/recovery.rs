@@ -8,12 +8,18 @@ use palisade_protocol::digest::TxId;
 use super::in_doubt;
 use crate::payments::{Payment, ProvenState};
 use crate::transport::most_informative;
-use crate::{Client, JobEnding, JobInput, OpenJob, ProvenJob, Result, SignedTx, Wallet};
+use crate::{
+    Client, JobEnding, JobInput, JobResult, OpenJob, ProvenJob, Result, SignedTx, Transport, Wallet,
+};
 
 impl Client {
     /// Takes an open job of the journal one step further, and returns whether it is closed now. A job that
     /// has ended, or is proven never to run, is closed. One that nodes lack is sent again with the same
     /// bytes. This signs no transaction and waits for no job, and is safe while the job's sender still runs.
+    ///
+    /// If validators have deleted the output, it is [computed again](Self::with_local_models), which takes as long
+    /// as the job did. Otherwise the job is closed as [`JobEnding::Unanswered`]: once the chain is a day past
+    /// it, or if all nodes lack the output. A single node is believed only after a day by this machine's clock.
     ///
     /// # Errors
     /// `auth.role` if `wallet` has not signed the job, `job.in_doubt` or `proof.false` if it is in a block
@@ -33,13 +39,19 @@ impl Client {
         let input = || job.input.clone().map(|bundle| Arc::new(JobInput::from_bundle(bundle)));
         // The statement is tried first, because it needs no old block, which nodes may have pruned.
         let prove = || self.ask_each(|node| self.proven_at(node, &id));
-        if let Ok(proven) = prove() {
-            return self.close_ended(wallet, &proven, input()).map(|()| true);
-        }
+        let refusals = match prove() {
+            Ok(proven) => return self.close_ended(wallet, &proven, input()).map(|()| true),
+            Err(refusals) => refusals,
+        };
         if self.is_running_everywhere(job) {
             return Ok(false);
         }
-        match self.proven_state(&tx)? {
+        let give_up = || self.journal.close_job(&id, JobEnding::Unanswered(None)).map(|()| true);
+        let state = match self.proven_state(&tx) {
+            Err(_) if self.is_pruned(&tx, &refusals) => return give_up(),
+            state => state?,
+        };
+        match state {
             ProvenState::Undecided => {
                 // The sender may have been told of a rejection since the caller has read the job.
                 if !job.is_rejected && self.holds_nonce(&tx)? {
@@ -56,6 +68,7 @@ impl Client {
             // Its sender may have sent it only after the first question, so that is asked again.
             ProvenState::Included => match prove() {
                 Ok(proven) => self.close_ended(wallet, &proven, input()).map(|()| true),
+                Err(errors) if self.is_long_unknown(&tx, &errors) => give_up(),
                 Err(errors) => {
                     let cause = most_informative(errors.into_iter().map(|(_, problem)| problem));
                     self.expect_statement(job, cause).map(|()| false)
@@ -76,14 +89,44 @@ impl Client {
             return self.journal.close_job(&id, JobEnding::Failed(&proven));
         }
         let grant = self.output_grant(id, wallet);
-        let result = self.ask_each(|node| proven.with_output(node.job_output(&id, &grant)?));
-        let mut result = result.map_err(|errors| {
-            in_doubt(&id, most_informative(errors.into_iter().map(|(_, problem)| problem)))
-        })?;
+        let result = match self.ask_each(|node| proven.with_output(node.job_output(&id, &grant)?)) {
+            Ok(result) => Some(result),
+            Err(refusals) => self.without_download(&proven, input.as_deref(), refusals)?,
+        };
+        let Some(mut result) = result else {
+            return self.journal.close_job(&id, JobEnding::Unanswered(Some(&proven)));
+        };
         if let Some(input) = input {
             result = result.with_requests(input)?;
         }
         self.journal.close_job(&id, JobEnding::Answered(&result))
+    }
+
+    /// The result of a job whose output no node has sent; `None` if it is lost.
+    fn without_download(
+        &self,
+        proven: &ProvenJob,
+        input: Option<&JobInput>,
+        refusals: Vec<(Transport, Problem)>,
+    ) -> Result<Option<JobResult>> {
+        let id = proven.job();
+        let is_lost = self.is_output_lost(proven.statement(), &refusals);
+        // The statement verifies what is computed, so a node that lies here only costs time.
+        let is_missing = refusals.iter().any(|(_, problem)| problem.code == ErrorCode::BlobMissing);
+        if let Some(input) = input.filter(|_| is_lost || is_missing) {
+            match self.recompute(proven.statement(), &input.bundle) {
+                Ok(Some(output)) => return proven.with_output(output).map(Some),
+                Ok(None) => {}
+                Err(problem) => self.transport.progress(&format!(
+                    "warning: cannot compute the answers of job {id}: {}",
+                    problem.detail
+                )),
+            }
+        }
+        if is_lost {
+            return Ok(None);
+        }
+        Err(in_doubt(&id, most_informative(refusals.into_iter().map(|(_, problem)| problem))))
     }
 
     fn close_void(&self, job: &OpenJob, tx: &SignedTx, replaced_by: Option<TxId>) -> Result<bool> {

@@ -56,6 +56,8 @@ pub(crate) struct StoredJob {
 pub(crate) enum StoredEnding {
     Answered(Vec<Proof>),
     Failed,
+    /// Whether its statement is known.
+    Unanswered(bool),
     Void(Option<TxId>),
 }
 
@@ -124,6 +126,7 @@ impl Journal for TestJournal {
                 )
             }
             JobEnding::Failed(_) => StoredEnding::Failed,
+            JobEnding::Unanswered(proven) => StoredEnding::Unanswered(proven.is_some()),
             JobEnding::Void { replaced_by } => StoredEnding::Void(replaced_by),
         });
         Ok(())
