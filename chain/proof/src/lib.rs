@@ -68,9 +68,11 @@ mod tensor;
 mod verify;
 
 pub use case::CaseName;
+pub use decision::score_text;
 pub use failure::{Failure, ProofPart, Verdict};
 pub use file::PROOF_BYTES_MAX;
 pub use job::JobProofs;
+pub use leaves::{Halves, JobLeaves, ProofBuilder, RequestHalf, ResponseHalf};
 pub use marks::escape;
 pub use origin::import_command;
 pub use palisade_primitives::tensor::Tensor;

@@ -1,5 +1,8 @@
 //! `palisade database …`: looks after the database of records. None of these needs a node or a wallet.
 
+mod expire;
+mod vacuum;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -25,9 +28,26 @@ pub(crate) enum DatabaseCommand {
     Retention {
         /// Days, weeks, months or years, such as 90d, 6w, 18m or 10y, or `forever`.
         period: Option<Retention>,
+        /// How long the access log keeps callers' IP addresses, including those that it has. At first 90d.
+        #[arg(long, value_name = "PERIOD")]
+        addresses: Option<Retention>,
+    },
+    /// Remove the records, calls and addresses whose period has ended.
+    ///
+    /// They expire by themselves when both this host's clock and their chain say so. If the chain is silent,
+    /// they are overdue, and this removes them by the clock alone, after a confirmation.
+    Expire {
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Give the database the schema of this release. Make a backup first.
     Migrate,
+    /// Rewrite the database, so that its files keep no old versions of erased or expired records.
+    ///
+    /// It needs room for a second copy, and payments wait until it has ended. It lists the places
+    /// that it cannot reach, and fails if something keeps old rows, such as a long transaction.
+    Vacuum,
     /// Copy a SQLite database to a new file, also while it is in use. For PostgreSQL, use pg_dump.
     Backup {
         /// File to create.
@@ -43,11 +63,13 @@ struct StatusDocument {
     retention: Option<String>,
     records: u64,
     open_jobs: u64,
+    overdue: expire::OverdueDocument,
     bytes: u64,
 }
 
 #[derive(Serialize)]
 struct RetentionDocument {
+    addresses: String,
     schema: &'static str,
     database: String,
     retention: Option<String>,
@@ -72,7 +94,14 @@ pub(crate) fn run(context: &Context, command: &DatabaseCommand) -> Result<Exit> 
     let database = context.database()?;
     match command {
         DatabaseCommand::Status => status(context, &database)?,
-        DatabaseCommand::Retention { period } => retention(context, &database, *period)?,
+        DatabaseCommand::Vacuum => vacuum::run(context, &database)?,
+        DatabaseCommand::Retention { period, addresses } => {
+            if let Some(addresses) = addresses {
+                database.set_address_retention(*addresses, &actor())?;
+            }
+            retention(context, &database, *period)?;
+        }
+        DatabaseCommand::Expire { yes } => expire::run(context, &database, *yes)?,
         DatabaseCommand::Migrate => migrate(context, &database)?,
         DatabaseCommand::Backup { file } => backup(context, &database, file)?,
     }
@@ -89,6 +118,7 @@ fn status(context: &Context, database: &Database) -> Result<()> {
         retention: status.retention.map(|period| period.to_string()),
         records: status.records,
         open_jobs: status.open_jobs,
+        overdue: expire::OverdueDocument::read(database)?,
         bytes: status.bytes,
     };
     let lines = [
@@ -98,6 +128,7 @@ fn status(context: &Context, database: &Database) -> Result<()> {
         format!("open jobs  {}", status.open_jobs),
         format!("size       {:.1} MiB", status.bytes as f64 / BYTES_PER_MIB),
         format!("schema     {}", status.schema),
+        document.overdue.to_text(),
     ];
     context.output.document(&document, || lines.join("\n"));
     Ok(())
@@ -114,6 +145,7 @@ fn retention(context: &Context, database: &Database, new: Option<Retention>) -> 
         schema: "palisade.database-retention/1",
         database: database.location().to_string(),
         retention: period.map(|period| period.to_string()),
+        addresses: database.address_retention()?.to_string(),
     };
     let location = printable(&document.database);
     let mut text = match period {
@@ -126,6 +158,7 @@ fn retention(context: &Context, database: &Database, new: Option<Retention>) -> 
     if new.is_some() {
         text += "\nEarlier records keep the period with which they were written.";
     }
+    let text = format!("{text}\naddresses in the access log: {}", document.addresses);
     context.output.document(&document, || text);
     Ok(())
 }

@@ -1,9 +1,11 @@
-//! `palisade decisions …`: finds, shows, saves, exports and erases the records of the database.
+//! `palisade decisions …`: finds, shows, saves, exports, imports and erases the records of the database.
 //!
 //! None of these needs a node or a wallet. Each writes its entry of the access log before it shows
 //! anything. References and requests are other people's text, so they are escaped wherever they go.
 
 mod export;
+mod import;
+mod find;
 mod log;
 mod record;
 mod selection;
@@ -21,31 +23,19 @@ use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
 pub(crate) use self::record::answer_lines;
-use self::record::{ImportNames, RecordDocument, ShownRecord};
+use self::record::{ImportNames, ShownRecord};
 use self::selection::{CaseArg, FilterArgs};
 pub(crate) use self::user::actor;
 use super::Context;
 use super::proof::files;
 
-/// The most records that `find` lists at once.
-const PAGE_MAX: i64 = 10_000;
 /// Spaces between the columns of a table.
 const COLUMN_GAP: usize = 2;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum DecisionsCommand {
     /// List decisions, the oldest first.
-    Find {
-        #[command(flatten)]
-        filter: FilterArgs,
-        /// The most decisions to list, up to 10000.
-        #[arg(long, value_name = "N", default_value_t = 100)]
-        #[arg(value_parser = clap::value_parser!(u16).range(1..=PAGE_MAX))]
-        limit: u16,
-        /// Continue after the decision with this id.
-        #[arg(long, value_name = "ID")]
-        after: Option<String>,
-    },
+    Find(find::FindArgs),
     /// Show what was asked and decided in a case.
     Show(CaseArg),
     /// Save the proofs of a case as files, which are named by its reference.
@@ -61,6 +51,11 @@ pub(crate) enum DecisionsCommand {
     },
     /// Write the proofs of many decisions as JSON lines, or a table of them as CSV or xlsx.
     Export(export::ExportArgs),
+    /// Verify exports and proof files, and record the decisions that the database lacks, as after a restore.
+    ///
+    /// They are verified against the chain of your home or testnet, or against --checkpoint. No erased record
+    /// is refilled, and no retention is extended. Erasures in the files are repeated after a confirmation.
+    Import(import::ImportArgs),
     /// Erase the requests, answers and references of decisions, for ever.
     ///
     /// What stays is a proof that the job had a request. Files that were saved or exported, and backups,
@@ -74,16 +69,6 @@ pub(crate) enum DecisionsCommand {
     },
     /// Show who has read, exported or erased decisions, and who was refused.
     Log(log::LogArgs),
-}
-
-#[derive(Serialize)]
-struct DecisionListDocument<'a> {
-    schema: &'static str,
-    decisions: Vec<RecordDocument<'a>>,
-    /// The value of `--after` for the next page, if there is one.
-    next: Option<String>,
-    /// The jobs that have a request with the given reference, and no records yet.
-    open_jobs: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -106,57 +91,29 @@ struct ErasedDocument {
 
 pub(crate) fn run(context: &Context, command: &DecisionsCommand) -> Result<Exit> {
     let database = context.database()?;
-    database.require_existing()?;
+    // An import may be all that is left of a database.
+    if !matches!(command, DecisionsCommand::Import(_)) {
+        database.require_existing()?;
+    }
     match command {
-        DecisionsCommand::Find { filter, limit, after } => {
-            find(context, &database, filter, usize::from(*limit), after.as_deref())?;
-        }
+        DecisionsCommand::Find(args) => find::run(context, &database, args)?,
         DecisionsCommand::Show(case) => show(context, &database, case)?,
         DecisionsCommand::Save { case, dir, file } => {
             save(context, &database, case, dir.as_deref(), file.as_deref())?;
         }
         DecisionsCommand::Export(args) => export::run(context, &database, args)?,
+        DecisionsCommand::Import(args) => import::run(context, &database, args)?,
         DecisionsCommand::Erase { filter, yes } => erase(context, &database, filter, *yes)?,
         DecisionsCommand::Log(args) => log::run(context, &database, args)?,
     }
     Ok(Exit::Ok)
 }
 
-fn find(
-    context: &Context,
-    database: &Database,
-    filter: &FilterArgs,
-    limit: usize,
-    after: Option<&str>,
-) -> Result<()> {
-    let after = after.map(|id| selection::require_id(database, id)).transpose()?;
-    let filter = filter.resolve(database)?;
-    selection::warn_of_unknown_values(database, &filter)?;
-    let open_jobs = selection::warn_of_open_jobs(database, filter.reference.as_deref())?;
-    let mut records = database.find(&filter, after, limit + 1)?;
-    let has_more = records.len() > limit;
-    records.truncate(limit);
-    database.log_access(&actor(), AccessAction::List, &ids(&records))?;
-    let next = records.last().filter(|_| has_more).map(|last| last.id);
-    let document = DecisionListDocument {
-        schema: "palisade.decisions/1",
-        decisions: records.iter().map(RecordDocument::from).collect(),
-        next: next.map(|id| id.to_string()),
-        open_jobs: open_jobs.iter().map(ToString::to_string).collect(),
-    };
-    context.output.document(&document, || match records.as_slice() {
-        [] => format!("no decision matches in {}", database.location()),
-        records => record::list(records, &ImportNames::of_user()),
-    });
-    if let Some(id) = next {
-        context.output.notice(&format!("note: there are more; add --after {}", short_id(id)));
-    }
-    Ok(())
-}
-
 fn show(context: &Context, database: &Database, case: &CaseArg) -> Result<()> {
-    let proofs = read(database, &case.records(database)?)?;
-    let decisions = proofs.iter().map(|(record, proof)| ShownRecord::new(record, proof));
+    let records = case.records(database)?;
+    database.log_access(&actor(), AccessAction::Read, &ids(&records))?;
+    let contents = database.contents(records)?;
+    let decisions = contents.iter().map(ShownRecord::new);
     let decisions = decisions.collect::<Result<_>>()?;
     let document = CaseDocument { schema: "palisade.decisions-show/1", decisions };
     context.output.large_document(&document, || {
@@ -215,8 +172,10 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
             .into());
     }
     let location = database.location();
+    super::job::recorded::close_before_erasure(context, database, &filter)?;
     if !yes {
-        let count = decisions(database.count(&filter)?);
+        let open = if filter.decision.is_none() { database.open_requests(&filter)?.len() } else { 0 };
+        let count = decisions(database.count(&filter)? + open as u64);
         context.output.notice(&format!("This erases {count} in {location}. It cannot be undone."));
     }
     context.confirm(yes)?;
@@ -263,14 +222,15 @@ fn decisions(count: u64) -> String {
 }
 
 /// Aligns the cells of all rows. The last column is not padded, so a long text belongs there.
-fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
-    let line = |row: &[String; N]| {
+fn columns<R: AsRef<[String]>>(rows: &[R]) -> String {
+    let count = rows.first().map_or(0, |row| row.as_ref().len());
+    let width = |column: usize| rows.iter().map(|row| row.as_ref()[column].chars().count()).max();
+    let widths = Vec::from_iter((0..count).map(|column| width(column).unwrap_or(0)));
+    let line = |row: &R| {
         let mut line = String::new();
-        for (column, cell) in row.iter().enumerate() {
+        for (column, cell) in row.as_ref().iter().enumerate() {
             line += cell;
-            if column + 1 < N {
+            if column + 1 < count {
                 line += &" ".repeat(widths[column] - cell.chars().count() + COLUMN_GAP);
             }
         }

@@ -84,6 +84,7 @@ impl Database {
         wallet: &Wallet,
         order: &JobOrder<'_>,
     ) -> Result<Decided<OrderResult>> {
+        client.offer_model(order.model);
         let cases: Vec<_> = order.requests.iter().map(Case::of).collect();
         self.decide_once(client, wallet, order.model.root(), &cases, |client, positions| {
             let requests: Vec<_> = positions.iter().map(|at| order.requests[*at].clone()).collect();
@@ -111,6 +112,10 @@ impl Database {
         mut pay: impl FnMut(&Client, &[usize]) -> Result<T>,
     ) -> Result<Decided<T>> {
         let scope = Scope { chain: client.genesis().chain_id, wallet: wallet.address(), model };
+        // After a long pause, the database does not know yet that a recorded answer has expired.
+        self.catch_up_if_due(client)?;
+        // A job that nobody has collected may have paid for some of the cases.
+        self.answer_locally(client, Some(model))?;
         let mut was_refused = false;
         loop {
             let lookup = self.look_up(&scope, cases)?;

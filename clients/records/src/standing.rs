@@ -27,7 +27,7 @@ const PAGE_BYTES: usize = 4 << 20;
 
 /// Only stored records have the hash of a reference.
 const SELECT_CANDIDATES: &str = "
-    SELECT records.id, records.reference_hash, records.is_error, records.body, records.bytes,
+    SELECT records.id, records.reference_hash, records.is_error, records.body, records.body_bytes,
         records.time_ms, jobs.job, records.id - jobs.first_record, jobs.account, jobs.model_root,
         jobs.expires_ms
     FROM records LEFT JOIN jobs ON jobs.id = records.job";

@@ -283,6 +283,8 @@ registry! {
         RecordsSchema "records.schema" 409 Config "The database has the schema of another release" "If it is older, make a backup and run palisade database migrate. If it is newer, use a newer release.";
         RecordsUnavailable "records.unavailable" 503 Unavailable "The database of records is unavailable" "The detail says why. palisade database status tries it again.";
         RecordsUnknown "records.unknown" 404 NotFound "The database has no such record" "palisade decisions find lists the records, and palisade --database FILE or URL selects another database.";
+        RecordsUnsupported "records.unsupported" 503 Config "This PostgreSQL cannot keep the records" "It must be version 14 or newer, and a pooler must be in session mode. palisade database status tries it again.";
+        RecordsVacuumIncomplete "records.vacuum_incomplete" 503 Unavailable "Old versions of rows may remain" "End what the detail names, or wait for it, then repeat palisade database vacuum.";
         RequestFailed "request.failed" 422 JobFailed "The job ran, but a request has no answer" "The detail has the error with which validators answered it. The job was paid for; `palisade run --local` tries a request for free and says more.";
         SandboxAttackSucceeded "sandbox.attack_succeeded" 500 CheckFailed "The sandbox did not stop an attack" "Do not run jobs on this host; palisade node check --sandbox.";
         SandboxTierTooLow "sandbox.tier_too_low" 503 CheckFailed "The sandbox lacks an isolation layer" "palisade node check --sandbox";

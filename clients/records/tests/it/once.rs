@@ -152,7 +152,7 @@ fn errors_and_records_that_are_not_kept_are_decided_anew(backend: &mut Backend) 
     assert_eq!(standings(&database, scope(&lender), &requests), [Standing::New; 4]);
     assert!(!backend.holds(GONE));
     let in_forty_days = TimeMs(palisade_clock::wall().0 + 40 * DAY_MS);
-    assert_eq!(database.expire(in_forty_days).unwrap(), 1);
+    assert_eq!(crate::expiry::expire_at(&database, in_forty_days), 1);
     assert!(answers(&lender, &database, &requests).iter().all(|(_, is_earlier)| !is_earlier));
 }
 
