@@ -54,6 +54,8 @@ x-recording: &recording
   XDG_STATE_HOME: /net/clients/client/state
   PALISADE_DATABASE: ${PALISADE_COMPOSE_DATABASE:-/net/clients/client/records.db}
   PALISADE_KEEP: 30d
+  # Passed on from your shell, if it is set there: honour or overrule.
+  PALISADE_STORE_FALSE:
 
 x-validator: &validator
   <<: *sealed

@@ -116,7 +116,7 @@ class Gateway:
 
 @contextlib.contextmanager
 def gateway(net):
-    limits = ["--daily-limit", "10000PAL", "--key", "client-1"]
+    limits = ["--daily-limit", "10000PAL", "--key", "client-1", "--store-false", "honour"]
     command = [net.program, "gateway", "--listen", "127.0.0.1:0", "--output", "json", *limits]
     with subprocess.Popen(command, cwd=net.folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
         try:

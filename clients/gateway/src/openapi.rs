@@ -11,7 +11,7 @@ use utoipa::{OpenApi, PartialSchema as _};
 use crate::Gateway;
 use crate::blocking::on_cpu;
 use crate::error::Result;
-use crate::payer::AGAIN_HEADER;
+use crate::payer::{AGAIN_HEADER, STORE_HEADER};
 use crate::protocol::{
     ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
 };
@@ -61,6 +61,7 @@ use crate::warning::WARNINGS;
     crate::register::totals::register_overview,
     crate::register::totals::register_totals,
     crate::register::search::register_search,
+    crate::register::table::register_table,
     crate::register::download::register_download,
     crate::register::register_erase,
     crate::health::live,
@@ -153,6 +154,7 @@ fn complete(operation: &mut Operation, route: &Route) {
             (REQUEST_ID, "The first request"),
             (JOBS, "All jobs, if at most 48"),
             (WARNINGS, "The codes of all warnings, each with the positions of its proofs"),
+            (STORE_HEADER, "`overruled` if the request is recorded in spite of `store: false`"),
             (SERVER_TIMING, "The milliseconds of each phase"),
         ] {
             answer.headers.insert(

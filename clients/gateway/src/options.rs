@@ -13,7 +13,7 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{PriorityFee, Result, user_state_dir};
 
-use crate::payer::{DAY_SECONDS, PayerLimits};
+use crate::payer::{DAY_SECONDS, PayerLimits, StoreFalse, StorePolicy};
 use crate::server::Certificate;
 
 /// The daily limit on a local chain, in upal: the 100 PAL that the help of `--daily-limit` names.
@@ -94,6 +94,11 @@ pub struct GatewayOptions {
     /// stay in memory for ten minutes.
     #[arg(long)]
     no_store: bool,
+    /// What to do about "store": false in a request. To honour it loses the proof, and leaves audits
+    /// incomplete. To overrule it records the request, and tells the caller. Without this option or
+    /// --no-store, such a request is refused before it is paid.
+    #[arg(long, env = "PALISADE_STORE_FALSE", hide_env_values = true, value_name = "CHOICE")]
+    store_false: Option<StoreFalse>,
     /// Where a token is created if there is no `token_file`.
     #[arg(skip = user_state_dir().join("gateway"))]
     token_dir: PathBuf,
@@ -176,12 +181,17 @@ impl GatewayOptions {
 
     pub(crate) fn limits(&self, genesis: &Genesis) -> Result<PayerLimits> {
         let daily = self.daily_limit.or(genesis.is_local().then_some(LOCAL_DAILY_LIMIT));
+        let store = if self.no_store {
+            StorePolicy::not_storing(self.store_false)?
+        } else {
+            StorePolicy::storing(self.store_false)
+        };
         Ok(PayerLimits {
             request: Amount(self.request_limit),
             daily: Amount(daily.ok_or_else(|| needed("--daily-limit"))?),
             priority_fee: self.priority_fee,
             retry_window: Duration::from_secs(self.retry_seconds),
-            store: !self.no_store,
+            store,
         })
     }
 

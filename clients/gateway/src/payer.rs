@@ -24,6 +24,7 @@ mod output_memory;
 mod queue;
 mod sending;
 mod stored_calls;
+mod storing;
 mod unstored;
 mod upkeep;
 
@@ -31,11 +32,10 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::Proof;
 use palisade_protocol::digest::Address;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
-use palisade_records::{Database, Filter};
+use palisade_records::Database;
 use palisade_sdk::{Client, PriorityFee, Wallet};
 use tokio::sync::Semaphore;
 
@@ -55,12 +55,12 @@ pub(crate) use self::output_memory::TENSOR_COPIES;
 use self::queue::Queues;
 pub(crate) use self::sending::SentJob;
 use self::stored_calls::StoredCalls;
+pub(crate) use self::storing::{OVERRULED, STORE_HEADER, StoreFalse, StorePolicy};
 use self::unstored::UnstoredProofs;
 use crate::error::{HttpRefusal, OUTBID, Result};
 use crate::metrics::{GaugeGuard, Metrics};
 use crate::options::Mode;
-use crate::request_id::RequestId;
-use crate::{Gateway, blocking, lock};
+use crate::{Gateway, blocking};
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -76,8 +76,7 @@ pub(crate) struct PayerLimits {
     pub(crate) priority_fee: PriorityFee,
     /// How long a failure is replayed, and a delivered answer to a client that says it is retrying.
     pub(crate) retry_window: Duration,
-    /// Whether requests without the field `store` are written to the database.
-    pub(crate) store: bool,
+    pub(crate) store: StorePolicy,
 }
 
 pub(crate) struct Payer {
@@ -214,21 +213,6 @@ impl Payer {
             _ => String::new(),
         };
         Problem { detail: problem.detail.clone() + &advice, ..problem }.into()
-    }
-
-    /// Whether a request with this `store` field is written to the database.
-    pub(crate) fn stores(&self, store: Option<bool>) -> bool {
-        store.unwrap_or(self.limits.store)
-    }
-
-    /// The proof of a recent request with `store: false`, if this process has answered it.
-    pub(crate) fn unstored_proof(&self, id: RequestId) -> Option<Proof> {
-        lock(&self.unstored).get(&id).cloned()
-    }
-
-    /// Drops such proofs after an erasure, and returns their number.
-    pub(crate) fn forget_unstored(&self, filter: &Filter) -> usize {
-        lock(&self.unstored).remove_if(|proof| filter.matches(proof))
     }
 
     /// Waits until no earlier attempt at the same call is running. Dropping the future leaves the line.

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use palisade_http::ConnectionHandle;
 use palisade_http::header::HeaderMap;
+use palisade_records::Persistence;
 use palisade_records::access_log::Principal;
 use palisade_records::tokens::TokenRole;
 use serde::de::DeserializeOwned;
@@ -15,12 +16,33 @@ use crate::memory::Reservation;
 use crate::payer::{Attempt, Delivery};
 use crate::timing::OrderTiming;
 
+/// A call's field `store`, and what the gateway has made of it.
+#[derive(Clone, Copy)]
+pub(crate) struct CallStorage {
+    pub(crate) asked: Option<bool>,
+    pub(crate) actual: Persistence,
+}
+
+impl CallStorage {
+    pub(crate) fn is_stored(self) -> bool {
+        self.actual == Persistence::Stored
+    }
+
+    pub(crate) fn is_overruled(self) -> bool {
+        self.asked == Some(false) && self.is_stored()
+    }
+}
+
 pub(crate) struct HttpRequest {
     /// The fault that a test has injected, once the request is about to be paid.
     pub(crate) fault: OnceLock<Option<Fault>>,
     /// The header about the warnings of its answers, once it has these.
     pub(crate) warnings: OnceLock<Option<String>>,
+    /// Set once its call has begun.
+    pub(crate) storage: OnceLock<CallStorage>,
     pub(crate) connection: ConnectionHandle,
+    /// As in [`palisade_http::RequestHead`].
+    pub(crate) takes_chunks: bool,
     caller: Caller,
     headers: HeaderMap,
     /// The parameters in the route's pattern, with their values.
@@ -41,7 +63,9 @@ impl HttpRequest {
         Self {
             fault: OnceLock::new(),
             warnings: OnceLock::new(),
+            storage: OnceLock::new(),
             connection: http.connection.clone(),
+            takes_chunks: http.takes_chunks,
             caller,
             headers: http.headers.clone(),
             path,

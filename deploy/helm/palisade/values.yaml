@@ -234,6 +234,8 @@ gateway:
   models: []
   # Required: the most that all replicas together spend in a day, such as 20PAL.
   dailyLimit: ""
+  # What to do about "store": false in a request: honour or overrule. Until you choose, such a request is refused.
+  storeFalse: ""
   # Further options of `palisade gateway`.
   extraArgs: []
   resources:

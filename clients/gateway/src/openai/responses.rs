@@ -52,7 +52,7 @@ pub(crate) async fn responses(
 
     let job = reply.id.job;
     let outcome = ResponseOutcome::of(&reply);
-    body.store = Some(gateway.payer.stores(body.store));
+    body.store = http.storage.get().map(|storage| storage.is_stored());
     let is_stream = body.stream;
     let object = ResponseObject::new(job, body, outcome);
     let mut response = HttpResponse::json(&object);

@@ -27,7 +27,7 @@ use super::order::{
 use super::origin::{Arrival, CallHistory, CallOrigin, Salt};
 use super::output_memory::OutputMemory;
 use super::queue::BatchSize;
-use super::{run_order, run_quoted};
+use super::{run_order, run_quoted, storing};
 use crate::access::{READERS, is_allowed};
 use crate::catalog::ServedModel;
 use crate::error::{HttpRefusal, RefusalCode, Result};
@@ -36,7 +36,7 @@ use crate::fields::Fields;
 use crate::generation::add_date;
 use crate::metrics::GaugeGuard;
 use crate::receipt::FinishedRequest;
-use crate::request::HttpRequest;
+use crate::request::{CallStorage, HttpRequest};
 use crate::request_id::RequestId;
 use crate::warning::{self, ProofWarning};
 use crate::{Gateway, blocking};
@@ -127,8 +127,8 @@ impl<'a> Call<'a> {
             salt: random()?,
             created: palisade_clock::wall(),
         };
-        let storage =
-            if gateway.payer.stores(store) { Persistence::Stored } else { Persistence::Unstored };
+        let chosen = gateway.payer.limits.store.storage(store, &gateway.payer.database).await?;
+        let storage = chosen.unwrap_or(Persistence::Unstored);
         let mut call = Self {
             gateway,
             http,
@@ -140,6 +140,11 @@ impl<'a> Call<'a> {
             history: CallHistory::default(),
         };
         call.reread().await?;
+        // A call that another replica has paid for already must still get its answer.
+        if chosen.is_none() && call.history.claims.is_empty() {
+            return Err(storing::undecided());
+        }
+        http.storage.get_or_init(|| CallStorage { asked: store, actual: call.origin.storage });
         Ok(call)
     }
 

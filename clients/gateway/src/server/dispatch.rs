@@ -24,7 +24,7 @@ use crate::faults::Fault;
 use crate::health::{self, ReadinessProbe};
 use crate::memory::{Memory, Reservation};
 use crate::metrics::OpenRequest;
-use crate::payer::{Delivery, RetryIdentity};
+use crate::payer::{Delivery, OVERRULED, RetryIdentity, STORE_HEADER};
 use crate::protocol::Protocol;
 use crate::register::page;
 use crate::request::{HttpRequest, decode_form};
@@ -56,6 +56,8 @@ struct PendingDelivery {
     memory: Option<Arc<Reservation>>,
     server_timing: Option<String>,
     fault: Option<Fault>,
+    /// An error says so too, because its request may have been recorded.
+    is_store_overruled: bool,
 }
 
 /// The body of a request, with its share of the memory budget.
@@ -165,6 +167,11 @@ impl RequestDispatcher {
         let response = match unsent.server_timing {
             Some(phases) => response.with_header(SERVER_TIMING, phases),
             None => response,
+        };
+        let response = if unsent.is_store_overruled {
+            response.with_header(STORE_HEADER, OVERRULED)
+        } else {
+            response
         };
         let response = response.into_http(Box::new(move || {
             unsent.delivery.confirm();
@@ -300,8 +307,10 @@ impl RequestDispatcher {
             let server_timing = request.timing().map(|it| it.report(arrived.elapsed(), histogram));
             // From here on the request holds only its response, until that is sent.
             memory.set(result.as_ref().map_or(0, |response| response.body.len()));
+            let is_store_overruled = request.storage.get().is_some_and(|it| it.is_overruled());
             let delivery = request.finish(result.as_ref().err());
-            (result, PendingDelivery { delivery, memory: Some(memory), server_timing, fault })
+            let memory = Some(memory);
+            (result, PendingDelivery { delivery, memory, server_timing, fault, is_store_overruled })
         };
         let handled = if is_small { tokio::spawn(task) } else { self.bulk.spawn(task) };
         let (result, left) = handled.await.map_err(|_| HttpRefusal::panicked())?;

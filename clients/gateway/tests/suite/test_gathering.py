@@ -101,7 +101,7 @@ def test_calls_share_a_job_only_with_those_that_name_the_same_listing(start, nod
 
 
 def test_an_unstored_call_shares_no_job(start, node, database):
-    gateway = start("--api", node.url)
+    gateway = start("--api", node.url, "--store-false", "honour")
     with jobs_held(node):
         calls = [Call(gateway, asked.unstored()) for asked in APPLICANTS]
         wait_for(lambda: gateway.metric("jobs_signed_total") == len(calls))

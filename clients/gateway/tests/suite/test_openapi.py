@@ -33,8 +33,8 @@ def check(document, response, status):
     described = operation_of(document, response.request)["responses"]["200" if status == 200 else "default"]
     kind = response.headers["content-type"].split(";")[0]
     assert kind in described["content"]
-    # An answer has these two only if it is an earlier one, or has warnings.
-    promised = set(described.get("headers", [])) - {"x-palisade-earlier", "x-palisade-warnings"}
+    # An answer has these only if it is an earlier one, has warnings, or was stored against its wish.
+    promised = set(described.get("headers", [])) - {"x-palisade-earlier", "x-palisade-warnings", "x-palisade-store"}
     assert all(name in response.headers for name in promised)
     if kind == "application/json":
         validate(document, described, response.content)

@@ -56,10 +56,10 @@ def test_a_response_equals_the_chat_of_the_same_conversation(gateway, responses)
 
 
 def test_a_parsed_response_has_a_proof_with_its_metadata(gateway, responses, in_browser):
-    options = {"metadata": {"case": "2027-114"}, "include": ["message.output_text.logprobs"], "store": False}
+    options = {"metadata": {"case": "2027-114"}, "include": ["message.output_text.logprobs"]}
     response = responses.parse(model=CHAT, input="Is it fair?", text_format=Verdict, **options)
     assert isinstance(response.output_parsed, Verdict)
-    assert (response.status, response.metadata, response.store) == ("completed", options["metadata"], False)
+    assert (response.status, response.metadata, response.store) == ("completed", options["metadata"], True)
     assert "".join(one.token for one in response.output[0].content[0].logprobs) == response.output_text
     shown = in_browser(gateway.proof(response.id))
     assert "2027-114" in shown.text("#reference") and "Is it fair?" in shown.text("#question")

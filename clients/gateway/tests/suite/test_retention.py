@@ -31,7 +31,7 @@ def states(gateway):
 
 @on_every_route
 def test_an_unstored_request_is_not_written_and_its_proofs_can_be_fetched(start, on_disk, capfd, asked):
-    gateway = start()
+    gateway = start("--store-false", "honour")
     ids = listed(gateway, request=job_of(asked.unstored().send(gateway)))
     proofs = [json.loads(gateway.proof(one)) for one in ids]
     content = on_disk()
@@ -43,7 +43,7 @@ def test_an_unstored_request_is_not_written_and_its_proofs_can_be_fetched(start,
 @on_both_databases
 @pytest.mark.parametrize("store", [True, False])
 def test_the_input_of_an_open_job_is_written_only_if_it_is_to_be_stored(start, node, on_disk, store):
-    gateway = start("--api", node.url)
+    gateway = start("--api", node.url, "--store-false", "honour")
     with jobs_held(node):
         call = Call(gateway, REQUESTS["rows"].but(store=store))
         wait_for(lambda: gateway.metric("jobs_signed_total") == 1)
@@ -86,7 +86,7 @@ def test_the_key_of_an_unstored_request_never_pays_twice(start):
 
 @on_both_databases
 def test_proofs_are_listed_in_pages_exported_and_erased(start):
-    gateway = start()
+    gateway = start("--store-false", "honour")
     first, second, batch = (job_of(asked.send(gateway)) for asked in (SAMPLE, SAMPLE.unstored(), REQUESTS["embeddings"]))
     page = gateway.http.get("/v1/proofs?limit=2").json()
     assert [proof["id"] for proof in page["data"]] == [f"{first}-0", f"{second}-0"] and page["has_more"]
@@ -112,7 +112,7 @@ def test_proofs_are_listed_in_pages_exported_and_erased(start):
 @on_both_databases
 @pytest.mark.parametrize("store", [True, False])
 def test_an_erased_text_is_in_no_byte_and_the_others_keep_their_proofs(start, node, on_disk, store):
-    gateway = start("--api", node.url)
+    gateway = start("--api", node.url, "--store-false", "honour")
     sent = []
     node.lie = lambda request, honest: sent.append(job_input(request)) or honest()
     ids = listed(gateway, request=job_of(RESUBMITTED.but(store=store).send(gateway)))

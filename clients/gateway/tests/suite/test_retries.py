@@ -27,7 +27,7 @@ def test_samples_that_are_asked_for_in_turn_differ(gateway):
 
 @pytest.mark.parametrize("store", [True, False])
 def test_a_job_that_outlasts_the_timeouts_of_client_and_gateway_is_paid_once(start, node, store):
-    gateway = start("--api", node.url, "--node-timeout", "2", "--retry-seconds", "3600")
+    gateway = start("--api", node.url, "--node-timeout", "2", "--retry-seconds", "3600", "--store-false", "honour")
     attempts = []
     client = client_with(gateway, {"request": [attempts.append]}, timeout=1, max_retries=50)
     with ThreadPoolExecutor(1) as pool, jobs_held(node):
@@ -57,7 +57,7 @@ def test_abandoned_retries_leave_nothing_behind(start, node):
 
 @pytest.mark.parametrize("store", [True, False])
 def test_an_answer_that_a_proxy_has_lost_is_sent_again(start, store):
-    gateway = start("--retry-seconds", "3600")
+    gateway = start("--retry-seconds", "3600", "--store-false", "honour")
     lost = []
 
     def lose_the_first(response):
@@ -96,8 +96,8 @@ def failing(palisade):
 
 @pytest.mark.parametrize("cause", ["fuel", "embedding", "score"])
 def test_a_failure_is_replayed_until_its_window_ends_however_often_it_is_retried(start, failing, cause):
-    with start("--retry-seconds", "3600") as gateway:
+    with start("--retry-seconds", "3600", "--store-false", "honour") as gateway:
         assert len({job_of(failing[cause].send(gateway), 422) for _ in range(3)}) == gateway.metric("jobs_signed_total") == 1
-    gateway = start("--retry-seconds", "2")
+    gateway = start("--retry-seconds", "2", "--store-false", "honour")
     first = job_of(failing[cause].send(gateway), 422)
     wait_for(lambda: job_of(failing[cause].send(gateway), 422) != first)

@@ -40,6 +40,9 @@ spec:
             {{- with $values.keep }}
             - {{ print "--keep=" . | quote }}
             {{- end }}
+            {{- with $values.storeFalse }}
+            - {{ print "--store-false=" . | quote }}
+            {{- end }}
             {{- with $values.checkpoint }}
             - {{ print "--checkpoint=" . | quote }}
             {{- end }}

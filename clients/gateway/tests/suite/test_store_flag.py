@@ -1,0 +1,61 @@
+"""Goal: `store: false` loses no proof unless the operator has chosen that, and a caller is told when it is overruled."""
+
+import openai
+import pytest
+from databases import on_both_databases
+from paid import REQUESTS, SAMPLE, TEXT, job_of, listed
+
+pytestmark = pytest.mark.usefixtures("tiny")
+HEADER = "x-palisade-store"
+
+
+def states(gateway):
+    return {record["state"] for record in gateway.http.get("/v1/proofs").json()["data"]}
+
+
+@on_both_databases
+def test_every_route_refuses_it_with_both_remedies_until_the_operator_decides(start):
+    gateway = start()
+    for name, asked in REQUESTS.items():
+        refused = asked.unstored().send(gateway, key="a")
+        assert refused.status_code in (400, 422), name
+        assert "--store-false overrule" in refused.text and "--store-false honour" in refused.text, name
+    with pytest.raises(openai.BadRequestError, match="Nothing was paid"):
+        gateway.openai.responses.create(**REQUESTS["responses"].body, store=False)
+    assert gateway.metric("jobs_signed_total") == 0 and listed(gateway) == []
+    stored = SAMPLE.but(store=True).send(gateway, key="a")
+    assert job_of(stored) and HEADER not in stored.headers
+
+
+@on_both_databases
+def test_an_overruled_request_is_recorded_and_its_caller_is_told(start):
+    gateway = start("--store-false", "overrule")
+    for name, asked in REQUESTS.items():
+        answer = asked.unstored().send(gateway)
+        assert job_of(answer) and answer.headers[HEADER] == "overruled", name
+    assert states(gateway) == {"kept"}
+    response = gateway.openai.responses.create(**REQUESTS["responses"].body, store=False)
+    assert response.store is True and TEXT.encode() in start().proof(response.id)
+    assert HEADER not in SAMPLE.send(gateway).headers
+
+
+@on_both_databases
+@pytest.mark.parametrize("options", [["--store-false", "honour"], ["--no-store"]], ids=["honour", "no-store"])
+def test_an_honoured_request_is_not_recorded(start, options):
+    gateway = start(*options)
+    answer = REQUESTS["responses"].unstored().send(gateway)
+    assert job_of(answer) and answer.json()["store"] is False and HEADER not in answer.headers
+    assert states(gateway) == {"unstored"}
+
+
+@on_both_databases
+def test_a_paid_call_gets_its_answer_from_a_replica_that_has_not_decided(start):
+    first = SAMPLE.unstored().send(start("--store-false", "overrule"), key="a")
+    retry = SAMPLE.unstored().send(start(), key="a")
+    assert job_of(retry) == job_of(first) and retry.headers[HEADER] == "overruled"
+
+
+def test_the_choice_can_come_from_the_environment_and_must_not_contradict_no_store(start, palisade, database, monkeypatch):
+    monkeypatch.setenv("PALISADE_STORE_FALSE", "overrule")
+    assert SAMPLE.unstored().send(start()).headers[HEADER] == "overruled"
+    assert "--no-store" in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options, "--no-store")["detail"]
