@@ -49,7 +49,7 @@ pub(crate) enum Command {
     Gateway(Box<cmd::gateway::GatewayArgs>),
     /// Show balances, send PAL, and sign transactions offline.
     Account(WithCheckpoint<cmd::account::AccountCommand>),
-    /// Find, show, save, export and erase recorded decisions.
+    /// Find, show, save, export, import and erase recorded decisions.
     #[command(subcommand)]
     Decisions(cmd::decisions::DecisionsCommand),
     /// Inspect, migrate and back up the database of decisions.

@@ -184,6 +184,7 @@ const USES: &[OptionUse] = &[
         ],
         &[&[Home, Net], DATABASE],
     ),
+    used_by(&[&["decisions", "import"]], &[NODE, DATABASE]),
     used_by(&[&["gateway", "token"]], &[&[Home, Net]]),
 ];
 

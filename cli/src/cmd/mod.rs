@@ -9,6 +9,7 @@ pub(crate) mod database;
 pub(crate) mod decisions;
 mod entry_file;
 pub(crate) mod explain;
+mod export_lines;
 #[cfg(node)]
 pub(crate) mod found;
 pub(crate) mod gateway;

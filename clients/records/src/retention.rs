@@ -130,6 +130,7 @@ pub(crate) fn require(sql: &mut Sql, database: &Database) -> Result<()> {
 }
 
 fn write(sql: &mut Sql, retention: Retention, by: &Principal) -> Result<()> {
+    crate::retention_history::remember_current(sql)?;
     schema::set_setting(sql, SETTING, &retention.to_string())?;
     access_log::append(sql, by, AccessAction::SetRetention, &[])
 }

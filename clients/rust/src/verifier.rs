@@ -149,7 +149,7 @@ impl Verifier {
         }
     }
 
-    fn find_path(
+    pub(crate) fn find_path(
         &self,
         index: u64,
         checkpoint: &Checkpoint,
@@ -222,7 +222,7 @@ pub fn inconclusive(proven: &Proven) -> Option<Problem> {
     Some(Problem::new(ErrorCode::ProofInconclusive, detail).hint(hint))
 }
 
-fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {
+pub(crate) fn with_causes(failure: &Failure, causes: &[Problem]) -> Problem {
     let detail = causes.iter().fold(failure.to_string(), |text, cause| text + "; " + &cause.detail);
     match failure.verdict() {
         Verdict::False => Problem::new(ErrorCode::ProofFalse, detail),

@@ -8,18 +8,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use palisade_api::{ErrorCode, Problem, printable};
+use palisade_sdk::proof::Failure;
 use palisade_sdk::proof::audit::{AuditTally, ExportRecord, LineLocation, RecordReader};
-use palisade_sdk::proof::{Failure, PROOF_BYTES_MAX};
 use palisade_terminal::Task;
 
-/// A thread takes lines until it has so many bytes, or so many lines.
-const BATCH_BYTES: usize = 1 << 20;
-const BATCH_LINES_MAX: usize = 4_096;
+use crate::cmd::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
+
 /// Only one thread at a time holds a larger batch, so long lines do not take their memory on every core.
 const SHARED_BATCH_BYTES_MAX: usize = 8 * BATCH_BYTES;
 /// More threads would wait for the one that reads.
 const THREADS_MAX: usize = 8;
-const START: LineLocation = LineLocation { export: 0, line: 1, offset: 0 };
 
 pub(super) struct Exports {
     files: Vec<OpenExport>,
@@ -29,20 +27,6 @@ struct OpenExport {
     path: PathBuf,
     file: File,
     bytes: u64,
-}
-
-/// The lines of an export that are not blank.
-struct ExportLines<R> {
-    reader: R,
-    next: LineLocation,
-    line_bytes_max: u64,
-}
-
-#[derive(PartialEq, Eq, Debug)]
-struct ExportLine {
-    place: LineLocation,
-    /// `None` if it is too long for a proof.
-    bytes: Option<Vec<u8>>,
 }
 
 impl Exports {
@@ -120,7 +104,7 @@ impl OpenExport {
     ) -> io::Result<ExportLines<BufReader<&File>>> {
         (&self.file).seek(SeekFrom::Start(next.offset))?;
         let reader = BufReader::with_capacity(buffer_bytes, &self.file);
-        Ok(ExportLines { reader, next, line_bytes_max: PROOF_BYTES_MAX })
+        Ok(ExportLines::new(reader, next))
     }
 }
 
@@ -137,7 +121,7 @@ fn verify_batches(
         if batch.is_empty() {
             return Ok(());
         }
-        report_progress(lines.next.offset);
+        report_progress(lines.offset());
         let is_large = batch.iter().map(ExportLine::len).sum::<usize>() > SHARED_BATCH_BYTES_MAX;
         let _exclusive = is_large.then_some(lines);
         let records = Vec::from_iter(batch.into_iter().map(|line| match line.bytes {
@@ -147,69 +131,6 @@ fn verify_batches(
         let mut tally = lock(tally);
         for (place, record) in records {
             tally.add(place, record);
-        }
-    }
-}
-
-impl ExportLine {
-    fn len(&self) -> usize {
-        self.bytes.as_ref().map_or(0, Vec::len)
-    }
-
-    /// Whether it was meant as a proof, however damaged or false it is.
-    fn resembles_proof(&self) -> bool {
-        let text = String::from_utf8_lossy(self.bytes.as_deref().unwrap_or_default());
-        let text = text.trim_start_matches('\u{feff}').trim_start();
-        text.starts_with('{') && text.contains("\"palisade.proof")
-    }
-}
-
-impl<R: BufRead> ExportLines<R> {
-    /// Whether there is no line at all, or one that resembles a proof. Any other file is the auditor's
-    /// mistake, and must not become a finding against the sender.
-    fn may_be_export(mut self) -> io::Result<bool> {
-        let mut is_empty = true;
-        while let Some(line) = self.next_line()? {
-            if line.resembles_proof() {
-                return Ok(true);
-            }
-            is_empty = false;
-        }
-        Ok(is_empty)
-    }
-
-    /// Empty at the end of the file.
-    fn next_batch(&mut self) -> io::Result<Vec<ExportLine>> {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        while bytes < BATCH_BYTES
-            && batch.len() < BATCH_LINES_MAX
-            && let Some(line) = self.next_line()?
-        {
-            bytes += line.len();
-            batch.push(line);
-        }
-        Ok(batch)
-    }
-
-    fn next_line(&mut self) -> io::Result<Option<ExportLine>> {
-        loop {
-            let place = self.next;
-            let mut bytes = Vec::new();
-            let mut limited = (&mut self.reader).take(self.line_bytes_max + 1);
-            let read = limited.read_until(b'\n', &mut bytes)? as u64;
-            if read == 0 {
-                return Ok(None);
-            }
-            self.next.line += 1;
-            self.next.offset += read;
-            if read > self.line_bytes_max && !bytes.ends_with(b"\n") {
-                self.next.offset += self.reader.skip_until(b'\n')? as u64;
-                return Ok(Some(ExportLine { place, bytes: None }));
-            }
-            if !bytes.trim_ascii().is_empty() {
-                return Ok(Some(ExportLine { place, bytes: Some(bytes) }));
-            }
         }
     }
 }
@@ -231,46 +152,4 @@ fn no_export(path: &Path, reason: &str) -> Problem {
          comes from \"Export for an auditor\" in the gateway's register, or from palisade decisions \
          export --file FILE.",
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn lines_of(text: &[u8], line_bytes_max: u64) -> ExportLines<&[u8]> {
-        ExportLines { reader: text, next: START, line_bytes_max }
-    }
-
-    #[test]
-    fn a_blank_or_overlong_line_does_not_shift_those_after_it() {
-        let batch = lines_of(b"abcd\n \r\nabcde\nabcdefgh\nlast", 4).next_batch().unwrap();
-        let found = batch.iter().map(|it| (it.place.line, it.place.offset, it.bytes.as_deref()));
-        let expected: [(u64, u64, Option<&[u8]>); 4] =
-            [(1, 0, Some(b"abcd\n")), (3, 8, None), (4, 14, None), (5, 23, Some(b"last"))];
-        assert_eq!(Vec::from_iter(found), expected);
-    }
-
-    #[test]
-    fn one_damaged_proof_anywhere_makes_a_file_an_export() {
-        for (text, expected) in [
-            (" \n", true),
-            ("rubbish\n{\"schema\": \"palisade.proof/1\", \"requ", true),
-            ("\u{feff}{\"schema\": \"palisade.proof/1\"}", true),
-            ("\"reference\"\n\"palisade.proof/1\"\n", false),
-            ("{\"reference\": \"2027-114\"}\n", false),
-        ] {
-            let lines = lines_of(text.as_bytes(), PROOF_BYTES_MAX);
-            assert_eq!(lines.may_be_export().unwrap(), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn batches_are_bounded_and_lose_no_line() {
-        let short = "x\n".repeat(BATCH_LINES_MAX + 1);
-        let long = ("x".repeat(BATCH_BYTES / 2) + "\n").repeat(3);
-        for (text, expected) in [(short, [BATCH_LINES_MAX, 1, 0]), (long, [2, 1, 0])] {
-            let mut lines = lines_of(text.as_bytes(), PROOF_BYTES_MAX);
-            assert_eq!(expected.map(|_| lines.next_batch().unwrap().len()), expected);
-        }
-    }
 }
