@@ -10,6 +10,7 @@ use palisade_api::{ErrorCode, Problem, refuse};
 
 use crate::fair_lock::FairLocks;
 use crate::open_references::OpenReferences;
+use crate::postgres::Pooling;
 use crate::schema::{self, Migration};
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
@@ -46,8 +47,8 @@ pub struct DatabaseStatus {
 }
 
 /// A connection that returns to its database when it is dropped.
-pub(crate) struct Connection<'a> {
-    shared: &'a DatabaseInner,
+pub(crate) struct Connection {
+    shared: Arc<DatabaseInner>,
     /// `None` only while this is dropped.
     sql: Option<Sql>,
     file: Option<FileIdentity>,
@@ -116,31 +117,6 @@ impl Database {
     pub fn migrate(&self) -> Result<Migration> {
         self.require_existing()?;
         schema::migrate(&mut Sql::connect(self.location())?)
-    }
-
-    /// Copies a SQLite database of any version into a new private file, while others go on writing.
-    ///
-    /// # Errors
-    /// `usage` for PostgreSQL, or if the file exists.
-    pub fn backup(&self, file: &Path) -> Result<()> {
-        if self.location().path().is_none() {
-            return Err(Problem::new(ErrorCode::Usage, "this command copies only SQLite")
-                .hint("Back up PostgreSQL with its own tools, such as pg_dump."));
-        }
-        self.require_existing()?;
-        if file.symlink_metadata().is_ok() {
-            return Err(Problem::new(ErrorCode::Usage, format!("{} exists", file.display())).hint(
-                "A backup replaces nothing. Name a new file: palisade database backup FILE.",
-            ));
-        }
-        let file = std::path::absolute(file).map_err(unavailable)?;
-        sqlite::write_and_rename(&file, |temporary| {
-            let Some(name) = temporary.to_str() else {
-                refuse!(ErrorCode::Usage, "the path {} is not UTF-8", file.display());
-            };
-            Sql::connect(self.location())?.execute("VACUUM INTO ?", &[name.into()])?;
-            use_log(&mut Sql::connect(&Location::sqlite(temporary))?)
-        })
     }
 
     /// Runs queries, each of which sees all earlier commits.
@@ -220,7 +196,7 @@ impl Database {
         &self.0.open_references
     }
 
-    pub(crate) fn connection(&self) -> Result<Connection<'_>> {
+    pub(crate) fn connection(&self) -> Result<Connection> {
         let file = self.location().path().map(|path| self.existing_file(path)).transpose()?;
         let idle = lock(&self.0.idle).pop();
         let sql = match idle {
@@ -235,7 +211,7 @@ impl Database {
                 result => result?,
             },
         };
-        Ok(Connection { shared: &self.0, sql: Some(sql), file })
+        Ok(Connection { shared: Arc::clone(&self.0), sql: Some(sql), file })
     }
 
     fn existing_file(&self, path: &Path) -> Result<FileIdentity> {
@@ -252,7 +228,9 @@ impl Database {
     }
 
     fn connect(&self) -> Result<Sql> {
-        let mut sql = Sql::connect(self.location())?;
+        let has_connected = self.0.has_existed.load(Ordering::Relaxed);
+        let pooling = if has_connected { Pooling::Checked } else { Pooling::Unknown };
+        let mut sql = Sql::connect_with(self.location(), pooling)?;
         if !sql.is_sqlite() && !schema::exists(&mut sql)? {
             self.refuse_if_lost()?;
             schema::create(&mut sql)?;
@@ -310,7 +288,7 @@ impl fmt::Debug for Database {
     }
 }
 
-impl Deref for Connection<'_> {
+impl Deref for Connection {
     type Target = Sql;
 
     fn deref(&self) -> &Sql {
@@ -318,13 +296,13 @@ impl Deref for Connection<'_> {
     }
 }
 
-impl DerefMut for Connection<'_> {
+impl DerefMut for Connection {
     fn deref_mut(&mut self) -> &mut Sql {
         self.sql.as_mut().expect("it is taken only by `drop`")
     }
 }
 
-impl Drop for Connection<'_> {
+impl Drop for Connection {
     fn drop(&mut self) {
         let Some(mut sql) = self.sql.take() else { return };
         // A panic may have left a transaction open.

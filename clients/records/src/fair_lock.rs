@@ -8,7 +8,7 @@ use crate::postgres::no_answer;
 use crate::{Result, lock};
 
 /// If the database hangs, each thread in the queue would otherwise wait for the timeouts of all before it.
-const WAIT_MAX: Duration = Duration::from_secs(45);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(45);
 
 /// A lock for each number. Threads get it in the order of their arrival, so that none times out under load.
 #[derive(Default)]

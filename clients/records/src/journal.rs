@@ -1,6 +1,5 @@
 //! The database as a client's [`Journal`]: the lock of an account, and the commit of a payment.
 
-use std::fs::File;
 use std::sync::{Arc, Mutex};
 
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
@@ -10,11 +9,12 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
 
 use crate::calls::{self, CallPart, Claimant};
-use crate::database::Connection;
-use crate::fair_lock::FairLockGuard;
 use crate::private::{self, NewPrivateRows};
 use crate::sql::{Durability, Sql, SqlRow, WRITE_LOCK};
-use crate::{Database, NewCases, Result, closing, jobs, lock, random, retention, spending, sqlite};
+use crate::wallet_lock::WalletLock;
+use crate::{
+    Database, NewCases, Result, closing, jobs, lock, random, retention, spending, unavailable,
+};
 
 /// Whether the requests and responses of an order are written to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,19 +36,14 @@ struct DatabaseJournal {
     own_jobs: Mutex<Vec<JobId>>,
 }
 
-/// In PostgreSQL, the session that holds the lock also commits. So a client that has lost the lock,
-/// because the server has ended its session, cannot commit.
 struct DatabaseLock<'a> {
     journal: &'a DatabaseJournal,
-    sql: Connection<'a>,
+    wallet: WalletLock<'a>,
     chain: ChainId,
     address: Address,
     /// The id in `accounts`, which the first commit adds.
     account: Option<u64>,
     revision: u64,
-    /// The lock itself, for SQLite.
-    _file: Option<File>,
-    _thread_lock: FairLockGuard<'a>,
 }
 
 impl Database {
@@ -157,34 +152,17 @@ impl DatabaseJournal {
 
 impl Journal for DatabaseJournal {
     fn lock(&self, chain: &ChainId, account: &Address) -> Result<Box<dyn AccountLock + '_>> {
-        // Two accounts with the same number would only wait for each other.
-        let number =
-            i64::from_be_bytes(std::array::from_fn(|at| account.0[at] ^ chain.as_bytes()[at]));
-        // Threads wait here first, so that only one of them holds a connection while it waits for other
-        // processes.
-        let thread_lock = self.database.locks().acquire(number)?;
-        let mut sql = self.database.connection()?;
-        let file = match self.database.location().path() {
-            Some(path) => Some(sqlite::lock_file(path, &account.to_string())?),
-            None => sql.execute("SELECT pg_advisory_lock(?)", &[number.into()]).map(|_| None)?,
-        };
-        let mut lock = DatabaseLock {
+        let wallet = WalletLock::acquire(&self.database, chain, account)?;
+        // Read under the lock, so that the revision stays current until this is dropped.
+        let (id, revision) = read_account(&mut wallet.sql(), *chain, *account)?;
+        Ok(Box::new(DatabaseLock {
             journal: self,
-            sql,
+            wallet,
             chain: *chain,
             address: *account,
-            account: None,
-            revision: 0,
-            _file: file,
-            _thread_lock: thread_lock,
-        };
-        // Read under the lock, so that the revision stays current until this is dropped.
-        let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
-        if let Some(row) = lock.sql.query_one(text, &[(*chain).into(), (*account).into()])? {
-            lock.account = Some(row.get(0)?);
-            lock.revision = row.get(1)?;
-        }
-        Ok(Box::new(lock))
+            account: id,
+            revision,
+        }))
     }
 
     fn find_tx(&self, chain: &ChainId, id: &TxId) -> Result<Option<Vec<u8>>> {
@@ -220,15 +198,22 @@ impl AccountLock for DatabaseLock<'_> {
                 secret: row.get::<Option<_>>(4)?.map(JobSecret),
             })
         };
-        self.sql.query(text, &[account.into()])?.iter().map(read).collect()
+        self.wallet.sql().query(text, &[account.into()])?.iter().map(read).collect()
     }
 
     fn commit(&mut self, change: &Change<'_>) -> Result<()> {
-        let Self { journal, chain, address, account: known_account, .. } = *self;
+        let Self { journal, chain, address, revision: known_revision, .. } = *self;
         // A counter would repeat itself after a restore. The column has 63 bits, and 0 means no commit.
         let revision = (u64::from_be_bytes(random()?) >> 1).max(1);
         let _writing = journal.database.locks().acquire(WRITE_LOCK)?;
-        let account = self.sql.transaction(Durability::Synced, |sql| {
+        let account = self.wallet.sql().transaction(Durability::Synced, |sql| {
+            // A nonce is never issued twice, even if a pooler has let two clients share the lock.
+            let (known_account, current) = read_account(sql, chain, address)?;
+            if current != known_revision {
+                return Err(unavailable(format!(
+                    "another client has paid from {address} without its lock"
+                )));
+            }
             let account = match known_account {
                 Some(account) => account,
                 None => sql.next_id("accounts")?,
@@ -258,12 +243,12 @@ impl AccountLock for DatabaseLock<'_> {
     }
 }
 
-impl Drop for DatabaseLock<'_> {
-    fn drop(&mut self) {
-        // A session that may still hold the lock must not be used again. Ending it releases the lock.
-        if !self.sql.is_sqlite() && self.sql.script("SELECT pg_advisory_unlock_all()").is_err() {
-            self.sql.abandon();
-        }
+/// The id of an account, if it has one yet, and its revision.
+fn read_account(sql: &mut Sql, chain: ChainId, address: Address) -> Result<(Option<u64>, u64)> {
+    let text = "SELECT id, revision FROM accounts WHERE chain = ? AND address = ?";
+    match sql.query_one(text, &[chain.into(), address.into()])? {
+        Some(row) => Ok((Some(row.get(0)?), row.get(1)?)),
+        None => Ok((None, 0)),
     }
 }
 

@@ -50,7 +50,7 @@ impl Location {
         match text.split_once("://") {
             None if text.is_empty() => refuse!(ErrorCode::Usage, "the database's path is empty"),
             None => return Ok(Self::sqlite(text)),
-            Some(("postgres" | "postgresql", _)) => {}
+            Some(("postgres" | "postgresql", rest)) => crate::postgres::check_one_host(rest)?,
             Some(_) => return Err(malformed("its scheme is not postgres")),
         }
         let url = Url::parse(text).map_err(malformed)?;

@@ -15,7 +15,8 @@ pub(crate) use self::driver::failure;
 use self::driver::{Driver, StatementKind, StatementResult};
 pub(crate) use self::value::{SqlRow, SqlValue};
 use crate::location::{Location, LocationKind};
-use crate::{Result, damaged, postgres, sqlite, unavailable};
+use crate::postgres::{self, Pooling};
+use crate::{Result, damaged, sqlite, unavailable};
 
 /// The number of prepared statements of a connection.
 pub(crate) const STATEMENTS_CACHED: usize = 256;
@@ -38,37 +39,63 @@ pub(crate) enum Durability {
 
 pub(crate) struct Sql {
     location: Location,
+    /// What an error begins with.
+    name: String,
     /// `None` after an error that leaves the state of the session unknown.
     driver: Option<Driver>,
     /// It has no thread: the caller drives it. `None` only while this is dropped.
     runtime: Option<Runtime>,
     /// Whether the next statement is the first since the connection was idle.
     was_idle: bool,
+    /// How long PostgreSQL may take for a statement; `None` after [`Self::lift_time_limits`].
+    time_limit: Option<Duration>,
     hasher: Option<Hmac<Sha256>>,
 }
 
 impl Sql {
     pub(crate) fn connect(location: &Location) -> Result<Self> {
+        Self::connect_with(location, Pooling::Unknown)
+    }
+
+    pub(crate) fn connect_with(location: &Location, pooling: Pooling) -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build().map_err(unavailable)?;
         let mut sql = Self {
             location: location.clone(),
+            name: location.to_string(),
             driver: None,
             runtime: Some(runtime),
             was_idle: false,
+            time_limit: Some(STATEMENT_TIMEOUT),
             hasher: None,
         };
-        sql.start_session()?;
+        sql.start_session(pooling)?;
         Ok(sql)
     }
 
-    fn start_session(&mut self) -> Result<()> {
+    /// Makes errors begin with `name` in place of the location.
+    pub(crate) fn named(mut self, name: String) -> Self {
+        self.name = name;
+        self
+    }
+
+    /// Lets statements, and the pauses between them, take any time. No other caller gets the connection
+    /// afterwards.
+    pub(crate) fn lift_time_limits(&mut self) -> Result<()> {
+        if !self.is_sqlite() {
+            self.script(postgres::NO_TIME_LIMITS)?;
+        }
+        self.time_limit = None;
+        Ok(())
+    }
+
+    fn start_session(&mut self, pooling: Pooling) -> Result<()> {
         let Some(runtime) = &self.runtime else { return Err(closed()) };
         let driver = match &self.location.0 {
             LocationKind::Sqlite(path) => {
                 runtime.block_on(sqlite::connect(path)).map(Driver::Sqlite)
             }
             LocationKind::Postgres { url, password_file } => runtime
-                .block_on(postgres::connect(url, password_file.as_deref()))
+                .block_on(postgres::connect(url, password_file.as_deref(), pooling))
                 .map(Driver::Postgres),
         };
         self.driver = Some(driver.map_err(|problem| self.locate(problem))?);
@@ -82,7 +109,7 @@ impl Sql {
     /// Marks the connection as idle. Returns whether it can be used again.
     pub(crate) fn mark_idle(&mut self) -> bool {
         self.was_idle = true;
-        self.driver.is_some()
+        self.driver.is_some() && self.time_limit.is_some()
     }
 
     /// Ends the session, and with it its transaction and its locks.
@@ -222,10 +249,9 @@ impl Sql {
         };
         let values_to_repeat = if was_idle && !is_sqlite { values.clone() } else { Vec::new() };
         let statement = Box::pin(driver.run(operation, text, values));
-        let result = if is_sqlite {
-            Ok(runtime.block_on(statement))
-        } else {
-            runtime.block_on(async { timeout(STATEMENT_TIMEOUT, statement).await })
+        let result = match self.time_limit.filter(|_| !is_sqlite) {
+            Some(limit) => runtime.block_on(async { timeout(limit, statement).await }),
+            None => Ok(runtime.block_on(statement)),
         };
         let problem = match result {
             Ok(Ok(outcome)) => return Ok(outcome),
@@ -234,7 +260,7 @@ impl Sql {
             // reads, locks or begins a transaction, so it can be repeated.
             Ok(Err(_)) if was_idle => {
                 self.abandon();
-                self.start_session()?;
+                self.start_session(Pooling::Checked)?;
                 return self.run(operation, text, values_to_repeat);
             }
             Ok(Err(error)) => failure(&error),
@@ -245,7 +271,11 @@ impl Sql {
     }
 
     fn locate(&self, problem: Problem) -> Problem {
-        Problem { detail: format!("{}: {}", self.location, problem.detail), ..problem }
+        let problem = match self.location.path() {
+            Some(path) => sqlite::explain(path, problem),
+            None => problem,
+        };
+        Problem { detail: format!("{}: {}", self.name, problem.detail), ..problem }
     }
 }
 

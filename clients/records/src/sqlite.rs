@@ -13,6 +13,9 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::errno::Errno;
+use nix::fcntl::{AT_FDCWD, AtFlags};
+use nix::unistd::{AccessFlags, faccessat};
 use palisade_api::{ErrorCode, Problem};
 use sqlx::ConnectOptions as _;
 use sqlx::sqlite::{SqliteConnectOptions, SqliteConnection};
@@ -80,7 +83,7 @@ pub(crate) fn create(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Res
 }
 
 /// Lets `fill` write a new private file, which then gets the name `path` durably.
-pub(crate) fn write_and_rename(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+fn write_and_rename(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let failed = |error| file_failure(path, &error);
     let temporary = sibling(path, "new");
     let remove_temporary = || {
@@ -105,7 +108,7 @@ pub(crate) fn lock_file(path: &Path, name: &str) -> Result<File> {
         file.lock()?;
         Ok(file)
     };
-    lock().map_err(|error| file_failure(path, &error))
+    lock().map_err(|error| explain(path, file_failure(path, &error)))
 }
 
 /// Restores the reserve if any of it is missing.
@@ -129,7 +132,7 @@ pub(crate) fn keep_reserve(path: &Path) -> Result<()> {
         }
         Ok(())
     };
-    allocate().map_err(|error| file_failure(path, &error))
+    allocate().map_err(|error| explain(path, file_failure(path, &error)))
 }
 
 #[cfg(target_os = "linux")]
@@ -155,6 +158,34 @@ pub(crate) fn bytes(path: &Path) -> u64 {
     files.iter().filter_map(|file| fs::metadata(file).ok()).map(|file| file.len()).sum()
 }
 
+/// Replaces a failure by its cause if this process may not write to the database. SQLite says only that it
+/// cannot open or write, and not which file.
+pub(crate) fn explain(path: &Path, problem: Problem) -> Problem {
+    if problem.code != ErrorCode::RecordsUnavailable {
+        return problem;
+    }
+    let file = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let mut places = vec![file.clone()];
+    places.extend(["wal", "shm", "reserve", "locks"].map(|suffix| sibling(&file, suffix)));
+    places.push(palisade_fs::parent_dir(&file).to_owned());
+    let mut causes = Vec::new();
+    for place in places {
+        let cause = match faccessat(AT_FDCWD, &place, AccessFlags::W_OK, AtFlags::AT_EACCESS) {
+            Err(Errno::EROFS) => "is on a read-only file system",
+            Err(Errno::EACCES | Errno::EPERM) => "is read-only for this user",
+            _ => continue,
+        };
+        causes.push(format!("{} {cause}", place.display()));
+    }
+    if causes.is_empty() {
+        return problem;
+    }
+    unavailable(causes.join(", and ")).hint(
+        "Even reading records is logged, so the database and its folder must be writable. Run palisade as \
+         their owner, or give palisade --database a writable copy.",
+    )
+}
+
 fn sibling(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.extend(["-", suffix].map(std::ffi::OsStr::new));
@@ -170,7 +201,7 @@ fn open_private(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(path)
 }
 
-fn file_failure(path: &Path, error: &io::Error) -> Problem {
+pub(crate) fn file_failure(path: &Path, error: &io::Error) -> Problem {
     let code = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ErrorCode::RecordsFull,
         _ => ErrorCode::RecordsUnavailable,

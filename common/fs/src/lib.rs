@@ -2,7 +2,7 @@
 //!
 //! A file that is overwritten in place is left half written by a crash or a full disk. [`replace`]
 //! writes a temporary file beside it and renames that, so the path has either its old or its new
-//! content at every instant.
+//! content at every instant. A [`NewFile`] is for content that is written piece by piece.
 //!
 //! ```
 //! use palisade_fs::{Access, replace};
@@ -16,11 +16,15 @@
 //! ```
 #![forbid(unsafe_code)]
 
-use std::fs::{self, File};
+mod new_file;
+
+use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
+
+pub use self::new_file::NewFile;
 
 /// Who may read a new file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,12 +40,15 @@ pub enum Access {
 /// Creates or replaces a file atomically. When this returns, the new content survives a power cut.
 ///
 /// Several processes or threads may replace one path at the same time.
-/// A crash can leave a temporary file, which [`destination_of`] recognizes.
+/// A crash can leave a temporary file, which [`destination_of`] recognizes. Where the file system has
+/// unnamed files, it has that name only between two system calls.
 ///
 /// # Errors
 /// If the directory does not exist, or writing fails. No temporary file remains.
 pub fn replace(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
-    write_and_rename(path, bytes, access, File::sync_all)?;
+    // The second way needs neither unnamed files nor `/proc`. Any other error, it meets again.
+    write_and_link(path, bytes, access)
+        .or_else(|_| write_and_rename(path, bytes, access, File::sync_all))?;
     sync_dir(parent_dir(path))
 }
 
@@ -72,6 +79,18 @@ pub fn rewrite(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_dir(parent_dir(path))
 }
 
+fn write_and_link(path: &Path, bytes: &[u8], access: Access) -> io::Result<()> {
+    let mut file = new_file::open_unnamed(parent_dir(path), access)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    // A link replaces nothing.
+    let temporary = temporary_for(path);
+    new_file::link(&file, &temporary)?;
+    fs::rename(&temporary, path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    // The count of its names has changed.
+    file.sync_all()
+}
+
 fn write_and_rename(
     path: &Path,
     bytes: &[u8],
@@ -79,7 +98,8 @@ fn write_and_rename(
     finish: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
     let temporary = temporary_for(path);
-    create(&temporary, bytes, access)
+    create(&temporary, access)
+        .and_then(|mut file| file.write_all(bytes).map(|()| file))
         // The content is durable before it gets the name, or a power cut could leave an empty file there.
         .and_then(|file| finish(&file))
         .and_then(|()| fs::rename(&temporary, path))
@@ -114,15 +134,18 @@ fn temporary_for(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{name}.tmp-{random:x}"))
 }
 
-fn create(path: &Path, bytes: &[u8], access: Access) -> io::Result<File> {
+fn create(path: &Path, access: Access) -> io::Result<File> {
+    // `create_new` follows no symlink.
+    open(path, File::options().create_new(true), access)
+}
+
+fn open(path: &Path, options: &mut OpenOptions, access: Access) -> io::Result<File> {
     let mode = if access == Access::Shared { 0o666 } else { 0o600 };
-    // `create_new` follows no symlink, and the mode is set at creation, so nobody can open the file before
-    // it is private.
-    let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
+    // The mode is set at creation, so nobody can open the file before it is private.
+    let file = options.read(true).write(true).mode(mode).open(path)?;
     if let Access::PrivateTo { user, group } = access {
         drop(fchown(&file, Some(user), Some(group)));
     }
-    file.write_all(bytes)?;
     Ok(file)
 }
 

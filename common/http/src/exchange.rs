@@ -111,10 +111,18 @@ impl ConnectionService {
         connection.set(Activity::Serving);
         // hyper would otherwise answer 16 pipelined requests before another connection gets its turn.
         tokio::task::yield_now().await;
-        let (Parts { method, uri, headers, .. }, incoming) = request.into_parts();
+        let (Parts { method, uri, version, headers, .. }, incoming) = request.into_parts();
         let body = IncomingBody::new(incoming, connection.clone());
         let is_body_complete = body.is_complete.clone();
-        let request = RequestHead { method, uri, headers, peer, connection: connection.clone() };
+        let takes_chunks = version >= hyper::Version::HTTP_11;
+        let request = RequestHead {
+            method,
+            uri,
+            takes_chunks,
+            headers,
+            peer,
+            connection: connection.clone(),
+        };
         let mut response = handler(request, body).await;
         // A proxy may disagree about where a refused request ends, so nothing after it is served.
         if !is_body_complete.load(Ordering::Relaxed) {

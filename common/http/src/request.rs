@@ -17,6 +17,9 @@ use crate::connections::{Activity, ConnectionHandle};
 pub struct RequestHead {
     pub method: Method,
     pub uri: Uri,
+    /// Whether the client can tell a streaming body that is cut from a complete one. In HTTP/1.0, both end
+    /// with the connection.
+    pub takes_chunks: bool,
     pub headers: HeaderMap,
     pub peer: Arc<Peer>,
     pub connection: ConnectionHandle,

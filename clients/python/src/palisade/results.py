@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import tempfile
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from palisade import tensors
+from palisade import private_files, tensors
 from palisade.amount import Amount
 from palisade.arguments import PathLike, absolute
 from palisade.decisions import Decision, Reason, read_decision
@@ -100,11 +99,7 @@ class JobProof:
         # Otherwise the error would name the temporary file.
         if not path.parent.is_dir():
             raise FileNotFoundError(f"there is no folder {path.parent}")
-        with tempfile.TemporaryDirectory(dir=path.parent) as folder:
-            file = Path(folder, "proof")
-            file.write_bytes(content)
-            file.chmod(0o600)
-            file.replace(path)
+        private_files.replace(path, content)
         return path
 
     def _file_in(self, folder: Path, content: bytes) -> Path:

@@ -116,6 +116,9 @@ fn postgres_row(row: &PgRow) -> sqlx::Result<SqlRow> {
 
 /// Says whether an error means damage, a full disk, or that the database may work again later.
 pub(crate) fn failure(error: &sqlx::Error) -> Problem {
+    if let Some(problem) = crate::postgres::explain(error) {
+        return problem;
+    }
     let (code, text) = match error {
         sqlx::Error::Database(error) => {
             let code = error.code().unwrap_or_default();

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use crate::server::Postgres;
 
 const FILE_NAME: &str = "records.db";
+const STATISTICS: &str = "SELECT * FROM pg_stats WHERE schemaname = 'public'";
 /// More than any test lists at once.
 const LIST_MAX: usize = 100_000;
 
@@ -106,7 +107,15 @@ impl Backend {
         }
     }
 
-    /// Whether any byte of SQLite's files has this, or any row of PostgreSQL.
+    /// Whether any byte of the files of the tables has this, also an old version of a row.
+    pub(crate) fn files_hold(&self, needle: impl AsRef<[u8]>) -> bool {
+        let Self::Postgres(server) = self else { return self.holds(needle) };
+        // The server may remove a file meanwhile.
+        let has = |file: &PathBuf| contains(&fs::read(file).unwrap_or_default(), needle.as_ref());
+        server.table_files().iter().any(has)
+    }
+
+    /// Whether any byte of SQLite's files has this, or any row of PostgreSQL, also of its statistics.
     pub(crate) fn holds(&self, needle: impl AsRef<[u8]>) -> bool {
         let needle = needle.as_ref();
         match self {
@@ -114,7 +123,8 @@ impl Backend {
                 files(dir.path()).iter().any(|file| contains(&fs::read(file).unwrap(), needle))
             }
             Self::Postgres(server) => {
-                let dump = server.dump();
+                let mut dump = server.dump();
+                dump.extend(server.sql(STATISTICS).bytes());
                 contains(&dump, needle) || contains(&dump, hex::encode(needle).as_bytes())
             }
         }

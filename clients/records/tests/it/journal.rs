@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use palisade_api::ErrorCode;
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::job::JobSecret;
@@ -26,6 +27,7 @@ use palisade_sdk_fixtures::example::genesis;
 use crate::erasure::{GONE, STAYS};
 use crate::harness::{Backend, case, code, found, officer};
 use crate::lender::{DAY_MS, Lender, application, ids};
+use crate::pooler::PgBouncer;
 
 const COST: Amount = Amount(1_000_000);
 
@@ -189,12 +191,22 @@ fn a_nonce_counts_once_and_only_proof_frees_it(backend: &mut Backend) {
     journal.close_job(&job(2), JobEnding::Void { replaced_by: None }).unwrap();
     assert_eq!(spent(&database, &account()), transaction(0, 2).fee);
 
+    // The host's clock alone begins no new day.
     backend.sql("UPDATE accounts SET spending_day = spending_day - 1");
+    assert_eq!(code(pay(&journal, 1, 3, &[0])), Some(ErrorCode::RecordsDailyLimit));
+    assert_eq!(spent(&database, &account()), transaction(0, 2).fee);
+    database.advance_chain_time(&genesis().chain_id, palisade_clock::wall()).unwrap();
     assert_eq!(spent(&database, &account()), Amount::ZERO);
     pay(&journal, 1, 3, &[0]).unwrap();
     // A replica whose clock is behind must not begin a new day.
     backend.sql("UPDATE accounts SET spending_day = spending_day + 1");
     assert_eq!(code(pay(&journal, 2, 4, &[0])), Some(ErrorCode::RecordsDailyLimit));
+    // One whose clock was a year ahead has spent today.
+    backend.sql("UPDATE accounts SET spending_day = spending_day + 365");
+    database.expire(palisade_clock::wall()).unwrap();
+    assert_eq!(spent(&database, &account()), COST);
+    backend.sql("UPDATE accounts SET spending_day = spending_day - 1");
+    pay(&journal, 2, 4, &[0]).unwrap();
 }
 
 fn a_request_is_claimed_by_one_job(backend: &mut Backend) {
@@ -317,6 +329,7 @@ fn an_unstored_order_writes_no_text_and_its_call_is_forgotten(backend: &mut Back
     let ended = |end| EndedCall { call: own, end, wipe_at: Some(after(10)) };
     database.end_calls(&[ended(CallEnd::Delivered(after(1)))]).unwrap();
     database.end_calls(&[ended(CallEnd::Failed(after(2)))]).unwrap();
+    database.advance_chain_time(&genesis().chain_id, after(DAY_MS)).unwrap();
     database.expire(after(9)).unwrap();
     let Some(StoredCall::Known { call, end, .. }) = lookup(&database, own) else { panic!() };
     assert_eq!((call, end), (own, Some(CallEnd::Delivered(after(1)))));
@@ -389,7 +402,32 @@ fn nonces_that_were_issued_elsewhere_are_counted(backend: &mut Backend) {
     assert_eq!(foreign(9), 2);
 }
 
+/// The holder of the lock waits for a node, for longer than PostgreSQL keeps a silent session.
+fn a_slow_node_costs_no_replica_its_lock_or_its_turn(backend: &mut Backend) {
+    let slow = backend.open().journal(&genesis());
+    let other = backend.open().journal(&genesis());
+    let mut held = lock(&slow);
+    thread::scope(|scope| {
+        let waiting = scope.spawn(|| lock(&other).transactions().unwrap().len());
+        thread::sleep(Duration::from_secs(12));
+        commit(&mut *held, 0, 1, &[0]).unwrap();
+        drop(held);
+        assert_eq!(waiting.join().unwrap(), 1);
+    });
+}
+
+fn a_commit_is_refused_if_another_client_has_ignored_the_lock(backend: &mut Backend) {
+    let journal = backend.open().journal(&genesis());
+    pay(&journal, 0, 1, &[0]).unwrap();
+    let mut held = lock(&journal);
+    backend.sql("UPDATE accounts SET revision = revision - 1");
+    assert_eq!(code(commit(&mut *held, 1, 2, &[0])), Some(ErrorCode::RecordsUnavailable));
+    assert_eq!(held.transactions().unwrap().len(), 1);
+}
+
 on_both!(
+    a_slow_node_costs_no_replica_its_lock_or_its_turn,
+    a_commit_is_refused_if_another_client_has_ignored_the_lock,
     a_commit_is_seen_by_another_replica,
     replicas_never_choose_the_same_nonce_or_exceed_the_limit,
     a_nonce_counts_once_and_only_proof_frees_it,
@@ -405,14 +443,17 @@ on_both!(
 );
 
 #[test]
-#[ignore = "needs the programs of PostgreSQL"]
+#[ignore = "needs the programs of PostgreSQL, and PgBouncer"]
 fn a_replica_that_hangs_loses_the_lock_and_cannot_commit_to_postgres() {
-    let backend = Backend::start_postgres();
-    let hanging = backend.open().journal(&genesis());
+    let mut backend = Backend::start_postgres();
+    let pooler = PgBouncer::start(backend.postgres().unwrap(), "pool_mode = session");
+    let hanging = pooler.open("").journal(&genesis());
     let other = backend.open().journal(&genesis());
     let mut held = lock(&hanging);
+    pooler.signal(Signal::SIGSTOP);
     // This waits until the server ends the silent session.
     pay(&other, 0, 1, &[0]).unwrap();
+    pooler.signal(Signal::SIGCONT);
     assert_eq!(code(commit(&mut *held, 0, 2, &[0])), Some(ErrorCode::RecordsUnavailable));
     drop(held);
     let known = lock(&hanging).transactions().unwrap();

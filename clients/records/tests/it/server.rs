@@ -1,11 +1,12 @@
 //! A real PostgreSQL server in a temporary folder. Its programs must be on the `PATH`.
 
 use std::fs::{self, File, Permissions};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -14,10 +15,10 @@ use palisade_clock::poll;
 use tempfile::TempDir;
 
 /// The user and the group `nobody`. The server refuses to run as root.
-const NOBODY: u32 = 65_534;
-const USER: &str = "palisade";
-const PASSWORD: &str = "correct horse: battery@staple";
-const START_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const NOBODY: u32 = 65_534;
+pub(crate) const USER: &str = "palisade";
+pub(crate) const PASSWORD: &str = "correct horse: battery@staple";
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// It listens on loopback and on a socket in its folder, and ends when it is dropped.
 pub(crate) struct Postgres {
@@ -44,7 +45,7 @@ impl Postgres {
         initdb.args(["--auth-local=trust", "--auth-host=scram-sha-256", "--username", USER]);
         succeed(initdb.arg("--pwfile").arg(servers_copy));
         loop {
-            server.port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+            server.port = free_port();
             match server.try_start() {
                 Ok(()) => return server,
                 // Another process has taken the port since it was chosen.
@@ -60,6 +61,10 @@ impl Postgres {
 
     pub(crate) fn password_file(&self) -> PathBuf {
         self.path("password")
+    }
+
+    pub(crate) fn port(&self) -> u16 {
+        self.port
     }
 
     /// The URL of a database. `postgres` exists from the start.
@@ -82,9 +87,31 @@ impl Postgres {
 
     /// Runs statements in the database `postgres`, and returns their rows.
     pub(crate) fn sql(&self, statements: &str) -> String {
-        let mut psql = self.client("psql", "postgres");
+        self.sql_in("postgres", statements)
+    }
+
+    pub(crate) fn sql_in(&self, database: &str, statements: &str) -> String {
+        let mut psql = self.client("psql", database);
         let output = succeed(psql.args(["--tuples-only", "--no-align", "--command", statements]));
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    }
+
+    /// Starts a transaction in the database `postgres` that sees its present rows until the result is called.
+    pub(crate) fn hold_snapshot(&self) -> impl FnOnce() + use<> {
+        let mut psql = self.client("psql", "postgres");
+        psql.args(["--quiet", "--tuples-only"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = psql.spawn().unwrap();
+        let begin = b"BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1;\n";
+        process.stdin.as_mut().unwrap().write_all(begin).unwrap();
+        BufReader::new(process.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+        move || assert!(process.wait().unwrap().success())
+    }
+
+    /// The files of all tables, indexes and catalogs, once they have all that was committed.
+    pub(crate) fn table_files(&self) -> Vec<PathBuf> {
+        self.sql("CHECKPOINT");
+        let entries = |dir: PathBuf| dir.read_dir().unwrap().map(|entry| entry.unwrap().path());
+        entries(self.path("data/base")).flat_map(entries).collect()
     }
 
     /// Dumps the database `postgres`, and restores it as a new one.
@@ -135,11 +162,7 @@ impl Postgres {
     }
 
     fn command(&self, program: &str) -> Command {
-        let path = std::env::var_os("PATH").unwrap();
-        let found =
-            std::env::split_paths(&path).map(|dir| dir.join(program)).find(|it| it.is_file());
-        let found = found.unwrap_or_else(|| panic!("{program} is missing; see .ci/run setup"));
-        let mut command = Command::new(found);
+        let mut command = Command::new(find_program(program));
         command.env_clear().current_dir(self.dir.path());
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
@@ -152,6 +175,16 @@ impl Drop for Postgres {
     fn drop(&mut self) {
         self.crash();
     }
+}
+
+pub(crate) fn find_program(program: &str) -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap();
+    let found = std::env::split_paths(&path).map(|dir| dir.join(program)).find(|it| it.is_file());
+    found.unwrap_or_else(|| panic!("{program} is missing; see .ci/run setup"))
+}
+
+pub(crate) fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 #[track_caller]
