@@ -11,7 +11,7 @@ use palisade_api::{ErrorCode, Problem, refuse};
 use crate::fair_lock::FairLocks;
 use crate::open_references::OpenReferences;
 use crate::postgres::Pooling;
-use crate::schema::{self, Migration};
+use crate::schema;
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
 use crate::{Location, Result, Retention, damaged, lock, retention, unavailable};
@@ -108,15 +108,6 @@ impl Database {
             self.keep_reserve()?;
             schema::set_setting(sql, "checked_ms", &palisade_clock::wall().0.to_string())
         })
-    }
-
-    /// Brings the schema to this release's version, in one transaction.
-    ///
-    /// # Errors
-    /// `records.missing` if there is no database, and `records.schema` if it is newer.
-    pub fn migrate(&self) -> Result<Migration> {
-        self.require_existing()?;
-        schema::migrate(&mut Sql::connect(self.location())?)
     }
 
     /// Runs queries, each of which sees all earlier commits.

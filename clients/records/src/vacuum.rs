@@ -105,7 +105,7 @@ impl Database {
     }
 }
 
-fn rewrite_file(sql: &mut Sql, path: &Path) -> Result<()> {
+pub(crate) fn rewrite_file(sql: &mut Sql, path: &Path) -> Result<()> {
     // The copy would not fit into memory, and the system's temporary folder may not be encrypted.
     // SQLite removes the file's name before it writes.
     let path = path.canonicalize().map_err(unavailable)?;
