@@ -98,21 +98,49 @@ fn ask_for_retention(location: &str) -> Result<Option<Retention>> {
     }
 }
 
+/// As [`select`]. It migrates the user's own database and that of a testnet, which have no operator.
+pub(crate) fn open(global: &Global, genesis_file: Option<&Path>) -> Result<Database> {
+    let database = select(global, genesis_file)?;
+    // A testnet names its database to the commands that it starts.
+    let is_own = |dir: &Path| dir == user_state_dir() || has_own_plan(dir);
+    let file = database.location().path().filter(|file| file.ends_with(DATABASE_FILE));
+    if file.and_then(Path::parent).is_some_and(is_own) {
+        super::migration::migrate_if_needed(&database)?;
+    }
+    Ok(database)
+}
+
 /// The database that `--database` or its variable names, else that of the testnet which has this genesis
 /// file, else the user's own. It is not connected yet.
-pub(crate) fn open(global: &Global, genesis_file: Option<&Path>) -> Result<Database> {
+pub(crate) fn select(global: &Global, genesis_file: Option<&Path>) -> Result<Database> {
     global.check_help_lists(SharedOption::Database);
     if let Some(text) = global.database.clone().or_else(|| variable("PALISADE_DATABASE")) {
-        let of_environment = || variable("PALISADE_DATABASE_PASSWORD_FILE").map(PathBuf::from);
-        let password_file = global.database_password_file.clone().or_else(of_environment);
-        // A file that is missing is reported by the connection that needs it.
-        if let Some(file) = password_file.as_deref().filter(|file| file.exists()) {
-            check_mode(file)?;
-        }
-        return Ok(Database::open(Location::parse(&text, password_file.as_deref())?));
+        return Ok(Database::open(locate(global, &text, None)?));
     }
     let dir = genesis_file.and_then(testnet_of).map_or_else(user_dir, Ok)?;
     Ok(Database::open(Location::sqlite(dir.join(DATABASE_FILE))))
+}
+
+/// Reads a path or a URL. The password is in `own_password_file`, or else where the options say.
+pub(crate) fn locate(
+    global: &Global,
+    text: &str,
+    own_password_file: Option<PathBuf>,
+) -> Result<Location> {
+    let password_file = own_password_file
+        .or_else(|| global.database_password_file.clone())
+        .or_else(|| variable("PALISADE_DATABASE_PASSWORD_FILE").map(PathBuf::from));
+    // A file that is missing is reported by the connection that needs it.
+    if let Some(file) = password_file.as_deref().filter(|file| file.exists()) {
+        check_mode(file)?;
+    }
+    Ok(Location::parse(text, password_file.as_deref())?)
+}
+
+/// Whether the folder is that of one of this user's testnets.
+fn has_own_plan(dir: &Path) -> bool {
+    let user = nix::unistd::geteuid().as_raw();
+    dir.join("plan.json").symlink_metadata().is_ok_and(|plan| plan.uid() == user)
 }
 
 /// An empty variable counts as unset.
@@ -137,10 +165,8 @@ fn user_dir() -> Result<PathBuf, Problem> {
 /// owner could read what is recorded there.
 fn testnet_of(genesis_file: &Path) -> Option<PathBuf> {
     let genesis = std::fs::read(genesis_file).ok()?;
-    let user = nix::unistd::geteuid().as_raw();
     let is_testnet = |dir: &&Path| {
-        dir.join("plan.json").symlink_metadata().is_ok_and(|plan| plan.uid() == user)
-            && std::fs::read(dir.join("genesis.toml")).is_ok_and(|own| own == genesis)
+        has_own_plan(dir) && std::fs::read(dir.join("genesis.toml")).is_ok_and(|own| own == genesis)
     };
     let genesis_file = genesis_file.canonicalize().ok()?;
     genesis_file.ancestors().skip(1).take(TESTNET_LEVELS_MAX).find(is_testnet).map(Path::to_owned)

@@ -240,16 +240,18 @@ fn load<'a>(
     keys: impl Iterator<Item = &'a [u8; 32]>,
 ) -> Result<(Vec<i64>, CallsByHash)> {
     let hashes: Vec<i64> = keys.map(|key| sql.keyed_hash(key)).collect::<Result<_>>()?;
+    // PostgreSQL has no statistics of hashes, and would otherwise read all calls in the order of their ids.
     let text = "
+        WITH found AS MATERIALIZED (SELECT * FROM calls WHERE key_hash IN (?*))
         SELECT calls.key_hash, calls.id, calls.is_idempotent, calls.created_ms, private.value,
             calls.ended_ms, calls.has_failed, claims.position, claims.count, claims.first_index,
             jobs.job, jobs.cost, jobs.record_count, jobs.is_rejected, jobs.is_stored, jobs.fee,
             jobs.account, jobs.nonce
-        FROM calls
+        FROM found AS calls
         LEFT JOIN private ON private.id = calls.id
         LEFT JOIN claims ON claims.call = calls.id
         LEFT JOIN jobs ON jobs.id = claims.job
-        WHERE calls.key_hash IN (?*) ORDER BY calls.id, claims.job, claims.position";
+        ORDER BY calls.id, claims.job, claims.position";
     let mut found = CallsByHash::new();
     for row in sql.query_in(text, hashes.iter().copied().collect::<BTreeSet<_>>())? {
         let calls = found.entry(row.get(0)?).or_default();
