@@ -7,6 +7,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::{Client, NewJob, OpenJob, SignedTx, Wallet};
 
+use crate::chain_time::Clocks;
 use crate::private::{self, NewPrivateRows};
 use crate::record::parse_job_part;
 use crate::sql::Sql;
@@ -80,7 +81,7 @@ impl Database {
                     ORDER BY nonce";
         let values = [
             now.saturating_sub(age_min).into(),
-            now.into(),
+            now.saturating_add(age_min).into(),
             genesis.chain_id.into(),
             wallet.address().into(),
         ];
@@ -137,6 +138,8 @@ pub(crate) fn open(
             first_input = earlier.get(0)?;
         }
     }
+    // A retention may count from this, so a slow clock must not date it back.
+    let opened = Clocks::of_account(sql, account, palisade_clock::wall())?.later();
     let positions = job.positions.iter().flat_map(|position| (*position as u64).to_be_bytes());
     sql.insert(
         "jobs (id, job, first_job, account, nonce, tx_id, fee, model_root, opened_ms, is_rejected,
@@ -150,7 +153,7 @@ pub(crate) fn open(
             tx.id.into(),
             tx.fee.into(),
             job.model.into(),
-            palisade_clock::wall().into(),
+            opened.into(),
             false.into(),
             is_stored.into(),
             input.into(),

@@ -3,6 +3,7 @@
 //! The id of a job is computed here, from the chain, the client, its nonce and the specification.
 //! A statement with that id therefore proves a result for exactly the submitted model and input.
 
+mod archived;
 mod attempts;
 mod batch;
 mod fuel;

@@ -88,6 +88,26 @@ impl Weekend {
         [(); 2].map(|()| self.refusing(ErrorCode::BlobMissing))
     }
 
+    /// A node that has neither the job nor any block.
+    fn pruning(&self) -> FakeNode {
+        let node = FakeNode::start(&self.lender.chain);
+        node.lie("/v1/jobs/", |path, _| {
+            problem(if path.contains("/output") {
+                ErrorCode::BlobMissing
+            } else {
+                ErrorCode::JobUnknown
+            })
+        });
+        node.lie("/v1/blocks/", |_, _| problem(ErrorCode::BlockPruned));
+        node
+    }
+
+    /// Commits more blocks than each node must keep.
+    fn outlive_blocks(&self) {
+        let params = genesis().params;
+        self.lender.chain.lock().idle(params.evidence_age_blocks + params.unbonding_blocks + 1);
+    }
+
     fn client<'a>(&self, nodes: impl IntoIterator<Item = &'a FakeNode>) -> Client {
         let urls = Vec::from_iter(nodes.into_iter().map(|node| &node.url));
         let transport = Transport::new(&urls, TransportOptions::default()).unwrap();
@@ -284,16 +304,23 @@ fn a_day_of_the_chain_ends_the_wait_for_a_node_that_is_down(backend: &mut Backen
     weekend.assert_proven(1);
 }
 
+fn the_archive_has_the_statement_of_a_job_whose_blocks_are_pruned(backend: &mut Backend) {
+    let weekend = Weekend::new(backend, 3);
+    weekend.outlive_blocks();
+    let node = weekend.pruning();
+    let client = weekend.client([&node]).with_local_models(weekend.engine());
+    assert_eq!(weekend.recover(&client).unwrap(), 1);
+    weekend.assert_proven(2);
+}
+
 fn a_job_whose_blocks_are_pruned_keeps_its_requests(backend: &mut Backend) {
     let weekend = Weekend::new(backend, 9);
     let Weekend { lender, database, .. } = &weekend;
-    let pruning = FakeNode::start(&lender.chain);
-    pruning.lie("/v1/jobs/", |_, _| problem(ErrorCode::JobUnknown));
-    pruning.lie("/v1/blocks/", |_, _| problem(ErrorCode::BlockPruned));
+    let pruning = weekend.pruning();
+    pruning.lie("/history/statements", |_, _| problem(ErrorCode::BlockPruned));
     let client = weekend.client([&pruning]);
     assert!(weekend.recover(&client).is_err(), "no honest node has pruned so young a block");
-    let params = genesis().params;
-    lender.chain.lock().idle(params.evidence_age_blocks + params.unbonding_blocks + 1);
+    weekend.outlive_blocks();
     assert_eq!(weekend.recover(&client).unwrap(), 1);
     assert_eq!(found(database, &case("case 1")), [weekend.id(1)]);
     assert_eq!(database.erase(&case(GONE), &officer()).unwrap(), 1);
@@ -373,6 +400,7 @@ on_both!(
     answers_that_differ_from_the_statement_are_not_recorded,
     a_job_is_not_given_up_while_a_node_may_have_its_answers,
     a_day_of_the_chain_ends_the_wait_for_a_node_that_is_down,
+    the_archive_has_the_statement_of_a_job_whose_blocks_are_pruned,
     a_job_whose_blocks_are_pruned_keeps_its_requests,
     erasing_one_applicant_of_an_open_job_keeps_the_others,
     an_erasure_in_an_open_job_keeps_the_others_as_unanswered,

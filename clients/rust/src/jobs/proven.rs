@@ -68,11 +68,16 @@ impl Client {
         drop(self.follow_through(node, &block));
         // Whether or not that has succeeded, the statement is accepted only with a path into the history of
         // the trusted header.
+        Ok(ProvenJob { phases, ..self.proven_by_history(node, proof)? })
+    }
+
+    /// Verifies that the block of a statement is in the history of the trusted header.
+    pub(super) fn proven_by_history(&self, node: &Transport, proof: Proof) -> Result<ProvenJob> {
         let path = match self.trusted_path(node, proof.path().index) {
             Err(problem) if problem.code == ErrorCode::HistoryUnknown => None,
             found => Some(found?.0),
         };
-        let proven = path.and_then(|path| proof.updated(path)).map(accept);
+        let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob::new);
         proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
     }
 }

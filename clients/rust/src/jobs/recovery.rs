@@ -46,9 +46,12 @@ impl Client {
         if self.is_running_everywhere(job) {
             return Ok(false);
         }
-        let give_up = || self.journal.close_job(&id, JobEnding::Unanswered(None)).map(|()| true);
+        let close_unknown = || match self.find_in_archives(id, &tx) {
+            Some(proven) => self.close_ended(wallet, &proven, input()).map(|()| true),
+            None => self.journal.close_job(&id, JobEnding::Unanswered(None)).map(|()| true),
+        };
         let state = match self.proven_state(&tx) {
-            Err(_) if self.is_pruned(&tx, &refusals) => return give_up(),
+            Err(_) if self.is_pruned(&tx, &refusals) => return close_unknown(),
             state => state?,
         };
         match state {
@@ -68,7 +71,7 @@ impl Client {
             // Its sender may have sent it only after the first question, so that is asked again.
             ProvenState::Included => match prove() {
                 Ok(proven) => self.close_ended(wallet, &proven, input()).map(|()| true),
-                Err(errors) if self.is_long_unknown(&tx, &errors) => give_up(),
+                Err(errors) if self.is_long_unknown(&tx, &errors) => close_unknown(),
                 Err(errors) => {
                     let cause = most_informative(errors.into_iter().map(|(_, problem)| problem));
                     self.expect_statement(job, cause).map(|()| false)
