@@ -11,20 +11,25 @@
 //!
 //! Memory grows with the number of jobs and requests, and not with their contents.
 
+mod answer;
 mod cases;
+mod comparison;
 mod findings;
+mod jobs;
 mod period;
 mod record;
 mod selection;
 mod tally;
+mod terms;
 
 pub use cases::{CaseAttempt, DifferingCase, DifferingValue};
 pub use findings::{
     AuditFindings, AuditTotals, AuditVerdict, AuditedEntry, ChainName, EntryStatus, Excerpt,
     IncompleteJob, JobFacts, LISTED_MAX, LineCounts, ModelTotals, RejectedLine, ScopedModel,
-    UnapprovedJob,
+    ShapedJob, UnapprovedJob, WarningTotal,
 };
 pub use period::{Period, PeriodCheck, PeriodError, ProvenPeriod};
 pub use record::{ExportRecord, LineLocation, RecordReader};
 pub use selection::{AuditScope, JobSelection, ModelName};
 pub use tally::{Audit, AuditTally};
+pub use terms::{ApprovedPeriod, ModelTerms};

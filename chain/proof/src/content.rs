@@ -56,6 +56,16 @@ notices! {
 }
 
 impl Warning {
+    /// Those that say that the sender's settings have shaped an answer.
+    pub const OF_SETTINGS: [Self; 6] = [
+        Self::Sampled,
+        Self::TokenIds,
+        Self::ShortenedInput,
+        Self::ShortenedAnswer,
+        Self::DictatedAnswer,
+        Self::PatternedAnswer,
+    ];
+
     /// The warnings that every verifier gives about this request and its response, whatever chain,
     /// checkpoints and model it expects. A client shows them with the answer.
     ///
