@@ -82,41 +82,84 @@ impl Proof {
         (self.request_part() + &self.job_part()).into_bytes()
     }
 
+    /// The same file on one line, with its line feed.
+    #[must_use]
+    pub fn to_line(&self) -> String {
+        let mut line = String::new();
+        write_request_part(&mut line, self.disclosure(), FileLayout::Line);
+        self.write_job_part(&mut line, FileLayout::Line);
+        line
+    }
+
     /// The beginning of the file, with all that differs between the requests of a job.
     #[must_use]
     pub fn request_part(&self) -> String {
-        let mut file = format!("{{\n  \"schema\": \"{SCHEMA}\"");
-        let request = self.request().map(|request| request.bytes);
-        for (half, bytes) in [(LeafHalf::REQUEST, request), (LeafHalf::RESPONSE, self.response())] {
-            if let Some((line, data)) = bytes.map(|bytes| half.split(bytes)) {
-                write_text(&mut file, half.name, line);
-                write_binary(&mut file, &format!("{}_data", half.name), data);
-            }
-        }
-        // Only a file that such an accident could change needs the marker.
-        if !file.is_ascii() || file.lines().any(|line| line.trim_start().contains("  ")) {
-            write_text(&mut file, "charset", CHARSET);
-        }
-        write_binary(&mut file, "leaf", &self.request_leaf().map(encode).unwrap_or_default());
+        let mut file = String::new();
+        write_request_part(&mut file, self.disclosure(), FileLayout::Indented);
         file
-    }
-
-    /// Reads only the request of a [`Self::request_part`], and checks nothing. That is much faster than
-    /// [`Self::parse`], for a search among many.
-    #[must_use]
-    pub fn request_in(request_part: &[u8]) -> Option<Vec<u8>> {
-        Disclosure::parse(request_part)?.request
     }
 
     /// The rest of the file, which whoever keeps many proofs of a job needs only once.
     #[must_use]
     pub fn job_part(&self) -> String {
         let mut file = String::new();
-        write_text(&mut file, "checkpoint", &self.checkpoint().to_string());
-        write_binary(&mut file, "statement", &encode(self.statement()));
-        write_binary(&mut file, "path", &encode(self.path()));
-        write_binary(&mut file, "model", &self.model().map(encode).unwrap_or_default());
-        file + "\n}\n"
+        self.write_job_part(&mut file, FileLayout::Indented);
+        file
+    }
+
+    pub(crate) fn write_job_part(&self, file: &mut String, layout: FileLayout) {
+        let mut members = MemberWriter { file, layout };
+        members.text("checkpoint", &self.checkpoint().to_string());
+        members.binary("statement", &encode(self.statement()));
+        members.binary("path", &encode(self.path()));
+        members.binary("model", &self.model().map(encode).unwrap_or_default());
+        file.push_str(match layout {
+            FileLayout::Indented => "\n}\n",
+            FileLayout::Line => "}\n",
+        });
+    }
+}
+
+/// Where a file has line feeds.
+#[derive(Clone, Copy)]
+pub(crate) enum FileLayout {
+    /// Each member has a line of its own.
+    Indented,
+    Line,
+}
+
+pub(crate) fn write_request_part(
+    file: &mut String,
+    disclosure: Option<&Disclosure>,
+    layout: FileLayout,
+) {
+    file.extend(["{", layout.before_member(), "\"schema\": \"", SCHEMA, "\""]);
+    let Some(Disclosure { leaf, request, response }) = disclosure else { return };
+    let mut members = MemberWriter { file, layout };
+    let mut is_fragile = false;
+    for (half, data_name, bytes) in [
+        (LeafHalf::REQUEST, "request_data", request),
+        (LeafHalf::RESPONSE, "response_data", response),
+    ] {
+        if let Some((line, data)) = bytes.as_deref().map(|bytes| half.split(bytes)) {
+            let written = members.text(half.name, line);
+            is_fragile |= !written.is_ascii() || written.contains("  ");
+            members.binary(data_name, data);
+        }
+    }
+    // Only a file that such an accident could change needs the marker.
+    if is_fragile {
+        members.text("charset", CHARSET);
+    }
+    members.binary("leaf", &encode(leaf));
+}
+
+impl FileLayout {
+    const fn before_member(self) -> &'static str {
+        match self {
+            Self::Indented => "\n  ",
+            Self::Line => "",
+        }
     }
 }
 
@@ -131,26 +174,47 @@ impl Disclosure {
     }
 }
 
-/// Escapes invisible characters too, which an editor would hide or obey.
-fn write_text(file: &mut String, name: &str, text: &str) {
-    file.extend([",\n  \"", name, "\": \""]);
-    for character in text.chars() {
-        match character {
-            '"' | '\\' => file.extend(['\\', character]),
-            _ if is_hidden(character) => file.extend(
-                character.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")),
-            ),
-            _ => file.push(character),
-        }
-    }
-    file.push('"');
+/// Appends members to a file that has at least one.
+struct MemberWriter<'a> {
+    file: &'a mut String,
+    layout: FileLayout,
 }
 
-fn write_binary(file: &mut String, name: &str, bytes: &[u8]) {
-    if !bytes.is_empty() {
-        file.extend([",\n  \"", name, "\": \""]);
-        BASE64_STANDARD.encode_string(bytes, file);
+impl MemberWriter<'_> {
+    fn begin(&mut self, name: &str) {
+        self.file.extend([",", self.layout.before_member(), "\"", name, "\": \""]);
+    }
+
+    /// Escapes invisible characters too, which an editor would hide or obey. Returns the text as written.
+    fn text(&mut self, name: &str, text: &str) -> &str {
+        self.begin(name);
+        let file = &mut *self.file;
+        let start = file.len();
+        for character in text.chars() {
+            match character {
+                '"' | '\\' => {
+                    file.push('\\');
+                    file.push(character);
+                }
+                ' '..='~' => file.push(character),
+                _ if is_hidden(character) => {
+                    let mut units = [0; 2];
+                    let units = character.encode_utf16(&mut units);
+                    file.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
+                }
+                _ => file.push(character),
+            }
+        }
         file.push('"');
+        file.get(start..).unwrap_or_default()
+    }
+
+    fn binary(&mut self, name: &str, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.begin(name);
+            BASE64_STANDARD.encode_string(bytes, self.file);
+            self.file.push('"');
+        }
     }
 }
 

@@ -4,14 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use palisade_primitives::digest::Digest;
-use palisade_primitives::job_files::{
-    RequestLimits, ResponseRecord, decode_input, decode_output, result_root,
-};
+use palisade_primitives::job_files::{ResponseRecord, decode_input, decode_output, result_root};
 use palisade_primitives::job_secret::JobSecret;
 use palisade_primitives::manifest::InputManifest;
 use palisade_primitives::merkle::MerkleTree;
 
 use crate::failure::{Failure, ProofPart};
+use crate::leaves::RequestHalf;
 use crate::proof::{Disclosure, Proof, RequestLeaf, require};
 
 /// The verified files of a job, without its secret. Its tree is built once, and clones share it.
@@ -21,13 +20,7 @@ pub struct JobProofs {
     tree: Arc<MerkleTree>,
     responses: Arc<[ResponseOfJob]>,
     /// Empty without the input.
-    requests: Arc<[RequestOfJob]>,
-}
-
-struct RequestOfJob {
-    salt: Digest,
-    limits: RequestLimits,
-    bytes: Vec<u8>,
+    requests: Arc<[RequestHalf]>,
 }
 
 struct ResponseOfJob {
@@ -73,7 +66,7 @@ impl JobProofs {
                 // Otherwise the proof of this request would be made, but no verifier would accept
                 // it.
                 require(record.hash(&salt) == response.request_hash, ProofPart::Output)?;
-                Ok(RequestOfJob { salt, limits: record.limits, bytes: record.bytes.to_vec() })
+                Ok(RequestHalf { salt, limits: record.limits, bytes: record.bytes.to_vec() })
             });
         Ok(Self { requests: requests.collect::<Result<_, Failure>>()?, ..self })
     }

@@ -14,6 +14,7 @@ use palisade_primitives::tensor::Tensor;
 
 use crate::exchange::{DisclosedExchange, LeafHalf};
 use crate::failure::{Failure, ProofPart};
+use crate::leaves::Halves;
 
 /// A proof whose parts match each other: every method that adds a part checks it. A forger can make
 /// such a proof too. It is true only if its block is in a trusted history ([`crate::verify()`]).
@@ -70,11 +71,11 @@ impl Disclosure {
         Some(RequestRecord { limits: self.leaf.limits?, bytes: self.request.as_deref()? })
     }
 
-    fn request_hash(&self) -> Digest {
+    pub(crate) fn request_hash(&self) -> Digest {
         self.request().map_or(self.leaf.request, |request| request.hash(&self.leaf.request))
     }
 
-    fn response_hash(&self) -> Digest {
+    pub(crate) fn response_hash(&self) -> Digest {
         let hash = |bytes| job_files::response_hash(&self.leaf.response, bytes);
         self.response.as_deref().map_or(self.leaf.response, hash)
     }
@@ -129,6 +130,18 @@ impl Proof {
             own.response = None;
         }
         self
+    }
+
+    /// The proof of only the statement, which all requests of the job share.
+    #[must_use]
+    pub fn without_leaf(self) -> Self {
+        self.disclosing(None)
+    }
+
+    /// What it discloses about its request, with the salts.
+    #[must_use]
+    pub fn into_halves(self) -> Halves {
+        self.disclosure.map(Disclosure::into_halves).unwrap_or_default()
     }
 
     /// This proof with all that `other` discloses too; `None` if that is for another job or request.
@@ -203,6 +216,12 @@ impl Proof {
     #[must_use]
     pub fn index(&self) -> Option<u32> {
         self.request_leaf().map(|leaf| leaf.index)
+    }
+
+    /// The number of its job's requests; `None` if it proves only the statement.
+    #[must_use]
+    pub fn request_count(&self) -> Option<u32> {
+        self.request_leaf().map(|leaf| leaf.count)
     }
 
     /// `JOB-INDEX`, or the job's id if it proves only the statement.

@@ -8,6 +8,7 @@ use palisade_models::ModelStore;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::ListingName;
+use palisade_records::Filter;
 use palisade_requests::{Card, Task};
 use palisade_sdk::{ModelHandle, Transport};
 
@@ -171,26 +172,28 @@ impl Catalog {
         open.chain(self.awaited.keys().cloned()).collect()
     }
 
-    /// What the records call a model. They know roots, listings and the names in manifests, which may
-    /// have had several roots. A name that only this gateway uses is replaced by its root.
-    pub(crate) fn name_in_records(&self, name: String) -> String {
-        match self.awaited.get(&name) {
-            Some(RemoteModel::Listed(listing)) => return listing.to_string(),
-            Some(RemoteModel::Registered(root)) => return root.to_string(),
-            None => {}
-        }
-        let Some(entry) = self.list().into_iter().find(|entry| entry.name == name) else {
-            return name;
+    /// Chooses the records of a model. They know roots, listings and the names in manifests, so a name that
+    /// only this machine uses comes with each root that has had it.
+    pub(crate) fn records_of(&self, name: String) -> Filter {
+        let mut model_roots = self.store.roots_ever_named(&name);
+        let listing = match self.awaited.get(&name) {
+            Some(RemoteModel::Listed(listing)) => Some(listing.clone()),
+            Some(RemoteModel::Registered(root)) => {
+                model_roots.push(*root);
+                None
+            }
+            None => self.list().into_iter().find(|entry| entry.name == name).and_then(|entry| {
+                model_roots.extend(entry.listing.is_none().then_some(entry.root));
+                entry.listing
+            }),
         };
-        // A manifest's name may end in a precision, as in `NAME (int8)`.
-        let is_own_name = |served: Arc<ServedModel>| {
-            served.model.manifest.name.split(" (").next() == Some(&*name)
-        };
-        match entry.listing {
-            Some(listing) => listing.to_string(),
-            None if self.load(&entry.root).is_ok_and(is_own_name) => name,
-            None => entry.root.to_string(),
-        }
+        let model = Some(listing.map_or(name, |listing| listing.to_string()));
+        Filter { model, model_roots, ..Filter::default() }
+    }
+
+    /// As [`ModelStore::nameless_roots`].
+    pub(crate) fn nameless_roots(&self) -> Vec<Digest> {
+        self.store.nameless_roots()
     }
 
     /// The models that are served besides [`Self::list`]. There are none while no node answers.

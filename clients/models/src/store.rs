@@ -4,9 +4,11 @@
 //! $XDG_DATA_HOME/palisade/models/<root>/model.onnx
 //!                               /<root>/manifest.bin
 //!                               /names/<name>             a root; the name is percent-encoded
+//!                               /earlier/<name>/<root>    an empty file: the name has stood for this root
 //!                               /incoming/                files of running imports
 //! ```
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,6 +28,7 @@ use crate::StagedModel;
 
 const MODEL: &str = "model.onnx";
 const MANIFEST: &str = "manifest.bin";
+const EARLIER: &str = "earlier";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const NAME_BYTES_MAX: usize = 128;
 
@@ -123,6 +126,9 @@ impl ModelStore {
         };
         keep().map_err(|error| failed(&dir, &error))?;
         write(&dir.join(MANIFEST), &encode(&model.manifest))?;
+        if let Some(earlier) = self.stored_root(name).filter(|root| *root != model.root()) {
+            self.remember(name, &earlier)?;
+        }
         write(&self.name_file(name), format!("{}\n", model.root()).as_bytes())
     }
 
@@ -133,6 +139,7 @@ impl ModelStore {
         let file = self.name_file(name);
         let is_nameless = || self.list().iter().all(|entry| entry.root != root);
         if file.exists() {
+            self.remember(name, &root)?;
             fs::remove_file(&file).map_err(|error| failed(&file, &error))?;
         } else if !self.contains(&root) || !is_nameless() {
             return Err(unknown(name));
@@ -170,6 +177,38 @@ impl ModelStore {
                 None => unknown(name),
             }
         })
+    }
+
+    /// Each root that a name stands for or has stood for. Records outlive an import, and are searched by it.
+    #[must_use]
+    pub fn roots_ever_named(&self, name: &str) -> Vec<Digest> {
+        if Self::check_name(name).is_err() {
+            return Vec::new();
+        }
+        let mut roots = roots_in(&self.earlier_dir(name));
+        roots.extend(self.stored_root(name));
+        roots.into_iter().collect()
+    }
+
+    /// The stored models of which no name is known, because they lost it before earlier names were kept.
+    #[must_use]
+    pub fn nameless_roots(&self) -> Vec<Digest> {
+        let names = fs::read_dir(self.dir.join(EARLIER)).into_iter().flatten().flatten();
+        let mut named: BTreeSet<Digest> = names.flat_map(|name| roots_in(&name.path())).collect();
+        named.extend(self.list().into_iter().map(|entry| entry.root));
+        roots_in(&self.dir).difference(&named).copied().filter(|root| self.contains(root)).collect()
+    }
+
+    /// Notes the root of a name that is about to lose it.
+    fn remember(&self, name: &str, root: &Digest) -> Result<()> {
+        let dir = self.earlier_dir(name);
+        write(&dir.join(root.to_string()), &[])?;
+        let sync = palisade_fs::sync_dir(parent_dir(&dir));
+        sync.and_then(|()| palisade_fs::sync_dir(&self.dir)).map_err(|error| failed(&dir, &error))
+    }
+
+    fn earlier_dir(&self, name: &str) -> PathBuf {
+        self.dir.join(EARLIER).join(utf8_percent_encode(name, ESCAPED).to_string())
     }
 
     fn stored_root(&self, name: &str) -> Option<Digest> {
@@ -234,6 +273,12 @@ impl ModelStore {
     }
 }
 
+/// The entries of a folder that are named by a root.
+fn roots_in(dir: &Path) -> BTreeSet<Digest> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
+}
+
 /// Replaces a file atomically and durably.
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::create_dir_all(parent_dir(path))
@@ -292,6 +337,22 @@ mod tests {
         store.remove("org/a").unwrap();
         assert_eq!(store.load(&root).unwrap_err().code, ErrorCode::ModelUnknown);
         assert_eq!(store.root_of("b").unwrap_err().code, ErrorCode::ModelUnknown);
+    }
+
+    #[test]
+    fn a_name_remembers_each_import_that_has_had_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = ModelStore::at(dir.path());
+        let first = add(&store, "org/a", "demo/echo");
+        let second = add(&store, "org/a", "digits/digits");
+        let both = Vec::from_iter(BTreeSet::from([first, second]));
+        assert_eq!(store.roots_ever_named("org/a"), both);
+        assert!(store.roots_ever_named("org").is_empty() && store.nameless_roots().is_empty());
+        store.remove("org/a").unwrap();
+        assert_eq!(store.roots_ever_named("org/a"), both);
+
+        fs::remove_dir_all(dir.path().join(EARLIER)).unwrap();
+        assert_eq!(store.nameless_roots(), [first]);
     }
 
     #[test]

@@ -4,18 +4,21 @@ use std::fmt;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::timestamp::parse_date;
-use palisade_proof::Proof;
+use palisade_proof::{CaseName, Proof};
 use palisade_protocol::digest::{ChainId, Digest, JobId};
 use palisade_protocol::units::TimeMs;
 use palisade_requests::Response;
+use serde::{Deserialize, Serialize};
 
 use crate::record::reference_of;
 use crate::sql::{Sql, SqlValue};
 use crate::{DAY_MS, RecordId, Result};
 
 /// Chooses the records that meet all conditions, whichever wallet has paid. The default chooses all.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "FilterJson", from = "FilterJson")]
 pub struct Filter {
+    /// It stands for each reference with the same [`CaseName`].
     pub reference: Option<String>,
     /// The earliest time of the deciding block.
     pub from: Option<TimeMs>,
@@ -24,10 +27,26 @@ pub struct Filter {
     /// A root in hexadecimal, a listing, or the name in a manifest. A name stands for each root that has
     /// run under it.
     pub model: Option<String>,
+    /// Further roots that `model` stands for, because it is the local name of these imports.
+    pub model_roots: Vec<Digest>,
     pub decision: Option<String>,
     pub id: Option<RecordId>,
     pub job: Option<JobId>,
     pub chain: Option<ChainId>,
+}
+
+/// A filter with types that have a form in JSON.
+#[derive(Serialize, Deserialize)]
+struct FilterJson {
+    reference: Option<String>,
+    from: Option<u64>,
+    until: Option<u64>,
+    model: Option<String>,
+    model_roots: Vec<[u8; 32]>,
+    decision: Option<String>,
+    id: Option<([u8; 32], u32)>,
+    job: Option<[u8; 32]>,
+    chain: Option<[u8; 32]>,
 }
 
 /// A filter in SQL, for the tables that `search.rs` joins.
@@ -75,6 +94,7 @@ impl Filter {
         let statement = proof.statement();
         let is_model = |model: &String| {
             model.parse() == Ok(statement.model_root)
+                || self.model_roots.contains(&statement.model_root)
                 || statement.listing.as_ref().is_some_and(|it| it.name.to_string() == *model)
                 || proof.model().is_some_and(|summary| is_name_of(model, &summary.name))
         };
@@ -87,8 +107,19 @@ impl Filter {
             && self.from.is_none_or(|from| from <= statement.time_ms)
             && self.until.is_none_or(|until| statement.time_ms < until)
             && self.model.as_ref().is_none_or(is_model)
-            && (self.reference.is_none() || self.reference == reference())
+            && (self.reference.is_none() || reference().is_some_and(|it| self.is_reference(&it)))
             && (self.decision.is_none() || self.decision == decision())
+    }
+
+    /// Whether the filter names the same case as this reference.
+    #[must_use]
+    pub fn is_reference(&self, reference: &str) -> bool {
+        self.reference.as_deref().is_some_and(|own| CaseName::of(own) == CaseName::of(reference))
+    }
+
+    /// The ids and roots of the rows of `models` that it allows; `None` if it allows all.
+    pub(crate) fn models(&self, sql: &mut Sql) -> Result<Option<Vec<(u64, Digest)>>> {
+        self.model.as_ref().map(|model| matching_models(sql, model, &self.model_roots)).transpose()
     }
 
     /// `None` if no record can match.
@@ -112,15 +143,14 @@ impl Filter {
         // there are few decisions and models, but many references and jobs.
         let unless_narrowed = if self.reference.is_some() || job.is_some() { " + 0" } else { "" };
         if let Some(reference) = &self.reference {
-            let hash = sql.keyed_hash(reference.as_bytes())?;
+            let hash = sql.case_hash(reference)?;
             condition.and("records.reference_hash = ?", [hash.into()]);
         }
         if let Some(decision) = &self.decision {
             let hash = sql.keyed_hash(decision.as_bytes())?;
             condition.and(&format!("records.decision_hash{unless_narrowed} = ?"), [hash.into()]);
         }
-        if let Some(model) = &self.model {
-            let models = matching_models(sql, model)?;
+        if let Some(models) = self.models(sql)? {
             if models.is_empty() {
                 return Ok(None);
             }
@@ -143,14 +173,19 @@ impl Filter {
     }
 }
 
-/// The ids and roots of the rows of `models` that [`Filter::model`] stands for.
-pub(crate) fn matching_models(sql: &mut Sql, model: &str) -> Result<Vec<(u64, Digest)>> {
+/// The ids and roots of the rows of `models` that have this name or root, or one of the further roots.
+pub(crate) fn matching_models(
+    sql: &mut Sql,
+    model: &str,
+    further: &[Digest],
+) -> Result<Vec<(u64, Digest)>> {
     // An empty name in the table is an unknown one.
     if model.is_empty() {
         return Ok(Vec::new());
     }
     let mut all = Vec::new();
     let mut roots = Vec::from_iter(model.parse::<Digest>());
+    roots.extend(further);
     for row in sql.query("SELECT id, root, name, listing FROM models", &[])? {
         let root = row.get(1)?;
         if is_name_of(model, &row.get::<String>(2)?) || row.get::<String>(3)? == model {
@@ -169,6 +204,40 @@ fn is_name_of(asked: &str, in_manifest: &str) -> bool {
 
 fn bad_period(text: String) -> Problem {
     Problem::new(ErrorCode::Usage, text).hint("palisade decisions find --help")
+}
+
+impl From<Filter> for FilterJson {
+    fn from(filter: Filter) -> Self {
+        let Filter { reference, from, until, model, model_roots, decision, id, job, chain } =
+            filter;
+        Self {
+            reference,
+            from: from.map(|time| time.0),
+            until: until.map(|time| time.0),
+            model,
+            model_roots: model_roots.into_iter().map(|root| root.0).collect(),
+            decision,
+            id: id.map(|id| (id.job.0.0, id.index)),
+            job: job.map(|job| job.0.0),
+            chain: chain.map(|chain| chain.0.0),
+        }
+    }
+}
+
+impl From<FilterJson> for Filter {
+    fn from(json: FilterJson) -> Self {
+        Self {
+            reference: json.reference,
+            from: json.from.map(TimeMs),
+            until: json.until.map(TimeMs),
+            model: json.model,
+            model_roots: json.model_roots.into_iter().map(Digest).collect(),
+            decision: json.decision,
+            id: json.id.map(|(job, index)| RecordId { job: JobId(Digest(job)), index }),
+            job: json.job.map(Digest).map(JobId),
+            chain: json.chain.map(Digest).map(ChainId),
+        }
+    }
 }
 
 /// Omits the search terms, which are private.

@@ -4,13 +4,17 @@ use std::fmt;
 use std::str::FromStr;
 
 use palisade_api::{ErrorCode, Problem};
-use palisade_proof::Proof;
+use palisade_proof::{CaseName, Proof};
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId};
 use palisade_protocol::units::TimeMs;
 use palisade_requests::{Request, Response};
 use serde::{Deserialize, Serialize};
 
+use crate::sql::{Sql, SqlRow};
 use crate::{Result, damaged};
+
+/// How a proof file begins if it has only a statement.
+const STATEMENT_ONLY: &[u8] = b"{\"schema\": \"palisade.proof/1\"";
 
 /// Names one request of a job. It is written `JOB-INDEX`, and a job alone stands for its first request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,6 +35,7 @@ pub struct DecisionRecord {
     pub model: Digest,
     /// The listing by which the job named the model, or else the name in its manifest.
     pub model_name: Option<String>,
+    /// The part of the request's reference that names its case, without tags.
     pub reference: Option<String>,
     /// The band that the model's policy chose, such as `declined`.
     pub decision: Option<String>,
@@ -39,11 +44,11 @@ pub struct DecisionRecord {
     pub state: RecordState,
     /// `None` if it is kept for ever.
     pub expires: Option<TimeMs>,
-    /// The length of its proof as it was stored, without the few kilobytes that those of a job share.
+    /// The length of its request and response, or 0 unless it is stored. Its proof has a few kilobytes more.
     pub bytes: usize,
 }
 
-/// Unless a record is kept, it has no reference or decision, and its proof has neither half.
+/// Unless a record [is stored](Self::is_stored), it has no reference or decision, and its proof has neither half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordState {
@@ -52,6 +57,8 @@ pub enum RecordState {
     Expired = 2,
     /// Its sender did not want it stored.
     Unstored = 3,
+    /// The answers of its job were lost. It has its request, and its proof is that of the job's statement.
+    Unanswered = 4,
 }
 
 impl RecordId {
@@ -99,7 +106,14 @@ impl RecordState {
             Self::Erased => "erased",
             Self::Expired => "expired",
             Self::Unstored => "unstored",
+            Self::Unanswered => "unanswered",
         }
+    }
+
+    /// Whether the database has its request, its response or both.
+    #[must_use]
+    pub const fn is_stored(self) -> bool {
+        matches!(self, Self::Kept | Self::Unanswered)
     }
 
     /// Its value in the table.
@@ -108,7 +122,7 @@ impl RecordState {
     }
 
     pub(crate) fn from_code(code: u32) -> Result<Self> {
-        let all = [Self::Kept, Self::Erased, Self::Expired, Self::Unstored];
+        let all = [Self::Kept, Self::Erased, Self::Expired, Self::Unstored, Self::Unanswered];
         let state = all.into_iter().find(|state| state.code() == code);
         state.ok_or_else(|| damaged("a record has an unknown state"))
     }
@@ -117,9 +131,7 @@ impl RecordState {
 /// A proof file on one line, with its line feed.
 #[must_use]
 pub fn json_line(proof: &Proof) -> String {
-    // The file has one member on each line, and escapes all line feeds within them.
-    let file = proof.request_part() + &proof.job_part();
-    file.split('\n').map(str::trim_start).chain(["\n"]).collect()
+    proof.to_line()
 }
 
 /// The response of a proof, unless it is withheld.
@@ -127,14 +139,16 @@ pub fn json_line(proof: &Proof) -> String {
 /// # Errors
 /// `records.schema` if it is of a kind that this release does not know.
 pub fn response_of(proof: &Proof) -> Result<Option<Response>> {
-    let read = |bytes| {
-        Response::from_bytes(bytes).map_err(|_| {
-            let text = format!("this release cannot read the response of {}", proof.id());
-            Problem::new(ErrorCode::RecordsSchema, text)
-                .hint("Use a newer release. palisade decisions save still writes its proof.")
-        })
-    };
-    proof.response().map(read).transpose()
+    proof.response().map(|bytes| decode_response(RecordId::of(proof), bytes)).transpose()
+}
+
+/// Reads the response of a record, and fails as [`response_of`] does.
+pub fn decode_response(id: RecordId, bytes: &[u8]) -> Result<Response> {
+    Response::from_bytes(bytes).map_err(|_| {
+        let text = format!("this release cannot read the response of {id}");
+        Problem::new(ErrorCode::RecordsSchema, text)
+            .hint("Use a newer release. palisade decisions save still writes its proof.")
+    })
 }
 
 /// Reads the reference of an encoded request, and skips all else.
@@ -145,4 +159,35 @@ pub(crate) fn reference_of(request: &[u8]) -> Option<String> {
     }
     let json = request.get(..Request::json_len(request))?;
     serde_json::from_slice::<Labelled>(json).ok()?.reference
+}
+
+/// Reads a column of `private`.
+pub(crate) fn private_text(row: &SqlRow, column: usize) -> Result<Option<String>> {
+    let text = row.get::<Option<Vec<u8>>>(column)?.map(String::from_utf8).transpose();
+    text.map_err(|_| damaged("a reference or decision is not UTF-8"))
+}
+
+/// Reads `private.reference` as [`DecisionRecord::reference`] has it.
+pub(crate) fn shown_reference(row: &SqlRow, column: usize) -> Result<Option<String>> {
+    let without_tags = |whole: String| match CaseName::written(&whole) {
+        case if case.len() < whole.len() => case.to_owned(),
+        _ => whole,
+    };
+    Ok(private_text(row, column)?.map(without_tags))
+}
+
+impl Sql {
+    /// The `reference_hash` of all spellings of a case.
+    pub(crate) fn case_hash(&self, reference: &str) -> Result<i64> {
+        self.keyed_hash(CaseName::of(reference).as_str().as_bytes())
+    }
+}
+
+/// The proof of a job's statement, from the column `job_part`.
+pub(crate) fn parse_job_part(job: JobId, job_part: &[u8]) -> Result<Proof> {
+    match Proof::parse(&[STATEMENT_ONLY, job_part].concat()) {
+        Ok(proof) if proof.statement().job == job => Ok(proof),
+        Ok(_) => Err(damaged(format!("job {job} has a statement that is not its own"))),
+        Err(failure) => Err(damaged(format!("the statement of {job} is damaged: {failure}"))),
+    }
 }

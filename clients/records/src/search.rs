@@ -1,27 +1,22 @@
-//! Finds records, and reads their proofs.
+//! Finds records.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use palisade_api::{ErrorCode, Problem, refuse};
-use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
 
+use crate::filter::Condition;
+use crate::record::{private_text, shown_reference};
 use crate::sql::{Sql, SqlRow};
 use crate::{Database, DecisionRecord, Filter, RecordId, RecordState, Result, damaged};
-
-/// An export lists this many records at a time.
-const EXPORT_PAGE_RECORDS: usize = 256;
-/// The most bytes of proofs in a page of an export, unless it has only one.
-const EXPORT_PAGE_BYTES: usize = 4 << 20;
 
 /// Outer joins keep the planner to this order, and make a missing row an error instead of a gap.
 const SELECT_RECORDS: &str = "
     SELECT records.id, jobs.job, records.id - jobs.first_record, records.time_ms, accounts.chain,
         accounts.address, models.root, models.listing, models.name, private.reference,
-        private.decision, records.state, jobs.expires_ms, records.bytes, records.call,
+        private.decision, records.state, jobs.expires_ms, records.body_bytes, records.call,
         records.position, records.job, records.body, records.is_error
     FROM records
     LEFT JOIN jobs ON jobs.id = records.job
@@ -53,22 +48,14 @@ pub(crate) struct Cursor {
     row: u64,
 }
 
-/// The records of a filter with their proofs, oldest first, in pages of bounded size. It holds no
-/// connection between pages, and ends after an error.
-pub struct Export {
-    database: Database,
-    filter: Filter,
-    after: Option<Cursor>,
-    listed: VecDeque<RecordRow>,
-    has_ended: bool,
+impl Cursor {
+    pub(crate) const fn at(time: TimeMs, row: u64) -> Self {
+        Self { time, row }
+    }
 }
 
 impl RecordRow {
     fn read(row: &SqlRow) -> Result<Self> {
-        let text = |column| {
-            let text = row.get::<Option<Vec<u8>>>(column)?.map(String::from_utf8).transpose();
-            text.map_err(|_| damaged("a reference or decision is not UTF-8"))
-        };
         let names: [String; 2] = [row.get(7)?, row.get(8)?];
         let record = DecisionRecord {
             id: RecordId { job: row.get(1)?, index: row.get(2)? },
@@ -78,8 +65,8 @@ impl RecordRow {
             wallet: row.get(5)?,
             model: row.get(6)?,
             model_name: names.into_iter().find(|name| !name.is_empty()),
-            reference: text(9)?,
-            decision: text(10)?,
+            reference: shown_reference(row, 9)?,
+            decision: private_text(row, 10)?,
             state: RecordState::from_code(row.get(11)?)?,
             expires: row.get(12)?,
             bytes: row.get(13)?,
@@ -137,11 +124,12 @@ impl Database {
         })
     }
 
-    /// The number of matching records that are [`RecordState::Kept`].
+    /// The number of matching records that [are stored](RecordState::is_stored).
     pub fn count(&self, filter: &Filter) -> Result<u64> {
         self.read(|sql| {
             let Some(mut condition) = filter.condition(sql)? else { return Ok(0) };
-            condition.and("records.state = ?", [RecordState::Kept.code().into()]);
+            let stored = [RecordState::Kept, RecordState::Unanswered];
+            condition.and("records.state IN (?, ?)", stored.map(|state| state.code().into()));
             let text = format!("SELECT COUNT(*) FROM records WHERE {}", condition.text);
             sql.number(&text, &condition.values)
         })
@@ -163,46 +151,6 @@ impl Database {
         })
     }
 
-    /// A record with its proof, whose parts have been checked against each other.
-    pub fn proof(&self, id: RecordId) -> Result<Option<(DecisionRecord, Proof)>> {
-        self.read(|sql| {
-            let found = by_id(sql, id)?;
-            Ok(with_proofs(sql, found.into_iter().collect())?.pop())
-        })
-    }
-
-    /// As [`Self::proof`] for each id, in the same order.
-    ///
-    /// # Errors
-    /// `records.unknown` if one is no record.
-    pub fn proofs(&self, ids: &[RecordId]) -> Result<Vec<(DecisionRecord, Proof)>> {
-        self.read(|sql| {
-            let mut jobs = BTreeMap::new();
-            let mut rows = Vec::new();
-            for id in ids {
-                let of_job = match jobs.entry(id.job) {
-                    Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(rows_of_job(sql, id.job)?),
-                };
-                rows.push(of_job.clone().nth(id.index as usize).ok_or_else(|| unknown(*id))?);
-            }
-            let found = by_rows(sql, &rows)?;
-            with_proofs(sql, found)
-        })
-    }
-
-    /// All records of a filter with their proofs. It reads nothing until it is iterated.
-    #[must_use]
-    pub fn export(&self, filter: &Filter) -> Export {
-        Export {
-            database: self.clone(),
-            filter: filter.clone(),
-            after: None,
-            listed: VecDeque::new(),
-            has_ended: false,
-        }
-    }
-
     /// The job whose id begins with these hexadecimal digits.
     ///
     /// # Errors
@@ -217,45 +165,6 @@ impl Database {
             [only] => only.get(0).map(Some),
             _ => refuse!(ErrorCode::Usage, "several jobs begin with {prefix}; give more digits"),
         }
-    }
-}
-
-impl Export {
-    fn next_page(&mut self) -> Result<Vec<(DecisionRecord, Proof)>> {
-        self.database.read(|sql| {
-            if self.listed.is_empty() {
-                self.listed = page(
-                    sql,
-                    &self.filter,
-                    SortOrder::OldestFirst,
-                    self.after,
-                    EXPORT_PAGE_RECORDS,
-                )?
-                .into();
-                self.after = self.listed.back().map(RecordRow::cursor);
-            }
-            let count = count_within(&self.listed, EXPORT_PAGE_BYTES);
-            with_proofs(sql, self.listed.drain(..count).collect())
-        })
-    }
-}
-
-impl Iterator for Export {
-    type Item = Result<Vec<(DecisionRecord, Proof)>>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.has_ended {
-            return None;
-        }
-        let page = self.next_page();
-        self.has_ended = !page.as_ref().is_ok_and(|page| !page.is_empty());
-        Some(page).filter(|page| !page.as_ref().is_ok_and(Vec::is_empty))
-    }
-}
-
-impl std::fmt::Debug for Export {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Export").field("after", &self.after).finish_non_exhaustive()
     }
 }
 
@@ -278,9 +187,36 @@ pub(crate) fn page(
     sql: &mut Sql,
     filter: &Filter,
     order: SortOrder,
-    mut after: Option<Cursor>,
+    after: Option<Cursor>,
     limit: usize,
 ) -> Result<Vec<RecordRow>> {
+    select_page(sql, SELECT_RECORDS, filter, order, after, limit)?
+        .iter()
+        .map(RecordRow::read)
+        .collect()
+}
+
+/// As [`page`], with the columns and joins of `select`.
+pub(crate) fn select_page(
+    sql: &mut Sql,
+    select: &str,
+    filter: &Filter,
+    order: SortOrder,
+    after: Option<Cursor>,
+    limit: usize,
+) -> Result<Vec<SqlRow>> {
+    let Some(clauses) = page_clauses(sql, filter, order, after)? else { return Ok(Vec::new()) };
+    let limit = limit.min(u32::MAX as usize);
+    sql.query(&format!("{select} WHERE {} LIMIT {limit}", clauses.text), &clauses.values)
+}
+
+/// The conditions and the `ORDER BY` of the records that follow the cursor; `None` if none can match.
+pub(crate) fn page_clauses(
+    sql: &mut Sql,
+    filter: &Filter,
+    order: SortOrder,
+    mut after: Option<Cursor>,
+) -> Result<Option<Condition>> {
     // An index is entered at one bound, so only the tighter of the cursor's and the filter's is kept.
     let mut filter = filter.clone();
     if let Some(Cursor { time, .. }) = after {
@@ -293,7 +229,7 @@ pub(crate) fn page(
             SortOrder::NewestFirst => filter.until = None,
         }
     }
-    let Some(mut condition) = filter.condition(sql)? else { return Ok(Vec::new()) };
+    let Some(mut condition) = filter.condition(sql)? else { return Ok(None) };
     if let Some(Cursor { time, row }) = after {
         let follows = match order {
             SortOrder::OldestFirst => "(records.time_ms, records.id) > (?, ?)",
@@ -306,10 +242,8 @@ pub(crate) fn page(
         SortOrder::OldestFirst => "records.time_ms, records.id",
         SortOrder::NewestFirst => "records.time_ms DESC, records.id DESC",
     };
-    let limit = limit.min(u32::MAX as usize);
-    let text =
-        format!("{SELECT_RECORDS} WHERE {} ORDER BY {columns} LIMIT {limit}", condition.text);
-    sql.query(&text, &condition.values)?.iter().map(RecordRow::read).collect()
+    condition.text.extend([" ORDER BY ", columns]);
+    Ok(Some(condition))
 }
 
 fn cursor_of(sql: &mut Sql, id: RecordId) -> Result<Cursor> {
@@ -324,8 +258,36 @@ pub(crate) fn rows_of_job(sql: &mut Sql, job: JobId) -> Result<Range<u64>> {
     Ok(first..first + row.get::<u64>(1)?)
 }
 
+/// For each id its row in `records`, if it is a record.
+pub(crate) fn rows_of(sql: &mut Sql, ids: &[RecordId]) -> Result<Vec<Option<u64>>> {
+    let text = "SELECT job, first_record, record_count, missing_count FROM jobs
+                WHERE job IN (?*) AND cost IS NOT NULL";
+    let mut jobs = BTreeMap::new();
+    for job in sql.query_in(text, BTreeSet::from_iter(ids.iter().map(|id| id.job)))? {
+        let first: u64 = job.get(1)?;
+        let has_gaps = job.get::<u64>(3)? > 0;
+        jobs.insert(job.get::<JobId>(0)?, (first..first + job.get::<u64>(2)?, has_gaps));
+    }
+    let place = |id: &RecordId| {
+        let (rows, has_gaps) = jobs.get(&id.job)?;
+        Some((rows.clone().nth(id.index as usize)?, *has_gaps))
+    };
+    // In any other job, a row that is missing is damage.
+    let in_doubt = ids.iter().filter_map(place).filter(|(_, has_gaps)| *has_gaps);
+    let text = "SELECT id FROM records WHERE id IN (?*)";
+    let present = by_first_column(sql.query_in(text, in_doubt.map(|(row, _)| row))?)?;
+    let exists = |(row, has_gaps): &(u64, bool)| !has_gaps || present.contains_key(row);
+    Ok(ids.iter().map(|id| place(id).filter(exists).map(|(row, _)| row)).collect())
+}
+
+/// As [`rows_of`], and fails with `records.unknown` if an id is no record.
+pub(crate) fn required_rows(sql: &mut Sql, ids: &[RecordId]) -> Result<Vec<u64>> {
+    let rows = rows_of(sql, ids)?.into_iter().zip(ids);
+    rows.map(|(row, id)| row.ok_or_else(|| unknown(*id))).collect()
+}
+
 pub(crate) fn by_id(sql: &mut Sql, id: RecordId) -> Result<Option<RecordRow>> {
-    let Some(row) = rows_of_job(sql, id.job)?.nth(id.index as usize) else { return Ok(None) };
+    let Some(row) = rows_of(sql, &[id])?.pop().flatten() else { return Ok(None) };
     Ok(by_rows(sql, &[row])?.pop())
 }
 
@@ -347,47 +309,11 @@ pub(crate) fn select_in(
     rows.iter().map(RecordRow::read).collect()
 }
 
-pub(crate) fn with_proofs(
-    sql: &mut Sql,
-    records: Vec<RecordRow>,
-) -> Result<Vec<(DecisionRecord, Proof)>> {
-    let mut job_rows: Vec<u64> = records.iter().map(|found| found.job_row).collect();
-    job_rows.dedup();
-    let jobs = sql.query_in("SELECT id, job_part FROM jobs WHERE id IN (?*)", job_rows)?;
-    let jobs = by_first_column(jobs)?;
-    // The state is read again with the bytes, because the record may have been erased since it was listed.
-    let text = "SELECT records.id, records.state, private.value, records.bare
-                FROM records LEFT JOIN private ON private.id = records.body WHERE records.id IN (?*)";
-    let parts = by_first_column(sql.query_in(text, records.iter().map(|found| found.row))?)?;
-    let assemble = |RecordRow { row, job_row, mut record, .. }| {
-        let part = parts.get(&row).ok_or_else(missing_row)?;
-        record.state = RecordState::from_code(part.get(1)?)?;
-        let is_kept = record.state == RecordState::Kept;
-        if !is_kept {
-            record.reference = None;
-            record.decision = None;
-            record.is_error = false;
-        }
-        let mut file: Vec<u8> = part.get(if is_kept { 2 } else { 3 })?;
-        file.append(&mut jobs.get(&job_row).ok_or_else(missing_row)?.get(1)?);
-        let id = record.id;
-        let proof = Proof::parse(&file)
-            .map_err(|failure| damaged(format!("the proof of {id} is damaged: {failure}")))?;
-        // A proof is assembled from several rows, so damage could show the request of another record, or
-        // one that was erased.
-        if RecordId::of(&proof) != id || proof.response().is_some() != is_kept {
-            return Err(damaged(format!("the record {id} has a proof that is not its own")));
-        }
-        Ok((record, proof))
-    };
-    records.into_iter().map(assemble).collect()
-}
-
-fn by_first_column(rows: Vec<SqlRow>) -> Result<BTreeMap<u64, SqlRow>> {
+pub(crate) fn by_first_column(rows: Vec<SqlRow>) -> Result<BTreeMap<u64, SqlRow>> {
     rows.into_iter().map(|row| Ok((row.get(0)?, row))).collect()
 }
 
-fn missing_row() -> Problem {
+pub(crate) fn missing_row() -> Problem {
     damaged("a part of a record is missing")
 }
 

@@ -7,11 +7,13 @@ use std::collections::btree_map::Entry;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::units::TimeMs;
+use palisade_requests::Response;
 
-use crate::filter::matching_models;
+use crate::contents;
+use crate::proofs::statement_of;
 use crate::search::{self, RecordRow, SortOrder};
 use crate::sql::{Sql, SqlRow};
-use crate::{DAY_MS, Database, Filter, RecordState, Result, damaged, response_of};
+use crate::{DAY_MS, Database, Filter, RecordState, Result, damaged};
 
 /// One query counts a week, so that it sorts a bounded part of the records, and a year needs few queries.
 const QUERY_PERIOD: TimeMs = TimeMs(7 * DAY_MS);
@@ -26,7 +28,9 @@ pub struct Counts {
     /// Answers of models without a policy.
     pub answers: u64,
     pub errors: u64,
-    /// Those that are not [`RecordState::Kept`], whose outcome is unknown.
+    /// Requests whose answer was lost.
+    pub unanswered: u64,
+    /// Those that are not [stored](RecordState::is_stored), whose outcome is unknown.
     pub erased: u64,
 }
 
@@ -84,13 +88,15 @@ enum RecordOutcome {
     Decision(String),
     Answer,
     Error,
+    Unanswered,
     Erased,
 }
 
 impl Counts {
     #[must_use]
     pub fn total(&self) -> u64 {
-        self.decisions.values().sum::<u64>() + self.answers + self.errors + self.erased
+        let Self { decisions, answers, errors, unanswered, erased } = self;
+        decisions.values().sum::<u64>() + answers + errors + unanswered + erased
     }
 
     fn add(&mut self, outcome: &RecordOutcome, count: u64) {
@@ -98,6 +104,7 @@ impl Counts {
             RecordOutcome::Decision(name) => self.decisions.entry(name.clone()).or_default(),
             RecordOutcome::Answer => &mut self.answers,
             RecordOutcome::Error => &mut self.errors,
+            RecordOutcome::Unanswered => &mut self.unanswered,
             RecordOutcome::Erased => &mut self.erased,
         };
         *counter += count;
@@ -129,15 +136,16 @@ impl Database {
     pub fn overview(&self) -> Result<Overview> {
         self.read(|sql| {
             let all = Filter::default();
-            let newest = search::page(sql, &all, SortOrder::NewestFirst, None, 1)?;
-            let Some((last, proof)) = search::with_proofs(sql, newest)?.pop() else {
+            let newest = search::page(sql, &all, SortOrder::NewestFirst, None, 1)?.pop();
+            let Some(RecordRow { record: last, .. }) = newest else {
                 return Ok(Overview::default());
             };
+            let proof = statement_of(sql, last.id.job)?;
             let mut models = Vec::from_iter(named_models(sql)?.into_values());
             models.sort();
             models.dedup();
             Ok(Overview {
-                member: proof.statement().client_name.as_ref().map(ToString::to_string),
+                member: proof.and_then(|it| Some(it.statement().client_name.as_ref()?.to_string())),
                 first: first_time(sql, &all)?,
                 last: Some(last.time),
                 models,
@@ -165,8 +173,10 @@ impl RecordGroup {
         sql: &mut Sql,
         names: &mut BTreeMap<i64, Option<String>>,
     ) -> Result<RecordOutcome> {
-        if self.state != RecordState::Kept {
-            return Ok(RecordOutcome::Erased);
+        match self.state {
+            RecordState::Kept => {}
+            RecordState::Unanswered => return Ok(RecordOutcome::Unanswered),
+            _ => return Ok(RecordOutcome::Erased),
         }
         let Some(hash) = self.decision_hash else {
             return Ok(if self.is_error { RecordOutcome::Error } else { RecordOutcome::Answer });
@@ -185,7 +195,7 @@ impl RecordGroup {
 fn matching_groups(sql: &mut Sql, filter: &Filter) -> Result<Vec<RecordGroup>> {
     // A condition on the model or the decision would choose an index that lacks the other columns, and
     // each record would be read. So those two are applied to the groups.
-    let models = filter.model.as_ref().map(|model| matching_models(sql, model)).transpose()?;
+    let models = filter.models(sql)?;
     let hash = filter.decision.as_ref().map(|name| sql.keyed_hash(name.as_bytes())).transpose()?;
     let matches = |group: &RecordGroup| {
         models.as_ref().is_none_or(|models| models.iter().any(|(id, _)| *id == group.model))
@@ -219,7 +229,7 @@ fn first_time(sql: &mut Sql, filter: &Filter) -> Result<Option<TimeMs>> {
 }
 
 /// All rows of `models`, by their ids.
-fn named_models(sql: &mut Sql) -> Result<BTreeMap<u64, NamedModel>> {
+pub(crate) fn named_models(sql: &mut Sql) -> Result<BTreeMap<u64, NamedModel>> {
     let read = |row: &SqlRow| {
         let names: [String; 2] = [row.get(2)?, row.get(3)?];
         let name = names.into_iter().find(|name| !name.is_empty());
@@ -245,9 +255,9 @@ fn ranked_decisions(sql: &mut Sql) -> Result<Vec<RankedDecision>> {
 
 /// `None` if its records have just been erased.
 fn ranked_decision(sql: &mut Sql, hash: i64) -> Result<Option<RankedDecision>> {
-    let newest = Vec::from_iter(newest_with_decision(sql, hash)?);
-    let Some((_, proof)) = search::with_proofs(sql, newest)?.pop() else { return Ok(None) };
-    let response = response_of(&proof)?;
+    let Some(newest) = newest_with_decision(sql, hash)? else { return Ok(None) };
+    let response = contents::load(sql, &[newest.row])?.pop().and_then(|it| it.halves.response);
+    let response = response.and_then(|half| Response::from_bytes(&half.bytes).ok());
     let Some(decision) = response.as_ref().and_then(|it| it.decision()) else { return Ok(None) };
     let rank = decision.bands.iter().position(|band| band.name == decision.band);
     let ranks = decision.bands.len();

@@ -197,6 +197,23 @@ fn a_case_is_found_shown_saved_exported_and_erased() {
 }
 
 #[test]
+fn a_local_name_finds_and_erases_the_decisions_of_its_earlier_imports() {
+    let office = RecordsFolder::with_decisions(&[("case-1", "pears"), ("case-2", "plums")]);
+    let folder = example("demo/tiny-classifier");
+    // Without the policy it is another model.
+    office.text(&["model", "import", "--name=bank/screen", folder.to_str().unwrap()]);
+    assert_eq!(office.find(&["--model=bank/screen"]), ["case-1", "case-2"]);
+    let erase = |case| office.run(&["decisions", "erase", case, "--model=bank/screen", "--yes"]);
+    succeeded(erase("case-1"));
+    assert!(!office.holds("pears"));
+
+    // Release 0.3 did not note which name an import had lost.
+    fs::remove_dir_all(office.path("xdg/palisade/models/earlier")).unwrap();
+    assert_fails(&erase("case-2"), "usage", 2);
+    assert!(office.holds("plums"));
+}
+
+#[test]
 fn hostile_references_are_harmless() {
     let references = [
         "\u{1b}[2J\u{202e}x\nCase     forged",

@@ -15,16 +15,19 @@ use crate::lender::{Lender, application};
 const DAMAGED: Option<ErrorCode> = Some(ErrorCode::RecordsDamaged);
 const PAGE_BYTES: usize = 4_096;
 /// All but `settings`, which is the only table of schema 0.
-const TABLES: [&str; 11] = [
+const TABLES: [&str; 14] = [
     "private",
+    "chains",
     "accounts",
     "transactions",
     "charges",
     "models",
     "jobs",
+    "leaves",
     "records",
     "calls",
     "claims",
+    "erasure_notices",
     "tokens",
     "access_log",
 ];
@@ -37,10 +40,15 @@ fn a_damaged_row_is_an_error(backend: &mut Backend) {
     let newest_job = "(SELECT MAX(job) FROM records)";
     let intact = lender.decide(&database, &[application("intact", "a loan")]);
     let damages = [
-        format!("UPDATE private SET value = substr(value, 1, 200) WHERE id = {newest_body}"),
+        format!("UPDATE private SET value = substr(value, 1, 100) WHERE id = {newest_body}"),
         format!("UPDATE private SET value = NULL WHERE id = {newest_body}"),
         format!("UPDATE private SET id = -id WHERE id = {newest_body}"),
         format!("UPDATE jobs SET job_part = substr(job_part, 1, 200) WHERE id = {newest_job}"),
+        format!("UPDATE leaves SET hashes = substr(hashes, 1, 100) WHERE job = {newest_job}"),
+        format!("DELETE FROM leaves WHERE job = {newest_job}"),
+        format!(
+            "UPDATE leaves SET hashes = (SELECT hashes FROM leaves WHERE job = 1) WHERE job = {newest_job}"
+        ),
         format!("UPDATE records SET state = 9 WHERE id = {newest}"),
         // Now it leads to the request of another applicant in the same job.
         format!("UPDATE records SET body = body - 1 WHERE id = {newest}"),

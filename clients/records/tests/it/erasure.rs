@@ -9,6 +9,7 @@ use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Filter, RecordId, RecordState, Retention};
 use palisade_sdk::Request;
 
+use crate::expiry::expire_at;
 use crate::harness::{Backend, case, code, found, logged, officer, with_decision};
 use crate::lender::{DAY_MS, Lender, RISKY, application};
 
@@ -44,22 +45,18 @@ fn an_erasure_leaves_a_proof_with_neither_half(backend: &mut Backend) {
     let ids = crate::lender::ids(&result);
     let input = result.answer().unwrap().result().input().unwrap();
     let secret = JobSecret::of_bundle(&input.bundle).unwrap();
-    // The leaf of a proof has the salts, with which a guess at the request could be confirmed.
-    let file: serde_json::Value = serde_json::from_slice(&proofs[1].to_bytes()).unwrap();
-    let salted_leaf = file["leaf"].as_str().unwrap();
-    assert!(backend.holds(GONE) && backend.holds(salted_leaf));
+    // With the salts, a guess at the request or its response could be confirmed.
+    let salts = [secret.request_salt(&ids[1].job, 1), secret.response_salt(&ids[1].job, 1)];
+    assert!(backend.holds(GONE) && salts.iter().all(|salt| backend.holds(salt.0)));
 
     let reference = format!("{GONE}2");
     assert_eq!(database.erase(&case(&reference), &officer()).unwrap(), 1);
     assert!(!backend.holds(GONE));
-    assert!(!backend.holds(salted_leaf));
-    assert!(
-        !backend.holds(secret.0) && !backend.holds(secret.request_salt(&ids[1].job, 1).as_bytes())
-    );
+    assert!(!backend.holds(secret.0) && !salts.iter().any(|salt| backend.holds(salt.0)));
     let (record, rest) = database.proof(ids[1]).unwrap().unwrap();
     assert_eq!(rest, proofs[1].clone().without_request().without_response());
     assert_eq!(record.state, RecordState::Erased);
-    assert!(record.reference.is_none() && record.decision.is_none());
+    assert!(record.reference.is_none() && record.decision.is_none() && record.bytes == 0);
     assert_eq!(found(&database, &with_decision("declined")), []);
     assert_eq!(database.proof(ids[0]).unwrap().unwrap().1, proofs[0]);
 
@@ -109,7 +106,7 @@ fn expiry_among_thousands_leaves_no_byte(backend: &mut Backend) {
         lender.decide(&database, &requests);
     }
     assert!(backend.holds(GONE));
-    assert_eq!(database.expire(TimeMs(palisade_clock::wall().0 + 31 * DAY_MS)).unwrap(), 1_500);
+    assert_eq!(expire_at(&database, TimeMs(palisade_clock::wall().0 + 31 * DAY_MS)), 1_500);
     assert!(!backend.holds(GONE));
     assert_eq!(found(&database, &with_decision("approved")).len(), 1_500);
     assert_eq!(found(&database, &Filter::default()).len(), 3_000);

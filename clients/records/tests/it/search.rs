@@ -52,14 +52,52 @@ fn each_filter_selects_its_records(backend: &mut Backend) {
 fn a_reference_matches_only_itself(backend: &mut Backend) {
     let lender = Lender::start();
     let database = backend.open();
-    let references =
-        ["a", "A", "a ", "%", "_", "?", "$1", "' OR ''='", "\u{e9}", "e\u{301}", "a\0b"];
+    let references = ["a", "A", "a b", "%", "_", "?", "$1", "' OR ''='", "\u{e9}", "e", "a\0b"];
     let ids =
         lender.decide(&database, &references.map(|reference| application(reference, "a loan")));
     for (reference, id) in references.into_iter().zip(ids) {
         assert_eq!(found(&database, &case(reference)), [id], "{reference:?}");
         assert_eq!(database.record(id).unwrap().unwrap().reference.unwrap(), reference);
     }
+}
+
+fn each_spelling_of_a_case_finds_and_erases_all_others(backend: &mut Backend) {
+    let lender = Lender::start();
+    let database = backend.open();
+    let spellings =
+        ["\u{e9}2041", " \u{e9}2041\n", "e\u{301}20\u{200b}41", "case: \u{e9}2041\ntrace: x"];
+    for spelling in spellings {
+        let ids = lender.decide(&database, &spellings.map(|it| application(it, "a loan")));
+        let other = lender.decide(&database, &[application("order: \u{e9}2041", "a loan")])[0];
+        assert_eq!(found(&database, &case(spelling)), ids, "{spelling:?}");
+        let proofs = database.proofs(&ids).unwrap();
+        assert!(proofs.iter().all(|(_, proof)| case(spelling).matches(proof)));
+        assert_eq!(proofs[3].0.reference.as_deref(), Some(spellings[0]));
+        assert_eq!(database.erase(&case(spelling), &officer()).unwrap(), 4, "{spelling:?}");
+        assert!(database.record(other).unwrap().unwrap().state.is_stored());
+    }
+}
+
+fn a_local_name_selects_each_import_that_has_had_it(backend: &mut Backend) {
+    let lender = Lender::start();
+    let database = backend.open();
+    let run = |model| ids(&lender.run(&database, model, &[application("1", "a loan")]).unwrap())[0];
+    let both = lender.models.each_ref().map(run);
+    let roots = lender.models.each_ref().map(|model| model.root());
+    let named = |roots: &[_]| Filter {
+        model: Some("scoring".to_owned()),
+        model_roots: roots.to_vec(),
+        ..Filter::default()
+    };
+    assert_eq!(found(&database, &named(&roots)), both);
+    assert_eq!(database.totals(&named(&roots)).unwrap().all.total(), 2);
+
+    // An import that has lost its name unnoticed may be one of them.
+    assert_eq!(found(&database, &named(&roots[1..])), both[1..]);
+    assert!(database.require_no_nameless_match(&named(&roots[1..]), &roots[..1]).is_err());
+    database.require_no_nameless_match(&named(&roots), &roots[..1]).unwrap();
+    assert_eq!(database.erase(&named(&roots), &officer()).unwrap(), 2);
+    database.require_no_nameless_match(&named(&roots[1..]), &roots[..1]).unwrap();
 }
 
 fn pages_and_exports_have_each_record_once(backend: &mut Backend) {
@@ -138,6 +176,8 @@ fn a_backup_is_one_private_file_and_replaces_none() {
 on_both!(
     each_filter_selects_its_records,
     a_reference_matches_only_itself,
+    each_spelling_of_a_case_finds_and_erases_all_others,
+    a_local_name_selects_each_import_that_has_had_it,
     pages_and_exports_have_each_record_once,
     records_of_an_earlier_wallet_are_found_and_erased,
     a_copy_has_the_dates_of_the_blocks,

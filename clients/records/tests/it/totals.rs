@@ -69,7 +69,7 @@ fn totals_count_what_a_search_finds(backend: &mut Backend) {
     let database = backend.open();
     let totals = database.totals(&Filter::default()).unwrap();
     let decisions = [("approved".to_owned(), 4), ("declined".to_owned(), 3)].into();
-    assert_eq!(totals.all, Counts { decisions, answers: 0, errors: 2, erased: 1 });
+    assert_eq!(totals.all, Counts { decisions, answers: 0, errors: 2, unanswered: 0, erased: 1 });
     assert_eq!(Vec::from_iter(totals.days.values().map(Counts::total)), [6, 3, 1]);
     assert_eq!(totals.models.len(), 2);
 
