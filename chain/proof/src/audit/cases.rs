@@ -1,28 +1,31 @@
-//! Cases that were decided more than once. A *case* is all decisions with the same reference, apart
-//! from hidden characters and extra spaces.
+//! Cases that were answered more than once. A *case* is all answers whose references have the same
+//! [`CaseName`](crate::CaseName).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_primitives::digest::{Digest, JobId};
 use serde::Serialize;
 
-use super::findings::{AuditedEntry, text};
-use super::record::shortened;
+use super::answer::{CommonAnswer, FreeAnswer, FreeKind, free_excerpt, shortened};
+use super::comparison::{Agreement, CaseComparison, ModelAnswers};
+use super::findings::{AuditFindings, AuditedEntry, increment, text};
+use super::jobs::AuditedJobs;
+use super::record::LineLocation;
 use crate::decision::ReportedDecision;
 use crate::exchange::DisclosedExchange;
 use crate::json::RawJson;
 use crate::proof::Proof;
 
 /// Number of attempts that are listed for a case, and of the values in which they differ.
-pub(super) const ATTEMPTS_LISTED_MAX: usize = 16;
+const ATTEMPTS_LISTED_MAX: usize = 16;
 const VALUES_LISTED_MAX: usize = 16;
 /// Length of the name or the text of such a value.
 const VALUE_BYTES_MAX: usize = 200;
 
-/// A case that did not always get the same decision.
+/// A case that did not always get the same answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct DifferingCase {
-    /// As its first attempt has it.
+    /// Its name, as its first attempt spells it.
     pub reference: String,
     /// How often it was decided.
     pub attempt_count: u64,
@@ -30,7 +33,7 @@ pub struct DifferingCase {
     pub attempts: Vec<CaseAttempt>,
     /// Whether the listed attempts were decided by more than one model.
     pub models_differ: bool,
-    /// Whether they spell the reference in more than one way.
+    /// Whether they spell its name in more than one way.
     pub references_differ: bool,
     /// Where their requests differ; `None` if their lines could not be read again.
     pub differences: Option<Vec<DifferingValue>>,
@@ -48,8 +51,9 @@ pub struct CaseAttempt {
     #[serde(serialize_with = "text")]
     pub model: Digest,
     pub model_name: String,
+    /// The decision, the best label or the choices. Where only free answers differ, their beginning.
     pub decision: String,
-    /// As a verifier shows it, such as `31 %`, or else as the response has it.
+    /// Empty if there is none. As a verifier shows it, such as `31 %`, or else as the response has it.
     pub score: String,
 }
 
@@ -61,9 +65,92 @@ pub struct DifferingValue {
     pub values: Vec<Option<String>>,
 }
 
+/// An answer that names its case, and where it is among the audited jobs.
+struct CaseAnswer<'a> {
+    case: &'a Digest,
+    /// The position of its job, and its own in the job.
+    at: (usize, u32),
+    model: &'a Digest,
+    common: &'a CommonAnswer,
+    free: Option<&'a FreeAnswer>,
+}
+
+/// Counts the cases, and lists those whose answers differ.
+pub(super) fn compare_cases(
+    audited: &AuditedJobs,
+    findings: &mut AuditFindings,
+    mut read_again: impl FnMut(LineLocation) -> Option<Vec<u8>>,
+) {
+    let answered = audited.requests.iter().filter(|(_, request)| request.error().is_none());
+    let mut answers = Vec::from_iter(answered.filter_map(|(&at, request)| {
+        Some(CaseAnswer {
+            case: &request.reference.as_ref()?.hash,
+            at,
+            model: &audited.jobs.get(at.0)?.selected.kind.model,
+            common: request.answer.as_deref()?,
+            free: request.free.as_deref(),
+        })
+    }));
+    answers.sort_unstable_by_key(|answer| (answer.case, answer.at));
+
+    let mut repeated = Vec::new();
+    for case in answers.chunk_by(|one, other| one.case == other.case) {
+        increment(&mut findings.totals.cases);
+        if case.len() > 1 {
+            repeated.push(case);
+        }
+    }
+    repeated.sort_by_key(|case| case.first().map(|first| first.at));
+    for case in repeated {
+        let comparison = compare(audited, case);
+        let list = match comparison.agreement {
+            Agreement::Single => continue,
+            Agreement::Alike => {
+                increment(&mut findings.totals.repeated_cases);
+                continue;
+            }
+            Agreement::Free(FreeKind::Numbers) => &mut findings.cases_with_several_numbers,
+            Agreement::Free(FreeKind::Text) => &mut findings.cases_with_several_texts,
+            Agreement::BetweenModels => &mut findings.undecided_cases,
+            Agreement::Differing => &mut findings.differing_cases,
+        };
+        list.push_with(|| describe(audited, case, &comparison, &mut read_again));
+    }
+}
+
+fn compare(audited: &AuditedJobs, case: &[CaseAnswer<'_>]) -> CaseComparison {
+    let mut by_model = BTreeMap::<Digest, ModelAnswers<'_>>::new();
+    for answer in case {
+        by_model.entry(*answer.model).or_default().add(answer.common, answer.free);
+    }
+    CaseComparison::of(&by_model, |one, other| audited.questions_of(one, other))
+}
+
+fn describe(
+    audited: &AuditedJobs,
+    case: &[CaseAnswer<'_>],
+    comparison: &CaseComparison,
+    read_again: &mut impl FnMut(LineLocation) -> Option<Vec<u8>>,
+) -> DifferingCase {
+    let attempts = case.iter().filter(|attempt| comparison.models.contains(attempt.model));
+    // The first attempt with each answer comes first, so that many alike cannot push it out.
+    let mut choices = BTreeSet::new();
+    let mut free = BTreeSet::new();
+    let mut ranked = Vec::from_iter(
+        attempts.map(|it| (!choices.insert(&it.common.choices), !free.insert(it.free), it.at)),
+    );
+    ranked.sort_unstable();
+    let listed = BTreeSet::from_iter(ranked.iter().take(ATTEMPTS_LISTED_MAX).map(|(.., at)| *at));
+    let entries = listed.into_iter().filter_map(|(job, index)| audited.entry(job, Some(index)));
+    DifferingCase::new(comparison.agreement, ranked.len(), &Vec::from_iter(entries), |entry| {
+        audited.proof_of(entry, &read_again(entry.place?)?)
+    })
+}
+
 impl DifferingCase {
     /// `listed` are its listed attempts, and `proof_of` gives the verified proof of one.
-    pub(super) fn new(
+    fn new(
+        agreement: Agreement,
         attempt_count: usize,
         listed: &[AuditedEntry<'_>],
         proof_of: impl FnMut(&AuditedEntry<'_>) -> Option<Proof>,
@@ -74,6 +161,8 @@ impl DifferingCase {
         let attempts = listed.iter().zip(&exchanges).map(|(entry, exchange)| {
             let decision = exchange.as_ref().and_then(ReportedDecision::of);
             let written_score = entry.score.unwrap_or_default();
+            let choice = entry.choice.filter(|_| !matches!(agreement, Agreement::Free(_)));
+            let answer = choice.map(str::to_owned).or_else(|| exchange.as_ref().map(free_excerpt));
             CaseAttempt {
                 job: entry.job,
                 index: entry.index.unwrap_or_default(),
@@ -81,14 +170,14 @@ impl DifferingCase {
                 time_ms: entry.time_ms,
                 model: entry.model,
                 model_name: entry.model_name.to_owned(),
-                decision: entry.decision.unwrap_or_default().to_owned(),
+                decision: answer.unwrap_or_default(),
                 score: decision.map_or_else(|| written_score.to_owned(), |shown| shown.score),
             }
         });
         let requests: Option<Vec<RawJson<'_>>> =
             exchanges.iter().map(|exchange| Some(exchange.as_ref()?.request)).collect();
-        let reference = listed.first().and_then(|entry| entry.reference);
-        let spellings = BTreeSet::from_iter(listed.iter().map(|entry| entry.reference));
+        let reference = listed.first().and_then(|entry| entry.case);
+        let spellings = BTreeSet::from_iter(listed.iter().map(|entry| entry.case));
         Self {
             reference: reference.unwrap_or_default().to_owned(),
             attempt_count: attempt_count.try_into().unwrap_or(u64::MAX),

@@ -3,7 +3,7 @@
 //! References, decisions, values and the names of chains are other people's text, and are given as they
 //! are. Whoever prints them must [escape](crate::escape) them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::Range;
 
@@ -14,6 +14,8 @@ use serde::{Serialize, Serializer};
 
 use super::cases::DifferingCase;
 use super::record::LineLocation;
+use super::terms::ModelTerms;
+use crate::content::Warning;
 
 /// Number of items that an [`Excerpt`] lists.
 pub const LISTED_MAX: usize = 1_000;
@@ -22,12 +24,13 @@ pub const LISTED_MAX: usize = 1_000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AuditVerdict {
-    /// There is no gap, no rejected line, and no case with differing decisions.
+    /// There is no gap, no rejected line, no shaped answer, and no case with differing decisions.
     Clean,
     /// The only gaps are records with neither half. Nobody can tell erased ones from hidden ones.
     OnlyErased,
-    /// Nothing is proven against the sender, but the exports go on after the checkpoint, or the jobs with
-    /// an unapproved model may be those of a listing whose root is unknown.
+    /// Nothing is proven against the sender, but the exports go on after the checkpoint, the jobs with an
+    /// unapproved model may be those of a listing whose root is unknown, or models differ whose questions
+    /// the auditor has not given.
     Undecided,
     Failed,
 }
@@ -54,8 +57,21 @@ pub struct AuditFindings {
     /// Jobs of approved models that have a request which is erased according to the sender.
     pub jobs_with_erasures: Excerpt<IncompleteJob>,
     pub unapproved_jobs: Excerpt<UnapprovedJob>,
+    /// Jobs that an approved model has answered outside its periods.
+    pub jobs_outside_approval: Excerpt<UnapprovedJob>,
+    /// Jobs that have an answer with a warning which the auditor has not accepted.
+    pub shaped_jobs: Excerpt<ShapedJob>,
+    /// For each approved model, the warnings of its answers, accepted or not.
+    pub warnings: Vec<WarningTotal>,
     pub rejected_lines: Excerpt<RejectedLine>,
+    /// Cases with differing decisions, best labels or choices, of one model or of models of one question.
     pub differing_cases: Excerpt<DifferingCase>,
+    /// Cases on which only models differ of which it is unknown whether they answer the same question.
+    pub undecided_cases: Excerpt<DifferingCase>,
+    /// Cases whose answers differ only in free text. They are no finding, and somebody has to read them.
+    pub cases_with_several_texts: Excerpt<DifferingCase>,
+    /// The same for numbers, such as those of a regressor without a policy.
+    pub cases_with_several_numbers: Excerpt<DifferingCase>,
 }
 
 impl AuditFindings {
@@ -110,6 +126,8 @@ pub struct ScopedModel {
     /// `None` for a listing that the caller has not resolved and no job of the period has named.
     #[serde(serialize_with = "optional_text")]
     pub root: Option<Digest>,
+    #[serde(flatten)]
+    pub terms: ModelTerms,
 }
 
 /// Counts of the sender's jobs in the period, and of the requests of those with an approved model.
@@ -123,6 +141,9 @@ pub struct AuditTotals {
     /// Jobs of approved models with an output, and without a proof of any request. Each lacks at least
     /// one request, which the counts below do not include.
     pub missing_jobs: u64,
+    /// Such jobs of which an export has the proof of the job alone, as it has if the sender never
+    /// collected the answers. They are not among the missing ones, and are as much of a gap.
+    pub unanswered_jobs: u64,
     /// The sum of the next five counts.
     pub requests: u64,
     pub shown: u64,
@@ -133,7 +154,12 @@ pub struct AuditTotals {
     /// The shown requests that have a decision, and those that have an error.
     pub decisions: u64,
     pub errors: u64,
-    /// The distinct references of decisions, by whatever model that is not ignored.
+    /// The shown answers with a warning that is not accepted, and those with only accepted ones.
+    pub shaped: u64,
+    pub accepted: u64,
+    /// The shown labels and choices that name no case, and so are compared with no other.
+    pub choices_without_case: u64,
+    /// The distinct cases that got an answer, from whatever model that is not ignored.
     pub cases: u64,
     /// Cases that were decided more than once, and always alike.
     pub repeated_cases: u64,
@@ -192,13 +218,15 @@ pub struct IncompleteJob {
     pub facts: JobFacts,
     /// The number of its requests; `None` if no proof tells it, and so the whole job is missing.
     pub requests: Option<u32>,
+    /// Whether it is among the [unanswered jobs](AuditTotals::unanswered_jobs).
+    pub unanswered: bool,
     pub missing: Vec<Range<u32>>,
     pub redacted: Vec<Range<u32>>,
     pub unreferenced: Vec<Range<u32>>,
     pub erased: Vec<Range<u32>>,
 }
 
-/// A job whose model the auditor has neither approved nor ignored.
+/// A job whose model the auditor has neither ignored, nor approved for its time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct UnapprovedJob {
     #[serde(flatten)]
@@ -206,8 +234,32 @@ pub struct UnapprovedJob {
     pub outcome: String,
     /// The number of its requests, if a proof tells it.
     pub requests: Option<u32>,
-    /// The first few references that the exports show of it.
+    /// The first few cases that the exports show of it.
     pub references: Vec<String>,
+}
+
+/// A job with answers that the sender's settings have shaped.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct ShapedJob {
+    #[serde(flatten)]
+    pub facts: JobFacts,
+    /// The number of its requests.
+    pub requests: u32,
+    /// The positions of those that have a warning which is not accepted.
+    pub shaped: Vec<Range<u32>>,
+    pub warnings: BTreeSet<Warning>,
+    /// Their first few cases.
+    pub references: Vec<String>,
+}
+
+/// How many of a model's answers have a warning.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct WarningTotal {
+    #[serde(serialize_with = "text")]
+    pub model: Digest,
+    pub warning: Warning,
+    pub accepted: bool,
+    pub answers: u64,
 }
 
 /// A line of an export that is false or unreadable. Nothing of its contents is repeated.
@@ -233,9 +285,11 @@ pub enum EntryStatus {
     /// A decision without a reference, which can be compared with no other.
     Unreferenced,
     Missing,
+    /// A job with an output, of which the exports prove only that it ran.
+    Unanswered,
     /// A job that ended without an output. Its statement is all there is.
     NoOutput,
-    /// Its model is not approved, which is a gap whatever the exports show.
+    /// Its model is not approved, or not for its time, which is a gap whatever the exports show.
     UnapprovedModel,
 }
 
@@ -249,6 +303,7 @@ impl EntryStatus {
             Self::Redacted => "redacted",
             Self::Unreferenced => "unreferenced",
             Self::Missing => "missing",
+            Self::Unanswered => "unanswered",
             Self::NoOutput => "no_output",
             Self::UnapprovedModel => "unapproved_model",
         }
@@ -271,9 +326,15 @@ pub struct AuditedEntry<'a> {
     pub status: EntryStatus,
     /// As it is written. A very long one is cut, and ends with `…`.
     pub reference: Option<&'a str>,
+    /// The part of the reference that names the case, which is cut likewise.
+    pub case: Option<&'a str>,
     pub decision: Option<&'a str>,
-    /// The score that decided, as the response has it, such as `0.31`.
+    /// What is compared with the other answers to its case: the decision, the best label or the choices.
+    pub choice: Option<&'a str>,
+    /// The score of the decision or of the best label, as the response has it, such as `0.31`.
     pub score: Option<&'a str>,
+    /// The warnings that the sender's settings have shaped the answer, accepted or not.
+    pub warnings: &'a [Warning],
     /// The code of a response that is an error.
     pub error: Option<&'a str>,
     /// The line that has its proof.

@@ -8,10 +8,11 @@ use palisade_primitives::names::MemberName;
 use palisade_primitives::units::TimeMs;
 use serde::Serialize;
 
+use super::answer::{ReadAnswer, shortened};
+use crate::case::CaseName;
 use crate::exchange::LeafHalf;
 use crate::failure::Failure;
 use crate::json::RawJson;
-use crate::marks::{is_hidden, is_typed_space};
 use crate::proof::{Disclosure, Proof};
 
 /// A reference may have 40 KiB. So much of it is kept for display, and all of it is compared.
@@ -63,8 +64,7 @@ pub(super) struct ClaimedRequest {
     pub(super) halves: DisclosedHalves,
     pub(super) reference: Option<CaseReference>,
     /// `None` if the response is withheld.
-    pub(super) answer: Option<ResponseKind>,
-    pub(super) score: Option<Box<str>>,
+    pub(super) answer: Option<ReadAnswer>,
 }
 
 /// Which of request and response a proof discloses, from the least to the most.
@@ -76,20 +76,12 @@ pub(super) enum DisclosedHalves {
 }
 
 pub(super) struct CaseReference {
-    /// Of the whole text, [as it is read](as_read).
+    /// Of the whole [`CaseName`].
     pub(super) hash: Digest,
-    /// As it is written, because the sender's register finds only that.
+    /// As it is written.
     pub(super) text: Box<str>,
-}
-
-/// What kind of response a request got.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ResponseKind {
-    /// The name of the band.
-    Decision(String),
-    /// The code of the error.
-    Error(String),
-    Other,
+    /// The part that names the case, if that is not all of it.
+    case: Option<Box<str>>,
 }
 
 /// Reads lines. Each thread needs its own, and should get consecutive lines: the requests of a job
@@ -169,66 +161,34 @@ impl ClaimedRequest {
             (None, None) => DisclosedHalves::Neither,
             _ => DisclosedHalves::One,
         };
-        let (answer, score) = response.as_deref().map(read_response).transpose()?.unzip();
+        let answer = response.as_deref().map(|bytes| ReadAnswer::of(request.as_deref(), bytes));
         Ok(Self {
             index: leaf.index,
             count: leaf.count,
             halves,
             reference: request.as_deref().and_then(CaseReference::of),
-            answer,
-            score: score.flatten(),
+            answer: answer.transpose()?,
         })
     }
-}
-
-/// The answer, and the score of a decision. A response in an unknown form could hide a decision, and
-/// so is refused.
-fn read_response(response: &[u8]) -> Result<(ResponseKind, Option<Box<str>>), Failure> {
-    let members = RawJson(LeafHalf::RESPONSE.split(response).0).object().unwrap_or_default();
-    let kind = member(&members, "type").string().ok_or(Failure::UnknownVersion)?;
-    if kind == "error" {
-        return Ok((ResponseKind::Error(member(&members, "code").text()), None));
-    }
-    let decision = member(&members, "decision");
-    if decision.is_empty() {
-        return Ok((ResponseKind::Other, None));
-    }
-    let decision = decision.object().unwrap_or_default();
-    let band = member(&decision, "band").string().ok_or(Failure::UnknownVersion)?;
-    Ok((ResponseKind::Decision(band), Some(member(&decision, "score").0.into())))
-}
-
-/// As [`RawJson::get`], for an object that has been read already.
-fn member<'a>(members: &[(String, RawJson<'a>)], name: &str) -> RawJson<'a> {
-    members.iter().find(|(own, _)| own == name).map(|(_, value)| *value).unwrap_or_default()
 }
 
 impl CaseReference {
     fn of(request: &[u8]) -> Option<Self> {
         let written = RawJson(LeafHalf::REQUEST.split(request).0).get("reference").string()?;
-        let read = Some(as_read(&written)).filter(|text| !text.is_empty())?;
+        let case = CaseName::written(&written);
+        let name = Some(CaseName::of(case)).filter(|name| !name.as_str().is_empty())?;
+        let kept = |text: &str| Box::<str>::from(shortened(text, REFERENCE_KEPT_BYTES_MAX));
         Some(Self {
-            hash: sha256(read.as_bytes()),
-            text: shortened(&written, REFERENCE_KEPT_BYTES_MAX).into(),
+            hash: sha256(name.as_str().as_bytes()),
+            text: kept(&written),
+            case: (case != written).then(|| kept(case)),
         })
     }
-}
 
-/// The words of a reference without hidden characters, and with one plain space between them. What a
-/// reader would not see must not make another case.
-fn as_read(reference: &str) -> String {
-    let words = reference.split(|character| character == ' ' || is_typed_space(character));
-    let words = words.map(|word| word.replace(is_hidden, ""));
-    Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
-}
-
-/// The text, or its first `bytes_max` bytes and an ellipsis.
-pub(super) fn shortened(text: &str, bytes_max: usize) -> String {
-    if text.len() <= bytes_max {
-        return text.to_owned();
+    /// Without the tags, and as the sender has spelt it.
+    pub(super) fn case(&self) -> &str {
+        self.case.as_deref().unwrap_or(&self.text)
     }
-    let beginning = (0..=bytes_max).rev().find_map(|end| text.get(..end));
-    format!("{}…", beginning.unwrap_or_default())
 }
 
 /// Omits what the line discloses, which may be private.

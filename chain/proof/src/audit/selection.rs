@@ -10,9 +10,10 @@ use palisade_primitives::statement::Statement;
 use palisade_primitives::units::TimeMs;
 
 use super::findings::{ChainName, ScopedModel};
+use super::terms::ModelTerms;
 
 /// How an auditor names a model.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ModelName {
     Root(Digest),
     /// Stands for its root, so it also covers jobs that named the model in another way.
@@ -36,6 +37,8 @@ pub struct AuditScope {
     /// Accounts that are covered whoever they belong to.
     pub accounts: BTreeSet<Address>,
     pub approved: Vec<ModelName>,
+    /// For approved models, under the same names.
+    pub terms: BTreeMap<ModelName, ModelTerms>,
     /// Models whose jobs are only counted. One that is also approved is not ignored.
     pub ignored: Vec<ModelName>,
     /// The roots of listings that the caller has proven. Others are learnt from the period's statements,
@@ -57,6 +60,7 @@ impl AuditScope {
                 ModelName::Root(root) => Some(*root),
                 ModelName::Listing(listing) => self.listings.get(listing).copied(),
             },
+            terms: self.terms.get(name).cloned().unwrap_or_default(),
         };
         names.iter().map(resolve).collect()
     }

@@ -5,144 +5,15 @@ use std::collections::BTreeMap;
 use palisade_primitives::digest::Address;
 use palisade_proof::Proof;
 use palisade_proof::audit::{
-    Audit, AuditFindings, AuditScope, AuditTally, AuditTotals, AuditVerdict, DifferingValue,
-    EntryStatus, JobSelection, LISTED_MAX, LineCounts, LineLocation, ModelName, Period,
-    RecordReader,
+    AuditTotals, AuditVerdict, DifferingValue, EntryStatus, LISTED_MAX, LineCounts, ModelName,
 };
 use serde_json::json;
 
 use super::history::{
-    BANK, CREDIT, END, MARCH, START, TestHistory, UndecidedJob, application, approved, declined,
-    model,
+    BANK, CREDIT, END, START, UndecidedJob, application, approved, declined, model,
 };
+use super::month::{AuditedMonth, EMBEDDER, erased, faults, line, listing};
 use crate::jobs::SampleJob;
-
-const EMBEDDER: &str = "bank.example/embedder";
-
-/// A proof as an export has it.
-fn line(proof: &Proof) -> String {
-    String::from_utf8(proof.to_bytes()).unwrap().lines().map(str::trim_start).collect()
-}
-
-fn erased(proof: &Proof) -> Proof {
-    proof.clone().without_request().without_response()
-}
-
-fn listing(name: &str) -> ModelName {
-    ModelName::Listing(name.parse().unwrap())
-}
-
-/// A chain, the bank's export, and what its auditor asks.
-struct AuditedMonth {
-    history: TestHistory,
-    /// The time of the last block.
-    now: u64,
-    export: Vec<String>,
-    scope: AuditScope,
-    period: Period,
-    /// The proofs of the job whose lines begin the export.
-    batch: Vec<Proof>,
-}
-
-impl AuditedMonth {
-    /// One job with the cases 0 to 39, of which every fourth is declined.
-    fn new() -> Self {
-        let mut history = TestHistory::default();
-        history.add_header(START - 1);
-        let decide = |case: u32| if case % 4 == 3 { declined } else { approved };
-        let requests = Vec::from_iter((0..40).map(|case| decide(case)(&case.to_string())));
-        let batch = history.decide(START, UndecidedJob::new("batch", &requests));
-        let scope = AuditScope {
-            member: Some(BANK.parse().unwrap()),
-            approved: vec![listing(CREDIT)],
-            ignored: vec![listing(EMBEDDER)],
-            ..AuditScope::default()
-        };
-        let export = batch.iter().map(line).collect();
-        Self { history, now: START, export, scope, period: MARCH, batch }
-    }
-
-    /// Runs a job that the export leaves out.
-    fn hide(&mut self, order: UndecidedJob) -> Vec<Proof> {
-        self.now += 1;
-        self.history.decide(self.now, order)
-    }
-
-    /// Runs a job, and exports its proofs.
-    fn show(&mut self, order: UndecidedJob) {
-        let proofs = self.hide(order);
-        self.export.extend(proofs.iter().map(line));
-    }
-
-    /// Exports the proofs of a job that has never run.
-    fn forge(&mut self, time: u64, order: UndecidedJob) {
-        let proofs = self.history.clone().decide(time, order);
-        self.export.extend(proofs.iter().map(line));
-    }
-
-    /// The tally of the export's lines, which it gets in the order of `positions`.
-    fn tally(&self, positions: impl Iterator<Item = usize>) -> AuditTally {
-        let mut history = self.history.clone();
-        if self.period.end.is_some() {
-            history.add_header(END.max(self.now + 1));
-        }
-        let (statements, proven) = history.read(self.period, 0, 3).unwrap();
-        let mut selection = JobSelection::new(self.scope.clone());
-        statements.iter().for_each(|statement| selection.add(statement));
-        let mut tally = AuditTally::new(selection, proven);
-        let mut reader = RecordReader::default();
-        for position in positions {
-            let place =
-                LineLocation { export: 0, line: position as u64 + 1, offset: position as u64 };
-            tally.add(place, reader.read(self.export[position].as_bytes()));
-        }
-        tally
-    }
-
-    fn line_at(&self, place: LineLocation) -> Option<Vec<u8>> {
-        Some(self.export[usize::try_from(place.offset).unwrap()].clone().into())
-    }
-
-    /// Also asserts that the order of the lines makes no difference.
-    fn audit(&self) -> Audit {
-        let positions = 0..self.export.len();
-        let audit = self.tally(positions.clone()).finish(|place| self.line_at(place));
-        let reversed = self.tally(positions.rev()).finish(|place| self.line_at(place));
-        assert_eq!(audit.findings(), reversed.findings());
-        assert!(audit.entries().eq(reversed.entries()));
-        audit
-    }
-
-    fn findings(&self) -> AuditFindings {
-        self.audit().findings().clone()
-    }
-}
-
-/// One short text for each thing that is wrong.
-fn faults(findings: &AuditFindings) -> Vec<String> {
-    let mut faults = Vec::new();
-    for job in &findings.incomplete_jobs.first {
-        faults.extend(job.requests.is_none().then(|| "missing job".to_owned()));
-        faults.extend(job.missing.iter().map(|range| format!("missing {range:?}")));
-        faults.extend(job.redacted.iter().map(|range| format!("redacted {range:?}")));
-        faults.extend(job.unreferenced.iter().map(|range| format!("unreferenced {range:?}")));
-    }
-    for job in &findings.jobs_with_erasures.first {
-        faults.extend(job.erased.iter().map(|range| format!("erased {range:?}")));
-    }
-    for job in &findings.unapproved_jobs.first {
-        faults.push(format!("unapproved [{}]", job.references.join(" ")));
-    }
-    for line in &findings.rejected_lines.first {
-        let kind = if line.is_false { "false" } else { "unreadable" };
-        faults.push(format!("line {} is {kind}: {}", line.place.line, line.reason));
-    }
-    for case in &findings.differing_cases.first {
-        let decisions = Vec::from_iter(case.attempts.iter().map(|one| one.decision.as_str()));
-        faults.push(format!("case {}: {}", case.reference, decisions.join(" ")));
-    }
-    faults
-}
 
 #[test]
 fn an_honest_month_is_clean() {
@@ -264,7 +135,7 @@ fn what_is_withheld_is_found() {
                 let job = Proof::new(proof.statement().clone(), proof.path().clone()).unwrap();
                 month.export = vec![line(&job)];
             },
-            &["missing job"],
+            &["unanswered job"],
         ),
         (
             "a half of two proofs",
@@ -306,7 +177,7 @@ fn another_model_is_a_gap_whether_or_not_it_is_shown() {
             |month| {
                 month.show(UndecidedJob::new("lax", &[approved("3")]).for_model(model("lax"), None))
             },
-            &["unapproved [3]", "case 3: declined approved"],
+            &["unapproved [3]", "undecided 3: declined approved"],
         ),
         (
             "a copy whose record is erased",
@@ -384,16 +255,6 @@ fn a_case_that_is_asked_until_it_passes_is_found() {
             |month| month.show(UndecidedJob::new("both", &[declined("40"), approved("40")])),
             &["case 40: declined approved"],
         ),
-        (
-            "of another approved model",
-            |month| {
-                month.scope.approved.push(ModelName::Root(model("second")));
-                month.show(
-                    UndecidedJob::new("again", &[approved("3")]).for_model(model("second"), None),
-                );
-            },
-            &["case 3: declined approved"],
-        ),
     ]);
 }
 
@@ -415,6 +276,23 @@ fn what_a_reader_cannot_see_makes_no_other_case_and_is_shown_as_written() {
         assert_eq!(audit.entries().last().unwrap().reference, Some(spelling));
     }
     assert_eq!(respelt("X1").findings().verdict, AuditVerdict::Clean);
+}
+
+#[test]
+fn tags_make_no_other_case() {
+    // As a gateway writes them, as one of 0.3 did, and without tags.
+    for reference in ["case: 2041\ntrace: b", "app: x\ncase: 2041\ntrace: b", "2041"] {
+        let mut month = AuditedMonth::new();
+        month.ask(CREDIT, &[declined("case: 2041\ntrace: a"), approved(reference)]);
+        month.assert(AuditVerdict::Failed, &["case 2041: declined approved"]);
+        let audit = month.audit();
+        assert!(!audit.findings().differing_cases.first[0].references_differ);
+        let entry = audit.entries().last().unwrap();
+        assert_eq!((entry.reference, entry.case), (Some(reference), Some("2041")));
+    }
+    let mut month = AuditedMonth::new();
+    month.ask(CREDIT, &[declined("case: 2041\ntrace: a"), approved("case: 2042\ntrace: a")]);
+    month.assert(AuditVerdict::Clean, &[]);
 }
 
 #[test]
