@@ -51,6 +51,7 @@ pub use self::transport::{
     ProgressCallback, StatusCheck, Timeouts, Tls, Transport, TransportOptions, faulty_node,
     is_withheld, optional, parse_response,
 };
+pub use self::trusted_history::{TrustedHistory, TrustedProof};
 pub use self::verifier::{
     Verification, Verifier, inconclusive, not_proven, read_proof, read_proof_file,
 };
