@@ -124,7 +124,7 @@ impl NodeClient {
         let client = self.client_with_journal(chain)?;
         // This precedes the upkeep, which would otherwise record such a job as unanswered.
         if let Some(model) = model {
-            client.offer_model(model);
+            client.add_local_model(model);
         }
         let database = self.database()?;
         self.upkeep.call_once(|| records::start_upkeep(database, client.clone(), wallet.clone()));

@@ -189,7 +189,7 @@ fn open_file(gateway: &Gateway, path: &Path) -> Result<Arc<ServedModel>> {
     if gateway.catalog.added(&model.root()).is_none() {
         gateway.trials.check(&model)?;
         // The caller is about to send cases, which a job that nobody has collected may have paid for.
-        gateway.payer.client().offer_model(&model);
+        gateway.payer.client().add_local_model(&model);
         // A model can be opened without the database, and the upkeep repeats this and logs its errors.
         drop(gateway.database.answer_locally(gateway.payer.client(), Some(model.root())));
     }

@@ -75,7 +75,7 @@ impl Client {
 
     /// Adds a model to those of [`Self::with_local_models`], for all clones. This does nothing without them,
     /// or if the model has no file.
-    pub fn offer_model(&self, model: &ModelHandle) {
+    pub fn add_local_model(&self, model: &ModelHandle) {
         if let Some(recomputer) = self.recomputer.as_ref().filter(|_| !model.file.is_empty()) {
             lock(&recomputer.offered).insert(model.root(), model.clone());
         }
