@@ -3,6 +3,7 @@
 
 pub(crate) mod checkpoint;
 pub(crate) mod discovery;
+pub(crate) mod migration;
 pub(crate) mod node_client;
 pub(crate) mod records;
 mod settings;
