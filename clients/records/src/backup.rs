@@ -32,24 +32,34 @@ impl Database {
         let Some(source) = source.to_str() else {
             refuse!(ErrorCode::Usage, "the path {} is not UTF-8", source.display());
         };
-        let failed = |error| file_problem(file, &error);
-        let connect = |name: &Path| Sql::connect(&Location::sqlite(name));
-        let (copy, sql) = NewFile::create_for(file, connect).map_err(failed)?;
         // An error can be one of either file.
-        let mut sql = sql?.named(format!("copying {source} to {}", file.display()));
-        copy_database(&mut sql, source)?;
-        drop(sql);
-        copy.as_file()
-            .write_all_at(&FORMAT_VERSIONS_WITH_LOG, FORMAT_VERSIONS_OFFSET)
-            .map_err(failed)?;
-        copy.publish().map_err(failed)
+        let name = format!("copying {source} to {}", file.display());
+        write_database(file, name, |sql| copy_database(sql, source))
     }
 }
 
-fn copy_database(sql: &mut Sql, source: &str) -> Result<()> {
+/// Lets `fill` write a new SQLite database, which becomes `file` if that succeeds. Errors begin with `name`.
+pub(crate) fn write_database(
+    file: &Path,
+    name: String,
+    fill: impl FnOnce(&mut Sql) -> Result<()>,
+) -> Result<()> {
+    let failed = |error| file_problem(file, &error);
+    let connect = |name: &Path| Sql::connect(&Location::sqlite(name));
+    let (copy, sql) = NewFile::create_for(file, connect).map_err(failed)?;
+    let mut sql = sql?.named(name);
     sql.script(
         "PRAGMA main.journal_mode = OFF; PRAGMA main.synchronous = OFF; PRAGMA foreign_keys = OFF",
     )?;
+    fill(&mut sql)?;
+    drop(sql);
+    copy.as_file()
+        .write_all_at(&FORMAT_VERSIONS_WITH_LOG, FORMAT_VERSIONS_OFFSET)
+        .map_err(failed)?;
+    copy.publish().map_err(failed)
+}
+
+fn copy_database(sql: &mut Sql, source: &str) -> Result<()> {
     sql.execute("ATTACH ? AS source", &[source.into()])?;
     // All is read from one snapshot.
     sql.script("BEGIN")?;

@@ -24,7 +24,7 @@ pub(super) async fn require_own_session(
     let second = Box::pin(async {
         let mut second = route.connect().await?;
         let process = process(&mut second).await?;
-        sqlx::Result::Ok((second, process))
+        Ok::<_, sqlx::Error>((second, process))
     });
     let mut is_kept = true;
     if let Ok(Ok((mut second, other))) = timeout(SECOND_SESSION_WAIT, second).await {
