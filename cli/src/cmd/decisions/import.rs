@@ -209,7 +209,7 @@ fn describe(erasures: &FileErasures) -> String {
         lines.push(format!("This erases {} in the database.", decisions(erasures.stored)));
     }
     if !erasures.examples.is_empty() {
-        lines.push(record::list(&erasures.examples, &ImportNames::of_user()));
+        lines.push(record::list(&erasures.examples, &[], &ImportNames::of_user()));
         let more = erasures.stored - erasures.examples.len() as u64;
         lines.extend((more > 0).then(|| format!("and {more} more")));
     }

@@ -255,7 +255,7 @@ fn no_import_extends_a_retention(backend: &mut Backend) {
     assert_eq!(Vec::from_iter(ends), Vec::from_iter(all[..3].iter().map(|it| Some(end(it)))));
 
     database.advance_chain_time(&genesis().chain_id, end(&all[3])).unwrap();
-    assert_eq!(database.expire(palisade_clock::wall()).unwrap(), 3);
+    assert_eq!(database.expire(palisade_clock::wall()).unwrap().records, 3);
     let counts = import(&lender, &database, &all);
     assert_eq!(counts, ImportCounts { withheld: 3, expired: 1, ..ImportCounts::default() });
     assert_eq!(states(&database), [RecordState::Expired; 4]);

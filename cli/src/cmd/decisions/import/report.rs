@@ -32,7 +32,7 @@ struct Refusal {
     file: String,
     /// `None` if it is about the whole file.
     line: Option<u64>,
-    code: &'static str,
+    code: String,
     reason: String,
 }
 
@@ -55,7 +55,7 @@ impl ImportReport {
             self.code = Some(problem.code);
         }
         if self.refusals.len() < LISTED_MAX {
-            let code = problem.code.as_str();
+            let code = problem.code.to_string();
             self.refusals.push(Refusal {
                 file: file.to_owned(),
                 line,
