@@ -11,28 +11,31 @@ mod conclusion;
 mod exports;
 mod files;
 mod html;
+mod job_findings;
+mod models;
 mod problems;
 mod sample;
 mod terminal;
+mod terms;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::ArgGroup;
-use palisade_api::{ErrorCode, Exit, Problem, printable};
-use palisade_protocol::digest::{Address, Digest};
+use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_protocol::digest::Address;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::names::MemberName;
 use palisade_records::Filter;
 use palisade_sdk::CheckpointSource;
-use palisade_sdk::proof::audit::{AuditScope, AuditTally, JobSelection, ModelName, Period};
+use palisade_sdk::proof::audit::{AuditScope, AuditTally, JobSelection, Period};
 
 use self::conclusion::AuditConclusion;
 use self::exports::Exports;
 use self::files::ReportFiles;
+use self::models::{AuditModels, NamedModel};
 use super::Context;
-use super::verify::own_model::OwnModel;
 use super::verify::page::TextPage;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::{NodeClient, tls};
@@ -42,8 +45,8 @@ use crate::output::from_error;
 #[derive(clap::Args, Debug)]
 #[command(
     group(ArgGroup::new("sender").required(true).multiple(true)),
-    after_help = "Exit code: 0 if nothing is missing or false and no case has differing decisions, 11 if \
-                  erased records are the only gaps, 8 for any other finding, and 10 if the audit is undecided."
+    after_help = "Exit code: 0 if there is no finding, 11 if erased records are the only gaps, 8 for any \
+                  other finding, and 10 if the audit is undecided."
 )]
 pub(crate) struct AuditArgs {
     /// Files from the gateway's register or from `palisade decisions export`. They may overlap.
@@ -56,12 +59,23 @@ pub(crate) struct AuditArgs {
     #[arg(long, group = "sender", value_name = "ADDRESS")]
     account: Vec<Address>,
     /// Approved model: a listing such as audit.example/credit, a name that you have imported, your own .onnx
-    /// file or ./FOLDER, or a root. Can be repeated. A job with any other model is a finding.
+    /// file or ./FOLDER, or a root. Can be repeated. A job with any other model is a finding. With
+    /// MODEL@FIRST..LAST it is approved only from and until these days in UTC. Both are included, and either
+    /// may be left out, as in credit@..2027-03-15.
     #[arg(long, required = true, value_name = "LISTING|NAME|FILE|ROOT")]
     model: Vec<String>,
     /// Model whose jobs are only counted, such as one for embeddings. Can be repeated.
     #[arg(long, value_name = "LISTING|NAME|FILE|ROOT")]
     ignore_model: Vec<String>,
+    /// Question that an approved model answers, under a name of your choice. Can be repeated. Models with the
+    /// same question must agree on each case, and those with different ones are not compared. Until both
+    /// have one, a difference between two models leaves the audit undecided.
+    #[arg(long, value_name = "NAME=MODEL")]
+    question: Vec<String>,
+    /// Warning about the sender's settings that is no finding for an approved model: sampled, token_ids,
+    /// shortened_input, shortened_answer, dictated_answer or patterned_answer. Can be repeated.
+    #[arg(long, value_name = "MODEL=WARNING,...")]
+    accept: Vec<String>,
     /// First day of the period, in UTC.
     #[arg(long, value_name = "YYYY-MM-DD")]
     from: String,
@@ -86,13 +100,6 @@ pub(crate) struct AuditArgs {
     exit_with_stdin: bool,
 }
 
-/// A model of the command line.
-struct NamedModel {
-    /// What the auditor has called it.
-    name: String,
-    model: OwnModel,
-}
-
 /// Where the trusted checkpoint came from.
 enum CheckpointOrigin {
     Line,
@@ -109,9 +116,7 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
     // Every mistake in the arguments is found before the long work starts.
     let period = args.period()?;
     let source = args.checkpoint.as_deref().map(str::parse::<CheckpointSource>).transpose()?;
-    let approved = find_models(context, &args.model)?;
-    let ignored = find_models(context, &args.ignore_model)?;
-    check_distinct(&approved, &ignored)?;
+    let models = AuditModels::find(context, args)?;
     let exports = Exports::open(&args.exports)?;
     let files = ReportFiles::reserve(args.report.as_deref(), args.rows.as_deref())?;
     if source.is_none() && !context.home.genesis_file().exists() {
@@ -124,8 +129,9 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
     let mut selection = JobSelection::new(AuditScope {
         member: args.member.clone(),
         accounts: args.account.iter().copied().collect(),
-        approved: approved.iter().map(NamedModel::in_scope).collect(),
-        ignored: ignored.iter().map(NamedModel::in_scope).collect(),
+        approved: models.approved.iter().map(NamedModel::in_scope).collect(),
+        terms: models.terms.clone(),
+        ignored: models.ignored.iter().map(NamedModel::in_scope).collect(),
         // A node's word is no proof. The period's own statements bind the listings to their roots.
         listings: BTreeMap::new(),
     });
@@ -138,9 +144,9 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
     let audit = context
         .output
         .while_busy("comparing the cases", || tally.finish(|place| exports.line_at(place)));
-    let sample = sample::run(context, &audit, &exports, &approved, args.sample)?;
+    let sample = sample::run(context, &audit, &exports, &models.approved, args.sample)?;
 
-    let names = approved.iter().chain(&ignored).filter_map(NamedModel::own_name).collect();
+    let names = models.own_names();
     let conclusion = AuditConclusion { args, findings: audit.findings(), sample, trust, names };
     let written = files.write(&audit, &conclusion)?;
     context.output.styled_document(&conclusion.document(&written)?, || {
@@ -157,47 +163,6 @@ impl AuditArgs {
             .with_days(Some(&self.from), self.to.as_deref())
             .map_err(|problem| problem.hint("palisade audit --help"))?;
         Ok(Period { start: days.from.unwrap_or_default(), end: days.until })
-    }
-}
-
-fn find_models(context: &Context, names: &[String]) -> Result<Vec<NamedModel>> {
-    let find = |name: &String| {
-        Ok(NamedModel { name: printable(name), model: OwnModel::find(context, name)? })
-    };
-    names.iter().map(find).collect()
-}
-
-fn check_distinct(approved: &[NamedModel], ignored: &[NamedModel]) -> Result<(), Problem> {
-    let is_approved =
-        |model: &&NamedModel| approved.iter().any(|other| other.in_scope() == model.in_scope());
-    let Some(both) = ignored.iter().find(is_approved) else { return Ok(()) };
-    let detail = format!("the model {} is both approved and ignored", both.name);
-    Err(Problem::new(ErrorCode::Usage, detail)
-        .hint("Approve it to have its decisions checked, or ignore it if it decides nothing."))
-}
-
-impl NamedModel {
-    /// Unlike `verify`, an audit accepts no copy under another name, because that has another root.
-    fn in_scope(&self) -> ModelName {
-        match &self.model {
-            OwnModel::Listing(listing) => ModelName::Listing(listing.clone()),
-            OwnModel::Root(root) => ModelName::Root(*root),
-            OwnModel::Imported(manifest) => ModelName::Root(manifest.root()),
-            OwnModel::File(model) => ModelName::Root(model.root()),
-        }
-    }
-
-    /// The root, if the auditor has a copy of the model.
-    fn root_of_copy(&self) -> Option<Digest> {
-        match &self.model {
-            OwnModel::Listing(_) | OwnModel::Root(_) => None,
-            OwnModel::Imported(manifest) => Some(manifest.root()),
-            OwnModel::File(model) => Some(model.root()),
-        }
-    }
-
-    fn own_name(&self) -> Option<(Digest, String)> {
-        Some((self.root_of_copy()?, self.name.clone()))
     }
 }
 

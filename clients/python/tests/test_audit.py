@@ -217,6 +217,24 @@ def test_a_model_is_ignored_only_if_the_auditor_says_so(
     assert_fails(rows, {f"{chain.embedding}-0": "unapproved_model"})
 
 
+def test_a_model_is_approved_from_and_until_a_day(
+    chain: AuditedChain, auditor: Auditor, honest: list[str]
+) -> None:
+    rows = auditor.audit(honest, approved_days=[(CREDIT, FIRST_DAY, LAST_DAY)])
+    assert rows.attrs["verdict"] == "clean"
+    around = [(CREDIT, None, DAY_BEFORE), (CREDIT, DAY_AFTER, None)]
+    rows = auditor.audit(honest, approved_days=around)
+    assert rows.attrs["verdict"] == "failed"
+    assert set(rows.dropna(subset="decision")["status"]) == {"unapproved_model"}
+    assert gaps(rows)[f"{chain.last_job}-0"] == "unapproved_model"
+
+
+def test_what_the_auditor_declares_is_in_the_result(auditor: Auditor, honest: list[str]) -> None:
+    rows = auditor.audit(honest, questions={"loan": CREDIT}, accept={"sampled": [CREDIT]})
+    (model,) = rows.attrs["approved"]
+    assert (model["questions"], model["accepted_warnings"][0]["code"]) == (["loan"], "sampled")
+
+
 def test_a_case_that_was_decided_twice(chain: AuditedChain, auditor: Auditor) -> None:
     declined, approved = chain.export(f"--from={DAY_AFTER}")
     period: dict[str, Any] = {"start": DAY_AFTER, "end": None}
@@ -381,6 +399,7 @@ def test_a_period_is_whole_days(day: date) -> None:
     [
         ({"member": None}, 'Give member="bank.example", or accounts='),
         ({"models": []}, "models is empty"),
+        ({"approved_days": [("credit", None, LAST_DAY)]}, "not among models"),
         ({"exports": []}, "exports is empty"),
         ({"report": "old.html"}, "overwrites no file, and .*old.html exists"),
     ],

@@ -137,7 +137,8 @@ fn each_verdict_has_its_words_its_files_and_its_exit_code() {
 
 fn a_hostile_reference_is_only_quoted(lender: &AuditedNode) {
     let output = lender.audit(
-        "all.jsonl --model lenient --model strict --sample 0 --report march.html --rows rows.jsonl",
+        "all.jsonl --model lenient --model strict --question loan=lenient --question loan=strict \
+         --sample 0 --report march.html --rows rows.jsonl",
     );
     assert_eq!(concluded(&output, "audit.failed", 8).detail, "1 case with differing decisions");
 
@@ -284,6 +285,15 @@ fn a_mistake_is_explained_before_any_node_is_asked() {
         ("empty old.csv", "usage", 2, "is no export"),
         ("wide.jsonl", "usage", 2, "UTF-16"),
         ("empty --ignore-model audit.example/credit", "usage", 2, "both approved and ignored"),
+        ("empty --model a.example/b@2027-03-01", "usage", 2, "no first or last day"),
+        ("empty --model a.example/b@..", "usage", 2, "no first or last day"),
+        ("empty --model a.example/b@March..", "usage", 2, "not a date"),
+        ("empty --model a.example/b@2027-03-02..2027-03-01", "usage", 2, "ends before it begins"),
+        ("empty --question audit.example/credit", "usage", 2, "is not NAME=MODEL"),
+        ("empty --question loan=a.example/b", "usage", 2, "which no --model approves"),
+        ("empty --accept sampled", "usage", 2, "is not MODEL=WARNING"),
+        ("empty --accept a.example/b=sampled", "usage", 2, "which no --model approves"),
+        ("empty --accept audit.example/credit=request_withheld", "usage", 2, "names no warning"),
         (&literal, "usage", 2, "needs a node"),
         ("empty --report new.pdf", "usage", 2, "must end in .html"),
         ("empty --to March", "usage", 2, "not a date"),

@@ -4,25 +4,22 @@
 //! the caller must also set apart from ours.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::digest::Digest;
 use palisade_sdk::proof::audit::{
-    AuditFindings, AuditVerdict, Excerpt, IncompleteJob, RejectedLine, ScopedModel, UnapprovedJob,
+    AuditFindings, AuditVerdict, DifferingCase, Excerpt, RejectedLine, ScopedModel, WarningTotal,
 };
 use palisade_sdk::proof::escape;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::sample::{RerunSample, SampledRequest};
+use super::sample::RerunSample;
 use super::{AuditArgs, CheckpointOrigin};
 
 /// So many digits of a hash stand for it in a list. `palisade job show` accepts them.
 const SHORT_DIGITS: usize = 12;
-/// Ranges of requests that are named for one job. The table has them all.
-const RANGES_LISTED_MAX: usize = 6;
 
 pub(super) struct AuditConclusion<'a> {
     pub(super) args: &'a AuditArgs,
@@ -42,21 +39,11 @@ pub(super) enum OverallVerdict {
     Failed,
 }
 
-/// A kind of finding whose items are jobs or requests.
-pub(super) struct JobFindings {
+/// A kind of cases whose answers differ.
+pub(super) struct CaseFindings<'a> {
     pub(super) title: &'static str,
     pub(super) explanation: &'static str,
-    /// The length of the whole list, of which `items` is the beginning.
-    pub(super) count: u64,
-    pub(super) items: Vec<JobFinding>,
-}
-
-pub(super) struct JobFinding {
-    pub(super) time: String,
-    pub(super) id: String,
-    pub(super) model: String,
-    pub(super) detail: String,
-    pub(super) quoted_references: Vec<String>,
+    pub(super) cases: &'a Excerpt<DifferingCase>,
 }
 
 impl AuditConclusion<'_> {
@@ -101,20 +88,25 @@ impl AuditConclusion<'_> {
         let counts = [
             (totals.missing, "request", "missing"),
             (totals.missing_jobs, "whole job", "missing"),
+            (totals.unanswered_jobs, "job", "whose answers the sender does not have"),
             (unapproved_jobs.count, "job", &unapproved),
+            (self.findings.jobs_outside_approval.count, "job", "outside the model's approved days"),
             (differing_cases.count, "case", "with differing decisions"),
+            (totals.shaped, "answer", "shaped by the sender's settings"),
             (rejected_lines.count, "line", "false or unreadable"),
             (totals.redacted, "request", "partly withheld"),
             (totals.unreferenced, "decision", "without a case reference"),
             (different, "answer", "not reproduced"),
             (undecided, "request", "of the sample not compared"),
             (lines.after_checkpoint, "record", "newer than the checkpoint"),
+            (
+                self.findings.undecided_cases.count,
+                "case",
+                "on which models differ (see --question)",
+            ),
             (totals.erased, "record", "erased according to the sender"),
         ];
-        let found = counts.into_iter().filter(|(count, ..)| *count > 0);
-        let mut reasons = Vec::from_iter(
-            found.map(|(count, noun, rest)| format!("{} {rest}", counted(count, noun))),
-        );
+        let mut reasons = phrases(&counts);
         if totals.jobs == 0 {
             reasons.push("the chain has no job of this sender in this period".to_owned());
         }
@@ -125,6 +117,13 @@ impl AuditConclusion<'_> {
                 counted(totals.decisions, "decision")
             ));
         }
+        // None of these is a finding, and whoever reads only the verdict must still learn of them.
+        reasons.extend(phrases(&[
+            (self.findings.cases_with_several_texts.count, "case", "with several free texts"),
+            (self.findings.cases_with_several_numbers.count, "case", "with differing numbers"),
+            (totals.choices_without_case, "answer", "not compared for lack of a case reference"),
+            (totals.accepted, "answer", "with an accepted warning"),
+        ]));
         reasons
     }
 
@@ -152,11 +151,24 @@ impl AuditConclusion<'_> {
                 totals.missing + totals.missing_jobs + totals.redacted,
                 "Ask for the missing records.",
             ),
+            (
+                totals.unanswered_jobs,
+                "The chain has answered jobs that the sender shows without answers, as it does if it never \
+                 collected them. Ask why, and what became of their cases.",
+            ),
             (rejected_lines.count, "Ask for the export as the register has written it."),
             (unapproved_jobs.count, "Ask what the other models were used for."),
             (
+                self.findings.jobs_outside_approval.count,
+                "Ask why a model was used outside its approved days.",
+            ),
+            (
                 differing_cases.count,
                 "Ask why a case was decided again, and which decision counted.",
+            ),
+            (
+                totals.shaped,
+                "Ask why the settings were chosen. If you agree with them, add --accept MODEL=WARNING.",
             ),
             (totals.unreferenced, "Ask to which cases the decisions without a reference belong."),
             (
@@ -196,6 +208,13 @@ impl AuditConclusion<'_> {
                      {option} ROOT."
                 )
             }));
+        }
+        if self.findings.undecided_cases.count > 0 {
+            steps.push(
+                "Say which question each of these models answers, with --question NAME=MODEL. Give versions \
+                 of one model the same NAME, and models with different tasks different ones."
+                    .to_owned(),
+            );
         }
         if !self.sample.undecided.is_empty() {
             steps.push(
@@ -326,70 +345,47 @@ impl AuditConclusion<'_> {
         counts.into_iter().filter(|(_, count)| *count > 0).collect()
     }
 
-    /// The kinds that have any item, the gravest first.
-    pub(super) fn job_findings(&self) -> Vec<JobFindings> {
-        let AuditFindings { incomplete_jobs, unapproved_jobs, jobs_with_erasures, .. } =
-            self.findings;
-        let mut all = vec![
-            JobFindings::of_sample(
-                "Answers that were not reproduced",
-                "The auditor's copy of the model gives another answer than the chain has recorded. Either \
-                 the validators attested a wrong answer, or the auditor's machine is faulty.",
-                &self.sample.different,
+    /// The kinds of cases with differing answers that have any, the gravest first.
+    pub(super) fn case_findings(&self) -> Vec<CaseFindings<'_>> {
+        let findings = self.findings;
+        let kinds = [
+            (
+                "Cases with differing decisions",
+                "The sender asked about these cases more than once, and could choose among the answers.",
+                &findings.differing_cases,
             ),
-            JobFindings::of_excerpt(
-                "Jobs that are not fully shown",
-                "The chain has recorded these requests, and the exports lack them, withhold a part of \
-                 them, or name no case for them. Requests are numbered from 0.",
-                incomplete_jobs,
-                |job| self.incomplete(job, gaps(job)),
+            (
+                "Cases on which models differ",
+                "If these models answer the same question, the sender could choose among the answers. The \
+                 auditor has not said whether they do, which --question does.",
+                &findings.undecided_cases,
             ),
-            JobFindings::of_excerpt(
-                "Jobs with an unapproved model",
-                "The auditor has neither approved nor ignored these models. A copy of an approved model \
-                 with another name or another limit is another model.",
-                unapproved_jobs,
-                |job| self.unapproved(job),
+            (
+                "Cases with several free texts",
+                "No rule can say whether these texts mean the same, so they are no finding. Read them.",
+                &findings.cases_with_several_texts,
             ),
-            JobFindings::of_excerpt(
-                "Jobs with erased records",
-                "The sender says that it no longer has these requests and their answers. Nobody can tell \
-                 an erased record from a hidden one, so ask for the reason of each.",
-                jobs_with_erasures,
-                |job| self.incomplete(job, describe_ranges(job, &[("erased", &job.erased)])),
-            ),
-            JobFindings::of_sample(
-                "Requests of the sample that were not compared",
-                "The auditor's machine could not finish the run, or the job ran on another engine.",
-                &self.sample.undecided,
+            (
+                "Cases with differing numbers",
+                "Without a policy, no rule can say whether these numbers decide alike, so they are no \
+                 finding. Compare them.",
+                &findings.cases_with_several_numbers,
             ),
         ];
-        all.retain(|findings| findings.count > 0);
-        all
+        let found = kinds.into_iter().filter(|(.., cases)| cases.count > 0);
+        found
+            .map(|(title, explanation, cases)| CaseFindings { title, explanation, cases })
+            .collect()
     }
 
-    fn incomplete(&self, job: &IncompleteJob, detail: String) -> JobFinding {
-        JobFinding {
-            time: time(job.facts.time_ms),
-            id: short(&job.facts.job),
-            model: self.model_name(&job.facts.model),
-            detail,
-            quoted_references: Vec::new(),
-        }
-    }
-
-    fn unapproved(&self, job: &UnapprovedJob) -> JobFinding {
-        let detail = job.requests.map_or_else(
-            || "no request is shown".to_owned(),
-            |count| counted(count.into(), "request"),
-        );
-        JobFinding {
-            time: time(job.facts.time_ms),
-            id: short(&job.facts.job),
-            model: self.model_name(&job.facts.model),
-            detail,
-            quoted_references: job.references.iter().map(|text| quoted(text)).collect(),
-        }
+    /// A phrase for each warning that the answers of a model have.
+    pub(super) fn warnings_of(&self, model: &Digest) -> Vec<(u64, String)> {
+        let own = self.findings.warnings.iter().filter(|total| total.model == *model);
+        let describe = |total: &WarningTotal| {
+            let state = if total.accepted { "accepted" } else { "not accepted" };
+            (total.answers, format!("with the warning {}, {state}", total.warning.code()))
+        };
+        own.map(describe).collect()
     }
 
     /// The name of the export that has a rejected line. Its sender may have chosen that.
@@ -399,64 +395,10 @@ impl AuditConclusion<'_> {
     }
 }
 
-impl JobFindings {
-    fn of_excerpt<T>(
-        title: &'static str,
-        explanation: &'static str,
-        excerpt: &Excerpt<T>,
-        describe: impl Fn(&T) -> JobFinding,
-    ) -> Self {
-        let items = excerpt.first.iter().map(describe).collect();
-        Self { title, explanation, count: excerpt.count, items }
-    }
-
-    fn of_sample(
-        title: &'static str,
-        explanation: &'static str,
-        requests: &[SampledRequest],
-    ) -> Self {
-        let describe = |request: &SampledRequest| {
-            let (job, index) = request.id.split_once('-').unwrap_or_default();
-            JobFinding {
-                time: time(request.time_ms),
-                id: short(&job),
-                model: request.model_name.clone(),
-                detail: format!("request {index}"),
-                quoted_references: request.reference.iter().map(|text| quoted(text)).collect(),
-            }
-        };
-        let items = requests.iter().map(describe).collect();
-        Self { title, explanation, count: requests.len() as u64, items }
-    }
-}
-
-fn gaps(job: &IncompleteJob) -> String {
-    let kinds: [(&str, &[Range<u32>]); 3] = [
-        ("missing", &job.missing),
-        ("partly withheld", &job.redacted),
-        ("without a case reference", &job.unreferenced),
-    ];
-    describe_ranges(job, &kinds)
-}
-
-/// Such as `10 of 40 requests missing (no. 30-39)`.
-fn describe_ranges(job: &IncompleteJob, kinds: &[(&str, &[Range<u32>])]) -> String {
-    let Some(requests) = job.requests else { return "the whole job is missing".to_owned() };
-    let all = counted(requests.into(), "request");
-    let phrases = kinds.iter().filter(|(_, ranges)| !ranges.is_empty()).map(|(state, ranges)| {
-        let count: u64 = ranges.iter().map(|range| range.len() as u64).sum();
-        format!("{} of {all} {state} (no. {})", number(count), positions(ranges))
-    });
-    Vec::from_iter(phrases).join("; ")
-}
-
-fn positions(ranges: &[Range<u32>]) -> String {
-    let listed = ranges.iter().take(RANGES_LISTED_MAX).map(|range| match range.len() {
-        1 => range.start.to_string(),
-        _ => format!("{}-{}", range.start, range.end - 1),
-    });
-    let more = if ranges.len() > RANGES_LISTED_MAX { " and more" } else { "" };
-    Vec::from_iter(listed).join(", ") + more
+/// Such as `2 requests missing`, for each count that is not zero.
+fn phrases(counts: &[(u64, &str, &str)]) -> Vec<String> {
+    let found = counts.iter().filter(|(count, ..)| *count > 0);
+    found.map(|(count, noun, rest)| format!("{} {rest}", counted(*count, noun))).collect()
 }
 
 /// Makes somebody else's text safe to print.
@@ -469,7 +411,7 @@ pub(super) fn quoted_spelling(reference: &str) -> String {
     format!("\"{}\"", quoted(reference))
 }
 
-fn short(hash: &impl ToString) -> String {
+pub(super) fn short(hash: &impl ToString) -> String {
     hash.to_string().chars().take(SHORT_DIGITS).collect()
 }
 

@@ -5,19 +5,31 @@ use std::path::{Path, PathBuf};
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_clock::timestamp::rfc3339;
+use palisade_fs::NewFile;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_records::csv;
 use palisade_sdk::proof::audit::Audit;
 use palisade_terminal::Task;
 use serde::Serialize;
-use tempfile::NamedTempFile;
 
 use super::conclusion::AuditConclusion;
 use super::html;
 
-const CSV_HEADER: [&str; 9] =
-    ["reference", "time", "model", "decision", "score", "status", "detail", "account", "id"];
+const CSV_HEADER: [&str; 12] = [
+    "reference",
+    "time",
+    "model",
+    "decision",
+    "score",
+    "status",
+    "detail",
+    "account",
+    "id",
+    "case",
+    "choice",
+    "warnings",
+];
 
 /// Only their owner can read them, because they have references and decisions.
 pub(super) struct ReportFiles {
@@ -39,6 +51,12 @@ struct RequestRow<'a> {
     detail: Option<&'a str>,
     account: &'a str,
     id: &'a str,
+    /// The reference without its tags.
+    case: Option<&'a str>,
+    /// The decision, the best label or the choices.
+    choice: Option<&'a str>,
+    /// The codes of the warnings about the sender's settings, with spaces between them.
+    warnings: Option<&'a str>,
 }
 
 /// What the rows of a job share, so that it is formatted only once.
@@ -71,10 +89,7 @@ impl ReportFiles {
                 return Err(Problem::new(ErrorCode::Usage, detail)
                     .hint("palisade audit EXPORT --report FILE.html --rows FILE.jsonl"));
             }
-            if path.symlink_metadata().is_ok() {
-                return Err(file_problem(path, &ErrorKind::AlreadyExists.into()));
-            }
-            temporary_beside(path).map_err(|error| file_problem(path, &error))?;
+            NewFile::create(path).map_err(|error| file_problem(path, &error))?;
         }
         Ok(files)
     }
@@ -125,6 +140,9 @@ impl RequestRow<'_> {
             self.detail.unwrap_or_default(),
             self.account,
             self.id,
+            self.case.unwrap_or_default(),
+            self.choice.unwrap_or_default(),
+            self.warnings.unwrap_or_default(),
         ]
     }
 }
@@ -147,6 +165,7 @@ fn for_each_row(
             };
         }
         let id = entry.index.map(|index| format!("{}-{index}", cells.id));
+        let warnings = Vec::from_iter(entry.warnings.iter().map(|it| it.code())).join(" ");
         write(&RequestRow {
             reference: entry.reference,
             time: &cells.time,
@@ -157,6 +176,9 @@ fn for_each_row(
             detail: entry.error.or(Some(entry.outcome).filter(|outcome| *outcome != OUTCOME_OK)),
             account: &cells.account,
             id: id.as_deref().unwrap_or(&cells.id),
+            case: entry.case,
+            choice: entry.choice,
+            warnings: Some(warnings.as_str()).filter(|codes| !codes.is_empty()),
         })?;
     }
     Ok(())
@@ -168,12 +190,9 @@ fn write_file(
     fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), Problem> {
     let write = || {
-        let mut buffered = BufWriter::new(temporary_beside(path)?);
+        let mut buffered = BufWriter::new(NewFile::create(path)?);
         fill(&mut buffered)?;
-        let file = buffered.into_inner()?;
-        file.as_file().sync_all()?;
-        file.persist_noclobber(path)?;
-        Ok(())
+        buffered.into_inner()?.publish()
     };
     write().map_err(|error| file_problem(path, &error))
 }
@@ -181,10 +200,6 @@ fn write_file(
 fn is_html(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
     extension.eq_ignore_ascii_case("html") || extension.eq_ignore_ascii_case("htm")
-}
-
-fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
-    NamedTempFile::new_in(palisade_fs::parent_dir(path))
 }
 
 fn shown(path: &Path) -> String {

@@ -7,8 +7,10 @@ use palisade_protocol::units::TimeMs;
 use palisade_sdk::proof::audit::{DifferingCase, ModelTotals, ScopedModel};
 
 use super::conclusion::{
-    AuditConclusion, JobFindings, OverallVerdict, counted, number, quoted, quoted_spelling, time,
+    AuditConclusion, CaseFindings, OverallVerdict, counted, number, quoted, quoted_spelling, time,
 };
+use super::job_findings::JobFindings;
+use super::terms;
 
 const STYLE: &str = include_str!("report.css");
 const POLICY: &str =
@@ -58,7 +60,7 @@ pub(super) fn report(conclusion: &AuditConclusion<'_>, now: TimeMs) -> String {
                     p.muted { (conclusion.period()) }
                     (verdict(conclusion))
                     (totals(conclusion))
-                    (differing_cases(conclusion))
+                    @for kind in conclusion.case_findings() { (case_findings(conclusion, &kind)) }
                     @for kind in conclusion.job_findings() { (job_findings(&kind)) }
                     (rejected_lines(conclusion))
                     (scope(conclusion, now))
@@ -84,7 +86,7 @@ fn verdict(conclusion: &AuditConclusion<'_>) -> Markup {
         @for note in conclusion.notes() { p.note { (note) } }
         p.muted {
             "The chain records every job of the sender. A job has one or more requests to a model, and a \
-             case is all decisions with the same reference. "
+             case is all answers whose references name it. "
             (quotation("Text like this")) " is quoted from the chain or the exports."
         }
     }
@@ -109,7 +111,7 @@ fn totals(conclusion: &AuditConclusion<'_>) -> Markup {
                         tr {
                             td { (conclusion.model_name(&model.root)) br; code.muted { (model.root) } }
                             td.count { (number(model.jobs)) }
-                            td.answers { (answers(model)) }
+                            td.answers { (answers(conclusion, model)) }
                         }
                     }
                 }
@@ -118,7 +120,7 @@ fn totals(conclusion: &AuditConclusion<'_>) -> Markup {
     }
 }
 
-fn answers(model: &ModelTotals) -> Markup {
+fn answers(conclusion: &AuditConclusion<'_>, model: &ModelTotals) -> Markup {
     html! {
         @if !model.approved { strong { "The model is not approved." } }
         @for (decision, count) in &model.decisions {
@@ -126,18 +128,17 @@ fn answers(model: &ModelTotals) -> Markup {
         }
         @if model.other_answers > 0 { div { (counted(model.other_answers, "answer")) " without a decision" } }
         @if model.errors > 0 { div { (counted(model.errors, "error")) } }
+        @for (count, warning) in conclusion.warnings_of(&model.root) { div { (number(count)) " " (warning) } }
     }
 }
 
-fn differing_cases(conclusion: &AuditConclusion<'_>) -> Markup {
-    let cases = &conclusion.findings.differing_cases;
+fn case_findings(conclusion: &AuditConclusion<'_>, kind: &CaseFindings<'_>) -> Markup {
+    let cases = kind.cases;
     html! {
-        @if cases.count > 0 {
-            h2 { "Cases with differing decisions: " (number(cases.count)) }
-            p { "The sender asked about these cases more than once, and could choose among the answers." }
-            @for case in &cases.first { (differing_case(conclusion, case)) }
-            (omitted(cases.count, cases.first.len()))
-        }
+        h2 { (kind.title) ": " (number(cases.count)) }
+        p { (kind.explanation) }
+        @for case in &cases.first { (differing_case(conclusion, case)) }
+        (omitted(cases.count, cases.first.len()))
     }
 }
 
@@ -146,13 +147,16 @@ fn differing_case(conclusion: &AuditConclusion<'_>, case: &DifferingCase) -> Mar
         section.case {
             h3 { "Case " (quotation(&quoted(&case.reference))) ", decided " (number(case.attempt_count)) " times" }
             table {
-                thead { tr { th { "Time (UTC)" } th { "Model" } th { "Decision" } th { "What differed" } } }
+                thead { tr { th { "Time (UTC)" } th { "Model" } th { "Answer" } th { "What differed" } } }
                 tbody {
                     @for (position, attempt) in case.attempts.iter().enumerate() {
                         tr {
                             td.fixed { (time(attempt.time_ms)) }
                             td { (conclusion.model_name(&attempt.model)) }
-                            td { (quotation(&quoted(&attempt.decision))) " " (quotation(&quoted(&attempt.score))) }
+                            td {
+                                (quotation(&quoted(&attempt.decision)))
+                                @if !attempt.score.is_empty() { " " (quotation(&quoted(&attempt.score))) }
+                            }
                             td { (differences(case, position)) }
                         }
                     }
@@ -265,6 +269,7 @@ fn scoped_models(conclusion: &AuditConclusion<'_>, models: &[ScopedModel]) -> Ma
             div {
                 (conclusion.scoped_names(std::slice::from_ref(model)))
                 @if let Some(root) = model.root { br; code.muted { (root) } }
+                @for term in terms::describe(&model.terms) { br; strong { (term) } }
             }
         }
     }

@@ -12,8 +12,8 @@ use palisade_sdk::proof::audit::{Audit, AuditedEntry, EntryStatus};
 use palisade_terminal::Task;
 use serde::Serialize;
 
-use super::NamedModel;
 use super::exports::Exports;
+use super::models::NamedModel;
 use crate::cmd::Context;
 use crate::cmd::verify::rerun::{self, NotReproduced};
 use crate::local::LocalEngine;

@@ -6,8 +6,10 @@ use palisade_sdk::proof::audit::{DifferingCase, ModelTotals};
 use palisade_terminal::{BAD, GOOD, Text, WARNING};
 
 use super::conclusion::{
-    AuditConclusion, JobFinding, OverallVerdict, counted, number, quoted, quoted_spelling, time,
+    AuditConclusion, OverallVerdict, counted, number, quoted, quoted_spelling, time,
 };
+use super::job_findings::JobFinding;
+use super::terms;
 use crate::cmd::verify::page::TextPage;
 
 /// Number of items that are shown of each kind of finding, and of the parts of one item.
@@ -58,6 +60,12 @@ fn scope(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
     page.paragraph("Audit of ", &conclusion.sender());
     page.field("period", conclusion.period());
     page.field("approved", conclusion.scoped_names(&findings.approved));
+    for model in &findings.approved {
+        let name = conclusion.scoped_names(std::slice::from_ref(model));
+        for term in terms::describe(&model.terms) {
+            page.field("declared", format!("{name}: {term}"));
+        }
+    }
     if !findings.ignored.is_empty() {
         page.field("ignored", conclusion.scoped_names(&findings.ignored));
     }
@@ -79,6 +87,9 @@ fn totals(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
     let models = &conclusion.findings.models;
     for model in models.iter().take(TOTALS_MAX) {
         model_totals(page, model, &conclusion.model_name(&model.root));
+        for (count, warning) in conclusion.warnings_of(&model.root) {
+            page.paragraph(&count_column(count), &warning);
+        }
     }
     more(page, models.len() as u64, TOTALS_MAX);
 }
@@ -105,8 +116,11 @@ fn model_totals(page: &mut TextPage, model: &ModelTotals, name: &str) {
 }
 
 fn findings(page: &mut TextPage, conclusion: &AuditConclusion<'_>) {
-    let cases = &conclusion.findings.differing_cases;
-    list(page, "Cases with differing decisions", cases.count, &cases.first, differing_case);
+    for kind in conclusion.case_findings() {
+        list(page, kind.title, kind.cases.count, &kind.cases.first, |page, case| {
+            differing_case(page, conclusion, case);
+        });
+    }
     for kind in conclusion.job_findings() {
         list(page, kind.title, kind.count, &kind.items, job_finding);
     }
@@ -134,16 +148,19 @@ fn list<T>(
     more(page, count, ITEMS_MAX);
 }
 
-fn differing_case(page: &mut TextPage, case: &DifferingCase) {
+fn differing_case(page: &mut TextPage, conclusion: &AuditConclusion<'_>, case: &DifferingCase) {
     page.quoted_field("- case", &quoted(&case.reference));
     // Attempts with the same decision as the one before would push out those that differ.
     let changes = case.attempts.chunk_by(|one, next| one.decision == next.decision);
     for attempt in changes.filter_map(<[_]>::first).take(ITEMS_MAX) {
-        let decision = format!("{}, {}", attempt.decision, attempt.score);
+        let separator = if attempt.score.is_empty() { "" } else { ", " };
+        let decision = format!("{}{separator}{}", attempt.decision, attempt.score);
         page.behind_gutter(&format!("    {} ", time(attempt.time_ms)), &quoted(&decision));
     }
     if case.models_differ {
-        page.line("    decided by different models");
+        let names = case.attempts.iter().map(|attempt| conclusion.model_name(&attempt.model));
+        let names = Vec::from_iter(BTreeSet::from_iter(names)).join(", ");
+        page.paragraph("    ", &format!("decided by different models: {names}"));
     }
     if case.references_differ {
         page.line("    its reference is spelt in different ways");

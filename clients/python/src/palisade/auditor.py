@@ -6,7 +6,7 @@ import json
 import os
 import tempfile
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,7 +21,10 @@ from palisade.process import Process
 if TYPE_CHECKING:
     from pandas import DataFrame
 
-_COLUMNS = ("status", "reference", "time", "model", "decision", "score", "detail", "account", "id")
+_COLUMNS = (
+    *("status", "reference", "time", "model", "decision", "score", "detail", "account", "id"),
+    *("case", "choice", "warnings"),
+)
 # With these errors, the audit has a verdict.
 _FINDINGS = ("audit.failed", "audit.erased")
 
@@ -35,6 +38,9 @@ def audit(
     member: str | None = None,
     accounts: str | Iterable[str] = (),
     ignore_models: ModelSource | Iterable[ModelSource] = (),
+    approved_days: Iterable[tuple[ModelSource, Day | None, Day | None]] = (),
+    questions: Mapping[str, ModelSource | Iterable[ModelSource]] | None = None,
+    accept: Mapping[str, ModelSource | Iterable[ModelSource]] | None = None,
     checkpoint: str | None = None,
     nodes: str | Iterable[str] = (),
     report: PathLike | None = None,
@@ -52,13 +58,24 @@ def audit(
     is a gap, unless that is among `ignore_models`. `sample` requests are run again on this machine,
     with the models whose files you give.
 
+    Three arguments say more about models that are among `models`:
+
+    - `approved_days=[(model, first, last)]` approves one only from and until these days in UTC.
+      Both are included, either may be `None`, and a model may have several periods.
+    - `questions={"spam": [v1, v2], "abuse": other}` says which answer the same question, and so
+      must agree on each case. It is the command's `--question`.
+    - `accept={"shortened_input": model}` makes a warning about the sender's settings no finding
+      for one model or several.
+
     `checkpoint` is `SIZE:ROOT` from somebody you trust, or the https:// address of such a source.
     `nodes` are the addresses from which the period is fetched, and need no trust. Both default to
     those of your home or testnet. `ca` is a PEM file with the authorities to trust for HTTPS.
     `report` is a new HTML file to write, which gets a CSV file beside it.
 
     Returns a row for each request, and one for each job of which no request is known. The columns
-    are `status`, `reference`, `time`, `model`, `decision`, `score`, `detail`, `account` and `id`.
+    are `status`, `reference`, `time`, `model`, `decision`, `score`, `detail`, `account`, `id`,
+    `case` (the reference without tags), `choice` (the decision, best label or choices) and
+    `warnings`.
 
     `attrs` is what `palisade audit --output json` prints, and also has the findings that are no
     rows, such as `differing_cases`. Its `verdict` is `clean`, `failed`, or `only_erased` if erased
@@ -66,7 +83,8 @@ def audit(
 
     Raises a `PalisadeError` if there is no verdict. Its code is `audit.undecided` if the checkpoint
     ends too early or contradicts the nodes, if jobs may be those of a listing whose root is
-    unknown, or if the sender has no job at all. After `timeout` seconds it is `UnavailableError`.
+    unknown, if models differ on a case and `questions` lacks one of them, or if the sender has no
+    job at all. After `timeout` seconds it is `UnavailableError`.
     """
     require_pandas("audit")
     deadline = Deadline(timeout)
@@ -90,18 +108,49 @@ def audit(
     arguments += [f"--{name}={value}" for name, value in values.items() if value is not None]
     arguments += [f"--account={account}" for account in accounts]
     with ExitStack() as stack:
-        for option, sources in (("model", models), ("ignore-model", ignore_models)):
-            places = [stack.enter_context(name_or_path(source)) for source in _each(sources)]
-            arguments += [f"--{option}={place}" for place in places]
+
+        def places(sources: Any) -> list[str]:
+            return [str(stack.enter_context(name_or_path(it))) for it in _each(sources)]
+
+        arguments += _approvals(models, approved_days, places)
+        arguments += [f"--ignore-model={place}" for place in places(ignore_models)]
+        for question, sources in (questions or {}).items():
+            arguments += [f"--question={question}={place}" for place in places(sources)]
+        for warning, sources in (accept or {}).items():
+            arguments += [f"--accept={place}={warning}" for place in places(sources)]
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="palisade-"))
         rows = Path(folder, "rows.jsonl")
         document = _run([*arguments, f"--rows={rows}"], deadline)
         with rows.open("rb") as lines:
+            # A process that is killed while it reads then leaves nothing behind.
+            rows.unlink()
             frame = frame_of(map(json.loads, lines), _COLUMNS)
     frame.attrs = document
     if document["verdict"] != "clean":
         warnings.warn(printable(document["headline"]), stacklevel=2)
     return frame
+
+
+def _approvals(
+    models: list[ModelSource],
+    approved_days: Iterable[tuple[ModelSource, Day | None, Day | None]],
+    places: Callable[[ModelSource], list[str]],
+) -> list[str]:
+    """Returns `--model` for each period of each model."""
+    periods: list[list[str]] = [[] for _ in models]
+    for model, first, last in approved_days:
+        # Under another name, the model would also stay approved without any limit.
+        if model not in models:
+            detail = f"approved_days names {model!r:.200}, which is not among models"
+            raise PalisadeError("usage", detail, "Name it in the same way in both.")
+        days = ["" if it is None else day("approved_days", it) for it in (first, last)]
+        periods[models.index(model)].append("@" + "..".join(days))
+    return [
+        f"--model={place}{period}"
+        for model in models
+        for place in places(model)
+        for period in periods[models.index(model)] or [""]
+    ]
 
 
 def _each(given: Any) -> Iterator[Any]:
