@@ -3,6 +3,8 @@
 //! It closes a job that is open, completes one that is closed, and adds one that an import brings. It never
 //! refills a record that was erased or has expired, and never changes the end of a retention.
 
+mod completion;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -14,11 +16,9 @@ use crate::chain_time::{self, Clocks};
 use crate::new_records::Content;
 pub(crate) use crate::new_records::NewRecords;
 use crate::private::{self, NewPrivateRows};
-use crate::proofs::{leaves_of, statement_of};
-use crate::search::by_first_column;
 use crate::sql::{Sql, SqlValue};
 use crate::{RecordId, RecordState, Result, damaged};
-use crate::{call_expiry, calls, contents, open_input, retention, retention_history, spending};
+use crate::{call_expiry, calls, open_input, retention, retention_history, spending};
 
 /// The most records whose bodies are copied for one statement.
 const CHUNK_RECORDS: usize = 256;
@@ -260,106 +260,6 @@ impl JobRow {
         let content = new.contents.get(&index).and_then(Option::as_ref).map(Cow::Borrowed);
         let state = if content.is_some() { RecordState::Kept } else { new.bare_state };
         NewRow { index, in_call: (self.first_input, index.into()), state, content }
-    }
-
-    /// Adds to a closed job the records, answers and halves that it lacks.
-    fn complete(&self, sql: &mut Sql, first_record: u64, new: &NewRecords) -> Result<Written> {
-        let proof = self.merge_statement(sql, first_record, &new.job)?;
-        let mut written = Written::default();
-        if new.contents.is_empty() {
-            return Ok(written);
-        }
-        let mut leaves = leaves_of(sql, self.id)?;
-        if !new.contents.keys().all(|index| leaves.contains(*index)) {
-            leaves.extend(&new.leaves);
-            self.store_leaves(sql, leaves.to_bytes())?;
-        }
-        // An operator may have expired it although its chain has not reached that time.
-        let has_expired =
-            self.expires.is_some() && (!self.is_due || self.has_passed(sql, self.expires)?);
-        let row_of = |index: u32| first_record + u64::from(index);
-        let text =
-            "SELECT id, state, body_bytes, body, call, position FROM records WHERE id IN (?*)";
-        let known = sql.query_in(text, new.contents.keys().copied().map(row_of))?;
-        let known = by_first_column(known)?;
-
-        let mut rows = Vec::new();
-        let mut replaced = Vec::new();
-        for (&index, given) in &new.contents {
-            let id = self.record_id(index);
-            let Some(known) = known.get(&row_of(index)) else {
-                rows.push(self.imported_row(new, index));
-                written.added.push(id);
-                continue;
-            };
-            let state = RecordState::from_code(known.get(1)?)?;
-            let bytes: usize = known.get(2)?;
-            let adds_nothing =
-                |it: &Content| it.has_request && it.has_response && it.bytes == bytes;
-            let Some(given) = given.as_ref().filter(|given| !adds_nothing(given)) else {
-                written.unchanged += 1;
-                continue;
-            };
-            // In an imported job, that state only says that the file's proof had neither half.
-            let is_placeholder = state == RecordState::Unstored && self.nonce.is_none();
-            if has_expired || !(state.is_stored() || is_placeholder) {
-                written.withheld += 1;
-                continue;
-            }
-            let own = contents::load(sql, &[row_of(index)])?.pop().map(|loaded| loaded.halves);
-            let mut own = own.unwrap_or_default();
-            own.request.take_if(|request| !leaves.has_request(index, request));
-            let content = Content::merged(id, Some(given), own)?;
-            if state == RecordState::Kept && content.as_ref().is_none_or(|it| it.bytes == bytes) {
-                written.unchanged += 1;
-                continue;
-            }
-            replaced.extend(known.get::<Option<u64>>(3)?);
-            let in_call = (known.get(4)?, known.get(5)?);
-            let content = content.map(Cow::Owned);
-            rows.push(NewRow { index, in_call, state: RecordState::Kept, content });
-            written.completed.push(id);
-        }
-        if rows.is_empty() {
-            return Ok(written);
-        }
-        if has_expired {
-            rows.iter_mut().for_each(NewRow::expire);
-        }
-        private::wipe(sql, replaced)?;
-        let completed = written.completed.iter().map(|id| row_of(id.index));
-        sql.query_in("DELETE FROM records WHERE id IN (?*)", completed)?;
-        let model = model_row(sql, self.model_root, Some(&proof))?;
-        self.insert(sql, &Shared { first_record, time: proof.statement().time_ms, model }, &rows)?;
-        // It is counted, since an import also restores a row that was lost to damage.
-        let text = "UPDATE jobs SET missing_count = record_count - (SELECT COUNT(*) FROM records
-                        WHERE records.id >= first_record AND records.id < first_record + record_count)
-                    WHERE id = ?";
-        sql.execute(text, &[self.id.into()])?;
-        Ok(written)
-    }
-
-    /// Stores the statement of a closed job, or the name of its model, if that was missing. The path stays, so
-    /// that a proof keeps the bytes with which it was issued.
-    fn merge_statement(&self, sql: &mut Sql, first_record: u64, new: &Proof) -> Result<Proof> {
-        let known = statement_of(sql, self.job)?;
-        let merged = known.as_ref().unwrap_or(new).clone().merged(new.clone());
-        let merged = merged
-            .ok_or_else(|| damaged(format!("job {} has another statement here", self.job)))?;
-        if known.as_ref() != Some(&merged) {
-            let statement = merged.statement();
-            let cost = statement.cost_max.saturating_add(self.fee);
-            let job_part = merged.job_part().into_bytes();
-            let text = "UPDATE jobs SET job_part = ?, cost = ? WHERE id = ?";
-            sql.execute(text, &[job_part.into(), cost.into(), self.id.into()])?;
-            let model = model_row(sql, self.model_root, Some(&merged))?;
-            sql.execute(
-                "UPDATE records SET time_ms = ?, model = ?
-                 WHERE id >= ? AND id < (SELECT first_record + record_count FROM jobs WHERE id = ?)",
-                &[statement.time_ms.into(), model.into(), first_record.into(), self.id.into()],
-            )?;
-        }
-        Ok(merged)
     }
 
     fn insert(&self, sql: &mut Sql, shared: &Shared, rows: &[NewRow<'_>]) -> Result<()> {

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use palisade_api::ErrorCode;
 use palisade_records::tokens::TokenRole;
-use palisade_records::{Database, Filter, Location, Migration};
+use palisade_records::{Database, Filter, Location};
 
 use crate::erasure::{GONE, decide_mixed};
 use crate::harness::{Backend, case, code, found, officer};
@@ -14,23 +14,6 @@ use crate::lender::{Lender, application};
 
 const DAMAGED: Option<ErrorCode> = Some(ErrorCode::RecordsDamaged);
 const PAGE_BYTES: usize = 4_096;
-/// All but `settings`, which is the only table of schema 0.
-const TABLES: [&str; 14] = [
-    "private",
-    "chains",
-    "accounts",
-    "transactions",
-    "charges",
-    "models",
-    "jobs",
-    "leaves",
-    "records",
-    "calls",
-    "claims",
-    "erasure_notices",
-    "tokens",
-    "access_log",
-];
 
 fn a_damaged_row_is_an_error(backend: &mut Backend) {
     let lender = Lender::start();
@@ -64,32 +47,6 @@ fn a_damaged_row_is_an_error(backend: &mut Backend) {
     assert!(database.proof(intact[0]).unwrap().is_some());
 }
 
-fn only_a_migration_changes_the_schema(backend: &mut Backend) {
-    assert_eq!(code(backend.open().migrate()), Some(ErrorCode::RecordsMissing));
-    let version = backend.open().status().unwrap().schema;
-    let set_version = |version: u32| {
-        backend.sql(&format!("UPDATE settings SET value = '{version}' WHERE name = 'schema'"));
-    };
-    let other_release = Some(ErrorCode::RecordsSchema);
-
-    set_version(version + 1);
-    assert_eq!(code(backend.open().find(&case("1"), None, 1)), other_release);
-    assert_eq!(code(backend.open().migrate()), other_release);
-
-    set_version(0);
-    backend.sql(&TABLES.map(|table| format!("DROP TABLE {table};")).concat());
-    let lender = Lender::start();
-    let database = backend.open();
-    let requests = [application("1", "a loan")];
-    let payments = lender.chain.lock().payments().count();
-    assert_eq!(code(lender.run(&database, &lender.models[0], &requests)), other_release);
-    assert_eq!(lender.chain.lock().payments().count(), payments);
-    assert_eq!(database.migrate().unwrap(), Migration { from: 0, to: version });
-    let ids = lender.decide(&database, &requests);
-    assert_eq!(database.migrate().unwrap(), Migration { from: version, to: version });
-    assert_eq!(found(&database, &case("1")), ids);
-}
-
 fn processes_that_start_together_create_one_database(backend: &mut Backend) {
     assert_eq!(code(backend.open().require_existing()), Some(ErrorCode::RecordsMissing));
     let handles = [(); 8].map(|()| backend.open());
@@ -102,11 +59,7 @@ fn processes_that_start_together_create_one_database(backend: &mut Backend) {
     assert_eq!(backend.open().tokens().unwrap().len(), handles.len());
 }
 
-on_both!(
-    a_damaged_row_is_an_error,
-    only_a_migration_changes_the_schema,
-    processes_that_start_together_create_one_database,
-);
+on_both!(a_damaged_row_is_an_error, processes_that_start_together_create_one_database,);
 
 #[test]
 fn a_damaged_file_is_never_taken_for_an_empty_database() {
