@@ -425,6 +425,7 @@ pub(crate) async fn erase(
     let gateway = gateway.clone();
     let actor = http.actor();
     let erase = move || {
+        gateway.database.require_no_nameless_match(&filter, &gateway.catalog.nameless_roots())?;
         let erased = gateway.database.erase(&filter, &actor);
         // Also after an error, because the database may have erased some of the records by then.
         let forgotten = gateway.payer.forget_unstored();
@@ -435,13 +436,8 @@ pub(crate) async fn erase(
 
 impl RecordFilter {
     pub(crate) fn resolve(self, gateway: &Gateway) -> Result<Filter> {
-        let model = self.model.map(|name| gateway.catalog.name_in_records(name));
-        let filter = Filter {
-            reference: self.reference,
-            model,
-            decision: self.decision,
-            ..Filter::default()
-        };
+        let of_model = self.model.map(|name| gateway.catalog.records_of(name)).unwrap_or_default();
+        let filter = Filter { reference: self.reference, decision: self.decision, ..of_model };
         let filter = filter.with_days(self.from.as_deref(), self.to.as_deref());
         filter.map_err(|problem| HttpRefusal::invalid("query", problem.detail))
     }

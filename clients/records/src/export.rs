@@ -56,8 +56,8 @@ pub struct ExportFile {
 }
 
 enum Source {
-    Proofs(Export),
-    Table(TableScan, Table),
+    Proofs(Box<Export>),
+    Table(Box<TableScan>, Table),
 }
 
 enum Table {
@@ -77,9 +77,9 @@ impl ExportFile {
             .then(|| InputColumns::of_records(database, filter))
             .transpose()?;
         let width = inputs.as_ref().map_or(0, |inputs| inputs.names().count());
-        let table = |table| Source::Table(TableScan::new(database, filter, width), table);
+        let table = |table| Source::Table(Box::new(TableScan::new(database, filter, width)), table);
         let source = match format {
-            ExportFormat::Jsonl => Source::Proofs(database.export(filter)),
+            ExportFormat::Jsonl => Source::Proofs(Box::new(database.export(filter))),
             ExportFormat::Csv => table(Table::Sheet(Sheet::csv(inputs, words))),
             ExportFormat::Xlsx => table(Table::Sheet(Sheet::xlsx(inputs, words)?)),
             ExportFormat::Columns { open_jobs } => table(Table::Columns { inputs, open_jobs }),

@@ -196,8 +196,10 @@ def test_the_filters_pages_chart_and_csv_agree(officer, march, token):
         # The file begins with the oldest, and the table with the newest.
         declined = [row["reference"] for row in csv.DictReader(file)][::-1]
     assert sorted(declined) == sorted(case for case in march if march[case] == "declined")
+    officer.press("#with-inputs")
     officer.press("#download-xlsx")
     sheet = zipfile.ZipFile(officer.downloaded("*.xlsx")).read("xl/worksheets/sheet1.xml").decode()
+    assert '<c r="J1" t="inlineStr"><is><t>input.' in sheet
     assert re.findall(r'<c r="A\d+" t="inlineStr"><is><t>(.*?)</t>', sheet)[:0:-1] == declined
     first_page = officer.rows()
     officer.press("#older")

@@ -10,8 +10,8 @@ use super::selection::{self, FilterArgs};
 use super::{actor, ids, short_id};
 use crate::cmd::Context;
 
-/// The most records that are listed at once.
-const PAGE_MAX: i64 = 10_000;
+/// The most lines that are listed at once.
+pub(super) const PAGE_MAX: i64 = 10_000;
 /// So many requests and responses are in memory at once.
 const BATCH_RECORDS: usize = 64;
 

@@ -8,9 +8,10 @@ use palisade_records::access_log::{AccessAction, AccessEntry};
 use palisade_records::{Database, Filter, RecordId};
 use serde::Serialize;
 
+use super::find::PAGE_MAX;
 use super::record::{NONE, clock, timestamp};
 use super::selection::records_of_case;
-use super::{PAGE_MAX, columns, decisions, ids, short_id};
+use super::{columns, decisions, ids, short_id};
 use crate::cmd::Context;
 
 /// Entries that are read at once. Each names up to a thousand records.

@@ -42,7 +42,12 @@ impl FilterArgs {
         let filter = Filter {
             reference: self.reference.clone(),
             id: self.id.as_deref().map(|id| require_id(database, id)).transpose()?,
-            model: self.model.as_deref().map(|name| model_of(database, name)).transpose()?,
+            model: self.model.clone(),
+            // Records know a model by its listing and by the name in its manifest. The name that
+            // `model import` gave it on this machine may be neither.
+            model_roots: (self.model.iter())
+                .flat_map(|name| ModelStore::of_user().roots_ever_named(name))
+                .collect(),
             decision: self.decision.clone(),
             ..Filter::default()
         };
@@ -52,7 +57,16 @@ impl FilterArgs {
 
 /// Warns of a model or a decision that no record has, which may be a typing error.
 pub(super) fn warn_of_unknown_values(database: &Database, filter: &Filter) -> Result<()> {
-    let by_model = Filter { model: filter.model.clone(), ..Filter::default() };
+    let by_model = Filter {
+        model: filter.model.clone(),
+        model_roots: filter.model_roots.clone(),
+        ..Filter::default()
+    };
+    if let Err(doubt) =
+        database.require_no_nameless_match(filter, &ModelStore::of_user().nameless_roots())
+    {
+        notice(&format!("warning: {}; they are not included", doubt.detail));
+    }
     let by_decision = Filter { decision: filter.decision.clone(), ..Filter::default() };
     for (name, value, alone) in
         [("model", &filter.model, by_model), ("decision", &filter.decision, by_decision)]
@@ -104,22 +118,6 @@ fn unknown_case(database: &Database, case: &str) -> Result<Problem> {
                 .hint(format!("palisade job watch {job} records it."))
         }
     })
-}
-
-/// Records know a model by its listing and by the name in its manifest. The name that `model import` gave it
-/// on this machine may be neither, and stands only for the newest import.
-fn model_of(database: &Database, name: &str) -> Result<String> {
-    let by_name = Filter { model: Some(name.to_owned()), ..Filter::default() };
-    let imported = ModelStore::of_user().root_of(name).map(|root| root.to_string());
-    match imported {
-        Ok(root) if root != name && database.find(&by_name, None, 1)?.is_empty() => {
-            notice(&format!(
-                "note: {name} is the model {root:.12} here; earlier imports under that name are not included"
-            ));
-            Ok(root)
-        }
-        _ => Ok(name.to_owned()),
-    }
 }
 
 #[derive(clap::Args, Debug)]

@@ -3,6 +3,8 @@
 
 use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, ExportFile, ExportFormat, ExportOptions, Filter, RecordId};
+use palisade_sdk::{JobEnding, JobOrder};
+use palisade_sdk_fixtures::example::genesis;
 use serde_json::{Value, json};
 
 use crate::harness::{Backend, case, logged, officer, with_decision};
@@ -62,6 +64,23 @@ fn a_table_shows_outcomes_and_on_request_inputs(backend: &mut Backend) {
     assert_eq!(logged_ids(&database, AccessAction::Export), ids);
 }
 
+fn an_unanswered_request_has_its_inputs_and_no_outcome(backend: &mut Backend) {
+    let lender = Lender::start();
+    let database = backend.open();
+    let journal = database.journal(&genesis());
+    let requests = [application("1", RISKY)];
+    let order = JobOrder::new(&lender.models[0], &requests);
+    let client = lender.client(journal.clone());
+    let job = client.submit(&lender.wallet, &order).unwrap().wait_for_end(|_| {}).unwrap().job();
+    journal.close_job(&job, JobEnding::Unanswered(None)).unwrap();
+
+    let columns = &json_lines(open(&database, &case("1"), COLUMNS, true))[0]["columns"];
+    let row = ["reference", "state", "input", "decision", "error"].map(|name| &columns[name][0]);
+    assert_eq!(json!(row), json!(["1", "unanswered", RISKY, null, null]));
+    let totals = database.totals(&Filter::default()).unwrap().all;
+    assert_eq!((totals.unanswered, totals.erased), (1, 0));
+}
+
 fn large_records_make_short_pages_and_none_is_lost(backend: &mut Backend) {
     let lender = Lender::start();
     let database = backend.open();
@@ -91,6 +110,7 @@ fn inputs_that_came_after_the_header_are_not_dropped_silently(backend: &mut Back
 
 on_both!(
     a_table_shows_outcomes_and_on_request_inputs,
+    an_unanswered_request_has_its_inputs_and_no_outcome,
     large_records_make_short_pages_and_none_is_lost,
     inputs_that_came_after_the_header_are_not_dropped_silently,
 );
