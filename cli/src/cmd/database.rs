@@ -1,6 +1,8 @@
 //! `palisade database …`: looks after the database of records. None of these needs a node or a wallet.
 
 mod expire;
+mod copy;
+mod migrate;
 mod vacuum;
 
 use std::path::{Path, PathBuf};
@@ -14,6 +16,8 @@ use serde::Serialize;
 
 use super::Context;
 use super::decisions::actor;
+use crate::client::discovery::genesis_file;
+use crate::client::records;
 
 const BYTES_PER_MIB: f64 = 1_048_576.0;
 
@@ -42,7 +46,15 @@ pub(crate) enum DatabaseCommand {
         yes: bool,
     },
     /// Give the database the schema of this release. Make a backup first.
+    ///
+    /// Stop all gateways that use it. If it is interrupted, run it again, and it continues. The
+    /// default database and that of a testnet migrate by themselves when they are first used.
     Migrate,
+    /// Copy all tables to an empty database, as from SQLite to PostgreSQL.
+    ///
+    /// Stop all gateways first. The target gets everything or nothing: records, open jobs, tokens,
+    /// spending and the access log.
+    Copy(copy::CopyArgs),
     /// Rewrite the database, so that its files keep no old versions of erased or expired records.
     ///
     /// It needs room for a second copy, and payments wait until it has ended. It lists the places
@@ -76,14 +88,6 @@ struct RetentionDocument {
 }
 
 #[derive(Serialize)]
-struct MigrationDocument {
-    schema: &'static str,
-    database: String,
-    from: u32,
-    to: u32,
-}
-
-#[derive(Serialize)]
 struct BackupDocument {
     schema: &'static str,
     database: String,
@@ -91,7 +95,14 @@ struct BackupDocument {
 }
 
 pub(crate) fn run(context: &Context, command: &DatabaseCommand) -> Result<Exit> {
-    let database = context.database()?;
+    let database = match command {
+        // Neither may find the database migrated already.
+        DatabaseCommand::Migrate | DatabaseCommand::Backup { .. } => {
+            let genesis = genesis_file(&context.global, &context.home).ok();
+            records::select(&context.global, genesis.as_deref())?
+        }
+        _ => context.database()?,
+    };
     match command {
         DatabaseCommand::Status => status(context, &database)?,
         DatabaseCommand::Vacuum => vacuum::run(context, &database)?,
@@ -102,7 +113,8 @@ pub(crate) fn run(context: &Context, command: &DatabaseCommand) -> Result<Exit> 
             retention(context, &database, *period)?;
         }
         DatabaseCommand::Expire { yes } => expire::run(context, &database, *yes)?,
-        DatabaseCommand::Migrate => migrate(context, &database)?,
+        DatabaseCommand::Migrate => migrate::run(context, &database)?,
+        DatabaseCommand::Copy(args) => copy::run(context, &database, args)?,
         DatabaseCommand::Backup { file } => backup(context, &database, file)?,
     }
     Ok(Exit::Ok)
@@ -160,22 +172,6 @@ fn retention(context: &Context, database: &Database, new: Option<Retention>) -> 
     }
     let text = format!("{text}\naddresses in the access log: {}", document.addresses);
     context.output.document(&document, || text);
-    Ok(())
-}
-
-fn migrate(context: &Context, database: &Database) -> Result<()> {
-    let migration = context.output.while_busy("migrating", || database.migrate())?;
-    let document = MigrationDocument {
-        schema: "palisade.database-migrate/1",
-        database: database.location().to_string(),
-        from: migration.from,
-        to: migration.to,
-    };
-    let location = printable(&document.database);
-    context.output.document(&document, || match migration.from == migration.to {
-        true => format!("{location} has the schema of this release already"),
-        false => format!("{location} went from schema {} to {}", migration.from, migration.to),
-    });
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! `palisade decisions …`: finds, shows, saves, exports, imports and erases the records of the database.
 //!
-//! None of these needs a node or a wallet. Each writes its entry of the access log before it shows
-//! anything. References and requests are other people's text, so they are escaped wherever they go.
+//! Each writes its entry of the access log before it shows anything. References and requests are other
+//! people's text, so they are escaped wherever they go.
 
 mod export;
 mod import;
@@ -18,7 +18,7 @@ use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, Problem, printable};
 use palisade_keystore::file::{as_file_problem, private_dir};
 use palisade_records::access_log::AccessAction;
-use palisade_records::{Database, DecisionRecord, Filter, RecordId, RecordState};
+use palisade_records::{Database, DecisionRecord, Filter, RecordId};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
@@ -171,6 +171,8 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
             .hint("palisade decisions erase REFERENCE, or use --id, --from, --to, --model or --decision.")
             .into());
     }
+    let nameless = palisade_models::ModelStore::of_user().nameless_roots();
+    database.require_no_nameless_match(&filter, &nameless)?;
     let location = database.location();
     super::job::recorded::close_before_erasure(context, database, &filter)?;
     if !yes {
@@ -198,7 +200,7 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
 
 /// Whether the filter selects a record that has no request any more. A reference never does.
 fn is_blank_already(database: &Database, filter: &Filter) -> Result<bool> {
-    Ok(database.find(filter, None, 1)?.iter().any(|record| record.state != RecordState::Kept))
+    Ok(database.find(filter, None, 1)?.iter().any(|record| !record.state.is_stored()))
 }
 
 /// The proofs of records, after their entry in the access log.

@@ -10,6 +10,7 @@ use palisade_proof::Proof;
 use palisade_protocol::units::TimeMs;
 use serde::{Deserialize, Serialize};
 
+use crate::chain_time::Clocks;
 use crate::private::{self, NewPrivateRows};
 use crate::record::reference_of;
 use crate::sql::Sql;
@@ -17,7 +18,7 @@ use crate::{Database, Filter, RecordId, RecordState, Result, damaged};
 
 /// No process may hold the proof of an unstored record for longer.
 pub const UNSTORED_AGE_MAX: Duration = Duration::from_secs(600);
-/// Longer than that, by a margin for the clocks of other hosts.
+/// Longer than that, by a margin for answers that reach a replica late.
 const NOTICE_MS: u64 = 30 * 60 * 1000;
 
 #[derive(Serialize, Deserialize)]
@@ -58,7 +59,10 @@ impl Database {
     /// Removes the filters of erasures that no proof in memory is old enough for.
     pub fn remove_old_notices(&self, now: TimeMs) -> Result<()> {
         let text = "SELECT id FROM erasure_notices WHERE due_ms <= ?";
-        let due = self.read(|sql| sql.query(text, &[now.into()]))?;
+        let due = self.read(|sql| {
+            let now = Clocks::of_any_chain(sql, now)?.earlier();
+            sql.query(text, &[now.into()])
+        })?;
         let due: Vec<u64> = due.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
         if due.is_empty() {
             return Ok(());
@@ -77,23 +81,23 @@ impl Database {
         let Some(newest) = self.read(|sql| newest_unstored(sql, now))? else { return Ok(()) };
         let after_newest = newest.saturating_add(TimeMs(1));
         let until = filter.until.map_or(after_newest, |until| until.min(after_newest));
+        let due = newest.saturating_add(TimeMs(NOTICE_MS));
         self.write_with_reserve(|sql| {
-            append(sql, &Filter { until: Some(until), ..filter.clone() }, now)
+            append(sql, &Filter { until: Some(until), ..filter.clone() }, due)
         })
     }
 }
 
-/// The time of the newest unstored record, if that is recent by the earlier of the host's and the chain's clock.
+/// The time of the newest unstored record, if that is recent.
 fn newest_unstored(sql: &mut Sql, now: TimeMs) -> Result<Option<TimeMs>> {
-    let proven = sql.number("SELECT COALESCE(MAX(proven_ms), 0) FROM chains", &[])?;
-    let since = TimeMs(proven.min(now.0).saturating_sub(NOTICE_MS));
+    let since = TimeMs(Clocks::of_any_chain(sql, now)?.earlier().0.saturating_sub(NOTICE_MS));
     let text = "SELECT time_ms FROM records WHERE time_ms >= ? AND state = ?
                 ORDER BY time_ms DESC LIMIT 1";
     let newest = sql.query_one(text, &[since.into(), RecordState::Unstored.code().into()])?;
     newest.map(|row| row.get(0)).transpose()
 }
 
-fn append(sql: &mut Sql, filter: &Filter, now: TimeMs) -> Result<()> {
+fn append(sql: &mut Sql, filter: &Filter, due: TimeMs) -> Result<()> {
     let notice = Notice {
         case: filter.reference.as_deref().map(|reference| sql.case_hash(reference)).transpose()?,
         filter: Filter { reference: None, ..filter.clone() },
@@ -101,6 +105,5 @@ fn append(sql: &mut Sql, filter: &Filter, now: TimeMs) -> Result<()> {
     let mut rows = NewPrivateRows::new(sql)?;
     let id = rows.add(Some(serde_json::to_vec(&notice).map_err(damaged)?));
     rows.append(sql)?;
-    let due = now.saturating_add(TimeMs(NOTICE_MS));
     sql.insert("erasure_notices (id, due_ms)", vec![[id.into(), due.into()]])
 }

@@ -84,7 +84,7 @@ impl Database {
         wallet: &Wallet,
         order: &JobOrder<'_>,
     ) -> Result<Decided<OrderResult>> {
-        client.offer_model(order.model);
+        client.add_local_model(order.model);
         let cases: Vec<_> = order.requests.iter().map(Case::of).collect();
         self.decide_once(client, wallet, order.model.root(), &cases, |client, positions| {
             let requests: Vec<_> = positions.iter().map(|at| order.requests[*at].clone()).collect();

@@ -28,6 +28,7 @@ mod history_routes;
 mod home_and_port_conflicts;
 mod host_names;
 mod init;
+mod installations;
 mod interrupted_watch;
 mod job_proofs;
 mod key_files;

@@ -70,6 +70,10 @@ fn an_erasure_reaches_the_memory_of_every_replica(backend: &mut Backend) {
     held.extend(unstored(&[application("2041-Zoe", "a loan")]));
     assert_eq!(replica.erased_among(&held).unwrap().len(), 3);
 
-    replica.remove_old_notices(TimeMs(palisade_clock::wall().0 + 3_600_000)).unwrap();
+    let in_an_hour = TimeMs(lender.time().0 + 3_600_000);
+    replica.remove_old_notices(in_an_hour).unwrap();
+    assert_eq!(replica.erased_among(&held).unwrap().len(), 3, "a host's clock alone ends nothing");
+    replica.advance_chain_time(&genesis().chain_id, in_an_hour).unwrap();
+    replica.remove_old_notices(in_an_hour).unwrap();
     assert!(replica.erased_among(&held).unwrap().is_empty());
 }
