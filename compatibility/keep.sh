@@ -1,13 +1,14 @@
 #!/bin/bash
-# Usage: compatibility/keep.sh RELEASE POSTGRES_URL
+# Usage: compatibility/keep.sh RELEASE POSTGRES_URL SECOND_POSTGRES_URL
 #
-# Writes the folder compatibility/RELEASE with the `palisade` on the PATH. POSTGRES_URL names an empty database
-# that needs no password. It also needs jq, pg_dump and Hugging Face. See docs/internals/releasing.md.
+# Writes the folder compatibility/RELEASE with the `palisade` on the PATH. Each URL names an empty database
+# that needs no password. It also needs curl, jq, pg_dump and Hugging Face. See docs/internals/releasing.md.
 set -euo pipefail -o noclobber
 
 repository=$(realpath "$(dirname "$0")/..")
 kept=$repository/compatibility/$1
 postgres_url=$2
+second_postgres_url=$3
 examples=$repository/examples
 listing=audit.example/credit
 approved='{"amount": 2000, "months": 12, "checking": "high", "savings": "1000 or more"}'
@@ -86,6 +87,8 @@ palisade testnet down
 tar --create --gzip --file "$kept/node.tar.gz" --owner 0 --group 0 --numeric-owner \
     --exclude nodes/alice/run --exclude nodes/alice/log.jsonl \
     --directory palisade-testnet/default genesis.toml nodes/alice
+
+"$repository/compatibility/keep-installation.sh" "$kept/installation.tar.gz" "$second_postgres_url"
 
 chmod --recursive u=rwX,go=rX "$kept"
 hashes=$(cd "$kept" && find . -type f | LC_ALL=C sort | xargs sha256sum)

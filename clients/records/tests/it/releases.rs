@@ -47,8 +47,9 @@ fn releases() -> Vec<PathBuf> {
 /// `compatibility/keep.sh` has decided the cases `KIND-approved`, `KIND-declined` and `KIND-erased`.
 fn assert_is_usable(backend: &Backend, export: &Path, kind: &str) {
     let database = backend.open();
-    database.migrate().unwrap();
-    assert_eq!(database.expire(palisade_clock::wall().saturating_add(TWENTY_YEARS)).unwrap(), 0);
+    assert_eq!(database.migrate(|_| ()).unwrap().damaged.count, 0);
+    let later = palisade_clock::wall().saturating_add(TWENTY_YEARS);
+    assert_eq!(database.expire_overdue(later, &officer()).unwrap().records, 0);
     assert_eq!(states(&database), [RecordState::Kept, RecordState::Kept, RecordState::Erased]);
     assert_eq!(logged(&database, AccessAction::Erase).len(), 1);
     assert_eq!(database.tokens().unwrap()[0].name, "olivia");
