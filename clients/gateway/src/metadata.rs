@@ -59,15 +59,19 @@ impl TryFrom<BTreeMap<String, String>> for Metadata {
             ));
         }
         let metadata = Self(entries);
-        if let Some(((key, name), reference)) = metadata.case().zip(metadata.reference())
-            && CaseName::of(&reference) != CaseName::of(name)
-        {
-            return Err(format!(
+        let reference = metadata.reference().unwrap_or_default();
+        match metadata.case() {
+            Some((key, name)) if CaseName::of(&reference) != CaseName::of(name) => Err(format!(
                 "`{key}` names the case, so it must not be empty, and neither it nor a key may \
                  have a line break"
-            ));
+            )),
+            // A user's text in a tag would file the proof under somebody else's case.
+            None if CaseName::written(&reference) != reference => {
+                Err("has a line that reads as the name of a case; name it with the key `case`"
+                    .into())
+            }
+            _ => Ok(metadata),
         }
-        Ok(metadata)
     }
 }
 
@@ -99,9 +103,10 @@ mod tests {
             json!({"case": " ", "trace": "7f"}),
             json!({"case": "20\nb: 41", "trace": "7f"}),
             json!({"case": "2041", "two\nlines": "7f"}),
+            json!({"note": "hello\ncase: 7"}),
         ] {
             let error = serde_json::from_value::<Metadata>(entries).unwrap_err();
-            assert!(error.to_string().starts_with("`case` names the case"), "{error}");
+            assert!(error.to_string().contains("`case`"), "{error}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! [`ReadAnswer`]: what an audit compares of a response.
 //!
 //! An answer has *choices*, where the model picked among known values: a decision, a best label, a
-//! value of an `enum`. Its *free* part is text or numbers, of which no rule can say whether two mean the same.
+//! value of an `enum`. Its *free* part is text or numbers, which are rarely the same twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +33,8 @@ pub(super) struct CommonAnswer {
     pub(super) kind: ResponseKind,
     /// The chosen values by their place in the answer, which is empty for the answer as a whole.
     pub(super) choices: BTreeMap<String, String>,
+    /// Sets apart the steps of one task, such as the parts of a long ranking, whose choices need not agree.
+    pub(super) step: Option<Digest>,
     /// The choices in one text; `None` if there are none.
     pub(super) summary: Option<String>,
     /// The warnings of a verifier that the sender's settings have shaped the answer.
@@ -57,7 +59,10 @@ pub(super) struct FreeAnswer {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FreeKind {
-    Numbers,
+    /// Numbers beside a choice, or on the way to one.
+    Scores,
+    /// Numbers that are the whole answer, such as a regressor's, and so count as its decision.
+    Estimate,
     Text,
 }
 
@@ -89,9 +94,11 @@ impl ReadAnswer {
             "classification" | "table" => answer.read_labels(&members),
             "token-classification" => answer.read_entities(&members),
             "reranking" => answer.read_ranking(&members, request),
-            "generation" => answer.read_generation(&members),
+            "generation" => answer.read_generation(&members, request),
             "tensors" => answer.read_tensors(response),
-            _ => answer.set_free(FreeKind::Numbers, response),
+            // It decides nothing, and the parts of one document may share a reference.
+            "embedding" => {}
+            _ => answer.set_free(FreeKind::Estimate, response),
         }
         answer.common.summary = summary(&answer.common.choices);
         // A row has no settings, and looking for them would slow down the largest audits.
@@ -121,12 +128,12 @@ impl ReadAnswer {
         let labels = Vec::from_iter(members.get("labels").items());
         let activation = members.get("activation");
         let Some((best, others)) = labels.split_first() else {
-            return self.set_free(FreeKind::Numbers, members.get("value").0);
+            return self.set_free(FreeKind::Estimate, members.get("value").0);
         };
         self.score = Some(best.get("score").0.into());
         let name = best.get("label").text();
         if others.is_empty() && activation.is("identity") {
-            self.set_free(FreeKind::Numbers, best.get("score").0);
+            self.set_free(FreeKind::Estimate, best.get("score").0);
         } else if !others.is_empty() && !activation.is("sigmoid") {
             self.choose("", &name);
         } else if applies(best) {
@@ -158,17 +165,27 @@ impl ReadAnswer {
 
     /// The best document is known by its text, because the sender sets its position.
     fn read_ranking(&mut self, members: &Members<'_>, request: Option<&[u8]>) {
-        let request = RawJson(LeafHalf::REQUEST.split(request.unwrap_or_default()).0);
-        let documents = Vec::from_iter(request.get("documents").items());
+        let documents = Vec::from_iter(json_of(request).get("documents").items());
         let best = members.get("ranking").first();
         let position = best.get("index").integer().and_then(|index| usize::try_from(index).ok());
-        match position.and_then(|position| documents.get(position)) {
-            Some(document) if documents.len() > 1 => self.choose("", &document.text()),
-            _ => self.set_free(FreeKind::Numbers, best.get("score").0),
+        if let Some(document) = position.and_then(|position| documents.get(position))
+            && documents.len() > 1
+        {
+            self.choose("", &document.text());
+            // The gateway splits a long ranking, and each part has a best document of its own.
+            let ranked = BTreeSet::from_iter(documents.iter().map(|document| document.0));
+            self.common.step = Some(sha256(String::from_iter(ranked).as_bytes()));
         }
+        self.set_free(FreeKind::Scores, best.get("score").0);
     }
 
-    fn read_generation(&mut self, members: &Members<'_>) {
+    fn read_generation(&mut self, members: &Members<'_>, request: Option<&[u8]>) {
+        // An agent calls one tool after the other for the same case.
+        if !members.get("tool_calls").is_empty() {
+            let messages = json_of(request).get("prompt/chat/messages").items();
+            let results = messages.filter(|message| message.get("role").is("tool")).count();
+            self.common.step = (results > 0).then(|| sha256(results.to_string().as_bytes()));
+        }
         for choice in members.get("choices").items().map(Members::of) {
             let position = choice.get("chosen").integer().and_then(|at| usize::try_from(at).ok());
             if let Some(chosen) = position.and_then(|at| choice.get("allowed").items().nth(at)) {
@@ -178,7 +195,7 @@ impl ReadAnswer {
         }
         // An answer without tokens has only scored its prompt.
         if members.get("tokens").integer() == Some(0) {
-            self.set_free(FreeKind::Numbers, members.get("logprobs").0);
+            self.set_free(FreeKind::Scores, members.get("logprobs").0);
         } else {
             let written = [members.get("text").0, members.get("tool_calls").0];
             self.set_free(FreeKind::Text, written.concat());
@@ -195,8 +212,13 @@ impl ReadAnswer {
             text.extend((!is_whole).then(|| sha256(&output.elements).to_string()));
             self.choose(&output.name, &text);
         }
-        self.set_free(FreeKind::Numbers, response);
+        let has_label = !self.common.choices.is_empty();
+        self.set_free(if has_label { FreeKind::Scores } else { FreeKind::Estimate }, response);
     }
+}
+
+fn json_of(request: Option<&[u8]>) -> RawJson<'_> {
+    RawJson(LeafHalf::REQUEST.split(request.unwrap_or_default()).0)
 }
 
 fn applies(label: &RawJson<'_>) -> bool {

@@ -51,7 +51,7 @@ pub struct CaseAttempt {
     #[serde(serialize_with = "text")]
     pub model: Digest,
     pub model_name: String,
-    /// The decision, the best label or the choices. Where only free answers differ, their beginning.
+    /// The decision, the best label or the choices. Where only numbers or free texts differ, their beginning.
     pub decision: String,
     /// Empty if there is none. As a verifier shows it, such as `31 %`, or else as the response has it.
     pub score: String,
@@ -81,7 +81,8 @@ pub(super) fn compare_cases(
     findings: &mut AuditFindings,
     mut read_again: impl FnMut(LineLocation) -> Option<Vec<u8>>,
 ) {
-    let answered = audited.requests.iter().filter(|(_, request)| request.error().is_none());
+    // An error and an embedding have nothing to compare.
+    let answered = audited.requests.iter().filter(|(_, it)| it.has_result() || it.free.is_some());
     let mut answers = Vec::from_iter(answered.filter_map(|(&at, request)| {
         Some(CaseAnswer {
             case: &request.reference.as_ref()?.hash,
@@ -109,7 +110,9 @@ pub(super) fn compare_cases(
                 increment(&mut findings.totals.repeated_cases);
                 continue;
             }
-            Agreement::Free(FreeKind::Numbers) => &mut findings.cases_with_several_numbers,
+            Agreement::Free(FreeKind::Scores | FreeKind::Estimate) => {
+                &mut findings.cases_with_several_numbers
+            }
             Agreement::Free(FreeKind::Text) => &mut findings.cases_with_several_texts,
             Agreement::BetweenModels => &mut findings.undecided_cases,
             Agreement::Differing => &mut findings.differing_cases,

@@ -30,8 +30,8 @@ pub(super) struct CaseComparison {
 #[derive(Default)]
 pub(super) struct ModelAnswers<'a> {
     count: usize,
-    /// The first value at each place.
-    choices: BTreeMap<&'a str, &'a str>,
+    /// The first value at each step and place.
+    choices: BTreeMap<(Option<&'a Digest>, &'a str), &'a str>,
     has_differing_choices: bool,
     free: BTreeSet<&'a FreeAnswer>,
 }
@@ -67,7 +67,8 @@ impl<'a> ModelAnswers<'a> {
     pub(super) fn add(&mut self, common: &'a CommonAnswer, free: Option<&'a FreeAnswer>) {
         self.count = self.count.saturating_add(1);
         for (place, value) in &common.choices {
-            let first = *self.choices.entry(place.as_str()).or_insert(value.as_str());
+            let key = (common.step.as_ref(), place.as_str());
+            let first = *self.choices.entry(key).or_insert(value.as_str());
             self.has_differing_choices |= first != value.as_str();
         }
         self.free.extend(free);
@@ -75,8 +76,9 @@ impl<'a> ModelAnswers<'a> {
 
     /// Choices are compared only at the same place, because one language model answers many questions.
     fn agreement(&self) -> Agreement {
+        let estimates = self.free.iter().filter(|free| free.kind == FreeKind::Estimate).count();
         match self.free_kind() {
-            _ if self.has_differing_choices => Agreement::Differing,
+            _ if self.has_differing_choices || estimates > 1 => Agreement::Differing,
             Some(kind) if self.free.len() > 1 => Agreement::Free(kind),
             _ if self.count > 1 => Agreement::Alike,
             _ => Agreement::Single,
@@ -96,8 +98,10 @@ impl<'a> ModelAnswers<'a> {
             }
             (_, None) => Agreement::Alike,
             (_, Some(_)) if both_choose && !is_same_kind => Agreement::Alike,
+            (Questions::Same, Some(FreeKind::Estimate)) if is_same_kind => Agreement::Differing,
             (Questions::Same, Some(kind)) => Agreement::Free(kind),
             (Questions::Unknown, Some(kind)) if both_choose => Agreement::Free(kind),
+            (Questions::Unknown, Some(FreeKind::Estimate)) => Agreement::BetweenModels,
             (Questions::Unknown, Some(_)) if is_same_kind => Agreement::BetweenModels,
             // Such as a decision, and the letter that explains it.
             (Questions::Unknown, Some(_)) => Agreement::Single,

@@ -64,13 +64,14 @@ pub struct AuditFindings {
     /// For each approved model, the warnings of its answers, accepted or not.
     pub warnings: Vec<WarningTotal>,
     pub rejected_lines: Excerpt<RejectedLine>,
-    /// Cases with differing decisions, best labels or choices, of one model or of models of one question.
+    /// Cases with differing decisions, best labels, choices or estimates, of one model or of models of one
+    /// question.
     pub differing_cases: Excerpt<DifferingCase>,
     /// Cases on which only models differ of which it is unknown whether they answer the same question.
     pub undecided_cases: Excerpt<DifferingCase>,
     /// Cases whose answers differ only in free text. They are no finding, and somebody has to read them.
     pub cases_with_several_texts: Excerpt<DifferingCase>,
-    /// The same for numbers, such as those of a regressor without a policy.
+    /// The same for numbers that are not the whole answer, such as the probabilities beside a label.
     pub cases_with_several_numbers: Excerpt<DifferingCase>,
 }
 
@@ -157,7 +158,7 @@ pub struct AuditTotals {
     /// The shown answers with a warning that is not accepted, and those with only accepted ones.
     pub shaped: u64,
     pub accepted: u64,
-    /// The shown labels and choices that name no case, and so are compared with no other.
+    /// The shown labels, choices and estimates that name no case, and so are compared with no other.
     pub choices_without_case: u64,
     /// The distinct cases that got an answer, from whatever model that is not ignored.
     pub cases: u64,
@@ -331,6 +332,8 @@ pub struct AuditedEntry<'a> {
     pub decision: Option<&'a str>,
     /// What is compared with the other answers to its case: the decision, the best label or the choices.
     pub choice: Option<&'a str>,
+    /// Whether it has such a choice, or else numbers that are the whole answer.
+    pub has_result: bool,
     /// The score of the decision or of the best label, as the response has it, such as `0.31`.
     pub score: Option<&'a str>,
     /// The warnings that the sender's settings have shaped the answer, accepted or not.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use palisade_primitives::digest::Digest;
 
-use super::answer::{CommonAnswer, FreeAnswer, ResponseKind};
+use super::answer::{CommonAnswer, FreeAnswer, FreeKind, ResponseKind};
 use super::findings::{
     AuditFindings, AuditTotals, AuditedEntry, EntryStatus, IncompleteJob, JobFacts, ModelTotals,
     ScopedModel, ShapedJob, UnapprovedJob, WarningTotal, increment,
@@ -61,7 +61,13 @@ impl ProvenRequest {
         answer.summary.as_deref().filter(|_| answer.kind == ResponseKind::Decision)
     }
 
-    pub(super) fn error(&self) -> Option<&str> {
+    /// Whether it has a choice or an estimate, with which other answers to its case must agree.
+    pub(super) fn has_result(&self) -> bool {
+        self.answer.as_ref().is_some_and(|answer| !answer.choices.is_empty())
+            || self.free.as_ref().is_some_and(|free| free.kind == FreeKind::Estimate)
+    }
+
+    fn error(&self) -> Option<&str> {
         match &self.answer.as_deref()?.kind {
             ResponseKind::Error(code) => Some(code),
             ResponseKind::Decision | ResponseKind::Other => None,
@@ -146,6 +152,7 @@ impl AuditedJobs {
             case: reference.map(CaseReference::case),
             decision: request.and_then(|request| request.decision()),
             choice: answer.and_then(|answer| answer.summary.as_deref()),
+            has_result: request.is_some_and(|request| request.has_result()),
             score: request.and_then(|request| request.score.as_deref()),
             warnings: answer.map(|answer| answer.warnings.as_slice()).unwrap_or_default(),
             error: request.and_then(|request| request.error()),
@@ -236,7 +243,7 @@ fn count_entry(entry: &AuditedEntry<'_>, totals: &mut AuditTotals, model: &mut M
     } else {
         increment(&mut model.other_answers);
     }
-    if entry.choice.is_some() && entry.case.is_none() {
+    if entry.has_result && entry.case.is_none() {
         increment(&mut totals.choices_without_case);
     }
 }

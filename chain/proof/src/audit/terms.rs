@@ -36,12 +36,13 @@ pub(super) enum Questions {
 
 impl ModelTerms {
     /// The terms of a model that the auditor has named in several ways. `None` if in none.
+    ///
+    /// A name without periods lifts none, because it may only supply the auditor's copy for the sample.
     pub(super) fn union<'a>(all: impl Iterator<Item = &'a Self>) -> Option<Self> {
         let mut union: Option<Self> = None;
         for terms in all {
             let union = union.get_or_insert_with(Self::default);
             union.periods.extend(&terms.periods);
-            union.periods.extend(terms.periods.is_empty().then(ApprovedPeriod::default));
             union.questions.extend(terms.questions.iter().cloned());
             union.accepted_warnings.extend(&terms.accepted_warnings);
         }

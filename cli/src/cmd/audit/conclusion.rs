@@ -367,8 +367,8 @@ impl AuditConclusion<'_> {
             ),
             (
                 "Cases with differing numbers",
-                "Without a policy, no rule can say whether these numbers decide alike, so they are no \
-                 finding. Compare them.",
+                "No label or choice differs, and no rule can say whether these numbers decide alike, so \
+                 they are no finding. Compare them.",
                 &findings.cases_with_several_numbers,
             ),
         ];

@@ -52,12 +52,12 @@ impl AuditModels {
         Ok(models)
     }
 
-    fn approve(&mut self, model: NamedModel, period: ApprovedPeriod) {
-        let terms = self.terms.entry(model.in_scope()).or_default();
-        if terms.periods.is_empty() {
+    fn approve(&mut self, model: NamedModel, period: Option<ApprovedPeriod>) {
+        let name = model.in_scope();
+        if !self.terms.contains_key(&name) {
             self.approved.push(model);
         }
-        terms.periods.push(period);
+        self.terms.entry(name).or_default().periods.extend(period);
     }
 
     fn ignore(&mut self, model: NamedModel) -> Result<(), Problem> {
@@ -117,11 +117,11 @@ impl NamedModel {
 }
 
 /// `MODEL` or `MODEL@FIRST..LAST`. A path may have an `@` of its own.
-fn split_days(text: &str) -> Result<(&str, ApprovedPeriod), Problem> {
+fn split_days(text: &str) -> Result<(&str, Option<ApprovedPeriod>), Problem> {
     let is_days =
         |days: &str| !days.contains('/') && (days.contains("..") || parse_date(days).is_some());
     let Some((name, days)) = text.rsplit_once('@').filter(|(_, days)| is_days(days)) else {
-        return Ok((text, ApprovedPeriod::default()));
+        return Ok((text, None));
     };
     let Some((first, last)) = days.split_once("..").filter(|_| days != "..") else {
         return Err(malformed("--model", text, "has no first or last day").hint(DAYS_HINT));
@@ -129,7 +129,7 @@ fn split_days(text: &str) -> Result<(&str, ApprovedPeriod), Problem> {
     let [first, last] = [first, last].map(|day| Some(day).filter(|day| !day.is_empty()));
     let days = Filter::default().with_days(first, last).map_err(|it| it.hint(DAYS_HINT))?;
     let [start_ms, end_ms] = [days.from, days.until].map(|time| time.map(|time| time.0));
-    Ok((name, ApprovedPeriod { start_ms, end_ms }))
+    Ok((name, Some(ApprovedPeriod { start_ms, end_ms })))
 }
 
 /// `NAME=MODEL`. A capital or a space must not make another question, whose answers nobody would compare.
@@ -178,7 +178,8 @@ mod tests {
             ("./credit@2.onnx", "./credit@2.onnx", None, None),
             ("./a@b/../credit", "./a@b/../credit", None, None),
         ] {
-            assert_eq!(split_days(text).unwrap(), (name, ApprovedPeriod { start_ms, end_ms }));
+            let period = (text != name).then_some(ApprovedPeriod { start_ms, end_ms });
+            assert_eq!(split_days(text).unwrap(), (name, period));
         }
     }
 

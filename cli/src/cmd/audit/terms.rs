@@ -6,11 +6,11 @@ use super::conclusion::day;
 
 /// A phrase for each kind of term that the model has.
 pub(super) fn describe(terms: &ModelTerms) -> Vec<String> {
-    let periods: Option<Vec<String>> = terms.periods.iter().map(days).collect();
+    let periods = Vec::from_iter(terms.periods.iter().filter_map(days));
     let questions = Vec::from_iter(terms.questions.iter().map(|name| format!("\"{name}\"")));
     let accepted = Vec::from_iter(terms.accepted_warnings.iter().map(|it| it.code().to_owned()));
     let kinds = [
-        ("approved", periods.unwrap_or_default()),
+        ("approved", periods),
         ("answers the question", questions),
         ("accepted with the warning", accepted),
     ];
@@ -18,7 +18,7 @@ pub(super) fn describe(terms: &ModelTerms) -> Vec<String> {
     given.map(|(lead, items)| format!("{lead} {}", items.join(" and "))).collect()
 }
 
-/// `None` for a period without limits, beside which no other matters.
+/// `None` for a period without limits.
 fn days(period: &ApprovedPeriod) -> Option<String> {
     let last = period.end_ms.map(|end_ms| day(end_ms.saturating_sub(1)));
     match (period.start_ms.map(day), last) {

@@ -25,6 +25,7 @@ TABLES = {
     "retired": ["approved", "declined"],
     "spam": ["ham", "spam"],
     "abuse": ["kind", "abusive"],
+    "price": [],
 }
 MODELS = ["cut", *CHATS, *TABLES]
 # An audit covers all jobs of an account.
@@ -65,6 +66,8 @@ class Month:
         self.decide("plain", GOOD, "twice")
         # The gateway of 0.3 wrote its metadata in this way.
         self.decide("plain", BAD, "app: web\ncase: twice")
+        for row in GOOD, BAD:
+            self.decide("price", row, "quote")
         self.decide("retired", GOOD, "late")
         self.decide("spam", BAD, "post")
         self.decide("abuse", GOOD, "post")
@@ -140,6 +143,11 @@ def test_opposite_labels_are_a_finding(month):
     assert [attempt["decision"] for attempt in case["attempts"]] == ["approved", "declined"]
 
 
+def test_differing_estimates_are_a_finding(month):
+    (case,) = month.audit(FAILED, ["price"])["differing_cases"]["first"]
+    assert len({float(attempt["decision"]) for attempt in case["attempts"]}) == 2
+
+
 def test_free_texts_are_counted_in_the_verdict(month):
     found = month.audit(CLEAN, ["letters"], "--accept=letters=shortened_answer")
     assert "1 case with several free texts" in found["headline"]
@@ -151,7 +159,7 @@ def test_a_trace_id_makes_no_other_case(month):
 
 
 def test_a_retired_model_is_a_finding(month, tmp_path):
-    found = month.audit(FAILED, ["retired@..2020-12-31"], f"--report={tmp_path}/report.html")
+    found = month.audit(FAILED, ["retired@..2020-12-31", "retired"], f"--report={tmp_path}/report.html")
     assert [job["references"] for job in found["jobs_outside_approval"]["first"]] == [["late"]]
     assert "approved to the end of 2020-12-31 UTC" in (tmp_path / "report.html").read_text()
     found = month.audit(CLEAN, ["retired@..2020-12-31", "retired@2022-01-01.."])

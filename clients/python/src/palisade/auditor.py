@@ -139,7 +139,6 @@ def _approvals(
     """Returns `--model` for each period of each model."""
     periods: list[list[str]] = [[] for _ in models]
     for model, first, last in approved_days:
-        # Under another name, the model would also stay approved without any limit.
         if model not in models:
             detail = f"approved_days names {model!r:.200}, which is not among models"
             raise PalisadeError("usage", detail, "Name it in the same way in both.")

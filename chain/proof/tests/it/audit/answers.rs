@@ -3,6 +3,7 @@
 use palisade_primitives::tensor::Dtype;
 use palisade_proof::audit::AuditVerdict::{Clean, Failed};
 use palisade_proof::report::Warning;
+use palisade_requests::{InputUsage, Response};
 use serde_json::{Value, json};
 
 use super::month::AuditedMonth;
@@ -23,7 +24,7 @@ pub(super) fn classified(activation: &str, labels: &[(&str, f32)]) -> SampleJob 
         .answer("/labels", scores(labels))
 }
 
-fn row(labels: &[(&str, f32)], value: Option<f32>) -> SampleJob {
+pub(super) fn row(labels: &[(&str, f32)], value: Option<f32>) -> SampleJob {
     SampleJob::of(
         json!({"task": "table", "row": {"income": 1}}),
         json!({"type": "table", "labels": scores(labels), "value": value}),
@@ -66,6 +67,21 @@ fn labelled(label: i64) -> SampleJob {
     SampleJob::tensors(vec![floats("x", &[0.5])], output)
 }
 
+fn computed(value: f32) -> SampleJob {
+    SampleJob::tensors(vec![floats("x", &[0.5])], floats("y", &[value]))
+}
+
+/// A chat that calls the first tool, after so many results of earlier calls.
+fn called(tools: [&str; 2], results: usize) -> SampleJob {
+    let mut messages = vec![json!({"role": "user", "content": "A loan?"})];
+    messages.extend(vec![json!({"role": "tool", "content": "done"}); results]);
+    SampleJob::chat()
+        .ask("/prompt/chat/messages", messages)
+        .answer("/text", "")
+        .answer("/tool_calls", [json!({"name": tools[0], "arguments": "{}"})])
+        .answer("/choices", [choice("/tool_calls/0/name", &tools)])
+}
+
 fn asked_about_one_case(requests: [SampleJob; 2]) -> AuditedMonth {
     let mut month = AuditedMonth::new();
     for request in requests {
@@ -90,7 +106,13 @@ fn differing_labels_or_choices_are_a_finding_for_each_kind_of_model() {
             [SampleJob::schema(&["no", "yes"]), SampleJob::schema(&["yes", "no"])],
             "decision: no decision: yes",
         ),
+        (
+            [called(["no", "yes"], 1), called(["yes", "no"], 1)],
+            "tool_calls/0/name: no tool_calls/0/name: yes",
+        ),
         ([labelled(4), labelled(7)], "label: 4 label: 7"),
+        ([row(&[], Some(0.25)), row(&[], Some(0.75))], "0.25 0.75"),
+        ([computed(0.25), computed(0.75)], "0.25 0.75"),
     ] {
         let first = requests[0].clone();
         asked_about_one_case(requests).assert(Failed, &[&format!("case x: {expected}")]);
@@ -115,22 +137,47 @@ fn long_choices_are_compared_in_full() {
 #[test]
 fn free_texts_and_numbers_that_differ_are_listed_and_are_no_finding() {
     let explained = |text: &str| SampleJob::schema(&["no", "yes"]).answer("/text", text);
-    let number = |value| SampleJob::tensors(vec![floats("x", &[0.5])], floats("y", &[value]));
     for (requests, expected) in [
         ([written("No."), written("Yes.")], "texts x: No. Yes."),
         ([chosen(&["no", "yes"]), written("Yes.")], "texts x: no Yes."),
         ([explained("too young"), explained("too poor")], "texts x: too young too poor"),
-        ([row(&[], Some(0.25)), row(&[], Some(0.75))], "numbers x: 0.25 0.75"),
-        ([number(0.25), number(0.75)], "numbers x: 0.25 0.75"),
+        ([labelled(4), computed(0.75)], "numbers x: 4 0.75"),
     ] {
         asked_about_one_case(requests).assert(Clean, &[expected]);
     }
 }
 
 #[test]
+fn the_steps_of_one_task_need_not_agree() {
+    for requests in [
+        [ranked(["ann", "bob"]), ranked(["cem", "dan"]).answer("/ranking/0/score", 0.75)],
+        [called(["look_up", "grant"], 0), called(["grant", "look_up"], 1)],
+    ] {
+        let findings = asked_about_one_case(requests).findings();
+        let listed = [findings.cases_with_several_numbers, findings.cases_with_several_texts];
+        assert_eq!((findings.verdict, listed[0].count + listed[1].count), (Clean, 1));
+    }
+}
+
+#[test]
+fn embeddings_are_compared_with_nothing() {
+    let embedded = |value| {
+        let tensors = vec![floats("embedding", &[value])];
+        let response = Response::Embedding { tensors, input: InputUsage::default() }.to_bytes();
+        SampleJob { response, ..SampleJob::classification("a page").ask("/reference", "x") }
+    };
+    let mut month = AuditedMonth::new();
+    month.ask("small", &[embedded(0.25), embedded(0.5)]);
+    month.ask("large", &[embedded(0.75)]);
+    month.ask(MODEL, &[computed(0.25).ask("/reference", "x")]);
+    month.assert(Clean, &[]);
+    assert_eq!(month.findings().totals.repeated_cases, 0);
+}
+
+#[test]
 fn labels_without_a_case_are_counted() {
     let mut month = AuditedMonth::new();
-    month.ask(MODEL, &[labelled(4), labelled(7), written("Hello.")]);
+    month.ask(MODEL, &[labelled(4), computed(0.5), written("Hello.")]);
     month.assert(Clean, &[]);
     assert_eq!(month.findings().totals.choices_without_case, 2);
 }

@@ -3,7 +3,7 @@
 use palisade_proof::audit::ApprovedPeriod;
 use palisade_proof::audit::AuditVerdict::{Clean, Failed, Undecided};
 
-use super::answers::{classified, written};
+use super::answers::{classified, row, written};
 use super::history::{CREDIT, START, UndecidedJob, approved, declined, model};
 use super::month::{AuditedMonth, listing};
 use crate::jobs::SampleJob;
@@ -47,6 +47,9 @@ fn the_periods_of_a_listing_hold_for_jobs_that_name_its_root() {
     terms.periods = vec![period(None, Some(START + 1))];
     month.show(UndecidedJob::new("by root", &[approved("a")]).for_model(model(CREDIT), None));
     month.assert(Failed, &["outside approval [a]"]);
+    // The auditor adds its own copy of the model.
+    month.approve(CREDIT);
+    month.assert(Failed, &["outside approval [a]"]);
 }
 
 fn judged(label: &str) -> SampleJob {
@@ -80,6 +83,22 @@ fn shopping_between_two_versions_is_never_clean() {
     month.assert(Undecided, &["undecided 3: declined approved"]);
     declare(&mut month, "second", "loan");
     month.assert(Failed, &["case 3: declined approved"]);
+}
+
+#[test]
+fn shopping_between_two_regressors_is_never_clean() {
+    let mut month = AuditedMonth::new();
+    month.ask("first", &[row(&[], Some(0.25)).ask("/reference", "x")]);
+    month.ask("second", &[row(&[], Some(0.75)).ask("/reference", "x")]);
+    month.assert(Undecided, &["undecided x: 0.25 0.75"]);
+    declare(&mut month, "first", "price");
+    declare(&mut month, "second", "price");
+    month.assert(Failed, &["case x: 0.25 0.75"]);
+    declare(&mut month, "second", "risk");
+    month.assert(Clean, &[]);
+
+    month.ask("third", &[row(&[], Some(0.5)).ask("/reference", "3")]);
+    month.assert(Undecided, &["undecided 3: declined 0.5"]);
 }
 
 #[test]
