@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,7 @@ from palisade import (
     update_proof,
     verify,
 )
-from support import DIGITS, ECHO, IMAGES, REPOSITORY, Net
+from support import DIGITS, ECHO, IMAGES, REPOSITORY, Net, Program, wait_until
 
 VECTORS = REPOSITORY / "chain/proof/tests/vectors"
 CASES = [json.loads(line) for line in (VECTORS / "cases.jsonl").read_bytes().splitlines()]
@@ -99,3 +101,21 @@ def test_a_missing_file_or_a_folder_has_no_verdict(tmp_path: Path) -> None:
         with pytest.raises(PalisadeError) as caught:
             verify(path)
         assert type(caught.value) is PalisadeError
+
+
+@pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+def test_a_program_that_is_ended_leaves_no_copy_of_a_proof(
+    ending: signal.Signals, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    code = """
+        def texts():
+            print("the proof is written")
+            yield input()
+        verify(b"an application", text=texts())
+    """
+    with Program(code) as program:
+        program.read()
+        assert [it.read_bytes() for it in tmp_path.glob("*/proof.json")] == [b"an application"]
+        os.killpg(program.process.pid, ending)
+        wait_until(lambda: not any(tmp_path.iterdir()))

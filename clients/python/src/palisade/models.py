@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -22,6 +21,7 @@ from palisade.deadline import Deadline
 from palisade.decisions import Policy, Value, read_policy
 from palisade.errors import PalisadeError, printable
 from palisade.gateway import Gateway
+from palisade.private_files import temporary_folder
 from palisade.tensors import DTYPES, Array
 
 NAME = re.compile(r"[a-z0-9][\w.-]*(/[a-z0-9][\w.-]*)?(?<!\.onnx)", re.ASCII | re.IGNORECASE)
@@ -189,7 +189,7 @@ def name_or_path(source: ModelSource) -> Iterator[str | Path]:
             raise PalisadeError("file.unreadable", detail, hint)
         yield path
     elif isinstance(source, bytes) or hasattr(source, "SerializeToString"):
-        with tempfile.TemporaryDirectory(prefix="palisade-") as folder:
+        with temporary_folder() as folder:
             path = Path(folder, "model.onnx")
             path.write_bytes(source if isinstance(source, bytes) else source.SerializeToString())
             yield path

@@ -1,11 +1,26 @@
-"""Writes a private file so that no interruption leaves a hidden copy behind."""
+"""Private files and folders of which no interruption leaves a hidden copy behind."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import secrets
+import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+
+from palisade.process import after_exit
+
+# A command that has just lost its parent may still be adding a file.
+_REMOVE = 'rm -rf -- "$0" || { sleep 2; rm -rf -- "$0"; }'
+
+
+@contextlib.contextmanager
+def temporary_folder() -> Iterator[Path]:
+    """Only its owner can read it. It is removed however this program ends, even by `kill -9`."""
+    folder = tempfile.TemporaryDirectory(prefix="palisade-")
+    with after_exit(_REMOVE, folder.name), folder:
+        yield Path(folder.name)
 
 
 def replace(path: Path, content: bytes) -> None:

@@ -8,8 +8,8 @@ import os
 import shutil
 import subprocess
 import weakref
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from importlib import metadata
 from pathlib import Path
@@ -87,6 +87,29 @@ def run_command(*arguments: str, cwd: Path | None = None) -> Any:
         return process.document.result()
     finally:
         process.stop()
+
+
+@contextmanager
+def after_exit(script: str, argument: str) -> Iterator[None]:
+    """Has a shell run `script`, with `argument` as `$0`, if this program dies within the block."""
+    try:
+        shell = subprocess.Popen(  # noqa: S603
+            ["/bin/sh", "-c", f"read -r line; {script}", argument],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            # A signal to this program's group must not end it too.
+            start_new_session=True,
+        )
+    except OSError:
+        # A container may have no shell. Its files end with it.
+        shell = None
+    with ExitStack() as stack:
+        if shell and shell.stdin:
+            _STDIN_PIPES.add(shell.stdin)
+            stack.enter_context(shell)
+            stack.callback(shell.kill)
+        yield
 
 
 def _stop(child: subprocess.Popen[bytes], stdin: IO[bytes], parent: int, seconds: float) -> None:

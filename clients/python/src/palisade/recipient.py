@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ from palisade.arguments import PathLike, absolute, authority
 from palisade.deadline import Deadline
 from palisade.errors import FalseProofError, PalisadeError, UndecidedProofError, printable
 from palisade.models import Inputs, ModelSource, name_or_path
+from palisade.private_files import temporary_folder
 from palisade.process import Process
 from palisade.results import Answer
 from palisade.tensors import Array
@@ -98,7 +98,7 @@ def verify(
     """
     deadline = Deadline(timeout)
     with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="palisade-")))
+        folder = stack.enter_context(temporary_folder())
         arguments = [_proof_path(file, folder), *_sources(checkpoint, history, ca)]
         if model is not None:
             arguments.append(f"--model={stack.enter_context(name_or_path(model))}")
@@ -140,8 +140,7 @@ def update_proof(
     Arguments and errors are those of `verify`.
     """
     deadline = Deadline(timeout)
-    with tempfile.TemporaryDirectory(prefix="palisade-") as name:
-        folder = Path(name)
+    with temporary_folder() as folder:
         arguments = [_proof_path(file, folder), *_sources(checkpoint, history, ca)]
         # Only this command reports the reason of a failure.
         _run(["verify", *arguments], folder, deadline)

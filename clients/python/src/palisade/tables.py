@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import tempfile
 import uuid
 import warnings
 from collections.abc import Mapping, Sequence
@@ -16,6 +15,7 @@ import numpy as np
 from palisade.arguments import PathLike
 from palisade.errors import PalisadeError
 from palisade.models import NAME, Model
+from palisade.private_files import temporary_folder
 from palisade.process import run_command
 
 
@@ -94,7 +94,7 @@ def import_model(
     from palisade.conversion.export import Export
 
     with (
-        tempfile.TemporaryDirectory(prefix="palisade-") as folder,
+        temporary_folder() as folder,
         # The import tries extreme values, of which the original would warn.
         np.errstate(all="ignore"),
         warnings.catch_warnings(),
