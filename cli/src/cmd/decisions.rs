@@ -4,8 +4,8 @@
 //! people's text, so they are escaped wherever they go.
 
 mod export;
-mod import;
 mod find;
+mod import;
 mod log;
 mod record;
 mod selection;
@@ -176,7 +176,8 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
     let location = database.location();
     super::job::recorded::close_before_erasure(context, database, &filter)?;
     if !yes {
-        let open = if filter.decision.is_none() { database.open_requests(&filter)?.len() } else { 0 };
+        let open =
+            if filter.decision.is_none() { database.open_requests(&filter)?.len() } else { 0 };
         let count = decisions(database.count(&filter)? + open as u64);
         context.output.notice(&format!("This erases {count} in {location}. It cannot be undone."));
     }
@@ -184,7 +185,10 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
     let erased = context.output.while_busy("erasing", || database.erase(&filter, &actor()))?;
     // After a typing error, nobody must tell a customer that the data is gone.
     if erased == 0 && !is_blank_already(database, &filter)? {
-        let text = format!("no decision in {location} matches, so none was erased");
+        let mut text = format!("no decision in {location} matches, so none was erased");
+        if database.may_have_proofs_in_memory()? {
+            text += " there; gateways drop any matching proof that they hold only in memory";
+        }
         return Err(Problem::new(ErrorCode::RecordsUnknown, text).into());
     }
     let document = ErasedDocument { schema: "palisade.decisions-erase/1", erased };

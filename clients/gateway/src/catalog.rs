@@ -100,6 +100,8 @@ pub(crate) struct Catalog {
     /// The allowed models that could not be opened at the start, by their names here: no node answered, or
     /// their listings were withdrawn or suspended. They are opened when a caller asks for them.
     awaited: BTreeMap<String, RemoteModel>,
+    /// What each name of `--model` stands for.
+    sources: BTreeMap<String, String>,
     imported: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
     /// The models that are used without being imported. Only the gateway's owner adds to them.
     added: Mutex<BTreeMap<Digest, Arc<ServedModel>>>,
@@ -115,17 +117,18 @@ impl Catalog {
             transport: transport.clone(),
             allowed: (!models.is_empty()).then(Vec::new),
             awaited: BTreeMap::new(),
+            sources: BTreeMap::new(),
             imported: Mutex::default(),
             added: Mutex::default(),
             listed: Mutex::default(),
         };
-        let mut sources = BTreeMap::new();
         for model in models {
             let (name, source) = match model.split_once('=') {
                 Some((name, source)) => ModelStore::check_name(name).map(|()| (name, source))?,
                 None => (model.as_str(), model.as_str()),
             };
-            if sources.insert(name, source).is_some_and(|other| other != source) {
+            let earlier = catalog.sources.insert(name.to_owned(), source.to_owned());
+            if earlier.is_some_and(|other| other != source) {
                 let text = format!("--model gives the name {name} to two models");
                 return Err(Problem::new(ErrorCode::Usage, text).hint("Rename one of them."));
             }
@@ -176,6 +179,9 @@ impl Catalog {
     /// only this machine uses comes with each root that has had it.
     pub(crate) fn records_of(&self, name: String) -> Filter {
         let mut model_roots = self.store.roots_ever_named(&name);
+        if let Some(source) = self.sources.get(&name).filter(|source| **source != name) {
+            model_roots.extend(self.store.roots_ever_named(source));
+        }
         let listing = match self.awaited.get(&name) {
             Some(RemoteModel::Listed(listing)) => Some(listing.clone()),
             Some(RemoteModel::Registered(root)) => {

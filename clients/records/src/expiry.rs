@@ -60,6 +60,7 @@ impl Database {
         let clocks = self.read(|sql| Clocks::of_any_chain(sql, host))?;
         self.redate_addresses(clocks)?;
         expired.addresses = self.expire_addresses(present(clocks))?;
+        self.expire_notices(present(clocks))?;
         if expired.calls > 0 {
             // A busy gateway forgets some every few seconds.
             tracing::debug!(calls = expired.calls, "calls have expired");

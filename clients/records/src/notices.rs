@@ -14,7 +14,7 @@ use crate::chain_time::Clocks;
 use crate::private::{self, NewPrivateRows};
 use crate::record::reference_of;
 use crate::sql::Sql;
-use crate::{Database, Filter, RecordId, RecordState, Result, damaged};
+use crate::{Database, Filter, RecordId, RecordState, Result, damaged, erasure, search};
 
 /// No process may hold the proof of an unstored record for longer.
 pub const UNSTORED_AGE_MAX: Duration = Duration::from_secs(600);
@@ -56,13 +56,27 @@ impl Database {
         })
     }
 
-    /// Removes the filters of erasures that no proof in memory is old enough for.
-    pub fn remove_old_notices(&self, now: TimeMs) -> Result<()> {
-        let text = "SELECT id FROM erasure_notices WHERE due_ms <= ?";
-        let due = self.read(|sql| {
-            let now = Clocks::of_any_chain(sql, now)?.earlier();
-            sql.query(text, &[now.into()])
+    /// Completes the erasure of the records that [`Self::erased_among`] has named, which only the holder of their
+    /// proofs can. Their calls would confirm a guess at the requests, and let a retry download the answers again.
+    pub fn erase_unstored(&self, ids: &BTreeSet<RecordId>) -> Result<()> {
+        self.write_with_reserve(|sql| {
+            let rows = search::rows_of(sql, &Vec::from_iter(ids.iter().copied()))?;
+            let mut records = search::by_rows(sql, &Vec::from_iter(rows.into_iter().flatten()))?;
+            records.retain(|found| found.record.state == RecordState::Unstored);
+            erasure::remove(sql, &records, RecordState::Erased)
         })?;
+        self.remove_old_pages()
+    }
+
+    /// Whether a gateway may still hold the proof of an unstored record.
+    pub fn may_have_proofs_in_memory(&self) -> Result<bool> {
+        Ok(self.read(|sql| newest_unstored(sql, palisade_clock::wall()))?.is_some())
+    }
+
+    /// Removes the filters of erasures that no proof in memory is old enough for.
+    pub(crate) fn expire_notices(&self, now: TimeMs) -> Result<()> {
+        let text = "SELECT id FROM erasure_notices WHERE due_ms <= ?";
+        let due = self.read(|sql| sql.query(text, &[now.into()]))?;
         let due: Vec<u64> = due.iter().map(|row| row.get(0)).collect::<Result<_>>()?;
         if due.is_empty() {
             return Ok(());
@@ -77,7 +91,6 @@ impl Database {
     /// Leaves a notice of an erasure, unless no replica can have a proof in memory.
     pub(crate) fn announce_erasure(&self, filter: &Filter) -> Result<()> {
         let now = palisade_clock::wall();
-        self.remove_old_notices(now)?;
         let Some(newest) = self.read(|sql| newest_unstored(sql, now))? else { return Ok(()) };
         let after_newest = newest.saturating_add(TimeMs(1));
         let until = filter.until.map_or(after_newest, |until| until.min(after_newest));

@@ -58,10 +58,11 @@ impl Payer {
         lock(&self.unstored).remove_expired(palisade_clock::now());
         let held = Vec::from_iter(lock(&self.unstored).values.values().cloned());
         let erased = self.database.erased_among(held.iter().map(Arc::as_ref))?;
-        if !erased.is_empty() {
-            lock(&self.unstored).remove_if(|proof| erased.contains(&RecordId::of(proof)));
+        if erased.is_empty() {
+            return Ok(());
         }
-        self.database.remove_old_notices(palisade_clock::wall())
+        lock(&self.unstored).remove_if(|proof| erased.contains(&RecordId::of(proof)));
+        self.database.erase_unstored(&erased)
     }
 }
 

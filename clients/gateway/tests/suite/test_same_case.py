@@ -4,7 +4,8 @@ import json
 
 import pytest
 from databases import on_both_databases
-from paid import REQUESTS, TEXT, job_of, listed
+from harness import DIGITS, ROOT, wait_for
+from paid import REQUESTS, TEXT, Request, job_of, listed
 
 pytestmark = pytest.mark.usefixtures("tiny")
 
@@ -31,3 +32,12 @@ def test_an_erasure_at_one_replica_reaches_the_memory_of_another(start):
     assert TEXT.encode() in answering.proof(gone)
     erasing.http.delete("/v1/proofs", params={"reference": "2041"}).raise_for_status()
     assert TEXT.encode() not in answering.proof(gone) and TEXT.encode() in answering.proof(kept)
+    wait_for(lambda: [one["state"] for one in erasing.http.get("/v1/proofs").json()["data"]] == ["erased", "unstored"])
+
+
+def test_an_erasure_by_an_alias_reaches_the_earlier_imports_behind_it(start, palisade):
+    palisade.json("model", "import", ROOT / "examples/demo/table.onnx", "--name", "retrained")
+    job_of(Request("/v1/models/loans:predict", {"instances": [{"a": 1, "b": 0}]}).send(start("--model", "loans=retrained")))
+    palisade.json("model", "import", DIGITS, "--name", "retrained")
+    assert start("--model", "loans=retrained").http.delete("/v1/proofs", params={"model": "loans"}).json() == {"erased": 1}
+    palisade.json("model", "remove", "retrained")

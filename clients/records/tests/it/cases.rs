@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use palisade_protocol::units::{Amount, TimeMs};
-use palisade_records::{AnswerSource, Filter, NewCases, Persistence, RecordId};
+use palisade_records::{AnswerSource, Filter, NewCases, Persistence, RecordId, RecordState};
 use palisade_sdk::{JobOrder, Request};
 use palisade_sdk_fixtures::example::genesis;
 
+use crate::expiry::expire_at;
 use crate::harness::{Backend, case, found, officer, with_decision};
 use crate::lender::{Lender, RISKY, application};
 
@@ -65,15 +66,17 @@ fn an_erasure_reaches_the_memory_of_every_replica(backend: &mut Backend) {
         );
     }
     assert!(!backend.holds("2041-Zoe"));
+    replica.erase_unstored(&replica.erased_among(&held).unwrap()).unwrap();
+    let is_erased = |id| eraser.record(id).unwrap().unwrap().state == RecordState::Erased;
+    assert_eq!(Vec::from_iter(ids.iter().copied().map(is_erased)), [true, true, true, false]);
 
     // A case may come back after its erasure.
     held.extend(unstored(&[application("2041-Zoe", "a loan")]));
     assert_eq!(replica.erased_among(&held).unwrap().len(), 3);
 
     let in_an_hour = TimeMs(lender.time().0 + 3_600_000);
-    replica.remove_old_notices(in_an_hour).unwrap();
+    eraser.expire(in_an_hour).unwrap();
     assert_eq!(replica.erased_among(&held).unwrap().len(), 3, "a host's clock alone ends nothing");
-    replica.advance_chain_time(&genesis().chain_id, in_an_hour).unwrap();
-    replica.remove_old_notices(in_an_hour).unwrap();
+    expire_at(&eraser, in_an_hour);
     assert!(replica.erased_among(&held).unwrap().is_empty());
 }
