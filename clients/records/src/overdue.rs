@@ -1,13 +1,17 @@
 //! [`Overdue`]: what has expired by the host's clock, and stays because its chain does not say so too.
 
-use palisade_protocol::digest::ChainId;
+use std::collections::BTreeMap;
+
+use palisade_protocol::digest::{ChainId, JobId};
 use palisade_protocol::units::TimeMs;
 use palisade_sdk::Client;
 
 use crate::access_log::{self, AccessAction, Principal};
-use crate::chain_time::Clocks;
+use crate::chain_time::{Clocks, OF_CHAIN};
 use crate::sql::Sql;
-use crate::{Database, ExpiryCounts, Result, addresses, call_expiry, expiry};
+use crate::{
+    Database, ExpiryCounts, Result, addresses, call_expiry, expiry, retention, unanswered,
+};
 
 /// The result of [`Database::overdue`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,6 +27,7 @@ pub struct SilentChain {
     pub chain: ChainId,
     /// The time of its newest block that was verified, if any was.
     pub proven: Option<TimeMs>,
+    /// These include the requests of open jobs.
     pub records: u64,
     pub calls: u64,
 }
@@ -36,7 +41,8 @@ impl Database {
                 if !clocks.is_chain_silent() {
                     continue;
                 }
-                let records = expiry::count_due(sql, chain, host)?;
+                let open: u64 = due_open_jobs(sql, chain, host)?.values().sum();
+                let records = open + expiry::count_due(sql, chain, host)?;
                 let calls = call_expiry::count_due(sql, chain, host)?;
                 if records > 0 || calls > 0 {
                     overdue.counts.records += records;
@@ -60,6 +66,13 @@ impl Database {
     /// records, so `by` must have confirmed it. It does not count as proven afterwards.
     pub fn expire_overdue(&self, host: TimeMs, by: &Principal) -> Result<ExpiryCounts> {
         self.write_with_reserve(|sql| access_log::append(sql, by, AccessAction::ConfirmTime, &[]))?;
+        for (chain, clocks) in self.read(|sql| Clocks::of_each_chain(sql, host))? {
+            if clocks.is_chain_silent() {
+                for job in self.read(|sql| due_open_jobs(sql, chain, host))?.into_keys() {
+                    self.write_with_reserve(|sql| unanswered::close(sql, job, None))?;
+                }
+            }
+        }
         let present =
             |clocks: Clocks| if clocks.is_chain_silent() { clocks.host } else { clocks.earlier() };
         let expired = self.expire_by(host, present, by)?;
@@ -83,6 +96,23 @@ impl Database {
             }
         }
     }
+}
+
+/// The open jobs whose records would have expired by `host`, with the number of their stored requests. Nobody can
+/// finish a job of a chain that is gone, so they would stay for ever.
+fn due_open_jobs(sql: &mut Sql, chain: ChainId, host: TimeMs) -> Result<BTreeMap<JobId, u64>> {
+    let mut due = BTreeMap::new();
+    let Some(period) = retention::read(sql)? else { return Ok(due) };
+    let text = format!(
+        "SELECT job, opened_ms, CAST(LENGTH(positions) / 8 - COALESCE(LENGTH(erased), 0) / 4 AS BIGINT)
+         FROM jobs WHERE cost IS NULL AND is_stored = 1 AND {OF_CHAIN}"
+    );
+    for row in sql.query(&text, &[chain.into()])? {
+        if period.end(row.get(1)?).is_some_and(|end| end <= host) {
+            due.insert(row.get(0)?, row.get(2)?);
+        }
+    }
+    Ok(due)
 }
 
 /// Whether more would expire if the chain's time were that of the host.

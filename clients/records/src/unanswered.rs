@@ -15,7 +15,7 @@ use crate::private::{self, NewPrivateRows};
 use crate::record::parse_job_part;
 use crate::sql::Sql;
 use crate::writer::{self, NewRecords};
-use crate::{Database, RecordId, RecordState, Result, calls, damaged};
+use crate::{Database, Filter, RecordId, RecordState, Result, calls, damaged};
 
 impl Database {
     /// Computes and records the answers of unanswered jobs whose model `client` [has at
@@ -72,6 +72,21 @@ impl Database {
         })?;
         tracing::info!(%job, "computed the answers of a job that nobody had collected");
         Ok(true)
+    }
+
+    /// The unanswered jobs whose answers can no longer be computed after an erasure with this filter.
+    pub fn answerable_jobs(&self, filter: &Filter) -> Result<Vec<JobId>> {
+        let text = "SELECT job FROM jobs WHERE spare_input IS NOT NULL";
+        let mut jobs = Vec::new();
+        for row in self.read(|sql| sql.query(text, &[]))? {
+            let job = row.get(0)?;
+            if filter.job.is_none_or(|only| only == job)
+                && self.count(&Filter { job: Some(job), ..filter.clone() })? > 0
+            {
+                jobs.push(job);
+            }
+        }
+        Ok(jobs)
     }
 
     /// How many requests of a job are recorded as unanswered.

@@ -91,3 +91,19 @@ fn an_imported_model_answers_for_a_watch_and_before_an_erasure() {
     let again = sender.json(&["run", "posts", "blue plums", "--reference", "post-3"]);
     assert_eq!(list(&again["results"])[0]["id"], format!("{job}-1"));
 }
+
+#[test]
+fn an_erasure_first_answers_an_unanswered_job_whose_model_has_turned_up() {
+    let sender = Sender::new();
+    let model = example("demo/table.onnx");
+    let rows = sender.node.dir.path().join("rows.csv");
+    std::fs::write(&rows, "reference,a,b\n2041,1,0\n2042,0,1\n").unwrap();
+    let job = sender.abandon(&[arg(&model), arg(&rows)]);
+    assert!(!sender.ask(&sender.urls, &["job", "watch", &job]).status.success());
+    assert_eq!(sender.open_jobs(), 0);
+
+    sender.json(&["model", "import", arg(&model)]);
+    assert_eq!(sender.json(&["decisions", "erase", "2041", "--yes"])["erased"], 1);
+    let again = sender.json(&["run", arg(&model), r#"{"a":0,"b":1}"#, "--reference", "2042"]);
+    assert_eq!(list(&again["results"])[0]["id"], format!("{job}-1"));
+}

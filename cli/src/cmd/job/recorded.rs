@@ -119,16 +119,17 @@ impl<'a> RecordedJob<'a> {
     }
 }
 
-/// Closes the open jobs that have ended and have a matching request. Once one of their requests is erased, the
-/// answers to the others can no longer be computed. An erasure needs neither a node nor a key, so a failure is
-/// only a warning.
+/// Closes the open jobs that have ended and have a matching request, and answers such unanswered ones. Once one of
+/// their requests is erased, the answers to the others can no longer be computed. An erasure needs neither a node
+/// nor a key, so a failure is only a warning.
 pub(in crate::cmd) fn close_before_erasure(
     context: &Context,
     database: &Database,
     filter: &Filter,
 ) -> Result<()> {
     let jobs: BTreeSet<JobId> = database.open_requests(filter)?.iter().map(|id| id.job).collect();
-    if jobs.is_empty() {
+    let unanswered = database.answerable_jobs(filter)?;
+    if jobs.is_empty() && unanswered.is_empty() {
         return Ok(());
     }
     let close = || -> Result<()> {
@@ -141,11 +142,13 @@ pub(in crate::cmd) fn close_before_erasure(
             RecordedJob { node: &node, chain: &chain, id, database: Some(database.clone()) }.close()
         };
         // One job that fails must not keep the others open.
-        let results = Vec::from_iter(jobs.iter().copied().filter(has_ended).map(close));
+        let mut results = Vec::from_iter(jobs.iter().copied().filter(has_ended).map(close));
+        let answer = |id: &JobId| Ok(database.answer_job(&client, *id).map(drop)?);
+        results.extend(unanswered.iter().map(answer));
         results.into_iter().collect()
     };
     if let Err(error) = close() {
-        context.output.notice(&format!("warning: an open job is not collected first: {error:#}"));
+        context.output.notice(&format!("warning: a job is not collected first: {error:#}"));
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use palisade_protocol::units::{Amount, TimeMs};
 use palisade_records::access_log::AccessAction;
 use palisade_records::{
     AnswerSource, Call, CallPart, Database, Filter, NewCases, Persistence, RecordId, RecordState,
-    Result, StoredCall,
+    Result, Retention, StoredCall,
 };
 use palisade_sdk::requests::RequestError;
 use palisade_sdk::{
@@ -393,7 +393,26 @@ fn a_sender_that_still_waits_does_not_bring_an_erased_request_back(backend: &mut
     assert_eq!(["2", "3"].map(|it| found(&database, &case(it)).len()), [1, 0]);
 }
 
+fn an_open_job_of_a_silent_chain_is_overdue_and_expires_when_confirmed(backend: &mut Backend) {
+    let weekend = Weekend::new(backend, 9);
+    let database = &weekend.database;
+    database.set_retention(Retention::Days(30), &officer()).unwrap();
+    make_old(backend);
+    database.erase(&case(GONE), &officer()).unwrap();
+    let in_days = |days| palisade_clock::wall().saturating_add(TimeMs(days * DAY_MS));
+    assert_eq!(database.overdue(in_days(27)).unwrap().counts.records, 0);
+    database.expire_overdue(in_days(27), &officer()).unwrap();
+    database.expire(in_days(29)).unwrap();
+    assert!(backend.holds(STAYS));
+
+    assert_eq!(database.overdue(in_days(29)).unwrap().counts.records, 8);
+    assert_eq!(database.expire_overdue(in_days(29), &officer()).unwrap().records, 8);
+    weekend.assert_only_leaver_erased(RecordState::Expired);
+    assert!(!backend.holds(STAYS));
+}
+
 on_both!(
+    an_open_job_of_a_silent_chain_is_overdue_and_expires_when_confirmed,
     the_model_at_hand_computes_the_answers,
     without_the_model_each_request_is_unanswered_and_decided_again,
     an_unanswered_job_is_answered_when_its_model_turns_up,
