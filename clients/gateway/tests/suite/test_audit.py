@@ -42,8 +42,9 @@ def lender(tmp_path_factory):
             lender = Palisade(net.program, net.folder)
             lender.net = net
             import_encoder(lender, "cut", "ForSequenceClassification", ["allow", "flag"])
-            for name in CHATS:
-                import_decoder(lender, name)
+            # With the same context, they would be one model under three names.
+            for number, name in enumerate(CHATS):
+                import_decoder(lender, name, context=2048 + number)
             for name, labels in TABLES.items():
                 import_table(lender, name, labels)
             yield lender

@@ -40,7 +40,7 @@ def import_all(palisade):
     }
 
 
-def import_decoder(palisade, name):
+def import_decoder(palisade, name, context=2048):
     """A Llama with one token for each byte."""
     alphabet = sorted(tokenizers.pre_tokenizers.ByteLevel.alphabet())
     tokenizer = tokenizers.Tokenizer(tokenizers.models.BPE({byte: at for at, byte in enumerate(alphabet)}, []))
@@ -51,7 +51,7 @@ def import_decoder(palisade, name):
     shapes |= {f"model.{norm}norm": (WIDTH,) for norm in ("", "layers.0.input_layer", "layers.0.post_attention_layer")}
     shapes |= {f"model.layers.0.self_attn.{part}_proj": SQUARE for part in "qkvo"}
     shapes |= {f"model.layers.0.mlp.{part}_proj": SQUARE for part in ("gate", "up", "down")}
-    config = {"model_type": "llama", "architectures": ["LlamaForCausalLM"], "max_position_embeddings": 2048, "eos_token_id": tokenizer.token_to_id("<|im_end|>")}
+    config = {"model_type": "llama", "architectures": ["LlamaForCausalLM"], "max_position_embeddings": context, "eos_token_id": tokenizer.token_to_id("<|im_end|>")}
     return import_folder(palisade, name, tokenizer, random_weights(shapes), config, {"chat_template": TEMPLATE, "eos_token": "<|im_end|>"})
 
 
