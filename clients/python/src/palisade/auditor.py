@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import tempfile
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack
@@ -16,6 +15,7 @@ from palisade.deadline import Deadline
 from palisade.errors import PalisadeError, printable
 from palisade.frames import frame_of, require_pandas
 from palisade.models import ModelSource, name_or_path
+from palisade.private_files import temporary_folder
 from palisade.process import Process
 
 if TYPE_CHECKING:
@@ -118,7 +118,7 @@ def audit(
             arguments += [f"--question={question}={place}" for place in places(sources)]
         for warning, sources in (accept or {}).items():
             arguments += [f"--accept={place}={warning}" for place in places(sources)]
-        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="palisade-"))
+        folder = stack.enter_context(temporary_folder())
         rows = Path(folder, "rows.jsonl")
         document = _run([*arguments, f"--rows={rows}"], deadline)
         with rows.open("rb") as lines:
