@@ -72,8 +72,8 @@ impl Database {
                      records match in all else"
                 );
                 return Err(Problem::new(ErrorCode::Usage, text).hint(format!(
-                    "If it was, palisade decisions erase takes that root as --model. Otherwise run \
-                     palisade model remove {root}, or name each model by its root."
+                    "If it was, palisade decisions erase takes that root as --model. Otherwise name \
+                     each model by its root, or delete that import with palisade model remove --local {root}."
                 )));
             }
         }

@@ -40,4 +40,4 @@ def test_an_erasure_by_an_alias_reaches_the_earlier_imports_behind_it(start, pal
     job_of(Request("/v1/models/loans:predict", {"instances": [{"a": 1, "b": 0}]}).send(start("--model", "loans=retrained")))
     palisade.json("model", "import", DIGITS, "--name", "retrained")
     assert start("--model", "loans=retrained").http.delete("/v1/proofs", params={"model": "loans"}).json() == {"erased": 1}
-    palisade.json("model", "remove", "retrained")
+    palisade.json("model", "remove", "--local", "retrained")
