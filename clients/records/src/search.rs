@@ -206,8 +206,19 @@ pub(crate) fn select_page(
     limit: usize,
 ) -> Result<Vec<SqlRow>> {
     let Some(clauses) = page_clauses(sql, filter, order, after)? else { return Ok(Vec::new()) };
-    let limit = limit.min(u32::MAX as usize);
-    sql.query(&format!("{select} WHERE {} LIMIT {limit}", clauses.text), &clauses.values)
+    let limit = limit_clause(sql, filter, limit as u64);
+    sql.query(&format!("{select} WHERE {} {limit}", clauses.text), &clauses.values)
+}
+
+/// PostgreSQL has no statistics of decisions, and takes each for so rare that a page has all its records.
+/// It would then sort all that remain, for each page. A limit that it cannot see keeps it to the index's
+/// order.
+pub(crate) fn limit_clause(sql: &Sql, filter: &Filter, rows: u64) -> String {
+    let rows = rows.min(u32::MAX.into());
+    if sql.is_sqlite() || filter.decision.is_none() {
+        return format!("LIMIT {rows}");
+    }
+    format!("LIMIT (SELECT {rows})")
 }
 
 /// The conditions and the `ORDER BY` of the records that follow the cursor; `None` if none can match.

@@ -92,14 +92,17 @@ impl TableScan {
         loop {
             let text = format!(
                 "SELECT COUNT(*), CAST(COALESCE(SUM(body_bytes), 0) AS BIGINT)
-                 FROM (SELECT records.body_bytes FROM records WHERE {} LIMIT {limit}) AS page",
-                page.text
+                 FROM (SELECT records.body_bytes FROM records WHERE {} {}) AS page",
+                page.text,
+                search::limit_clause(sql, &self.filter, limit)
             );
             let size = sql.query_one(&text, &page.values)?.ok_or_else(missing_row)?;
-            let (count, bytes): (u64, u64) = (size.get(0)?, size.get(1)?);
+            let count: u64 = size.get(0)?;
+            let bytes: u64 = size.get(1)?;
             if count <= 1 || bytes <= PAGE_BYTES_MAX {
-                let text = format!("{SELECT_ROWS} WHERE {} LIMIT {count}", page.text);
-                return sql.query(&text, &page.values);
+                let limit = search::limit_clause(sql, &self.filter, count);
+                return sql
+                    .query(&format!("{SELECT_ROWS} WHERE {} {limit}", page.text), &page.values);
             }
             // Powers of two keep the number of prepared statements small.
             limit = 1 << (count * PAGE_BYTES_MAX / bytes).max(1).ilog2();

@@ -182,3 +182,26 @@ on_both!(
     records_of_an_earlier_wallet_are_found_and_erased,
     a_copy_has_the_dates_of_the_blocks,
 );
+
+#[test]
+#[ignore = "needs the programs of PostgreSQL"]
+fn a_page_of_a_frequent_decision_reads_only_its_own_records_in_postgres() {
+    let mut backend = Backend::start_postgres();
+    let database = backend.open();
+    Lender::start().decide(&database, &[application("1", "a loan")]);
+    backend.sql(
+        "INSERT INTO records SELECT id + n, job, time_ms + n, model, state, call, position + n, NULL,
+             decision_hash, is_error, body, body_bytes
+         FROM records, generate_series(1, 20000) AS n;
+         ANALYZE",
+    );
+    let filter = Filter { from: Some(TimeMs(1)), ..with_decision("approved") };
+    assert_eq!(database.find(&filter, None, 1_000).unwrap().len(), 1_000);
+    // A session reports what it has read when it ends.
+    drop(database);
+    let server = backend.postgres().unwrap();
+    let read = "SELECT SUM(idx_tup_read) FROM pg_stat_user_indexes WHERE relname = 'records'";
+    let reported = || server.sql(read).parse::<u64>().ok().filter(|rows| *rows >= 1_000);
+    let rows = palisade_clock::poll(crate::server::START_TIMEOUT, reported).unwrap();
+    assert!(rows < 2_000, "{rows}");
+}
