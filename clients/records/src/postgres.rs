@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use url::Url;
 use zeroize::Zeroizing;
 
-use self::parameters::{Setting, given_address, is_socket, split_settings};
+use self::parameters::{Setting, given_address, is_socket, require_readable_files, split_settings};
 pub(crate) use self::parameters::{check_one_host, check_url};
 pub(crate) use self::refusals::explain;
 use crate::location::malformed;
@@ -78,7 +78,9 @@ pub(crate) async fn connect(
             .map_err(|error| unavailable(format!("{}: {error}", file.display())))?;
         options = options.password(password.trim_end_matches(['\r', '\n']));
     }
-    let (mut connection, route) = open_any(routes(&url, options).await?).await?;
+    let opened = open_any(routes(&url, options).await?).await;
+    let (mut connection, route) =
+        opened.map_err(|problem| require_readable_files(&url).err().unwrap_or(problem))?;
     check_version(&connection)?;
     // This comes first, because settings would otherwise stay in a session that other programs get.
     if pooling == Pooling::Unknown {

@@ -6,8 +6,8 @@ use sqlx::ConnectOptions as _;
 use sqlx::postgres::PgConnectOptions;
 use url::Url;
 
-use crate::Result;
 use crate::location::malformed;
+use crate::{Result, unavailable};
 
 /// A parameter of the server, such as `search_path`.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,6 +47,18 @@ pub(crate) fn check_url(url: &Url) -> Result<()> {
     if is_weakened && !is_local {
         return Err(malformed("another host needs sslmode=verify-full, which is the default")
             .hint("For a private authority, add ?sslrootcert=FILE to palisade --database URL."));
+    }
+    Ok(())
+}
+
+/// Names the file of a certificate or key that cannot be read. The driver says only "no such file".
+pub(super) fn require_readable_files(url: &Url) -> Result<()> {
+    for name in ["sslrootcert", "sslcert", "sslkey"] {
+        // The driver also takes the content in place of a path.
+        let file = parameter(url, name).filter(|value| !value.trim().starts_with("-----BEGIN"));
+        if let Some(error) = file.and_then(|file| std::fs::File::open(file).err()) {
+            return Err(unavailable(format!("the file that {name} names is unreadable: {error}")));
+        }
     }
     Ok(())
 }

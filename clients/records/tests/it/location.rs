@@ -85,6 +85,9 @@ fn postgres_on_another_host_must_prove_its_name() {
     let other_name = format!("{local}?hostaddr=0.0.0.0&{authority}");
     assert_eq!(code(connect(&server, &other_name)), refused, "another name");
     connect(&server, &format!("{remote}?{authority}")).unwrap();
+    let mistyped = format!("{local}?sslmode=verify-full&{authority}.missing");
+    let problem = connect(&server, &mistyped).unwrap_err();
+    assert!(problem.detail.contains("the file that sslrootcert names is unreadable"), "{problem}");
 }
 
 /// The first two are the recipes of PostgreSQL's manual.
