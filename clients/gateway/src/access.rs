@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use palisade_api::Problem;
+use palisade_api::{ErrorCode, Problem};
 use palisade_http::Method;
 use palisade_metrics::IntCounter;
 use palisade_protocol::digest::{Digest, sha256};
@@ -67,22 +67,25 @@ impl AccessControl {
         }
     }
 
-    /// Accepts the named tokens of the database from now on.
+    /// Accepts the named tokens of the database from now on. Fails for a server that can never keep the
+    /// records.
     pub(crate) fn follow_tokens(self: &Arc<Self>, database: Database) -> Result<(), Problem> {
         *lock(&self.named) = NamedTokens::NotLoaded;
         let access = self.clone();
-        let (first_load, first_load_ended) = mpsc::channel::<()>();
+        let (first_load, first_load_ended) = mpsc::channel();
         blocking::spawn("tokens", move || {
             let mut was_loaded = access.reload(&database, &Ok(()));
-            drop(first_load);
+            drop(first_load.send(was_loaded.clone()));
             loop {
                 std::thread::sleep(RELOAD_INTERVAL);
                 was_loaded = access.reload(&database, &was_loaded);
             }
         })?;
         // The gateway also starts while its database does not answer.
-        first_load_ended.recv_timeout(FIRST_LOAD_TIMEOUT).unwrap_or_default();
-        Ok(())
+        match first_load_ended.recv_timeout(FIRST_LOAD_TIMEOUT) {
+            Ok(Err(problem)) if problem.code == ErrorCode::RecordsUnsupported => Err(problem),
+            _ => Ok(()),
+        }
     }
 
     /// Logs an error only if the `previous` attempt had none.

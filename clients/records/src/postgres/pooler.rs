@@ -14,6 +14,8 @@ use crate::Result;
 
 /// A pooler in session mode lets the second connection wait if it has no session to spare.
 const SECOND_SESSION_WAIT: Duration = Duration::from_secs(2);
+/// The pooler's other clients can, by chance, make a few turns look like two sessions.
+const TURNS: usize = 5;
 
 /// Lets two connections take turns. Each must keep meeting a server process of its own.
 pub(super) async fn require_own_session(
@@ -30,6 +32,11 @@ pub(super) async fn require_own_session(
     if let Ok(Ok((mut second, other))) = timeout(SECOND_SESSION_WAIT, second).await {
         // Twice in a row, because a pooler may hand out two processes alternately.
         is_kept = other != own && step(process(&mut second)).await? == other;
+        for _ in 0..TURNS {
+            is_kept = is_kept
+                && step(process(first)).await? == own
+                && step(process(&mut second)).await? == other;
+        }
         drop(step(second.close()).await);
     }
     for _ in 0..2 {

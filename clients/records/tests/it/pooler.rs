@@ -125,3 +125,21 @@ fn other_modes_are_refused_before_anything_is_written_to_postgres() {
     }
     assert_eq!(server.sql("SELECT COUNT(*) FROM pg_tables WHERE schemaname = 'public'"), "0");
 }
+
+#[test]
+#[ignore = "needs the programs of PostgreSQL, and PgBouncer"]
+fn transaction_mode_is_noticed_among_other_clients_of_postgres() {
+    let server = Postgres::start();
+    let pooler = PgBouncer::start(&server, "pool_mode = transaction\ndefault_pool_size = 3");
+    let try_often = || {
+        for _ in 0..5 {
+            let problem = pooler.open("").require_existing().unwrap_err();
+            assert_eq!(problem.code, ErrorCode::RecordsUnsupported, "{problem}");
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(try_often);
+        }
+    });
+}
