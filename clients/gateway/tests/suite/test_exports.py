@@ -46,21 +46,49 @@ def has_file_in(process, folder):
     return False
 
 
-@on_both_databases
-def test_an_export_over_http_1_0_has_its_length(start):
-    gateway = start()
-    SAMPLE.send(gateway).raise_for_status()
+def over_http_1_0(gateway, target, header, body=""):
+    """Returns the lines of the response's head in lower case, and its body."""
     url = httpx.URL(gateway.url)
     with (
         socket.create_connection((url.host, url.port), timeout=60) as connection,
         connection.makefile("rb") as response,
     ):
-        head = f"GET /v1/proofs/export HTTP/1.0\r\nHost: {url.host}:{url.port}\r\n"
-        head += f"Authorization: Bearer {gateway.token}\r\n\r\n"
-        connection.sendall(head.encode())
-        headers, body = response.read().split(b"\r\n\r\n", 1)
+        head = f"{target} HTTP/1.0\r\nHost: {url.host}:{url.port}\r\n{header}\r\n"
+        connection.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+        head, content = response.read().split(b"\r\n\r\n", 1)
+    return head.decode().lower().splitlines(), content
+
+
+@on_both_databases
+def test_an_export_over_http_1_0_has_its_length(start):
+    gateway = start()
+    SAMPLE.send(gateway).raise_for_status()
+    head, body = over_http_1_0(
+        gateway, "GET /v1/proofs/export", f"Authorization: Bearer {gateway.token}"
+    )
     assert body == gateway.http.get("/v1/proofs/export").content != b""
-    assert f"content-length: {len(body)}" in headers.decode().lower().splitlines()
+    assert f"content-length: {len(body)}" in head
+
+
+@on_both_databases
+def test_an_export_that_is_too_long_for_http_1_0_is_refused_with_the_remedy(start, database):
+    gateway = start()
+    SAMPLE.send(gateway).raise_for_status()
+    # One long cell stands in for many records.
+    lengthen = "UPDATE private SET reference = {} WHERE id IN (SELECT body FROM records)"
+    if isinstance(database, Sqlite):
+        with contextlib.closing(sqlite3.connect(database.file, isolation_level=None)) as connection:
+            connection.execute(lengthen.format(f"CAST(hex(zeroblob({32 << 20})) AS BLOB)"))
+    else:
+        database.execute(lengthen.format(f"repeat('0', {64 << 20})::bytea"))
+    head, body = over_http_1_0(
+        gateway,
+        "POST /v1/register/download",
+        "Content-Type: application/x-www-form-urlencoded",
+        f"token={gateway.token}&format=csv",
+    )
+    assert head[0].split()[1] == "505"
+    assert b"proxy_http_version 1.1" in body
 
 
 @on_both_databases
