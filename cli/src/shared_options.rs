@@ -95,8 +95,6 @@ const USES: &[OptionUse] = &[
         &[
             &["run"],
             &["job"],
-            // It collects the open jobs that have a case before it erases that.
-            &["decisions", "erase"],
             &["model", "push"],
             &["model", "remove"],
             &["model", "publish"],
@@ -107,6 +105,8 @@ const USES: &[OptionUse] = &[
         ],
         &[NODE, KEY, DATABASE, &[Checkpoint]],
     ),
+    // It collects the open jobs that have a case before it erases that.
+    used_by(&[&["decisions", "erase"]], &[NODE, KEY, DATABASE]),
     used_by(&[&["validator", "rotate"]], &[NODE, KEY, DATABASE, ADMIN, &[Checkpoint]]),
     used_by(&[&["join"]], &[NODE, KEY, DATABASE, ADMIN, &[Checkpoint]]),
     OptionUse {

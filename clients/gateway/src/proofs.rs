@@ -302,7 +302,8 @@ pub(crate) async fn export(
     };
     let mut start = prefix.as_bytes().to_vec();
     let options = ExportOptions { format, has_inputs, words: gateway.answer_words };
-    let (database, actor) = (gateway.database.clone(), http.actor());
+    let database = gateway.database.clone();
+    let actor = http.actor();
     let memory = http.memory().sibling();
     memory.add(EXPORT_PAGE_BYTES).await?;
     let open = move || -> Result<Exporter> {

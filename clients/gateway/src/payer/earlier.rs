@@ -164,7 +164,8 @@ impl ProofSource {
                 blocking::on_database(move || gateway.payer.database.proofs(&ids)).await??;
             found.into_iter().map(|(_, proof)| Some(proof)).collect()
         } else {
-            let (held_by, wanted) = (gateway.clone(), ids.clone());
+            let held_by = gateway.clone();
+            let wanted = ids.clone();
             let proofs =
                 blocking::on_database(move || held_by.payer.unstored_proofs(&wanted)).await??;
             if self == Self::MemoryOrNodes && proofs.contains(&None) {

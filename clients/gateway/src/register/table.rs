@@ -38,7 +38,8 @@ pub(crate) async fn register_table(
     table: RegisterTable,
 ) -> Result<HttpResponse> {
     let filter = table.filter.resolve(gateway)?;
-    let (database, reference) = (gateway.database.clone(), filter.reference.clone());
+    let database = gateway.database.clone();
+    let reference = filter.reference.clone();
     // If they were counted after the rows, a job that ends in between would be in neither.
     let open_jobs = on_database(move || count_open_jobs(&database, reference.as_deref())).await??;
     proofs::export(gateway, http, filter, ExportFormat::Columns { open_jobs }, table.inputs).await

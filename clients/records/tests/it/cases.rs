@@ -25,7 +25,8 @@ const SPELLINGS: [&str; 6] = [
 ];
 
 fn every_spelling_is_one_case(backend: &mut Backend) {
-    let (lender, database) = (Lender::start(), backend.open());
+    let lender = Lender::start();
+    let database = backend.open();
     let same = lender.decide(&database, &SPELLINGS.map(|it| application(it, "a small loan")));
     let other = lender.decide(&database, &[application("m\u{fc}ller 7", "another loan")]);
     for spelling in SPELLINGS {
@@ -42,9 +43,12 @@ fn every_spelling_is_one_case(backend: &mut Backend) {
 }
 
 fn an_erasure_reaches_the_memory_of_every_replica(backend: &mut Backend) {
-    let (lender, replica, eraser) = (Lender::start(), backend.open(), backend.open());
+    let lender = Lender::start();
+    let replica = backend.open();
+    let eraser = backend.open();
     let unstored = |requests: &[Request]| {
-        let (new, unstored) = (NewCases::default(), Persistence::Unstored);
+        let new = NewCases::default();
+        let unstored = Persistence::Unstored;
         let journal = replica.journal_for(&genesis(), Vec::new(), new, unstored, Amount::MAX);
         let order = JobOrder::new(&lender.models[0], requests);
         let result = lender.client(journal).run(&lender.wallet, &order).unwrap();

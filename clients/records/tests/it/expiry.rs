@@ -112,7 +112,8 @@ fn what_a_silent_chain_keeps_is_shown_and_expires_when_confirmed(backend: &mut B
     database.erase(&case("3"), &operator()).unwrap();
     database.set_retention(Retention::Days(60), &operator()).unwrap();
     let stays = lender.decide(&database, &[application("4", "a loan")]);
-    let (chain, proven) = (genesis().chain_id, lender.time());
+    let chain = genesis().chain_id;
+    let proven = lender.time();
     database.advance_chain_time(&chain, proven).unwrap();
 
     let host = after(proven, 31 * DAY_MS);
@@ -181,6 +182,8 @@ fn a_key_lasts_a_day_whatever_clock_has_dated_it(backend: &mut Backend) {
     assert_eq!(known_after(HOUR_MS), [true, true, false]);
     assert_eq!(known_after(23 * HOUR_MS), [true, true, false]);
     assert_eq!(known_after(DAY_MS), [false, false, false]);
+    // Calls expire every few seconds, so that does not empty the log of SQLite.
+    database.vacuum().unwrap();
     assert!(!backend.holds(fast.fingerprint));
 }
 
