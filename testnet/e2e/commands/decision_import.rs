@@ -60,6 +60,23 @@ fn the_proofs_of_each_release_are_imported_and_saved_unchanged() {
 }
 
 #[test]
+fn a_folder_gives_its_proofs_and_counts_its_other_files() {
+    let cli = Cli::new();
+    let (line, _) = approved_line();
+    let id = Proof::parse(line.as_bytes()).unwrap().id();
+    fs::create_dir(cli.path("saved")).unwrap();
+    for name in ["export.jsonl.gz", "README"] {
+        fs::write(cli.path("saved").join(name), "other").unwrap();
+    }
+    import(&cli, &["saved", &trust(&line)]).assert_error(2, "usage");
+    fs::write(cli.path("saved").join(id), &line).unwrap();
+    fs::write(cli.path("saved/failed.jsonl"), "").unwrap();
+    let done = import(&cli, &["saved", &trust(&line)]);
+    let counts = ["imported", "other_files", "empty_files"].map(|name| &done.document[name]);
+    assert_eq!(counts, [1, 2, 1]);
+}
+
+#[test]
 fn a_bad_line_is_named_and_the_others_are_imported() {
     let cli = Cli::new();
     let (line, _) = approved_line();

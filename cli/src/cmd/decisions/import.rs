@@ -6,7 +6,6 @@
 mod entries;
 mod files;
 mod report;
-mod utf16;
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +18,7 @@ use palisade_sdk::{TrustedHistory, not_proven};
 use palisade_terminal::Task;
 
 use self::entries::{Entries, Entry};
-use self::files::ImportFile;
+use self::files::{FileList, ImportFile};
 use self::report::ImportReport;
 use super::record::{self, ImportNames};
 use super::{actor, decisions};
@@ -31,6 +30,8 @@ use crate::output::from_error;
 
 /// A file that begins with so many lines that are no proofs is not read further.
 const OTHER_LINES_MAX: usize = 1_000;
+const NO_CHAIN: &str = "The files are verified against their chain. Name a node or a site that you trust: \
+    palisade decisions import FILE --checkpoint URL.";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ImportArgs {
@@ -57,7 +58,7 @@ struct Importer<'a> {
 }
 
 pub(super) fn run(context: &Context, database: &Database, args: &ImportArgs) -> Result<()> {
-    let files = ImportFile::list(&args.files)?;
+    let FileList { files, passed_over } = FileList::new(&args.files)?;
     if files.is_empty() {
         return Err(no_proofs().into());
     }
@@ -82,9 +83,10 @@ pub(super) fn run(context: &Context, database: &Database, args: &ImportArgs) -> 
     }
     report.counts = context.output.while_busy("importing", || import.finish())?;
 
+    let has_no_proofs = report.other_files == files.len() as u64;
+    report.other_files += passed_over;
     let location = printable(&database.location().to_string());
     context.output.document(&report, || report.to_text(&location));
-    let has_no_proofs = report.other_files == files.len() as u64;
     let problem = unreachable.or_else(|| report.problem());
     let problem = problem.or_else(|| unconfirmed.map(|_| not_confirmed()));
     problem.or_else(|| has_no_proofs.then(no_proofs)).map_or(Ok(()), |problem| Err(problem.into()))
@@ -103,19 +105,23 @@ fn trusted_history(
         let fetch = || TrustedHistory::fetch(verifier, nodes);
         return Ok(context.output.while_busy("asking for the checkpoint", fetch)?);
     }
-    genesis_file(&context.global, &context.home).map_err(|error| {
-        from_error(&error).hint(
-            "The files are verified against their chain. Name a node or a site that you trust: \
-             palisade decisions import FILE --checkpoint URL.",
-        )
-    })?;
-    let nodes = context.node_client()?;
+    genesis_file(&context.global, &context.home)
+        .map_err(|error| from_error(&error).hint(NO_CHAIN))?;
+    let nodes = context.node_client().map_err(|error| with_other_sources(from_error(&error)))?;
     let client = nodes.client(&nodes.chain()?);
-    let newest = client.catch_up()?;
+    let newest = client.catch_up().map_err(with_other_sources)?;
     // A restored database knows only the time of its backup, and would take in what has expired since.
     database.advance_chain_time(&client.genesis().chain_id, newest.time_ms())?;
     verifier.checkpoints.push(newest.history().into());
     Ok(TrustedHistory::fetch(verifier, Some(nodes.transport.clone()))?)
+}
+
+fn with_other_sources(problem: Problem) -> Problem {
+    if problem.code != ErrorCode::ApiUnreachable {
+        return problem;
+    }
+    let hint = format!("{} Without a node, give --checkpoint and --history.", problem.hint);
+    problem.hint(hint)
 }
 
 impl Importer<'_> {
@@ -184,7 +190,8 @@ impl Importer<'_> {
             }
         }
         match (other_lines.is_empty(), file.is_in_folder) {
-            (true, _) => {}
+            // An export of nothing is empty, but so is one that has failed.
+            (true, _) => self.report.empty_files += u64::from(!has_proofs),
             (false, true) => self.report.other_files += 1,
             (false, false) => {
                 let problem = Problem::new(ErrorCode::Usage, "it is neither an export nor a proof");

@@ -3,9 +3,9 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use palisade_sdk::proof::{Failure, PROOF_BYTES_MAX, Proof};
 
-use super::utf16::Utf16Reader;
 use crate::cmd::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -26,23 +26,17 @@ pub(super) struct Entry {
 
 impl<'a> Entries<'a> {
     /// The inner error says why such a file has no proofs.
-    pub(super) fn open(mut file: impl Read + 'a) -> io::Result<Result<Self, &'static str>> {
+    pub(super) fn open(file: impl Read + 'a) -> io::Result<Result<Self, &'static str>> {
+        // Windows PowerShell saves the output of a command as UTF-16.
+        let mut file =
+            DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file);
         let mut beginning = Vec::new();
         file.by_ref().take(BEGINNING_BYTES).read_to_end(&mut beginning)?;
         if let Some(kind) = other_kind(&beginning) {
             return Ok(Err(kind));
         }
-        let unit: Option<fn([u8; 2]) -> u16> = match beginning[..] {
-            [0xff, 0xfe, ..] => Some(u16::from_le_bytes),
-            [0xfe, 0xff, ..] => Some(u16::from_be_bytes),
-            _ => None,
-        };
-        let bytes = BufReader::with_capacity(BATCH_BYTES, Cursor::new(beginning).chain(file));
-        let text: Box<dyn BufRead + 'a> = match unit {
-            Some(unit) => Box::new(BufReader::new(Utf16Reader::new(bytes, unit))),
-            None => Box::new(bytes),
-        };
-        Ok(Ok(Self { lines: ExportLines::new(text, START), ahead: None }))
+        let text = BufReader::with_capacity(BATCH_BYTES, Cursor::new(beginning).chain(file));
+        Ok(Ok(Self { lines: ExportLines::new(Box::new(text), START), ahead: None }))
     }
 
     /// About the number of bytes that have been read.
@@ -92,6 +86,7 @@ impl<'a> Entries<'a> {
     }
 }
 
+/// Files that were joined have one at the beginning of each.
 fn without_mark(line: &[u8]) -> &[u8] {
     line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
 }
@@ -108,10 +103,12 @@ fn other_kind(beginning: &[u8]) -> Option<&'static str> {
     if beginning.starts_with(b"SQLite format 3") {
         return Some("it is a database; export its decisions first");
     }
-    // Without marks, quotes and the zeros of UTF-16, a table begins alike however it was saved.
-    let letters = Vec::from_iter(beginning.iter().copied().filter(u8::is_ascii_graphic));
-    let letters = letters.strip_prefix(b"\"").unwrap_or(&letters);
-    letters
+    let text = String::from_utf8_lossy(beginning);
+    if text.trim_start().starts_with('[') && text.contains("palisade.proof") {
+        return Some("it is a JSON array, and an export has one proof on each line");
+    }
+    let header = beginning.strip_prefix(b"\"").unwrap_or(beginning);
+    header
         .starts_with(b"reference")
         .then_some("it is the table for spreadsheets, which has no proofs")
 }
@@ -144,11 +141,13 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_recognised_however_it_was_saved() {
+    fn other_kinds_of_files_are_named() {
         for table in [&b"\xef\xbb\xbf\"reference\",\"time\""[..], b"reference;time", b"PK\x03\x04"]
         {
             assert!(Entries::open(table).unwrap().err().unwrap().contains("no proofs"));
         }
+        let array = format!("[{PROOF}]");
+        assert!(Entries::open(array.as_bytes()).unwrap().err().unwrap().contains("array"));
         assert_eq!(failures(b""), []);
     }
 }

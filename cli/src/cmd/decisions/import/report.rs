@@ -18,6 +18,7 @@ pub(super) struct ImportReport {
     pub(super) erasures_left: u64,
     /// Files in folders that are no proofs or exports.
     pub(super) other_files: u64,
+    pub(super) empty_files: u64,
     /// The number of lines and files that were not imported.
     refused: u64,
     /// The first of them.
@@ -43,6 +44,7 @@ impl ImportReport {
             counts: ImportCounts::default(),
             erasures_left: 0,
             other_files: 0,
+            empty_files: 0,
             refused: 0,
             refusals: Vec::new(),
             code: None,
@@ -91,7 +93,7 @@ impl ImportReport {
         let hint = match code {
             ErrorCode::ProofFalse | ErrorCode::ProofUndecided => {
                 "Whatever verified was imported. Get the original file, or name the file's chain \
-                 with --checkpoint URL, and repeat the import."
+                 with --checkpoint, and --history if no node has it. Then repeat the import."
             }
             ErrorCode::Usage => {
                 "Import an export with proofs (.jsonl): palisade decisions export --file FILE.jsonl."
@@ -105,7 +107,7 @@ impl ImportReport {
         let counts = &self.counts;
         let details = [
             (counts.present, "already in the database"),
-            (counts.withheld, "not refilled, because they are erased or have expired here"),
+            (counts.withheld, "not filled, because they are erased, expired or unstored here"),
             (counts.expired, "recorded without content, because their retention has ended"),
             (counts.overdue, "overdue by this host's clock; see palisade database expire --help"),
             (counts.erased, "erased, as in the files"),
@@ -115,6 +117,7 @@ impl ImportReport {
             (counts.in_open_jobs, "left out, because the files have only a part of their open job"),
             (counts.without_request, "left out, because they prove a job and no request"),
             (self.other_files, "other files passed over"),
+            (self.empty_files, "empty files"),
             (self.refused, "refused:"),
         ];
         let mut lines = vec![format!("imported {} into {location}", decisions(counts.imported))];
