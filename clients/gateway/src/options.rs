@@ -96,8 +96,8 @@ pub struct GatewayOptions {
     no_store: bool,
     /// What to do about "store": false in a request. To honour it loses the proof, and leaves audits
     /// incomplete. To overrule it records the request, and tells the caller. Without this option or
-    /// --no-store, such a request is refused before it is paid.
-    #[arg(long, env = "PALISADE_STORE_FALSE", hide_env_values = true, value_name = "CHOICE")]
+    /// --no-store, such a request is refused before it is paid. The default is $PALISADE_STORE_FALSE.
+    #[arg(long, value_name = "CHOICE")]
     store_false: Option<StoreFalse>,
     /// Where a token is created if there is no `token_file`.
     #[arg(skip = user_state_dir().join("gateway"))]
@@ -181,10 +181,12 @@ impl GatewayOptions {
 
     pub(crate) fn limits(&self, genesis: &Genesis) -> Result<PayerLimits> {
         let daily = self.daily_limit.or(genesis.is_local().then_some(LOCAL_DAILY_LIMIT));
+        let store_false =
+            self.store_false.map_or_else(StoreFalse::from_variable, |it| Ok(Some(it)))?;
         let store = if self.no_store {
-            StorePolicy::not_storing(self.store_false)?
+            StorePolicy::not_storing(store_false)?
         } else {
-            StorePolicy::storing(self.store_false)
+            StorePolicy::storing(store_false)
         };
         Ok(PayerLimits {
             request: Amount(self.request_limit),

@@ -3,6 +3,7 @@
 //! Some libraries send `store: false` without being told to. Honouring it loses a proof for ever, and overruling
 //! it keeps what a caller wanted forgotten. So neither is a default: the operator chooses.
 
+use clap::ValueEnum;
 use palisade_api::{ErrorCode, Problem};
 use palisade_records::{Database, Persistence};
 
@@ -13,17 +14,31 @@ use crate::error::{HttpRefusal, Result};
 pub(crate) const STORE_HEADER: &str = "x-palisade-store";
 pub(crate) const OVERRULED: &str = "overruled";
 
+const VARIABLE: &str = "PALISADE_STORE_FALSE";
 const UNDECIDED: &str = "false would lose the proof of this request for ever, and the gateway's operator has not \
     decided about that. Nothing was paid. Either send \"store\": true, or have the operator start the gateway with \
     --store-false overrule (record such requests anyway) or --store-false honour (do not record them, which leaves \
     audits incomplete). PALISADE_STORE_FALSE sets the same, also for a testnet";
 
 /// What the operator has decided about `store: false`.
-#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreFalse {
     #[value(alias = "honor")]
     Honour,
     Overrule,
+}
+
+impl StoreFalse {
+    /// An empty variable counts as unset, as Docker Compose and service files leave it.
+    pub(crate) fn from_variable() -> Result<Option<Self>, Problem> {
+        let Some(text) = std::env::var_os(VARIABLE).filter(|text| !text.is_empty()) else {
+            return Ok(None);
+        };
+        Self::from_str(&text.to_string_lossy(), true).map(Some).map_err(|_| {
+            Problem::new(ErrorCode::Usage, format!("{VARIABLE} must be honour or overrule"))
+                .hint("palisade gateway --help")
+        })
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

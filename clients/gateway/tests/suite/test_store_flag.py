@@ -1,9 +1,14 @@
 """Goal: `store: false` loses no proof unless the operator has chosen that, and a caller is told when it is overruled."""
 
+import tarfile
+
 import openai
 import pytest
 from databases import on_both_databases
+from harness import ROOT
+from llama_index.llms.openai_like import OpenAILikeResponses
 from paid import REQUESTS, SAMPLE, TEXT, job_of, listed
+from tiny import CHAT
 
 pytestmark = pytest.mark.usefixtures("tiny")
 HEADER = "x-palisade-store"
@@ -55,7 +60,34 @@ def test_a_paid_call_gets_its_answer_from_a_replica_that_has_not_decided(start):
     assert job_of(retry) == job_of(first) and retry.headers[HEADER] == "overruled"
 
 
+def test_llama_index_is_refused_until_its_default_is_overruled(start):
+    def complete(gateway):
+        llm = OpenAILikeResponses(model=CHAT, api_base=f"{gateway.url}/v1", api_key=gateway.token, max_output_tokens=16)
+        return llm.complete(TEXT).raw
+
+    with pytest.raises(openai.BadRequestError, match="--store-false overrule"):
+        complete(start())
+    gateway = start("--store-false", "overrule")
+    response = complete(gateway)
+    assert response.store is True and TEXT.encode() in gateway.proof(response.id)
+
+
+def test_a_migrated_database_with_unstored_records_honours_it_unless_it_is_overruled(start, palisade, database):
+    with tarfile.open(ROOT / "compatibility/0.3/installation.tar.gz") as archive:
+        (member,) = [member for member in archive if member.name.endswith("palisade/records.db")]
+        database.file.write_bytes(archive.extractfile(member).read())
+    database.file.chmod(0o600)
+    palisade.json("database", "migrate", *database.options)
+    asked = REQUESTS["responses"].unstored()
+    assert asked.send(start()).json()["store"] is False
+    assert asked.send(start("--store-false", "overrule")).json()["store"] is True
+
+
 def test_the_choice_can_come_from_the_environment_and_must_not_contradict_no_store(start, palisade, database, monkeypatch):
+    monkeypatch.setenv("PALISADE_STORE_FALSE", "")
+    assert "Nothing was paid" in SAMPLE.unstored().send(start()).text
+    monkeypatch.setenv("PALISADE_STORE_FALSE", "yes")
+    assert "honour or overrule" in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options)["detail"]
     monkeypatch.setenv("PALISADE_STORE_FALSE", "overrule")
     assert SAMPLE.unstored().send(start()).headers[HEADER] == "overruled"
     assert "--no-store" in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options, "--no-store")["detail"]
