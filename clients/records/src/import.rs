@@ -38,7 +38,7 @@ pub struct ImportCounts {
     pub overdue: u64,
     /// Proofs that had nothing new.
     pub present: u64,
-    /// Proofs whose content was left out, because their record is erased or has expired.
+    /// Proofs whose content was left out, because their record is erased, expired or unstored.
     pub withheld: u64,
     /// New records without content, because their retention has ended.
     pub expired: u64,

@@ -6,7 +6,7 @@ use palisade_proof::{Halves, JobLeaves, Proof};
 use serde::Deserialize;
 
 use crate::record::reference_of;
-use crate::{RecordId, RecordState, Result, body, damaged};
+use crate::{RecordId, Result, body, damaged};
 
 /// What some proofs of a job say. The caller has verified them.
 pub(crate) struct NewRecords {
@@ -17,8 +17,6 @@ pub(crate) struct NewRecords {
     pub(crate) contents: BTreeMap<u32, Option<Content>>,
     /// Whether the proofs come from a file, and not from a job that was paid through this database.
     pub(crate) is_import: bool,
-    /// The state of a new record whose proof has neither half.
-    pub(crate) bare_state: RecordState,
 }
 
 /// All that an erasure removes from a record.
@@ -42,13 +40,12 @@ impl NewRecords {
             leaves: JobLeaves::default(),
             contents: BTreeMap::new(),
             is_import: false,
-            bare_state: RecordState::Unstored,
         }
     }
 
     /// As [`Self::new`], for a job that the database may not know.
-    pub(crate) fn imported(proof: &Proof, bare_state: RecordState) -> Self {
-        Self { is_import: true, bare_state, ..Self::new(proof) }
+    pub(crate) fn imported(proof: &Proof) -> Self {
+        Self { is_import: true, ..Self::new(proof) }
     }
 
     /// Adds a proof of the job, and merges it with an earlier one of the same request.

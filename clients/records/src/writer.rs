@@ -29,9 +29,6 @@ pub(crate) struct Written {
     pub(crate) added: Vec<RecordId>,
     /// Records that have got their answer, or a half that they lacked.
     pub(crate) completed: Vec<RecordId>,
-    pub(crate) unchanged: u64,
-    /// Records that stay without request and response, although the proof has one.
-    pub(crate) withheld: u64,
 }
 
 /// The row of a job.
@@ -258,7 +255,7 @@ impl JobRow {
 
     fn imported_row<'a>(&self, new: &'a NewRecords, index: u32) -> NewRow<'a> {
         let content = new.contents.get(&index).and_then(Option::as_ref).map(Cow::Borrowed);
-        let state = if content.is_some() { RecordState::Kept } else { new.bare_state };
+        let state = if content.is_some() { RecordState::Kept } else { RecordState::Erased };
         NewRow { index, in_call: (self.first_input, index.into()), state, content }
     }
 

@@ -54,7 +54,7 @@ impl ImportedJob {
         Self {
             proof: proof.clone().without_leaf(),
             request_count: proof.request_count().unwrap_or_default() as usize,
-            records: NewRecords::imported(proof, RecordState::Erased),
+            records: NewRecords::imported(proof),
             disclosed: BTreeSet::new(),
             erased: BTreeSet::new(),
         }
@@ -128,7 +128,7 @@ impl ImportedJob {
         for (index, state) in row.states(sql, &self.disclosed)? {
             let count = match (state, new.contains(&index)) {
                 (RecordState::Expired, true) => &mut counts.expired,
-                (RecordState::Erased | RecordState::Expired, _) => &mut counts.withheld,
+                _ if !state.is_stored() => &mut counts.withheld,
                 (RecordState::Kept, true) => &mut counts.imported,
                 _ => &mut counts.present,
             };

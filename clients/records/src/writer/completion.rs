@@ -51,14 +51,9 @@ impl JobRow {
             let bytes: usize = known.get(2)?;
             let adds_nothing =
                 |it: &Content| it.has_request && it.has_response && it.bytes == bytes;
-            let Some(given) = given.as_ref().filter(|given| !adds_nothing(given)) else {
-                written.unchanged += 1;
-                continue;
-            };
-            // In an imported job, that state only says that the file's proof had neither half.
-            let is_placeholder = state == RecordState::Unstored && self.nonce.is_none();
-            if has_expired || !(state.is_stored() || is_placeholder) {
-                written.withheld += 1;
+            let Some(given) = given.as_ref().filter(|given| !adds_nothing(given)) else { continue };
+            // An unstored record may have been erased too: it has no reference by which to mark it.
+            if has_expired || !state.is_stored() {
                 continue;
             }
             let own = contents::load(sql, &[row_of(index)])?.pop().map(|loaded| loaded.halves);
@@ -66,7 +61,6 @@ impl JobRow {
             own.request.take_if(|request| !leaves.has_request(index, request));
             let content = Content::merged(id, Some(given), own)?;
             if state == RecordState::Kept && content.as_ref().is_none_or(|it| it.bytes == bytes) {
-                written.unchanged += 1;
                 continue;
             }
             replaced.extend(known.get::<Option<u64>>(3)?);

@@ -8,10 +8,11 @@ use palisade_api::ErrorCode;
 use palisade_proof::Proof;
 use palisade_protocol::digest::{Address, ChainId, Digest, JobId, TxId};
 use palisade_protocol::history::HistoryPath;
-use palisade_protocol::units::TimeMs;
+use palisade_protocol::units::{Amount, TimeMs};
 use palisade_records::access_log::AccessAction;
 use palisade_records::{
-    Database, FileErasures, Filter, ImportCounts, RecordId, RecordState, Result, Retention,
+    Database, FileErasures, Filter, ImportCounts, NewCases, Persistence, RecordId, RecordState,
+    Result, Retention,
 };
 use palisade_sdk::{
     AccountLock, JobEnding, JobOrder, Journal, OrderResult, Request, TrustedHistory, Verifier,
@@ -204,6 +205,21 @@ fn an_erasure_wins_over_an_older_export_in_the_same_import(backend: &mut Backend
     assert!(!backend.holds("case-0") && backend.holds("case-1"));
 }
 
+fn an_unstored_record_is_not_filled_because_its_case_may_be_erased(backend: &mut Backend) {
+    let lender = Lender::start();
+    let database = backend.open();
+    let cases = NewCases::default();
+    let journal =
+        database.journal_for(&genesis(), Vec::new(), cases, Persistence::Unstored, Amount::MAX);
+    let requests = batch([0]);
+    let order = JobOrder::new(&lender.models[0], &requests);
+    let proofs = proofs_of(&lender.client(journal).run(&lender.wallet, &order).unwrap());
+    database.erase(&case("case-0"), &officer()).unwrap();
+    let counts = import(&lender, &database, &proofs);
+    assert_eq!(counts, ImportCounts { withheld: 1, ..ImportCounts::default() });
+    assert!(!backend.holds("case-0"));
+}
+
 fn an_open_job_is_closed_once_and_loses_no_request(backend: &mut Backend) {
     let lender = Lender::start();
     let database = backend.open();
@@ -288,6 +304,7 @@ on_both!(
     only_the_nonces_since_the_first_payment_are_accounted_for,
     parts_of_jobs_and_of_proofs_add_up_in_any_order,
     an_erasure_wins_over_an_older_export_in_the_same_import,
+    an_unstored_record_is_not_filled_because_its_case_may_be_erased,
     an_open_job_is_closed_once_and_loses_no_request,
     an_abandoned_job_gets_the_answers_that_the_files_have,
     no_import_extends_a_retention,
