@@ -162,6 +162,20 @@ impl Database {
         }
     }
 
+    /// As [`Self::remove_old_pages`], unless another program uses the file. This is for what happens every few
+    /// seconds, since payments would wait too.
+    pub(crate) fn remove_old_pages_unless_busy(&self) -> Result<()> {
+        if self.location().path().is_none() {
+            return Ok(());
+        }
+        let _writing = self.locks().acquire(WRITE_LOCK)?;
+        let mut sql = self.connection()?;
+        sql.script("PRAGMA synchronous = FULL; PRAGMA busy_timeout = 0")?;
+        let emptied = sql.script("PRAGMA wal_checkpoint(TRUNCATE)");
+        sql.script(&format!("PRAGMA busy_timeout = {}", sqlite::BUSY_TIMEOUT.as_millis()))?;
+        emptied
+    }
+
     /// Fails with `records.full` unless the reserve is complete, so that new payments never use it.
     pub(crate) fn keep_reserve(&self) -> Result<()> {
         self.location().path().map_or(Ok(()), sqlite::keep_reserve)

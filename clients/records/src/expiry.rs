@@ -71,8 +71,10 @@ impl Database {
                 "addresses in the access log have expired"
             );
         }
-        if expired.records > 0 || expired.addresses > 0 {
+        if expired.records > 0 {
             self.remove_old_pages()?;
+        } else if !expired.is_zero() {
+            self.remove_old_pages_unless_busy()?;
         }
         Ok(expired)
     }

@@ -26,7 +26,7 @@ use crate::{Result, damaged, unavailable};
 /// Enough for the log of one transaction of an erasure, and for moving the log into the database.
 const RESERVE_BYTES: u32 = 16 << 20;
 /// How long a statement waits for another process.
-const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The device and inode of a file, which change if somebody replaces it.
 pub(crate) type FileIdentity = (u64, u64);
