@@ -18,6 +18,7 @@ class Liar(ThreadingHTTPServer):
         self.jobs_to_refuse = 0
         self.passes_refused_jobs_on = False
         self.alters_outputs = False
+        self.lacks_outputs = False
         self.statement_replacements: dict[bytes, bytes] = {}
         """What it changes in the pages of a period's statements."""
         self.forged_pages = 0
@@ -35,6 +36,8 @@ class Forward(BaseHTTPRequestHandler):
             liar.job_bytes.append(len(request))
         if self.path.startswith("/v1/events"):
             status, body = problem("api.not_found", 404)
+        elif liar.lacks_outputs and self.path.endswith("/output"):
+            status, body = problem("blob.missing", 404)
         elif self.path == "/v1/jobs" and liar.jobs_to_refuse:
             liar.jobs_to_refuse -= 1
             if liar.passes_refused_jobs_on:
