@@ -1,7 +1,7 @@
 //! `palisade database …`: looks after the database of records. None of these needs a node or a wallet.
 
-mod expire;
 mod copy;
+mod expire;
 mod migrate;
 mod vacuum;
 

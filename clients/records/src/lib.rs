@@ -31,8 +31,8 @@ mod backup;
 mod body;
 mod call_expiry;
 mod calls;
-mod chain_time;
 mod case;
+mod chain_time;
 mod closing;
 mod contents;
 mod copy;
@@ -48,13 +48,13 @@ mod jobs;
 mod journal;
 mod location;
 mod migration;
-mod other_users;
 mod new_records;
 mod notices;
 mod once;
 mod open_erasure;
 mod open_input;
 mod open_references;
+mod other_users;
 mod overdue;
 mod postgres;
 mod private;
@@ -68,8 +68,8 @@ mod spending;
 mod sql;
 mod sqlite;
 mod standing;
-mod store_flag;
 mod statistics;
+mod store_flag;
 pub mod tokens;
 mod totals;
 mod unanswered;
@@ -85,29 +85,29 @@ pub use palisade_sdk::Result;
 
 pub use self::calls::{Call, CallEnd, CallPart, Claim, EndedCall, JobState, StoredCall};
 pub use self::case::Case;
+pub use self::contents::{Export, RecordContent};
+pub use self::copy::RowCounts;
 pub use self::database::{Database, DatabaseStatus};
+pub use self::expiry::ExpiryCounts;
 pub use self::export::{
     AnswerWords, ExportFile, ExportFormat, ExportOptions, InputColumns, Inputs, Outcome,
 };
-pub use self::expiry::ExpiryCounts;
 pub use self::filter::Filter;
 pub use self::import::{FileErasures, Import, ImportCounts};
-pub use self::overdue::{Overdue, SilentChain};
 pub use self::journal::Persistence;
 pub use self::location::Location;
+pub use self::migration::{DamagedRecords, Migration, Progress};
 pub use self::notices::UNSTORED_AGE_MAX;
 pub use self::once::{AnswerSource, Decided, Plan};
 pub use self::open_erasure::OpenCase;
+pub use self::overdue::{Overdue, SilentChain};
 pub use self::record::{
     DecisionRecord, RecordId, RecordState, decode_response, json_line, response_of,
 };
 pub use self::retention::Retention;
-pub use self::vacuum::Vacuum;
-pub use self::copy::RowCounts;
-pub use self::migration::{DamagedRecords, Migration, Progress};
-pub use self::contents::{Export, RecordContent};
 pub use self::standing::{Lookup, NewCases, Scope, Standing, Watermark};
 pub use self::totals::{Counts, NamedModel, Overview, RankedDecision, Totals};
+pub use self::vacuum::Vacuum;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

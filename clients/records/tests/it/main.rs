@@ -5,21 +5,21 @@
 mod harness;
 
 mod access_log;
-mod cases;
 mod backup;
+mod cases;
 mod copy;
 mod damage;
-mod installation;
-mod migration;
 mod erasure;
 mod expiry;
 mod full_disk;
 mod import;
+mod installation;
 mod journal;
 mod layout;
 mod learner;
 mod lender;
 mod location;
+mod migration;
 mod once;
 mod pooler;
 mod releases;

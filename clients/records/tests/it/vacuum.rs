@@ -6,7 +6,7 @@ use palisade_records::{Database, Location};
 use crate::erasure::{GONE, STAYS, decide_mixed};
 use crate::harness::{Backend, case, found, officer, with_decision};
 use crate::lender::Lender;
-use crate::server::{PASSWORD, Postgres};
+use crate::server::{PASSWORD, Postgres, USER};
 
 /// The columns of which PostgreSQL has statistics, and which tell something about a request.
 const TELLING_STATISTICS: &str = "
@@ -70,7 +70,7 @@ fn statistics_have_nothing_private_and_an_owner_clears_old_ones_in_postgres() {
 #[ignore = "needs the programs of PostgreSQL"]
 fn a_vacuum_names_the_table_of_postgres_that_its_user_may_not_rewrite() {
     let server = Postgres::start();
-    let database = open_as_clerk(&server, "CURRENT_USER");
+    let database = open_as_clerk(&server, USER);
     database.check_writable().unwrap();
     let obstacles = database.vacuum().unwrap().obstacles;
     assert!(matches!(&obstacles[..], [one] if one.contains("pg_statistic")), "{obstacles:?}");
