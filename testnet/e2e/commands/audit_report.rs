@@ -219,7 +219,10 @@ fn only_the_sample_finds_validators_that_lied() {
     assert_eq!(chain.audit(&format!("{options} --sample 0"), 0)["verdict"], "clean");
     let sampled = chain.audit(&options, 8);
     assert_eq!(sampled["verdict"], "failed");
-    assert_eq!(sampled["headline"], "Failed on a test chain: 1 answer not reproduced.");
+    assert_eq!(
+        sampled["headline"],
+        "Failed on a test chain: 1 answer not reproduced, 1 answer not compared for lack of a case reference."
+    );
 
     // Another engine may really give another answer.
     let other = WrongAnswer::on_engine(Digest([1; 32])).audit(&options, 10);

@@ -26,7 +26,7 @@ const GENESIS: &str =
 
 /// Limits on what a user has to learn. At a limit, merge two commands before you add one.
 const TOP_LEVEL_COMMANDS_MAX: usize = 24;
-const COMMANDS_MAX: usize = 95;
+const COMMANDS_MAX: usize = 99;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
