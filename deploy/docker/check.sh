@@ -127,7 +127,7 @@ timeout 120 docker wait "$client" >/dev/null || fail "the job did not end: $(doc
     fail "the job was not paid: $(docker logs "$client" 2>&1 | tail -20)"
 printed=$(docker logs "$client" 2>&1)
 grep -x 'label i64 \[1\] = 4' <<<"$printed" || fail "the answer is not the digit 4: $printed"
-grep ' run by ' <<<"$printed" || fail "the job has no receipt: $printed"
+grep ' signed by ' <<<"$printed" || fail "the job has no receipt: $printed"
 
 step "its proof verifies against the checkpoint of a node"
 sealed --no-deps client decisions export >"$context/proof.json" || fail "the job is not recorded"
@@ -172,7 +172,7 @@ for count in 1 3; do
 done
 # A job does not call every validator.
 deadline=$((SECONDS + 240))
-until grep ' run by .*alice' "$context/job" 2>/dev/null; do
+until grep ' signed by .*alice' "$context/job" 2>/dev/null; do
     [ $SECONDS -lt $deadline ] || fail "alice has attested no job: $(status alice)"
     with_workers run --rm -T --no-deps client >"$context/job" 2>&1 || fail "job: $(cat "$context/job")"
 done

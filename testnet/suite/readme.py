@@ -27,7 +27,7 @@ VERIFIER, REGISTER, EXPLORER = re.findall(r"<(http://127\.0\.0\.1.*?)>", README)
 PROGRAM = f"target/{platform.machine()}-unknown-linux-gnu/debug/palisade"
 END = "-- exit code "
 # What differs between two runs: text that is left out, times, prices, and who is chosen to run a job.
-VARYING = r"…|[\d.]+(?= s | PAL)|(?<=run by ).*(?= ·)"
+VARYING = r"…|[\d.]+(?= s | PAL)|(?<=signed by ).*(?= ·)"
 SECONDS = r" +[\d.]+ s\b"
 # The register's picture has these many further cases.
 PICTURED_CASES = 40

@@ -68,7 +68,7 @@ fn attesters(statement: &Statement) -> Option<String> {
         1 => parts.push("1 validator without a name".to_owned()),
         count => parts.push(format!("{count} validators without a name")),
     }
-    Some(format!("Run by {}.", enumeration(&parts)))
+    Some(format!("Signed by {}.", enumeration(&parts)))
 }
 
 fn sources(trusted: &[Trusted]) -> String {

@@ -105,7 +105,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "input_missing",
         "A seat had the time and bandwidth for the input, but did not get it. If as much voting \
-         power says so as a result needs, the client pays the base price, the bytes and a \
+         power says so as a result needs, the client of an open chain pays the base price, the bytes and a \
          tenth of the fuel limit for each seat of the first call",
         "Repeat palisade run, through a node that has peers and stays up until the job is final.",
     ),
@@ -133,7 +133,7 @@ const JOB_ENDS: &[(&str, &str, &str)] = &[
     (
         "run_aborted",
         "The job failed: the sandboxes of as much voting power as a result needs stopped its load \
-         or run. Its client pays for the whole work and the load, for each seat of the first call",
+         or run. On an open chain, its client pays for the whole work and the load, for each seat of the first call",
         "palisade job show JOB names the limit, and palisade run --local MODEL INPUT tries the model for free.",
     ),
     (

@@ -119,7 +119,7 @@ def test_the_file_and_an_address_give_a_green_verdict_with_names(page, member, s
     assert "bank.example asked the model “digits”" in page.text(".green")
     listed, run, checked = wanted["provenance"]
     assert listed.startswith("The model was listed by audit.example on ")
-    assert run.startswith("Run by ")
+    assert run.startswith("Signed by ")
     assert "without a name" not in run
     assert checked == "Checked against 127.0.0.1's copy of the history."
 

@@ -52,14 +52,14 @@ fn a_folder_is_imported_once_and_each_answer_keeps_its_proof() {
     };
     assert!(answer.ends_with(" %"), "{answer}");
     assert_contains(receipt, " PAL model fee + ");
-    assert!(receipt.ends_with(" PAL deposit · run by alice.example · proof.json"), "{receipt}");
+    assert!(receipt.ends_with(" PAL deposit · signed by alice.example · proof.json"), "{receipt}");
 
     let root = &stdout(&run_line(dir, "model list --local"))[..64];
     let stored = dir.join(format!("xdg/palisade/models/{root}/model.onnx"));
     let inode = stored.metadata().unwrap().ino();
     let second = run(&node, &["model", "-", "--proof=."], b"pears\n");
     assert_eq!(stored.metadata().unwrap().ino(), inode);
-    let (_, name) = second[1].split_once(" PAL · run by alice.example · ").unwrap();
+    let (_, name) = second[1].split_once(" PAL · signed by alice.example · ").unwrap();
     for (proof, model, asked) in [("proof.json", root, "red apples"), (name, "./model", "pears")] {
         let checkpoint = format!("--checkpoint=http://{}", node.api);
         let args = ["verify", proof, &checkpoint, "--model", model, "--text", asked];

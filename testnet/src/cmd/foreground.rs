@@ -130,7 +130,7 @@ fn job_line(node: &Transport, id: &JobId, model_names: &mut BTreeMap<Digest, Str
         model_names.get(&job.model_root).cloned(),
         job.phases.map(|phases| format_seconds(phases.total_ms())),
         job.cost.map(|cost| format_pal(cost.0)),
-        (!hosts.is_empty()).then(|| format!("run by {}", hosts.join(", "))),
+        (!hosts.is_empty()).then(|| format!("signed by {}", hosts.join(", "))),
     ];
     let style = if job.status == JobStatus::Succeeded { GOOD } else { BAD };
     let line = line.styled(style, job.status.to_string());

@@ -67,11 +67,12 @@ class StatementPath(Record):
     size: U64
     in_history: list[Hash]
 
+    def results_root(self, statement: bytes):
+        return merkle.climb(merkle.leaf_hash(statement), self.position, self.count, self.in_block)
+
     def block_leaf(self, statement: bytes):
         """The hash that the block has in the history, if it contains this encoded statement."""
-        leaf = merkle.leaf_hash(statement)
-        results_root = merkle.climb(leaf, self.position, self.count, self.in_block)
-        return merkle.leaf_hash(self.block + results_root)
+        return merkle.leaf_hash(self.block + self.results_root(statement))
 
     def checkpoint(self, statement: bytes):
         leaf = self.block_leaf(statement)

@@ -130,7 +130,7 @@ def pay_for_job():
     """The client verifies the result. The high fuel limit gives a frozen run a distant deadline."""
     shown = run(f"""{CLIENT} --api {API} run --keep 30d --no-trial \
         --fuel-limit 50000000000 {MODEL} examples/demo/spin-x.npy""")
-    assert re.search("run by.*kube", shown), shown
+    assert re.search("signed by.*kube", shown), shown
 
 
 def write_model():

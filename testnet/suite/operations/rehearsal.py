@@ -370,7 +370,7 @@ def check_applicant(world):
         assert f"{world.bank} asked" in page.text(".green")
         listed, run, checked = page.report()["provenance"]
     assert listed.startswith(f"The model was listed by {world.auditor} ")
-    assert run.startswith("Run by ") and world.fund.name not in run, run
+    assert run.startswith("Signed by ") and world.fund.name not in run, run
     assert checked == f"Checked against {world.auditor}'s copy of the history."
     return f"{answer.reference} is green at https://{world.auditor}/proofs: declined for {'; '.join(reasons)}"
 

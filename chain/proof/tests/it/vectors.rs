@@ -390,7 +390,7 @@ fn listings(folder: &mut VectorFolder) {
     add("listed", &audited, None, "proven").says(
         "Proven: on 1 January 2027, bank.example asked the model “toxic-bert”, which gave its highest \
          score, 0.07 %, to the label: toxic\nThe model was listed by audit.example on 9 November 2026. \
-         Run by insurer.example and audit.example. Checked against the checkpoint that you gave.\n",
+         Signed by insurer.example and audit.example. Checked against the checkpoint that you gave.\n",
     );
     add("listed-as-expected", &audited, Some(AUDITED), "proven");
     add("listed-by-sender", &own, None, UNCONFIRMED)
@@ -463,14 +463,14 @@ fn attesters_and_sources(folder: &mut VectorFolder) {
     let mut add =
         |name, change| folder.add_job(name, &SampleJob { change, ..SampleJob::score() }, "proven");
     add("run-by-sender", |of| name(of, "insurer.example", ""))
-        .says("Run by insurer.example (the sender) and audit.example.");
+        .says("Signed by insurer.example (the sender) and audit.example.");
     add("run-by-nameless", |of| of.attesters[1].name = "audit.example".parse().ok())
-        .says("Run by audit.example and 1 validator without a name.");
+        .says("Signed by audit.example and 1 validator without a name.");
     add("run-by-many", |of| {
         of.attesters.extend(of.attesters.clone());
         name(of, "", "");
     })
-    .says("Run by insurer.example, audit.example and 2 validators without a name.");
+    .says("Signed by insurer.example, audit.example and 2 validators without a name.");
 
     let proof =
         prove(&SampleJob { change: |of| name(of, "bank.example", AUDITED), ..SampleJob::score() });

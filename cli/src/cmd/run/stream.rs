@@ -202,7 +202,7 @@ impl Totals {
         parts.extend(self.last_job.as_ref().map(|job| match self.paid_batches {
             1 => {
                 let attesters = &job.proven().statement().attesters;
-                format!("run by {}", text::attester_names(job.report(), attesters))
+                format!("signed by {}", text::attester_names(job.report(), attesters))
             }
             count => format!("{count} jobs"),
         }));
