@@ -290,6 +290,7 @@ impl CoreHost {
         }
         // Peers may need our precommit, and the process may end with the commit, as for an upgrade.
         self.request_signatures();
+        self.patience.decide(self.now);
         self.decided.insert(self.height, certificate.clone());
         self.queue_output(PendingOutput::Commit(block, certificate));
     }

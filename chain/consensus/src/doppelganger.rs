@@ -21,7 +21,6 @@ use palisade_protocol::vote::CommitCertificate;
 use crate::block_interval::StartReason;
 use crate::effect::Halt;
 use crate::host::CoreHost;
-use crate::input::ChainLoad;
 use crate::limits::DOPPELGANGER_QUIET_MS;
 use crate::machine::Machine;
 use crate::message_pool::PoolMessage;
@@ -66,11 +65,8 @@ impl Machine {
         let Some(check) = host.doppelganger_check.as_mut() else {
             return;
         };
-        // The machine has no clock, so each height counts as one block interval.
-        let interval = match host.load {
-            ChainLoad::Busy => host.timing.interval,
-            ChainLoad::Idle => host.timing.idle_interval,
-        };
+        // Each height counts as one block interval, which is the least that they take on average.
+        let interval = host.timing.interval_at(host.load);
         let interval = interval.max(Duration::from_millis(FAST_BLOCK_INTERVAL.0));
         match reason {
             StartReason::Live => {

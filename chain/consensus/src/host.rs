@@ -5,6 +5,7 @@
 //! the core is running.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use palisade_protocol::digest::{BlockId, ChainId, Digest};
 use palisade_protocol::keys::PublicKey;
@@ -20,6 +21,7 @@ use crate::effect::{ConflictingCommits, Effect, Halt};
 use crate::input::ChainLoad;
 use crate::limits::POOL_HEIGHTS;
 use crate::message_pool::{AddResult, MessagePool, PoolMessage};
+use crate::patience::Patience;
 use crate::pending_blocks::PendingBlocks;
 use crate::replay::PostponedLog;
 use crate::schedule::ValidatorSchedule;
@@ -78,7 +80,10 @@ pub(crate) struct CoreHost {
     pub(crate) sync: BlockSync,
     pub(crate) schedule: ValidatorSchedule,
     pub(crate) block_interval: BlockInterval,
+    pub(crate) patience: Patience,
     pub(crate) load: ChainLoad,
+    /// The driver's monotonic clock.
+    pub(crate) now: Duration,
     pub(crate) mode: InputMode,
     /// The current height.
     pub(crate) height: Height,
@@ -180,7 +185,7 @@ impl CoreHost {
         added
     }
 
-    pub(crate) fn set_timer(&mut self, kind: TimerKind, round: Round, after: std::time::Duration) {
+    pub(crate) fn set_timer(&mut self, kind: TimerKind, round: Round, after: Duration) {
         self.timers.set(kind, round, after, &mut self.out);
     }
 

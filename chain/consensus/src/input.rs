@@ -67,8 +67,14 @@ pub enum BlockValidity {
 pub enum ChainLoad {
     /// No transaction waits and no job is open.
     Idle,
-    /// Assumed at start, until the driver reports otherwise.
+    /// Jobs are running, and nothing else waits.
+    Running,
+    /// Something needs further blocks, at the block interval. Assumed at start, until the driver reports
+    /// otherwise.
     Busy,
+    /// As `Busy`, and somebody waits for the block of this height, which should start at once. It names the
+    /// height, because the load for the next one comes only some time after a commit.
+    Urgent(Height),
 }
 
 /// An input of [`crate::Machine::step`].

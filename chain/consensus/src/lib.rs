@@ -43,14 +43,14 @@
 //! Reading order: [`input`], [`effect`], [`machine`], then [`message_admission`] (used by the network),
 //! then the private parts: `context` (adapters to the core's types), `host` (state) and `core_effects`
 //! (handlers of the core's effects), `handle/` (one file per kind of input), `wal_queue`
-//! (durability), `signing`, `block_interval`, `pending_blocks`, `message_pool`, `sync`.
+//! (durability), `signing`, `block_interval`, `patience`, `pending_blocks`, `message_pool`, `sync`.
 //!
 //! Invariants:
 //! * a message is signed, and a block committed, only after the log batch that it depends on
 //!   is durable;
 //! * for each height, round and step one value is signed, across restarts;
 //! * every collection has a bound;
-//! * the same inputs give the same effects: the crate reads no clock, draws no randomness, and
+//! * the same inputs at the same times give the same effects: the crate reads no clock, draws no randomness, and
 //!   iterates over no hash map.
 //!
 //! This crate holds no secret key, and does not validate blocks, send messages or write files; its driver does.
@@ -85,10 +85,10 @@ mod core_effects;
 mod core_record;
 mod doppelganger;
 mod handle;
-mod header;
 mod host;
 mod limits;
 mod message_pool;
+mod patience;
 mod pending_blocks;
 mod replay;
 mod schedule;

@@ -5,6 +5,7 @@
 //! the next height if it is due. The caller, called the driver, does all I/O.
 
 use std::fmt;
+use std::time::Duration;
 
 use arc_malachitebft_core_consensus::{Params, process};
 use arc_malachitebft_core_types::{ThresholdParams, ValuePayload, VoteExtensionPolicy};
@@ -12,7 +13,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::{Height, Round};
 use palisade_protocol::vote::CommitCertificate;
 
-use crate::block_interval::BlockInterval;
+use crate::block_interval::StartReason;
 use crate::context::{
     CoreAddress, CoreError, CoreHeight, CoreInput, CoreSet, CoreState, Ctx, our_round,
 };
@@ -22,7 +23,6 @@ use crate::input::{BootState, Input};
 use crate::limits::{CORE_QUEUE_HEIGHTS, CORE_QUEUE_PER_HEIGHT, POOL_HEIGHTS};
 use crate::message_admission::AdmissionWindow;
 use crate::replay::SigningStart;
-use crate::timers::TimerKind;
 use crate::wal_queue::{Logging, PendingOutput};
 
 /// The consensus state machine of one node. It is deterministic, synchronous and single-threaded.
@@ -94,6 +94,12 @@ impl Machine {
     #[must_use]
     pub fn next_key(&self) -> Option<PublicKey> {
         self.host.next_key.or(self.host.key)
+    }
+
+    /// Tells the machine the time of the following inputs, by a monotonic clock with any origin. The time
+    /// decides only how long the machine waits.
+    pub const fn set_time(&mut self, now: Duration) {
+        self.host.now = now;
     }
 
     /// Handles one input. After [`Effect::Halt`] or [`Effect::Fork`] it returns no more effects.
@@ -190,6 +196,9 @@ impl Machine {
                 self.on_certificate_accepted(id, round);
             } else if let Some(reason) = self.next_height_due() {
                 self.count_for_doppelganger_check(reason);
+                self.host
+                    .patience
+                    .start_height((reason == StartReason::Live).then_some(self.host.now));
                 self.start_height(self.host.height.next());
                 self.resume_postponed_log();
             } else {
@@ -198,6 +207,7 @@ impl Machine {
         }
         // Requested once for the whole step, so that its messages can share one write of the log.
         if !self.host.is_stopped {
+            self.start_patience();
             self.host.request_signatures();
         }
         self.release_outputs();
@@ -223,15 +233,13 @@ impl Machine {
         // Logging and signing are switched together: what the core signs must be in the log.
         host.wal.set_logging(host.logging());
         self.core.params.enabled = host.logging() == Logging::On;
-        host.block_interval = BlockInterval::default();
         host.certified = None;
         host.refused_signers.clear();
         host.schedule.prune(height);
         host.pool.prune(height);
         host.blocks.prune(height);
         host.decided = host.decided.split_off(&height.minus(POOL_HEIGHTS));
-        let interval = host.timing.interval;
-        host.set_timer(TimerKind::BlockInterval, Round::ZERO, interval);
+        host.restart_block_interval();
         host.restart_quiet_minute();
         // With `is_restart` the core would drop its queued messages; with a target time its effects would
         // depend on the clock.

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_malachitebft_core_types::{Round as CoreRound, Validity};
 use palisade_protocol::digest::{BlockId, Digest};
@@ -25,6 +26,7 @@ use crate::host::{CoreHost, InputMode};
 use crate::input::{BootState, ChainLoad};
 use crate::machine::Machine;
 use crate::message_pool::{MessagePool, PoolMessage};
+use crate::patience::Patience;
 use crate::pending_blocks::{BlockStatus, PendingBlocks, ProposalInfo};
 use crate::schedule::ValidatorSchedule;
 use crate::signing::UNSIGNED;
@@ -85,7 +87,9 @@ pub(crate) fn boot(boot: BootState, start: SigningStart) -> Result<(Machine, Vec
         sync: BlockSync::new(boot.peer_order),
         schedule,
         block_interval: BlockInterval::default(),
+        patience: Patience::default(),
         load: ChainLoad::Busy,
+        now: Duration::ZERO,
         mode: InputMode::Live,
         height,
         committed: boot.committed,

@@ -15,6 +15,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::Round;
 
 use crate::effect::Effect;
+use crate::input::ChainLoad;
 
 /// What a timer is for. The timers of Malachite's core come first, because `cancel_core_timers` compares
 /// kinds by their order.
@@ -30,6 +31,10 @@ pub enum TimerKind {
     Rebroadcast,
     /// The next height may start.
     BlockInterval,
+    /// The next height may start early, if it is urgent.
+    Refill,
+    /// Somebody waits for this height, and its first proposal has not come in the usual time.
+    Patience,
     /// This block arrived with a timestamp too far in the future, and may be voted for now.
     Early(BlockId),
     /// A block did not arrive, and is requested from another peer.
@@ -68,6 +73,8 @@ pub struct Timing {
     pub cap: Duration,
     /// Time from the start of one height to the start of the next, while there is work.
     pub interval: Duration,
+    /// Replaces `interval` while jobs merely run.
+    pub running_interval: Duration,
     /// Replaces `interval` while the chain is idle.
     pub idle_interval: Duration,
 }
@@ -82,12 +89,22 @@ impl From<&Params> for Timing {
             rebroadcast: Duration::from_millis(params.rebroadcast_timeout_ms.0),
             cap: Duration::from_millis(params.timeout_max_ms.0),
             interval: Duration::from_millis(params.block_interval_ms.0),
+            running_interval: Duration::from_millis(params.running_block_interval().0),
             idle_interval: Duration::from_millis(params.idle_block_interval_ms.0),
         }
     }
 }
 
 impl Timing {
+    /// Time from the start of one height to the start of the next, unless that starts early.
+    pub(crate) const fn interval_at(&self, load: ChainLoad) -> Duration {
+        match load {
+            ChainLoad::Idle => self.idle_interval,
+            ChainLoad::Running => self.running_interval,
+            ChainLoad::Busy | ChainLoad::Urgent(_) => self.interval,
+        }
+    }
+
     /// The duration of a timeout of the core, at most `cap`. All but `Rebroadcast` grow linearly
     /// with the round.
     pub(crate) fn timeout(&self, kind: TimerKind, round: Round) -> Duration {

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use arc_malachitebft_core_consensus::{LocallyProposedValue, ProposedValue};
 use arc_malachitebft_core_types::{Validity, ValueOrigin};
-use palisade_protocol::block::is_block_with_id;
+use palisade_protocol::block::{Header, is_block_with_id};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::units::{Height, Round};
 
 use crate::context::{CoreAddress, CoreHeight, CoreInput, CoreValue, core_round, our_round};
 use crate::effect::{Effect, Halt};
-use crate::header::build_round;
 use crate::input::BlockValidity;
 use crate::limits::{BLOCK_AHEAD_MS_MAX, BLOCK_RETRY_MS};
 use crate::machine::Machine;
@@ -133,7 +132,8 @@ impl Machine {
             };
             // A block whose header does not decode has no round to wait for.
             if let Some(block) = pending.block.clone()
-                && (pending.has_quorum() || build_round(&block).is_none_or(|built| built <= round))
+                && (pending.has_quorum()
+                    || Header::of_block(&block).is_none_or(|header| header.build_round <= round))
             {
                 pending.status = BlockStatus::Validating;
                 self.host.out.push(Effect::Validate { height, id, block });

@@ -1,6 +1,8 @@
 //! Handles `Input::Timeout`. Timeouts of a round go to Malachite's core; the machine's own timers
 //! go to the module that set them.
 
+use palisade_protocol::units::Round;
+
 use crate::context::CoreInput;
 use crate::core_effects::timeout_of;
 use crate::machine::Machine;
@@ -18,21 +20,26 @@ impl Machine {
             TimerKind::Propose
             | TimerKind::Prevote
             | TimerKind::Precommit
-            | TimerKind::Rebroadcast => {
-                if id.kind == TimerKind::Rebroadcast {
-                    self.host.retry_signatures(id.round);
-                }
-                if let Some(timeout) = timeout_of(id.kind, id.round) {
-                    self.step_core(CoreInput::TimeoutElapsed(timeout));
-                }
-                // The round may be stalled because peers have already decided this height.
-                self.request_decided_blocks();
-            }
-            TimerKind::BlockInterval => self.on_block_interval(),
+            | TimerKind::Rebroadcast => self.time_out(id.kind, id.round),
+            TimerKind::BlockInterval => self.host.on_block_interval(),
+            TimerKind::Refill => self.host.on_refill(),
+            TimerKind::Patience => self.on_patience_over(),
             TimerKind::Early(block) => self.release_postponed(block),
             TimerKind::Fetch => self.fetch_missing_blocks(),
             TimerKind::Doppelganger => self.end_doppelganger_check(),
             TimerKind::Sync => self.on_sync_tick(),
         }
+    }
+
+    /// Passes a timeout of a round to the core.
+    pub(crate) fn time_out(&mut self, kind: TimerKind, round: Round) {
+        if kind == TimerKind::Rebroadcast {
+            self.host.retry_signatures(round);
+        }
+        if let Some(timeout) = timeout_of(kind, round) {
+            self.step_core(CoreInput::TimeoutElapsed(timeout));
+        }
+        // The round may be stalled because peers have already decided this height.
+        self.request_decided_blocks();
     }
 }

@@ -63,3 +63,54 @@ fn a_decided_height_repeats_no_vote() {
     assert!(world.nodes[0].timing.rebroadcast < Duration::from_millis(IDLE_MS));
     assert_eq!(world.repeated, 0);
 }
+
+/// Tells all machines that the next height is urgent. Returns the milliseconds until they have committed it.
+fn commit_urgently(world: &mut ConsensusWorld) -> u64 {
+    let load = ChainLoad::Urgent(world.tip(0).next());
+    (0..4).for_each(|node| world.step(node, Input::Load(load)));
+    commit_heights(world, 1)
+}
+
+/// Goal: a few urgent heights wait for no interval, and many come no faster than at the interval.
+#[test]
+fn urgent_heights_start_at_once_and_keep_the_average_rate() {
+    let mut world = idle_world();
+    world.run_for(INTERVAL_MS);
+    let times: Vec<u64> = (0..23).map(|_| commit_urgently(&mut world)).collect();
+    assert!(times[..3].iter().all(|ms| *ms < INTERVAL_MS / 3), "{times:?}");
+    let total = times.iter().copied().fold(0, u64::saturating_add);
+    assert!((20 * INTERVAL_MS..21 * INTERVAL_MS).contains(&total), "{times:?}");
+}
+
+/// Goal: the load of a height does not start the one after it, before the mempool has seen the commit.
+#[test]
+fn an_urgent_height_does_not_hurry_the_next() {
+    let mut world = idle_world();
+    world.run_for(INTERVAL_MS);
+    let both = commit_urgently(&mut world) + commit_heights(&mut world, 1);
+    assert!(both >= INTERVAL_MS, "{both} ms");
+}
+
+/// Goal: a dead proposer costs a fraction of the chain's timeout while somebody waits, and all of it otherwise.
+#[test]
+fn a_busy_chain_gives_up_on_a_proposer_early() {
+    let slowest = |load| {
+        let mut world = ConsensusWorld::new(4, 5, InjectedFaults::default());
+        for node in &mut world.nodes {
+            node.timing.propose = Duration::from_secs(3);
+        }
+        world.boot_all();
+        (0..4).for_each(|node| world.step(node, Input::Load(load)));
+        commit_heights(&mut world, 10);
+        assert!(world.nil_prevotes.is_empty());
+        world.nodes[3].machine = None;
+        let commit = |_| {
+            let began = world.now;
+            let next = world.tip(0).next();
+            assert!(world.run_until(10_000, |world| world.tip(0) >= next));
+            world.now - began
+        };
+        (0..4).map(commit).max().unwrap()
+    };
+    assert!(slowest(ChainLoad::Busy) < 1_500 && slowest(ChainLoad::Idle) > 3_000);
+}

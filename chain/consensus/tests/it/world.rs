@@ -336,6 +336,7 @@ impl ConsensusWorld {
         let Some(machine) = self.nodes[node].machine.as_mut() else {
             return;
         };
+        machine.set_time(std::time::Duration::from_millis(self.now));
         let effects = machine.step(input);
         self.perform(node, effects);
     }
