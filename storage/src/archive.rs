@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use palisade_clock::Deadline;
 use palisade_protocol::archive::{ArchivePage, EncodedHeader, PAGE_BLOCKS_MAX, PAGE_BYTES_TARGET};
-use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::block::split_block;
 use palisade_protocol::codec::encode;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{Height, TimeMs};
@@ -97,7 +97,7 @@ pub(crate) trait BlockSource {
 /// The header of a block in the block log, if that can be read.
 pub(crate) fn header_in(log: &BlockReader, height: Height) -> Option<EncodedHeader> {
     let stored = log.block(height).ok()??;
-    let header = EncodedHeader(stored.block.get(..HEADER_BYTES)?.to_vec());
+    let header = EncodedHeader(split_block(&stored.block)?.0.to_vec());
     // A page with a header of another block would make this node look like a liar.
     (header.id() == stored.id).then_some(header)
 }

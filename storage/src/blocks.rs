@@ -21,7 +21,7 @@ mod retention;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::block::HEADER_BYTES_MIN;
 use palisade_protocol::digest::{BlockId, ChainId, Digest};
 use palisade_protocol::limits::{BLOCK_BYTES_MAX, CERTIFICATE_BYTES_MAX};
 use palisade_protocol::units::Height;
@@ -42,7 +42,8 @@ const RECORD_BLOCK: u8 = 1;
 /// Length of the fields before the block: height, block id and block length.
 const PREFIX_BYTES: usize = 8 + 32 + 4;
 const _: () = assert!(
-    PREFIX_BYTES + HEADER_BYTES + BLOCK_BYTES_MAX + CERTIFICATE_BYTES_MAX <= BLOCK_RECORD_BYTES_MAX
+    PREFIX_BYTES + HEADER_BYTES_MIN + BLOCK_BYTES_MAX + CERTIFICATE_BYTES_MAX
+        <= BLOCK_RECORD_BYTES_MAX
 );
 
 /// A committed block with its commit certificate.

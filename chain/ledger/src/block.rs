@@ -10,7 +10,7 @@ use palisade_protocol::history::results_root;
 use palisade_protocol::limits::{BLOCK_EVIDENCE_BYTES_MAX, BLOCK_TXS_MAX};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::statement::Statement;
-use palisade_protocol::tx::Tx;
+use palisade_protocol::tx::{Tx, TxBody};
 use palisade_protocol::validators::ValidatorSet;
 
 pub use header::BuilderKeys;
@@ -52,6 +52,29 @@ pub struct AppliedBlock {
     pub before: State,
 }
 
+impl AppliedBlock {
+    /// Compares the block's statements with the root in its header, if that has one.
+    ///
+    /// # Errors
+    /// [`BlockInvalid::Results`].
+    pub fn check_results(&self, header: &Header) -> Result<(), BlockInvalid> {
+        match header.results {
+            Some(stated) if stated.root != self.results_root => {
+                Err(BlockInvalid::Results { found: stated.root, expected: self.results_root })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// A block after its end-of-block steps, and before its leaf is in the history.
+struct Execution {
+    ctx: ExecutionContext,
+    outcomes: Vec<TxOutcome>,
+    next_set: Option<ValidatorSet>,
+    statements: Vec<Statement>,
+}
+
 /// Decodes the transactions of a block and verifies every signature. Callers that have verified
 /// some of them before may build the list themselves.
 ///
@@ -81,11 +104,13 @@ impl State {
         header: &Header,
         txs: &[Verified<Tx>],
     ) -> Result<AppliedBlock, BlockInvalid> {
-        self.apply_checked(self.check_header(header)?, txs)
+        let applied = self.apply_checked(self.check_header(header)?, txs)?;
+        applied.check_results(header)?;
+        Ok(applied)
     }
 
     /// As [`Self::apply`], for callers that have called [`Self::check_header`] before they decoded
-    /// the body.
+    /// the body. They must call [`AppliedBlock::check_results`] afterwards.
     ///
     /// # Errors
     /// As [`Self::apply`].
@@ -94,12 +119,7 @@ impl State {
         context: BlockContext,
         txs: &[Verified<Tx>],
     ) -> Result<AppliedBlock, BlockInvalid> {
-        let mut ctx = ExecutionContext::new(self.clone(), context);
-        let outcomes = execute_transactions(&mut ctx, txs)?;
-        let next_set = end_block(&mut ctx, &outcomes)?;
-        // Statements come after the end-of-block steps, which decide most jobs. The history
-        // follows, because its new leaf commits to them.
-        let statements = history::statements(&ctx, self)?;
+        let Execution { mut ctx, outcomes, next_set, statements } = self.execute(context, txs)?;
         let results_root = results_root(&statements);
         history::append_block(&mut ctx, &results_root);
         // The check scans the whole state, which is too slow for every block of a large chain.
@@ -119,6 +139,29 @@ impl State {
             results_root,
             before: self.clone(),
         })
+    }
+
+    fn execute(
+        &self,
+        context: BlockContext,
+        txs: &[Verified<Tx>],
+    ) -> Result<Execution, BlockInvalid> {
+        let mut ctx = ExecutionContext::new(self.clone(), context);
+        jobs::count_slow_block(&mut ctx)?;
+        let outcomes = execute_transactions(&mut ctx, txs)?;
+        let next_set = end_block(&mut ctx, txs, &outcomes)?;
+        // Statements come after the end-of-block steps, which decide most jobs.
+        let statements = history::statements(&ctx, self)?;
+        Ok(Execution { ctx, outcomes, next_set, statements })
+    }
+
+    /// No statement depends on the id of its block, so a builder can learn them before it has a header.
+    fn results_root_of(
+        &self,
+        context: BlockContext,
+        txs: &[Verified<Tx>],
+    ) -> Result<Digest, BlockInvalid> {
+        Ok(results_root(&self.execute(context, txs)?.statements))
     }
 
     /// Number of blocks from one check of all invariants to the next.
@@ -164,6 +207,7 @@ fn execute_transactions(
 /// Runs the end-of-block steps. Returns the scheduled validator set if it has changed.
 fn end_block(
     ctx: &mut ExecutionContext,
+    txs: &[Verified<Tx>],
     outcomes: &[TxOutcome],
 ) -> Result<Option<ValidatorSet>, InvariantBroken> {
     let BlockContext { height, time_ms, id, builder, .. } = ctx.block;
@@ -189,8 +233,13 @@ fn end_block(
     // The set is fixed only now, after every step that can change a voting power.
     let next_set = staking::schedule_set(ctx);
     let scheduled_proposer = ctx.state.advance_priorities(time_ms);
-    let head =
-        ChainHead { height, time_ms, block: id, has_txs: !outcomes.is_empty(), ..ctx.state.head() };
+    // Nobody waits for the proof of a reveal, so it causes no further block.
+    let is_reveal = |tx: &Verified<Tx>| {
+        ctx.state.has_protocol(2)
+            && matches!(&tx.message().body, TxBody::Report(report) if jobs::only_reveals(report))
+    };
+    let has_txs = !txs.iter().all(is_reveal);
+    let head = ChainHead { height, time_ms, block: id, has_txs, ..ctx.state.head() };
     ctx.state.chain.put(SingletonKey, head);
     ctx.state
         .blocks

@@ -24,7 +24,7 @@ pub struct ChainHead {
     pub time_ms: TimeMs,
     /// Id of the last block. Before the first block, this field holds the chain id.
     pub block: BlockId,
-    /// Whether the last block has transactions; see [`State::has_work`].
+    /// Whether the last block has transactions that the next header should prove soon; see [`State::has_work`].
     pub has_txs: bool,
     /// Number of the next [`Unbonding`](crate::staking::Unbonding) row.
     pub next_unbonding: u64,

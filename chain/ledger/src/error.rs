@@ -140,7 +140,7 @@ tx_errors! {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BlockInvalid {
-    #[error("header version {0} is not known")]
+    #[error("header version {0} is not that of this protocol")]
     Version(u8),
     #[error("this release does not implement protocol {0}")]
     Protocol(u32),
@@ -148,7 +148,7 @@ pub enum BlockInvalid {
     Height { found: Height, expected: Height },
     #[error("parent {found}, expected {expected}")]
     Parent { found: Digest, expected: Digest },
-    #[error("time {found} is not 1 ms to 60 s after the parent's time {parent}")]
+    #[error("time {found} cannot follow the parent's time {parent}")]
     Time { found: TimeMs, parent: TimeMs },
     #[error("state root {found}, expected {expected}")]
     StateRoot { found: Digest, expected: Digest },
@@ -156,6 +156,10 @@ pub enum BlockInvalid {
     History { found: Checkpoint, expected: Checkpoint },
     #[error("next set {found}, expected {expected}")]
     NextSet { found: Digest, expected: Digest },
+    #[error("set {found}, expected {expected}")]
+    OwnSet { found: Digest, expected: Digest },
+    #[error("results root {found}, expected {expected}")]
+    Results { found: Digest, expected: Digest },
     #[error("builder {0} is not in the set of this height")]
     Builder(ValidatorId),
     #[error("{builder} does not propose in round {round} of this height")]

@@ -21,16 +21,19 @@
 //!
 //! `SCHEDULING.md`, in the folder of this crate, gives an overview of capacity, calls and deadlines.
 //!
-//! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `capacity`, `report`, `settlement`, `loads`.
+//! Reading order: `submit`, `queue`, `lifecycle`, `calls`, `spare`, `capacity`, `report`, `settlement`, `loads`,
+//! `pace`.
 
 mod calls;
 mod capacity;
 mod lifecycle;
 mod loads;
+mod pace;
 mod queue;
 mod report;
 mod seat;
 mod settlement;
+mod spare;
 mod submit;
 
 use std::collections::BTreeMap;
@@ -49,6 +52,7 @@ use palisade_protocol::units::{Amount, Fuel, Height, TimeMs};
 
 pub(crate) use lifecycle::{drop_open_seats, end_block, review_open_seats};
 pub(crate) use loads::LoadedModels;
+pub(crate) use pace::{count_slow_block, only_reveals};
 pub use queue::QueuePlace;
 pub(crate) use report::{is_padded, report};
 pub use seat::{Attestation, Seat, SeatState};
@@ -126,7 +130,7 @@ pub struct JobHead {
     pub load: Fuel,
     pub priority_fee: Amount,
     pub submitted: Height,
-    /// The time of that block. Like the other times of a job it is only displayed.
+    /// The time of that block.
     pub submitted_ms: TimeMs,
     pub place: QueuePlace,
     /// The height at which the job became final, or ended without a result.

@@ -19,7 +19,7 @@
 //!
 //! ```
 //! use palisade_ledger::{BlockInvalid, BuilderKeys, State, select, verify_body};
-//! use palisade_protocol::block::Body;
+//! use palisade_protocol::block::{BODY_BYTES_MAX, Body};
 //! use palisade_protocol::codec::Canonical;
 //! use palisade_protocol::signed::Verified;
 //! use palisade_protocol::tx::Tx;
@@ -32,11 +32,11 @@
 //!     now: TimeMs,
 //! ) -> Result<State, BlockInvalid> {
 //!     let time = state.clamp_time(now);
-//!     let selection = select(state, proposer.id, time, mempool, Body::BYTES_MAX)?;
+//!     let selection = select(state, proposer.id, time, mempool, BODY_BYTES_MAX)?;
 //!     let body = Body(selection.taken.iter().map(|&index| mempool[index].to_bytes()).collect());
-//!     let header = state.header_for(&body, (proposer, Round::ZERO), time);
-//!
 //!     let txs = verify_body(state, &body)?;
+//!     let header = state.header_for(&body, &txs, (proposer, Round::ZERO), time);
+//!
 //!     let applied = state.apply(&header, &txs)?;
 //!     Ok(applied.state)
 //! }
@@ -69,6 +69,7 @@ mod admission;
 mod authorization;
 mod block;
 mod chain;
+mod chain_time;
 mod context;
 mod deadline;
 mod earnings;

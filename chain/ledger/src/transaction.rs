@@ -5,6 +5,7 @@
 //! a storage fee if it adds rows that are never deleted ([`crate::fees`]).
 
 use palisade_protocol::digest::{Address, TxId};
+use palisade_protocol::governance::Action;
 use palisade_protocol::limits::{NONCE_AHEAD_MAX, VALID_UNTIL_BLOCKS_MAX};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Tx, TxBody};
@@ -36,6 +37,14 @@ pub(crate) fn check(
     let message = &tx.message;
     if message.version != TX_VERSION {
         return Err(TxError::Version { found: message.version });
+    }
+    // Nodes of 0.3 cannot decode this action, so no block of their protocol may have it, even as a failure.
+    if let TxBody::Propose(propose) = &message.body
+        && matches!(propose.action, Action::ScheduleTimedUpgrade { .. })
+        && !state.has_protocol(2)
+    {
+        let reason = "an upgrade from protocol 1 needs a height, and cannot have a time".to_owned();
+        return Err(TxError::BadAction { reason });
     }
     let sender = authorization::resolve(state, message)?;
     let valid_until = message.valid_until;

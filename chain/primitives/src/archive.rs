@@ -23,8 +23,8 @@ pub const PAGE_BYTES_TARGET: usize = 4 << 20;
 /// Length of a block in the archive: enough for 30,000 statements of the usual size.
 const BLOCK_BYTES_MAX: usize = 20 << 20;
 
-/// The layout of headers in which [`EncodedHeader::time_ms`] can find the time.
-const HEADER_VERSION: u8 = 1;
+/// The layouts of headers in which [`EncodedHeader::time_ms`] can find the time.
+const HEADER_VERSIONS: [u8; 2] = [1, 2];
 /// The time follows the version and the height.
 const HEADER_TIME_OFFSET: usize = 1 + 8;
 
@@ -47,7 +47,7 @@ impl EncodedHeader {
     #[must_use]
     pub fn time_ms(&self) -> Option<TimeMs> {
         let time = self.0.get(HEADER_TIME_OFFSET..)?.first_chunk()?;
-        let is_known = self.0.first() == Some(&HEADER_VERSION);
+        let is_known = HEADER_VERSIONS.contains(self.0.first()?);
         is_known.then_some(TimeMs(u64::from_be_bytes(*time)))
     }
 }
@@ -186,7 +186,7 @@ mod tests {
     fn only_a_header_of_the_known_layout_has_a_time() {
         let header = |version: u8| [[version].as_slice(), &[0; 8], &77_u64.to_be_bytes()].concat();
         assert_eq!(EncodedHeader(header(1)).time_ms(), Some(TimeMs(77)));
-        assert_eq!(EncodedHeader(header(2)).time_ms(), None);
+        assert_eq!(EncodedHeader(header(3)).time_ms(), None);
         assert_eq!(EncodedHeader(vec![1; 16]).time_ms(), None);
     }
 }

@@ -137,7 +137,7 @@ impl Canonical for StatementPath {
 }
 
 impl StatementPath {
-    /// The path to the checkpoint that ends with the statement's block, which the next header has.
+    /// The path to the checkpoint that ends with the statement's block, which its header proves.
     /// `results` is the tree of the block's statements, and `before` the history before the block.
     /// `None` if the block has no statement at `position`.
     #[must_use]

@@ -154,6 +154,12 @@ impl Frontier {
         self.roots.iter().rev().copied().collect()
     }
 
+    /// The inverse of [`Self::path_of_next`] for a tree of `size` leaves; `None` if the path does not fit.
+    #[must_use]
+    pub fn before_path(size: u64, path: &[Digest]) -> Option<Self> {
+        Self::from_roots(size, path.iter().rev().copied().collect()).ok()
+    }
+
     /// The root of the tree. Without leaves it is the hash of no bytes.
     #[must_use]
     pub fn root(&self) -> Digest {

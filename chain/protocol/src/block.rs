@@ -1,8 +1,11 @@
-//! Blocks: a fixed-width header and a body of signed transactions.
+//! Blocks: a header, whose version fixes its width, and a body of signed transactions.
 //!
 //! This module defines the format; the `ledger` crate validates and executes blocks. `TH` is the
 //! tagged hash of [`crate::digest`].
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
 use thiserror::Error;
 
@@ -13,20 +16,25 @@ use crate::keys::{SecretKey, Signature};
 use crate::limits::BLOCK_BYTES_MAX;
 use crate::units::{Height, Round, TimeMs};
 
-/// Version of the header's layout.
-pub const HEADER_VERSION: u8 = 1;
-/// Length of every encoded header: version, height, time, five 32-byte hashes (`parent` to
+/// The first byte of a header without [`OwnResults`], as protocol 1 has.
+const PLAIN_VERSION: u8 = 1;
+/// The first byte of a header with them.
+const RESULTS_VERSION: u8 = 2;
+/// Length of a header without [`OwnResults`]: version, height, time, five 32-byte hashes (`parent` to
 /// `builder`), history, round and signature.
-pub const HEADER_BYTES: usize = 1 + 8 + 8 + 5 * 32 + Checkpoint::LEN + 4 + Signature::LEN;
+pub const HEADER_BYTES_MIN: usize = 1 + 8 + 8 + 5 * 32 + Checkpoint::LEN + 4 + Signature::LEN;
+/// Length of a header with them.
+pub const HEADER_BYTES_MAX: usize = HEADER_BYTES_MIN + 2 * 32;
+/// The longest body that fits behind any header.
+pub const BODY_BYTES_MAX: usize = BLOCK_BYTES_MAX - HEADER_BYTES_MAX;
 
-/// Header of a block. Its tagged hash is the block id, which validators vote on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+/// Header of a block. Its tagged hash is the block id, which validators vote on. It is encoded as its
+/// [version](Self::version) and then its fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// Layout version; [`HEADER_VERSION`] in this release.
-    pub version: u8,
     /// This block's height, from 1.
     pub height: Height,
-    /// The builder's clock, clamped to between 1 ms and 60 s after the parent's time. Validators
+    /// The builder's clock, clamped to what may follow the parent's time. Validators
     /// postpone a block that is more than 1 s ahead of their own clocks, unless it has a quorum.
     pub time_ms: TimeMs,
     /// Id of the previous block; the chain id at height 1.
@@ -44,19 +52,73 @@ pub struct Header {
     pub builder: ValidatorId,
     /// The round for which the block was built.
     pub build_round: Round,
+    /// Present from protocol 2 on.
+    pub results: Option<OwnResults>,
     /// Signature over all other fields by the builder's session key ([`crate::tx`]). Without it,
     /// a later proposer could pass off its own block as that of an earlier round's proposer.
     pub signature: Signature,
 }
 
+/// What lets a certified header prove the statements of its own block, without the next header.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct OwnResults {
+    /// Root of the tree of the block's statements.
+    pub root: Digest,
+    /// Digest of the validator set of this height. Only a quorum of that very set commits a block.
+    pub set: Digest,
+}
+
+impl Encode for Header {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (self.version(), self.height, self.time_ms, self.parent).encode(encoder)?;
+        (self.state_root, self.history, self.body_hash, self.next_set).encode(encoder)?;
+        (self.builder, self.build_round).encode(encoder)?;
+        if let Some(results) = &self.results {
+            results.encode(encoder)?;
+        }
+        self.signature.encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Header {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let has_results = match u8::decode(decoder)? {
+            PLAIN_VERSION => false,
+            RESULTS_VERSION => true,
+            _ => return Err(DecodeError::Other("a header of a newer release")),
+        };
+        Ok(Self {
+            height: Decode::decode(decoder)?,
+            time_ms: Decode::decode(decoder)?,
+            parent: Decode::decode(decoder)?,
+            state_root: Decode::decode(decoder)?,
+            history: Decode::decode(decoder)?,
+            body_hash: Decode::decode(decoder)?,
+            next_set: Decode::decode(decoder)?,
+            builder: Decode::decode(decoder)?,
+            build_round: Decode::decode(decoder)?,
+            results: has_results.then(|| Decode::decode(decoder)).transpose()?,
+            signature: Decode::decode(decoder)?,
+        })
+    }
+}
+
+bincode::impl_borrow_decode!(Header);
+
 impl Canonical for Header {
-    const BYTES_MAX: usize = HEADER_BYTES;
+    const BYTES_MAX: usize = HEADER_BYTES_MAX;
+}
+
+/// Divides an encoded block into header and body, without decoding either; `None` if it is too short.
+#[must_use]
+pub fn split_block(block: &[u8]) -> Option<(&[u8], &[u8])> {
+    let has_results = block.first() == Some(&RESULTS_VERSION);
+    block.split_at_checked(if has_results { HEADER_BYTES_MAX } else { HEADER_BYTES_MIN })
 }
 
 impl Header {
-    /// A header in which all fields but the version are zero, for tests and the simulator.
+    /// A header in which all fields are zero, for tests and the simulator.
     pub const ZERO: Self = Self {
-        version: HEADER_VERSION,
         height: Height::ZERO,
         time_ms: TimeMs::ZERO,
         parent: Digest::ZERO,
@@ -66,8 +128,28 @@ impl Header {
         next_set: Digest::ZERO,
         builder: ValidatorId::ZERO,
         build_round: Round::ZERO,
+        results: None,
         signature: Signature([0; Signature::LEN]),
     };
+
+    /// The header of an encoded block; `None` if it does not decode.
+    #[must_use]
+    pub fn of_block(block: &[u8]) -> Option<Self> {
+        decode_canonical(split_block(block)?.0).ok()
+    }
+
+    /// Version of its layout.
+    #[must_use]
+    pub const fn version(&self) -> u8 {
+        if self.results.is_some() { RESULTS_VERSION } else { PLAIN_VERSION }
+    }
+
+    /// Whether its certificate proves the statements of its own block. In the last block of a validator
+    /// set it does not, because a light block names only the next set.
+    #[must_use]
+    pub fn proves_own_results(&self) -> bool {
+        self.results.is_some_and(|results| results.set == self.next_set)
+    }
 
     /// The block id: `TH("palisade/block/v1", header)`.
     #[must_use]
@@ -97,7 +179,7 @@ impl Header {
 pub struct Body(pub Vec<Vec<u8>>);
 
 impl Canonical for Body {
-    const BYTES_MAX: usize = BLOCK_BYTES_MAX - HEADER_BYTES;
+    const BYTES_MAX: usize = BLOCK_BYTES_MAX - HEADER_BYTES_MIN;
 }
 
 impl Body {
@@ -125,8 +207,8 @@ pub enum BlockError {
     /// Shorter than a header.
     #[error("{0} bytes are too few for a block")]
     TooShort(usize),
-    #[error("block version {found}, expected {HEADER_VERSION}")]
-    Version { found: u8 },
+    #[error("{0} bytes are too many for a block")]
+    TooLong(usize),
     /// The hash of the body differs from the header's `body_hash`.
     #[error("body hash is {found}, but the header has {expected}")]
     BodyHash { found: Digest, expected: Digest },
@@ -152,12 +234,11 @@ impl Block {
     /// # Errors
     /// [`BlockError`] for bytes that are not exactly one well-formed block.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, BlockError> {
-        let (head, rest) =
-            bytes.split_at_checked(HEADER_BYTES).ok_or(BlockError::TooShort(bytes.len()))?;
-        let header: Header = decode_canonical(head)?;
-        if header.version != HEADER_VERSION {
-            return Err(BlockError::Version { found: header.version });
+        if bytes.len() > BLOCK_BYTES_MAX {
+            return Err(BlockError::TooLong(bytes.len()));
         }
+        let (head, rest) = split_block(bytes).ok_or(BlockError::TooShort(bytes.len()))?;
+        let header: Header = decode_canonical(head)?;
         // The hash is checked before the body is decoded, so bytes that a peer has swapped allocate
         // nothing.
         let found = tagged_hash(Tag::Body, &[rest]);
@@ -174,7 +255,7 @@ impl Block {
 /// mismatch means that the bytes are not the block that was proposed.
 #[must_use]
 pub fn is_block_with_id(bytes: &[u8], id: &BlockId) -> bool {
-    bytes.split_at_checked(HEADER_BYTES).is_some_and(|(head, body)| {
+    split_block(bytes).is_some_and(|(head, body)| {
         decode_canonical::<Header>(head).is_ok_and(|header| {
             header.id() == *id && header.body_hash == tagged_hash(Tag::Body, &[body])
         })
@@ -191,22 +272,29 @@ mod tests {
             height: Height(1),
             time_ms: TimeMs(5),
             body_hash: body.hash(),
+            results: Some(OwnResults { root: Digest([1; 32]), set: Digest([2; 32]) }),
             ..Header::ZERO
         };
         Block { header, body }
     }
 
     #[test]
-    fn header_has_fixed_width() {
-        assert_eq!(encode(&block().header).len(), HEADER_BYTES);
+    fn each_version_has_a_fixed_width() {
+        for (header, bytes) in
+            [(Header::ZERO, HEADER_BYTES_MIN), (block().header, HEADER_BYTES_MAX)]
+        {
+            assert_eq!(encode(&header).len(), bytes);
+            assert_eq!(Header::of_block(&Block { header, ..block() }.to_bytes()), Some(header));
+        }
     }
 
     #[test]
     fn an_auditor_reads_id_and_time_from_the_encoded_header() {
-        let header = block().header;
-        let encoded = crate::archive::EncodedHeader(encode(&header));
-        assert_eq!(encoded.id(), header.id());
-        assert_eq!(encoded.time_ms(), Some(header.time_ms));
+        for header in [block().header, Header { results: None, ..block().header }] {
+            let encoded = crate::archive::EncodedHeader(encode(&header));
+            assert_eq!(encoded.id(), header.id());
+            assert_eq!(encoded.time_ms(), Some(header.time_ms));
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::codec::byte_enum;
 use crate::digest::{Address, Digest, ValidatorId};
 use crate::limits::{GUARDIANS_MAX, GUARDIANS_MIN};
 use crate::names::MemberName;
-use crate::units::{Amount, Height};
+use crate::units::{Amount, Height, TimeMs};
 
 /// What a new member is given besides its bond, unless its admission states another grant. A job a second
 /// costs about a million PAL a year.
@@ -55,13 +55,25 @@ pub enum Action {
         name: MemberName,
         amount: Amount,
     },
+    /// Ends the protocol with the first block from this time on. The proposal stays scheduled until then, so
+    /// a veto cancels it. From protocol 2 on.
+    ScheduleTimedUpgrade {
+        time_ms: TimeMs,
+        release: Release,
+    },
 }
 
 impl Action {
     /// Whether it changes the rules. Such an action waits for the timelock.
     #[must_use]
     pub const fn has_timelock(&self) -> bool {
-        matches!(self, Self::SetParams { .. } | Self::ScheduleUpgrade(_) | Self::SetGuardian { .. })
+        matches!(
+            self,
+            Self::SetParams { .. }
+                | Self::ScheduleUpgrade(_)
+                | Self::ScheduleTimedUpgrade { .. }
+                | Self::SetGuardian { .. }
+        )
     }
 
     /// The member that it admits, expels or pays.
@@ -98,6 +110,30 @@ pub struct Upgrade {
     pub conformance: Digest,
 }
 
+/// An [`Upgrade`] without its height.
+#[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
+pub struct Release {
+    pub protocol: u32,
+    pub binary_hashes: Vec<Digest>,
+    pub conformance: Digest,
+}
+
+impl Release {
+    #[must_use]
+    pub fn at(&self, height: Height) -> Upgrade {
+        let Self { protocol, binary_hashes, conformance } = self.clone();
+        Upgrade { height, protocol, binary_hashes, conformance }
+    }
+}
+
+/// An upgrade for which operators must prepare.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ComingUpgrade {
+    /// With a time, its height is the earliest that the timelock allows.
+    pub upgrade: Upgrade,
+    pub time_ms: Option<TimeMs>,
+}
+
 /// A group of accounts that can pause new jobs once, in an emergency. At least `threshold` of them
 /// must ask for it.
 #[derive(Clone, PartialEq, Eq, Debug, Encode, Decode)]
@@ -128,7 +164,7 @@ impl Guardian {
 
 byte_enum! {
     /// ```text
-    /// Voting    -> Scheduled | Rejected    yes reaches the threshold | the period ends
+    /// Voting    -> Scheduled | Rejected    yes reaches the threshold | it no longer can, or the period ends
     /// Voting    -> Superseded              another proposal about the same member is executed
     /// Scheduled -> Executed | Failed       after the timelock; Failed if the action is no longer valid
     /// Scheduled -> Vetoed                  more than half of the power votes no

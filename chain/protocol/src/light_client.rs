@@ -5,7 +5,8 @@
 //! thirds of that set prove a header**. At least one of the signers is honest, and has computed the
 //! header's parent, state root, history and next set itself. The block may still not be the committed
 //! one, because honest validators may sign several blocks of one height in different rounds. A block
-//! is proven to be committed by the `parent` or the `history` of a later header.
+//! is proven to be committed by the `parent` or the `history` of a later header, or by a quorum of the very
+//! set of its height ([`TrustedHeader::follow_to_leaf`]).
 //!
 //! A set deserves trust only while its stake can be slashed. This module has no clock, so the caller
 //! must compare [`TrustedHeader::time_ms`] with the unbonding period.
@@ -13,11 +14,11 @@
 use bincode::{Decode, Encode};
 use thiserror::Error;
 
-use crate::block::{HEADER_BYTES, Header};
+use crate::block::{HEADER_BYTES_MAX, Header};
 use crate::codec::Canonical;
 use crate::digest::{ChainId, Digest};
 use crate::genesis::{Genesis, GenesisValidator};
-use crate::history::{Checkpoint, block_leaf};
+use crate::history::{Checkpoint, HistoryPath, block_leaf};
 use crate::limits::CERTIFICATE_BYTES_MAX;
 use crate::merkle::Frontier;
 use crate::units::{Height, TimeMs};
@@ -33,8 +34,21 @@ pub struct LightBlock {
     pub next_set: ValidatorSet,
 }
 
+impl LightBlock {
+    /// The checkpoint that ends with this block, if `path` is that of its own leaf, and appends it to the
+    /// header's history. This checks no signature.
+    #[must_use]
+    pub fn checkpoint_with(&self, path: &HistoryPath) -> Option<Checkpoint> {
+        let results = self.header.results.filter(|_| self.header.proves_own_results())?;
+        let mut history = Frontier::before_path(path.index, &path.siblings)?;
+        let extends = Checkpoint::of(&history) == self.header.history;
+        history.push(block_leaf(&self.header.id(), &results.root));
+        path.checkpoint().filter(|found| extends && *found == Checkpoint::of(&history))
+    }
+}
+
 impl Canonical for LightBlock {
-    const BYTES_MAX: usize = HEADER_BYTES + CERTIFICATE_BYTES_MAX + ValidatorSet::BYTES_MAX;
+    const BYTES_MAX: usize = HEADER_BYTES_MAX + CERTIFICATE_BYTES_MAX + ValidatorSet::BYTES_MAX;
 }
 
 /// The last block of a checkpoint, with what links it to the checkpoint by hashes alone.
@@ -49,7 +63,7 @@ pub struct CheckpointBlock {
 }
 
 impl Canonical for CheckpointBlock {
-    const BYTES_MAX: usize = HEADER_BYTES + 32 + Frontier::BYTES_MAX + ValidatorSet::BYTES_MAX;
+    const BYTES_MAX: usize = HEADER_BYTES_MAX + 32 + Frontier::BYTES_MAX + ValidatorSet::BYTES_MAX;
 }
 
 impl CheckpointBlock {
@@ -76,6 +90,8 @@ pub enum TrustError {
     Certificate(#[from] CertificateError),
     #[error("the validator set is not the one that its header names")]
     NextSet,
+    #[error("the header does not prove this leaf of the history")]
+    OwnLeaf,
 }
 
 /// What a client keeps of the newest header that it has verified.
@@ -150,7 +166,8 @@ impl TrustedHeader {
         self.time_ms
     }
 
-    /// The newest checkpoint that is known to be true. It covers all blocks below [`Self::height`].
+    /// The newest checkpoint that is known to be true. It covers all blocks below [`Self::height`], and
+    /// may cover that one.
     #[must_use]
     pub const fn history(&self) -> Checkpoint {
         self.history
@@ -196,6 +213,33 @@ impl TrustedHeader {
             *self = Self { chain: self.chain, height, time_ms, history, set };
         }
         Ok(())
+    }
+
+    /// As [`Self::follow`], and proves that the block is committed. `path` is that of the block's own leaf.
+    /// Returns the checkpoint that ends with it.
+    ///
+    /// # Errors
+    /// As [`Self::follow`], or [`TrustError::OwnLeaf`].
+    pub fn follow_to_leaf(
+        &mut self,
+        block: &LightBlock,
+        path: &HistoryPath,
+    ) -> Result<Checkpoint, TrustError> {
+        let checkpoint = block.checkpoint_with(path).ok_or(TrustError::OwnLeaf)?;
+        let knew_signers = self.set == block.next_set;
+        self.follow(block)?;
+        // The keys of an older block's set may have retired.
+        if self.set != block.next_set {
+            return Err(TrustError::OwnLeaf);
+        }
+        // A quorum of the set that was trusted before may be too little of the block's own.
+        if !knew_signers {
+            self.verify(&block.header, &block.certificate)?;
+        }
+        if block.header.height == self.height {
+            self.history = checkpoint;
+        }
+        Ok(checkpoint)
     }
 }
 
@@ -256,6 +300,7 @@ mod tests {
     use std::ops::Range;
 
     use super::*;
+    use crate::block::OwnResults;
     use crate::digest::{ValidatorId, sha256};
     use crate::keys::SecretKey;
     use crate::signed::Signed;
@@ -282,9 +327,13 @@ mod tests {
     }
 
     fn block(height: u64, signers: Range<u64>, next: Range<u64>) -> LightBlock {
-        let height = Height(height);
+        certified(Header { height: Height(height), ..Header::ZERO }, signers, next)
+    }
+
+    fn certified(header: Header, signers: Range<u64>, next: Range<u64>) -> LightBlock {
+        let height = header.height;
         let next_set = set(next);
-        let header = Header { height, next_set: next_set.digest(), ..Header::ZERO };
+        let header = Header { next_set: next_set.digest(), ..header };
         let round = Round::ZERO;
         let block = header.id();
         let signatures = Vec::new();
@@ -327,6 +376,52 @@ mod tests {
             let mut trusted = trusted(0..6);
             assert_eq!(trusted.follow(&block(9, signers, 7..9)).is_ok(), is_proven);
             assert_eq!(*trusted.set(), set(if is_proven { 7..9 } else { 0..6 }));
+        }
+    }
+
+    /// Block 7 of the validators `own`, and the path of its leaf.
+    fn with_results(
+        own: Range<u64>,
+        signers: Range<u64>,
+        next: Range<u64>,
+    ) -> (LightBlock, HistoryPath) {
+        let before: Frontier = (0..6).map(|leaf| sha256(&[leaf])).collect();
+        let results = OwnResults { root: sha256(b"results"), set: set(own).digest() };
+        let history = Checkpoint::of(&before);
+        let header = Header { height: Height(7), history, results: Some(results), ..Header::ZERO };
+        let block = certified(header, signers, next);
+        let leaf = block_leaf(&block.header.id(), &results.root);
+        (block, HistoryPath { index: 6, size: 7, leaf, siblings: before.path_of_next() })
+    }
+
+    #[test]
+    fn only_a_quorum_of_its_own_set_proves_the_leaf_of_a_block() {
+        for (own, signers, next, is_proven) in [
+            (0..4, 0..3, 0..4, true),
+            (0..7, 0..5, 0..7, true),
+            // Three of the four that the client knows have signed, but the block may never be committed.
+            (0..7, 0..4, 0..7, false),
+            (0..7, 0..4, 0..4, false),
+            (4..8, 4..8, 4..8, false),
+        ] {
+            let mut trusted = trusted(0..4);
+            let (block, path) = with_results(own.clone(), signers, next);
+            let proven = trusted.follow_to_leaf(&block, &path).ok();
+            assert_eq!(proven, path.checkpoint().filter(|_| is_proven), "{own:?}");
+            assert_eq!(Some(trusted.history()) == path.checkpoint(), is_proven, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn a_header_proves_no_other_leaf_and_no_other_past() {
+        let (block, path) = with_results(0..4, 0..4, 0..4);
+        for forged in [
+            HistoryPath { leaf: Digest::ZERO, ..path.clone() },
+            HistoryPath { siblings: vec![Digest::ZERO; 2], ..path.clone() },
+            HistoryPath { index: 5, size: 6, ..path.clone() },
+            HistoryPath { size: 8, ..path },
+        ] {
+            assert_eq!(trusted(0..4).follow_to_leaf(&block, &forged), Err(TrustError::OwnLeaf));
         }
     }
 

@@ -24,6 +24,8 @@ use crate::units::{Amount, Fuel, TimeMs};
 pub const BASE_BLOCK_INTERVAL: TimeMs = TimeMs(500);
 /// The default block interval of a members' chain, and the shortest that is supported outside tests.
 pub const FAST_BLOCK_INTERVAL: TimeMs = TimeMs(100);
+/// While jobs merely run, one block takes the place of up to this many.
+pub const RUNNING_BLOCK_INTERVALS: u64 = 10;
 
 byte_enum! {
     /// Who may validate, submit jobs and get the weights of models. Anybody may hold money and verify.
@@ -380,6 +382,13 @@ impl Params {
     pub fn scaled_blocks(&self, base_blocks: u64) -> u64 {
         let interval = self.block_interval_ms.clamp(FAST_BLOCK_INTERVAL, BASE_BLOCK_INTERVAL);
         scale_up(base_blocks, BASE_BLOCK_INTERVAL.0, interval.0)
+    }
+
+    /// Time between blocks while jobs merely run.
+    #[must_use]
+    pub fn running_block_interval(&self) -> TimeMs {
+        let longest = TimeMs(self.block_interval_ms.0.saturating_mul(RUNNING_BLOCK_INTERVALS));
+        longest.min(self.idle_block_interval_ms)
     }
 
     /// Changes the block interval. If it gets shorter, the periods of jobs are scaled up so that they

@@ -556,7 +556,7 @@ fn governance_lines(governance: &GovernanceStatus) -> impl Iterator<Item = Strin
                 "warning: not prepared for the upgrade to {upgrade}: palisade node upgrade FILE"
             )
         } else {
-            format!("prepared for protocol {} from height {}", upgrade.protocol, upgrade.height)
+            format!("prepared for protocol {} from {}", upgrade.protocol, upgrade.start())
         }
     });
     let pause = governance

@@ -57,7 +57,7 @@ pub struct Behind {
 }
 
 names! {
-    /// Why a job failed. The client is charged for `input_missing` and `run_aborted`, and refunded otherwise.
+    /// Why a job failed. An open chain charges for `input_missing` and `run_aborted`. All others are refunded.
     pub enum FailCode {
         InputMissing = "input_missing",
         RunAborted = "run_aborted",

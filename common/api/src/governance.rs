@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::digest::{Address, Digest, ValidatorId};
 use palisade_protocol::governance::{self, ActionFailure, ProposalState};
 use palisade_protocol::names::MemberName;
@@ -62,10 +63,14 @@ pub struct Governance {
 /// A change to another version of the protocol.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Upgrade {
-    /// The first block under the new rules.
+    /// The first block under the new rules. With `time_ms`, the earliest that it can be.
     #[serde(with = "wire")]
     #[schema(value_type = u64)]
     pub height: Height,
+    /// The time at which the old rules end, in milliseconds since 1970. Missing if a height was voted on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub time_ms: Option<u64>,
     pub protocol: u32,
     /// SHA-256 of each build of the release.
     #[serde(with = "wire")]
@@ -79,16 +84,31 @@ pub struct Upgrade {
 impl From<governance::Upgrade> for Upgrade {
     fn from(upgrade: governance::Upgrade) -> Self {
         let governance::Upgrade { height, protocol, binary_hashes, conformance } = upgrade;
-        Self { height, protocol, binary_hashes, conformance }
+        Self { height, time_ms: None, protocol, binary_hashes, conformance }
+    }
+}
+
+impl From<governance::ComingUpgrade> for Upgrade {
+    fn from(coming: governance::ComingUpgrade) -> Self {
+        Self { time_ms: coming.time_ms.map(|time| time.0), ..coming.upgrade.into() }
+    }
+}
+
+impl Upgrade {
+    /// When it begins, such as `height 900` or `2027-03-06T21:00:00Z`.
+    #[must_use]
+    pub fn start(&self) -> String {
+        self.time_ms.map_or_else(|| format!("height {}", self.height), |time| rfc3339(time / 1_000))
     }
 }
 
 impl fmt::Display for Upgrade {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { height, protocol, binary_hashes, .. } = self;
+        let Self { protocol, binary_hashes, .. } = self;
         write!(
             f,
-            "protocol {protocol} from height {height}, binary with SHA-256 {}",
+            "protocol {protocol} from {}, binary with SHA-256 {}",
+            self.start(),
             joined(binary_hashes, " or ")
         )
     }
@@ -187,6 +207,10 @@ impl From<governance::Action> for Action {
                 Self::SetParams { changes: changes.collect() }
             }
             Signed::ScheduleUpgrade(upgrade) => Self::ScheduleUpgrade { upgrade: upgrade.into() },
+            Signed::ScheduleTimedUpgrade { time_ms, release } => {
+                let upgrade = release.at(Height::ZERO).into();
+                Self::ScheduleUpgrade { upgrade: Upgrade { time_ms: Some(time_ms.0), ..upgrade } }
+            }
             Signed::SetGuardian {
                 guardian: governance::Guardian { addresses, threshold },
                 blocks,
@@ -310,7 +334,7 @@ impl Proposal {
                 "there would have been more validators than validators_max"
             }
             ActionFailure::UpgradePending => "another upgrade was pending",
-            ActionFailure::HeightPassed => "the height of the upgrade had passed",
+            ActionFailure::HeightPassed => "the height or time of the upgrade came too early",
             ActionFailure::ProtocolNotNewer => "the chain already had this protocol or a newer one",
             ActionFailure::NoUpgrade => "no upgrade was pending",
             ActionFailure::NoHeldSlash => "none of the slashes was still held",

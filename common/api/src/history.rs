@@ -24,11 +24,11 @@ pub struct CertifiedStatement {
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub statement: Statement,
-    /// The Merkle path from the statement to the `history` in the light block's header.
+    /// The Merkle path from the statement to the checkpoint that ends with its block.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub path: StatementPath,
-    /// The block after the one that decided the job.
+    /// The block that decided the job, or the next one if that header cannot prove its own results.
     #[serde(with = "wire")]
     #[schema(value_type = wire::Hex)]
     pub light_block: LightBlock,

@@ -1,7 +1,7 @@
 //! Timestamps as text.
 
 use time::format_description::well_known::Rfc3339;
-use time::{Date, Month, UtcDateTime};
+use time::{Date, Month, OffsetDateTime, UtcDateTime};
 
 /// Formats a time according to RFC 3339, in UTC with seconds. That format ends with the year
 /// 9999; a later time is shown as a number.
@@ -9,6 +9,11 @@ pub fn rfc3339(unix_seconds: u64) -> String {
     let time = i64::try_from(unix_seconds).ok().map(UtcDateTime::from_unix_timestamp);
     let text = time.and_then(Result::ok).and_then(|time| time.format(&Rfc3339).ok());
     text.unwrap_or_else(|| format!("{unix_seconds} s after 1970"))
+}
+
+/// A time according to RFC 3339, in seconds since 1970.
+pub fn parse_rfc3339(text: &str) -> Option<u64> {
+    OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp().try_into().ok()
 }
 
 /// The start of the day `YYYY-MM-DD` in UTC, in seconds since 1970.
@@ -23,6 +28,12 @@ pub fn parse_date(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_needs_its_zone() {
+        assert_eq!(parse_rfc3339("2026-09-21T16:13:20+02:00"), Some(1_790_000_000));
+        assert_eq!(parse_rfc3339("2026-09-21T14:13:20"), None);
+    }
 
     #[test]
     fn rfc3339_handles_leap_years() {

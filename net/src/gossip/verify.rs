@@ -456,7 +456,7 @@ mod tests {
         let body = b"body";
         let header = Header {
             history: Header::ZERO.history,
-            version: 1,
+            results: None,
             height: Height(1),
             time_ms: TimeMs(1),
             parent: Digest::ZERO,

@@ -4,7 +4,7 @@
 
 use palisade_net::{ConsensusEvent, NetConfig, PAYLOAD_BYTES_MAX};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, block, config, proposal};
-use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::block::HEADER_BYTES_MIN;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::envelope::seal_proposal;
 use palisade_protocol::signed::Signed;
@@ -26,7 +26,7 @@ fn with_raised_limits(mut config: NetConfig) -> NetConfig {
 /// A proposal and a block whose envelope has exactly `PAYLOAD_BYTES_MAX` bytes.
 fn full_frame(round: u32) -> (Signed<Proposal>, Vec<u8>) {
     let empty = proposal(1, round, BlockId::ZERO);
-    let overhead = seal_proposal(&empty, &[]).len() + HEADER_BYTES;
+    let overhead = seal_proposal(&empty, &[]).len() + HEADER_BYTES_MIN;
     let (id, block) = block(&vec![0x5a; PAYLOAD_BYTES_MAX - overhead]);
     (proposal(1, round, id), block)
 }

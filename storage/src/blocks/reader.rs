@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::block::split_block;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::units::Height;
 
@@ -156,7 +156,7 @@ impl BlockReader {
         let Some(block) = self.block(height)? else {
             return Ok(None);
         };
-        let header = block.block.get(..HEADER_BYTES).ok_or(BlockLogError::Damaged { height })?;
+        let (header, _) = split_block(&block.block).ok_or(BlockLogError::Damaged { height })?;
         Ok(Some(CertifiedHeader { header: header.to_vec(), certificate: block.certificate }))
     }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use palisade_protocol::attestation::{Answer, Trace};
-use palisade_protocol::block::HEADER_BYTES;
+use palisade_protocol::block::HEADER_BYTES_MIN;
 use palisade_protocol::digest::{Address, BlockId, ChainId, Digest, JobId, sha256};
 use palisade_protocol::job::Outcome;
 use palisade_protocol::keys::SecretKey;
@@ -196,7 +196,7 @@ pub(crate) fn mark(height: u64, round: u32, step: Step, bytes: &[u8]) -> SignMar
 
 /// A made-up block. The store does not validate blocks, so arbitrary bytes suffice.
 pub(crate) fn block(height: u64) -> CommittedBlock {
-    let mut bytes = vec![b'h'; HEADER_BYTES];
+    let mut bytes = vec![b'h'; HEADER_BYTES_MIN];
     bytes.extend_from_slice(&height.to_be_bytes());
     CommittedBlock {
         height: Height(height),

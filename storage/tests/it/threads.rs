@@ -105,7 +105,7 @@ fn the_same_block_again_is_accepted_and_another_is_not() {
     assert_eq!(handle.blocks().block(Height(1)).unwrap(), Some(block(1)));
     assert_eq!(handle.blocks().block(Height(2)).unwrap(), None);
     let header = handle.blocks().header(Height(1)).unwrap().unwrap();
-    assert_eq!(header.header, block(1).block[..palisade_protocol::block::HEADER_BYTES]);
+    assert_eq!(header.header, block(1).block[..palisade_protocol::block::HEADER_BYTES_MIN]);
     assert_eq!(header.certificate, block(1).certificate);
     storage.close().unwrap();
 }

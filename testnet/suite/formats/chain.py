@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from formats.encoding import U8, U32, U64, Hash, PublicKey, Record, Signature, tagged
+from formats.encoding import U8, U32, U64, Hash, PublicKey, Record, Signature, tagged, take
 from formats.proofs import Checkpoint
 
 BECH32_DIGITS = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
@@ -65,8 +65,15 @@ class Header(Record):
     history: Checkpoint
     body: Hash
     next_set: Hash
-    # The proposer, its round and its signature.
+    # The proposer, its round and its signature. Version 2 has two hashes before the signature.
     proposal: Annotated[bytes, 32 + 4 + 64]
+
+    @classmethod
+    def read(cls, stream):
+        header = super().read(stream)
+        if header.version == 2:
+            header.proposal += take(stream, 2 * 32)
+        return header
 
     @property
     def id(self):

@@ -60,7 +60,7 @@ def read(kind, stream):
         return take(stream, read(U64, stream))
     if kind is str:
         return read(bytes, stream).decode()
-    return kind(*(read(field, stream) for field in kind.__annotations__.values()))
+    return kind.read(stream)
 
 
 def take(stream, length):
@@ -72,6 +72,10 @@ def take(stream, length):
 @dataclass
 class Record:
     """A dataclass that is encoded as its fields, in their order."""
+
+    @classmethod
+    def read(cls, stream) -> Self:
+        return cls(*(read(field, stream) for field in cls.__annotations__.values()))
 
     @classmethod
     def decode(cls, data) -> Self:

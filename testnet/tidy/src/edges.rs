@@ -41,7 +41,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("signer-link", "protocol clock metrics api keystore"),
     ("signer", "protocol clock metrics api http keystore signer-link"),
     ("pool", "protocol fs clock metrics executor api keystore resolver"),
-    ("api", "protocol"),
+    ("api", "protocol clock"),
     ("keystore", "protocol fs clock api"),
     ("http", "clock api"),
     ("home", "protocol api keystore"),

@@ -4,11 +4,13 @@
 //! propose the same block again. It earns the block's reward, and the proposers of earlier rounds
 //! have missed their turns.
 
-use palisade_protocol::block::{Body, HEADER_VERSION, Header};
+use palisade_protocol::block::{Body, Header, OwnResults};
 use palisade_protocol::digest::{Digest, ValidatorId};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::keys::{SecretKey, Signature};
-use palisade_protocol::limits::{BLOCK_TIME_STEP_MS_MAX, BLOCK_TIME_STEP_MS_MIN};
+use palisade_protocol::limits::BLOCK_TIME_STEP_MS_MIN;
+use palisade_protocol::signed::Verified;
+use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Height, Round, TimeMs};
 use palisade_protocol::validators::ValidatorSet;
 
@@ -37,8 +39,8 @@ impl State {
         if self.needs_newer_release() {
             return Err(BlockInvalid::Protocol(self.protocol()));
         }
-        if header.version != HEADER_VERSION {
-            return Err(BlockInvalid::Version(header.version));
+        if header.results.is_some() != self.has_protocol(2) {
+            return Err(BlockInvalid::Version(header.version()));
         }
         if header.height != expected {
             return Err(BlockInvalid::Height { found: header.height, expected });
@@ -51,7 +53,7 @@ impl State {
         // Only the parent's time is compared, so that validity does not depend on a clock. The
         // upper limit bounds how far one builder can advance every deadline.
         let step = header.time_ms.checked_sub(head.time_ms).map(|step| step.0);
-        let allowed_steps = BLOCK_TIME_STEP_MS_MIN..=BLOCK_TIME_STEP_MS_MAX;
+        let allowed_steps = BLOCK_TIME_STEP_MS_MIN..=self.time_step_max().0;
         if !step.is_some_and(|step| allowed_steps.contains(&step)) {
             let found = header.time_ms;
             let parent = head.time_ms;
@@ -68,6 +70,12 @@ impl State {
         let next_set = self.validator_set_digest(header.height.next());
         if header.next_set != next_set {
             return Err(BlockInvalid::NextSet { found: header.next_set, expected: next_set });
+        }
+        if let Some(results) = header.results
+            && let expected = self.validator_set_digest(header.height)
+            && results.set != expected
+        {
+            return Err(BlockInvalid::OwnSet { found: results.set, expected });
         }
         // The signature check is the most expensive, so it comes last.
         self.check_builder(header)?;
@@ -100,27 +108,34 @@ impl State {
         verified.map_err(|_| BlockInvalid::BuilderSignature)
     }
 
-    /// The digest of the validator set of a height. The callers ask for the height after the next
-    /// block, whose set is already fixed, so the zero digest for an unknown set does not occur.
+    /// The digest of the validator set of a height. The callers ask for the next two
+    /// heights, whose sets are already fixed, so the zero digest for an unknown set does not occur.
     fn validator_set_digest(&self, height: Height) -> Digest {
         self.validator_set(height).map(ValidatorSet::digest).unwrap_or_default()
     }
 
     /// Creates and signs the header of a new block on this state. The time is clamped to what the
-    /// rules allow.
+    /// rules allow. `txs` are those of `body`, and are executed to find the block's results.
     #[must_use]
     pub fn header_for(
         &self,
         body: &Body,
+        txs: &[Verified<Tx>],
         (builder, round): (BuilderKeys<'_>, Round),
         clock: TimeMs,
     ) -> Header {
         let head = self.head();
         let height = head.height.next();
+        let time_ms = self.clamp_time(clock);
+        let results = self.has_protocol(2).then(|| {
+            let context = BlockContext { round, ..self.next_context(builder.id, time_ms) };
+            // A block that does not execute is refused whatever its header says.
+            let root = self.results_root_of(context, txs).unwrap_or_default();
+            OwnResults { root, set: self.validator_set_digest(height) }
+        });
         let header = Header {
-            version: HEADER_VERSION,
             height,
-            time_ms: self.clamp_time(clock),
+            time_ms,
             parent: head.block.0,
             state_root: self.root(),
             history: Checkpoint::of(self.history()),
@@ -128,6 +143,7 @@ impl State {
             next_set: self.validator_set_digest(height.next()),
             builder: builder.id,
             build_round: round,
+            results,
             signature: Signature([0; Signature::LEN]),
         };
         header.signed(builder.session, &self.chain_id())
@@ -138,7 +154,7 @@ impl State {
     pub fn clamp_time(&self, clock: TimeMs) -> TimeMs {
         let parent = self.head().time_ms.0;
         let first = parent.saturating_add(BLOCK_TIME_STEP_MS_MIN);
-        let last = parent.saturating_add(BLOCK_TIME_STEP_MS_MAX);
+        let last = parent.saturating_add(self.time_step_max().0);
         TimeMs(clock.0.clamp(first, last))
     }
 

@@ -11,7 +11,7 @@ use palisade_protocol::governance::{Action, ActionFailure, Upgrade};
 use palisade_protocol::limits::{MEMBERS_MAX, UPGRADE_BINARIES_MAX, VALIDATORS_MAX};
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use super::pause::{GuardianRole, set_pause};
 use crate::context::ExecutionContext;
@@ -90,6 +90,14 @@ pub(super) fn check(
             let timelock =
                 if stage == ActionStage::Submission { params.timelock_blocks } else { 0 };
             check_upgrade(state, upgrade, ctx.block.height.plus(timelock))?;
+        }
+        Action::ScheduleTimedUpgrade { time_ms, release } => {
+            require!(
+                stage == ActionStage::Execution || is_after_timelock(ctx, *time_ms),
+                HeightPassed,
+                "the time must lie after the timelock"
+            );
+            check_upgrade(state, &release.at(ctx.block.height.next()), ctx.block.height)?;
         }
         Action::SetGuardian { guardian, blocks } => {
             guardian.check().map_err(|reason| invalid!(Malformed, "{reason}"))?;
@@ -249,6 +257,11 @@ fn highest_after(name: &str, old: u64) -> u64 {
     FIRST_PRICES_MAX.iter().find(|(price, _)| *price == name).map_or(1, |(_, max)| *max)
 }
 
+/// Whether a timelock that begins with this block ends by that time.
+pub(super) fn is_after_timelock(ctx: &ExecutionContext, time: TimeMs) -> bool {
+    time >= ctx.block.time_ms.saturating_add(ctx.state.params().timelock_ms)
+}
+
 fn check_upgrade(state: &State, upgrade: &Upgrade, executed: Height) -> Result<(), InvalidAction> {
     require!(state.pending_upgrade().is_none(), UpgradePending, "another upgrade is pending");
     require!(
@@ -302,6 +315,10 @@ pub(super) fn execute(
         Action::SetParams { changes } => set_params(&mut ctx.state, changes)?,
         Action::ScheduleUpgrade(upgrade) => {
             ctx.state.update_governance(|row| row.upgrade = Some(upgrade.clone()))
+        }
+        Action::ScheduleTimedUpgrade { release, .. } => {
+            let upgrade = release.at(ctx.block.height.next());
+            ctx.state.update_governance(|row| row.upgrade = Some(upgrade));
         }
         Action::SetGuardian { guardian, blocks } => {
             let until = ctx.block.after(*blocks, ctx.state.params().span_of(*blocks));

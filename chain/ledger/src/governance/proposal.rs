@@ -93,6 +93,13 @@ impl GovernanceProposal {
         powers.iter().map(vote).collect()
     }
 
+    const fn booked_time(&self) -> Option<TimeMs> {
+        match self.action {
+            Action::ScheduleTimedUpgrade { time_ms, .. } => Some(time_ms),
+            _ => None,
+        }
+    }
+
     fn voter(&self, id: ValidatorId) -> Option<&Voter> {
         self.voters.iter().find(|voter| voter.validator == id)
     }
@@ -159,6 +166,8 @@ pub(crate) fn propose(
     let blocking = state
         .open_proposals()
         .filter(|(_, row)| row.proposer == proposer)
+        // An upgrade that has passed can wait for its time for weeks.
+        .filter(|(_, row)| row.state == ProposalState::Voting || row.booked_time().is_none())
         .filter(|(_, row)| row.action.member().is_some() == is_about_member)
         .nth(further_allowed);
     if let Some((proposal, _)) = blocking {
@@ -254,6 +263,10 @@ pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
         let passes = tallies.iter().all(|(yes, _, total)| *yes >= row.action.threshold(*total));
         // Passing takes both sets, and so a majority of either one can stop it.
         let is_vetoed = tallies.iter().any(|(_, no, total)| *no > total.share(1, 2));
+        // An open proposal would keep its proposer from making another.
+        let cannot_pass = before.has_protocol(2)
+            && (tallies.iter())
+                .any(|(_, no, total)| total.saturating_sub(*no) < row.action.threshold(*total));
         let is_due = block.has_reached(row.due);
         let waits = row.action.has_timelock() && !InjectedFault::SkippedTimelock.is_active();
         let mut state = match row.state {
@@ -261,12 +274,18 @@ pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
             // passing and for a veto.
             Voting if passes && waits => Scheduled,
             Voting if passes => Executed,
-            Voting if is_due => Rejected,
+            Voting if is_due || cannot_pass => Rejected,
             Scheduled if is_vetoed => Vetoed,
             Scheduled if is_due => Executed,
             _ => continue,
         };
         let mut failure = None;
+        let booked = row.booked_time();
+        // Operators plan for that time, so the upgrade must not come at another one.
+        if state == Scheduled && booked.is_some_and(|time| !action::is_after_timelock(ctx, time)) {
+            state = Failed;
+            failure = Some(ActionFailure::HeightPassed);
+        }
         if state == Executed {
             // The action may change the set.
             powers = None;
@@ -279,7 +298,10 @@ pub(super) fn decide_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBrok
             }
         }
         let due = match state {
-            Scheduled => block.after(before.params().timelock_blocks, before.params().timelock_ms),
+            Scheduled => {
+                let end = block.after(before.params().timelock_blocks, before.params().timelock_ms);
+                Deadline { time_ms: booked.unwrap_or(end.time_ms), ..end }
+            }
             _ => block.after(0, TimeMs::ZERO),
         };
         let member = row.action.member().cloned();

@@ -5,12 +5,13 @@
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_protocol::events::Event;
-use palisade_protocol::governance::{Action, ProposalState, Upgrade};
+use palisade_protocol::governance::{Action, ComingUpgrade, ProposalState, Upgrade};
 use palisade_protocol::units::{Height, Round};
 
 use crate::PROTOCOL_VERSION;
 use crate::context::{BlockContext, ExecutionContext};
 use crate::error::BlockInvalid;
+use crate::layout::SingletonKey;
 use crate::money::InvariantBroken;
 use crate::state::State;
 
@@ -18,7 +19,12 @@ impl State {
     /// Version of the rules of the next block. While a block is executed, that is its own.
     #[must_use]
     pub fn protocol(&self) -> u32 {
-        self.governance().protocol
+        self.governance.get(&SingletonKey).map_or(0, |row| row.protocol)
+    }
+
+    /// Whether the rules that came with this version apply.
+    pub(crate) fn has_protocol(&self, version: u32) -> bool {
+        self.protocol() >= version
     }
 
     /// Whether this release cannot execute the next block.
@@ -36,20 +42,24 @@ impl State {
     /// The upgrade for which operators must prepare: the pending one, or else one that has passed and waits
     /// for its timelock.
     #[must_use]
-    pub fn coming_upgrade(&self) -> Option<Upgrade> {
-        self.pending_upgrade().or_else(|| {
-            let passed =
-                self.open_proposals().filter_map(|(_, row)| match (&row.action, row.state) {
-                    (Action::ScheduleUpgrade(upgrade), ProposalState::Scheduled) => {
-                        Some((row.due.height, upgrade))
-                    }
-                    _ => None,
-                });
-            passed
-                .filter(|(due, upgrade)| upgrade.height > self.height().max(*due))
-                .min_by_key(|(due, _)| *due)
-                .map(|(_, upgrade)| upgrade.clone())
-        })
+    pub fn coming_upgrade(&self) -> Option<ComingUpgrade> {
+        let by_height = |upgrade| ComingUpgrade { upgrade, time_ms: None };
+        let passed = self.open_proposals().filter(|(_, row)| row.state == ProposalState::Scheduled);
+        let passed = passed.filter_map(|(_, row)| {
+            let executed = self.height().max(row.due.height);
+            let coming = match &row.action {
+                Action::ScheduleUpgrade(upgrade) if upgrade.height > executed => {
+                    by_height(upgrade.clone())
+                }
+                Action::ScheduleTimedUpgrade { time_ms, release } => {
+                    ComingUpgrade { upgrade: release.at(executed.next()), time_ms: Some(*time_ms) }
+                }
+                _ => return None,
+            };
+            Some((row.due.time_ms, coming))
+        });
+        let first_passed = || passed.min_by_key(|(due, _)| *due).map(|(_, coming)| coming);
+        self.pending_upgrade().map(by_height).or_else(first_passed)
     }
 
     /// This state after some empty blocks that nobody has signed. If this release has a newer protocol, the

@@ -12,7 +12,7 @@ use palisade_protocol::digest::{Digest, JobId, ValidatorId};
 use palisade_protocol::events::{Availability, Event};
 use palisade_protocol::job::JobSpec;
 use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::tx::SeatTimes;
 use palisade_protocol::units::{Amount, Height};
 use palisade_protocol::validators::ValidatorSet;
@@ -28,7 +28,7 @@ type CalledValidators = Vec<(ValidatorId, Amount)>;
 
 /// How suitable a validator is for a later call, best first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Suitability {
+pub(super) enum Suitability {
     Free,
     /// It is too busy to start new jobs, but not overloaded.
     Full,
@@ -147,6 +147,15 @@ impl State {
         state
     }
 
+    /// Whether a validator of a members' chain has missed a turn lately. Its link or its host is then likely
+    /// to delay a job as well, so it gets seats only when the others lack the capacity.
+    fn is_slow_member(&self, id: &ValidatorId) -> bool {
+        let absence = self.validators.get(id).and_then(|row| row.absence);
+        absence.is_some_and(|absence| self.head().time_ms < absence.until_ms())
+            && self.has_protocol(2)
+            && self.params().access == Access::Members
+    }
+
     pub(super) fn candidates(&self, model: &Digest) -> Candidates {
         let mut by_suitability = BTreeMap::<Suitability, CalledValidators>::new();
         for (id, stake) in self.callable_holders(model) {
@@ -162,7 +171,9 @@ impl State {
         let mut groups = Vec::new();
         let mut stakes = Vec::new();
         for group in by_suitability.values() {
-            groups.push(group.iter().map(|(id, _)| *id).collect());
+            let ids = group.iter().map(|(id, _)| *id);
+            let (slow, others): (BTreeSet<_>, _) = ids.partition(|id| self.is_slow_member(id));
+            groups.extend([others, slow].into_iter().filter(|part| !part.is_empty()));
             stakes.extend(group.iter().map(|(_, stake)| *stake));
             if self.is_enough_stake(stakes.iter().copied()) {
                 break;
@@ -217,7 +228,12 @@ impl State {
         self.models.get(&head.model_root).is_some_and(|row| row.is_held_by(id))
     }
 
-    fn suitability(&self, id: &ValidatorId, head: &JobHead, hosts: &CountedHosts) -> Suitability {
+    pub(super) fn suitability(
+        &self,
+        id: &ValidatorId,
+        head: &JobHead,
+        hosts: &CountedHosts,
+    ) -> Suitability {
         match self.availability_for_calls(id).filter(|_| hosts.is_member(id)) {
             Some(Availability::Available) if self.has_held_slash(id) => Suitability::Offender,
             Some(Availability::Available) if !self.holds_model(id, head) => {
@@ -392,7 +408,7 @@ pub(super) fn is_late(seat: &Seat, late_after: Option<u64>, height: Height) -> b
     late_after.is_some_and(|blocks| seat.called.plus(blocks) <= height)
 }
 
-fn give_seats(
+pub(super) fn give_seats(
     ctx: &mut ExecutionContext,
     job: JobId,
     head: &mut JobHead,

@@ -19,7 +19,7 @@ use palisade_protocol::params::Lane;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 
-use super::{JobHead, JobPhase, Seat, SeatState, calls, loads, queue, settlement};
+use super::{JobHead, JobPhase, Seat, SeatState, calls, loads, queue, settlement, spare};
 use crate::context::ExecutionContext;
 use crate::money::InvariantBroken;
 use crate::staking::{CountedHosts, SlashCause, hold_job_slash, mark_silent};
@@ -43,11 +43,35 @@ impl StartingSets {
 
 pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
     let height = ctx.block.height;
+    let is_time_true = !ctx.is_time_lagging();
+    if is_time_true {
+        advance_all(ctx)?;
+    }
+    if is_last_before_upgrade(ctx) {
+        // Only now, so that a job whose last attestation is in this block still gets its result.
+        for job in ctx.state.running_jobs() {
+            settlement::end_for_upgrade(ctx, job)?;
+        }
+    }
+    if is_time_true {
+        // More jobs than a block can add, so this does not fall behind for long.
+        for job in ctx.state.jobs_to_clear(height, BLOCK_TXS_MAX) {
+            clear(ctx, job)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_last_before_upgrade(ctx: &ExecutionContext) -> bool {
+    ctx.state.upgrade_at(ctx.block.height.next()).is_some()
+}
+
+fn advance_all(ctx: &mut ExecutionContext) -> Result<(), InvariantBroken> {
+    let height = ctx.block.height;
     let mut sets = StartingSets::default();
     review_due_jobs(ctx, &mut sets)?;
-    let is_last_before_upgrade = ctx.state.upgrade_at(height.next()).is_some();
-    // A job that started in the last block before an upgrade would only be ended below.
-    let starts_jobs = !is_last_before_upgrade && ctx.state.governance().pause.is_none();
+    // A job that started in the last block before an upgrade would only be ended.
+    let starts_jobs = !is_last_before_upgrade(ctx) && ctx.state.governance().pause.is_none();
     let hosts = ctx.state.counted_hosts();
     for &lane in Lane::ALL {
         let mut line: Vec<_> = ctx.state.waiting_jobs(lane).collect();
@@ -71,16 +95,6 @@ pub(crate) fn end_block(ctx: &mut ExecutionContext) -> Result<(), InvariantBroke
     }
     for job in ctx.state.due_jobs(height) {
         advance(ctx, job, &mut sets, &hosts)?;
-    }
-    if is_last_before_upgrade {
-        // Only now, so that a job whose last attestation is in this block still gets its result.
-        for job in ctx.state.running_jobs() {
-            settlement::end_for_upgrade(ctx, job)?;
-        }
-    }
-    // More jobs than a block can add, so this does not fall behind for long.
-    for job in ctx.state.jobs_to_clear(height, BLOCK_TXS_MAX) {
-        clear(ctx, job)?;
     }
     Ok(())
 }
@@ -246,6 +260,7 @@ fn advance(
     let mut head = ctx.job(job)?;
     let set = sets.of(&ctx.state, &head)?;
     calls::call_further(ctx, job, &mut head, set, hosts)?;
+    spare::call_if_due(ctx, job, &mut head, set, hosts);
     let mut goes_on = head.waits_for_capacity || head.seats.iter().any(Seat::is_open);
     // The validators that the job was waiting for can no longer be called. The next block makes it final.
     if !goes_on && head.sole_supported_answer().is_some() {

@@ -6,7 +6,7 @@
 //!    call has, so nothing that validators do raises its price.
 //! 2. What seats of the first call did not earn is divided among the correct later seats, up to R each.
 //! 3. A job with a result also pays for the fuel that it has reserved and not used.
-//! 4. A job without a result costs its client only if the job is to blame.
+//! 4. A job without a result costs its client only on an open chain, and only if the job is to blame.
 //! 5. The priority fee is paid when the job leaves the queue, unless it is displaced.
 //!
 //! Fees go to the reward pool, so that no validator can pay them to itself.
@@ -16,7 +16,7 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::events::{Event, FailCode};
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::job::Blame;
-use palisade_protocol::params::{Params, price_with_fee, protocol_fee};
+use palisade_protocol::params::{Access, Params, price_with_fee, protocol_fee};
 use palisade_protocol::units::{Amount, Height};
 
 use super::{JobHead, JobPhase, Seat, SeatState};
@@ -120,6 +120,9 @@ fn pay_seats(
 /// The client pays a penalty if as much voting power has blamed the job as makes a result final, because
 /// that includes an honest validator. The penalty is burned: paying it to the validators would
 /// reward them for declining. If they give different reasons, the cheaper one applies.
+///
+/// A member pays none: its money is granted, so a penalty deters nobody, and the fault may be that of
+/// another member's node.
 pub(super) fn end_without_result(
     ctx: &mut ExecutionContext,
     job: JobId,
@@ -139,7 +142,8 @@ pub(super) fn end_without_result(
     } else {
         (FailCode::NotAttested, None)
     };
-    if let Some(blame) = blame {
+    let has_penalties = head.access == Access::Open || !ctx.state.has_protocol(2);
+    if let Some(blame) = blame.filter(|_| has_penalties) {
         let price =
             ctx.state.params_of(job)?.blame_price(ctx.state.spec(job)?, blame, head.first_call);
         escrow::burn(ctx, job, price)?;

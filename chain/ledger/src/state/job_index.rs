@@ -240,8 +240,8 @@ fn up_to(jobs: &ByHeight, height: Height) -> impl Iterator<Item = JobId> {
 }
 
 impl State {
-    /// Whether blocks should follow each other at the short interval: a job has not ended, or the last
-    /// block has a transaction or a statement, which only the next header proves to its client.
+    /// Whether blocks should follow each other at the short interval: a job has not ended, the time lags,
+    /// or the last block has a transaction or a statement, for which a client may need the next header.
     #[must_use]
     pub fn has_work(&self) -> bool {
         let jobs = &self.index.jobs;
@@ -249,6 +249,7 @@ impl State {
             || !jobs.due.is_empty()
             || self.head().has_txs
             || self.last_decided_jobs().next().is_some()
+            || self.is_time_lagging()
     }
 
     /// The jobs that the last block has decided, by id. Their records stay for at least one more block.

@@ -1,11 +1,13 @@
 //! Tests of block validation: the checks of header and body, and the determinism of the state root.
 
 use palisade_ledger::{BlockInvalid, verify_body};
-use palisade_protocol::block::{Body, Header};
+use palisade_protocol::block::{Body, Header, OwnResults};
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
 use crate::world::LedgerWorld;
+
+const NO_RESULTS: OwnResults = OwnResults { root: Digest::ZERO, set: Digest::ZERO };
 
 type HeaderChange = fn(&mut Header);
 type IsExpectedError = fn(&BlockInvalid) -> bool;
@@ -18,7 +20,7 @@ fn every_header_field_is_checked() {
     assert!(world.state.apply(&header, &[]).is_ok());
     // The valid header is 500 ms after its parent; the allowed range is 1 ms to 60 s.
     let rows: [(&str, HeaderChange, IsExpectedError); 12] = [
-        ("version", |h| h.version = 2, |e| matches!(e, BlockInvalid::Version(2))),
+        ("version", |h| h.results = Some(NO_RESULTS), |e| matches!(e, BlockInvalid::Version(2))),
         ("height", |h| h.height = Height(9), |e| matches!(e, BlockInvalid::Height { .. })),
         ("repeated height", |h| h.height = Height(3), |e| matches!(e, BlockInvalid::Height { .. })),
         ("parent", |h| h.parent = Digest::ZERO, |e| matches!(e, BlockInvalid::Parent { .. })),
@@ -45,6 +47,26 @@ fn every_header_field_is_checked() {
     edge.time_ms.0 += 59_500;
     let edge = world.signed(edge);
     assert!(world.state.apply(&edge, &[]).is_ok(), "a minute is allowed");
+}
+
+#[test]
+fn a_header_of_protocol_2_states_its_own_results_and_signers() {
+    let mut world = LedgerWorld::new().current();
+    let job = world.submit(world.spec("m"));
+    let reports = world.reports();
+    let header = world.header(&reports);
+    let own = header.results.unwrap();
+    let refusal = |results| {
+        world.state.apply(&world.signed(Header { results, ..header }), &reports).unwrap_err()
+    };
+    assert_eq!(refusal(None), BlockInvalid::Version(1));
+    let of_empty_block = world.header(&[]).results;
+    assert!(matches!(refusal(of_empty_block), BlockInvalid::Results { .. }));
+    let other_set = Some(OwnResults { set: Digest::ZERO, ..own });
+    assert!(matches!(refusal(other_set), BlockInvalid::OwnSet { .. }));
+    world.block(&reports);
+    assert_eq!(world.only_statement().job, job);
+    assert!(header.proves_own_results() && own.root == world.last.unwrap().results_root);
 }
 
 #[test]

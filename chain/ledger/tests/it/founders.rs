@@ -17,6 +17,16 @@ impl LedgerWorld {
         Self::with(params, &names.map(|name| (name, 1_000)))
     }
 
+    /// This chain, founded with the protocol of this release in place of protocol 1.
+    pub(crate) fn current(self) -> Self {
+        self.founded(|genesis| genesis.protocol = palisade_ledger::PROTOCOL_VERSION)
+    }
+
+    /// A members' chain of four, as it is founded today, whose blocks come at its interval.
+    pub(crate) fn consortium() -> Self {
+        Self { block_ms: 100, ..Self::new().closed().current() }
+    }
+
     /// A chain with local parameters and `count` validators of 1,000 PAL each, named a, b, c and so
     /// on.
     pub(crate) fn of_equals(count: usize) -> Self {

@@ -297,3 +297,13 @@ fn votes_raise_the_limits_of_the_network_preset_to_those_of_the_protocol() {
     let jobs = world.submit_many("rich", &world.priced(spec), 1);
     assert_eq!(world.run(jobs[0]), JobPhase::Settled);
 }
+
+#[test]
+fn a_proposal_that_cannot_pass_is_closed_and_frees_its_proposer() {
+    for mut world in [LedgerWorld::consortium(), LedgerWorld::new().current()] {
+        let proposal = world.propose("alice", set("seat_base", 20_000));
+        assert_eq!(world.vote(&["bob"], proposal, false), Voting);
+        assert_eq!(world.vote(&["carol"], proposal, false), Rejected);
+        world.enact(set("seat_base", 15_000));
+    }
+}

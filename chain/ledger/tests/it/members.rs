@@ -603,3 +603,19 @@ fn snapshots_and_successors_keep_members_and_listings() {
     assert_eq!(rights, [true, false]);
     assert!(next.validators.iter().all(|(_, row)| row.member == Some(name(&row.moniker))));
 }
+
+#[test]
+fn a_member_pays_nothing_for_a_job_without_a_result() {
+    use palisade_protocol::job::DeclineReason::{Crashed, InputMissing};
+    for reason in [InputMissing, Crashed] {
+        let worlds =
+            [LedgerWorld::consortium(), LedgerWorld::new().closed(), LedgerWorld::new().current()];
+        let is_free = worlds.map(|mut world| {
+            world.tell(world.names.clone(), SeatBehaviour::Decline(reason));
+            let job = world.submit(world.spec("m"));
+            assert!(matches!(world.run(job), JobPhase::Failed(_)));
+            world.head(job).cost() == Amount::ZERO
+        });
+        assert_eq!(is_free, [true, false, false], "{reason:?}");
+    }
+}

@@ -186,7 +186,7 @@ impl LedgerWorld {
             session: &key(&key_name(&name, "session", self.row(&name).session_pk)),
         };
         let clock = TimeMs(self.state.head().time_ms.0 + self.block_ms);
-        self.state.header_for(&body, (builder, round), clock)
+        self.state.header_for(&body, txs, (builder, round), clock)
     }
 
     /// Signs a modified header again with the builder's first session key.

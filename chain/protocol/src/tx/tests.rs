@@ -7,7 +7,7 @@ use crate::audit::Anchor;
 use crate::deposit::{FileClaim, NameHash};
 use crate::digest::{Address, JobId, ValidatorId, sha256};
 use crate::evidence::EvidenceKind;
-use crate::governance::{Action, Guardian, Upgrade};
+use crate::governance::{Action, Guardian, Release, Upgrade};
 use crate::job::{DeclineReason, JobParams, JobSpec, Outcome};
 use crate::keys::SecretKey;
 use crate::limits::ANCHOR_PROOF_HASHES_MAX;
@@ -153,17 +153,13 @@ fn actions_match_the_documented_layout() {
     let one = 1_u64.to_be_bytes();
     let nine = 9_u64.to_be_bytes();
     let hash = Digest([7; 32]);
-    let upgrade = Upgrade {
-        height: Height(9),
-        protocol: 2,
-        binary_hashes: vec![hash],
-        conformance: Digest([8; 32]),
-    };
+    let release = Release { protocol: 2, binary_hashes: vec![hash], conformance: Digest([8; 32]) };
+    let upgrade: Upgrade = release.at(Height(9));
     let guardian = Guardian { addresses: vec![Address([5; 20])], threshold: 2 };
     let name = || "a.b".parse().unwrap();
     let text = [&3_u64.to_be_bytes(), b"a.b".as_slice()].concat();
     let account = Address([5; 20]);
-    let layouts: [(Action, &[&[u8]]); 9] = [
+    let layouts: [(Action, &[&[u8]]); 10] = [
         (Action::SetParams { changes: vec![("a".to_owned(), 9)] }, &[&one, &one, b"a", &nine]),
         (Action::ScheduleUpgrade(upgrade), &[&nine, &[0, 0, 0, 2], &one, &[7; 32], &[8; 32]]),
         (Action::SetGuardian { guardian, blocks: 9 }, &[&one, &[5; 20], &[2], &nine]),
@@ -176,6 +172,10 @@ fn actions_match_the_documented_layout() {
         ),
         (Action::Expel { name: name() }, &[&text]),
         (Action::Grant { name: name(), amount: Amount(9) }, &[&text, &nine]),
+        (
+            Action::ScheduleTimedUpgrade { time_ms: crate::units::TimeMs(9), release },
+            &[&nine, &[0, 0, 0, 2], &one, &[7; 32], &[8; 32]],
+        ),
     ];
     for (number, (action, fields)) in (0_u32..).zip(layouts) {
         assert_eq!(encode(&action), [number.to_be_bytes().to_vec(), fields.concat()].concat());

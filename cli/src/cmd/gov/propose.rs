@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use palisade_api::governance::Proposal;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_clock::timestamp::parse_rfc3339;
 use palisade_keystore::KeyRole;
 use palisade_keystore::file::read_user_file;
 use palisade_ledger::governance::check_param_changes;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
-use palisade_protocol::governance::{Action, Guardian, Upgrade};
+use palisade_protocol::governance::{self, Action, Guardian};
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{Propose, TxBody};
-use palisade_protocol::units::Height;
+use palisade_protocol::units::{Height, TimeMs};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
@@ -59,7 +60,7 @@ struct ActionArgs {
     /// most be halved or doubled.
     #[arg(long, num_args = 1.., value_name = "NAME=VALUE", value_parser = parse_change, help_heading = RULES)]
     set: Vec<(String, u64)>,
-    /// Schedule an upgrade to this binary at --height. The binary is run as your user to read its values. Without
+    /// Schedule an upgrade to this binary at --time. The binary is run as your user to read its values. Without
     /// BINARY, give them with --protocol, --sha256 and --conformance.
     #[arg(long, value_name = "BINARY", help_heading = RULES)]
     upgrade: Option<Option<PathBuf>>,
@@ -87,8 +88,11 @@ struct ActionArgs {
     conflicts_with_all = ["set", "guardian", "cancel_upgrade", "cancel_slashes", "pause", "resume"]
 )]
 struct ReleaseArgs {
-    /// The first block under the new rules. It must come after the vote and the timelock.
-    #[arg(long, help_heading = "Upgrade")]
+    /// When the new rules begin, such as 2027-03-06T21:00:00Z. It must come after the vote and the timelock.
+    #[arg(long, value_parser = parse_time, help_heading = "Upgrade")]
+    time: Option<TimeMs>,
+    /// In place of --time: the first block under the new rules. A chain of protocol 1 needs this.
+    #[arg(long, conflicts_with = "time", help_heading = "Upgrade")]
     height: Option<u64>,
     /// Hash of a build of the release other than BINARY; repeat it for each.
     #[arg(long, value_name = "HEX", help_heading = "Upgrade")]
@@ -105,9 +109,7 @@ impl ProposeArgs {
     fn action(&self, context: &Context, node: &NodeClient, params: &Params) -> Result<Action> {
         let given = &self.action;
         Ok(if let Some(binary) = &given.upgrade {
-            let upgrade = self.release.upgrade(binary.as_deref())?;
-            warn_if_early(context, node, params, upgrade.height)?;
-            Action::ScheduleUpgrade(upgrade)
+            self.release.action(context, node, params, binary.as_deref())?
         } else if !given.guardian.is_empty() {
             let addresses = given.guardian.iter().map(|text| address_of(node, Some(text)));
             let addresses = addresses.collect::<Result<_>>()?;
@@ -131,25 +133,53 @@ impl ProposeArgs {
 }
 
 impl ReleaseArgs {
-    fn upgrade(&self, binary: Option<&Path>) -> Result<Upgrade, Problem> {
-        let usage = |text| Problem::new(ErrorCode::Usage, text).hint("palisade gov propose --help");
-        let height = Height(self.height.ok_or_else(|| usage("--upgrade needs --height"))?);
+    fn action(
+        &self,
+        context: &Context,
+        node: &NodeClient,
+        params: &Params,
+        binary: Option<&Path>,
+    ) -> Result<Action> {
+        match (self.time, self.height.map(Height)) {
+            (Some(time_ms), _) => {
+                Ok(Action::ScheduleTimedUpgrade { time_ms, release: self.release(binary)? })
+            }
+            (None, Some(height)) => {
+                let upgrade = self.release(binary)?.at(height);
+                warn_if_early(context, node, params, height)?;
+                Ok(Action::ScheduleUpgrade(upgrade))
+            }
+            (None, None) => Err(usage("--upgrade needs --time or --height").into()),
+        }
+    }
+
+    fn release(&self, binary: Option<&Path>) -> Result<governance::Release, Problem> {
         let mut binary_hashes = self.sha256.clone();
         match (binary, self.protocol, self.conformance) {
             (Some(binary), None, None) => {
                 let Release { protocol, sha256, conformance } = release::describe(binary)?;
                 binary_hashes.retain(|other| *other != sha256);
                 binary_hashes.insert(0, sha256);
-                Ok(Upgrade { height, protocol, binary_hashes, conformance })
+                Ok(governance::Release { protocol, binary_hashes, conformance })
             }
             (None, Some(protocol), Some(conformance)) if !binary_hashes.is_empty() => {
-                Ok(Upgrade { height, protocol, binary_hashes, conformance })
+                Ok(governance::Release { protocol, binary_hashes, conformance })
             }
             _ => Err(usage(
                 "--upgrade needs either a binary, or all of --protocol, --sha256 and --conformance",
             )),
         }
     }
+}
+
+fn usage(text: &str) -> Problem {
+    Problem::new(ErrorCode::Usage, text).hint("palisade gov propose --help")
+}
+
+fn parse_time(text: &str) -> Result<TimeMs> {
+    let seconds = parse_rfc3339(text)
+        .context("expected a time with its zone, such as 2027-03-06T22:00:00+01:00")?;
+    Ok(TimeMs(seconds * 1_000))
 }
 
 fn warn_if_early(
@@ -199,15 +229,11 @@ fn check_before_signing(node: &NodeClient, action: &Action) -> Result<()> {
         Action::SetGuardian { guardian, .. } => {
             guardian.check().map_err(|reason| Problem::new(ErrorCode::GovBadAction, reason))?;
         }
-        Action::ScheduleUpgrade(upgrade) => {
-            let governance = node.transport.governance()?;
-            if governance.upgrade.is_some() {
-                refuse!(ErrorCode::GovBadAction, "another upgrade is pending");
-            }
-            let current = governance.protocol;
-            if upgrade.protocol <= current {
-                refuse!(ErrorCode::GovBadAction, "the protocol must be newer than {current}");
-            }
+        Action::ScheduleUpgrade(upgrade) => _ = check_upgrade(node, upgrade.protocol)?,
+        Action::ScheduleTimedUpgrade { release, .. }
+            if check_upgrade(node, release.protocol)? < 2 =>
+        {
+            refuse!(ErrorCode::GovBadAction, "an upgrade from protocol 1 needs --height");
         }
         Action::CancelUpgrade if node.transport.governance()?.upgrade.is_none() => {
             refuse!(ErrorCode::GovBadAction, "no upgrade is pending");
@@ -218,6 +244,19 @@ fn check_before_signing(node: &NodeClient, action: &Action) -> Result<()> {
         _ => {}
     }
     Ok(())
+}
+
+/// Returns the current protocol.
+fn check_upgrade(node: &NodeClient, protocol: u32) -> Result<u32> {
+    let governance = node.transport.governance()?;
+    if governance.upgrade.is_some() {
+        refuse!(ErrorCode::GovBadAction, "another upgrade is pending");
+    }
+    let current = governance.protocol;
+    if protocol <= current {
+        refuse!(ErrorCode::GovBadAction, "the protocol must be newer than {current}");
+    }
+    Ok(current)
 }
 
 fn parse_change(text: &str) -> Result<(String, u64)> {

@@ -177,7 +177,7 @@ fn prepare(context: &Context, binary: &Path, args: &UpgradeArgs) -> Result<()> {
     lines.push(format!("{} has the SHA-256 {hash}", installation.next().display()));
     lines.push(match (stopped_for, upgrade) {
         (Some(_), _) => "next: systemctl start palisade; without the unit, palisade node upgrade --switch".to_owned(),
-        (None, Some(upgrade)) => format!("the unit switches to it at height {}", upgrade.height),
+        (None, Some(upgrade)) => format!("the unit switches to it at {}", upgrade.start()),
         (None, None) => "warning: no running node knows of an upgrade; the binary is used only if one names its hash".to_owned(),
     });
     print_installed(context, Some(hash), lines.join("\n"));
