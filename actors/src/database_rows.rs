@@ -77,18 +77,21 @@ pub fn block_rows(applied: &AppliedBlock) -> IndexRows {
             rows.evidence(EventId { height, index }, &evidence);
         }
     }
-    let results = BlockResults {
-        block: state.head().block,
-        before: applied.before.history().clone(),
-        results_root: applied.results_root,
-        statements: applied.statements.as_slice().into(),
-    };
-    rows.block(height, &applied.events, job_records(applied), results);
+    rows.block(height, &applied.events, job_records(applied), block_results(applied));
     rows.earnings(height, state.head().time_ms, applied.earnings());
     if let Some(set) = &applied.next_set {
         rows.validator_set(height.plus(SET_DELAY_BLOCKS), set);
     }
     rows
+}
+
+pub(crate) fn block_results(applied: &AppliedBlock) -> BlockResults {
+    BlockResults {
+        block: applied.state.head().block,
+        before: applied.before.history().clone(),
+        results_root: applied.results_root,
+        statements: applied.statements.as_slice().into(),
+    }
 }
 
 /// The encoded records of the jobs that ended in this block.

@@ -13,6 +13,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::CommitCertificate;
+use palisade_storage::chain_index::BlockResults;
 
 /// The chain after a committed block, in memory. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -29,6 +30,8 @@ pub struct ChainSnapshot {
     pub state: State,
     /// The state before that block, whose root is in `header`; `None` until this run's first commit.
     pub previous_state: Option<State>,
+    /// The statements of that block, which reach the chain index only later; `None` in the same case.
+    pub results: Option<BlockResults>,
 }
 
 impl ChainSnapshot {
@@ -47,6 +50,7 @@ impl ChainSnapshot {
             certificate,
             state,
             previous_state: None,
+            results: None,
         }
     }
 

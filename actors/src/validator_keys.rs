@@ -333,8 +333,9 @@ mod tests {
             assert_eq!(held(), [true; 5], "{}", state.height());
             let body = Body(std::mem::take(&mut txs));
             let builder = keys.builder(&state).unwrap();
-            let header = state.header_for(&body, (builder.keys(), Round::ZERO), TimeMs(1));
             let verified = palisade_ledger::verify_body(&state, &body).unwrap();
+            let header =
+                state.header_for(&body, &verified, (builder.keys(), Round::ZERO), TimeMs(1));
             state = state.apply(&header, &verified).unwrap().state;
             keys.drop_retired(&state);
         }

@@ -86,6 +86,8 @@ pub(crate) struct ConsensusActor {
     /// The last round whose votes were exchanged with peers in the current call of `drive`. A
     /// rebroadcast of several messages of one round starts only one exchange.
     last_exchange: Option<(Height, Round)>,
+    /// The origin of the machine's time.
+    started_at: Instant,
 }
 
 impl ConsensusActor {
@@ -95,7 +97,15 @@ impl ConsensusActor {
         executor: BlockExecutor,
         boot_effects: Vec<Effect>,
     ) -> Self {
-        Self { parts, machine, executor, pending_commit: None, boot_effects, last_exchange: None }
+        Self {
+            parts,
+            machine,
+            executor,
+            pending_commit: None,
+            boot_effects,
+            last_exchange: None,
+            started_at: palisade_clock::now(),
+        }
     }
 
     /// Passes inputs to the machine and performs its effects, until no further inputs result from
@@ -103,6 +113,7 @@ impl ConsensusActor {
     fn drive(&mut self, inputs: impl IntoIterator<Item = Input>) {
         let mut queue: VecDeque<Input> = inputs.into_iter().collect();
         while let Some(input) = queue.pop_front() {
+            self.machine.set_time(self.started_at.elapsed());
             let effects = self.machine.step(input);
             self.perform(effects, &mut queue);
         }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys, InvariantBroken, State, select};
-use palisade_protocol::block::{Block, BlockError, Body, HEADER_BYTES};
+use palisade_protocol::block::{BODY_BYTES_MAX, Block, BlockError, Body};
 use palisade_protocol::digest::{BlockId, TxId};
-use palisade_protocol::limits::{BLOCK_BYTES_MAX, BLOCK_TXS_MAX};
+use palisade_protocol::limits::BLOCK_TXS_MAX;
 use palisade_protocol::signed::Verified;
 use palisade_protocol::tx::Tx;
 use palisade_protocol::units::{Round, TimeMs};
@@ -77,14 +77,14 @@ impl BlockExecutor {
         candidates: &[Arc<Verified<Tx>>],
     ) -> Result<ProposedBlock, InvariantBroken> {
         let offered: Vec<&Verified<Tx>> = candidates.iter().map(AsRef::as_ref).collect();
-        let bytes_max = BLOCK_BYTES_MAX - HEADER_BYTES;
         let time = self.state.clamp_time(clock);
-        let selection = select(&self.state, builder.id, time, &offered, bytes_max)?;
+        let selection = select(&self.state, builder.id, time, &offered, BODY_BYTES_MAX)?;
         let chain = self.state.chain_id();
         let id_at = |index: usize| offered.get(index).map(|tx| tx.tx_id(&chain));
-        let txs = selection.taken.iter().filter_map(|index| offered.get(*index));
-        let body = Body(txs.map(|tx| tx.to_bytes()).collect());
-        let header = self.state.header_for(&body, (builder, round), clock);
+        let taken = selection.taken.iter().filter_map(|index| offered.get(*index).copied());
+        let txs: Vec<_> = taken.cloned().collect();
+        let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
+        let header = self.state.header_for(&body, &txs, (builder, round), clock);
         let dropped = selection.dropped.iter().filter_map(|(index, _)| id_at(*index)).collect();
         Ok(ProposedBlock { block: Block { header, body }, dropped })
     }
@@ -103,6 +103,7 @@ impl BlockExecutor {
         let context = self.state.check_header(&block.header)?;
         let txs = self.verify(&block)?;
         let applied = self.state.apply_checked(context, &txs)?;
+        applied.check_results(&block.header)?;
         let executed = ExecutedBlock { block: Arc::new(block), applied: Arc::new(applied) };
         // It does not matter which result is evicted: if its block is decided, it is executed again.
         while self.executed.len() >= EXECUTED_MAX {

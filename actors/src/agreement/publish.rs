@@ -16,6 +16,7 @@ use crate::catalogue::{
     BlobFetchMessage, DomainEvents, EscrowMessage, EvidenceMessage, JobsMessage, MempoolMessage,
     StakingMessage,
 };
+use crate::database_rows;
 use crate::evidence::pairs;
 use crate::feed::{EventFeed, HeightEvents};
 use crate::mailbox::Outbox;
@@ -49,6 +50,7 @@ impl CommitPublisher {
         let previous_state = Some(self.snapshots.borrow().state.clone());
         let snapshot = Arc::new(ChainSnapshot {
             previous_state,
+            results: Some(database_rows::block_results(&executed.applied)),
             ..ChainSnapshot::new(state, Some(header), Some(certificate))
         });
         let ids = executed.applied.outcomes.iter().map(|outcome| outcome.id).collect();

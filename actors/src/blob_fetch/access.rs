@@ -130,8 +130,8 @@ mod tests {
         let proposer = roster.proposer(Round::ZERO).unwrap().id;
         let session = key(SESSION, FOUNDERS.into_iter().find(|it| id(*it) == proposer).unwrap());
         let builder = BuilderKeys { id: proposer, session: &session };
-        let header = state.header_for(&body, (builder, Round::ZERO), TimeMs(1));
         let verified = palisade_ledger::verify_body(state, &body).unwrap();
+        let header = state.header_for(&body, &verified, (builder, Round::ZERO), TimeMs(1));
         state.apply(&header, &verified).unwrap().state
     }
 

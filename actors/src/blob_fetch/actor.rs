@@ -50,6 +50,8 @@ pub(crate) struct BlobFetchActor {
     /// Jobs of this node's clients that have open seats.
     accepted: BTreeSet<JobId>,
     started: Instant,
+    /// The blocks that slow ones have stood for. They count towards the wait for an input.
+    replaced_blocks: u64,
 }
 
 impl BlobFetchActor {
@@ -84,6 +86,7 @@ impl BlobFetchActor {
             interrupted: BTreeSet::new(),
             accepted: BTreeSet::new(),
             started: palisade_clock::now(),
+            replaced_blocks: 0,
         }
     }
 
@@ -164,6 +167,9 @@ impl BlobFetchActor {
 
     fn committed(&mut self, committed: &DomainEvents) {
         let state = &committed.snapshot.state;
+        if let Some(previous) = &committed.snapshot.previous_state {
+            self.replaced_blocks += previous.blocks_replaced_at(state.head().time_ms);
+        }
         self.own = self.keys.serving_validator(state);
         self.files.committed(state, &committed.events, self.own, &self.inputs);
         self.apply_retention();
@@ -277,7 +283,7 @@ impl BlobFetchActor {
 
     /// Runs one step of the workflow at the current time, and performs the resulting intents.
     fn step(&mut self, step: impl FnOnce(&mut Fetcher) -> Vec<Intent>) {
-        let blocks = self.snapshots.borrow().height.0;
+        let blocks = self.snapshots.borrow().height.0 + self.replaced_blocks;
         self.workflow.set_time(Moment { time: self.now(), blocks });
         for intent in step(&mut self.workflow) {
             if let Intent::Finished(artifact, _) = &intent {

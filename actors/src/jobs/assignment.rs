@@ -52,6 +52,14 @@ pub(super) struct Assignment {
 }
 
 impl Assignment {
+    /// This seat in a newer state. Slow blocks move its deadline closer, and so the end of the wait for its
+    /// input.
+    pub(super) fn with_view(self, seat: SeatView) -> Self {
+        let closer = self.seat.order.deadline.0.saturating_sub(seat.order.deadline.0);
+        let input_due = seat.input_due.min(self.seat.input_due.minus(closer));
+        Self { seat: SeatView { input_due, ..seat }, ..self }
+    }
+
     pub(super) fn files(&self) -> [Artifact; 2] {
         let order = &self.seat.order;
         let input = Artifact::Input { job: order.job, root: order.spec.input_root() };

@@ -146,7 +146,7 @@ impl JobsWorkflow {
         for seat in seats {
             let job = seat.order.job;
             let mut assignment = match previous.remove(&job) {
-                Some(known) => Assignment { seat, ..known },
+                Some(known) => known.with_view(seat),
                 None => self.assign(seat),
             };
             self.advance(&mut assignment);

@@ -167,7 +167,7 @@ impl MempoolActor {
         self.publish();
     }
 
-    /// Updates the metric and the muted accounts, and tells consensus when the node becomes idle or busy.
+    /// Updates the metric and the muted accounts, and tells consensus when the load changes.
     fn publish(&mut self) {
         let waiting = self.admission.pool().len();
         self.metrics.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
@@ -176,8 +176,10 @@ impl MempoolActor {
         if muted.len() != self.muted.borrow().len() {
             self.muted.send_replace(muted.clone());
         }
-        let is_busy = self.admission.is_busy(&self.snapshot.state);
-        let load = if is_busy { ChainLoad::Busy } else { ChainLoad::Idle };
+        if self.load == ChainLoad::Urgent(self.snapshot.height.next()) {
+            return;
+        }
+        let load = self.admission.load(&self.snapshot.state);
         if std::mem::replace(&mut self.load, load) != load {
             self.consensus.tell(ConsensusMessage::Load(load));
         }

@@ -16,6 +16,7 @@
 
 use std::sync::Arc;
 
+use palisade_consensus::ChainLoad;
 use palisade_ledger::{State, TxError};
 use palisade_protocol::digest::{Address, ChainId, TxId};
 use palisade_protocol::job::JobSpec;
@@ -100,10 +101,27 @@ impl TxAdmission {
         self.strikes.muted()
     }
 
-    /// Whether the next block has something to do, and so must not wait for the idle interval.
+    /// How soon the chain needs its next block.
     #[must_use]
-    pub fn is_busy(&self, state: &State) -> bool {
-        self.pool.has_ready_txs() || state.has_work()
+    pub fn load(&self, state: &State) -> ChainLoad {
+        if self.is_urgent(state) {
+            ChainLoad::Urgent(state.height().next())
+        } else if self.pool.ready_txs() > 0 {
+            ChainLoad::Busy
+        } else if !state.has_work() {
+            ChainLoad::Idle
+        } else if state.jobs_merely_run() {
+            ChainLoad::Running
+        } else {
+            ChainLoad::Busy
+        }
+    }
+
+    /// Whether somebody waits for the next block. A report that decides nothing can wait for the interval.
+    fn is_urgent(&self, state: &State) -> bool {
+        let of_validator = |(signer, report)| Some((state.session_holder(signer)?, report));
+        self.pool.ready_txs() > self.pool.reports().count()
+            || state.are_decisive(self.pool.reports().filter_map(of_validator))
     }
 
     /// Checks a transaction against the newest state, and adds, defers or refuses it.

@@ -36,7 +36,7 @@ use palisade_protocol::digest::{Address, Digest, TxId, sha256};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::limits::SIGNED_TX_BYTES_MAX;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{KeyKind, Tx, TxBody};
+use palisade_protocol::tx::{KeyKind, Report, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
 
 pub use crate::mempool::error::PoolError;
@@ -174,10 +174,18 @@ impl TxPool {
         self.entries.is_empty()
     }
 
-    /// Whether the pool has a transaction that does not wait for a missing nonce.
+    /// The number of transactions that do not wait for a missing nonce.
     #[must_use]
-    pub fn has_ready_txs(&self) -> bool {
-        self.entries.len() > self.paid.gapped.len()
+    pub fn ready_txs(&self) -> usize {
+        self.entries.len().saturating_sub(self.paid.gapped.len())
+    }
+
+    /// The waiting reports, with the session keys that have signed them.
+    pub(crate) fn reports(&self) -> impl Iterator<Item = (&PublicKey, &Report)> {
+        self.free.values().filter_map(|id| match self.entries.get(id)?.tx.message() {
+            Tx { signer, body: TxBody::Report(report), .. } => Some((signer, report)),
+            _ => None,
+        })
     }
 
     /// Returns the lowest nonce of an account that neither the chain nor the pool has used. `view`

@@ -48,8 +48,10 @@ const CHUNKS_MAX: usize = 128;
 /// How long a request waits for the block that makes its job final. The client may have learned of
 /// that block from another node.
 const FINAL_WAIT: Duration = Duration::from_secs(2);
-/// Time until an attester that lacks that block is asked again.
-const FINAL_POLL: Duration = Duration::from_millis(100);
+/// Time until an attester that lacks that block is asked again. It doubles up to the longest, because most
+/// commit the block within a few milliseconds of this node.
+const FINAL_POLL_MIN: Duration = Duration::from_millis(2);
+const FINAL_POLL_MAX: Duration = Duration::from_millis(100);
 /// How long all validators are waited for, if they must be asked who has an output.
 const HOLDERS_WAIT: Duration = Duration::from_secs(2);
 /// Number of jobs about which all validators are asked at once.
@@ -372,12 +374,13 @@ impl Outputs {
         index: u16,
     ) -> Option<OutputAnswer> {
         let mut patience = std::pin::pin!(tokio::time::sleep(FINAL_WAIT));
+        let mut poll = FINAL_POLL_MIN;
         loop {
             match self.ask(grant.job, attester, OutputQuestion::Chunk { grant, index }).await? {
-                OutputAnswer::NotFinal if timeout(FINAL_POLL, &mut patience).await.is_ok() => {
+                OutputAnswer::NotFinal if timeout(poll, &mut patience).await.is_ok() => {
                     return None;
                 }
-                OutputAnswer::NotFinal => {}
+                OutputAnswer::NotFinal => poll = (poll * 2).min(FINAL_POLL_MAX),
                 reply => return Some(reply),
             }
         }

@@ -9,6 +9,7 @@ use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::mempool::admission::{OfferResult, TxAdmission, TxSource};
 use palisade_actors::validator_tx::sign_validator_tx;
 use palisade_actors::verified_txs::VerifiedTxs;
+use palisade_consensus::ChainLoad;
 use palisade_ledger::{BuilderKeys, State};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
@@ -80,7 +81,7 @@ impl MempoolChain {
     }
 
     fn is_busy(&self) -> bool {
-        self.mempool.is_busy(self.executor.state())
+        self.mempool.load(self.executor.state()) != ChainLoad::Idle
     }
 
     fn report(&self, seen: u64, number: u8, status: HostStatus) -> Signed<Tx> {
@@ -199,7 +200,7 @@ fn one_account_fills_a_block_with_all_its_nonces() {
         assert!(!chain.is_busy(), "no block can include a transaction yet");
         assert_eq!(chain.outcome(&chain.transfer(nonce, Amount(1))), "admitted");
     }
-    assert!(chain.is_busy());
+    assert_eq!(chain.mempool.load(chain.executor.state()), ChainLoad::Urgent(Height(1)));
     assert_eq!([(); 2].map(|()| chain.commit()), [1_025, 1]);
 }
 

@@ -10,6 +10,8 @@
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, refuse};
 use palisade_protocol::digest::{Address, ChainId, TxId};
+use palisade_protocol::events::FailCode;
+use palisade_protocol::statement::Statement;
 use palisade_protocol::units::{Amount, TimeMs};
 use palisade_sdk::NewPayment;
 
@@ -96,6 +98,12 @@ pub(crate) fn charge(
     )?;
     let text = "UPDATE accounts SET spending_day = ?, spent = ? WHERE id = ?";
     sql.execute(text, &[day.into(), spent.saturating_add(added).into(), account.into()]).map(drop)
+}
+
+/// Whether a job goes on counting with the most that it could cost. A member gets an aborted run refunded, and
+/// its callers could otherwise keep validators busy without any limit.
+pub(crate) fn keeps_charge(statement: &Statement) -> bool {
+    statement.client_name.is_some() && statement.outcome == FailCode::RunAborted.name()
 }
 
 /// Replaces the charge of a nonce, if it has one, by what it has provably cost.

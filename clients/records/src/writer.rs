@@ -157,7 +157,9 @@ impl JobRow {
         let statement = proof.map(Proof::statement);
         let cost = statement.map_or(self.fee, |it| it.cost_max.saturating_add(self.fee));
         if let Some((statement, nonce)) = statement.zip(self.nonce) {
-            spending::settle(sql, self.account, nonce, cost)?;
+            if !spending::keeps_charge(statement) {
+                spending::settle(sql, self.account, nonce, cost)?;
+            }
             call_expiry::job_ended(sql, self.id, statement.time_ms)?;
         }
         // The period counts from the time of the block, so it does not depend on when the job is closed.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::block::{Block, Header};
-use palisade_protocol::history::{Checkpoint, HistoryPath};
+use palisade_protocol::history::{Checkpoint, HistoryPath, results_root};
 use palisade_protocol::light_client::{CatchUp, LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::units::TimeMs;
 use palisade_terminal::Task;
@@ -52,8 +52,26 @@ impl Client {
     /// `checkpoint.needed` if the trusted header is older than the unbonding period or no node's
     /// blocks lead on from it, and the checkpoint source does not help.
     pub fn catch_up(&self) -> Result<TrustedHeader> {
-        self.ask_newest(RECENT, |node| Ok((node.light_block(None)?, ())))?;
+        let ask = |node: &Transport| {
+            let block = node.light_block(None)?;
+            Ok((block.clone(), (node.clone(), block)))
+        };
+        let (_, (node, block)) = self.ask_newest(RECENT, ask)?;
+        // A node that withholds the leaf only seems to be a block behind.
+        drop(self.add_own_leaf(&node, &block));
         self.trusted()
+    }
+
+    /// Extends the trusted history by the newest block, if that has statements, of which a user may have a
+    /// proof already.
+    fn add_own_leaf(&self, node: &Transport, block: &LightBlock) -> Result<()> {
+        let Header { history, results, .. } = block.header;
+        let has_statements = results.is_some_and(|results| results.root != results_root(&[]));
+        if has_statements && self.trusted()?.history() == history {
+            let path = node.history_path(history.size, history.size.saturating_add(1))?;
+            self.step(|trusted| trusted.follow_to_leaf(block, &path))?;
+        }
+        Ok(())
     }
 
     /// Asks for something that comes with a node's newest light block, and verifies that block. A node
@@ -170,7 +188,8 @@ impl Client {
 
     fn advance(&self, held: &mut Option<TrustedHeader>, new: TrustedHeader) {
         // Trust only moves forward. An older header would bring back validators that have retired.
-        if held.as_ref().is_none_or(|old| new.height() > old.height()) {
+        let progress = |header: &TrustedHeader| (header.height(), header.history().size);
+        if held.as_ref().is_none_or(|old| progress(&new) > progress(old)) {
             self.update_cache(held.as_ref(), &new);
             *held = Some(new);
         }

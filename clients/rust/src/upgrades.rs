@@ -77,8 +77,8 @@ impl Client {
         let problem = Problem::new(ErrorCode::ModelNeedsUpgrade, detail);
         match chain.upgrade.as_ref().filter(|upgrade| upgrade.protocol >= needed) {
             Some(upgrade) => problem.hint(format!(
-                "Nothing was paid. The chain upgrades at height {}: try again then.",
-                upgrade.height
+                "Nothing was paid. The chain upgrades at {}: try again then.",
+                upgrade.start()
             )),
             None if is_local_name(&self.genesis.chain_name) => problem.hint(TESTNET_HINT),
             None => problem,

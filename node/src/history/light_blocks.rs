@@ -14,7 +14,7 @@ use palisade_storage::light_blocks::{self, LightBlockError};
 use super::ChainHistory;
 
 /// The light block of the newest height, from memory.
-fn newest_light_block(snapshot: &ChainSnapshot) -> Option<LightBlock> {
+pub(super) fn newest_light_block(snapshot: &ChainSnapshot) -> Option<LightBlock> {
     Some(LightBlock {
         header: snapshot.header?,
         certificate: snapshot.certificate.as_deref()?.clone(),

@@ -38,14 +38,14 @@ impl RecentBlocks {
     ///
     /// - It is the first block that this node has.
     /// - Blocks come at more than twice the pace of their timestamps, so the node is catching up.
-    /// - Its timestamp is [`BLOCK_TIME_STEP_MS_MAX`] after its parent's, the most that is allowed, so the
-    ///   chain's time is catching up after a pause.
+    /// - Its timestamp is [`BLOCK_TIME_STEP_MS_MAX`] or more after its parent's, so the chain's time is
+    ///   catching up after a pause.
     fn add_times(&mut self, header_ms: u64, committed_ms: u64) {
         let header_step_ms = header_ms.saturating_sub(self.header_ms);
         let commit_step_ms = committed_ms.saturating_sub(self.committed_ms);
         let is_new = !self.offsets_ms.is_empty()
             && commit_step_ms >= header_step_ms / 2
-            && header_step_ms != BLOCK_TIME_STEP_MS_MAX;
+            && header_step_ms < BLOCK_TIME_STEP_MS_MAX;
         let offset_ms = signed_difference(header_ms, committed_ms);
         let offset_ms = if is_new { offset_ms } else { offset_ms.max(0) };
         push_bounded(&mut self.offsets_ms, offset_ms, OFFSETS_KEPT);

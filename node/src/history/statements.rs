@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use palisade_actors::jobs::timing::phases_of;
+use palisade_actors::snapshot::ChainSnapshot;
 use palisade_api::history::{CertifiedStatement, CertifiedStatementSchema};
 use palisade_api::phases::Phases;
 use palisade_api::{ErrorCode, Problem};
@@ -18,13 +19,14 @@ use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Height;
 use palisade_storage::chain_index::BlockResults;
 
+use super::light_blocks::newest_light_block;
 use super::readers::Readers;
 use super::{ChainHistory, index_problem, last_record};
 
 /// Number of blocks whose statements are cached.
 const BLOCKS_CACHED: usize = 16;
 
-/// The statements of one block, with their tree and the next block.
+/// The statements of one block, with their tree and the light block that proves them.
 #[derive(Debug)]
 struct CertifiedResults {
     results: BlockResults,
@@ -33,6 +35,18 @@ struct CertifiedResults {
 }
 
 impl CertifiedResults {
+    fn new(results: BlockResults, light_block: LightBlock) -> Self {
+        let tree = MerkleTree::new(results.statements.iter().map(Statement::leaf_hash).collect());
+        Self { results, tree, light_block }
+    }
+
+    /// Those of the newest block, from memory, if its own header proves them.
+    fn of_newest(snapshot: &ChainSnapshot) -> Option<Self> {
+        let light_block =
+            newest_light_block(snapshot).filter(|it| it.header.proves_own_results())?;
+        Some(Self::new(snapshot.results.clone()?, light_block))
+    }
+
     fn of_job(&self, job: JobId, phases: Option<Phases>) -> Option<CertifiedStatement> {
         let BlockResults { block, before, statements, .. } = &self.results;
         let position = statements.binary_search_by_key(&job, |statement| statement.job).ok()?;
@@ -73,12 +87,15 @@ impl StatementCache {
 }
 
 impl ChainHistory {
-    /// The statement of a job. If the last block has decided the job, waits for the next one, whose
-    /// header has the checkpoint that covers the statement.
+    /// The statement of a job. If the last block has decided the job and its header cannot prove that, waits
+    /// for the next one.
     pub(crate) async fn statement(&self, job: JobId) -> Result<CertifiedStatement, Problem> {
         let not_decided = || Problem::new(ErrorCode::JobNotDecided, job);
         let decided = self.decided_at(job).await?.ok_or_else(not_decided)?;
-        self.wait_for_block(|snapshot| snapshot.height > decided).await.ok_or_else(not_decided)?;
+        let is_proven = |snapshot: &ChainSnapshot| {
+            snapshot.height > decided || snapshot.header.is_some_and(|it| it.proves_own_results())
+        };
+        self.wait_for_block(is_proven).await.ok_or_else(not_decided)?;
         let phases = self.snapshot().state.jobs.get(&job).and_then(phases_of);
         self.certified_results(decided).await?.of_job(job, phases).ok_or_else(|| {
             Problem::new(ErrorCode::Internal, format!("block {decided} has no statement of {job}"))
@@ -102,6 +119,13 @@ impl ChainHistory {
         if let Some(cached) = cache.get(height) {
             return Ok(cached);
         }
+        let snapshot = self.snapshot();
+        if snapshot.height == height
+            && let Some(results) = CertifiedResults::of_newest(&snapshot).map(Arc::new)
+        {
+            cache.insert(height, results.clone());
+            return Ok(results);
+        }
         self.wait_until_indexed(height).await;
         let reader = cache.readers.acquire().await;
         let history = self.clone();
@@ -117,7 +141,9 @@ impl ChainHistory {
     fn read_results(&self, height: Height) -> Result<CertifiedResults, Problem> {
         let results = self.index().block_results(height).map_err(index_problem)?;
         let results = results.ok_or_else(|| self.not_stored(height))?;
-        let tree = MerkleTree::new(results.statements.iter().map(Statement::leaf_hash).collect());
-        Ok(CertifiedResults { results, tree, light_block: self.light_block(height.next())? })
+        let own = self.light_block(height)?;
+        let proves = own.header.proves_own_results();
+        let light_block = if proves { own } else { self.light_block(height.next())? };
+        Ok(CertifiedResults::new(results, light_block))
     }
 }

@@ -133,7 +133,7 @@ fn apply(state: &State, body: &Body) -> State {
     let proposer = roster.proposer(Round::ZERO).unwrap().id;
     let session = key(SESSION, (0..NEWCOMER).find(|number| id(*number) == proposer).unwrap());
     let builder = BuilderKeys { id: proposer, session: &session };
-    let header = state.header_for(body, (builder, Round::ZERO), TimeMs(1));
     let verified = palisade_ledger::verify_body(state, body).unwrap();
+    let header = state.header_for(body, &verified, (builder, Round::ZERO), TimeMs(1));
     state.apply(&header, &verified).unwrap().state
 }

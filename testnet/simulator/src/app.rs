@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use palisade_consensus::BlockValidity;
+use palisade_consensus::{BlockValidity, ChainLoad};
 use palisade_protocol::block::Block;
 use palisade_protocol::digest::{ChainId, Digest};
 use palisade_protocol::evidence::Equivocation;
@@ -252,6 +252,11 @@ pub(crate) trait App: Sized {
     /// at 0, and each key rotation adds one.
     fn key_serial(&self) -> u32 {
         0
+    }
+
+    /// How soon the chain needs its next block.
+    fn load(&self) -> ChainLoad {
+        ChainLoad::Busy
     }
 
     /// Whether this node or the chain holds evidence against a key.

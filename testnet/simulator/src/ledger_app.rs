@@ -39,7 +39,7 @@ use palisade_actors::agreement::block_executor::{BlockExecutor, InvalidBlock};
 use palisade_actors::evidence::{pairs, workflow as evidence};
 use palisade_actors::mempool::AdmissionResult;
 use palisade_actors::mempool::admission::{OfferResult, TxAdmission, TxSource};
-use palisade_consensus::BlockValidity;
+use palisade_consensus::{BlockValidity, ChainLoad};
 use palisade_ledger::staking::ExitReason;
 use palisade_ledger::{AppliedBlock, BlockInvalid, BuilderKeys};
 use palisade_protocol::block::{Block, Body};
@@ -219,7 +219,7 @@ impl App for LedgerApp {
                 cx.fail(Violation::new("I1-I7", broken));
                 let body = Body::default();
                 let state = self.executor.state();
-                let header = state.header_for(&body, (builder, round), clock);
+                let header = state.header_for(&body, &[], (builder, round), clock);
                 Block { header, body }
             }
         };
@@ -333,6 +333,10 @@ impl App for LedgerApp {
 
     fn key_serial(&self) -> u32 {
         key_serial(self.executor.state(), &self.own)
+    }
+
+    fn load(&self) -> ChainLoad {
+        self.admission.load(self.executor.state())
     }
 
     fn accuses(&self, key: &PublicKey) -> bool {

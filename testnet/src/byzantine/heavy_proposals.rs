@@ -8,11 +8,10 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use palisade_actors::byzantine::{
     ByzantineContext, ByzantineProfile, CommitEvent, OutgoingConsensus,
 };
-use palisade_protocol::block::{Block, Body, HEADER_BYTES};
+use palisade_protocol::block::{BODY_BYTES_MAX, Block, Body};
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::envelope::{EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::keys::SecretKey;
-use palisade_protocol::limits::BLOCK_BYTES_MAX;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Round, TimeMs};
 use palisade_protocol::vote::{BodyPlace, Proposal};
@@ -43,7 +42,7 @@ impl HeavyProposals {
 
 /// Signs as many transfers as fit into a block.
 fn full_body(key: &SecretKey, context: &ByzantineContext) -> Body {
-    let mut bytes_left = BLOCK_BYTES_MAX - HEADER_BYTES - LIST_BYTES;
+    let mut bytes_left = BODY_BYTES_MAX - LIST_BYTES;
     let signed = (0..).map(|number| {
         let tx = unpayable_transfer(number, key);
         Signed::sign(tx, key, &context.chain).to_bytes()
@@ -112,7 +111,7 @@ impl ByzantineProfile for HeavyProposals {
             }
             // The time of a block must be later than its parent's.
             let time = commit.state.head().time_ms.0 + u64::from(round.0);
-            let header = commit.state.header_for(body, (builder, round), TimeMs(time));
+            let header = commit.state.header_for(body, &[], (builder, round), TimeMs(time));
             let body = body.clone();
             let block = Block { header, body };
             let id = block.id();

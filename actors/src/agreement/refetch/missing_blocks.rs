@@ -144,7 +144,7 @@ impl MissingBlocks {
         self.span = self.span.saturating_add(1).min(SPAN_MAX);
         if gap.first < gap.last {
             gap.last = gap.last.previous();
-            self.expected_id = header_of(&block.block).map_or(UNKNOWN_ID, parent_id);
+            self.expected_id = Header::of_block(&block.block).map_or(UNKNOWN_ID, parent_id);
             return;
         }
         self.gaps.pop();
@@ -155,11 +155,6 @@ impl MissingBlocks {
     }
 }
 
-fn header_of(block: &[u8]) -> Option<Header> {
-    let head = block.get(..palisade_protocol::block::HEADER_BYTES)?;
-    decode_canonical(head).ok()
-}
-
 fn parent_id(header: Header) -> BlockId {
     BlockId(header.parent)
 }
@@ -167,7 +162,7 @@ fn parent_id(header: Header) -> BlockId {
 /// The parent id in the stored block at `height`. Returns `UNKNOWN_ID` if the block is unreadable.
 fn parent_of(blocks: &BlockReader, height: Height) -> BlockId {
     let stored = blocks.block(height).ok().flatten();
-    let header = stored.and_then(|stored| header_of(&stored.block));
+    let header = stored.and_then(|stored| Header::of_block(&stored.block));
     header.map_or(UNKNOWN_ID, parent_id)
 }
 

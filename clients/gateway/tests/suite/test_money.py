@@ -284,7 +284,7 @@ def lies(other_statement, other_output):
         true = json.loads(body)
         false = replace(Statement.decode(bytes.fromhex(true["statement"])), cost_max=1)
         path = StatementPath.decode(bytes.fromhex(true["path"]))
-        roots = (path.checkpoint(one).root.hex() for one in (bytes.fromhex(true["statement"]), false.encode()))
+        roots = (path.results_root(one).hex() for one in (bytes.fromhex(true["statement"]), false.encode()))
         return 200, json.dumps(true | {"statement": false.encode().hex(), "light_block": true["light_block"].replace(*roots)}).encode()
 
     other = json.loads(other_statement)

@@ -1,6 +1,6 @@
 //! [`PendingJob`]: the wait for the statement of one job.
 //!
-//! Normally a notice arrives, and one request fetches the statement. Only the next block proves that, so
+//! Normally a notice arrives, and one request fetches the statement. That can need the next block, so
 //! a small output is downloaded first. Without a notice the job is *checked* from time to time: a node is
 //! asked for its state, and its transaction is sent again if the node lacks it.
 

@@ -11,6 +11,7 @@ use palisade_proof::Proof;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::job::Outcome;
+use palisade_protocol::light_client::{LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{AttestedRun, Statement};
 use palisade_protocol::units::Amount;
@@ -27,7 +28,7 @@ const CERTIFIED_KEPT: usize = 8;
 const DISAGREEMENT: &str = "The validators disagreed about its result, so it was refunded. Submit it again, \
                             and tell their operators who attested what: ";
 
-/// The histories of the last verified headers. The jobs of one block share theirs, so its light block
+/// The checkpoints that the last verified headers prove. The jobs of one block share theirs, so its light block
 /// is decoded and verified only once.
 pub(crate) type Certified = Mutex<VecDeque<Checkpoint>>;
 
@@ -51,23 +52,27 @@ impl Client {
             return Ok(accept(proof));
         }
         let block = decode_hex(&light_block)?;
-        if self.step(|trusted| trusted.follow(&block)).is_ok() {
+        if let Ok(checkpoint) = self.step(|trusted| certify(trusted, &block, &proof)) {
             // The signatures prove the header, and only this comparison ties the statement to it.
-            if block.header.history != proof.checkpoint() {
+            if checkpoint != proof.checkpoint() {
                 refuse!(
                     ErrorCode::ProofFalse,
                     "the node's statement is not in its header's history"
                 );
             }
             certified.truncate(CERTIFIED_KEPT - 1);
-            certified.push_front(block.header.history);
+            certified.push_front(checkpoint);
             return Ok(accept(proof));
         }
         drop(certified);
         // Other validators have signed it: later or earlier ones, or a forger with retired keys.
-        drop(self.follow_through(node, &block));
-        // Whether or not that has succeeded, the statement is accepted only with a path into the history of
-        // the trusted header.
+        if self.follow_through(node, &block).is_ok()
+            && self.step(|trusted| certify(trusted, &block, &proof)).ok()
+                == Some(proof.checkpoint())
+        {
+            return Ok(accept(proof));
+        }
+        // Otherwise the statement is accepted only with a path into the history of the trusted header.
         Ok(ProvenJob { phases, ..self.proven_by_history(node, proof)? })
     }
 
@@ -79,6 +84,20 @@ impl Client {
         };
         let proven = path.and_then(|path| proof.updated(path)).map(ProvenJob::new);
         proven.ok_or_else(|| false_proof("the node's statement is not in the chain's history"))
+    }
+}
+
+/// Verifies a light block, and returns the checkpoint that it proves: the one that ends with its own leaf, if
+/// that is the leaf of `proof`, and otherwise the history in its header.
+fn certify(
+    trusted: &mut TrustedHeader,
+    block: &LightBlock,
+    proof: &Proof,
+) -> Result<Checkpoint, TrustError> {
+    let path = proof.path().history_path(proof.statement());
+    match path.filter(|path| block.checkpoint_with(path).is_some()) {
+        Some(path) => trusted.follow_to_leaf(block, &path),
+        None => trusted.follow(block).map(|()| block.header.history),
     }
 }
 

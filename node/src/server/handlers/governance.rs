@@ -27,6 +27,7 @@ impl ApiState {
     pub(crate) fn reachable_protocol(&self, state: &State) -> u32 {
         state
             .coming_upgrade()
+            .map(|coming| coming.upgrade)
             .filter(|it| {
                 self.installation.next_hash().is_some_and(|hash| it.binary_hashes.contains(&hash))
             })
@@ -42,7 +43,7 @@ impl ApiState {
             release_protocol: PROTOCOL_VERSION,
             upgrade_unprepared: upgrade
                 .as_ref()
-                .is_some_and(|it| it.protocol > self.reachable_protocol(state)),
+                .is_some_and(|it| it.upgrade.protocol > self.reachable_protocol(state)),
             upgrade: upgrade.map(Into::into),
             paused_until: state.governance().pause.map(deadline),
             proposals_to_vote: own

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use palisade_ledger::{BuilderKeys, State, TxError, select};
-use palisade_protocol::block::{Body, HEADER_BYTES};
+use palisade_protocol::block::{BODY_BYTES_MAX, Body};
 use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId, sha256};
 use palisade_protocol::engine::ENGINE_ONNX;
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::{Genesis, GenesisMember};
 use palisade_protocol::job::{JobParams, JobSpec};
-use palisade_protocol::limits::{BLOCK_BYTES_MAX, JOB_EXPIRY_BLOCKS_MAX, VALIDATORS_MAX};
+use palisade_protocol::limits::{JOB_EXPIRY_BLOCKS_MAX, VALIDATORS_MAX};
 use palisade_protocol::manifest::ManifestRef;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::signed::{Signed, Verified};
@@ -237,9 +237,8 @@ impl LedgerChain {
         let pool = self.sign(&offered);
         let id = self.validators[index];
         let time = state.head().time_ms.saturating_add(after);
-        let selection =
-            select(state, id, time, &Vec::from_iter(&pool), BLOCK_BYTES_MAX - HEADER_BYTES)
-                .map_err(|error| error.to_string())?;
+        let selection = select(state, id, time, &Vec::from_iter(&pool), BODY_BYTES_MAX)
+            .map_err(|error| error.to_string())?;
         for (index, error) in &selection.dropped {
             let is_expected = matches!(
                 error,
@@ -264,7 +263,7 @@ impl LedgerChain {
         let session = self.keys.secret(KeyPurpose::Session, index);
         let builder = BuilderKeys { id, session: &session };
         let body = Body(txs.iter().map(|tx| tx.to_bytes()).collect());
-        let header = state.header_for(&body, (builder, round), time);
+        let header = state.header_for(&body, &txs, (builder, round), time);
         let applied = state.apply(&header, &txs).map_err(|error| error.to_string())?;
         self.state = applied.state;
         Ok(applied.events)

@@ -68,7 +68,7 @@ pub(super) fn play_batch(
         }
     }
     network.finish_jobs()?;
-    network.interval = TimeMs(BLOCK_TIME_STEP_MS_MAX);
+    network.interval = TimeMs(BLOCK_TIME_STEP_MS_MAX - 1);
     network.run_until(|chain| chain.state.held_slashes.is_empty())?;
     let profit = network.attacker_wealth() - wealth_before;
     Ok(BatchResult { profit, totals: network.totals(strategy.client) })

@@ -1,5 +1,5 @@
-//! Timing invariants of consensus (docs/simulator.md). S: honest nodes start heights at least one
-//! block interval apart. Y: an honest node that learns of an honest peer's higher tip (the height
+//! Timing invariants of consensus (docs/simulator.md). S: honest nodes start heights one block
+//! interval apart on average, and are never more than `EARLY_HEIGHTS` ahead of that. Y: an honest node that learns of an honest peer's higher tip (the height
 //! of its last block) catches up within `BEHIND_MAX`.
 
 use std::collections::BTreeMap;
@@ -14,11 +14,14 @@ use crate::world::World;
 /// Maximum time that a node may take to catch up after it has learned of a higher tip. The time
 /// starts no earlier than the global stabilisation time (GST), as earlier requests may be lost.
 const BEHIND_MAX: Micros = Micros::from_ms(4_000);
+const EARLY_HEIGHTS: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct PaceChecks {
-    /// When the first honest node started each height.
-    height_starts: BTreeMap<Height, Micros>,
+    /// The highest height that an honest node has started.
+    started: Height,
+    /// When the next height would start if none were early.
+    next_due: Micros,
     /// For each node, when its process first received each tip from an honest peer.
     peer_tips: BTreeMap<usize, BTreeMap<Height, Micros>>,
     /// Start of each node's process. Its first height starts at once, without a block interval.
@@ -28,6 +31,8 @@ pub(crate) struct PaceChecks {
 impl PaceChecks {
     pub(crate) fn process_started(&mut self, node: usize, now: Micros) {
         self.process_starts.insert(node, now);
+        // A process starts with a full bucket.
+        self.next_due = now;
         self.peer_tips.remove(&node);
     }
 
@@ -44,29 +49,25 @@ impl PaceChecks {
 }
 
 impl<A: App> World<A> {
-    /// Checks S when a node starts a height. Whatever byzantine nodes send, the first honest start
-    /// of a height is at least `interval` after the first honest start of the previous height.
+    /// Checks S when a node starts a height, whatever byzantine nodes send.
     pub(crate) fn check_block_interval(&mut self, node: usize, interval: Micros) {
         let machine = self.nodes.get(node).and_then(|node| node.machine.as_ref());
         let Some(height) = machine.map(palisade_consensus::Machine::height) else {
             return;
         };
         let progress = &mut self.checks.progress;
-        if self.plan.role(node) != SimulatedRole::Honest
-            || progress.height_starts.contains_key(&height)
-        {
+        if self.plan.role(node) != SimulatedRole::Honest || height <= progress.started {
             return;
         }
-        progress.height_starts.insert(height, self.now);
-        let is_process_start = progress.process_starts.get(&node) == Some(&self.now);
-        let previous_start = progress.height_starts.get(&height.previous());
-        if let Some(previous_start) = previous_start.filter(|_| !is_process_start)
-            && self.now < previous_start.plus(interval)
-        {
-            let text = format!(
-                "n{node} starts height {height} at {:?}, too soon after {previous_start:?}",
-                self.now
-            );
+        progress.started = height;
+        if progress.process_starts.get(&node) == Some(&self.now) {
+            return;
+        }
+        let due = progress.next_due;
+        progress.next_due = due.max(self.now).plus(interval);
+        if self.now.plus(Micros(EARLY_HEIGHTS * interval.0)) < due {
+            let text =
+                format!("n{node} starts height {height} at {:?}, long before {due:?}", self.now);
             self.fail(Violation::new("S", text));
         }
     }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use palisade_consensus::Input;
 use palisade_protocol::units::Height;
 
 use super::{ProcessEvent, SimulationEvent, WireMessage, World};
@@ -20,7 +21,11 @@ impl<A: App> World<A> {
         call: impl FnOnce(&mut A, &mut A::SharedState, &mut AppContext<'_>) -> R,
     ) -> Option<R> {
         let mut app = self.nodes.get_mut(node)?.app.take()?;
+        let load = app.load();
         let result = self.with_cx(node, |shared, cx| call(&mut app, shared, cx));
+        if app.load() != load {
+            self.schedule(node, Micros(0), ProcessEvent::Input(Box::new(Input::Load(app.load()))));
+        }
         if let Some(node) = self.nodes.get_mut(node) {
             node.app = Some(app);
         }

@@ -7,6 +7,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use palisade_consensus::{
     BroadcastKind, Effect, Input, OutgoingMessage, TimerId, TimerKind, WalSeq,
@@ -30,6 +31,7 @@ impl<A: App> World<A> {
         let Some(machine) = self.nodes.get_mut(node).and_then(|n| n.machine.as_mut()) else {
             return;
         };
+        machine.set_time(Duration::from_micros(self.now.0));
         let effects = machine.step(input);
         // Invariant B: the machine stays within its size limits. With a hundred validators the
         // check takes as long as the step itself, so large runs skip it for some events.
@@ -49,6 +51,7 @@ impl<A: App> World<A> {
         let Some(machine) = state.machine.as_mut() else {
             return;
         };
+        machine.set_time(Duration::from_micros(self.now.0));
         let effects = machine.step(Input::Timeout(id));
         if is_stale && !effects.is_empty() {
             let text = format!("n{node} acted on {id:?} of an earlier height: {effects:?}");

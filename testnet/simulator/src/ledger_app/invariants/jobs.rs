@@ -277,7 +277,10 @@ fn check_first_call(
     let mut order = Vec::new();
     for group in [HolderGroup::Available, HolderGroup::Offender, HolderGroup::Silent] {
         let all = CallOrder::new(&view.before.chain_id(), job, &set);
-        order.extend(all.filter(|(id, _)| group_of_holder(view, job, id) == Some(group)));
+        let mut holders: Vec<_> =
+            all.filter(|(id, _)| group_of_holder(view, job, id) == Some(group)).collect();
+        holders.sort_by_key(|(id, _)| is_slow_member(view, id));
+        order.extend(holders);
         let powers = order.iter().map(|(_, power)| power.0);
         if reaches(view.access(), powers, set.total_power(), is_quorum) {
             break;
@@ -293,6 +296,13 @@ fn check_first_call(
             == (head.seats.len(), set.total_power());
     ensure(holds, "J2", || format!("job {job} starts with the seats {:?}", head.seats))?;
     Ok(set)
+}
+
+/// Whether a validator of a members' chain comes last in its group, because it has missed a turn.
+fn is_slow_member(view: &BlockView<'_>, id: &ValidatorId) -> bool {
+    let absence = view.after().validators.get(id).and_then(|row| row.absence);
+    view.access() == Access::Members
+        && absence.is_some_and(|absence| view.before.head().time_ms < absence.until_ms())
 }
 
 /// The group of a validator at the start of a job; `None` unless it holds the model and may be called.

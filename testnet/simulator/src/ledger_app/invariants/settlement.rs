@@ -16,7 +16,7 @@ use palisade_protocol::events::{Event, Offence};
 use palisade_protocol::evidence::EvidenceKind;
 use palisade_protocol::governance::{Action, ProposalState};
 use palisade_protocol::job::{Blame, JobSpec};
-use palisade_protocol::params::Params;
+use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
 use super::jobs::end_without_result;
@@ -385,7 +385,7 @@ impl<'a> ExpectedBlock<'a> {
             format!("job {job} is not at fault, and pays {} without a result", head.cost())
         })?;
         let (_, blame) = end_without_result(self.view.access(), head);
-        let fuel = blame.map(|blame| match blame {
+        let fuel = blame.filter(|_| self.view.access() == Access::Open).map(|blame| match blame {
             Blame::Input => spec.fuel_limit.0 / 10,
             Blame::Run => params.work_of(spec).0 + LOAD_WORK,
         });
