@@ -134,6 +134,22 @@ compile_next() {
     cargo build --quiet
 }
 
+# Sets `$previous` to the binary that the last release has shipped. It is kept with the tools.
+PREVIOUS_RELEASE=28159825
+build_previous() {
+    local kept=$tools/release-$PREVIOUS_RELEASE
+    [ -n "${PALISADE_PREVIOUS:-}" ] || [ -e "$kept" ] || compile_previous "$kept"
+    previous=$(realpath "${PALISADE_PREVIOUS:-$kept}")
+}
+compile_previous() {
+    local clone=${CI_CLONE:-$root}
+    git -C "$clone" cat-file -e $PREVIOUS_RELEASE || cannot_run "this clone lacks the last release"
+    git clone --quiet --no-checkout "$clone" "$work/previous"
+    git -C "$work/previous" checkout --quiet --detach $PREVIOUS_RELEASE
+    (cd "$work/previous" && env -u CARGO_TARGET_DIR CARGO_TERM_QUIET=true deploy/release/release.sh build)
+    install -D "$work/previous/target/dist-build/$TRIPLE/release/palisade" "$1"
+}
+
 # Builds `$built/release/simulator`. It runs neither `net` nor models, and of the dependencies little but
 # hashes and signatures.
 build_simulator() {

@@ -41,6 +41,8 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          # The stage `upgrade` builds the last release.
+          fetch-depth: 0
       - uses: ./.github/actions/ci-run
         with:
           arguments: full ${{ matrix.group }}

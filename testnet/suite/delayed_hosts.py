@@ -3,10 +3,10 @@
 Each host has one TUN device, and a router process carries packets between these. No packet can leave. This needs root.
 """
 
-import collections
 import contextlib
 import ctypes
 import fcntl
+import heapq
 import json
 import multiprocessing
 import os
@@ -52,6 +52,8 @@ def restoring_namespace():
 class Host:
     def __init__(self, number):
         self.address = f"11.{number}.0.1"
+        # The router's process reads it.
+        self.delay_seconds = multiprocessing.RawValue("d")
         with restoring_namespace():
             check(LIBC.unshare(CLONE_NEWNET))
             self.namespace = open_own_namespace()
@@ -66,6 +68,10 @@ class Host:
         with restoring_namespace():
             check(LIBC.setns(self.namespace, CLONE_NEWNET))
             yield
+
+    def set_delay(self, seconds: float) -> None:
+        """A packet is delayed by the longer delay of its two hosts."""
+        self.delay_seconds.value = seconds
 
     def limit_link(self, kbit_per_second):
         """Limits each direction of this host's link. The kernel needs tbf and ifb."""
@@ -88,22 +94,27 @@ class Host:
         return json.loads(queues)[0]["bytes"]
 
 
-def route(hosts, delay_seconds):
-    devices = {socket.inet_aton(host.address): host.device for host in hosts}
-    in_transit = collections.deque()
+def route(hosts: list[Host]) -> None:
+    by_address = {socket.inet_aton(host.address): host for host in hosts}
+    by_device = {host.device: host for host in hosts}
+    in_transit: list[tuple[float, int, bytes]] = []
     while True:
         timeout = max(0, in_transit[0][0] - time.monotonic()) if in_transit else None
-        readable, _, _ = select.select(list(devices.values()), [], [], timeout)
+        readable, _, _ = select.select(list(by_device), [], [], timeout)
         for device in readable:
-            in_transit.append((time.monotonic() + delay_seconds, os.read(device, PACKET_BYTES_MAX)))
+            packet = os.read(device, PACKET_BYTES_MAX)
+            if receiver := by_address.get(packet[DESTINATION]):
+                delay = max(host.delay_seconds.value for host in (by_device[device], receiver))
+                heapq.heappush(in_transit, (time.monotonic() + delay, receiver.device, packet))
         while in_transit and in_transit[0][0] <= time.monotonic():
-            _, packet = in_transit.popleft()
-            if device := devices.get(packet[DESTINATION]):
-                os.write(device, packet)
+            _, device, packet = heapq.heappop(in_transit)
+            os.write(device, packet)
 
 
 def connected(count, delay_seconds):
     """Creates hosts with this delay in each direction. They last as long as this process."""
     hosts = [Host(number) for number in range(1, count + 1)]
-    multiprocessing.get_context("fork").Process(target=route, args=(hosts, delay_seconds), daemon=True).start()
+    for host in hosts:
+        host.set_delay(delay_seconds)
+    multiprocessing.get_context("fork").Process(target=route, args=(hosts,), daemon=True).start()
     return hosts

@@ -303,6 +303,17 @@ def rate(waits):
     return len(waits) / sum(waits)
 
 
+def in_namespaces() -> None:
+    """Runs this program again in new namespaces, and returns only there."""
+    # `unshare` ignores this signal, and so does the first process of a namespace unless it has a handler.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    if os.getpid() != 1:
+        # As the first process of a namespace, this one takes all nodes with it when it ends.
+        with tempfile.TemporaryDirectory() as folder:
+            unshare = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child"]
+            sys.exit(subprocess.call([*unshare, sys.executable, *sys.argv], env=os.environ | {"TMPDIR": folder}))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("palisade", type=pathlib.Path)
@@ -311,13 +322,7 @@ def main():
     parser.add_argument("--away-seconds", type=int, default=300, help="0 stops and restarts no validator")
     parser.add_argument("--slow-kbit", type=int, help="the rate of one validator's link while a model is pushed")
     given = parser.parse_args()
-    # `unshare` ignores this signal, and so does the first process of a namespace unless it has a handler.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    if os.getpid() != 1:
-        # As the first process of a namespace, this one takes all nodes with it when it ends.
-        with tempfile.TemporaryDirectory() as folder:
-            unshare = ["unshare", "--net", "--mount-proc", "--pid", "--kill-child"]
-            return subprocess.call([*unshare, sys.executable, *sys.argv], env=os.environ | {"TMPDIR": folder})
+    in_namespaces()
     hosts = delayed_hosts.connected(given.validators, given.delay_ms / 1000)
     chain = Chain(given.palisade.resolve(), hosts, pathlib.Path(tempfile.mkdtemp()))
     chain.found()

@@ -69,10 +69,12 @@ class Wallet:
         self.urls = urls
         self.genesis = genesis
 
-    def run(self, arguments):
+    def command(self, arguments: str) -> list[str]:
         nodes = ["--api", ",".join(self.urls)] if self.urls else []
-        command = [self.binary, "--home", "home", "--password-file", "password", *nodes, *arguments.split()]
-        return subprocess.run(command, cwd=self.folder, input="", capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+        return [str(self.binary), "--home", "home", "--password-file", "password", *nodes, *arguments.split()]
+
+    def run(self, arguments):
+        return subprocess.run(self.command(arguments), cwd=self.folder, input="", capture_output=True, text=True, timeout=PATIENCE_SECONDS)
 
     def must(self, arguments):
         ran = self.run(arguments)
