@@ -1,7 +1,7 @@
 """A members' chain that has lived through an audited period, with the exports of its lender.
 
-The period is 1 March 2027, or as many days from then on as `AUDIT_DAYS` says. A block is at most a
-minute later than its parent, so each day costs 1,440 blocks, which one validator makes fastest.
+The period is 1 March 2027, or as many days from then on as `AUDIT_DAYS` says. A testnet's block is
+at most an hour later than its parent, so each day costs 24 blocks.
 
 The bank is honest during the period. It cheats on the day before and on the day after.
 """
@@ -143,11 +143,13 @@ class AuditedChain(Net):
 
     @contextmanager
     def _job_that_expires(self) -> Iterator[None]:
-        """The only validator takes no job meanwhile. The job expires within a day's blocks."""
+        """The only validator takes no job meanwhile."""
         node = f"--home={self.genesis.parent}/nodes/alice"
         self.run(node, "node", "drain", "--force")
         row = ROWS.iloc[0].to_json()
-        self.refunded = self.run("run", "--no-wait", CREDIT, row, "--expiry=1000")["job"]
+        self.refunded = self.run("run", "--no-wait", CREDIT, row, "--expiry=200")["job"]
+        past_expiry = self.get("/v1/status")["height"] + 250
+        wait_until(lambda: self.get("/v1/status")["height"] > past_expiry)
         yield
         self.run(node, "node", "drain", "--off")
 

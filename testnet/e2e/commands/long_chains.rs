@@ -174,14 +174,14 @@ fn missing_chain_index_is_built() {
     assert_eq!(first_transfer(&node)["status"], "included");
 }
 
-/// The chain begins three hours before the end of the quarter, and each block advances its time by a minute.
+/// The chain begins twenty hours before the end of the quarter, and each block advances its time by an hour.
 #[test]
 fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
     let dir = tempfile::tempdir().unwrap();
     make_home_with_validators(
         dir.path(),
         1,
-        (parse_date("2020-04-01").unwrap() - 3 * 3_600) * 1_000,
+        (parse_date("2020-04-01").unwrap() - 20 * 3_600) * 1_000,
     );
     generated_chain::make(&NetDir::at(dir.path().join("net")), "alice", 600, 0).unwrap();
     let export = |node: &SingleNode, through: &str| {
@@ -210,7 +210,7 @@ fn a_quarter_of_earnings_is_exported_after_its_blocks_are_pruned() {
     let node = SingleNode::start_in(dir, &[("PALISADE__STORAGE__ARCHIVE", "true")]);
     let quarter = exported(&node);
     let [row] = &quarter.as_array().unwrap()[..] else { panic!("{quarter}") };
-    assert_eq!((&row["date"], &row["last_height"]), (&json!("2020-03-31"), &json!(179)));
+    assert_eq!((&row["date"], &row["last_height"]), (&json!("2020-03-31"), &json!(19)));
     assert!(error(&node, "2020-06-30").contains("leave out --through"));
 
     let pruning = [
