@@ -9,6 +9,7 @@ mod governance;
 mod jobs;
 mod members;
 mod operators;
+pub(super) mod upgrade;
 
 use palisade_ledger::State;
 use palisade_ledger::staking::{ExitReason, Validator};
@@ -132,6 +133,7 @@ pub(super) fn height_committed(shared: &mut ClusterState, cx: &mut AppContext<'_
     if shared.newest.height().0 < governance::last_height(cx.plan) {
         governance::act(shared, cx);
     }
+    upgrade::act(shared, cx);
 }
 
 /// Sends due evidence, cancels jobs, removes models, and resends the transactions that

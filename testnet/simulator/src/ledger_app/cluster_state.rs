@@ -11,7 +11,7 @@ use palisade_protocol::digest::{BlockId, Digest, EvidenceId, TxId, ValidatorId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::{Amount, Height, TimeMs};
 
-use super::clients::Clients;
+use super::clients::{Clients, upgrade};
 use super::consortium::Consortium;
 use super::invariants::LedgerChecks;
 use super::membership::Membership;
@@ -231,6 +231,11 @@ impl ClusterState {
             reward_pool: Amount::pal(100),
             ..genesis(plan.seed, keys, cluster_params(), &bonds, &balances)
         };
+        upgrade::draw_protocol(plan, &mut genesis);
+        if plan.collusion.is_some() {
+            // Otherwise a colluder that has missed its first turn would get no seat in the whole run.
+            genesis.params.pass_over_ms = TimeMs(1);
+        }
         let ids = genesis.validators.iter();
         let validators: Vec<ValidatorId> = ids.map(|row| row.id(&genesis.chain_id)).collect();
         if let Some(membership) = membership {

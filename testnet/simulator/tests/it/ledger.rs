@@ -78,6 +78,8 @@ fn seeds_reach_every_job_outcome_and_every_penalty() {
         "PauseRequested",
         "Paused",
         "Resumed",
+        "Upgraded",
+        "upgrade",
     ];
     let mut missing: BTreeSet<&str> = EXPECTED.iter().copied().collect();
     let mut tally: BTreeMap<&str, u64> = BTreeMap::new();

@@ -2,7 +2,8 @@
 //!
 //! - H1: a job has exactly one statement, in the block that decides it.
 //! - H2: a statement says what happened and under which names, and the job never costs more than it states.
-//! - H3: each header has the root over all earlier blocks and their statements.
+//! - H3: each header has the root over all earlier blocks and their statements, and from protocol 2 on that
+//!   of its own statements.
 //!
 //! The trees are computed by the definition in RFC 9162, without the code that the ledger uses.
 
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use palisade_protocol::attestation::Answer;
 use palisade_protocol::codec::encode;
 use palisade_protocol::digest::{Digest, JobId, sha256};
+use palisade_protocol::engine::{CONFORMANCE_DIGEST, CONFORMANCE_DIGEST_1};
 use palisade_protocol::events::Event;
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
@@ -89,6 +91,10 @@ impl HistoryChecks {
             })?;
             results.push(&encode(statement));
         }
+        let own = (view.before.protocol() > 1).then(|| results.root());
+        ensure(header.results.map(|it| it.root) == own, "H3", || {
+            format!("the header has the results {:?}, its statements give {own:?}", header.results)
+        })?;
         self.blocks.push(&[*header.id().as_bytes(), results.root().0].concat());
 
         for (job, head) in view.after().jobs.iter() {
@@ -158,8 +164,10 @@ impl JobDecision {
                 memory_bytes: spec.params.mem_bytes,
             },
             engine: spec.engine,
-            // No run reaches an upgrade.
-            conformance: genesis.conformance,
+            conformance: match view.before.protocol() {
+                1 => CONFORMANCE_DIGEST_1,
+                _ => CONFORMANCE_DIGEST,
+            },
             outcome: outcome.to_owned(),
             run: answer.map(|Answer { result_root, output_bytes, fuel, .. }| AttestedRun {
                 result_root,

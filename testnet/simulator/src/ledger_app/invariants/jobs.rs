@@ -63,6 +63,12 @@ fn reaches(access: Access, powers: impl Iterator<Item = u64>, total: u64, rule: 
     if count > 1 { rule(access, stake, total) } else { 3 * stake > 2 * total }
 }
 
+pub(super) const ENDED_FOR_UPGRADE: JobPhase = JobPhase::Failed(FailCode::Upgrade);
+
+pub(super) fn is_last_before_upgrade(view: &BlockView<'_>) -> bool {
+    view.after().protocol() > view.before.protocol()
+}
+
 /// Checks J7.
 pub(super) fn check_results(view: &BlockView<'_>) -> CheckResult {
     for event in &view.applied.events {
@@ -196,6 +202,7 @@ impl Jobs {
         let expected = match winner {
             Some(_) => JobPhase::Final,
             None if is_nobody_left => end_without_result(view.access(), head).0,
+            None if is_last_before_upgrade(view) => ENDED_FOR_UPGRADE,
             None => JobPhase::Running,
         };
         ensure((head.phase, head.answer) == (expected, winner), "J6", || {
@@ -231,7 +238,9 @@ fn check_disagreement(
         let seats = head.seats.iter().filter(|seat| seat.answer() == Some(*answer));
         seats.map(|seat| seat.validator).collect()
     };
-    let has_disagreed = answers.len() > 1 && matches!(head.phase, JobPhase::Failed(_));
+    let has_disagreed = answers.len() > 1
+        && matches!(head.phase, JobPhase::Failed(_))
+        && head.phase != ENDED_FOR_UPGRADE;
     let expected = has_disagreed.then(|| answers.iter().map(side).collect::<Vec<_>>());
     let named = view.applied.events.iter().find_map(|event| match event {
         Event::Disagreed { job: failed, sides } if failed == job => Some(sides),
@@ -302,6 +311,7 @@ fn check_first_call(
 fn is_slow_member(view: &BlockView<'_>, id: &ValidatorId) -> bool {
     let absence = view.after().validators.get(id).and_then(|row| row.absence);
     view.access() == Access::Members
+        && view.before.protocol() > 1
         && absence.is_some_and(|absence| view.before.head().time_ms < absence.until_ms())
 }
 
@@ -341,8 +351,9 @@ fn is_allowed(
     let head = view.head(job)?;
     let height = view.height();
     let params = view.after().params();
+    let is_released_for_upgrade = seat.state == Released && head.phase == ENDED_FOR_UPGRADE;
     let Some(old) = old else {
-        return Ok(seat.is_open()
+        return Ok((seat.is_open() || is_released_for_upgrade)
             && seat.called == height
             && seat.deadline > height
             && !is_barred(view, &seat.validator));
@@ -365,6 +376,7 @@ fn is_allowed(
         (Open, Attested(_) | Declined(_)) => height <= seat.deadline,
         (Open, Missed) => height == seat.deadline,
         (Open, Overdue) => head.answer.is_some_and(is_late),
+        (Open, Released) if is_released_for_upgrade => true,
         (Open, Released) => head.answer.is_some_and(|answer| !is_late(answer)),
         (Overdue, Overdue) => !is_wait_over,
         (Overdue, Missed) => is_wait_over,

@@ -18,6 +18,7 @@ use palisade_protocol::events::Event;
 use palisade_protocol::limits::COUNTED_BYTES_MIN;
 use palisade_protocol::params::Lane;
 
+use super::jobs::is_last_before_upgrade;
 use super::loads::Loads;
 use super::members::MemberLosses;
 use super::{BlockView, CheckResult, ensure, is_quorum};
@@ -63,7 +64,7 @@ fn check_next<'a>(
 ) -> Result<Option<&'a JobHead>, Violation> {
     let state = view.after();
     let heads = || state.jobs.iter().map(|(_, head)| head).filter(|head| head.lane == lane);
-    let is_paused = state.check_not_paused().is_err();
+    let is_paused = state.check_not_paused().is_err() || is_last_before_upgrade(view);
     let lacks_capacity =
         !is_paused && heads().any(|it| it.phase == JobPhase::Queued && !it.place.lacks_holders);
     let count = heads().filter(|head| is_next(head)).count();

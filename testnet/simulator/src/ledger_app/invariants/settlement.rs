@@ -19,7 +19,7 @@ use palisade_protocol::job::{Blame, JobSpec};
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::{Height, TimeMs, UPAL_PER_PAL};
 
-use super::jobs::end_without_result;
+use super::jobs::{ENDED_FOR_UPGRADE, end_without_result};
 use super::loads::LOAD_WORK;
 use super::members::MemberLosses;
 use super::stakes;
@@ -385,10 +385,14 @@ impl<'a> ExpectedBlock<'a> {
             format!("job {job} is not at fault, and pays {} without a result", head.cost())
         })?;
         let (_, blame) = end_without_result(self.view.access(), head);
-        let fuel = blame.filter(|_| self.view.access() == Access::Open).map(|blame| match blame {
-            Blame::Input => spec.fuel_limit.0 / 10,
-            Blame::Run => params.work_of(spec).0 + LOAD_WORK,
-        });
+        let has_penalties = self.view.access() == Access::Open || self.view.before.protocol() == 1;
+        let fuel =
+            blame.filter(|_| has_penalties && head.phase != ENDED_FOR_UPGRADE).map(|blame| {
+                match blame {
+                    Blame::Input => spec.fuel_limit.0 / 10,
+                    Blame::Run => params.work_of(spec).0 + LOAD_WORK,
+                }
+            });
         let burned = u64::from(head.first_call)
             * fuel.map_or(0, |fuel| seat_price(params, fuel, spec.input.file_bytes));
         if head.seats.is_empty() {
