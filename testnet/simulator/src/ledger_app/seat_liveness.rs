@@ -18,7 +18,8 @@ use crate::app::AppContext;
 /// catching up.
 const CATCH_UP_MS: u64 = 3_000;
 /// Blocks before its deadline that a seat needs for a fetch, a wait for a slot, a run and a report.
-const SERVICE_BLOCKS: u64 = 8;
+/// Two of them can come early, and then give it no time.
+const SERVICE_BLOCKS: u64 = 10;
 
 /// The seats that one process of a node must serve.
 #[derive(Debug, Default)]
