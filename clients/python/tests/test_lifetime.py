@@ -126,7 +126,8 @@ def test_nothing_outlives_a_program(
         silent.settimeout(120)
         with Program(code) as program, silent.accept()[0] as connection:
             children = children_of(program.process.pid)
-            assert (len(children), len(list(tmp_path.glob("palisade-gateway-*")))) == (2, 1)
+            # The third child removes the proof's temporary folder if the program is killed.
+            assert (len(children), len(list(tmp_path.glob("palisade-gateway-*")))) == (3, 1)
             program.process.send_signal(cause)
             assert program.process.wait() == -cause
             # Less than the time after which `palisade verify` gives up by itself.
@@ -134,7 +135,7 @@ def test_nothing_outlives_a_program(
             while connection.recv(4096):
                 pass
             wait_until(lambda: all(parent_of(child) is None for child in children))
-    assert not list(tmp_path.glob("palisade-gateway-*"))
+    assert not list(tmp_path.glob("palisade-*"))
 
 
 @pytest.mark.usefixtures("net")
