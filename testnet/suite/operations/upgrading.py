@@ -41,8 +41,9 @@ JOB = f"run {MODEL} {SAMPLE}"
 class Gateway:
     """The lender's gateway, and the answers that its callers have got."""
 
-    def __init__(self, wallet: clients.Wallet) -> None:
+    def __init__(self, wallet: clients.Wallet, log: pathlib.Path) -> None:
         self.wallet = wallet
+        self.log = log
         self.answered: list[str] = []
         (wallet.folder / "token").touch(0o600)
         (wallet.folder / "token").write_text(TOKEN)
@@ -51,7 +52,10 @@ class Gateway:
     def start(self) -> subprocess.Popen[bytes]:
         options = f"--model {MODEL} --token-file token --daily-limit 9000PAL"
         command = self.wallet.command(f"gateway {options}")
-        return subprocess.Popen(command, cwd=self.wallet.folder, stdin=subprocess.DEVNULL)
+        with self.log.open("a") as log:
+            return subprocess.Popen(
+                command, cwd=self.wallet.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
 
     def stop(self) -> None:
         self.process.terminate()
@@ -93,7 +97,7 @@ def try_once(request: urllib.request.Request) -> bytes | None:
 
 def found(site: Site, wallet: clients.Wallet) -> list[book.Operator]:
     founders: list[book.Operator] = each(
-        book.FOUNDERS, lambda name: book.Operator(site, name, PREVIOUS, "1h")
+        book.FOUNDERS, lambda name: book.Operator(site, f"{name}.example", PREVIOUS, "1h")
     )
     rules = book.write_rules(founders[0], TERMS)
     rules += f'\n[[account]]\naddress = "{wallet.address}"\nbalance = {100_000 * PAL}\n'
@@ -165,7 +169,7 @@ def one_audit_spans_the_switch(gateway: Gateway, ada: book.Operator, first_day: 
 
 
 def a_new_node_joins(ada: book.Operator, proofs: list[pathlib.Path]) -> None:
-    eve = ada.invite("eve", BINARY)
+    eve = ada.invite("eve.example", BINARY)
     # It has begun at a snapshot, and now executes the blocks of both protocols.
     eve.host.must("systemctl stop palisade; palisade node restore --from-peers")
     eve.host.must("systemctl start palisade; palisade status --until synced; palisade chain show 1")
@@ -181,7 +185,7 @@ def main(site: Site) -> None:
     founders = found(site, wallet)
     ada = founders[0]
     wallet.must(f"{JOB} --reference before --proof before.json")
-    gateway = Gateway(wallet)
+    gateway = Gateway(wallet, site.notes / "gateway.log")
     callers = clients.Loops()
     for _ in range(CALLERS):
         callers.start(0.3, gateway.ask)
