@@ -124,3 +124,22 @@ pub(crate) fn is_last_of_nonce(sql: &mut Sql, account: u64, nonce: u64, tx: TxId
     let text = "SELECT COUNT(*) FROM charges WHERE account = ? AND nonce = ? AND tx = ?";
     Ok(sql.number(text, &[account.into(), nonce.into(), tx.into()])? > 0)
 }
+
+#[cfg(test)]
+mod tests {
+    use palisade_proof::Proof;
+
+    use super::*;
+
+    #[test]
+    fn only_the_aborted_run_of_a_member_keeps_its_charge() {
+        let file = include_bytes!("../../../compatibility/0.3/proofs/table/proof.json");
+        let answered = Proof::parse(file).unwrap().statement().clone();
+        let failed = |code: FailCode| Statement { outcome: code.name().into(), ..answered.clone() };
+        let on_open_chain = Statement { client_name: None, ..failed(FailCode::RunAborted) };
+        assert!(keeps_charge(&failed(FailCode::RunAborted)));
+        for settled in [failed(FailCode::InputMissing), on_open_chain, answered] {
+            assert!(!keeps_charge(&settled), "{settled:?}");
+        }
+    }
+}
