@@ -82,6 +82,9 @@ class Release:
         )
 
     def record_bytes(self, database: pathlib.Path) -> float:
+        # The log has a limit, and does not grow with the records.
+        with contextlib.closing(sqlite3.connect(database)) as connection:
+            connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         status = self.net.json(f"--database={database}", "database", "status")
         return float(status["bytes"] / status["records"])
 
