@@ -160,7 +160,9 @@ def test_a_trace_id_makes_no_other_case(month):
 
 
 def test_a_retired_model_is_a_finding(month, tmp_path):
-    found = month.audit(FAILED, ["retired@..2020-12-31", "retired"], f"--report={tmp_path}/report.html")
+    found = month.audit(
+        FAILED, ["retired@..2020-12-31", "retired"], f"--report={tmp_path}/report.html"
+    )
     assert [job["references"] for job in found["jobs_outside_approval"]["first"]] == [["late"]]
     assert "approved to the end of 2020-12-31 UTC" in (tmp_path / "report.html").read_text()
     found = month.audit(CLEAN, ["retired@..2020-12-31", "retired@2022-01-01.."])

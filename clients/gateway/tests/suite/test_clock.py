@@ -1,6 +1,7 @@
 """Goal: a wrong clock on the gateway's host neither loses a record nor pays twice, and is reported.
 
-Method: the gateway and the commands read an offset to their clock from a file. The nodes keep the right time.
+Method: the gateway and the commands read an offset to their clock from a file.
+The nodes keep the right time.
 """
 
 import pytest
@@ -32,9 +33,13 @@ def overdue(gateway, kind):
 
 
 @on_both_databases
-def test_a_clock_that_is_ahead_expires_nothing_until_it_is_confirmed(start, set_offset, palisade, database):
+def test_a_clock_that_is_ahead_expires_nothing_until_it_is_confirmed(
+    start, set_offset, palisade, database
+):
     gateway = start("--keep", "180d")
-    job_of(rows(*[ROW] * RECORDS, references=[str(number) for number in range(RECORDS)]).send(gateway))
+    job_of(
+        rows(*[ROW] * RECORDS, references=[str(number) for number in range(RECORDS)]).send(gateway)
+    )
     paid = job_of(SAMPLE.send(gateway, key="a"))
     signed = gateway.metric("jobs_signed_total")
     assert states(gateway) == ["kept"] * (RECORDS + 1)
@@ -48,7 +53,8 @@ def test_a_clock_that_is_ahead_expires_nothing_until_it_is_confirmed(start, set_
     set_offset(25 * HOUR_MS)
     wait_for(lambda: overdue(gateway, "records") == 0 and overdue(gateway, "calls") > 0)
     set_offset(0)
-    assert job_of(SAMPLE.send(gateway, key="a")) == paid and gateway.metric("jobs_signed_total") == signed
+    assert job_of(SAMPLE.send(gateway, key="a")) == paid
+    assert gateway.metric("jobs_signed_total") == signed
     assert palisade.json("database", "expire", *database.options)["records"] == 0
     assert states(gateway) == ["kept"] * (RECORDS + 1)
 

@@ -1,4 +1,4 @@
-"""Goal: a gateway's export, verified against the testnet, gives another database its decisions and its erasures."""
+"""Goal: a gateway's verified export gives another database its decisions and its erasures."""
 
 import pytest
 from databases import Sqlite, on_both_databases
@@ -9,7 +9,9 @@ pytestmark = pytest.mark.usefixtures("tiny")
 
 
 @on_both_databases
-def test_an_imported_case_is_not_decided_again_and_an_erased_one_stays_erased(start, palisade, database, tmp_path):
+def test_an_imported_case_is_not_decided_again_and_an_erased_one_stays_erased(
+    start, palisade, database, tmp_path
+):
     both = rows(ROW, ROW | {"age": 41}, references=["stays", "forgotten"])
     older, newer = tmp_path / "older.jsonl", tmp_path / "newer.jsonl"
     with Gateway(palisade, *Sqlite(tmp_path / "lost").options) as lost:
@@ -26,4 +28,5 @@ def test_an_imported_case_is_not_decided_again_and_an_erased_one_stays_erased(st
     gateway = start()
     assert gateway.http.get("/v1/proofs/export").content == newer.read_bytes()
     assert job_of(rows(ROW, references=["stays"]).send(gateway)) == job
-    assert gateway.metric("jobs_signed_total") == 0 and b"forgotten" not in database.content()
+    assert gateway.metric("jobs_signed_total") == 0
+    assert b"forgotten" not in database.content()

@@ -1,4 +1,4 @@
-"""Goal: `store: false` loses no proof unless the operator has chosen that, and a caller is told when it is overruled."""
+"""Goal: `store: false` loses no proof against the operator's will, and an overruled caller is told."""
 
 import tarfile
 
@@ -24,12 +24,15 @@ def test_every_route_refuses_it_with_both_remedies_until_the_operator_decides(st
     for name, asked in REQUESTS.items():
         refused = asked.unstored().send(gateway, key="a")
         assert refused.status_code in (400, 422), name
-        assert "--store-false overrule" in refused.text and "--store-false honour" in refused.text, name
+        assert "--store-false overrule" in refused.text, name
+        assert "--store-false honour" in refused.text, name
     with pytest.raises(openai.BadRequestError, match="Nothing was paid"):
         gateway.openai.responses.create(**REQUESTS["responses"].body, store=False)
-    assert gateway.metric("jobs_signed_total") == 0 and listed(gateway) == []
+    assert gateway.metric("jobs_signed_total") == 0
+    assert listed(gateway) == []
     stored = SAMPLE.but(store=True).send(gateway, key="a")
-    assert job_of(stored) and HEADER not in stored.headers
+    assert job_of(stored)
+    assert HEADER not in stored.headers
 
 
 @on_both_databases
@@ -37,19 +40,25 @@ def test_an_overruled_request_is_recorded_and_its_caller_is_told(start):
     gateway = start("--store-false", "overrule")
     for name, asked in REQUESTS.items():
         answer = asked.unstored().send(gateway)
-        assert job_of(answer) and answer.headers[HEADER] == "overruled", name
+        assert job_of(answer), name
+        assert answer.headers[HEADER] == "overruled", name
     assert states(gateway) == {"kept"}
     response = gateway.openai.responses.create(**REQUESTS["responses"].body, store=False)
-    assert response.store is True and TEXT.encode() in start().proof(response.id)
+    assert response.store is True
+    assert TEXT.encode() in start().proof(response.id)
     assert HEADER not in SAMPLE.send(gateway).headers
 
 
 @on_both_databases
-@pytest.mark.parametrize("options", [["--store-false", "honour"], ["--no-store"]], ids=["honour", "no-store"])
+@pytest.mark.parametrize(
+    "options", [["--store-false", "honour"], ["--no-store"]], ids=["honour", "no-store"]
+)
 def test_an_honoured_request_is_not_recorded(start, options):
     gateway = start(*options)
     answer = REQUESTS["responses"].unstored().send(gateway)
-    assert job_of(answer) and answer.json()["store"] is False and HEADER not in answer.headers
+    assert job_of(answer)
+    assert answer.json()["store"] is False
+    assert HEADER not in answer.headers
     assert states(gateway) == {"unstored"}
 
 
@@ -57,22 +66,28 @@ def test_an_honoured_request_is_not_recorded(start, options):
 def test_a_paid_call_gets_its_answer_from_a_replica_that_has_not_decided(start):
     first = SAMPLE.unstored().send(start("--store-false", "overrule"), key="a")
     retry = SAMPLE.unstored().send(start(), key="a")
-    assert job_of(retry) == job_of(first) and retry.headers[HEADER] == "overruled"
+    assert job_of(retry) == job_of(first)
+    assert retry.headers[HEADER] == "overruled"
 
 
 def test_llama_index_is_refused_until_its_default_is_overruled(start):
     def complete(gateway):
-        llm = OpenAILikeResponses(model=CHAT, api_base=f"{gateway.url}/v1", api_key=gateway.token, max_output_tokens=16)
+        llm = OpenAILikeResponses(
+            model=CHAT, api_base=f"{gateway.url}/v1", api_key=gateway.token, max_output_tokens=16
+        )
         return llm.complete(TEXT).raw
 
     with pytest.raises(openai.BadRequestError, match="--store-false overrule"):
         complete(start())
     gateway = start("--store-false", "overrule")
     response = complete(gateway)
-    assert response.store is True and TEXT.encode() in gateway.proof(response.id)
+    assert response.store is True
+    assert TEXT.encode() in gateway.proof(response.id)
 
 
-def test_a_migrated_database_with_unstored_records_honours_it_unless_it_is_overruled(start, palisade, database):
+def test_a_migrated_database_with_unstored_records_honours_it_unless_it_is_overruled(
+    start, palisade, database
+):
     with tarfile.open(ROOT / "compatibility/0.3/installation.tar.gz") as archive:
         (member,) = [member for member in archive if member.name.endswith("palisade/records.db")]
         database.file.write_bytes(archive.extractfile(member).read())
@@ -83,11 +98,21 @@ def test_a_migrated_database_with_unstored_records_honours_it_unless_it_is_overr
     assert asked.send(start("--store-false", "overrule")).json()["store"] is True
 
 
-def test_the_choice_can_come_from_the_environment_and_must_not_contradict_no_store(start, palisade, database, monkeypatch):
+def test_the_choice_can_come_from_the_environment_and_must_not_contradict_no_store(
+    start, palisade, database, monkeypatch
+):
     monkeypatch.setenv("PALISADE_STORE_FALSE", "")
     assert "Nothing was paid" in SAMPLE.unstored().send(start()).text
     monkeypatch.setenv("PALISADE_STORE_FALSE", "yes")
-    assert "honour or overrule" in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options)["detail"]
+    assert (
+        "honour or overrule"
+        in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options)["detail"]
+    )
     monkeypatch.setenv("PALISADE_STORE_FALSE", "overrule")
     assert SAMPLE.unstored().send(start()).headers[HEADER] == "overruled"
-    assert "--no-store" in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options, "--no-store")["detail"]
+    assert (
+        "--no-store"
+        in palisade.fails("gateway", "--listen", "127.0.0.1:0", *database.options, "--no-store")[
+            "detail"
+        ]
+    )
