@@ -1,4 +1,4 @@
-"""Goal: `store: false` loses no proof against the operator's will, and an overruled caller is told."""
+"""Goal: only the operator lets `store: false` lose a proof, and an overruled caller is told."""
 
 import tarfile
 
