@@ -231,7 +231,7 @@ impl Machine {
             self.core.input_queue = old_core.input_queue;
         }
         // Logging and signing are switched together: what the core signs must be in the log.
-        host.wal.set_logging(host.logging());
+        host.wal.start_height(height, host.logging());
         self.core.params.enabled = host.logging() == Logging::On;
         host.certified = None;
         host.refused_signers.clear();

@@ -1,8 +1,8 @@
 //! Batches of write-ahead log records, and the outputs that wait until their batch is durable.
 //!
-//! A node must not have a message signed or commit a block before the records that led to it
-//! are on disk; otherwise it could contradict itself after a crash. The driver writes each batch
-//! and reports when the batch is durable.
+//! A node must not have a message signed before the records that led to it are on disk; otherwise it
+//! could contradict itself after a crash. The driver writes each batch and reports when the batch is
+//! durable. A commit needs no batch of its own, because the block log gets the certificate.
 //!
 //! ```text
 //! records -> open batch --close_batch--> Effect::Wal{seq} --Input::Durable(seq)--> outputs, in order
@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use palisade_protocol::fault_injection::InjectedFault;
 use palisade_protocol::signing::{SignMark, Signable};
+use palisade_protocol::units::Height;
 use palisade_protocol::vote::CommitCertificate;
 
 use crate::effect::{BroadcastKind, Effect, OutgoingMessage, WalSeq};
@@ -59,9 +60,12 @@ impl WalQueue {
         }
     }
 
-    /// Turns logging on or off, at the start of a height.
-    pub(crate) const fn set_logging(&mut self, logging: Logging) {
+    /// Turns logging on or off, and drops the inputs of committed heights that have led to no message.
+    pub(crate) fn start_height(&mut self, height: Height, logging: Logging) {
         self.logging = logging;
+        if self.sign_mark.is_none() {
+            self.batch.retain(|record| record.height() >= height);
+        }
     }
 
     pub(crate) fn append(&mut self, record: ConsensusRecord) {
@@ -92,9 +96,12 @@ impl WalQueue {
         self.last_closed
     }
 
-    /// Queues an output until all records appended so far are durable.
+    /// Queues an output until the records that it depends on are durable.
     pub(crate) fn queue_output(&mut self, output: PendingOutput, out: &mut Vec<Effect>) {
-        let seq = self.close_batch(out);
+        let seq = match output {
+            PendingOutput::Commit(..) => self.last_closed,
+            PendingOutput::Sign(_) | PendingOutput::Broadcast(..) => self.close_batch(out),
+        };
         self.outputs.push_back((seq, output));
     }
 
