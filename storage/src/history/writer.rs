@@ -14,8 +14,11 @@ use palisade_protocol::units::Height;
 use super::view::{LEVELS, TilePosition, TileView, entries, size_for};
 use super::{HistoryError, HistoryStore, Result, lock};
 
-const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// The time that the check of old tiles may take after each flush, and that one repair may take.
+const WORK_INTERVAL: Duration = Duration::from_secs(1);
+/// A flush writes two files, which is more than an empty block needs. The node itself reads new leaves from
+/// its blocks, so only a mirror lags.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(20);
+/// The time that the check of old tiles may take in each interval, and that one repair may take.
 const WORK_TIME_MAX: Duration = Duration::from_millis(200);
 /// Number of tiles that are checked before the node starts, so that it reports a new gap at once.
 const CHECKED_AT_START: usize = 8;
@@ -66,14 +69,24 @@ impl HistoryStore {
     /// The history thread. It ends when the sender of `stop` is dropped.
     pub(crate) fn run(&self, stop: &Receiver<()>) {
         let mut unchecked = None;
-        while stop.recv_timeout(FLUSH_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let mut flush_due = palisade_clock::now();
+        while stop.recv_timeout(WORK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             if let Some((_, history)) = self.0.blocks.start.get() {
-                log_failure(self.flush());
+                if flush_due <= palisade_clock::now() || self.is_flush_urgent() {
+                    log_failure(self.flush());
+                    flush_due = palisade_clock::now() + FLUSH_INTERVAL;
+                }
                 log_failure(self.check(unchecked.get_or_insert_with(|| Tile::all(history.size()))));
                 self.remove_superseded(palisade_clock::now());
                 log_failure(self.maintain_archive());
             }
         }
+    }
+
+    /// Whether a tile has become full, or the folder has a gap that a flush may close.
+    fn is_flush_urgent(&self) -> bool {
+        let flushed = lock(&self.0.flushed).size();
+        self.size() >> TILE_HEIGHT > flushed >> TILE_HEIGHT || self.0.folder.checkpoint().is_none()
     }
 
     /// Leaves the folder complete and tidy at shutdown.
@@ -120,8 +133,7 @@ impl HistoryStore {
         }
     }
 
-    /// Writes the leaves of all indexed blocks, and then their checkpoint. The history thread does
-    /// this once a second.
+    /// Writes the leaves of all indexed blocks, and then their checkpoint.
     pub fn flush(&self) -> Result<()> {
         let mut writer = lock(&self.0.writer);
         let folder = &self.0.folder;
