@@ -9,7 +9,7 @@
 //! The last processed height of an actor is stored only after all earlier records are durable, so
 //! that a crash repeats records instead of losing them.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,7 @@ use palisade_protocol::digest::Digest;
 use palisade_protocol::units::Height;
 use palisade_storage::audit::record::AuditEntry;
 use palisade_storage::handle::StorageHandle;
+use palisade_storage::journal::Durability;
 use palisade_storage::state::ActorId;
 
 use crate::feed::EVENTS_MAX;
@@ -64,6 +65,9 @@ struct WriteQueue {
     /// Number of records that the journal is writing.
     pending: usize,
     waiting: VecDeque<AuditItem>,
+    /// The actors that have stored their height since the last record. That of any other must become
+    /// durable at once, or a crash would make it repeat its records.
+    stored_since_record: BTreeSet<ActorId>,
 }
 
 impl WriteQueue {
@@ -187,9 +191,19 @@ impl AuditTrail {
     fn advance(&self, queue: &mut WriteQueue) {
         while let Some(item) = queue.next() {
             match item {
-                AuditItem::Record(entry, action) => self.write_record(entry, action),
+                AuditItem::Record(entry, action) => {
+                    queue.stored_since_record.clear();
+                    self.write_record(entry, action);
+                }
                 AuditItem::ProcessedHeight(actor, height) => {
-                    save_processed_height(&self.storage, actor, height)
+                    let durability = match queue.stored_since_record.insert(actor) {
+                        true => Durability::Now,
+                        false => Durability::Later,
+                    };
+                    // If the write is lost, the actor processes the height again after a restart.
+                    let reply = Box::new(|_| ());
+                    let _lost =
+                        self.storage.store_processed_height(actor, height, durability, reply);
                 }
             }
         }
@@ -219,13 +233,6 @@ impl AuditTrail {
         let detail = format!("audit record: {error}");
         self.supervisor.raise(Fatal::new(HaltReason::Durability, detail));
     }
-}
-
-/// Stores the last height that an actor has processed, without waiting for audit records.
-/// Errors are ignored: if the write is lost, the
-/// actor processes the height again after a restart.
-fn save_processed_height(storage: &StorageHandle, actor: ActorId, height: Height) {
-    let _replayed_instead = storage.store_processed_height(actor, height, Box::new(|_| ()));
 }
 
 /// The keys under which storage keeps the last processed height of each actor.

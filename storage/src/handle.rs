@@ -277,7 +277,7 @@ impl StorageHandle {
     }
 
     /// Commits a block with its certificate and its state changes. The reply comes once the block
-    /// is durable in the block log and the state database is at most `STATE_LAG_MAX` blocks behind.
+    /// is durable in the block log and the state thread is at most `STATE_LAG_MAX` blocks behind.
     /// A read of the chain index may therefore not see the block yet.
     pub fn commit_block(
         &self,

@@ -38,7 +38,7 @@ pub(crate) use pending_replies::PendingReplies;
 pub use requests::Durability;
 pub(crate) use requests::{JournalReply, JournalRequest};
 
-/// Maximum number of acknowledged blocks whose state changes are not in the database yet.
+/// Maximum number of acknowledged blocks whose state changes the state thread has not staged yet.
 pub const STATE_LAG_MAX: u64 = 8;
 /// Maximum number of requests in a group.
 const GROUP_REQUESTS_MAX: usize = 256;

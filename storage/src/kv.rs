@@ -12,6 +12,7 @@ use palisade_protocol::limits::STATE_VALUE_BYTES_MAX;
 
 use crate::exit::ExitKind;
 
+pub mod buffered;
 pub mod guard;
 pub mod mem;
 pub(crate) mod shared_kv;

@@ -54,7 +54,7 @@
 //! which put the parts together.
 //!
 //! Invariants:
-//! - nothing is acknowledged before it is durable, except a batch for the write-ahead log with
+//! - nothing is acknowledged before it is durable, except a write with
 //!   [`Durability::Later`], and no failed sync is ever retried;
 //! - recovery never silently drops a record that was provably acknowledged: what is damaged is logged
 //!   and moved away. Only a lost sign-state prevents the node from starting;

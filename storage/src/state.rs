@@ -25,6 +25,7 @@ use palisade_protocol::snapshot::Leaf;
 use palisade_protocol::units::Height;
 
 use crate::chain_index::{ChainIndex, Coverage, HistoryLog, IndexHeader, IndexProgress, IndexRows};
+use crate::kv::buffered::BufferedKv;
 use crate::kv::guard::guarded;
 use crate::kv::mem::MemKv;
 use crate::kv::shared_kv::SharedKv;
@@ -37,6 +38,11 @@ use job_leaves::JobLeaves;
 pub(crate) const MODULE_RESERVED: u8 = 0xF0;
 /// Number of recent heights whose events a node keeps in memory, and restores with a lost state.
 pub const EVENT_HEIGHTS: u64 = 1_024;
+
+/// Most blocks that are staged in memory, which a start after a crash executes again.
+pub const STAGED_BLOCKS_MAX: u64 = 32;
+/// Large blocks are flushed sooner, because they take longer to execute.
+const STAGED_BYTES_MAX: usize = 128 << 10;
 
 const META: &[u8] = &[0xF0, 1];
 const PROCESSED_HEIGHTS: [u8; 2] = [0xF2, 1];
@@ -104,10 +110,11 @@ pub struct StateStore {
     backend: StateBackend,
     /// The heights that the chain index covers, shared with its readers.
     progress: Arc<IndexProgress>,
-    /// The header of the chain index as of the last commit.
+    /// The header of the chain index with all staged blocks.
     header: IndexHeader,
     log: Arc<HistoryLog>,
     job_leaves: JobLeaves,
+    staged_blocks: u64,
 }
 
 impl std::fmt::Debug for StateStore {
@@ -156,6 +163,7 @@ impl StateStore {
             header,
             log: Arc::new(log),
             job_leaves,
+            staged_blocks: 0,
         };
         // If the index is lost, all heights count as missing, and are indexed again.
         let height = image.meta.map_or(Height::ZERO, |meta| meta.height);
@@ -168,7 +176,7 @@ impl StateStore {
         Ok((store, image))
     }
 
-    /// Commits the changes of consecutive blocks, and processed heights, atomically in one batch.
+    /// Commits the changes of consecutive blocks, and processed heights, atomically and durably.
     ///
     /// # Errors
     /// When the database fails, or a leaf has a reserved key or is too long.
@@ -177,6 +185,17 @@ impl StateStore {
         commits: Vec<StateCommit>,
         processed_heights: &BTreeMap<ActorId, Height>,
     ) -> Result<(), StoreError> {
+        self.stage(commits, processed_heights)?;
+        self.flush()
+    }
+
+    /// As [`Self::commit`], but the changes become durable only with a later [`Self::flush`].
+    pub(crate) fn stage(
+        &mut self,
+        commits: Vec<StateCommit>,
+        processed_heights: &BTreeMap<ActorId, Height>,
+    ) -> Result<(), StoreError> {
+        self.staged_blocks += commits.len() as u64;
         let mut batch = WriteBatch::new();
         let mut rows = IndexRows::default();
         let mut coverage = self.progress.get();
@@ -189,7 +208,17 @@ impl StateStore {
         }
         self.put_leaves(&mut batch, changes)?;
         put_processed_heights(&mut batch, processed_heights)?;
-        self.commit_indexed(batch, rows, coverage)?;
+        self.stage_indexed(batch, rows, coverage)
+    }
+
+    pub(crate) fn is_flush_due(&self) -> Result<bool, StoreError> {
+        let bytes = self.kv.with(|kv| Ok(kv.staged_bytes()))?;
+        Ok(self.staged_blocks >= STAGED_BLOCKS_MAX || bytes >= STAGED_BYTES_MAX)
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), StoreError> {
+        self.kv.with(BufferedKv::flush)?;
+        self.staged_blocks = 0;
         self.job_leaves.remove_obsolete()
     }
 
@@ -207,7 +236,8 @@ impl StateStore {
         };
         batch.put(META.to_vec(), encode_meta(&meta))?;
         let coverage = Coverage { last: meta.height, missing_through: meta.height };
-        self.commit_indexed(batch, IndexRows::default(), coverage)
+        self.stage_indexed(batch, IndexRows::default(), coverage)?;
+        self.flush()
     }
 
     /// Adds rows to the chain index for blocks that were committed without them. Heights up to
@@ -221,7 +251,8 @@ impl StateStore {
         missing_through: Height,
     ) -> Result<(), StoreError> {
         let coverage = Coverage { missing_through, ..self.progress.get() };
-        self.commit_indexed(WriteBatch::new(), rows, coverage)
+        self.stage_indexed(WriteBatch::new(), rows, coverage)?;
+        self.flush()
     }
 
     fn put_leaves(
@@ -241,7 +272,7 @@ impl StateStore {
         self.job_leaves.append(of_jobs, batch)
     }
 
-    fn commit_indexed(
+    fn stage_indexed(
         &mut self,
         mut batch: WriteBatch,
         rows: IndexRows,
@@ -252,7 +283,8 @@ impl StateStore {
         self.kv.with(|kv| {
             rows.put_into(&mut batch, kv, &self.log, &mut header)?;
             header.put_into(&mut batch)?;
-            kv.commit(&batch)
+            kv.stage(batch);
+            Ok(())
         })?;
         self.header = header;
         self.progress.set(coverage);
@@ -301,6 +333,7 @@ impl StateStore {
         self.progress.set(Coverage::default());
         self.header = IndexHeader::default();
         self.job_leaves = JobLeaves::new(&self.dir);
+        self.staged_blocks = 0;
         Ok(())
     }
 }

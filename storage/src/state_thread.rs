@@ -1,39 +1,31 @@
-//! The state thread: owns the state database and writes to it with group commit.
+//! The state thread: owns the state database, and writes to it rarely.
 //!
 //! The journal thread ([`crate::journal`]) sends the state changes of each block once the block is
-//! durable in the block log. This thread collects requests for up to [`GROUP_DELAY`] and writes the
-//! changes of several blocks in one database commit. Any other request that writes the
-//! database first commits the pending changes, so requests take effect in order.
+//! durable in the block log. So this thread only stages them, where readers see them at once, and flushes
+//! many blocks together. Any other request that writes the database also flushes, so requests take
+//! effect in order.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::time::Duration;
 
 use palisade_protocol::snapshot::Leaf;
 use palisade_protocol::units::Height;
 
 use crate::chain_index::IndexRows;
-use crate::journal::{JournalRequest, STATE_LAG_MAX};
+use crate::journal::{Durability, JournalRequest};
 use crate::kv::StoreError;
 use crate::request::{Observer, ReplyCallback, StorePart};
 use crate::state::{ActorId, StateCommit, StateMeta, StateStore};
 
-/// Capacity of the state thread's queue. At most [`STATE_LAG_MAX`] of its requests
+/// Capacity of the state thread's queue. At most [`crate::journal::STATE_LAG_MAX`] of its requests
 /// are blocks from the journal thread.
 const STATE_QUEUE: usize = 256;
 /// Maximum number of requests that are handled as one group.
 const GROUP_REQUESTS_MAX: usize = 64;
 const _: () = assert!(GROUP_REQUESTS_MAX <= STATE_QUEUE);
-/// How long the thread waits for more requests to share a commit, which costs a few milliseconds of
-/// disk time. The delay risks no data, because the blocks are already durable in the block log.
-const GROUP_DELAY: Duration = Duration::from_millis(40);
-/// With this many blocks a group is committed without further delay.
-const GROUP_BLOCKS: usize = 4;
-// While one group is committed, the journal thread can send the next one.
-const _: () = assert!(GROUP_BLOCKS as u64 * 2 <= STATE_LAG_MAX);
 
 type StateReply<T> = ReplyCallback<T, StoreError>;
 
@@ -48,6 +40,7 @@ pub(crate) enum StateRequest {
     ProcessedHeight {
         actor: ActorId,
         height: Height,
+        durability: Durability,
         reply: StateReply<()>,
     },
     /// Adds rows of earlier blocks to the chain index; see [`StateStore::backfill_index`].
@@ -86,7 +79,7 @@ pub(crate) struct StateThread {
     pub(crate) store: StateStore,
     /// Returns the first height whose block is kept. The chain index is pruned up to it.
     pub(crate) first_height: Box<dyn Fn() -> Height + Send>,
-    /// Number of blocks that the journal thread has sent and that are not committed yet.
+    /// Number of blocks that the journal thread has sent and that are not staged yet.
     pub(crate) state_lag: Arc<AtomicU64>,
     pub(crate) journal: SyncSender<JournalRequest>,
     pub(crate) observer: Arc<dyn Observer>,
@@ -100,6 +93,7 @@ struct CommitGroup {
     from_journal: u64,
     processed_heights: BTreeMap<ActorId, Height>,
     replies: Vec<StateReply<()>>,
+    must_flush: bool,
 }
 
 /// The database has failed, so the thread must end.
@@ -114,7 +108,8 @@ pub(crate) fn state_queue() -> (SyncSender<StateRequest>, Receiver<StateRequest>
 impl StateThread {
     pub(crate) fn run(&mut self, requests: &Receiver<StateRequest>) {
         while let Ok(first) = requests.recv() {
-            let group = collect_group(first, requests);
+            let waiting = requests.try_iter().take(GROUP_REQUESTS_MAX - 1);
+            let group = Vec::from_iter(std::iter::once(first).chain(waiting));
             // The journal thread may have found the queue full. A full queue yields a full group.
             if group.len() == GROUP_REQUESTS_MAX {
                 self.wake_journal();
@@ -132,12 +127,14 @@ impl StateThread {
         let mut keep_running = true;
         for request in requests {
             match request {
-                StateRequest::ProcessedHeight { actor, height, reply } => {
+                StateRequest::ProcessedHeight { actor, height, durability, reply } => {
+                    group.must_flush |= durability == Durability::Now;
                     group.processed_heights.insert(actor, height);
                     group.replies.push(reply);
                 }
                 StateRequest::Commit { commit, reply } => {
                     group.from_journal += u64::from(reply.is_none());
+                    group.must_flush |= reply.is_some();
                     group.commits.push(*commit);
                     group.replies.extend(reply);
                 }
@@ -159,19 +156,14 @@ impl StateThread {
                 StateRequest::Stop => keep_running = false,
             }
         }
+        group.must_flush |= !keep_running;
         self.commit(group)?;
         Ok(keep_running)
     }
 
     fn commit(&mut self, group: CommitGroup) -> Result<(), DatabaseFailed> {
-        let CommitGroup { commits, from_journal, processed_heights, replies } = group;
-        if commits.is_empty() && processed_heights.is_empty() {
-            return Ok(());
-        }
-        let start = palisade_clock::now();
-        let outcome = self.store.commit(commits, &processed_heights);
-        let elapsed = palisade_clock::now() - start;
-        self.observer.flushed(StorePart::State, elapsed);
+        let CommitGroup { commits, from_journal, processed_heights, replies, must_flush } = group;
+        let outcome = self.store_changes(commits, &processed_heights, must_flush);
         let result = self.send_replies(outcome, replies);
         if from_journal > 0 {
             self.state_lag.fetch_sub(from_journal, Ordering::AcqRel);
@@ -184,6 +176,23 @@ impl StateThread {
         }
         let pruned = self.store.prune_index(first);
         self.send_replies(pruned.map(|_| ()), Vec::new())
+    }
+
+    fn store_changes(
+        &mut self,
+        commits: Vec<StateCommit>,
+        processed_heights: &BTreeMap<ActorId, Height>,
+        must_flush: bool,
+    ) -> Result<(), StoreError> {
+        if !(commits.is_empty() && processed_heights.is_empty()) {
+            self.store.stage(commits, processed_heights)?;
+        }
+        if must_flush || self.store.is_flush_due()? {
+            let start = palisade_clock::now();
+            self.store.flush()?;
+            self.observer.flushed(StorePart::State, palisade_clock::now() - start);
+        }
+        Ok(())
     }
 
     fn send_replies(
@@ -216,35 +225,6 @@ impl StateThread {
     }
 }
 
-/// Waits for requests that can share a commit with the first one.
-fn collect_group(first: StateRequest, requests: &Receiver<StateRequest>) -> Vec<StateRequest> {
-    let deadline = palisade_clock::now() + GROUP_DELAY;
-    let mut group = vec![first];
-    while group.len() < GROUP_REQUESTS_MAX && !is_urgent(&group) {
-        let timeout = deadline.saturating_duration_since(palisade_clock::now());
-        match requests.recv_timeout(timeout) {
-            Ok(request) => group.push(request),
-            Err(_) => break,
-        }
-    }
-    let remaining = GROUP_REQUESTS_MAX.saturating_sub(group.len());
-    group.extend(requests.try_iter().take(remaining));
-    group
-}
-
-/// Whether the group must be handled now, because it has enough blocks or a caller is waiting for
-/// a reply. `ProcessedHeight` has a reply too, but actors do not wait for it.
-fn is_urgent(group: &[StateRequest]) -> bool {
-    let can_wait = |request: &&StateRequest| {
-        matches!(
-            request,
-            StateRequest::ProcessedHeight { .. } | StateRequest::Commit { reply: None, .. }
-        )
-    };
-    let blocks = group.iter().filter(|request| matches!(request, StateRequest::Commit { .. }));
-    blocks.count() >= GROUP_BLOCKS || !group.iter().all(|request| can_wait(&request))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -270,6 +250,7 @@ mod tests {
             let request = StateRequest::ProcessedHeight {
                 actor: ActorId(1),
                 height: Height(1),
+                durability: Durability::Later,
                 reply: Box::new(|_| {}),
             };
             sender.try_send(request).unwrap();

@@ -17,7 +17,7 @@ use palisade_protocol::units::Height;
 use super::reader::DAMAGED;
 use super::rows::key_of;
 use super::{ChainIndex, kind};
-use crate::kv::StoreError;
+use crate::kv::{Kv as _, StoreError};
 
 /// A group of blocks is a subtree of this level.
 const GROUP_LEVEL: u32 = 4;

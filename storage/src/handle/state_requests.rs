@@ -7,6 +7,7 @@ use palisade_protocol::units::Height;
 
 use super::{StorageHandle, enqueue};
 use crate::chain_index::IndexRows;
+use crate::journal::Durability;
 use crate::kv::StoreError;
 use crate::request::{QueueError, ReplyCallback, StorageThread};
 use crate::state::{ActorId, StateCommit, StateMeta};
@@ -22,9 +23,10 @@ impl StorageHandle {
         &self,
         actor: ActorId,
         height: Height,
+        durability: Durability,
         reply: ReplyCallback<(), StoreError>,
     ) -> Result<(), QueueError> {
-        self.enqueue_state(StateRequest::ProcessedHeight { actor, height, reply })
+        self.enqueue_state(StateRequest::ProcessedHeight { actor, height, durability, reply })
     }
 
     /// Commits state changes without appending a block. This is for the genesis state, and for

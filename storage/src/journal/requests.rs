@@ -11,13 +11,13 @@ use crate::request::{JournalError, ReplyCallback};
 use crate::state::StateCommit;
 use crate::wal::WalEntry;
 
-/// When a batch for the write-ahead log is acknowledged.
+/// When a write is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
     /// After a sync to disk. A batch with a message signed by this node is always synced, whatever
     /// the caller asks for.
     Now,
-    /// After the write to the kernel. The next sync makes it durable. Only tests use this.
+    /// At once. The next sync makes it durable.
     Later,
 }
 

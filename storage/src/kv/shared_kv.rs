@@ -3,26 +3,27 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::buffered::BufferedKv;
 use super::{Kv, StoreError};
 
 /// A database that can be closed while readers still have a handle, so that its directory can be renamed or
 /// opened again.
 #[derive(Clone)]
-pub(crate) struct SharedKv(Arc<RwLock<Option<Box<dyn Kv>>>>);
+pub(crate) struct SharedKv(Arc<RwLock<Option<BufferedKv>>>);
 
 impl SharedKv {
     pub(crate) fn new(kv: Box<dyn Kv>) -> Self {
-        Self(Arc::new(RwLock::new(Some(kv))))
+        Self(Arc::new(RwLock::new(Some(BufferedKv::new(kv)))))
     }
 
     /// Runs `work` on the database. Commits and readers both take the read lock, so they do not wait for each
     /// other.
     pub(crate) fn with<T>(
         &self,
-        work: impl FnOnce(&dyn Kv) -> Result<T, StoreError>,
+        work: impl FnOnce(&BufferedKv) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let kv = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        work(kv.as_deref().ok_or(StoreError::Closed)?)
+        work(kv.as_ref().ok_or(StoreError::Closed)?)
     }
 
     /// Waits for running reads and commits, then closes the database.
@@ -35,6 +36,6 @@ impl SharedKv {
     }
 
     fn replace(&self, kv: Option<Box<dyn Kv>>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = kv;
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = kv.map(BufferedKv::new);
     }
 }

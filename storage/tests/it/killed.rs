@@ -13,6 +13,8 @@ use std::process::{Child, Command, Stdio};
 use palisade_protocol::signing::{SignPoint, Step};
 use palisade_protocol::units::Height;
 use palisade_storage::Durability;
+use palisade_storage::journal::STATE_LAG_MAX;
+use palisade_storage::state::STAGED_BLOCKS_MAX;
 use palisade_storage::wal::WalEntry;
 
 use crate::setup::{ask, attest, attestation, block, home, mark, noise, open, reply, state};
@@ -149,9 +151,8 @@ fn assert_recovered(home: &Path, acknowledged: &Acknowledged, run: u64) {
         assert_eq!(reader.block(Height(height)).unwrap().unwrap(), block(height));
     }
     let state_height = recovered.state.meta.map_or(0, |meta| meta.height.0);
-    // The state may lag by the `STATE_LAG_MAX` acknowledged blocks and one that is being committed.
     assert!(
-        state_height <= tip && tip - state_height <= 9,
+        state_height <= tip && tip - state_height <= STAGED_BLOCKS_MAX + STATE_LAG_MAX,
         "run {run}: state {state_height}, tip {tip}"
     );
     // State commits are atomic: the leaves that the last five heights wrote are all present.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use palisade_storage::kv::buffered::BufferedKv;
 use palisade_storage::kv::mem::MemKv;
 use palisade_storage::kv::sled::SledKv;
 use palisade_storage::kv::{Kv, StoreError, WriteBatch};
@@ -54,26 +55,31 @@ fn assert_matches_model(kv: &dyn Kv, model: &ReferenceMap, prefix: &[u8]) {
     assert_eq!(kv.get(prefix).unwrap(), model.get(prefix).cloned());
 }
 
+/// Changes the model, and returns the batch that does the same.
+fn apply(changes: &[(Vec<u8>, Option<Vec<u8>>)], model: &mut ReferenceMap) -> WriteBatch {
+    let mut batch = WriteBatch::new();
+    for (key, value) in changes {
+        match value {
+            Some(value) => {
+                batch.put(key.clone(), value.clone()).unwrap();
+                model.insert(key.clone(), value.clone());
+            }
+            None => {
+                batch.delete(key.clone()).unwrap();
+                model.remove(key);
+            }
+        }
+    }
+    batch
+}
+
 /// Applies the steps and compares after each one. `reopen` is `None` for a backend without files.
 fn run(steps: &[KvOperation], mut kv: Box<dyn Kv>, reopen: Option<&dyn Fn() -> Box<dyn Kv>>) {
     let mut model = ReferenceMap::new();
     for step in steps {
         match (step, reopen) {
             (KvOperation::Commit(changes), _) => {
-                let mut batch = WriteBatch::new();
-                for (key, value) in changes {
-                    match value {
-                        Some(value) => {
-                            batch.put(key.clone(), value.clone()).unwrap();
-                            model.insert(key.clone(), value.clone());
-                        }
-                        None => {
-                            batch.delete(key.clone()).unwrap();
-                            model.remove(key);
-                        }
-                    }
-                }
-                kv.commit(&batch).unwrap();
+                kv.commit(&apply(changes, &mut model)).unwrap();
             }
             (KvOperation::Reopen, Some(open)) => {
                 drop(kv);
@@ -97,6 +103,21 @@ proptest! {
     #[test]
     fn the_memory_backend_matches_the_model(steps in steps()) {
         run(&steps, Box::new(MemKv::new()), None);
+    }
+
+    #[test]
+    fn readers_see_staged_changes_over_flushed_ones(steps in steps()) {
+        let kv = BufferedKv::new(Box::new(MemKv::new()));
+        let mut model = ReferenceMap::new();
+        for step in &steps {
+            match step {
+                KvOperation::Commit(changes) => kv.stage(apply(changes, &mut model)),
+                KvOperation::Reopen => kv.flush().unwrap(),
+            }
+            for prefix in [&[][..], &[0], &[1, 2]] {
+                assert_matches_model(&kv, &model, prefix);
+            }
+        }
     }
 }
 

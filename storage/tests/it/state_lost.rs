@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 
 use palisade_protocol::units::Height;
-use palisade_storage::Storage;
 use palisade_storage::state::{ActorId, RebuildCause, StateImage};
+use palisade_storage::{Durability, Storage};
 
 use crate::setup::{ask, block, commit, home, init_sign_state, noise, open, recover, state};
 
@@ -92,7 +92,8 @@ fn processed_heights_are_stored_beside_the_leaves() {
     let before = init_with_ten_blocks(home.path());
     let (storage, _) = open(home.path()).unwrap();
     let handle = storage.handle();
-    ask(|answer| handle.store_processed_height(ActorId(3), Height(9), answer)).unwrap();
+    ask(|answer| handle.store_processed_height(ActorId(3), Height(9), Durability::Now, answer))
+        .unwrap();
     storage.close().unwrap();
     let recovered = recover(home.path());
     assert_eq!(recovered.state.leaves, before.leaves);

@@ -28,7 +28,12 @@ fn a_commit_waits_once_the_state_lags_by_eight() {
         released.recv().unwrap();
     });
     handle
-        .store_processed_height(palisade_storage::state::ActorId(1), Height(1), blocking_reply)
+        .store_processed_height(
+            palisade_storage::state::ActorId(1),
+            Height(1),
+            Durability::Later,
+            blocking_reply,
+        )
         .unwrap();
     blocked.recv().unwrap();
     let mut outcomes = Vec::new();
