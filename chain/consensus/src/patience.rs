@@ -20,6 +20,8 @@ const LENGTHS_WAITED: u32 = 4;
 /// The least wait, besides the block interval by which the proposer may start later. A transaction can need
 /// this long to cross an ocean to the proposer, and its block to come back.
 const CROSSING: Duration = Duration::from_millis(200);
+/// The wait is at least this fraction of the chain's timeout, so that members can lengthen both.
+const TIMEOUT_DIVISOR: u32 = 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
@@ -75,7 +77,8 @@ impl Machine {
         let host = &mut self.host;
         host.patience.is_used = true;
         let Some(length) = host.patience.usual_length() else { return };
-        let least = host.timing.interval.saturating_add(CROSSING);
+        let share = host.timing.propose.checked_div(TIMEOUT_DIVISOR).unwrap_or_default();
+        let least = host.timing.interval.saturating_add(CROSSING).max(share);
         let wait = length.saturating_mul(LENGTHS_WAITED).max(least);
         if wait < host.timing.propose {
             host.set_timer(TimerKind::Patience, Round::ZERO, wait);
