@@ -225,13 +225,15 @@ impl HealthReport {
         self.add(Votes, "peers", self.sync.no_peers_code, self.peers_ok, format!("{peers} peers"));
         let ahead_ms = chain_time_ahead_ms(snapshot);
         let ok = ahead_ms <= CHAIN_TIME_AHEAD_MS_MAX;
+        let is_lagging = state.is_time_lagging();
         let detail = match ok {
+            true if is_lagging => "catches up after a halt; jobs wait until then".to_owned(),
             true => "not ahead of this clock".to_owned(),
             false => format!("the chain's time is {} s ahead of this clock", ahead_ms / 1_000),
         };
         self.add(Votes, "chain_time", ErrorCode::CheckChainTime, ok, detail);
         let offset = shared.history.clock_offset_ms();
-        let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced);
+        let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced && !is_lagging);
         self.add(Votes, "clock", ErrorCode::CheckClock, ok, detail);
         let (ok, detail) =
             check_version(&shared.node.network().peers, shared.reachable_protocol(state));
@@ -637,12 +639,12 @@ fn activation_detail(row: &Validator, eligible: Amount, height: Height) -> Strin
 ///
 /// A node delays its vote while the time of a block is more than one second ahead of its clock.
 /// `offset_ms` is the time in a header minus our clock when the block was committed, as the median
-/// of the newest blocks. Until the node is synced, headers are old, so only a lag is reported.
-fn check_clock(offset_ms: i64, block_interval_ms: u64, synced: bool) -> (bool, String) {
+/// of the newest blocks. Unless `is_current`, headers are old, so only a lag is reported.
+fn check_clock(offset_ms: i64, block_interval_ms: u64, is_current: bool) -> (bool, String) {
     let interval = i64::try_from(block_interval_ms).unwrap_or(i64::MAX);
     let ahead_max = interval.saturating_mul(AHEAD_BLOCKS_MAX).max(AHEAD_MS_MIN);
     let behind = offset_ms > BEHIND_MS_MAX;
-    let ahead = synced && offset_ms < -ahead_max;
+    let ahead = is_current && offset_ms < -ahead_max;
     let detail = match (behind, ahead) {
         (true, _) => format!("{offset_ms} ms behind the newest header"),
         (_, true) => format!("{} ms ahead of a fresh header", offset_ms.saturating_neg()),
