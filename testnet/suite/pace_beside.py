@@ -21,13 +21,20 @@ from dataclasses import dataclass
 
 import delayed_hosts
 import local_net
+import numpy as np
+import onnx
 from pace import API_PORT, PAUSE_SECONDS, Chain, Firm, in_namespaces, rate, say, wait
 
 NEAR_SECONDS = 0.01
+FAR_SECONDS = 0.08
 SLOW_SECONDS = 1.2
 LONE_CALLS = 7
 BUSY_SECONDS = 15
 IDLE_SECONDS = 30
+RUNNING_SECONDS = 5
+# With matrices of this side, `spin` runs about thirty times as long.
+LONG_SIDE = 5_000
+LONG_FUEL = "50000000000"
 OUTAGE_SECONDS = 4
 # One member has been slow for a while when the measurement begins.
 SETTLING_SECONDS = 6
@@ -39,8 +46,12 @@ def set_delays(chain: Chain, seconds: float) -> None:
         firm.host.set_delay(seconds)
 
 
-def lone_seconds(chain: Chain, delay_seconds: float) -> float:
+def lone_seconds_with(chain: Chain, delay_seconds: float) -> float:
     set_delays(chain, delay_seconds)
+    return lone_seconds(chain)
+
+
+def lone_seconds(chain: Chain) -> float:
     waits: list[float] = []
     for _ in range(LONE_CALLS):
         time.sleep(PAUSE_SECONDS)
@@ -57,6 +68,7 @@ def idle_megabytes_an_hour(chain: Chain) -> float:
 
 def cores_while_a_job_runs(chain: Chain) -> float:
     """Of the nodes themselves, without the sandboxes."""
+    founder = chain.founder
     pids = [firm.node_pid() for firm in chain.firms]
 
     def cpu_seconds() -> float:
@@ -64,16 +76,41 @@ def cores_while_a_job_runs(chain: Chain) -> float:
         ticks = sum(int(field) for pid in pids for field in stats[pid][11:13])
         return ticks / os.sysconf("SC_CLK_TCK")
 
-    job = ["run", DEMO / "spin.onnx", DEMO / "spin-x.npy"]
-    # The first job also pushes and loads the model.
-    chain.founder.run(*job, home="wallet")
-    chain.founder.run(*job, "--no-wait", home="wallet")
-    time.sleep(0.5)
-    before, start = cpu_seconds(), time.monotonic()
+    def is_running() -> bool:
+        newest = json.loads(founder.request(API_PORT, "/v1/jobs?limit=1"))["jobs"][0]
+        return bool(newest["status"] == "running")
+
+    model = founder.folder / "long.onnx"
+    write_long_spin(model)
+    founder.run("model", "push", model, "--name", model.stem, home="wallet")
+    options = ["--fuel-limit", LONG_FUEL, "--no-wait"]
+    founder.run("run", model, DEMO / "spin-x.npy", *options, home="wallet")
+    wait("the job's start", is_running)
     time.sleep(1)
+    before, start = cpu_seconds(), time.monotonic()
+    time.sleep(RUNNING_SECONDS)
     cores = (cpu_seconds() - before) / (time.monotonic() - start)
-    chain.call_seconds()
+    assert is_running(), "the job is too short for this host"
+    wait("the job's end", lambda: not is_running())
     return cores
+
+
+def write_long_spin(path: pathlib.Path) -> None:
+    model = onnx.load(DEMO / "spin.onnx")
+    side = next(weight for weight in model.graph.initializer if weight.name == "side")
+    side.CopyFrom(onnx.numpy_helper.from_array(np.full(2, LONG_SIDE, np.int64), side.name))
+    onnx.save(model, path)
+
+
+def rounds_failed_for_a_far_validator(chain: Chain) -> float:
+    """The others are close to each other, and transactions reach it last."""
+    set_delays(chain, 0)
+    chain.firms[-1].host.set_delay(FAR_SECONDS)
+    before: float = chain.failed_rounds()
+    chain.calls(BUSY_SECONDS)
+    lone_seconds(chain)
+    set_delays(chain, NEAR_SECONDS)
+    return float(chain.failed_rounds() - before)
 
 
 def slow_link_factor(chain: Chain) -> float:
@@ -131,12 +168,12 @@ def figures(outages: int) -> list[Figure]:
     return [
         Figure(
             "a lone answer without delay, s",
-            lambda chain: lone_seconds(chain, 0),
+            lambda chain: lone_seconds_with(chain, 0),
             lambda new, old: new <= old / 2,
         ),
         Figure(
             "a lone answer with links of 10 ms, s",
-            lambda chain: lone_seconds(chain, NEAR_SECONDS),
+            lambda chain: lone_seconds_with(chain, NEAR_SECONDS),
             lambda new, old: new <= old * 3 / 5,
         ),
         Figure(
@@ -153,6 +190,11 @@ def figures(outages: int) -> list[Figure]:
             "what an idle node writes, MB an hour",
             idle_megabytes_an_hour,
             lambda new, old: new <= old / 2,
+        ),
+        Figure(
+            "failed rounds with one validator 80 ms away",
+            rounds_failed_for_a_far_validator,
+            lambda new, _: new == 0,
         ),
         Figure(
             "an answer with one link of 1.2 s, over the usual one",
@@ -179,6 +221,7 @@ def main() -> int:
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("previous", type=pathlib.Path)
     parser.add_argument("--outages", type=int, default=30)
+    parser.add_argument("--only", default="", help="a word in the names of the figures to measure")
     given = parser.parse_args()
     in_namespaces()
     chains = [chain_of(given.palisade), chain_of(given.previous)]
@@ -187,6 +230,8 @@ def main() -> int:
     say("| |this release|the last one| |\n|---|--:|--:|---|")
     missed = 0
     for figure in figures(given.outages):
+        if given.only not in figure.name:
+            continue
         new, old = map(figure.measure, chains)
         holds = figure.holds(new, old)
         say(f"|{figure.name}|{new:.3g}|{old:.3g}|{'' if holds else 'missed'}|")
