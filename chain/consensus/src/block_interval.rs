@@ -79,14 +79,21 @@ impl CoreHost {
             .saturating_add(interval)
             .min(interval.saturating_mul(BURST_HEIGHTS));
         let next_token = missing.saturating_sub(interval.saturating_mul(BURST_HEIGHTS - 1));
+        // An urgent block is mostly followed by another. An empty one just before that would take its token.
+        let awaited = match self.load == ChainLoad::Urgent(self.height) {
+            true => interval
+                .saturating_add(interval.checked_div(2).unwrap_or_default())
+                .min(self.timing.idle_interval.max(interval)),
+            false => interval,
+        };
         self.block_interval = BlockInterval {
-            awaited: interval,
+            awaited,
             refilled_at: self.now.saturating_add(missing),
             has_token: next_token.is_zero(),
             ..BlockInterval::default()
         };
-        self.set_timer(TimerKind::BlockInterval, Round::ZERO, interval);
-        if !next_token.is_zero() && next_token < interval {
+        self.set_timer(TimerKind::BlockInterval, Round::ZERO, awaited);
+        if !next_token.is_zero() && next_token < awaited {
             self.set_timer(TimerKind::Refill, Round::ZERO, next_token);
         }
     }

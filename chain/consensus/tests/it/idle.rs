@@ -82,6 +82,19 @@ fn urgent_heights_start_at_once_and_keep_the_average_rate() {
     assert!((20 * INTERVAL_MS..21 * INTERVAL_MS).contains(&total), "{times:?}");
 }
 
+/// Goal: work that comes just after the interval finds no empty block in its way.
+#[test]
+fn an_urgent_height_waits_a_little_longer_for_the_next() {
+    let mut world = idle_world();
+    world.run_for(INTERVAL_MS);
+    let took = commit_urgently(&mut world);
+    let tip = world.tip(0);
+    (0..4).for_each(|node| world.step(node, Input::Load(ChainLoad::Busy)));
+    world.run_for(INTERVAL_MS * 7 / 5 - took);
+    assert_eq!(world.machine(0).height(), tip);
+    assert!(commit_heights(&mut world, 1) < INTERVAL_MS / 2);
+}
+
 /// Goal: the load of a height does not start the one after it, before the mempool has seen the commit.
 #[test]
 fn an_urgent_height_does_not_hurry_the_next() {
