@@ -12,9 +12,9 @@ use super::{JobHead, Seat, SeatState};
 use crate::context::ExecutionContext;
 use crate::staking::CountedHosts;
 
-/// The least number of block intervals for which a job waits after its last attestation. Reports that are
-/// sent together can still get into adjacent blocks.
-const GRACE_INTERVALS_MIN: u64 = 2;
+/// The least wait after the last attestation, in halves of the block interval. Reports that are sent together
+/// can still get into adjacent blocks. It ends between two blocks, so that the second is never just too early.
+const GRACE_HALF_INTERVALS_MIN: u64 = 3;
 
 /// Calls the spare seat if its time has come, and otherwise makes the job due by then.
 pub(super) fn call_if_due(
@@ -65,6 +65,7 @@ fn due_ms(ctx: &ExecutionContext, head: &JobHead) -> Option<TimeMs> {
         state.blocks.last_up_to(&last)?.1.time_ms
     };
     let taken = attested_ms.saturating_sub(head.seats.first()?.called_ms);
-    let grace_min = TimeMs(state.params().block_interval_ms.0.saturating_mul(GRACE_INTERVALS_MIN));
+    let half_interval = state.params().block_interval_ms.0.div_ceil(2);
+    let grace_min = TimeMs(half_interval.saturating_mul(GRACE_HALF_INTERVALS_MIN));
     Some(attested_ms.saturating_add(taken.max(grace_min)))
 }
