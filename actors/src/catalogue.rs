@@ -88,6 +88,9 @@ messages! {
         /// Whether the chain has work to do, which decides how long the next block interval is.
         /// mempool -> consensus; Vital
         Vital Load(ChainLoad),
+        /// Whether a job is open or waits for a block, which shortens the wait for a proposer.
+        /// mempool -> consensus; Vital
+        Vital HasJobs(bool),
         /// If it is dropped, the machine asks again.
         /// signer -> consensus; Shed
         Shed Signed(Box<Signed<Signable>>),

@@ -417,6 +417,7 @@ impl Receive for ConsensusActor {
                 self.build_block(height, round, &txs);
             }
             ConsensusMessage::Load(load) => self.drive([Input::Load(load)]),
+            ConsensusMessage::HasJobs(has_jobs) => self.drive([Input::HasJobs(has_jobs)]),
             ConsensusMessage::Signed(signed) => self.drive([Input::Signed(*signed)]),
             ConsensusMessage::WalDurable { seq, outcome, exit } => {
                 self.wal_durable(seq, outcome, exit);

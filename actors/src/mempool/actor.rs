@@ -11,7 +11,7 @@ use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use palisade_net::TxEvent;
 use palisade_protocol::digest::TxId;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{KeyKind, Tx};
+use palisade_protocol::tx::{KeyKind, Tx, TxBody};
 use tokio::sync::watch;
 
 use crate::catalogue::{ConsensusMessage, MempoolMessage};
@@ -65,8 +65,9 @@ pub(crate) struct MempoolActor {
     snapshot: Arc<ChainSnapshot>,
     verified: VerifiedTxs,
     muted: watch::Sender<MutedAccounts>,
-    /// The load that was last reported to consensus.
+    /// What was last reported to consensus.
     load: ChainLoad,
+    has_jobs: bool,
     consensus: Outbox<ConsensusMessage>,
     network: NetworkSender,
     metrics: MempoolMetrics,
@@ -87,8 +88,9 @@ impl MempoolActor {
             snapshot,
             verified,
             muted,
-            // Consensus starts with the same value.
+            // Consensus starts with the same values.
             load: ChainLoad::Busy,
+            has_jobs: true,
             consensus,
             network,
             metrics,
@@ -98,6 +100,9 @@ impl MempoolActor {
     fn offer(&mut self, tx: Verified<Tx>, source: TxSource) -> OfferResult {
         let offered = self.admission.offer(&self.snapshot.state, tx, source);
         self.record(&offered);
+        if offered.admitted_tx.as_ref().is_some_and(|tx| is_job(tx)) {
+            self.report_jobs(true);
+        }
         // The network itself forwards the transactions of peers, also those that are deferred here.
         if let Some(tx) = offered.admitted_tx.as_ref().filter(|_| source != TxSource::Peer) {
             self.network.send(|net| net.broadcast_tx(tx));
@@ -164,7 +169,16 @@ impl MempoolActor {
         let due = self.repeats.take_due(self.snapshot.height, |id| pool.contains(id));
         self.gossip_again(&due);
         self.muted.send_replace(self.admission.muted().clone());
+        let has_jobs = self.snapshot.state.live_jobs().next().is_some()
+            || self.admission.pool().candidates().iter().any(|tx| is_job(tx));
+        self.report_jobs(has_jobs);
         self.publish();
+    }
+
+    fn report_jobs(&mut self, has_jobs: bool) {
+        if std::mem::replace(&mut self.has_jobs, has_jobs) != has_jobs {
+            self.consensus.tell(ConsensusMessage::HasJobs(has_jobs));
+        }
     }
 
     /// Updates the metric and the muted accounts, and tells consensus when the load changes.
@@ -184,6 +198,10 @@ impl MempoolActor {
             self.consensus.tell(ConsensusMessage::Load(load));
         }
     }
+}
+
+fn is_job(tx: &Verified<Tx>) -> bool {
+    matches!(tx.message().body, TxBody::SubmitJob(_))
 }
 
 impl Receive for MempoolActor {

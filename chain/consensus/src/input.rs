@@ -127,6 +127,8 @@ pub enum Input {
     },
     PeerDisconnected(Peer),
     Load(ChainLoad),
+    /// Whether a job is open, or waits for a block. Assumed at start.
+    HasJobs(bool),
 }
 
 /// A decided block with its certificate, as a peer sends it.

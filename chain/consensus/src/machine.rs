@@ -122,6 +122,7 @@ impl Machine {
             }
             Input::PeerDisconnected(peer) => self.host.sync.remove_peer(&peer),
             Input::Load(load) => self.host.load = load,
+            Input::HasJobs(has_jobs) => self.host.patience.lacks_jobs = !has_jobs,
         }
         self.run_until_idle()
     }

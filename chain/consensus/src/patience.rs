@@ -1,4 +1,4 @@
-//! Gives up early on a first proposal that does not come, while somebody waits for the block.
+//! Gives up early on a first proposal that does not come, while a job waits for the block.
 //!
 //! The chain's timeout must suit its slowest network. A node that has seen how long heights take can wait
 //! for less. Timeouts do not affect safety. Later rounds keep theirs, so too short a wait costs one round.
@@ -25,6 +25,9 @@ const TIMEOUT_DIVISOR: u32 = 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Patience {
+    /// Other work keeps the chain's timeout. A new model, for one, fills a slow link at once, and its validator
+    /// could not be told from a dead one.
+    pub(crate) lacks_jobs: bool,
     /// When this height started; `None` if others had decided it already.
     started: Option<Duration>,
     /// Whether this height has had its timer.
@@ -56,7 +59,7 @@ impl Patience {
 }
 
 impl Machine {
-    /// Whether somebody waits for this height, and nothing has come from its first proposer.
+    /// Whether a job waits for this height, and nothing has come from its first proposer.
     ///
     /// Otherwise validators may have started it seconds apart, each at the end of its own long interval.
     fn lacks_first_proposal(&self) -> bool {
@@ -66,6 +69,7 @@ impl Machine {
                 && host.pool.proposed_block(proposer, host.height, Round::ZERO).is_none()
         };
         matches!(host.load, ChainLoad::Busy | ChainLoad::Urgent(_))
+            && !host.patience.lacks_jobs
             && host.timers.is_running(TimerKind::Propose, Round::ZERO)
             && host.set().is_some_and(|set| is_missing(set.proposer_key(Round::ZERO)))
     }

@@ -104,16 +104,17 @@ fn an_urgent_height_does_not_hurry_the_next() {
     assert!(both >= INTERVAL_MS, "{both} ms");
 }
 
-/// Goal: a dead proposer costs a fraction of the chain's timeout while somebody waits, and all of it otherwise.
+/// Goal: a dead proposer costs a fraction of the chain's timeout while a job waits, and all of it otherwise.
 #[test]
 fn a_busy_chain_gives_up_on_a_proposer_early() {
-    let slowest = |load| {
+    let slowest = |load, has_jobs| {
         let mut world = ConsensusWorld::new(4, 5, InjectedFaults::default());
         for node in &mut world.nodes {
             node.timing.propose = Duration::from_secs(3);
         }
         world.boot_all();
         (0..4).for_each(|node| world.step(node, Input::Load(load)));
+        (0..4).for_each(|node| world.step(node, Input::HasJobs(has_jobs)));
         commit_heights(&mut world, 10);
         assert!(world.nil_prevotes.is_empty());
         world.nodes[3].machine = None;
@@ -125,5 +126,6 @@ fn a_busy_chain_gives_up_on_a_proposer_early() {
         };
         (0..4).map(commit).max().unwrap()
     };
-    assert!(slowest(ChainLoad::Busy) < 1_500 && slowest(ChainLoad::Idle) > 3_000);
+    assert!(slowest(ChainLoad::Busy, true) < 1_500);
+    assert!(slowest(ChainLoad::Busy, false) > 3_000 && slowest(ChainLoad::Idle, true) > 3_000);
 }
