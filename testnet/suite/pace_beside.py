@@ -30,7 +30,8 @@ FAR_SECONDS = 0.08
 SLOW_SECONDS = 1.2
 LONE_CALLS = 7
 BUSY_SECONDS = 15
-IDLE_SECONDS = 30
+# As long as 32 idle blocks, which share one flush of the state.
+IDLE_SECONDS = 64
 RUNNING_SECONDS = 5
 # With matrices of this side, `spin` runs about thirty times as long.
 LONG_SIDE = 5_000
