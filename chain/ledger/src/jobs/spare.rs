@@ -12,10 +12,6 @@ use super::{JobHead, Seat, SeatState};
 use crate::context::ExecutionContext;
 use crate::staking::CountedHosts;
 
-/// The least wait after the last attestation, in halves of the block interval. Reports that are sent together
-/// can still get into adjacent blocks. It ends between two blocks, so that the second is never just too early.
-const GRACE_HALF_INTERVALS_MIN: u64 = 3;
-
 /// Calls the spare seat if its time has come, and otherwise makes the job due by then.
 pub(super) fn call_if_due(
     ctx: &mut ExecutionContext,
@@ -64,8 +60,10 @@ fn due_ms(ctx: &ExecutionContext, head: &JobHead) -> Option<TimeMs> {
     } else {
         state.blocks.last_up_to(&last)?.1.time_ms
     };
-    let taken = attested_ms.saturating_sub(head.seats.first()?.called_ms);
-    let half_interval = state.params().block_interval_ms.0.div_ceil(2);
-    let grace_min = TimeMs(half_interval.saturating_mul(GRACE_HALF_INTERVALS_MIN));
+    // An attestation that decides nothing has waited for its block, which is not time that the run took.
+    let interval = state.params().block_interval_ms;
+    let taken = attested_ms.saturating_sub(head.seats.first()?.called_ms).saturating_sub(interval);
+    // Reports that are sent together can still get into adjacent blocks, so the next one always has its chance.
+    let grace_min = TimeMs(interval.0.div_ceil(2));
     Some(attested_ms.saturating_add(taken.max(grace_min)))
 }

@@ -9,7 +9,7 @@ use crate::world::LedgerWorld;
 #[test]
 fn a_seat_gets_company_once_it_has_taken_twice_as_long_as_the_others() {
     // The others attest in the first or the third block, and the spare seat in the block after its call.
-    for (idle_blocks, blocks) in [(0, 4), (2, 5)] {
+    for (idle_blocks, blocks) in [(0, 3), (2, 4)] {
         let mut world = LedgerWorld::consortium();
         world.tell(["mallory"], SeatBehaviour::Silent);
         let job = world.submit_to(&["mallory"]);
