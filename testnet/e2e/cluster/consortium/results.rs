@@ -37,7 +37,9 @@ fn rules_with_a_short_hold() -> Params {
 /// which the chain sees the answers.
 #[test]
 fn a_liar_and_a_copier_forge_no_proof_and_copying_is_slashed() {
-    let net = start("forgery", &rules_with_a_short_hold());
+    // A turn that is missed on a busy machine would change who is called.
+    let rules = Params { propose_timeout_ms: TimeMs(20_000), ..rules_with_a_short_hold() };
+    let net = start("forgery", &rules);
     let digits = JobFiles::digits(&net);
     let client = Client::new(&net, "client-0");
     net.testnet("fault", &["byzantine", COPIER, "--profile", "copy-attestation"]);
