@@ -174,7 +174,8 @@ def compare(old: Release, new: Release, count: int) -> list[str]:
     print(f"|pandas, from a plain table in SQLite||{1e3 * plain:,.0f} ms||", flush=True)
 
     assert len(frame) == count
-    assert table == old_table
+    # The header of 0.3 has no quotes.
+    assert table.splitlines()[1:] == old_table.splitlines()[1:]
     pd.testing.assert_frame_equal(frame, old_frame, check_exact=True)
     assert (new.net.folder / "export.jsonl").read_bytes() == (
         old.net.folder / "export.jsonl"

@@ -30,17 +30,11 @@ enum Encoding {
 
 impl Sheet {
     pub(super) fn csv(inputs: Option<InputColumns>, words: AnswerWords) -> Self {
-        // Without quotes: a reader that leaves the byte order mark in place would take them for text.
-        let mut header = COLUMNS.join(",");
-        let names = Vec::from_iter(inputs.iter().flat_map(InputColumns::names).map(Json::String));
-        csv::push_line(&mut header, [""; 0], &names);
-        Self { encoding: Encoding::Csv(header), inputs, words }
+        Self { encoding: Encoding::Csv(csv::line(header(inputs.as_ref()))), inputs, words }
     }
 
     pub(super) fn xlsx(inputs: Option<InputColumns>, words: AnswerWords) -> Result<Self> {
-        let own = COLUMNS.into_iter().map(str::to_owned);
-        let header = own.chain(inputs.iter().flat_map(InputColumns::names)).collect();
-        let workbook = StreamingWorkbook::new(header)?;
+        let workbook = StreamingWorkbook::new(header(inputs.as_ref()))?;
         Ok(Self { encoding: Encoding::Xlsx(Box::new(workbook)), inputs, words })
     }
 
@@ -78,6 +72,11 @@ impl Encoding {
             Self::Xlsx(workbook) => workbook.push(cells, inputs),
         }
     }
+}
+
+fn header(inputs: Option<&InputColumns>) -> Vec<String> {
+    let own = COLUMNS.into_iter().map(str::to_owned);
+    own.chain(inputs.into_iter().flat_map(InputColumns::names)).collect()
 }
 
 fn cells<'a>(
