@@ -220,7 +220,7 @@ def test_the_timeout_of_a_stream_is_not_for_its_reader(client: Client) -> None:
 
 def test_memory_does_not_grow_with_the_rows(client: Client, model: Model) -> None:
     def peak_bytes(rows: int) -> int:
-        stream = client.imap(model, islice(cases(f"memory {rows}"), rows), per_job=250, parallel=2)
+        stream = client.imap(model, islice(cases(f"memory {rows}"), rows), per_job=100, parallel=2)
         tracemalloc.start()
         try:
             assert sum(result.decision.band == "declined" for result in stream) == rows
