@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use palisade_proof::{Halves, Proof};
+use palisade_protocol::units::TimeMs;
 
 use crate::proofs::ProofSource;
 use crate::record::{private_text, shown_reference};
@@ -54,6 +55,8 @@ pub(crate) struct LoadedRecord {
 struct OwnColumns {
     row: u64,
     job_row: u64,
+    /// Pages are ordered by it, so the next one must begin at this very value.
+    time: TimeMs,
     state: RecordState,
     is_error: bool,
     bytes: usize,
@@ -171,7 +174,7 @@ pub(crate) fn load(sql: &mut Sql, rows: &[u64]) -> Result<Vec<LoadedRecord>> {
 fn select_own(body: &str) -> String {
     format!(
         "SELECT records.id, records.job, records.body_bytes * 256 + records.state * 2 + records.is_error,
-            private.reference, private.decision, {body}
+            private.reference, private.decision, {body}, records.time_ms
          FROM records LEFT JOIN private ON private.id = records.body"
     )
 }
@@ -189,6 +192,7 @@ impl OwnColumns {
         Ok(Self {
             row: row.get(0)?,
             job_row: row.get(1)?,
+            time: row.get(6)?,
             state: RecordState::from_code((flags / 2).into())?,
             is_error: flags % 2 == 1,
             bytes: numbers / 256,
@@ -206,7 +210,8 @@ fn complete(sql: &mut Sql, records: Vec<OwnColumns>) -> Result<Vec<LoadedRecord>
     let samples = search::by_rows(sql, &Vec::from_iter(samples))?;
     let samples = BTreeMap::from_iter(samples.into_iter().map(|sample| (sample.job_row, sample)));
     let complete_one = |own: OwnColumns| {
-        let OwnColumns { row, job_row, state, is_error, bytes, reference, decision, body } = own;
+        let OwnColumns { row, job_row, time, state, is_error, bytes, reference, decision, body } =
+            own;
         let sample = samples.get(&job_row).ok_or_else(missing_row)?;
         let shared = &sample.record;
         let index = (row + u64::from(shared.id.index)).checked_sub(sample.row);
@@ -220,6 +225,7 @@ fn complete(sql: &mut Sql, records: Vec<OwnColumns>) -> Result<Vec<LoadedRecord>
         let model_name = shared.model_name.clone();
         let record = DecisionRecord {
             id,
+            time,
             model_name,
             reference,
             decision,
