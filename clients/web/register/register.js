@@ -389,14 +389,11 @@ function stepMonth(months) {
 }
 
 /** Shows one of the cases that a search has found, and offers the others. */
-function showMatch(reference, matches, typed) {
-  const offer = (other) => [" ", button("", showReference(other), action(() => showMatch(other, matches, typed)))];
+function showMatch(reference, matches) {
+  const offer = (other) => [" ", button("", showReference(other), action(() => showMatch(other, matches)))];
   const others = matches.filter((other) => other !== reference);
-  const remarks = [
-    !readingsOf(typed).includes(reference) && "This case has your reference without the spaces around it. ",
-    others.length > 0 && ["Your text can also mean another case:", others.map(offer)],
-  ];
-  byId("notice").replaceChildren(...remarks.flat(Infinity).filter(Boolean));
+  const remark = others.length > 0 ? ["Your text can also mean another case:", ...others.flatMap(offer)] : [];
+  byId("notice").replaceChildren(...remark);
   return showList({ reference });
 }
 
@@ -404,8 +401,10 @@ function showMatch(reference, matches, typed) {
 async function findCase() {
   const typed = byId("case-field").value;
   if (typed.trim() === "") return endSearch();
-  // Copying often adds a space. But a reference may really have one, so that comes first.
-  const readings = new Set([...readingsOf(typed), ...readingsOf(typed.trim())].filter(Boolean));
+  // The gateway finds every spelling of a case, so readings that differ only in what is invisible count once.
+  const visibleOf = (reading) => reading.replace(/[\p{Cf}\s]+/gu, "");
+  const isNew = (reading, index, all) => all.findIndex((other) => visibleOf(other) === visibleOf(reading)) === index;
+  const readings = new Set(readingsOf(typed).filter(Boolean).filter(isNew));
   const matches = [];
   if (readings.size > 1) {
     await load("records", async (signal) => {
@@ -415,7 +414,7 @@ async function findCase() {
       }
     });
   }
-  await showMatch(matches[0] ?? typed, matches, typed);
+  await showMatch(matches[0] ?? typed, matches);
 }
 
 async function turnPage(cursors) {

@@ -70,7 +70,7 @@ class Lender:
     def decide(self, references, month):
         """Has an application decided for each reference, and returns the decisions."""
         rows = LOANS.sample(len(references), replace=True, random_state=0)
-        results = self.client.map(MODEL, rows, references=references)
+        results = self.client.map(MODEL, rows, references=references, again=True)
         self.move_to(month)
         return [result.decision.band for result in results]
 

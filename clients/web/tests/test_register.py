@@ -278,31 +278,30 @@ def test_a_reference_is_found_by_what_the_table_or_a_report_shows(officer, lende
         officer.search(text)
         return [row[0] for row in officer.rows()]
 
-    # This text is one reference, and is also how another is written.
-    twin = shown.pop("odd-5\u200b")
+    spellings = [shown.pop(reference) for reference in ("odd-5", " odd-5  ", "odd-5\u200b")]
+    # This text is one reference, and is also how a spelling of another is written.
+    twin = spellings[-1]
     assert found(twin) == [shown[twin]]
     officer.inspect("twins")
     officer.press("#notice button")
-    assert [row[0] for row in officer.rows()] == [twin]
+    assert sorted(row[0] for row in officer.rows()) == sorted(spellings)
     for written in shown.values():
         assert (found(written), officer.text("#notice")) == ([written], "")
     for written in r'a,b"c\nd', r'a,b"c\u{a}d':
         assert found(written) == ['a,b"c↵d']
     assert found(r"C:\\new\t↵\u{a0}\u{d}\u{a}") == [shown["C:\\new\t↵\xa0\r\n"]]
 
-    assert found(" odd-5  ") == ["␣odd-5␣␣"]
-    assert officer.texts("#notice button") == ["odd-5"]
-    assert found("odd-5 ") == ["odd-5"]
-    assert "without the spaces" in officer.text("#notice")
+    for typed in "odd-5", " odd-5  ", "odd-5 ", "␣odd-5␣␣":
+        assert (sorted(found(typed)), officer.text("#notice")) == (sorted(spellings), "")
     for nothing in r"\u{110000}", r"\u{d800}", r"a\0":
         assert (found(nothing), officer.text("#problem")) == ([], "")
         assert f"No case has the reference {nothing}" in officer.text("#remark")
 
     officer.open_case("␣odd-5␣␣")
     officer.press("#ask-erase", then="#erase-dialog")
-    assert officer.texts("#erase-scope bdi") == ["␣odd-5␣␣"]
+    assert "It has 3 records." in officer.text("#erase-scope")
     officer.press("#erase", then="#list-view")
-    assert (len(lender.find(" odd-5  ")), len(lender.find("odd-5"))) == (0, 1)
+    assert (len(lender.find(" odd-5  ")), len(lender.find("odd-5"))) == (0, 0)
 
 
 def test_a_model_without_a_listing_gets_advice_that_an_officer_can_follow(officer, lender, token):
