@@ -286,10 +286,7 @@ fn broken_models_end_in_a_signed_outcome() {
         let job = &net.wait_until_settled(&[id])[0];
         assert_eq!(job.reason.map(FailureReason::name), Some(outcome), "{name}: {job:?}");
         let reward = net.seat_reward(job, files.bundle.len());
-        // On a busy machine, a late seat is replaced.
-        let attested = Vec::from_iter(job.seats.iter().filter(|seat| seat.answer.is_some()));
-        assert!(attested.len() >= 2, "{name}: {job:?}");
-        for seat in attested {
+        for seat in &job.seats {
             assert_eq!(seat.answer, job.answer, "{name}");
             assert_eq!(seat.paid.0, reward, "{name}: {seat:?}");
         }

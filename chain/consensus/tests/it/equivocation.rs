@@ -211,15 +211,17 @@ fn high_s_signature_is_rejected() {
 /// duplicates nor when Malachite's core asks for it.
 #[test]
 fn verified_messages_are_not_verified_again() {
-    let mut world = three_honest(47);
+    let mut world = three_honest(48);
     let message = vote(Height(1), 0, VoteKind::Prevote, None).verify(&chain()).unwrap();
     for _ in 0..100 {
         world.step(0, Input::Message(peer(3), ReceivedMessage::Vote(message.clone())));
     }
     assert!(world.run_until(30_000, |w| (0..3).all(|n| w.tip(n) >= Height(10))));
     for node in 0..3 {
-        // The fourth validator's turns fail, and the certificate of such a round can overtake a vote.
-        let verifications = world.machine(node).verifications();
-        assert!(verifications <= 3, "{verifications} of over 60 votes were verified here");
+        assert_eq!(
+            world.machine(node).verifications(),
+            0,
+            "every signature was verified on arrival or made by this node"
+        );
     }
 }
