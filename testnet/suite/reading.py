@@ -175,7 +175,8 @@ def compare(old: Release, new: Release, count: int) -> list[str]:
 
     assert len(frame) == count
     # The header of 0.3 has no quotes.
-    assert table.splitlines()[1:] == old_table.splitlines()[1:]
+    header, rows = table.split(b"\n", 1)
+    assert header.replace(b'"', b"") + b"\n" + rows == old_table
     pd.testing.assert_frame_equal(frame, old_frame, check_exact=True)
     assert (new.net.folder / "export.jsonl").read_bytes() == (
         old.net.folder / "export.jsonl"

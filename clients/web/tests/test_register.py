@@ -297,8 +297,10 @@ def test_a_reference_is_found_by_what_the_table_or_a_report_shows(officer, lende
         assert (found(nothing), officer.text("#problem")) == ([], "")
         assert f"No case has the reference {nothing}" in officer.text("#remark")
 
+    opened = found("␣odd-5␣␣")[0]
     officer.open_case("␣odd-5␣␣")
     officer.press("#ask-erase", then="#erase-dialog")
+    assert officer.texts("#erase-scope bdi") == [opened]
     assert "It has 3 records." in officer.text("#erase-scope")
     officer.press("#erase", then="#list-view")
     assert (len(lender.find(" odd-5  ")), len(lender.find("odd-5"))) == (0, 0)
