@@ -222,7 +222,6 @@ def main() -> int:
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("previous", type=pathlib.Path)
     parser.add_argument("--outages", type=int, default=30)
-    parser.add_argument("--only", default="", help="a word in the names of the figures to measure")
     given = parser.parse_args()
     in_namespaces()
     chains = [chain_of(given.palisade), chain_of(given.previous)]
@@ -231,8 +230,6 @@ def main() -> int:
     say("| |this release|the last one| |\n|---|--:|--:|---|")
     missed = 0
     for figure in figures(given.outages):
-        if given.only not in figure.name:
-            continue
         new, old = map(figure.measure, chains)
         holds = figure.holds(new, old)
         say(f"|{figure.name}|{new:.3g}|{old:.3g}|{'' if holds else 'missed'}|")
