@@ -220,7 +220,8 @@ def test_the_timeout_of_a_stream_is_not_for_its_reader(client: Client) -> None:
 
 def test_memory_does_not_grow_with_the_rows(client: Client, model: Model) -> None:
     def peak_bytes(rows: int) -> int:
-        stream = client.imap(model, islice(cases(f"memory {rows}"), rows), per_job=100, parallel=2)
+        # A second job adds up to 0.7 MB to the peak, but only if it ends together with the first.
+        stream = client.imap(model, islice(cases(f"memory {rows}"), rows), per_job=100, parallel=1)
         tracemalloc.start()
         try:
             assert sum(result.decision.band == "declined" for result in stream) == rows
@@ -230,4 +231,4 @@ def test_memory_does_not_grow_with_the_rows(client: Client, model: Model) -> Non
 
     small = peak_bytes(1_500)
     # Keeping only the references would take 0.7 MB more, and keeping the results 20 MB.
-    assert peak_bytes(9_000) < small + 500_000
+    assert peak_bytes(9_000) < small + 250_000
