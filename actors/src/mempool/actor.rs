@@ -11,12 +11,12 @@ use palisade_metrics::{IntCounterVec, IntGauge, Registry};
 use palisade_net::TxEvent;
 use palisade_protocol::digest::TxId;
 use palisade_protocol::signed::Verified;
-use palisade_protocol::tx::{KeyKind, Tx, TxBody};
+use palisade_protocol::tx::{KeyKind, Tx};
 use tokio::sync::watch;
 
 use crate::catalogue::{ConsensusMessage, MempoolMessage};
 use crate::mailbox::{Outbox, Receive};
-use crate::mempool::admission::{OfferResult, TxAdmission, TxSource, view_of};
+use crate::mempool::admission::{OfferResult, TxAdmission, TxSource, is_job, view_of};
 use crate::mempool::repeats::Repeats;
 use crate::mempool::{AdmissionResult, MutedAccounts};
 use crate::network::sender::NetworkSender;
@@ -169,9 +169,7 @@ impl MempoolActor {
         let due = self.repeats.take_due(self.snapshot.height, |id| pool.contains(id));
         self.gossip_again(&due);
         self.muted.send_replace(self.admission.muted().clone());
-        let has_jobs = self.snapshot.state.live_jobs().next().is_some()
-            || self.admission.pool().candidates().iter().any(|tx| is_job(tx));
-        self.report_jobs(has_jobs);
+        self.report_jobs(self.admission.has_jobs(&self.snapshot.state));
         self.publish();
     }
 
@@ -198,10 +196,6 @@ impl MempoolActor {
             self.consensus.tell(ConsensusMessage::Load(load));
         }
     }
-}
-
-fn is_job(tx: &Verified<Tx>) -> bool {
-    matches!(tx.message().body, TxBody::SubmitJob(_))
 }
 
 impl Receive for MempoolActor {

@@ -117,6 +117,12 @@ impl TxAdmission {
         }
     }
 
+    /// Whether a job is open on the chain or waits to get there. Only then is a proposer hurried.
+    #[must_use]
+    pub fn has_jobs(&self, state: &State) -> bool {
+        state.live_jobs().next().is_some() || self.pool.candidates().iter().any(|tx| is_job(tx))
+    }
+
     /// Whether somebody waits for the next block. A report that decides nothing can wait for the interval.
     fn is_urgent(&self, state: &State) -> bool {
         let of_validator = |(signer, report)| Some((state.session_holder(signer)?, report));
@@ -234,6 +240,10 @@ impl TxAdmission {
         evicted.into_iter().for_each(|account| self.strikes.add(account));
         Ok(())
     }
+}
+
+pub(crate) fn is_job(tx: &Verified<Tx>) -> bool {
+    matches!(tx.message().body, TxBody::SubmitJob(_))
 }
 
 /// Whether a client has access, and the listing or the deposit on which its job rests is in force.

@@ -229,6 +229,19 @@ fn a_gossiped_job_waits_for_the_blocks_that_make_its_model_ready() {
 }
 
 #[test]
+fn a_job_hurries_proposers_from_its_arrival_and_other_work_does_not() {
+    let has_jobs = |chain: &MempoolChain| chain.mempool.has_jobs(chain.state());
+    let mut chain = MempoolChain::new();
+    chain.make_ready(model(1));
+    assert_eq!(chain.outcome(&chain.transfer(0, Amount(1))), "admitted");
+    assert!(chain.is_busy() && !has_jobs(&chain));
+    assert_eq!(chain.outcome(&chain.job(1, model(1))), "admitted");
+    assert!(has_jobs(&chain));
+    assert_eq!(chain.commit(), 2);
+    assert!(chain.mempool.pool().is_empty() && has_jobs(&chain));
+}
+
+#[test]
 fn a_gossiped_job_waits_for_the_block_that_confirms_its_deposit() {
     let mut chain = MempoolChain::of(members_genesis(1));
     chain.make_ready(model(1));
