@@ -129,11 +129,16 @@ pub(super) fn hold(state: &State, numbers: &[u8], roots: &[Digest]) -> State {
 }
 
 fn apply(state: &State, body: &Body) -> State {
+    apply_at(state, body, TimeMs(1))
+}
+
+/// Applies a block whose builder's clock shows this time.
+pub(super) fn apply_at(state: &State, body: &Body, clock: TimeMs) -> State {
     let roster = state.roster(state.height().next()).unwrap();
     let proposer = roster.proposer(Round::ZERO).unwrap().id;
     let session = key(SESSION, (0..NEWCOMER).find(|number| id(*number) == proposer).unwrap());
     let builder = BuilderKeys { id: proposer, session: &session };
     let verified = palisade_ledger::verify_body(state, body).unwrap();
-    let header = state.header_for(body, &verified, (builder, Round::ZERO), TimeMs(1));
+    let header = state.header_for(body, &verified, (builder, Round::ZERO), clock);
     state.apply(&header, &verified).unwrap().state
 }

@@ -35,7 +35,7 @@ use palisade_net::PeerInfo;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::events::Availability;
 use palisade_protocol::keys::PublicKey;
-use palisade_protocol::units::{Amount, Height};
+use palisade_protocol::units::{Amount, Height, TimeMs};
 use palisade_storage::blobs::capacity_for_models;
 
 use super::model_files::ModelFiles;
@@ -223,17 +223,11 @@ impl HealthReport {
         self.add(Votes, "sync", code, is_synced, detail);
         let peers = shared.node.network().peers.len();
         self.add(Votes, "peers", self.sync.no_peers_code, self.peers_ok, format!("{peers} peers"));
-        let ahead_ms = chain_time_ahead_ms(snapshot);
-        let ok = ahead_ms <= CHAIN_TIME_AHEAD_MS_MAX;
-        let is_lagging = state.is_time_lagging();
-        let detail = match ok {
-            true if is_lagging => "catches up after a halt; jobs wait until then".to_owned(),
-            true => "not ahead of this clock".to_owned(),
-            false => format!("the chain's time is {} s ahead of this clock", ahead_ms / 1_000),
-        };
+        let (ok, detail) = check_chain_time(state, palisade_clock::wall());
         self.add(Votes, "chain_time", ErrorCode::CheckChainTime, ok, detail);
         let offset = shared.history.clock_offset_ms();
-        let (ok, detail) = check_clock(offset, self.sync.block_ms, is_synced && !is_lagging);
+        let (ok, detail) =
+            check_clock(offset, self.sync.block_ms, is_synced && !state.is_time_lagging());
         self.add(Votes, "clock", ErrorCode::CheckClock, ok, detail);
         let (ok, detail) =
             check_version(&shared.node.network().peers, shared.reachable_protocol(state));
@@ -576,10 +570,17 @@ impl HealthReport {
     }
 }
 
-/// How far the time of the last block is ahead of this clock. The genesis may name a later start.
-fn chain_time_ahead_ms(snapshot: &ChainSnapshot) -> u64 {
-    let ahead_ms = snapshot.state.head().time_ms.0.saturating_sub(palisade_clock::wall().0);
-    if snapshot.height == Height::ZERO { 0 } else { ahead_ms }
+/// Returns whether the chain's time is not ahead of `clock`, and a description. The time of a genesis may lie
+/// in the future.
+fn check_chain_time(state: &State, clock: TimeMs) -> (bool, String) {
+    let ahead_ms = state.head().time_ms.saturating_sub(clock).0;
+    if state.height() > Height::ZERO && ahead_ms > CHAIN_TIME_AHEAD_MS_MAX {
+        (false, format!("the chain's time is {} s ahead of this clock", ahead_ms / 1_000))
+    } else if state.is_time_lagging() {
+        (true, "catches up after a halt; jobs wait until then".to_owned())
+    } else {
+        (true, "not ahead of this clock".to_owned())
+    }
 }
 
 /// The error code and the description for a validator that has left the set because of its membership.
@@ -698,7 +699,33 @@ fn protocol_of(agent: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use palisade_protocol::block::Body;
+    use palisade_protocol::genesis::Genesis;
+    use palisade_protocol::params::Access;
+
     use super::*;
+    use crate::server::test_chain;
+
+    #[test]
+    fn a_chain_time_that_lags_after_a_halt_is_explained_and_one_that_leads_fails() {
+        let genesis = Genesis { protocol: 2, ..test_chain::genesis(Access::Members, 4) };
+        let next = |state: &State, clock| test_chain::apply_at(state, &Body(Vec::new()), clock);
+        let running = next(&State::genesis(&genesis).unwrap(), TimeMs(9_000));
+        let described = |ok, detail: &str| (ok, detail.to_owned());
+        assert_eq!(
+            check_chain_time(&running, TimeMs(9_000)),
+            described(true, "not ahead of this clock")
+        );
+        assert_eq!(
+            check_chain_time(&running, TimeMs(1_000)),
+            described(false, "the chain's time is 8 s ahead of this clock")
+        );
+        let after_a_day = TimeMs(86_400_000);
+        assert_eq!(
+            check_chain_time(&next(&running, after_a_day), after_a_day),
+            described(true, "catches up after a halt; jobs wait until then")
+        );
+    }
 
     /// Goal: for each cause of too little stake, the hint names a remedy that works.
     #[test]
