@@ -161,10 +161,11 @@ class Chain:
             process.send_signal(signal.SIGCONT)
         for join in joins:
             output_of(*join)
-        self.start_gateway(re.search(r"hash (\w{64})", founded)[1])
+        self.make_wallet(re.search(r"hash (\w{64})", founded)[1])
+        self.start_gateway(GATEWAY_PORT)
         say(f"{len(self.firms)} validators are active")
 
-    def start_gateway(self, genesis_hash):
+    def make_wallet(self, genesis_hash):
         founder = self.founder
         founder.run("init", "--chain", "127.0.0.1:8640", "--genesis-hash", genesis_hash, "--role", "client", home="wallet")
         wallet = re.search(r"pal1\w+", founder.run("keys", "new", "--role", "wallet", home="wallet"))[0]
@@ -172,14 +173,17 @@ class Chain:
         founder.run("member", "wallet", "--add", wallet)
         founder.run("member", "wallet", "--accept", founder.name, home="wallet")
         founder.run("model", "import", idle_cost.DIGITS / "digits.onnx", "--name", "digits", home="wallet")
-        options = ["--model", "digits", "--token-file", "secret", "--daily-limit", "900PAL"]
-        gateway, log = founder.start("gateway", *options, home="wallet")
-        wait("the gateway", lambda: self.ask() if gateway.poll() is None else output_of(gateway, log))
 
-    def ask(self):
+    def start_gateway(self, port: int, *options: str) -> subprocess.Popen[bytes]:
+        usual = ["--model", "digits", "--token-file", "secret", "--daily-limit", "900PAL"]
+        gateway, log = self.founder.start("gateway", "--listen", f"127.0.0.1:{port}", *usual, *options, home="wallet")
+        wait("the gateway", lambda: self.ask(port) if gateway.poll() is None else output_of(gateway, log))
+        return gateway
+
+    def ask(self, port=GATEWAY_PORT):
         pixels = [random.random() for _ in range(64)]
         image = {"name": "image", "shape": [1, 1, 8, 8], "datatype": "FP32", "data": pixels}
-        return self.founder.request(GATEWAY_PORT, "/v2/models/digits/infer", json.dumps({"inputs": [image]}))
+        return self.founder.request(port, "/v2/models/digits/infer", json.dumps({"inputs": [image]}))
 
     def call_seconds(self):
         start = time.monotonic()

@@ -7,6 +7,7 @@ with the same profile. This needs root, prints a Markdown table, and fails if a 
 """
 
 import argparse
+import functools
 import json
 import os
 import pathlib
@@ -23,13 +24,16 @@ import delayed_hosts
 import local_net
 import numpy as np
 import onnx
-from pace import API_PORT, PAUSE_SECONDS, Chain, Firm, in_namespaces, rate, say, wait
+from pace import API_PORT, GATEWAY_PORT, PAUSE_SECONDS, Chain, Firm, in_namespaces, rate, say, wait
 
 NEAR_SECONDS = 0.01
 FAR_SECONDS = 0.08
 SLOW_SECONDS = 1.2
 LONE_CALLS = 7
 BUSY_SECONDS = 15
+# Enough to keep four validators on two cores busy.
+LOAD_CALLERS = 128
+LOAD_SECONDS = 20
 # As long as 32 idle blocks, which share one flush of the state.
 IDLE_SECONDS = 64
 RUNNING_SECONDS = 5
@@ -58,6 +62,38 @@ def lone_seconds(chain: Chain) -> float:
         time.sleep(PAUSE_SECONDS)
         waits.append(chain.call_seconds())
     return statistics.median(waits)
+
+
+@dataclass(frozen=True)
+class Load:
+    jobs_a_second: float
+    # Of all nodes, with their sandboxes.
+    cpu_milliseconds_a_job: float
+
+
+@functools.cache
+def full_load(chain: Chain) -> Load:
+    """A gateway that stores nothing gives each call a job of its own."""
+    port = GATEWAY_PORT + 1
+    gateway = chain.start_gateway(port, "--no-store")
+    cpu_before, start = chain.usage()[0], time.monotonic()
+
+    def call_until_the_end(_: int) -> int:
+        answers = 0
+        while time.monotonic() < start + LOAD_SECONDS:
+            assert chain.ask(port)
+            answers += 1
+        return answers
+
+    with ThreadPoolExecutor(LOAD_CALLERS) as pool:
+        jobs = sum(pool.map(call_until_the_end, range(LOAD_CALLERS)))
+    seconds = time.monotonic() - start
+    # The settlement of the last jobs is a part of their cost.
+    time.sleep(1)
+    cpu_seconds = (chain.usage()[0] - cpu_before) * len(chain.firms)
+    gateway.terminate()
+    gateway.wait()
+    return Load(jobs / seconds, 1_000 * cpu_seconds / jobs)
 
 
 def idle_megabytes_an_hour(chain: Chain) -> float:
@@ -207,6 +243,17 @@ def figures(outages: int) -> list[Figure]:
             lambda chain: longest_wait(chain, outages),
             lambda new, _: new <= 1,
         ),
+        # Last, because the records of so many jobs take minutes to leave the state.
+        Figure(
+            "jobs a second under full load",
+            lambda chain: full_load(chain).jobs_a_second,
+            lambda new, old: new >= old,
+        ),
+        Figure(
+            "CPU of all nodes for a job under full load, ms",
+            lambda chain: full_load(chain).cpu_milliseconds_a_job,
+            lambda new, old: new <= old,
+        ),
     ]
 
 
@@ -222,6 +269,7 @@ def main() -> int:
     parser.add_argument("palisade", type=pathlib.Path)
     parser.add_argument("previous", type=pathlib.Path)
     parser.add_argument("--outages", type=int, default=30)
+    parser.add_argument("--only", default="", help="only the figures whose names have this text")
     given = parser.parse_args()
     in_namespaces()
     chains = [chain_of(given.palisade), chain_of(given.previous)]
@@ -229,7 +277,7 @@ def main() -> int:
         list(pool.map(Chain.found, chains))
     say("| |this release|the last one| |\n|---|--:|--:|---|")
     missed = 0
-    for figure in figures(given.outages):
+    for figure in (it for it in figures(given.outages) if given.only in it.name):
         new, old = map(figure.measure, chains)
         holds = figure.holds(new, old)
         say(f"|{figure.name}|{new:.3g}|{old:.3g}|{'' if holds else 'missed'}|")
