@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 import textwrap
 import urllib.request
+from datetime import datetime, timedelta, timezone
 
 from machines import ROOT, Machine, each, say, wait
 
@@ -79,11 +80,14 @@ OF_REHEARSAL = {
         *BLOCKS["upgrades", "Install a release"],
     ]
 }
+# Only `upgrading.py` has a chain of the last release.
+OF_UPGRADING = {block for _, block in BLOCKS["upgrades", "From protocol 1"]}
 
 
 def assert_followed(is_own_page):
     sections = (section for (page, _), section in BLOCKS.items() if is_own_page(page))
-    left = {block for section in sections for _, block in section} - OF_REHEARSAL - FOLLOWED
+    left = {block for section in sections for _, block in section} - FOLLOWED
+    left -= OF_REHEARSAL | OF_UPGRADING
     assert not left, "\n\n".join(["no drill has run:", *left])
 
 
@@ -127,6 +131,11 @@ def status(host):
 def failing(host):
     """The codes of the node's failing checks."""
     return {check["code"] for check in get(host, "/v1/status")["checks"] if not check["ok"]}
+
+
+def time_text(seconds: int) -> str:
+    """A Unix time as an operator in another zone than the host's types it."""
+    return datetime.fromtimestamp(seconds, timezone(timedelta(hours=1))).isoformat()
 
 
 def height(host):

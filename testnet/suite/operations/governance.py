@@ -12,6 +12,7 @@ import json
 import pathlib
 import shutil
 import sys
+import time
 
 import book
 import clients
@@ -123,14 +124,14 @@ def a_faulty_engine_costs_nothing(ada, bob, cyd, dan):
 
 
 def upgrade(ada, bob, cyd, dan):
-    """Ada is prepared, Bob is late, Cyd installs early, and Dan is off across the height."""
+    """Ada is prepared, Bob is late, Cyd installs early, and Dan is off across the time."""
     for operator in (ada, bob, dan):
         shutil.copy(NEXT, operator.media / "palisade-next")
     cyd.run_release(NEXT)
     tried = ada.follow("upgrades", "Try it first")
     assert "with protocol 3" in tried and NEXT_HASH in tried
-    first = height(ada.host) + 130
-    ada.follow("upgrades", "1. Propose", HEIGHT=first)
+    begins = int(time.time()) + 65
+    ada.follow("upgrades", "1. Propose", TIME=book.time_text(begins))
     decide(ada, [ada, bob, dan])
 
     assert "upgrade.wrong_binary" in bob.host.type("palisade node upgrade palisade", code=5)
@@ -142,8 +143,8 @@ def upgrade(ada, bob, cyd, dan):
         assert "not prepared" in bob.host.run(f"palisade {command}").stdout
     ada.host.must("systemctl restart palisade")
     assert installed(ada.host) != NEXT_HASH, "switched early"
-    say(f"prepared {first - height(dan.host)} blocks before the upgrade")
-    wait("the last blocks", lambda: height(dan.host) >= first - 8)
+    say(f"prepared {begins - time.time():.0f} s before the upgrade")
+    wait("the last blocks", lambda: time.time() >= begins - 4)
     dan.host.power_off()
 
     wait("the switch", lambda: installed(ada.host) == NEXT_HASH and status(ada.host))
@@ -154,7 +155,10 @@ def upgrade(ada, bob, cyd, dan):
     bob.host.run("rm $PALISADE_HOME/run/halt.json; systemctl start palisade")
     wait("the unit to give up", lambda: bob.host.service("ActiveState") == "inactive")
     assert NEXT_HASH in bob.host.run("palisade status").stdout and not status(bob.host)
-    assert height(ada.host) == height(cyd.host) == first - 1
+    first = height(ada.host) + 1
+    assert height(cyd.host) == first - 1
+    before, last = (get(ada.host, f"/v1/blocks/{first - back}")["time_ms"] for back in (2, 1))
+    assert before < begins * 1_000 <= last
     bob.follow("upgrades", "If you are late")
     blocks_pass(ada.host, 3)
     dan.host.power_on()

@@ -11,6 +11,7 @@ import pathlib
 import shutil
 import sys
 import threading
+import time
 
 import book
 from book import PAL, blocks_pass, fetch, get, height, status, validators
@@ -139,7 +140,7 @@ def an_upgrade(_users, *founders):
         operator.run_release(NEXT)
     shutil.copy(NEXT, ada.media / "palisade-next")
     (ada.media / "reasons.md").write_text("As discussed.\n")
-    ada.follow("upgrades", "1. Propose", HEIGHT=height(ada.host) + 110)
+    ada.follow("upgrades", "1. Propose", TIME=book.time_text(int(time.time()) + 55))
     book.decide(ada, founders[:3])
     wait("the upgrade", lambda: get(founders[-1].host, "/v1/governance")["protocol"] == 3)
     return founders[-1]

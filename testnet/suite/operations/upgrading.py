@@ -127,7 +127,7 @@ def upgrade_the_chain(founders: list[book.Operator]) -> None:
     assert "with protocol 2" in ada.follow("upgrades", "Try it first")
     (ada.media / "reasons.md").write_text("As discussed.\n")
     first = height(ada.host) + BLOCKS_TO_UPGRADE
-    ada.follow("upgrades", "1. Propose", HEIGHT=first)
+    ada.follow("upgrades", "From protocol 1", HEIGHT=first)
     book.decide(ada, [ada, bob, cyd])
     each([ada, bob, dan], lambda it: it.follow("upgrades", "2. Prepare"))
     say(f"prepared {first - height(ada.host)} blocks before the upgrade")
