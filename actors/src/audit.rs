@@ -10,7 +10,7 @@
 //! that a crash repeats records instead of losing them.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use palisade_clock::wall;
@@ -21,6 +21,7 @@ use palisade_storage::audit::record::AuditEntry;
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::journal::Durability;
 use palisade_storage::state::ActorId;
+use parking_lot::Mutex;
 
 use crate::feed::EVENTS_MAX;
 use crate::supervisor::{Fatal, HaltReason, Supervisor};
@@ -147,18 +148,18 @@ impl AuditTrail {
     /// Notes deleted inputs for the next record of deletions.
     pub(crate) fn inputs_deleted(&self, names: Vec<String>) {
         self.deleted.inc_by(names.len() as u64);
-        self.deletions().names.extend(names);
+        self.deletions.lock().names.extend(names);
     }
 
     /// Writes one record for the noted deletions, unless the last such record is too recent.
     pub(crate) fn record_due_deletions(&self) {
-        let names = self.deletions().take_due(palisade_clock::now());
+        let names = self.deletions.lock().take_due(palisade_clock::now());
         self.record_deletions(names);
     }
 
     /// Writes one record for the noted deletions, because the node stops.
     pub(crate) fn record_last_deletions(&self) {
-        let names = std::mem::take(&mut self.deletions().names);
+        let names = std::mem::take(&mut self.deletions.lock().names);
         self.record_deletions(names);
     }
 
@@ -169,17 +170,13 @@ impl AuditTrail {
         }
     }
 
-    fn deletions(&self) -> MutexGuard<'_, Deletions> {
-        self.deletions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stores the last height that an actor has processed, once all earlier records are durable.
     pub(crate) fn save_processed_height(&self, actor: ActorId, height: Height) {
         self.enqueue(AuditItem::ProcessedHeight(actor, height));
     }
 
     fn enqueue(&self, item: AuditItem) {
-        let mut queue = self.queue();
+        let mut queue = self.queue.lock();
         if queue.waiting.len() >= WAITING_MAX {
             return self.failed(&"too many records are waiting for the journal");
         }
@@ -216,17 +213,13 @@ impl AuditTrail {
                 Ok(_) => this.records.with_label_values(&[action]).inc(),
                 Err(error) => this.failed(&error),
             }
-            let mut queue = this.queue();
+            let mut queue = this.queue.lock();
             queue.record_written();
             this.advance(&mut queue);
         });
         if let Err(error) = self.storage.append_audit(entry, reply) {
             self.failed(&error);
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, WriteQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn failed(&self, error: &dyn std::fmt::Display) {

@@ -12,7 +12,7 @@
 //! ```
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_executor::SeatResult;
@@ -24,6 +24,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{Report, Tx};
 use palisade_protocol::units::Height;
 use palisade_protocol::vote::{Proposal, RelayedCertificate, Vote};
+use parking_lot::RwLock;
 
 /// A consensus message for the network. Honest nodes use this type as well.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -288,7 +289,7 @@ impl ByzantineSwitch {
                 Some(ActiveProfile { profile, from, is_switched_on: false })
             }
         };
-        let previous = std::mem::replace(&mut *self.write(), next);
+        let previous = std::mem::replace(&mut *self.active.write(), next);
         if let Some(previous) = previous {
             previous.profile.switched_off();
         }
@@ -298,17 +299,13 @@ impl ByzantineSwitch {
     /// Name of the selected profile, even if its first height is not reached yet.
     #[must_use]
     pub fn name(&self) -> Option<&'static str> {
-        self.active
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .as_ref()
-            .map(|active| active.profile.name())
+        self.active.read().as_ref().map(|active| active.profile.name())
     }
 
     /// Returns the profile that is active at this height, with its context.
     #[must_use]
     pub fn at(&self, height: Height) -> Option<(Arc<dyn ByzantineProfile>, &ByzantineContext)> {
-        let active = self.active.read().unwrap_or_else(PoisonError::into_inner);
+        let active = self.active.read();
         let active = active.as_ref().filter(|active| active.from <= height)?;
         Some((active.profile.clone(), &self.context))
     }
@@ -318,7 +315,7 @@ impl ByzantineSwitch {
         let Some((profile, context)) = self.at(commit.height.next()) else {
             return;
         };
-        let is_first_commit = match self.write().as_mut() {
+        let is_first_commit = match self.active.write().as_mut() {
             Some(active) => !std::mem::replace(&mut active.is_switched_on, true),
             None => return,
         };
@@ -326,9 +323,5 @@ impl ByzantineSwitch {
             profile.switched_on(context);
         }
         profile.committed(commit, context);
-    }
-
-    fn write(&self) -> std::sync::RwLockWriteGuard<'_, Option<ActiveProfile>> {
-        self.active.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,11 +3,12 @@
 //! other domains get from it the events that they have not processed yet.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use palisade_protocol::events::{Domain, Event};
 use palisade_protocol::units::Height;
 use palisade_storage::state::EVENT_HEIGHTS;
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 /// The events of one height. The id `<height>-<index>` of an event is the same on every node.
@@ -78,7 +79,7 @@ impl EventFeed {
     /// Returns the events after this height, oldest first. Heights before [`Self::oldest`] are missing.
     #[must_use]
     pub fn after(&self, height: Height) -> Vec<HeightEvents> {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let start = ring.entries.partition_point(|entry| entry.height <= height);
         ring.entries.range(start..).cloned().collect()
     }
@@ -86,7 +87,7 @@ impl EventFeed {
     /// Returns the events of one height, if they are still in memory.
     #[must_use]
     pub fn at(&self, height: Height) -> Option<HeightEvents> {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         let at = ring.entries.binary_search_by_key(&height, |entry| entry.height).ok()?;
         ring.entries.get(at).cloned()
     }
@@ -94,14 +95,14 @@ impl EventFeed {
     /// Returns the oldest height in memory.
     #[must_use]
     pub fn oldest(&self) -> Option<Height> {
-        let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
+        let ring = self.ring.read();
         ring.entries.front().map(|entry| entry.height)
     }
 
     pub(crate) fn push(&self, entry: HeightEvents) {
         let height = entry.height;
         {
-            let mut ring = self.ring.write().unwrap_or_else(PoisonError::into_inner);
+            let mut ring = self.ring.write();
             ring.push(entry);
         }
         self.newest.send_replace(height);

@@ -4,7 +4,7 @@
 //! may be in none of them. Nor do connections, which outlast a dead peer for a while.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use palisade_protocol::keys::PublicKey;
@@ -13,6 +13,7 @@ use palisade_protocol::signing::SignPoint;
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::{CommitCertificate, Vote};
+use parking_lot::Mutex;
 
 /// How long a vote may be overdue before its validator counts as silent. That covers a restart, and leaves
 /// Prometheus the time to alert within a minute.
@@ -41,13 +42,9 @@ impl SeenVotes {
         })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, NewestVotes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a vote whose signature is verified.
     pub(crate) fn add(&self, vote: &Vote) {
-        let mut votes = self.lock();
+        let mut votes = self.0.lock();
         let point = vote.point();
         if votes.newest.get(&vote.signer).is_none_or(|newest| *newest < point) {
             votes.newest.insert(vote.signer, point);
@@ -60,7 +57,7 @@ impl SeenVotes {
     pub(crate) fn add_commit(&self, certificate: &CommitCertificate) {
         certificate.signatures.iter().for_each(|part| self.add(&certificate.vote(part.signer)));
         let oldest = certificate.height.minus(RECENT_BLOCKS);
-        self.lock().newest.retain(|_, newest| newest.height >= oldest);
+        self.0.lock().newest.retain(|_, newest| newest.height >= oldest);
     }
 
     /// Starts to wait for the keys that are new in `set`, which follows the block at `height`. It must be
@@ -70,7 +67,7 @@ impl SeenVotes {
     /// again for all. The age alone does not show that: after a long halt, the times of new blocks lag too.
     pub(crate) fn expect_votes(&self, set: &ValidatorSet, height: Height, block_age: Duration) {
         let is_catching_up = block_age > OVERDUE_MAX && !self.has_voted_since(height, |_| true);
-        let mut votes = self.lock();
+        let mut votes = self.0.lock();
         let now = palisade_clock::now();
         if is_catching_up {
             votes.heard_at.clear();
@@ -92,7 +89,7 @@ impl SeenVotes {
         own: Option<&PublicKey>,
         block_interval: Duration,
     ) -> Vec<PublicKey> {
-        let votes = self.lock();
+        let votes = self.0.lock();
         let own_point = own.and_then(|key| votes.newest.get(key));
         let is_current = |point: &SignPoint| point.height >= open && Some(point) >= own_point;
         let is_silent = |key: &PublicKey| {
@@ -106,19 +103,19 @@ impl SeenVotes {
     /// The height of the newest vote of this consensus key.
     #[must_use]
     pub fn height_of(&self, key: &PublicKey) -> Option<Height> {
-        self.lock().newest.get(key).map(|newest| newest.height)
+        self.0.lock().newest.get(key).map(|newest| newest.height)
     }
 
     /// Whether a key that matches `is_voter` has voted at this height or a later one.
     pub fn has_voted_since(&self, height: Height, is_voter: impl Fn(&PublicKey) -> bool) -> bool {
-        self.lock().newest.iter().any(|(key, newest)| newest.height >= height && is_voter(key))
+        self.0.lock().newest.iter().any(|(key, newest)| newest.height >= height && is_voter(key))
     }
 
     /// Time since any validator has cast a new vote, or since the node started. Rounds that fail have
     /// votes too, so this grows only while too few validators take part.
     #[must_use]
     pub fn silence(&self) -> Duration {
-        self.lock().changed_at.elapsed()
+        self.0.lock().changed_at.elapsed()
     }
 }
 
@@ -159,8 +156,8 @@ mod tests {
         seen.add(&vote(2, VoteKind::Precommit, OPEN));
         seen.add(&vote(3, VoteKind::Prevote, OPEN));
         seen.add(&vote(4, VoteKind::Precommit, OPEN - 9));
-        seen.lock().started_at -= 2 * INTERVAL;
-        seen.lock().heard_at.values_mut().for_each(|at| *at -= 2 * INTERVAL);
+        seen.0.lock().started_at -= 2 * INTERVAL;
+        seen.0.lock().heard_at.values_mut().for_each(|at| *at -= 2 * INTERVAL);
         seen
     }
 

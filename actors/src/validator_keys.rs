@@ -5,7 +5,7 @@
 //! signs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use palisade_consensus::Machine;
 use palisade_ledger::staking::Validator;
@@ -16,6 +16,7 @@ use palisade_protocol::signing::Signable;
 use palisade_protocol::tx::Heartbeat;
 use palisade_protocol::units::Height;
 use palisade_signer_link::ConsensusKey;
+use parking_lot::RwLock;
 
 use crate::byzantine::{ByzantineContext, ByzantineSender};
 use crate::snapshot::ChainSnapshot;
@@ -103,13 +104,13 @@ impl SharedKeyring {
 
     /// Adds consensus keys of a rotation.
     pub(crate) fn add_consensus(&self, keys: impl IntoIterator<Item = ConsensusKey>) {
-        self.secrets_mut().consensus.extend(keys.into_iter().map(|key| (key.public(), key)));
+        self.secrets.write().consensus.extend(keys.into_iter().map(|key| (key.public(), key)));
     }
 
     /// Adds session keys of a rotation.
     pub(crate) fn add_session(&self, keys: impl IntoIterator<Item = SecretKey>) {
         let keys = keys.into_iter().map(|key| (key.public(), Arc::new(key)));
-        self.secrets_mut().session.extend(keys);
+        self.secrets.write().session.extend(keys);
     }
 
     /// Drops the keys that rotations have replaced at least [`RETIRED_KEY_BLOCKS`] ago.
@@ -122,7 +123,7 @@ impl SharedKeyring {
         };
         let later = state.keys_since(id, since).map(|(_, keys)| keys);
         let needed: Vec<_> = std::iter::once(&oldest).chain(later).collect();
-        let mut secrets = self.secrets_mut();
+        let mut secrets = self.secrets.write();
         // A key that is not registered waits for the transaction of its rotation.
         let is_needed = |key: &PublicKey| {
             state.key_holder(key).is_none()
@@ -132,25 +133,17 @@ impl SharedKeyring {
         secrets.session.retain(|key, _| is_needed(key));
     }
 
-    fn secrets(&self) -> RwLockReadGuard<'_, SecretKeys> {
-        self.secrets.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn secrets_mut(&self) -> RwLockWriteGuard<'_, SecretKeys> {
-        self.secrets.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn find_consensus(&self, public: &PublicKey) -> Option<ConsensusKey> {
-        self.secrets().consensus.get(public).cloned()
+        self.secrets.read().consensus.get(public).cloned()
     }
 
     fn find_session(&self, public: &PublicKey) -> Option<Arc<SecretKey>> {
-        self.secrets().session.get(public).cloned()
+        self.secrets.read().session.get(public).cloned()
     }
 
     /// The keys of this host that can sign passes and invitations: its wallet, and all its session keys.
     pub(crate) fn pass_issuers(&self) -> Vec<Arc<SecretKey>> {
-        self.pass_wallet.iter().chain(self.secrets().session.values()).cloned().collect()
+        self.pass_wallet.iter().chain(self.secrets.read().session.values()).cloned().collect()
     }
 
     /// The validator that has registered this host's consensus key.

@@ -5,12 +5,13 @@
 //! includes it, or until some time after it has left the mempool.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_protocol::digest::{ChainId, TxId};
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{Tx, digest_of_bytes};
+use parking_lot::Mutex;
 
 /// Maximum number of cached transactions, a little more than the mempool can hold.
 const ENTRIES_MAX: usize = 24_000;
@@ -33,7 +34,7 @@ pub struct VerifiedTxs {
 impl VerifiedTxs {
     /// Adds a transaction; removes the oldest ones if the cache is full.
     pub fn insert(&self, id: TxId, tx: Arc<Verified<Tx>>) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.cached.insert(id, tx).is_none() {
             inner.order.push_back(id);
         }
@@ -46,7 +47,7 @@ impl VerifiedTxs {
 
     /// Removes transactions that a block has included.
     pub fn remove(&self, ids: &[TxId]) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         for id in ids {
             inner.cached.remove(id);
         }
@@ -68,14 +69,10 @@ impl VerifiedTxs {
     pub fn verify(&self, bytes: &[u8], chain: &ChainId) -> Option<Verified<Tx>> {
         let (tx, signature) = bytes.split_last_chunk::<{ Signature::LEN }>()?;
         let id = TxId(digest_of_bytes(tx, chain));
-        let cached = self.lock().cached.get(&id).cloned();
+        let cached = self.inner.lock().cached.get(&id).cloned();
         match cached.filter(|cached| cached.signature.0 == *signature) {
             Some(cached) => Some(Verified::clone(&cached)),
             None => Signed::<Tx>::from_bytes(bytes).ok()?.verify(chain).ok(),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, TxCache> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

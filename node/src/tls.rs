@@ -3,13 +3,14 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::unistd::{AccessFlags, access};
 use palisade_api::{ErrorCode, Problem};
 use palisade_home::Home;
 use palisade_keystore::file::{check_mode, read_user_file};
+use parking_lot::RwLock;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -91,13 +92,13 @@ impl ApiCertificate {
     /// If the files cannot be read or used.
     pub(crate) fn reload(&self) -> Result<(), Problem> {
         let new = load(&self.chain, &self.key)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = new;
+        *self.current.write() = new;
         Ok(())
     }
 
     /// The expiry of the certificate that new connections get.
     pub(crate) fn expiry(&self) -> Option<Expiry> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         certificates::of_api(current.cert.first()?)
     }
 
@@ -141,7 +142,7 @@ impl ApiCertificate {
 
 impl ResolvesServerCert for ApiCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let current = self.current.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.current.read();
         Some(current.clone())
     }
 }
@@ -280,7 +281,7 @@ mod tests {
             ..ApiSection::default()
         };
         let certificate = ApiCertificate::open(&Home::at(dir), &config).unwrap().unwrap();
-        let served = || certificate.current.read().unwrap().cert[0].clone();
+        let served = || certificate.current.read().cert[0].clone();
         let first = served();
         let old_chain = std::fs::read(dir.join("chain")).unwrap();
         issue(dir);

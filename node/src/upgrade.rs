@@ -13,11 +13,11 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::Home;
 use palisade_protocol::digest::{Digest, sha256};
+use parking_lot::Mutex;
 
 use crate::run::HaltFile;
 
@@ -61,7 +61,7 @@ impl Installation {
             .ok()
             .filter(|file| file.mode() & OTHERS_READ_EXECUTE == OTHERS_READ_EXECUTE)?;
         let version = (file.ino(), file.ctime(), file.ctime_nsec());
-        let mut hashed = self.hashed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hashed = self.hashed.lock();
         if hashed.is_none_or(|(known, _)| known != version) {
             *hashed = Some((version, hash_of(&self.next()).ok()?));
         }

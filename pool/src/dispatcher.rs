@@ -12,7 +12,7 @@ mod workflow;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 
 use palisade_api::pool::WorkerPool;
@@ -23,6 +23,7 @@ use palisade_metrics::Registry;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::tx::HostStatus;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use self::metrics::Metrics;
@@ -97,13 +98,9 @@ impl Dispatcher {
         self.published.borrow().status.clone()
     }
 
-    fn running(&self) -> MutexGuard<'_, Option<RunningDispatcher>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A full queue declines a run. A lost stop only wastes a run, and requirements are repeated.
     fn send(&self, input: Input) {
-        if let Some(running) = &*self.running()
+        if let Some(running) = &*self.running.lock()
             && let Err(error) = running.inputs.try_send(input)
             && let Input::Run(order) = error.into_inner()
         {
@@ -156,12 +153,12 @@ impl PoolBackend for Dispatcher {
         let thread = Builder::new()
             .name("pool".to_owned())
             .spawn(move || runtime.block_on(shell.run(receiver, requests)))?;
-        *self.running() = Some(RunningDispatcher { inputs, node, thread });
+        *self.running.lock() = Some(RunningDispatcher { inputs, node, thread });
         Ok(())
     }
 
     fn shut_down(&self) {
-        let running = self.running().take();
+        let running = self.running.lock().take();
         if let Some(RunningDispatcher { inputs, thread, .. }) = running {
             drop(inputs);
             thread.join().ok();

@@ -23,7 +23,6 @@ mod tests;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use palisade_clock::Deadline;
@@ -32,6 +31,7 @@ use palisade_protocol::block::split_block;
 use palisade_protocol::codec::encode;
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{Height, TimeMs};
+use parking_lot::Mutex;
 
 use crate::blocks::BlockReader;
 use crate::chain_index::BlockResults;
@@ -116,10 +116,6 @@ impl Archive {
         Ok(Self { pages: Mutex::new(Pages::list(folder.clone())?), folder })
     }
 
-    fn pages(&self) -> MutexGuard<'_, Pages> {
-        self.pages.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds the kept blocks that are missing among the first `size`.
     ///
     /// # Errors
@@ -131,7 +127,7 @@ impl Archive {
         limit: Duration,
     ) -> Result<()> {
         let deadline = Deadline::after(limit);
-        while self.pages().add_batch(source, size)? == ArchiveProgress::Unfinished {
+        while self.pages.lock().add_batch(source, size)? == ArchiveProgress::Unfinished {
             if deadline.passed() {
                 return Err(ArchiveError::Behind);
             }
@@ -148,7 +144,7 @@ impl Archive {
         limit: Duration,
     ) -> Result<()> {
         self.extend(source, size, limit)?;
-        Ok(self.pages().save_through(size)?)
+        Ok(self.pages.lock().save_through(size)?)
     }
 
     /// The blocks from `start` to the end of their page, as far as they are among the first `size`. That must
@@ -162,7 +158,7 @@ impl Archive {
         for _ in 0..READ_ATTEMPTS {
             // A failure to write must not keep a reader from the pages that exist.
             let extended = self.extend(source, size, CATCH_UP_TIME_MAX);
-            let mut pages = self.pages();
+            let mut pages = self.pages.lock();
             let name = pages.find(start, size).map_err(|gap| extended.err().unwrap_or(gap))?;
             if let Some(page) = pages.read(name)? {
                 drop(pages);
@@ -180,14 +176,14 @@ impl Archive {
         expired: Option<TimeMs>,
     ) -> Result<Vec<Range<u64>>> {
         let kept = source.indexed_range()?;
-        let pages = self.pages();
+        let pages = self.pages.lock();
         let start = expired.map_or(0, |time| pages.blocks_older_than(time));
         Ok(pages.gaps(start..pages.next().max(kept.start).min(kept.end)))
     }
 
     /// The first of `blocks` in the page that has the latest of them; `None` if all are missing.
     pub(crate) fn newest_start(&self, blocks: &Range<u64>) -> Option<u64> {
-        self.pages().newest_start(blocks)
+        self.pages.lock().newest_start(blocks)
     }
 
     /// Stores a page from anybody durably, if it is a true part of the blocks from `first` to the end of
@@ -210,18 +206,18 @@ impl Archive {
         }
         // Readers do not wait for this write.
         let name = self.folder.write(&StoredPage { before: page.before, blocks: page.blocks })?;
-        self.pages().add_file(name);
+        self.pages.lock().add_file(name);
         Ok(name.blocks())
     }
 
     /// Compares one file with the history, the newest first, until each has had its turn. Damage is best
     /// found while its blocks are kept, or a backup is.
     pub(crate) fn check_next(&self, source: &impl BlockSource) -> Result<()> {
-        Ok(self.pages().check_next(source)?)
+        Ok(self.pages.lock().check_next(source)?)
     }
 
     /// Deletes the pages whose blocks are all older than `time`, and all among the first `size`.
     pub(crate) fn expire(&self, time: TimeMs, size: u64) -> Result<()> {
-        Ok(self.pages().expire(time, size)?)
+        Ok(self.pages.lock().expire(time, size)?)
     }
 }

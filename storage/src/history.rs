@@ -23,12 +23,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::history::{Checkpoint, HistoryPath};
 use palisade_protocol::merkle::{Frontier, Subtree};
 use palisade_protocol::tiles::Tile;
+use parking_lot::Mutex;
 
 use crate::archive::{Archive, ArchiveError};
 use crate::blocks::BlockReader;
@@ -82,10 +83,6 @@ struct HistoryStoreState {
     writer: Mutex<TileWriter>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl HistoryStore {
     /// The history is empty until [`Self::start`].
     pub(crate) fn new(
@@ -108,7 +105,7 @@ impl HistoryStore {
     }
 
     fn view(&self) -> TileView<'_> {
-        TileView::new(&self.0.folder, Some(&self.0.blocks), lock(&self.0.flushed).clone())
+        TileView::new(&self.0.folder, Some(&self.0.blocks), self.0.flushed.lock().clone())
     }
 
     /// Reads from the first `size` leaves, and notes the tiles that turn out to be unusable.
@@ -118,7 +115,7 @@ impl HistoryStore {
         }
         let mut view = self.view();
         let outcome = read(&mut view);
-        lock(&self.0.missing).extend(view.unusable());
+        self.0.missing.lock().extend(view.unusable());
         outcome
     }
 
@@ -132,7 +129,7 @@ impl HistoryStore {
     /// The number of tiles that were found absent or damaged, and are not replaced yet.
     #[must_use]
     pub fn missing_tiles(&self) -> u64 {
-        lock(&self.0.missing).len() as u64
+        self.0.missing.lock().len() as u64
     }
 
     /// The root of a subtree.

@@ -1,10 +1,10 @@
 //! Values that are shared with the threads of the store without a request.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use palisade_protocol::audit::Anchor;
 use palisade_protocol::units::Height;
+use parking_lot::Mutex;
 
 use crate::audit::log::AuditLog;
 
@@ -29,7 +29,7 @@ impl StorageStatus {
 
     /// Publishes the durable records of the audit log, after a sync.
     pub(crate) fn set_audit(&self, log: &AuditLog) {
-        *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = log.anchor();
+        *self.anchor.lock() = log.anchor();
     }
 
     pub(crate) fn set_oldest_open_job(&self, started: Height) {
@@ -50,6 +50,6 @@ impl StorageStatus {
     }
 
     pub(crate) fn audit_anchor(&self) -> Anchor {
-        *self.anchor.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.anchor.lock()
     }
 }

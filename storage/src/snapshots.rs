@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{ChainId, Digest, sha256};
@@ -28,6 +28,7 @@ use palisade_protocol::snapshot::{
     split_into_chunks,
 };
 use palisade_protocol::units::{ByteLen, Height};
+use parking_lot::RwLock;
 
 use crate::disk;
 use crate::durable_file;
@@ -160,8 +161,7 @@ impl SnapshotStore {
     }
 
     fn insert(&self, manifest: SnapshotManifest) {
-        let manifests = self.0.manifests.write();
-        let mut manifests = manifests.unwrap_or_else(PoisonError::into_inner);
+        let mut manifests = self.0.manifests.write();
         manifests.insert(manifest.height, Arc::new(manifest));
     }
 
@@ -173,7 +173,6 @@ impl SnapshotStore {
     #[must_use]
     pub fn manifests(&self) -> Vec<Arc<SnapshotManifest>> {
         let manifests = self.0.manifests.read();
-        let manifests = manifests.unwrap_or_else(PoisonError::into_inner);
         manifests.values().rev().cloned().collect()
     }
 
@@ -220,8 +219,7 @@ impl SnapshotStore {
 
     /// Removes a snapshot.
     pub fn remove(&self, height: Height) {
-        let manifests = self.0.manifests.write();
-        let removed = manifests.unwrap_or_else(PoisonError::into_inner).remove(&height);
+        let removed = self.0.manifests.write().remove(&height);
         if removed.is_some() {
             remove_dir(&self.dir_of(height));
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_ledger::State;
 use palisade_ledger::jobs::{JobPhase, SeatState};
@@ -15,6 +15,7 @@ use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest, InputManifest};
 use palisade_storage::blobs::{BlobClass, FileChunk};
 use palisade_storage::handle::StorageHandle;
 use palisade_storage::input_files::InputSubmission;
+use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 
 use super::held_inputs::{HeldInputs, InputJobStatus};
@@ -94,10 +95,6 @@ pub struct SharedInputs {
     proven: Arc<Mutex<BTreeMap<JobId, bool>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SharedInputs {
     /// Whether the input of a job is in memory.
     #[must_use]
@@ -108,15 +105,15 @@ impl SharedInputs {
     /// Whether this node has the input of a job that has not started in `state`.
     pub(crate) fn awaits_start(&self, state: &State, job: &JobId) -> bool {
         matches!(job_status(state, job, None), InputJobStatus::Unknown | InputJobStatus::Queued)
-            && (self.holds(job) || lock(&self.uploaded).contains(job))
+            && (self.holds(job) || self.uploaded.lock().contains(job))
     }
 
     pub(super) fn note_uploaded(&self, job: JobId) {
-        lock(&self.uploaded).insert(job);
+        self.uploaded.lock().insert(job);
     }
 
     pub(super) fn retain_uploaded(&self, is_unfinished: impl FnMut(&JobId) -> bool) {
-        lock(&self.uploaded).retain(is_unfinished);
+        self.uploaded.lock().retain(is_unfinished);
     }
 
     /// Returns manifest and bundle of a job's input. Blocks if they are on disk.
@@ -138,12 +135,12 @@ impl SharedInputs {
 
     /// Records whether a job's proof of possession matches the input that [`Self::load`] returned.
     pub(crate) fn note_proof(&self, job: JobId, is_proven: bool) {
-        lock(&self.proven).insert(job, is_proven);
+        self.proven.lock().insert(job, is_proven);
     }
 
     /// Whether this node has verified a job's proof of possession.
     pub(crate) fn is_proven(&self, job: &JobId) -> bool {
-        self.holds(job) || lock(&self.proven).get(job) == Some(&true)
+        self.holds(job) || self.proven.lock().get(job) == Some(&true)
     }
 
     pub(crate) fn small(&self, job: &JobId) -> Option<Arc<SmallInput>> {
@@ -152,21 +149,22 @@ impl SharedInputs {
 
     /// Notes that a client relies on this node for a held input.
     pub(crate) fn note_accepted(&self, job: JobId, submission: InputSubmission) {
-        lock(&self.accepted).push((job, submission));
+        self.accepted.lock().push((job, submission));
     }
 
     pub(super) fn take_accepted(&self) -> Vec<(JobId, InputSubmission)> {
-        std::mem::take(&mut lock(&self.accepted))
+        std::mem::take(&mut self.accepted.lock())
     }
 
     pub(crate) fn held(&self) -> MutexGuard<'_, HeldInputs> {
-        lock(&self.held)
+        self.held.lock()
     }
 
     /// Drops what the node of validator `own` does not need in this state.
     pub(crate) fn retain(&self, state: &State, own: Option<ValidatorId>) {
         self.held().retain(state.height(), |job| job_status(state, job, own));
-        lock(&self.proven)
+        self.proven
+            .lock()
             .retain(|job, _| matches!(job_status(state, job, own), InputJobStatus::Running { .. }));
     }
 
@@ -189,7 +187,7 @@ impl SharedInputs {
         }
         let client = state.jobs.get(job)?.client;
         let spec = &state.requests.get(job)?.spec;
-        let checked = lock(&self.proven).get(job).copied();
+        let checked = self.proven.lock().get(job).copied();
         let is_proven = checked.or_else(|| {
             let is_proven = spec.proves_input(&client, &self.load(storage, job, spec)?.1);
             self.note_proof(*job, is_proven);

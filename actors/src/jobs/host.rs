@@ -1,11 +1,12 @@
 //! Whether this node can accept new jobs.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_executor::{Backend, Capacity};
 use palisade_protocol::params::Params;
 use palisade_protocol::tx::{HostStatus, UnavailableReason};
+use parking_lot::Mutex;
 
 use crate::staking::workflow::HostReport;
 
@@ -27,17 +28,17 @@ impl HostAvailability {
         Self { backend, problems: Arc::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<UnavailableReason>> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether this is a change.
     pub(crate) fn set_problem(&self, problem: UnavailableReason, is_present: bool) -> bool {
-        if is_present { self.lock().insert(problem) } else { self.lock().remove(&problem) }
+        if is_present {
+            self.problems.lock().insert(problem)
+        } else {
+            self.problems.lock().remove(&problem)
+        }
     }
 
     pub(crate) fn problems(&self) -> BTreeSet<UnavailableReason> {
-        let mut problems = self.lock().clone();
+        let mut problems = self.problems.lock().clone();
         if let Some(HostStatus::Unavailable(reason)) = self.backend.status() {
             problems.insert(reason);
         }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use palisade_ledger::State;
@@ -17,6 +17,7 @@ use palisade_net::{BlobRequest, ChunkEvent, NetHandle, PeerId, Role};
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
@@ -130,10 +131,6 @@ impl Manifests {
         })
     }
 
-    fn table(&self) -> MutexGuard<'_, ManifestTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the manifest of a registered model, if it is here or arrives soon. Otherwise the search continues.
     pub(crate) async fn get_for_client(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
         state.models.get(&root)?;
@@ -144,7 +141,7 @@ impl Manifests {
         let arrival = async {
             loop {
                 let found = self.found.notified();
-                let kept = self.table().get(&root);
+                let kept = self.table.lock().get(&root);
                 match kept {
                     Some(bytes) => return bytes,
                     None => found.await,
@@ -155,7 +152,7 @@ impl Manifests {
     }
 
     fn get_or_search(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let now = palisade_clock::now();
         if let Some(bytes) = table.get(&root) {
             return Some(bytes);
@@ -173,7 +170,7 @@ impl Manifests {
 
     /// Returns the manifest of a registered model if it is here, and otherwise searches for that of a ready one.
     pub(crate) fn get_for_peer(&self, state: &State, root: Digest) -> Option<Vec<u8>> {
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let now = palisade_clock::now();
         let kept = table.get(&root);
         if kept.is_none() && state.is_ready(&root) {
@@ -186,7 +183,7 @@ impl Manifests {
     /// Takes the manifest from a response, if a search needs it.
     pub(crate) fn received(&self, event: &ChunkEvent) {
         let BlobRequest { key: root, offset: 0 } = event.request else { return };
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let Some(search) = table.searches.get_mut(&root) else { return };
         search.pending.remove(&event.peer);
         if let Ok(chunk) = &event.outcome
@@ -200,7 +197,7 @@ impl Manifests {
     /// Sends the requests of all searches.
     pub(crate) async fn run(self: Arc<Self>, net: NetHandle) {
         loop {
-            while !self.table().is_searching(palisade_clock::now()) {
+            while !self.table.lock().is_searching(palisade_clock::now()) {
                 self.started.notified().await;
             }
             self.send_request(&net);
@@ -211,7 +208,7 @@ impl Manifests {
     fn send_request(&self, net: &NetHandle) -> Option<()> {
         let view = net.view();
         let mut rows: Vec<_> = view.peers.iter().filter(|row| row.role != Role::Seed).collect();
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let (root, search) = table.next_search(palisade_clock::now())?;
         rows.sort_by_cached_key(|row| search.peer_order.hash_one(row.peer));
         let mut of_validators = Vec::new();
@@ -263,20 +260,20 @@ mod tests {
             outputs: Vec::new(),
         });
         let manifests = Manifests::new();
-        manifests.table().searches.insert(wanted.root(), search(palisade_clock::now()));
+        manifests.table.lock().searches.insert(wanted.root(), search(palisade_clock::now()));
         let respond = |key, bytes: Vec<u8>| {
             let outcome = Ok(BlobChunk { size: bytes.len() as u64, bytes });
             let request = BlobRequest { key, offset: 0 };
             manifests.received(&ChunkEvent { peer: PeerId::random(), request, outcome });
-            manifests.table().get(&key)
+            manifests.table.lock().get(&key)
         };
         assert_eq!(respond(other.root(), encode(&other)), None);
         assert_eq!(respond(wanted.root(), encode(&other)), None);
         assert_eq!(respond(wanted.root(), encode(&wanted)), Some(encode(&wanted)));
         for byte in 0..8 {
-            manifests.table().keep(Digest([byte; 32]), vec![0; MANIFEST_BYTES_MAX]);
+            manifests.table.lock().keep(Digest([byte; 32]), vec![0; MANIFEST_BYTES_MAX]);
         }
-        assert_eq!(manifests.table().kept.len(), KEPT_BYTES_MAX / MANIFEST_BYTES_MAX);
+        assert_eq!(manifests.table.lock().kept.len(), KEPT_BYTES_MAX / MANIFEST_BYTES_MAX);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_api::Problem;
@@ -17,6 +17,7 @@ use palisade_protocol::tx::{RegisterValidator, Registrant, Tx, UnavailableReason
 use palisade_protocol::units::{Amount, Height};
 use palisade_signer_link::ConsensusKey;
 use palisade_storage::handle::{Storage, StorageHandle};
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -389,8 +390,7 @@ impl NodeHandle {
     /// # Errors
     /// If a thread of storage has panicked.
     pub fn shutdown(&self) -> io::Result<()> {
-        let running = self.running.lock();
-        let running = running.unwrap_or_else(PoisonError::into_inner).take();
+        let running = self.running.lock().take();
         let Some((saver, storage, system)) = running else {
             return Ok(());
         };

@@ -2,7 +2,7 @@
 //! of a job is the sum of the bytes of its input after the secret.
 
 use std::io::Read;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
 use palisade_executor::{Capacity, Engine, RunEnd, RunSlot, RunTimes, SeatResult, SeatWork};
 use palisade_protocol::attestation::{Answer, TraceHasher};
@@ -11,6 +11,7 @@ use palisade_protocol::job_files::{ResponseRecord, encode_output, root_of_output
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::units::Fuel;
 use palisade_sandbox::{CancelToken, SharedFile};
+use parking_lot::{Condvar, Mutex};
 
 /// An input that begins with this byte makes the slot's thread panic.
 pub(crate) const PANIC_BYTE: u8 = 254;
@@ -23,17 +24,16 @@ pub(crate) struct RunGate(Arc<(Mutex<bool>, Condvar)>);
 
 impl RunGate {
     pub(crate) fn close(&self) {
-        *self.0.0.lock().unwrap() = true;
+        *self.0.0.lock() = true;
     }
 
     pub(crate) fn open(&self) {
-        *self.0.0.lock().unwrap() = false;
+        *self.0.0.lock() = false;
         self.0.1.notify_all();
     }
 
     fn wait_until_open(&self) {
-        let closed = self.0.0.lock().unwrap();
-        drop(self.0.1.wait_while(closed, |closed| *closed).unwrap());
+        self.0.1.wait_while(&mut self.0.0.lock(), |closed| *closed);
     }
 }
 

@@ -5,10 +5,11 @@
 //! number of milliseconds in it is added to each reading.
 
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use palisade_protocol::units::TimeMs;
+use parking_lot::Mutex;
 
 /// The environment variable that names the file with the offset.
 pub const OFFSET_FILE_VARIABLE: &str = "PALISADE_CLOCK_OFFSET_FILE";
@@ -39,7 +40,7 @@ pub fn file_time() -> SystemTime {
 pub fn steady_wall() -> TimeMs {
     static CLOCK: LazyLock<Mutex<SteadyClock>> =
         LazyLock::new(|| Mutex::new(SteadyClock::new(wall().0, Instant::now())));
-    TimeMs(CLOCK.lock().unwrap_or_else(PoisonError::into_inner).read(wall().0, Instant::now()))
+    TimeMs(CLOCK.lock().read(wall().0, Instant::now()))
 }
 
 /// A smaller difference between the wall clock and the monotonic clock is no step.

@@ -8,11 +8,12 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{AbortHandle, AbortRegistration};
 use palisade_api::Problem;
+use parking_lot::Mutex;
 
 pub(crate) use self::table::Activity;
 use self::table::ConnectionTable;
@@ -63,14 +64,10 @@ impl Connections {
         &self.limits
     }
 
-    fn lock(&self) -> MutexGuard<'_, OpenConnections> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a new connection, if necessary by closing another one. Returns it with the signal that
     /// ends its task, or `None` if it is refused.
     pub(crate) fn register(&self, peer: IpAddr) -> Option<(Connection, AbortRegistration)> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         let now = palisade_clock::now();
         let (id, evicted) = match &self.limits.admission {
             Admission::Always => open.table.register_always(peer, now),
@@ -90,7 +87,7 @@ impl Connections {
 
     /// Closes the connections whose request or response body has made no progress for longer than `age`.
     pub fn close_stalled(&self, age: Duration) {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         let stalled = open.table.mark_stalled(age, palisade_clock::now());
         open.close(stalled);
     }
@@ -99,7 +96,7 @@ impl Connections {
     pub(crate) async fn reap(self) {
         loop {
             tokio::time::sleep(table::REAP_INTERVAL).await;
-            let mut open = self.lock();
+            let mut open = self.open.lock();
             let overdue = open.table.mark_overdue(&self.limits, palisade_clock::now());
             open.close(overdue);
         }
@@ -115,7 +112,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         open.table.remove(self.id);
         open.tasks.remove(&self.id);
     }
@@ -137,20 +134,20 @@ impl ConnectionHandle {
     /// then be evicted only for another authenticated one, and never while its handler runs. Returns
     /// `false` if there are too many such connections, and all are being handled.
     pub fn authenticate(&self) -> bool {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         let evicted = open.table.authenticate(self.id);
         evicted.map(|other| open.close(other)).is_some()
     }
 
     /// Attributes the connection to the client of the current request, which may be behind a proxy.
     pub fn set_client(&self, client: IpAddr) {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         open.table.set_client(self.id, client);
     }
 
     /// Closes the connection without a response. The handler's future is dropped while it awaits this.
     pub async fn close(&self) {
-        self.connections.lock().close([self.id]);
+        self.connections.open.lock().close([self.id]);
         // The abort takes effect when the task next yields. The handler must not go on to answer before
         // that.
         std::future::pending::<()>().await;
@@ -164,7 +161,7 @@ impl ConnectionHandle {
     /// Reserves memory from a budget until the response is complete, in place of an earlier
     /// reservation, and if necessary by closing connections that are stalled or have more than their share.
     pub fn try_reserve(&self, budget: MemoryBudget, bytes: usize) -> bool {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         let evicted = open.table.reserve(self.id, budget, bytes, palisade_clock::now());
         evicted.map(|others| open.close(others)).is_some()
     }
@@ -179,14 +176,14 @@ impl ConnectionHandle {
             if start.elapsed() > RESERVE_WAIT_MAX {
                 return Err(budget.exhausted());
             }
-            let open = u32::try_from(self.connections.lock().tasks.len()).unwrap_or(u32::MAX);
+            let open = u32::try_from(self.connections.open.lock().tasks.len()).unwrap_or(u32::MAX);
             tokio::time::sleep(RETRY_PAUSE * open).await;
         }
         Ok(())
     }
 
     pub(crate) fn set(&self, activity: Activity) {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         open.table.set(self.id, activity, palisade_clock::now());
     }
 
@@ -196,7 +193,7 @@ impl ConnectionHandle {
     /// # Errors
     /// If the client's network has its share of streams already.
     pub fn open_stream(&self) -> Result<(), Problem> {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         let evicted = open.table.open_stream(self.id, palisade_clock::now())?;
         open.close(evicted);
         Ok(())

@@ -16,8 +16,9 @@
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::proto::MetricFamily;
 use prometheus::{HistogramOpts, Opts, TextEncoder};
@@ -178,7 +179,7 @@ impl Registry {
     /// Describes all metrics in the order of their names, also those that have no series yet.
     #[must_use]
     pub fn families(&self) -> Vec<Family> {
-        self.lock_families().values().cloned().collect()
+        self.families.lock().values().cloned().collect()
     }
 
     fn register<M: Collector + Clone + 'static>(&self, kind: Kind, metric: M) -> Result<M, Error> {
@@ -194,7 +195,7 @@ impl Registry {
             labels: description.variable_labels.clone(),
             help: description.help.clone(),
         };
-        self.lock_families().insert(family.name.clone(), family);
+        self.families.lock().insert(family.name.clone(), family);
     }
 
     fn register_series<B: MetricVecBuilder + 'static>(
@@ -207,10 +208,6 @@ impl Registry {
             metric.get_metric_with_label_values(&values)?;
         }
         self.register(kind, metric)
-    }
-
-    fn lock_families(&self) -> MutexGuard<'_, BTreeMap<String, Family>> {
-        self.families.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

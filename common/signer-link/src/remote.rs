@@ -1,8 +1,8 @@
 //! The thread that talks to the signer, so that no actor waits for it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -12,6 +12,7 @@ use palisade_metrics::{DEFAULT_BUCKETS, Histogram, IntGauge, Registry};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::Signature;
 use palisade_protocol::signing::Signable;
+use parking_lot::Mutex;
 
 use crate::client::{SignerClient, SignerEndpoint, TIMEOUT};
 
@@ -56,12 +57,6 @@ struct SignerLinkState {
     problem: Mutex<Option<Problem>>,
 }
 
-impl SignerLinkState {
-    fn problem(&self) -> MutexGuard<'_, Option<Problem>> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// A node's signer for one chain. Its thread exits with the last clone.
 #[derive(Clone, Debug)]
 pub struct RemoteSigner {
@@ -87,7 +82,7 @@ impl RemoteSigner {
 
     /// Why the last request has failed. It may name the signer's address, so it is not for the public.
     pub fn problem(&self) -> Option<Problem> {
-        self.shared.problem().clone()
+        self.shared.problem.lock().clone()
     }
 
     pub(crate) fn request(
@@ -149,7 +144,7 @@ impl Link {
     /// Logs only changes. They are told by the remedy, because the reason may name each new height.
     fn record(&self, problem: Option<Problem>) {
         self.metrics.up.set(problem.is_none().into());
-        let before = std::mem::replace(&mut *self.shared.problem(), problem.clone());
+        let before = std::mem::replace(&mut *self.shared.problem.lock(), problem.clone());
         match (before.map(|it| it.hint), problem) {
             (Some(_), None) => tracing::info!("signer_recovered"),
             (hint, Some(now)) if hint.as_ref() != Some(&now.hint) => {

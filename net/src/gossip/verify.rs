@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use palisade_protocol::envelope::{Envelope, EnvelopeHeader, EnvelopeKind};
 use palisade_protocol::signed::{Signed, Verified};
 use palisade_protocol::tx::{KeyKind, Tx};
 use palisade_protocol::vote::{BodyPlace, Proposal, RelayedCertificate, RelayedPair, Vote};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::mpsc;
 
 use crate::clock::Clock;
@@ -157,7 +158,7 @@ impl VerifyPool {
 
     /// Queues a job, or returns it if the queue of its topic is full.
     pub(crate) fn submit(&self, job: VerifyJob) -> Result<(), Box<VerifyJob>> {
-        let mut queues = lock(&self.state.queues);
+        let mut queues = self.state.queues.lock();
         let index = job.topic.index();
         if queues.topics[index].len() >= QUEUE_MAX[index] {
             return Err(Box::new(job));
@@ -171,7 +172,7 @@ impl VerifyPool {
 
 impl Drop for VerifyPool {
     fn drop(&mut self) {
-        lock(&self.state.queues).stop = true;
+        self.state.queues.lock().stop = true;
         self.state.changed.notify_all();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
@@ -185,10 +186,6 @@ impl std::fmt::Debug for VerifyPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("VerifyPool").finish_non_exhaustive()
     }
-}
-
-fn lock(queues: &Mutex<JobQueues>) -> MutexGuard<'_, JobQueues> {
-    queues.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn is_expired(state: &PoolState, job: &VerifyJob) -> bool {
@@ -221,7 +218,7 @@ fn run_worker(state: &PoolState, results: &mpsc::Sender<VerifyResult>) {
 /// Waits for the oldest job of the most urgent topic that is within its rate limit. An expired job
 /// is not verified, so it bypasses the limit. Returns `None` when the pool is dropped.
 fn next_job(state: &PoolState) -> Option<VerifyJob> {
-    let mut queues = lock(&state.queues);
+    let mut queues = state.queues.lock();
     loop {
         if queues.stop {
             return None;
@@ -236,15 +233,11 @@ fn next_job(state: &PoolState) -> Option<VerifyJob> {
             }
             is_rate_limited = true;
         }
-        queues = if is_rate_limited {
-            state
-                .changed
-                .wait_timeout(queues, RATE_LIMIT_PAUSE)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0
+        if is_rate_limited {
+            state.changed.wait_for(&mut queues, RATE_LIMIT_PAUSE);
         } else {
-            state.changed.wait(queues).unwrap_or_else(PoisonError::into_inner)
-        };
+            state.changed.wait(&mut queues);
+        }
     }
 }
 

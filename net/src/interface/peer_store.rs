@@ -5,10 +5,10 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 use palisade_fs::Access;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -123,7 +123,7 @@ impl JsonPeerStore {
 
     /// Replaces a file atomically and durably.
     fn write<T: Serialize>(&self, name: &str, rows: &[T]) -> io::Result<()> {
-        let _guard = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.write_lock.lock();
         let path = self.directory.join(name);
         palisade_fs::replace(&path, &serde_json::to_vec(rows)?, Access::Shared)
             .map_err(|error| with_path(&path, &error))

@@ -1,7 +1,9 @@
 //! Orders the writes of one file of the [`PeerStore`](crate::PeerStore). Each runs on a blocking
 //! thread of its own, so an older one may get its turn after a newer one.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 /// Numbers the writes of one file. Each of them replaces the whole file.
 #[derive(Default)]
@@ -18,7 +20,7 @@ impl StoreOrder {
         let last_run = Arc::clone(&self.last_run);
         move || {
             // The lock is held during the write, or a newer one could overtake it.
-            let mut last_run = last_run.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut last_run = last_run.lock();
             if *last_run < number {
                 *last_run = number;
                 write();
@@ -36,10 +38,10 @@ mod tests {
         let written = &Mutex::new(Vec::new());
         let mut order = StoreOrder::default();
         let [first, second, third] =
-            [1, 2, 3].map(|version| order.task(move || written.lock().unwrap().push(version)));
+            [1, 2, 3].map(|version| order.task(move || written.lock().push(version)));
         first();
         third();
         second();
-        assert_eq!(*written.lock().unwrap(), [1, 3]);
+        assert_eq!(*written.lock(), [1, 3]);
     }
 }

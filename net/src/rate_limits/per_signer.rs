@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
+use parking_lot::Mutex;
 
 use crate::clock::Clock;
 use crate::rate_limits::Rate;
@@ -70,15 +71,15 @@ impl FailedChecks {
     }
 
     pub(crate) fn allows(&self, peer: &PeerId, now: Duration) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).may_send(peer, now)
+        self.0.lock().may_send(peer, now)
     }
 
     pub(crate) fn charge(&self, peer: &PeerId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).charge(peer);
+        self.0.lock().charge(peer);
     }
 
     pub(crate) fn prune(&self, now: Duration) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).prune(now);
+        self.0.lock().prune(now);
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::FutureExt;
@@ -14,6 +14,7 @@ use futures::future::{AbortHandle, BoxFuture, abortable};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::{Multiaddr, PeerId, Transport};
+use parking_lot::Mutex;
 
 type UpgradedConnection = (PeerId, StreamMuxerBox);
 type UpgradeFuture = BoxFuture<'static, io::Result<UpgradedConnection>>;
@@ -25,12 +26,12 @@ pub(crate) struct LatestUpgrade(Arc<Mutex<Option<AbortHandle>>>);
 
 impl LatestUpgrade {
     fn set(&self, handle: AbortHandle) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(handle);
+        *self.0.lock() = Some(handle);
     }
 
     /// Takes the handle of the connection that the swarm is passing to its behaviours.
     pub(crate) fn take(&self) -> Option<AbortHandle> {
-        let mut latest_upgrade = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest_upgrade = self.0.lock();
         latest_upgrade.take()
     }
 }

@@ -9,10 +9,11 @@
 //! peer last took everything.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use libp2p::PeerId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// How much time a peer may owe before its connections are paused.
@@ -46,7 +47,7 @@ pub(crate) struct Throttle(Arc<Mutex<ThrottledPeers>>);
 
 impl Throttle {
     pub(crate) fn lock(&self) -> MutexGuard<'_, ThrottledPeers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -16,7 +16,6 @@ use palisade_net_fixtures::support::{
     TestPeer, TestTransport, block_on, chain, config, config_at, member, next, node_key,
     session_key, unstaked, vote,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::units::{Height, Round};
 
@@ -56,9 +55,9 @@ fn visitor(seed: u8, transport: TestTransport, pass: Option<Pass>) -> NetConfig 
 /// Starts a node that requires passes, and has a block, a card and an address record.
 fn start_host(config: NetConfig) -> TestPeer {
     let host = TestPeer::start(NetConfig { allow_private: true, ..with_access_control(config) });
-    lock(&host.world.tip).height = HEIGHT;
-    lock(&host.world.decided).push(EncodedDecision { block: vec![1], certificate: vec![2] });
-    *lock(&host.world.blob) = CARD.to_vec();
+    host.world.tip.lock().height = HEIGHT;
+    host.world.decided.lock().push(EncodedDecision { block: vec![1], certificate: vec![2] });
+    *host.world.blob.lock() = CARD.to_vec();
     host
 }
 
@@ -115,7 +114,7 @@ fn assert_only_guest_is_served(host: &TestPeer, mut guest: TestPeer, refused: Ve
     assert!(guest.metric("p2p_gossip_copies_total", &[]) > 0.0);
     assert_eq!(guest.handle.view().peers[0].tip.height, HEIGHT);
     let has_addresses =
-        |node: TestPeer| lock(&node.stop().known).iter().any(|it| it.record.is_some());
+        |node: TestPeer| node.stop().known.lock().iter().any(|it| it.record.is_some());
     for mut node in refused {
         assert!(!gets_blocks(&mut node, host) && !gets_card(&mut node, host));
         assert_eq!(node.metric("p2p_gossip_copies_total", &[]), 0.0);

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked};
-use palisade_net_fixtures::world::{FakeBackend, lock};
+use palisade_net_fixtures::world::FakeBackend;
 
 /// Starts a node that exempts no address from bans.
 fn start_host(world: Arc<FakeBackend>) -> TestPeer {
@@ -36,7 +36,7 @@ fn an_address_is_open_again_once_its_bans_are_lifted() {
     let newcomer = TestPeer::start(unstaked(60, TestTransport::Quic));
     assert_refused(&host, &newcomer);
 
-    poll("the bans are stored", || lock(&host.world.bans).len() == 3);
+    poll("the bans are stored", || host.world.bans.lock().len() == 3);
     let host = start_host(host.stop());
     assert_refused(&host, &newcomer);
 

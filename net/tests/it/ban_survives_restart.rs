@@ -1,7 +1,6 @@
 //! Goal: a ban still holds after a restart of the node, until it is lifted.
 
 use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked};
-use palisade_net_fixtures::world::lock;
 
 #[test]
 fn banned_peer_is_refused_after_a_restart() {
@@ -12,7 +11,7 @@ fn banned_peer_is_refused_after_a_restart() {
     host.wait("the peer is banned and disconnected", |view| {
         view.peers.is_empty() && view.bans.len() == 1
     });
-    poll("the ban is stored", || lock(&host.world.bans).len() == 1);
+    poll("the ban is stored", || host.world.bans.lock().len() == 1);
 
     // Restart the host with the storage of its first run.
     let host = TestPeer::start_in(config(1, TestTransport::Quic), host.stop());

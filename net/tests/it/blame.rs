@@ -14,7 +14,7 @@ use palisade_net_fixtures::support::{
     vote,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
-use palisade_net_fixtures::world::{FakeBackend, lock};
+use palisade_net_fixtures::world::FakeBackend;
 use palisade_protocol::envelope::seal_proposal;
 
 use crate::bundles::{next_tx, publish_bundle, tx_count, wait_tx_count};
@@ -120,7 +120,7 @@ fn an_automatic_ban_is_lifted_when_the_peer_becomes_a_validator() {
         until_ms: now_ms + 24 * 3_600_000,
         ip: None,
     };
-    *lock(&world.bans) = vec![ban(2, "malformed"), ban(3, "operator")];
+    *world.bans.lock() = vec![ban(2, "malformed"), ban(3, "operator")];
     let host = TestPeer::start_in(config(1, TestTransport::Quic), world);
     let registered = |seed| palisade_net::ValidatorIdentity {
         peer: Some(node_key(seed).peer_id()),

@@ -14,7 +14,6 @@ use palisade_net_fixtures::support::{
     TestPeer, TestTransport, chain, config, config_at, next, poll, unstaked, vote,
 };
 use palisade_net_fixtures::transfers::{bundle, transfer, transfer_until};
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
 use tokio::runtime::Runtime;
@@ -69,7 +68,7 @@ fn ignored_messages_share_one_budget_and_valid_ones_are_refunded() {
     let runtime = Runtime::new().unwrap();
     let configured = TestPeer::start(unstaked(51, TestTransport::Quic));
     let mut host = TestPeer::connect(config_at(&clock, 1), &configured);
-    lock(&host.world.admissions).insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
+    host.world.admissions.lock().insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
     let validator = TestPeer::connect(config_at(&clock, 2), &host);
     let honest = TestPeer::connect(unstaked(50, TestTransport::Quic), &host);
     let mut envelope = seal_vote(&vote(3, IGNORED_HEIGHT, 0, b""));
@@ -154,7 +153,7 @@ fn padding_is_not_forwarded() {
     let _peer =
         send(&runtime, &host, delimited(&field(2, &[field(2, &envelope), topic(4), key].concat())));
     neighbour.next_vote();
-    assert!(lock(&relay.recording).len() < 60_000);
+    assert!(relay.recording.lock().len() < 60_000);
 }
 
 #[test]
@@ -181,7 +180,7 @@ fn subscribers_that_do_not_read_are_disconnected() {
     let mut reader = TestPeer::connect(unstaked(50, TestTransport::Noise), &host);
     let mut padded = seal_vote(&vote(1, IGNORED_HEIGHT, 0, b""));
     padded.resize(10_000, 0);
-    lock(&reader.world.admissions).insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
+    reader.world.admissions.lock().insert(IGNORED_HEIGHT, GossipAdmission::Ignore);
     let mut gossip = |number: u32| {
         *padded.last_chunk_mut().unwrap() = number.to_be_bytes();
         host.publish(Topic::Consensus, padded.clone());

@@ -8,7 +8,6 @@ use palisade_net::{
 use palisade_net_fixtures::support::{
     TestPeer, TestTransport, chain, cluster, config, header, next, unstaked,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{BlockId, sha256};
 use palisade_protocol::light_client::{CheckpointBlock, LightBlock};
@@ -46,7 +45,7 @@ fn the_largest_block_is_fetched_and_an_unknown_one_is_not() {
     let mut nodes = cluster(2, TestTransport::Quic);
     let block_id = BlockId(sha256(b"held"));
     let bytes = vec![3; 1 << 20];
-    lock(&nodes[0].world.bodies).insert(block_id, bytes.clone());
+    nodes[0].world.bodies.lock().insert(block_id, bytes.clone());
     let peer = nodes[0].handle.peer_id();
     nodes[1].handle.fetch_block(peer, block_id).unwrap();
     assert_eq!(next_block(&mut nodes[1]), Some(bytes));
@@ -59,7 +58,7 @@ fn a_sync_response_has_at_most_64_blocks() {
     let mut nodes = cluster(2, TestTransport::Quic);
     let block =
         |height: u8| EncodedDecision { block: vec![height; 900], certificate: vec![1; 300] };
-    *lock(&nodes[0].world.decided) = (0..100).map(block).collect();
+    *nodes[0].world.decided.lock() = (0..100).map(block).collect();
     let peer = nodes[0].handle.peer_id();
     nodes[1].handle.fetch_decided_blocks(peer, Height(10)).unwrap();
     let blocks = next_decided_blocks(&mut nodes[1]);
@@ -106,7 +105,7 @@ fn snapshot_offers_are_served_up_to_the_largest() {
         (tiles(REQUEST_TILES_MAX), SnapshotResponse::Tiles(full_tiles)),
     ];
     for (id, (request, response)) in (0..).zip(exchanges) {
-        *lock(&nodes[0].world.snapshot) = response.clone();
+        *nodes[0].world.snapshot.lock() = response.clone();
         nodes[1].handle.request_snapshot(peer, id, &request).unwrap();
         let event = next(&mut nodes[1].events.snapshot, "a response", Some);
         assert_eq!((event.peer, event.id), (peer, id));
@@ -126,7 +125,7 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     let blob: Vec<u8> =
         (0..CHUNK_BYTES + 1_000).map(|at| u8::try_from(at % 251).unwrap()).collect();
     let key = sha256(&blob);
-    *lock(&host.world.blob) = blob.clone();
+    *host.world.blob.lock() = blob.clone();
     let mut fetched = Vec::new();
     let mut guest = TestPeer::join(config(2, TestTransport::Quic), &host);
     guest.wait_for_peers(1);
@@ -147,7 +146,7 @@ fn blobs_are_fetched_in_chunks_with_the_access_of_the_requester() {
     let request = BlobRequest { key: sha256(b"unknown"), offset: 0 };
     other.fetch_chunk(&host, request);
     assert_eq!(next_chunk(&mut other).outcome, Err(FetchFailure::NotHeld));
-    let accesses = lock(&host.world.accesses).clone();
+    let accesses = host.world.accesses.lock().clone();
     let proved = BlobAccess::Peer(vec![palisade_net_fixtures::support::validator(2)]);
     assert_eq!(accesses, [proved.clone(), proved, BlobAccess::Peer(Vec::new())]);
 }
@@ -170,7 +169,7 @@ fn chunk_requests_stay_within_the_limit_of_the_peer() {
     guest.wait_for_peers(1);
     let blob = vec![7_u8; 1_000];
     let key = sha256(&blob);
-    *lock(&host.world.blob) = blob;
+    *host.world.blob.lock() = blob;
     let mut answered = 0;
     let mut held_back = 0;
     for _ in 0..2 * limit.burst {

@@ -11,7 +11,7 @@ use palisade_net_fixtures::support::{
     TestPeer, TestTransport, cluster, config, consensus_key, next, unstaked,
 };
 use palisade_net_fixtures::transfers::{bundle, forged, transfer};
-use palisade_net_fixtures::world::{FakeBackend, lock};
+use palisade_net_fixtures::world::FakeBackend;
 
 use crate::forged_envelopes::host_and_unstaked;
 
@@ -79,7 +79,7 @@ fn a_thousand_transactions_of_one_account_arrive() {
 #[test]
 fn unpayable_transactions_are_limited_and_not_forwarded() {
     let world = Arc::new(FakeBackend::default());
-    lock(&world.prechecks).extend([(1, TxPrecheck::Unpayable), (2, TxPrecheck::Ignore)]);
+    world.prechecks.lock().extend([(1, TxPrecheck::Unpayable), (2, TxPrecheck::Ignore)]);
     let mut host_config = config(1, TestTransport::Quic);
     host_config.limits.unpayable_txs = Rate { count: 1, per: Duration::from_secs(3_600), burst: 2 };
     let host = TestPeer::start_in(host_config, world);

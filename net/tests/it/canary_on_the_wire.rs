@@ -4,7 +4,6 @@
 
 use palisade_net::{BlobRequest, ConsensusEvent, Multiaddr};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, block, config, next, proposal};
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::sha256;
 
 use crate::relay::{RecordingRelay, socket_address};
@@ -35,7 +34,7 @@ fn send_canary(transport: TestTransport) -> RecordingRelay {
         _ => None,
     });
     assert!(arrived.ends_with(CANARY), "the canary arrived by gossip");
-    *lock(&host.world.blob) = CANARY.to_vec();
+    *host.world.blob.lock() = CANARY.to_vec();
     let request = BlobRequest { key: sha256(CANARY), offset: 0 };
     guest.fetch_chunk(&host, request);
     let chunk = next(&mut guest.events.bulk, "the chunk", |event| event.outcome.ok());
@@ -52,7 +51,7 @@ fn wire_shows_no_plaintext() {
     ] {
         let relay = send_canary(transport);
         assert!(
-            lock(&relay.recording).len() > 1_000,
+            relay.recording.lock().len() > 1_000,
             "{transport:?}: the traffic went through the relay"
         );
         // TCP negotiates its encryption in plaintext. Finding that text shows that the search

@@ -101,9 +101,7 @@ fn a_node_connects_to_a_validator_on_demand() {
     let host = TestPeer::start(config(1, TestTransport::Quic));
     let world = TestPeer::connect(unstaked(50, TestTransport::Quic), &host).stop();
     host.wait_for_peers(0);
-    palisade_net_fixtures::world::lock(&world.known)
-        .iter_mut()
-        .for_each(|known| known.is_anchor = false);
+    world.known.lock().iter_mut().for_each(|known| known.is_anchor = false);
     let config = NetConfig { role: palisade_net::Role::Seed, ..unstaked(50, TestTransport::Quic) };
     let guest = TestPeer::start_in(config, world);
     guest.handle.connect(host.handle.peer_id()).unwrap();

@@ -9,7 +9,6 @@ use palisade_net::{ConsensusEvent, GossipAdmission, Multiaddr};
 use palisade_net_fixtures::support::{
     TestPeer, TestTransport, block, chain, cluster, config, next, poll, proposal, session_key, vote,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{KeyKind, TX_VERSION, Transfer, Tx, TxBody};
 use palisade_protocol::units::{Amount, Height};
@@ -81,7 +80,9 @@ fn fifth(addresses: impl IntoIterator<Item = Multiaddr>) -> TestPeer {
     config.static_peers = addresses.into_iter().collect();
     let count = config.static_peers.len();
     let node = TestPeer::start(config);
-    lock(&node.world.admissions)
+    node.world
+        .admissions
+        .lock()
         .extend((0..=FAULT_HEIGHT).map(|height| (height, GossipAdmission::Ignore)));
     node.wait_for_peers(count);
     node
@@ -114,7 +115,7 @@ fn validators_get_one_copy_while_other_nodes_get_everything() {
 fn different_votes_for_two_halves_meet_even_after_the_commit() {
     let mut nodes = with_split_signer();
     for node in &nodes[..HONEST] {
-        lock(&node.world.admissions).insert(FAULT_HEIGHT, GossipAdmission::Late);
+        node.world.admissions.lock().insert(FAULT_HEIGHT, GossipAdmission::Late);
     }
     nodes[4].broadcast_vote(&vote(FIFTH, FAULT_HEIGHT, 0, b"one"));
     nodes[5].broadcast_vote(&vote(FIFTH, FAULT_HEIGHT, 0, b"other"));

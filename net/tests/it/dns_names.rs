@@ -2,12 +2,12 @@
 //! DNS server on loopback, whose answer changes.
 
 use std::net::{Ipv4Addr, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_net::{Multiaddr, PeerStore as _};
 use palisade_net_fixtures::name_server;
 use palisade_net_fixtures::support::{TestPeer, TestTransport, config};
-use palisade_net_fixtures::world::lock;
+use parking_lot::Mutex;
 
 const OLD_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 1);
 const NEW_IP: Ipv4Addr = Ipv4Addr::new(127, 94, 0, 2);
@@ -30,7 +30,7 @@ fn names_are_resolved_anew_for_each_dial() {
     let server = UdpSocket::bind("127.0.0.1:0").unwrap();
     guest.name_server = Some(server.local_addr().unwrap());
     let current = Arc::clone(&ip);
-    name_server::start(server, move || *lock(&current));
+    name_server::start(server, move || *current.lock());
     let guest = TestPeer::start(guest);
     let wait_for_host_at = |ip: Ipv4Addr| {
         guest.wait("the host", |view| {
@@ -41,7 +41,7 @@ fn names_are_resolved_anew_for_each_dial() {
     wait_for_host_at(OLD_IP);
 
     host.stop();
-    *lock(&ip) = NEW_IP;
+    *ip.lock() = NEW_IP;
     let _host = start_host(NEW_IP);
     wait_for_host_at(NEW_IP);
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use palisade_net::{ConsensusEvent, GossipAdmission, NetConfig, Rate, Topic};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, config, poll, unstaked, vote};
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::Height;
 
@@ -128,7 +127,7 @@ fn a_late_vote_reaches_a_node_without_a_link_to_its_signer() {
     // Nothing is forwarded until the observer is in the host's mesh.
     poll("a forwarded vote", || {
         height += 1;
-        lock(&host.world.admissions).insert(height, GossipAdmission::Late);
+        host.world.admissions.lock().insert(height, GossipAdmission::Late);
         guest.broadcast_vote(&vote(2, height, 0, b"block"));
         let relay = host.handle.peer_id();
         observer.has(|event| matches!(event, ConsensusEvent::Vote { peer, .. } if peer == relay))
@@ -145,7 +144,7 @@ fn the_admission_policy_is_applied_before_signature_checks() {
         GossipAdmission::Duplicate,
     ];
     for (height, admission) in (1..).zip(admissions) {
-        lock(&host.world.admissions).insert(height, admission);
+        host.world.admissions.lock().insert(height, admission);
         guest.publish(Topic::Consensus, seal_vote(&vote(2, height, 0, b"x")));
     }
     wait_message_count(&host, "late", 1.0);
@@ -173,7 +172,7 @@ fn the_admission_policy_is_applied_before_signature_checks() {
 #[test]
 fn only_verified_messages_spend_time_in_the_verify_pool() {
     let (host, guest) = host_and_unstaked();
-    lock(&host.world.admissions).insert(6, GossipAdmission::Ignore);
+    host.world.admissions.lock().insert(6, GossipAdmission::Ignore);
     for height in [5, 6] {
         let vote = seal_vote(&vote(2, height, 0, b"block"));
         guest.publish(Topic::Consensus, vote);

@@ -11,7 +11,6 @@ use palisade_net_fixtures::support::{
     TestPeer, TestTransport, block_on, chain, config, node_key, node_secret, poll, proof,
     session_key, unstaked, validator, vote,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{BlockId, ChainId, Digest};
 
 /// Another chain whose id has the same prefix, so that protocol names agree and only the handshake
@@ -192,7 +191,7 @@ fn a_connection_without_a_hello_disturbs_no_other() {
         other.request(frame(&[0; 49])).await;
         (twin, other)
     });
-    lock(&guest.world.bodies).insert(BlockId::ZERO, vec![1]);
+    guest.world.bodies.lock().insert(BlockId::ZERO, vec![1]);
     for _ in 0..4 {
         host.handle.fetch_block(guest.handle.peer_id(), BlockId::ZERO).unwrap();
         assert_eq!(crate::bulk::next_block(&mut host), Some(vec![1]), "a request was lost");

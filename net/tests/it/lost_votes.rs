@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use palisade_net::{Clock, Rate};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, cluster, config, vote};
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::envelope::seal_vote;
 use palisade_protocol::units::{Height, Round};
 
@@ -14,8 +13,8 @@ fn one_request_exchanges_votes_in_both_directions() {
     let mut nodes = cluster(2, TestTransport::Quic);
     let requester_vote = vote(1, 5, 3, b"block");
     let responder_vote = vote(2, 5, 3, b"block");
-    lock(&nodes[0].world.rounds).insert((5, 3), vec![seal_vote(&requester_vote)]);
-    lock(&nodes[1].world.rounds).insert((5, 3), vec![seal_vote(&responder_vote)]);
+    nodes[0].world.rounds.lock().insert((5, 3), vec![seal_vote(&requester_vote)]);
+    nodes[1].world.rounds.lock().insert((5, 3), vec![seal_vote(&responder_vote)]);
     nodes[0].handle.exchange_votes(Height(5), Round(3)).unwrap();
     assert_eq!(nodes[1].next_vote(), requester_vote.message, "the request carries a vote");
     assert_eq!(nodes[0].next_vote(), responder_vote.message, "the response carries a vote");
@@ -35,7 +34,7 @@ fn votes_above_the_rate_limit_of_their_signer_are_requested_later() {
     guest.wait_for_peers(1);
     for round in 0..3 {
         let vote = vote(1, 5, round, b"block");
-        lock(&host.world.rounds).insert((5, round), vec![seal_vote(&vote)]);
+        host.world.rounds.lock().insert((5, round), vec![seal_vote(&vote)]);
         host.broadcast_vote(&vote);
     }
     guest.wait_metric("p2p_rate_limited_total", &[("scope", "signer")], |count| count >= 2.0);

@@ -7,7 +7,6 @@ use palisade_net_fixtures::raw::{RawPeer, RawReply, frame};
 use palisade_net_fixtures::support::{
     TestPeer, TestTransport, block, block_on, config, proposal, vote,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::codec::encode;
 use palisade_protocol::envelope::{seal_certificate, seal_proposal, seal_vote};
 
@@ -48,7 +47,7 @@ fn known_proposals_are_not_verified_again() {
     let mut host = TestPeer::start(config(1, TestTransport::Quic));
     let (id, block) = block(b"body");
     let proposal = proposal(2, 0, id);
-    lock(&host.world.rounds).insert((5, 0), vec![seal_proposal(&proposal, &[])]);
+    host.world.rounds.lock().insert((5, 0), vec![seal_proposal(&proposal, &[])]);
     let whole = seal_proposal(&proposal, &block);
     let new_vote = seal_vote(&vote(3, 5, 0, b"block"));
     let replies = send_offers(&host, &[whole.clone(), whole.clone(), whole, new_vote]);

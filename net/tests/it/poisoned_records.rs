@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use palisade_net::{Clock, KnownPeer, PeerRecord, RequestProtocol};
 use palisade_net_fixtures::raw::{RawPeer, RawReply, peers_request, record};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, block_on, chain, config};
-use palisade_net_fixtures::world::{FakeBackend, lock};
+use palisade_net_fixtures::world::FakeBackend;
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::keys::SecretKey;
 
@@ -97,7 +97,7 @@ fn peers_known_after(chain: &ChainId, allow_private: bool, outcome: &str) -> usi
     let victim = TestPeer::join(victim, &hostile);
     let labels = [("protocol", "peers"), ("outcome", outcome)];
     victim.wait_metric("p2p_requests_total", &labels, |count| count >= 1.0);
-    lock(&victim.stop().known).len()
+    victim.stop().known.lock().len()
 }
 
 #[test]

@@ -2,10 +2,10 @@
 //! connection.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_net::Multiaddr;
-use palisade_net_fixtures::world::lock;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
@@ -59,11 +59,11 @@ impl RecordingRelay {
                 tokio::select! {
                     Ok((len, from)) = client_side.recv_from(&mut to_target) => {
                         client = Some(from);
-                        lock(&recording).extend_from_slice(&to_target[..len]);
+                        recording.lock().extend_from_slice(&to_target[..len]);
                         target_side.send_to(&to_target[..len], target).await.unwrap();
                     }
                     Ok((len, _)) = target_side.recv_from(&mut to_client) => {
-                        lock(&recording).extend_from_slice(&to_client[..len]);
+                        recording.lock().extend_from_slice(&to_client[..len]);
                         if let Some(client) = client {
                             client_side.send_to(&to_client[..len], client).await.unwrap();
                         }
@@ -75,7 +75,7 @@ impl RecordingRelay {
     }
 
     pub(crate) fn has_recorded(&self, needle: &[u8]) -> bool {
-        lock(&self.recording).windows(needle.len()).any(|window| window == needle)
+        self.recording.lock().windows(needle.len()).any(|window| window == needle)
     }
 }
 
@@ -86,7 +86,7 @@ async fn copy(
 ) {
     let mut buffer = vec![0; 65_536];
     while let Ok(len @ 1..) = from.read(&mut buffer).await {
-        lock(&recording).extend_from_slice(&buffer[..len]);
+        recording.lock().extend_from_slice(&buffer[..len]);
         if to.write_all(&buffer[..len]).await.is_err() {
             return;
         }

@@ -13,7 +13,6 @@ use palisade_net_fixtures::support::{
     TestPeer, TestTransport, chain, config, member, next, node_key, session_key, unstaked,
     validator, vote,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
 
 // Key seeds of the three nodes.
@@ -79,7 +78,7 @@ fn votes_and_files_pass_a_sentry() {
     for (holder, requester) in [(&public.world, &hidden.handle), (&hidden.world, &public.handle)] {
         let blob = requester.peer_id().to_bytes();
         let request = BlobRequest { key: sha256(&blob), offset: 0 };
-        *lock(&holder.blob) = blob;
+        *holder.blob.lock() = blob;
         requester.fetch_chunk(sentry, request).unwrap();
     }
     for node in [&mut hidden, &mut public] {
@@ -106,7 +105,7 @@ fn each_requester_has_its_own_limit_at_a_sentry() {
     other.wait_for_peers(1);
     sentry.wait_for_peers(3);
     let request = BlobRequest { key: sha256(&blob), offset: 0 };
-    *lock(&hidden.world.blob) = blob;
+    *hidden.world.blob.lock() = blob;
     for mut requester in [public, other] {
         for _ in 0..4 {
             requester.fetch_chunk(&sentry, request);
@@ -120,16 +119,16 @@ fn each_requester_has_its_own_limit_at_a_sentry() {
 #[test]
 fn a_sentry_relays_requests_for_an_input_only_for_a_seat() {
     let (hidden, sentry, mut public) = start();
-    *lock(&hidden.world.blob) = b"input".to_vec();
+    *hidden.world.blob.lock() = b"input".to_vec();
     let mut fetch = || {
         public.fetch_chunk(&sentry, BlobRequest::input(JobId::ZERO, 0));
         next(&mut public.events.bulk, "a response", Some).outcome.map(|chunk| chunk.bytes)
     };
     assert_eq!(fetch(), Err(palisade_net::FetchFailure::NotHeld));
-    assert_eq!(*lock(&hidden.world.accesses), []);
-    lock(&sentry.world.seats).push(validator(PUBLIC));
+    assert_eq!(*hidden.world.accesses.lock(), []);
+    sentry.world.seats.lock().push(validator(PUBLIC));
     assert_eq!(fetch(), Ok(b"input".to_vec()));
-    assert_eq!(*lock(&hidden.world.accesses), [palisade_net::BlobAccess::OwnSentry]);
+    assert_eq!(*hidden.world.accesses.lock(), [palisade_net::BlobAccess::OwnSentry]);
 }
 
 /// Goal: peers can send inputs to each validator behind a shared sentry, and to no other. Method:

@@ -12,7 +12,6 @@ use palisade_net_fixtures::raw::{RawPeer, frame};
 use palisade_net_fixtures::support::{
     TestPeer, TestTransport, config, config_at, next, poll, unstaked, validator,
 };
-use palisade_net_fixtures::world::lock;
 use palisade_protocol::digest::{JobId, sha256};
 use tokio::runtime::Runtime;
 
@@ -30,7 +29,7 @@ fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
     };
     let host = TestPeer::start(host);
     let request = BlobRequest { key: sha256(&[7; CHUNK_BYTES]), offset: 0 };
-    *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
+    *host.world.blob.lock() = vec![7; CHUNK_BYTES];
     let mut seat = TestPeer::connect(config_at(&clock, 2), &host);
     let runtime = Runtime::new().unwrap();
     for _ in 0..16 {
@@ -39,7 +38,7 @@ fn unstaked_peers_that_use_up_their_share_leave_validators_theirs() {
         runtime.spawn(raw.serve(Vec::new()));
     }
     let reads_of_unstaked_peers = || {
-        let accesses = lock(&host.world.accesses);
+        let accesses = host.world.accesses.lock();
         accesses
             .iter()
             .filter(|access| **access == palisade_net::BlobAccess::Peer(Vec::new()))
@@ -83,8 +82,8 @@ fn check_chunks_served_at_once(uplink_bytes_per_second: u32, model_chunks: usize
         uplink_bytes_per_second,
         ..config(1, TestTransport::Quic)
     });
-    *lock(&host.world.blob) = vec![7; CHUNK_BYTES];
-    lock(&host.world.seats).push(validator(2));
+    *host.world.blob.lock() = vec![7; CHUNK_BYTES];
+    host.world.seats.lock().push(validator(2));
     let mut seat = TestPeer::connect(config_at(&clock, 2), &host);
     let mut first_failure = |request| {
         (0..100).find_map(|served| {
@@ -106,7 +105,7 @@ fn speed_unstaked_peers_that_do_not_read_are_disconnected_when_their_responses_p
     config.limits.sync.response_bytes = config.limits.sync.response_bytes.times(2);
     let host = TestPeer::start(config);
     let block = EncodedDecision { block: vec![1; 1 << 20], certificate: Vec::new() };
-    *lock(&host.world.decided) = vec![block; 3];
+    *host.world.decided.lock() = vec![block; 3];
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let received = || host.metric("p2p_bytes_total", &[("direction", "in")]);
     for _ in 0..8 {
@@ -162,7 +161,7 @@ fn speed_silent_and_lying_unstaked_peers_do_not_hold_up_the_relay_of_a_sentry() 
 /// Returns how long the three searches took.
 fn relay_among_hostile_unstaked_peers() -> Duration {
     let (mut hidden, sentry, public) = start_with(&RateLimits::default());
-    lock(&sentry.world.seats).extend([validator(HIDDEN), validator(PUBLIC)]);
+    sentry.world.seats.lock().extend([validator(HIDDEN), validator(PUBLIC)]);
     let full_node = TestPeer::connect(unstaked(50, TestTransport::Quic), &sentry);
     let runtime = Runtime::new().unwrap();
     let connect = || runtime.block_on(RawPeer::handshaked(sentry.address(), RequestProtocol::Blob));
@@ -173,9 +172,9 @@ fn relay_among_hostile_unstaked_peers() -> Duration {
     }
     let clock = Clock::system();
     for (job, holder) in [(1, &public), (2, &full_node)] {
-        *lock(&holder.world.blob) = vec![job; 100];
+        *holder.world.blob.lock() = vec![job; 100];
         attempts_to_fetch(&mut hidden, &sentry, job, &[job; 100]);
-        lock(&holder.world.blob).clear();
+        holder.world.blob.lock().clear();
     }
     let missing = BlobRequest::input(JobId::ZERO, 0);
     let is_denied = (0..100).any(|_| {
@@ -190,9 +189,9 @@ fn relay_among_hostile_unstaked_peers() -> Duration {
 #[test]
 fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
     let (mut hidden, sentry, _public) = start_with(&RateLimits::default());
-    lock(&sentry.world.seats).push(validator(HIDDEN));
+    sentry.world.seats.lock().push(validator(HIDDEN));
     let full_node = TestPeer::connect(unstaked(50, TestTransport::Quic), &sentry);
-    let mut disk = lock(&full_node.world.blob);
+    let mut disk = full_node.world.blob.lock();
     let request = BlobRequest::input(JobId(sha256(&[1])), 0);
     hidden.handle.fetch_piece(sentry.handle.peer_id(), request, Some(sha256(b"late"))).unwrap();
     assert!(next(&mut hidden.events.bulk, "a failure", Some).outcome.is_err());
@@ -200,7 +199,7 @@ fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
     drop(disk);
     // The denial of the public validator, and the piece.
     sentry.wait_count("p2p_requests_total", &[("protocol", "blob"), ("outcome", "ok")], 2.0);
-    lock(&full_node.world.blob).clear();
+    full_node.world.blob.lock().clear();
     assert_eq!(attempts_to_fetch(&mut hidden, &sentry, 1, b"late"), 1);
 }
 
@@ -208,10 +207,10 @@ fn a_sentry_keeps_the_late_piece_of_an_unstaked_peer_for_the_next_attempt() {
 #[test]
 fn a_sentry_does_not_deny_an_input_that_a_validator_sends_slowly() {
     let (mut hidden, sentry, public) = start_with(&RateLimits::default());
-    lock(&sentry.world.seats).push(validator(HIDDEN));
-    *lock(&public.world.blob) = b"first".to_vec();
+    sentry.world.seats.lock().push(validator(HIDDEN));
+    *public.world.blob.lock() = b"first".to_vec();
     attempts_to_fetch(&mut hidden, &sentry, 1, b"first");
-    let _blocked = lock(&public.world.blob);
+    let _blocked = public.world.blob.lock();
     let request = BlobRequest::input(JobId(sha256(&[1])), 1);
     hidden.handle.fetch_piece(sentry.handle.peer_id(), request, Some(sha256(b"second"))).unwrap();
     assert_eq!(next(&mut hidden.events.bulk, "a failure", Some).outcome, Err(FetchFailure::Busy));

@@ -72,11 +72,11 @@ fn add_new_blocks(
     for height in (first.0..=newest.height.0).map(Height) {
         if let Some(stored) = history.block(height) {
             let committed_ms = committed_ms(&stored.block.header);
-            history.recent_mut().add(&stored, committed_ms);
+            history.recent.write().add(&stored, committed_ms);
         }
     }
     if newest.height > *last_added {
-        turns::record(&mut history.recent_mut().turns, &newest);
+        turns::record(&mut history.recent.write().turns, &newest);
     }
     // Executing blocks leaves free pages in the heap; return them to the system periodically.
     if last_added.0 / FREE_MEMORY_INTERVAL != newest.height.0 / FREE_MEMORY_INTERVAL {

@@ -15,7 +15,7 @@ mod statements;
 mod tree;
 mod turns;
 
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_actors::snapshot::ChainSnapshot;
@@ -35,6 +35,7 @@ use palisade_protocol::vote::CommitCertificate;
 use palisade_storage::StorageHandle;
 use palisade_storage::chain_index::{ChainIndex, IndexedEvidence, IndexedJob, IndexedTx};
 use palisade_storage::kv::StoreError;
+use parking_lot::RwLock;
 use readers::Readers;
 use recent::RecentBlocks;
 use statements::StatementCache;
@@ -111,14 +112,6 @@ impl ChainHistory {
         self.snapshots.borrow().clone()
     }
 
-    fn recent(&self) -> RwLockReadGuard<'_, RecentBlocks> {
-        self.recent.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn recent_mut(&self) -> RwLockWriteGuard<'_, RecentBlocks> {
-        self.recent.write().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The index of transactions, events, jobs and evidence.
     pub(crate) fn index(&self) -> &ChainIndex {
         self.storage.index()
@@ -132,7 +125,7 @@ impl ChainHistory {
     /// Time since this node committed the last block, by the monotonic clock; `None` if there is none.
     /// The age of a block from before the node's start begins with that of its header.
     pub(crate) fn commit_age(&self) -> Option<Duration> {
-        self.recent().commit_age()
+        self.recent.read().commit_age()
     }
 
     /// Whether the node has committed a block since it started.
@@ -142,16 +135,16 @@ impl ChainHistory {
 
     /// Timestamp of the newest header, as Unix time in milliseconds; 0 if there is none.
     pub(crate) fn header_ms(&self) -> u64 {
-        self.recent().header_ms
+        self.recent.read().header_ms
     }
 
     /// Difference between the validators' clocks and ours; see [`RecentBlocks::clock_offset_ms`].
     pub(crate) fn clock_offset_ms(&self) -> i64 {
-        self.recent().clock_offset_ms()
+        self.recent.read().clock_offset_ms()
     }
 
     pub(crate) fn turns(&self, validator: &ValidatorId) -> ProposerTurns {
-        self.recent().turns.get(validator).copied().unwrap_or_default()
+        self.recent.read().turns.get(validator).copied().unwrap_or_default()
     }
 
     /// Reads a block from the block log; `None` if it is missing or cannot be read or decoded.

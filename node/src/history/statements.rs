@@ -4,7 +4,7 @@
 //! is therefore read and hashed once for each block.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_actors::jobs::timing::phases_of;
 use palisade_actors::snapshot::ChainSnapshot;
@@ -18,6 +18,7 @@ use palisade_protocol::merkle::MerkleTree;
 use palisade_protocol::statement::Statement;
 use palisade_protocol::units::Height;
 use palisade_storage::chain_index::BlockResults;
+use parking_lot::Mutex;
 
 use super::light_blocks::newest_light_block;
 use super::readers::Readers;
@@ -68,17 +69,13 @@ pub(super) struct StatementCache {
 }
 
 impl StatementCache {
-    fn blocks(&self) -> MutexGuard<'_, BTreeMap<Height, Arc<CertifiedResults>>> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn get(&self, height: Height) -> Option<Arc<CertifiedResults>> {
-        self.blocks().get(&height).cloned()
+        self.blocks.lock().get(&height).cloned()
     }
 
     /// The lowest block is evicted first, so requests for old jobs displace only each other.
     fn insert(&self, height: Height, results: Arc<CertifiedResults>) {
-        let mut blocks = self.blocks();
+        let mut blocks = self.blocks.lock();
         if blocks.len() >= BLOCKS_CACHED {
             blocks.pop_first();
         }

@@ -18,7 +18,6 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::KeyRole;
@@ -27,6 +26,7 @@ use palisade_keystore::format::{KeyLabel, Keystore};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use palisade_protocol::units::Height;
 use palisade_signer_link::{ConsensusKey, RemoteSigner, SignerClient};
+use parking_lot::{Mutex, MutexGuard};
 use zeroize::Zeroizing;
 
 use super::remote;
@@ -42,8 +42,7 @@ fn next_dir(keys: &Path) -> PathBuf {
 /// and one key file would overwrite the other.
 fn lock_next_keys() -> MutexGuard<'static, ()> {
     static NEXT_KEYS: Mutex<()> = Mutex::new(());
-    // The mutex guards no data, so a panic cannot have left any half changed.
-    NEXT_KEYS.lock().unwrap_or_else(PoisonError::into_inner)
+    NEXT_KEYS.lock()
 }
 
 /// The last height at which a block may include the rotation; 0 if nothing was sent to the chain yet.

@@ -3,8 +3,8 @@
 
 use std::net::TcpListener;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use anyhow::{Result, bail};
 use clap::ColorChoice;
@@ -23,6 +23,7 @@ use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::keys::PublicKey;
 use palisade_storage::Storage;
 use palisade_storage::open::RecoveredData;
+use parking_lot::Mutex;
 
 use super::log::{self, LogFilter};
 use super::network_settings::net_config;

@@ -102,7 +102,7 @@ pub(crate) fn install(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -116,7 +116,7 @@ mod tests {
     fn libraries_log_only_warnings() {
         use tracing_subscriber::layer::SubscriberExt as _;
         use tracing_subscriber::registry;
-        let _turn = TRACING.lock().unwrap();
+        let _turn = TRACING.lock();
         for level in ["info", "debug"] {
             let filter = EnvFilter::try_new(default_filter(level)).unwrap();
             tracing::subscriber::with_default(registry().with(filter), || {
@@ -141,7 +141,7 @@ mod tests {
     fn silenced_modules_log_only_if_named() {
         use tracing_subscriber::layer::SubscriberExt as _;
         use tracing_subscriber::registry;
-        let _turn = TRACING.lock().unwrap();
+        let _turn = TRACING.lock();
         for (requested, shown) in [
             (default_filter("info").as_str(), false),
             ("trace", false),
@@ -162,7 +162,7 @@ mod tests {
     /// Goal: the filter can be replaced at runtime, and an invalid filter is rejected.
     #[test]
     fn filter_can_be_replaced() {
-        let _turn = TRACING.lock().unwrap();
+        let _turn = TRACING.lock();
         let (layer, handle) = reload::Layer::new(build_filter("warn"));
         let _log = Registry::default().with(layer);
         let filter = LogFilter(handle);

@@ -1,7 +1,7 @@
 //! [`ApiState`], the state that all route handlers of the HTTP API share.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 
 use palisade_actors::node::NodeHandle;
 use palisade_actors::snapshot::ChainSnapshot;
@@ -11,6 +11,7 @@ use palisade_http::Connections;
 use palisade_metrics::Registry;
 use palisade_pool::dispatcher::Dispatcher;
 use palisade_protocol::digest::ValidatorId;
+use parking_lot::Mutex;
 
 use super::handlers::events::FrameCache;
 use super::handlers::models::ModelSummaries;

@@ -4,7 +4,7 @@
 //! chain just before each scrape ([`ApiMetrics::update`]).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_actors::snapshot::ChainSnapshot;
@@ -21,6 +21,7 @@ use palisade_metrics::{
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::params::Lane;
 use palisade_storage::disk;
+use parking_lot::Mutex;
 
 use super::api_state::ApiState;
 use super::health::checks::HealthReport;
@@ -296,7 +297,7 @@ impl ApiMetrics {
 
     /// Removes only the outdated series. After a reset, a concurrent scrape could find none, and end an alert.
     fn update_missing(&self, series: BTreeMap<[String; 4], bool>) {
-        let mut exported = self.missing_series.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut exported = self.missing_series.lock();
         for (labels, is_missing) in &series {
             self.missing.with_label_values(labels).set(i64::from(*is_missing));
         }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_executor::{RunOrder, SlotFiles};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::cache::ModelCache;
 
@@ -27,7 +28,7 @@ impl WorkerFiles {
     }
 
     pub(super) fn inputs(&self) -> MutexGuard<'_, BTreeMap<JobId, Arc<JobInput>>> {
-        self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inputs.lock()
     }
 
     fn discard_if_unreadable<T>(&self, root: Digest, read: Option<T>) -> Option<T> {

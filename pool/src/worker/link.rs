@@ -6,7 +6,7 @@
 //! link then makes a download take longer, but causes no timeout, and so no byte is sent twice.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::Subject;
@@ -16,6 +16,7 @@ use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, JobId, sha256};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::{CHUNK_BYTES, INPUT_MANIFEST_BYTES_MAX, InputManifest};
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use super::files::JobInput;
@@ -98,10 +99,6 @@ impl LinkToNode {
         Self { connection, subject, instance, downloads: Arc::new(pace.into()) }
     }
 
-    fn downloads(&self) -> MutexGuard<'_, PieceSizer> {
-        self.downloads.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn ask_once(&self, ask: Ask) -> Result<NodeReply, LinkError> {
         if !self.connection.is_connected() {
             return Err(LinkError::Disconnected);
@@ -137,7 +134,7 @@ impl LinkToNode {
     pub(super) async fn heartbeat(self, heartbeat: WorkerHeartbeat) -> Result<Welcome, LinkError> {
         let watch = Stopwatch::start();
         let reply = self.ask_once(Ask::Heartbeat(heartbeat)).await?;
-        self.downloads().note_round_trip(watch.elapsed());
+        self.downloads.lock().note_round_trip(watch.elapsed());
         match reply {
             NodeReply::Welcome(welcome) => Ok(welcome),
             other => Err(other.into()),
@@ -182,7 +179,7 @@ impl LinkToNode {
         job: JobId,
         mut end: Result<Box<SeatResult>, DeclineReason>,
     ) -> Result<(), LinkError> {
-        let mut pace = PieceSizer { piece_bytes: FIRST_UPLOAD_BYTES, ..*self.downloads() };
+        let mut pace = PieceSizer { piece_bytes: FIRST_UPLOAD_BYTES, ..*self.downloads.lock() };
         let mut offset = 0;
         loop {
             let watch = Stopwatch::start();
@@ -230,14 +227,14 @@ impl LinkToNode {
     ) -> Result<Vec<u8>, LinkError> {
         let mut all = Vec::new();
         while !range.is_empty() {
-            let length = self.downloads().piece_bytes;
+            let length = self.downloads.lock().piece_bytes;
             let watch = Stopwatch::start();
             let (size, PrivateBytes(piece)) =
                 match self.ask(Ask::Read { file, offset: range.start, length }).await? {
                     NodeReply::Chunk { size, bytes } if !bytes.0.is_empty() => (size, bytes),
                     other => return Err(other.into()),
                 };
-            self.downloads().note_piece(piece.len(), watch.elapsed());
+            self.downloads.lock().note_piece(piece.len(), watch.elapsed());
             range = range.start + piece.len() as u64..range.end.min(size);
             all.extend(piece);
         }

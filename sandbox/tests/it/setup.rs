@@ -2,8 +2,8 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use palisade_sandbox::attacks::{self, AttackReport};
@@ -11,6 +11,7 @@ use palisade_sandbox::{
     CancelToken, Degradation, Profile, Program, RunReport, RunSpec, Sandbox, SandboxConfig,
     Scratch, Slot,
 };
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Timeout for operations that should finish at once, generous enough for a busy machine. It is
 /// below a job's wall-clock limit, so a test cannot pass merely because that limit ended the job.
@@ -32,12 +33,12 @@ static PROCESSES: RwLock<()> = RwLock::new(());
 
 /// Returns the guard that a test must hold while it runs jobs without namespaces.
 pub(crate) fn few_processes() -> RwLockReadGuard<'static, ()> {
-    PROCESSES.read().unwrap_or_else(PoisonError::into_inner)
+    PROCESSES.read()
 }
 
 /// Returns the guard that a test must hold while it starts hundreds of processes at once.
 pub(crate) fn many_processes() -> RwLockWriteGuard<'static, ()> {
-    PROCESSES.write().unwrap_or_else(PoisonError::into_inner)
+    PROCESSES.write()
 }
 
 /// Settings that accept any tier, with a work directory that all tests share.

@@ -2,13 +2,14 @@
 //! appends.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
 use palisade_protocol::codec::{Canonical, decode_canonical};
 use palisade_protocol::digest::{Address, Digest, JobId};
 use palisade_protocol::units::{Height, TimeMs};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::index::AttestationIndex;
 use super::record::{AttestationRecord, ChunkRecord, CompactPosition, PAYLOAD_BYTES_MAX};
@@ -81,11 +82,11 @@ impl AttestationReader {
     }
 
     pub(super) fn index(&self) -> RwLockReadGuard<'_, AttestationIndex> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, AttestationIndex> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 }
 

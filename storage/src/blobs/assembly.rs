@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, InputManifest, ManifestError, ModelManifest};
+use parking_lot::MutexGuard;
 use sha2::{Digest as _, Sha256};
 
 use super::catalog::{BlobCatalog, BlobKey, StoredChunk, StoredManifest, counted_bytes};
@@ -247,7 +248,7 @@ impl BlobStore {
     ) -> Result<Vec<Digest>, BlobError> {
         let root = manifest.root;
         while catalog.assembling.contains(&(sender, root)) {
-            catalog = self.0.assembled.wait(catalog).unwrap_or_else(PoisonError::into_inner);
+            self.0.assembled.wait(&mut catalog);
         }
         let has_file = catalog.has_file_for(sender, manifest)?;
         let (sent, missing) = catalog.sent_and_missing(sender, manifest);

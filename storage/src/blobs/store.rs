@@ -6,14 +6,15 @@ use std::io;
 use std::ops::Bound;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use palisade_protocol::deposit::{FileProofHasher, NameHash};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{FileDigest, MANIFEST_BYTES_MAX, verify_manifest};
 use palisade_protocol::units::{ByteLen, TimeMs};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::assembly::CheckedManifest;
 use super::catalog::{BlobCatalog, BlobKey, StoredChunk, StoredManifest};
@@ -104,7 +105,7 @@ impl BlobStore {
     }
 
     pub(super) fn catalog(&self) -> MutexGuard<'_, BlobCatalog> {
-        self.0.catalog.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.catalog.lock()
     }
 
     /// The size of all blobs, as the quota counts it.

@@ -3,12 +3,13 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use palisade_protocol::block::split_block;
 use palisade_protocol::digest::BlockId;
 use palisade_protocol::units::Height;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::index::{BlockIndex, BlockLocation};
 use super::{BlockGap, BlockLogError, CertifiedHeader, CommittedBlock, Tip, first_height};
@@ -45,13 +46,11 @@ impl BlockReader {
     }
 
     pub(super) fn index(&self) -> RwLockReadGuard<'_, BlockIndex> {
-        let index = self.state.index.read();
-        index.unwrap_or_else(PoisonError::into_inner)
+        self.state.index.read()
     }
 
     pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, BlockIndex> {
-        let index = self.state.index.write();
-        index.unwrap_or_else(PoisonError::into_inner)
+        self.state.index.write()
     }
 
     #[must_use]

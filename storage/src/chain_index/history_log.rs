@@ -13,11 +13,12 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bincode::{Decode, Encode};
 use palisade_protocol::codec::{Canonical, decode_canonical, encode};
 use palisade_protocol::units::Height;
+use parking_lot::Mutex;
 
 use super::block_history::BlockHistory;
 use super::rows::key_of;
@@ -114,10 +115,6 @@ impl HistoryLog {
         StoreError::Io { action, path: self.path(segment), source }
     }
 
-    fn cache(&self) -> MutexGuard<'_, VecDeque<CachedHistory>> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes the histories of `blocks` durable, and adds their rows to `batch`.
     pub(super) fn append(
         &self,
@@ -202,7 +199,7 @@ impl HistoryLog {
     }
 
     fn cached(&self, height: Height) -> Option<Arc<BlockHistory>> {
-        let mut cache = self.cache();
+        let mut cache = self.cache.lock();
         let at = cache.iter().rposition(|cached| cached.height == height)?;
         let cached = cache.remove(at)?;
         let history = Arc::clone(&cached.history);
@@ -211,7 +208,7 @@ impl HistoryLog {
     }
 
     fn remember(&self, new: CachedHistory) {
-        let mut cache = self.cache();
+        let mut cache = self.cache.lock();
         cache.retain(|cached| cached.height != new.height);
         cache.push_back(new);
         let mut bytes: usize = cache.iter().map(|cached| cached.bytes).sum();

@@ -2,7 +2,7 @@
 //! module lists the key layouts. The `*_between` queries let the API find ids by their prefix.
 
 use std::fmt;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_protocol::codec::{Canonical, decode_canonical};
@@ -10,6 +10,7 @@ use palisade_protocol::digest::{Address, BlockId, TxId};
 use palisade_protocol::events::{Event, Events};
 use palisade_protocol::units::Height;
 use palisade_protocol::validators::ValidatorSet;
+use parking_lot::{Condvar, Mutex};
 
 use super::block_ids::BlockEntry;
 use super::history_log::height_key;
@@ -31,16 +32,12 @@ pub(crate) struct IndexProgress {
 }
 
 impl IndexProgress {
-    fn lock(&self) -> MutexGuard<'_, Coverage> {
-        self.coverage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn get(&self) -> Coverage {
-        *self.lock()
+        *self.coverage.lock()
     }
 
     pub(crate) fn set(&self, coverage: Coverage) {
-        *self.lock() = coverage;
+        *self.coverage.lock() = coverage;
         self.changed.notify_all();
     }
 }
@@ -137,10 +134,9 @@ impl ChainIndex {
     #[must_use]
     pub fn wait_for(&self, height: Height, timeout: Duration) -> bool {
         let is_behind = |coverage: &mut Coverage| coverage.last < height;
-        let changed = &self.progress.changed;
-        let waited = changed.wait_timeout_while(self.progress.lock(), timeout, is_behind);
-        let (_guard, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-        !waited.timed_out()
+        let mut coverage = self.progress.coverage.lock();
+        self.progress.changed.wait_while_for(&mut coverage, is_behind, timeout);
+        coverage.last >= height
     }
 
     /// Finds an included transaction.

@@ -7,7 +7,7 @@ use palisade_protocol::archive::{ArchivePage, EncodedHeader};
 use palisade_protocol::history::Checkpoint;
 use palisade_protocol::units::{ByteLen, Height, TimeMs};
 
-use super::{HistoryError, HistoryStore, Result, lock};
+use super::{HistoryError, HistoryStore, Result};
 use crate::archive::{ArchiveError, BlockSource, PageStart, StoredPage};
 use crate::chain_index::BlockResults;
 use crate::disk::leaves_reserve;
@@ -81,13 +81,13 @@ impl HistoryStore {
     /// them only for a period, the first range may include older blocks, whose times it does not know yet.
     #[must_use]
     pub fn statement_gaps(&self) -> Vec<Range<u64>> {
-        lock(&self.0.statement_gaps).clone()
+        self.0.statement_gaps.lock().clone()
     }
 
     /// The number of blocks in [`Self::statement_gaps`].
     #[must_use]
     pub fn statement_gap_blocks(&self) -> u64 {
-        lock(&self.0.statement_gaps).iter().map(|gap| gap.end - gap.start).sum()
+        self.0.statement_gaps.lock().iter().map(|gap| gap.end - gap.start).sum()
     }
 
     /// Whether a page for this gap could be stored now, and so is worth a request.
@@ -118,7 +118,7 @@ impl HistoryStore {
         let period = self.0.statement_limits.period;
         let expired = period.and_then(|period| Some(newest_time()?.saturating_sub(period)));
         let gaps = self.0.archive.gaps(self, expired)?;
-        *lock(&self.0.statement_gaps) = gaps;
+        *self.0.statement_gaps.lock() = gaps;
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use palisade_protocol::tiles::{TILE_HEIGHT, Tile};
 use palisade_protocol::units::Height;
 
 use super::view::{LEVELS, TilePosition, TileView, entries, size_for};
-use super::{HistoryError, HistoryStore, Result, lock};
+use super::{HistoryError, HistoryStore, Result};
 
 const WORK_INTERVAL: Duration = Duration::from_secs(1);
 /// A flush writes two files, which is more than an empty block needs. The node itself reads new leaves from
@@ -52,9 +52,9 @@ impl HistoryStore {
     /// Names the history of the node's verified state, against which all files are checked. Later
     /// blocks come from the chain index. Only the first call has an effect.
     pub fn start(&self, height: Height, history: &Frontier) {
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         if self.0.blocks.start.set((height, history.clone())).is_ok() {
-            lock(&self.0.flushed).clone_from(history);
+            self.0.flushed.lock().clone_from(history);
             let mut view = self.view();
             let mut first = Tile::all(history.size()).take(CHECKED_AT_START);
             log_failure(
@@ -85,7 +85,7 @@ impl HistoryStore {
 
     /// Whether a tile has become full, or the folder has a gap that a flush may close.
     fn is_flush_urgent(&self) -> bool {
-        let flushed = lock(&self.0.flushed).size();
+        let flushed = self.0.flushed.lock().size();
         self.size() >> TILE_HEIGHT > flushed >> TILE_HEIGHT || self.0.folder.checkpoint().is_none()
     }
 
@@ -118,16 +118,16 @@ impl HistoryStore {
             Err(error) => Err(error),
         };
         if matches!(settled, Ok(true)) {
-            lock(&self.0.missing).remove(&TilePosition::of(tile));
+            self.0.missing.lock().remove(&TilePosition::of(tile));
             writer.superseding.push_back((palisade_clock::now() + SUPERSEDED_KEPT, tile));
         } else {
-            lock(&self.0.missing).insert(TilePosition::of(tile));
+            self.0.missing.lock().insert(TilePosition::of(tile));
         }
         settled
     }
 
     fn remove_superseded(&self, now: Instant) {
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         while let Some((_, tile)) = writer.superseding.pop_front_if(|(due, _)| *due <= now) {
             self.0.folder.remove_superseded(tile);
         }
@@ -135,7 +135,7 @@ impl HistoryStore {
 
     /// Writes the leaves of all indexed blocks, and then their checkpoint.
     pub fn flush(&self) -> Result<()> {
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         let folder = &self.0.folder;
         if self.0.blocks.start.get().is_none() {
             return Ok(());
@@ -151,7 +151,7 @@ impl HistoryStore {
             is_reached &= self.repair_tile(&mut writer, &mut view, tile)?;
         }
         let checkpoint = Checkpoint::of(&view.frontier);
-        *lock(&self.0.flushed) = view.frontier;
+        *self.0.flushed.lock() = view.frontier;
         if !is_reached {
             folder.remove_checkpoint();
         } else if folder.checkpoint() != Some(checkpoint) {
@@ -162,7 +162,7 @@ impl HistoryStore {
 
     /// Continues the check of the tiles with which the node has started.
     fn check(&self, unchecked: &mut impl Iterator<Item = Tile>) -> Result<()> {
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         let mut view = self.view();
         let deadline = palisade_clock::now() + WORK_TIME_MAX;
         // Each flush checks the partial tiles.
@@ -186,7 +186,7 @@ impl HistoryStore {
     fn preserve_leaves(&self, leaves: Range<u64>) -> Result<()> {
         self.flush()?;
         for index in leaves.start >> TILE_HEIGHT..=leaves.end >> TILE_HEIGHT {
-            let mut writer = lock(&self.0.writer);
+            let mut writer = self.0.writer.lock();
             let mut view = self.view();
             let Some(tile) = Tile::at(0, index, view.frontier.size()) else {
                 break;
@@ -206,7 +206,7 @@ impl HistoryStore {
     /// Tries to restore the next missing tiles from kept blocks and from the files that are there now.
     /// Returns at most `limit` tiles that only a peer can supply, and that [`Self::insert`] can check.
     pub fn repair(&self, limit: usize) -> Result<Vec<Tile>> {
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         let mut view = self.view();
         let deadline = palisade_clock::now() + WORK_TIME_MAX;
         let mut wanted = Vec::new();
@@ -221,13 +221,13 @@ impl HistoryStore {
                 break;
             }
         }
-        lock(&self.0.missing).extend(view.unusable());
+        self.0.missing.lock().extend(view.unusable());
         Ok(wanted)
     }
 
     /// The next missing tile in turn, except full ones whose parent is missing too.
     fn next_missing(&self, after: TilePosition, size: u64) -> Option<Tile> {
-        let missing = lock(&self.0.missing);
+        let missing = self.0.missing.lock();
         let in_turn = missing.range((Excluded(after), Unbounded)).chain(missing.range(..=after));
         in_turn
             .filter_map(|position| position.tile(size))
@@ -242,7 +242,7 @@ impl HistoryStore {
         if !self.read(size_for(tile), |view| view.expected(tile))?.matches(bytes) {
             return Err(HistoryError::Mismatch(tile));
         }
-        let mut writer = lock(&self.0.writer);
+        let mut writer = self.0.writer.lock();
         let mut view = self.view();
         self.0.folder.write(tile, bytes)?;
         if let Some(current) = TilePosition::of(tile).tile(view.frontier.size()) {

@@ -3,7 +3,9 @@
 //! sled writes and syncs about 12 KiB for each batch, however small it is, and also without a `flush`.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{Kv, ScanFlow, StoreError, WriteBatch};
 
@@ -26,18 +28,14 @@ impl BufferedKv {
         Self { durable, staged: Mutex::default() }
     }
 
-    fn staged(&self) -> MutexGuard<'_, Arc<WriteBatch>> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Applies a batch atomically. It becomes durable with the next flush or commit.
     pub fn stage(&self, batch: WriteBatch) {
-        Arc::make_mut(&mut self.staged()).changes.extend(batch.changes);
+        Arc::make_mut(&mut self.staged.lock()).changes.extend(batch.changes);
     }
 
     /// The length of all staged keys and values.
     pub(crate) fn staged_bytes(&self) -> usize {
-        let staged = Arc::clone(&self.staged());
+        let staged = Arc::clone(&self.staged.lock());
         staged.changes().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len)).sum()
     }
 
@@ -46,10 +44,10 @@ impl BufferedKv {
     /// # Errors
     /// As [`Kv::commit`].
     pub fn flush(&self) -> Result<(), StoreError> {
-        let staged = Arc::clone(&self.staged());
+        let staged = Arc::clone(&self.staged.lock());
         if !staged.is_empty() {
             self.durable.commit(&staged)?;
-            *self.staged() = Arc::default();
+            *self.staged.lock() = Arc::default();
         }
         Ok(())
     }
@@ -57,7 +55,7 @@ impl BufferedKv {
 
 impl Kv for BufferedKv {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let staged = self.staged().changes.get(key).cloned();
+        let staged = self.staged.lock().changes.get(key).cloned();
         staged.map_or_else(|| self.durable.get(key), Ok)
     }
 
@@ -67,7 +65,7 @@ impl Kv for BufferedKv {
         first: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError> {
-        let staged = Arc::clone(&self.staged());
+        let staged = Arc::clone(&self.staged.lock());
         let mut added = (staged.changes.range(first.to_vec()..))
             .take_while(|(key, _)| key.starts_with(prefix))
             .filter_map(|(key, value)| Some((key.as_slice(), value.as_deref()?)))

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{PoisonError, RwLock};
+
+use parking_lot::RwLock;
 
 use super::{Kv, ScanFlow, StoreError, WriteBatch};
 
@@ -21,7 +22,7 @@ impl MemKv {
 
 impl Kv for MemKv {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let pairs = self.pairs.read().unwrap_or_else(PoisonError::into_inner);
+        let pairs = self.pairs.read();
         Ok(pairs.get(key).cloned())
     }
 
@@ -31,7 +32,7 @@ impl Kv for MemKv {
         first: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanFlow,
     ) -> Result<(), StoreError> {
-        let pairs = self.pairs.read().unwrap_or_else(PoisonError::into_inner);
+        let pairs = self.pairs.read();
         let from = (Bound::Included(first), Bound::Unbounded);
         for (key, value) in pairs.range::<[u8], _>(from) {
             if !key.starts_with(prefix) || visit(key, value).is_break() {
@@ -42,7 +43,7 @@ impl Kv for MemKv {
     }
 
     fn commit(&self, batch: &WriteBatch) -> Result<(), StoreError> {
-        let mut pairs = self.pairs.write().unwrap_or_else(PoisonError::into_inner);
+        let mut pairs = self.pairs.write();
         for (key, value) in batch.changes() {
             match value {
                 Some(value) => pairs.insert(key.to_vec(), value.to_vec()),

@@ -1,7 +1,9 @@
 //! Shared access to the state database: the state thread writes it while readers query the chain
 //! index.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use super::buffered::BufferedKv;
 use super::{Kv, StoreError};
@@ -22,7 +24,7 @@ impl SharedKv {
         &self,
         work: impl FnOnce(&BufferedKv) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let kv = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let kv = self.0.read();
         work(kv.as_ref().ok_or(StoreError::Closed)?)
     }
 
@@ -36,6 +38,6 @@ impl SharedKv {
     }
 
     fn replace(&self, kv: Option<Box<dyn Kv>>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = kv.map(BufferedKv::new);
+        *self.0.write() = kv.map(BufferedKv::new);
     }
 }

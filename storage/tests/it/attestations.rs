@@ -4,8 +4,8 @@
 use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use palisade_protocol::attestation::{Answer, Trace};
@@ -17,6 +17,7 @@ use palisade_storage::attestations::{AttestationStore, StoredAttestation};
 use palisade_storage::record::format::{SEGMENT_HEADER_BYTES, decode_record};
 use palisade_storage::request::StorePart;
 use palisade_storage::{ExitKind, Observer, StorageConfig};
+use parking_lot::Mutex;
 
 use crate::setup::{
     ATTESTATION_SEGMENT_BYTES, ask, attest, attestation, chain, config, home, noise, open,
@@ -77,7 +78,7 @@ impl Observer for Syncs {
 
     fn flushed(&self, part: StorePart, _: Duration) {
         if part == StorePart::Attestations {
-            self.0.lock().unwrap().send(()).unwrap();
+            self.0.lock().send(()).unwrap();
         }
     }
 }

@@ -4,9 +4,9 @@
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex};
 
 use palisade_protocol::signing::Step;
 use palisade_protocol::units::Height;
@@ -14,6 +14,7 @@ use palisade_storage::file_system::{FileHandle, FileSystem, OsFileSystem};
 use palisade_storage::record::log::{LogError, RecordLog};
 use palisade_storage::sign::state::{SignState, SignStateError, init};
 use palisade_storage::{Durability, ExitKind, JournalError};
+use parking_lot::Mutex;
 
 use crate::setup::{
     FatalRecorder, ask, config, home, identity, key, log_config, mark, open_with, os, recover,
@@ -46,7 +47,7 @@ impl FaultPlan {
     }
 
     fn note(&self, operation: &'static str, dir: &str) {
-        self.log.lock().unwrap().push((operation, dir.to_owned()));
+        self.log.lock().push((operation, dir.to_owned()));
     }
 }
 
@@ -178,7 +179,7 @@ fn a_failed_sync_poisons_and_is_never_retried() {
         assert!(matches!(error, LogError::Io { .. }), "{error}");
         plan.syncs_until_error.store(u64::MAX, Ordering::SeqCst);
         let attempts = || {
-            let log = plan.log.lock().unwrap();
+            let log = plan.log.lock();
             log.iter().filter(|(operation, _)| *operation == "sync").count()
         };
         let before = attempts();
@@ -265,7 +266,7 @@ fn acknowledged_votes_survive_a_failed_sync() {
         };
         assert_eq!(error.exit(), Some(ExitKind::Durability), "{error}");
         assert!(vote(round + 1).is_err(), "went on after a failed sync");
-        assert!(fatal.0.lock().unwrap().iter().any(|(exit, _)| *exit == ExitKind::Durability));
+        assert!(fatal.0.lock().iter().any(|(exit, _)| *exit == ExitKind::Durability));
         storage.close().unwrap();
         let recovered = recover(home.path());
         if let Some(acknowledged) = acknowledged {
@@ -286,10 +287,10 @@ fn a_vote_is_synced_to_the_wal_then_to_the_sign_state_before_the_reply() {
     let (storage, _) = open_with(with_plan, home.path()).unwrap();
     let entry = |mark| WalEntry::Own { mark, bytes: vec![1; 100] };
     for round in 0..3 {
-        plan.log.lock().unwrap().clear();
+        plan.log.lock().clear();
         let own = entry(mark(1, round, Step::Prevote, b"v"));
         ask(|answer| storage.handle().append_wal(vec![own], Durability::Later, answer)).unwrap();
-        let log = plan.log.lock().unwrap();
+        let log = plan.log.lock();
         let order: Vec<_> =
             log.iter().map(|(operation, dir)| format!("{operation} {dir}")).collect();
         let position = |step: &str| order.iter().position(|done| done == step).unwrap();
@@ -323,12 +324,12 @@ fn a_key_change_does_not_store_the_watermark_before_the_wal() {
     handle.append_wal(vec![vote], Durability::Now, answer).unwrap();
     let (answer, changed) = reply();
     handle.change_key(key().public(), answer).unwrap();
-    plan.log.lock().unwrap().clear();
+    plan.log.lock().clear();
     plan.syncs_until_error.store(0, Ordering::SeqCst);
     drop(release);
     let error = changed.recv().unwrap().unwrap_err();
     assert!(matches!(error, JournalError::Log(_)), "{error}");
     assert!(voted.recv().unwrap().is_err());
-    let log = plan.log.lock().unwrap().clone();
+    let log = plan.log.lock().clone();
     assert!(log.iter().all(|(_, dir)| dir != "sign-state"), "{log:?}");
 }

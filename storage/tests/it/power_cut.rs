@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_protocol::signing::{SignMark, Step};
@@ -18,6 +18,7 @@ use palisade_storage::attestations::AttestationStore;
 use palisade_storage::file_system::{FileHandle, FileSystem};
 use palisade_storage::record::log::{LogConfig, RecordLog};
 use palisade_storage::sign::state::{SignState, init};
+use parking_lot::Mutex;
 
 use crate::setup::{
     ATTESTATION_SEGMENT_BYTES, attestation, chain, identity, log_config, mark, noise, os,
@@ -46,7 +47,7 @@ struct PowerCutFile(Arc<Mutex<FileVersions>>);
 
 impl FileHandle for PowerCutFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        let mut content = self.0.lock().unwrap();
+        let mut content = self.0.lock();
         let offset = usize::try_from(offset).unwrap();
         let end = offset + bytes.len();
         if content.cached.len() < end {
@@ -57,7 +58,7 @@ impl FileHandle for PowerCutFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut content = self.0.lock().unwrap();
+        let mut content = self.0.lock();
         content.durable = content.cached.clone();
         Ok(())
     }
@@ -65,16 +66,16 @@ impl FileHandle for PowerCutFile {
 
 impl PowerCutFileSystem {
     fn content(&self, path: &Path) -> io::Result<Arc<Mutex<FileVersions>>> {
-        let table = self.0.lock().unwrap();
+        let table = self.0.lock();
         table.files.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// Simulates the power cut: writes each file to `dir` with its synced content and a
     /// pseudo-random half of its unsynced sectors.
     fn cut(&self, dir: &Path, seed: u64) {
-        let table = self.0.lock().unwrap();
+        let table = self.0.lock();
         for (index, (path, content)) in (0_u64..).zip(&table.files) {
-            let content = content.lock().unwrap();
+            let content = content.lock();
             let mut bytes = content.durable.clone();
             bytes.resize(content.cached.len(), 0);
             let coins = noise(seed * 1_000 + index, bytes.len() / SECTOR + 1);
@@ -103,30 +104,30 @@ fn relative_path(path: &Path) -> PathBuf {
 impl FileSystem for PowerCutFileSystem {
     fn create(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
         let content = Arc::new(Mutex::new(FileVersions::default()));
-        self.0.lock().unwrap().files.insert(relative_path(path), Arc::clone(&content));
+        self.0.lock().files.insert(relative_path(path), Arc::clone(&content));
         Ok(Box::new(PowerCutFile(content)))
     }
     fn open(&self, path: &Path) -> io::Result<Box<dyn FileHandle>> {
         Ok(Box::new(PowerCutFile(self.content(&relative_path(path))?)))
     }
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        Ok(self.content(&relative_path(path))?.lock().unwrap().cached.clone())
+        Ok(self.content(&relative_path(path))?.lock().cached.clone())
     }
     fn names(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let table = self.0.lock().unwrap();
+        let table = self.0.lock();
         let dir = Path::new(dir.file_name().unwrap());
         let in_dir = table.files.keys().filter(|path| path.starts_with(dir));
         Ok(in_dir.map(|path| path.file_name().unwrap().to_str().unwrap().to_owned()).collect())
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let content = self.content(&relative_path(from))?;
-        let mut table = self.0.lock().unwrap();
+        let mut table = self.0.lock();
         table.files.remove(&relative_path(from));
         table.files.insert(relative_path(to), content);
         Ok(())
     }
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let removed = self.0.lock().unwrap().files.remove(&relative_path(path));
+        let removed = self.0.lock().files.remove(&relative_path(path));
         removed.map(|_| ()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
     fn sync_dir(&self, _: &Path) -> io::Result<()> {
@@ -200,9 +201,9 @@ impl PowerCutFileSystem {
     /// cached.
     fn run_without_sync(&self, path: &Path, write: impl FnOnce()) {
         let content = self.content(path).unwrap();
-        let before = content.lock().unwrap().durable.clone();
+        let before = content.lock().durable.clone();
         write();
-        content.lock().unwrap().durable = before;
+        content.lock().durable = before;
     }
 }
 

@@ -3,8 +3,8 @@
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use palisade_protocol::attestation::{Answer, Trace};
@@ -30,6 +30,7 @@ use palisade_storage::{
     ExitKind, HomeLock, Observer, OpenError, RecoveredData, ReplyCallback, Storage, StorageConfig,
     StorageHandle,
 };
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 /// A little more than the longest record.
@@ -57,7 +58,7 @@ pub(crate) struct FatalRecorder(pub(crate) Mutex<Vec<(ExitKind, String)>>);
 
 impl Observer for FatalRecorder {
     fn fatal(&self, exit: ExitKind, reason: &str) {
-        self.0.lock().unwrap().push((exit, reason.to_owned()));
+        self.0.lock().push((exit, reason.to_owned()));
     }
 }
 
@@ -70,7 +71,7 @@ impl Observer for SnapshotObserver {
     }
 
     fn snapshot_ended(&self, outcome: SnapshotOutcome) {
-        self.0.lock().unwrap().send(outcome).unwrap();
+        self.0.lock().send(outcome).unwrap();
     }
 }
 

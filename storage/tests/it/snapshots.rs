@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -15,6 +14,7 @@ use palisade_storage::request::SnapshotOutcome;
 use palisade_storage::snapshots::{
     LeafSource, SNAPSHOTS_KEPT, SnapshotDownload, SnapshotStore, SnapshotStoreError,
 };
+use parking_lot::Mutex;
 
 use crate::setup::{chain, commit, home, noise, open, open_with_snapshot_outcomes, state};
 
@@ -183,7 +183,7 @@ struct EndlessSource(Mutex<Option<Sender<()>>>);
 impl LeafSource for EndlessSource {
     fn leaves(&self) -> Box<dyn Iterator<Item = Leaf> + '_> {
         Box::new((0_u64..).map(move |index| {
-            drop(self.0.lock().unwrap().take());
+            drop(self.0.lock().take());
             (index.to_be_bytes().to_vec(), vec![1; 30_000])
         }))
     }

@@ -2,12 +2,12 @@
 //! as `slow-files` does, so that they report late, and proposes blocks without any transaction, so that
 //! their reports are included later still. None of this is provable, and so none of it is slashed.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, CommitEvent};
 use palisade_ledger::State;
 use palisade_protocol::block::{Block, Body, Header};
+use parking_lot::Mutex;
 
 use super::slow_files::SlowFiles;
 
@@ -24,7 +24,7 @@ impl ByzantineProfile for EmptyBlocks {
     }
 
     fn block(&self, block: Block, context: &ByzantineContext) -> Block {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         let Some((state, builder)) = state.as_ref().zip(context.builder()) else { return block };
         let Header { build_round, time_ms, .. } = block.header;
         let body = Body::default();
@@ -32,7 +32,7 @@ impl ByzantineProfile for EmptyBlocks {
     }
 
     fn committed(&self, commit: &CommitEvent, _: &ByzantineContext) {
-        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(commit.state.clone());
+        *self.state.lock() = Some(commit.state.clone());
     }
 
     fn file_delay(&self) -> Duration {

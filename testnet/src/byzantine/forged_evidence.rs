@@ -1,7 +1,7 @@
 //! Byzantine profile `forged-evidence`: accuses an honest validator of double voting, with forged
 //! signatures. The node puts the report into its own blocks, which bypasses honest mempools.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use palisade_actors::byzantine::{ByzantineContext, ByzantineProfile, CommitEvent};
 use palisade_protocol::block::Block;
@@ -13,6 +13,7 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::{SubmitEvidence, Tx, TxBody};
 use palisade_protocol::units::{Amount, Round};
 use palisade_protocol::vote::{Vote, VoteKind};
+use parking_lot::Mutex;
 
 /// Fee of each forged report, well above the minimum for its length.
 pub const FORGED_EVIDENCE_FEE: Amount = Amount(200_000);
@@ -68,7 +69,7 @@ impl ByzantineProfile for ForgedEvidence {
     }
 
     fn block(&self, mut block: Block, context: &ByzantineContext) -> Block {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         let is_parent = |last: &&CommitEvent| last.height.next() == block.header.height;
         if let Some(report) =
             last.as_ref().filter(is_parent).and_then(|last| self.forged_report(last, context))
@@ -80,6 +81,6 @@ impl ByzantineProfile for ForgedEvidence {
     }
 
     fn committed(&self, commit: &CommitEvent, _: &ByzantineContext) {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(commit.clone());
+        *self.last.lock() = Some(commit.clone());
     }
 }

@@ -3,7 +3,7 @@
 //! for the block of the current round.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use palisade_actors::byzantine::{
     ByzantineContext, ByzantineProfile, CommitEvent, OutgoingConsensus,
@@ -15,6 +15,7 @@ use palisade_protocol::keys::SecretKey;
 use palisade_protocol::signed::Signed;
 use palisade_protocol::units::{Round, TimeMs};
 use palisade_protocol::vote::{BodyPlace, Proposal};
+use parking_lot::Mutex;
 
 use super::flood::unpayable_transfer;
 
@@ -32,12 +33,6 @@ pub(super) struct HeavyProposals {
     body: OnceLock<Body>,
     /// The blocks proposed for the current height, kept to answer requests for them.
     blocks: Mutex<BTreeMap<BlockId, Vec<u8>>>,
-}
-
-impl HeavyProposals {
-    fn blocks(&self) -> MutexGuard<'_, BTreeMap<BlockId, Vec<u8>>> {
-        self.blocks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Signs as many transfers as fit into a block.
@@ -89,7 +84,7 @@ impl ByzantineProfile for HeavyProposals {
     }
 
     fn own_block(&self, id: &BlockId) -> Option<Vec<u8>> {
-        self.blocks().get(id).cloned()
+        self.blocks.lock().get(id).cloned()
     }
 
     /// Proposes a heavy block for each later round of the next height in which this node is the
@@ -103,7 +98,7 @@ impl ByzantineProfile for HeavyProposals {
             return;
         };
         let body = self.body.get_or_init(|| full_body(key, context));
-        self.blocks().clear();
+        self.blocks.lock().clear();
         for round in (1..=ROUNDS_AHEAD).map(Round) {
             let proposer = roster.proposer(round);
             if proposer.is_none_or(|entry| entry.consensus_key != key.public()) {
@@ -115,7 +110,7 @@ impl ByzantineProfile for HeavyProposals {
             let body = body.clone();
             let block = Block { header, body };
             let id = block.id();
-            self.blocks().insert(id, block.to_bytes());
+            self.blocks.lock().insert(id, block.to_bytes());
             let proposal = Proposal {
                 height,
                 round,

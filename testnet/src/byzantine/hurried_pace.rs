@@ -6,7 +6,6 @@
 //! signatures for a height far ahead.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use palisade_actors::byzantine::{
     ByzantineContext, ByzantineProfile, CommitEvent, OutgoingConsensus,
@@ -19,6 +18,7 @@ use palisade_protocol::validators::ValidatorSet;
 use palisade_protocol::vote::{
     Certificate, CertificateSignature, CommitCertificate, RelayedCertificate, Vote, VoteKind,
 };
+use parking_lot::Mutex;
 
 /// Number of heights by which this node falsely claims to be ahead of the chain.
 const CLAIMED_LEAD: u64 = 5_000;
@@ -71,7 +71,7 @@ pub(super) struct HurriedPace {
 
 impl HurriedPace {
     fn add_precommit(&self, vote: &Signed<Vote>, context: &ByzantineContext) {
-        let mut precommits = self.precommits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut precommits = self.precommits.lock();
         if let Some(certificate) = precommits.add(vote) {
             publish_certificate(certificate, context);
         }
@@ -118,7 +118,7 @@ impl ByzantineProfile for HurriedPace {
     /// Starts to collect the precommits of the next height, and claims to be far ahead.
     fn committed(&self, commit: &CommitEvent, context: &ByzantineContext) {
         let height = commit.height.next();
-        *self.precommits.lock().unwrap_or_else(PoisonError::into_inner) = Precommits {
+        *self.precommits.lock() = Precommits {
             height,
             set: commit.state.validator_set(height).cloned().unwrap_or_default(),
             votes: BTreeMap::new(),

@@ -4,9 +4,10 @@
 //! whether to drop it and how long to delay it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::plan::LinkDelay;
@@ -111,7 +112,7 @@ impl Links {
 
     /// Injects a fault into the links of these nodes, in both directions.
     pub(super) fn inject(&self, fault: LinkFault, nodes: &[String]) {
-        for ((from, to), state) in self.states().iter_mut() {
+        for ((from, to), state) in self.states.lock().iter_mut() {
             let [has_from, has_to] = [from, to].map(|node| nodes.contains(&self.names[*node]));
             let is_affected = match fault {
                 LinkFault::Partition => has_from != has_to,
@@ -125,14 +126,10 @@ impl Links {
 
     /// Decides how long a datagram takes. Returns `None` if it is lost.
     pub(super) fn transit_time(&self, link: Link) -> Option<Duration> {
-        let state = self.states().get(&link).copied()?;
+        let state = self.states.lock().get(&link).copied()?;
         let is_lost =
             state.is_cut || (state.loss_percent > 0 && random_percent() < state.loss_percent);
         (!is_lost).then_some(state.zone_delay + state.fault_delay)
-    }
-
-    fn states(&self) -> MutexGuard<'_, BTreeMap<Link, LinkState>> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 use std::io::Read;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::DeclineReason;
 use palisade_protocol::manifest::{InputManifest, ModelManifest};
 use palisade_sandbox::{CancelToken, SharedFile};
+use parking_lot::Mutex;
 
 use crate::capacity::Allowance;
 use crate::engine::{Engine, RunEnd, RunSlot, SeatWork};
@@ -182,7 +183,7 @@ impl SlotThread {
         let mut slot: Option<Box<dyn RunSlot>> = None;
         loop {
             // A statement of its own, so that the lock is released before the task is performed.
-            let next = self.queue.lock().unwrap_or_else(PoisonError::into_inner).recv();
+            let next = self.queue.lock().recv();
             let Ok((task, cancel)) = next else {
                 return;
             };

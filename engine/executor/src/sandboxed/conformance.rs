@@ -8,14 +8,15 @@
 //! out of service in that way. So a check that ends without a digest counts only if no job ran beside it.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
 use palisade_sandbox::CancelToken;
+use parking_lot::{Condvar, Mutex};
 
 use crate::engine::{DigestFault, EngineStatus, VectorResults, VectorsFailed};
 
@@ -70,22 +71,18 @@ impl SharedStatus {
         RunningTask(self.clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, LastRun> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn get(&self) -> EngineStatus {
-        self.lock().status()
+        self.last.lock().status()
     }
 
     /// Blocks until the first check has ended.
     pub(super) fn wait_for_first_check(&self) -> EngineStatus {
-        drop(self.ended.wait_while(self.lock(), |last| last.results.is_none()));
+        self.ended.wait_while(&mut self.last.lock(), |last| last.results.is_none());
         self.get()
     }
 
     pub(super) fn require(&self, expected: Digest) {
-        self.lock().expected = expected;
+        self.last.lock().expected = expected;
     }
 }
 
@@ -161,7 +158,7 @@ impl Checker {
             }
             let previous = self.status.get();
             if !is_disturbed {
-                self.status.lock().results = Some(results);
+                self.status.last.lock().results = Some(results);
             }
             self.status.ended.notify_all();
             let status = self.status.get();
@@ -215,12 +212,9 @@ mod tests {
     }
 
     fn next_status(check: &ConformanceCheck, previous: &EngineStatus) -> EngineStatus {
-        check
-            .status
-            .ended
-            .wait_while(check.status.lock(), |last| last.status() == *previous)
-            .unwrap()
-            .status()
+        let mut last = check.status.last.lock();
+        check.status.ended.wait_while(&mut last, |last| last.status() == *previous);
+        last.status()
     }
 
     #[test]

@@ -5,9 +5,8 @@
 //! [`RequestSignature::check_body`] compares it with the signed digest.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{MutexGuard, PoisonError};
 
-use palisade_api::auth::{self, ParsedSignature, SignatureHeaders, UsedNonces};
+use palisade_api::auth::{self, ParsedSignature, SignatureHeaders};
 use palisade_api::{ErrorCode, Problem};
 use palisade_http::RequestHead;
 use palisade_http::header::HeaderMap;
@@ -38,10 +37,6 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, 
     }
 }
 
-fn nonces(shared: &ApiState) -> MutexGuard<'_, UsedNonces> {
-    shared.nonces.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Parses and checks the signature headers. Returns `None` if the route ignores signatures, or if a
 /// signature is optional and absent.
 pub(crate) fn parse<'a>(
@@ -65,7 +60,7 @@ pub(crate) fn parse<'a>(
     if header(headers, auth::NODE_HEADER)? != shared.node_id {
         return Err(Problem::new(ErrorCode::AuthNode, format!("this is {}", shared.node_id)));
     }
-    nonces(shared).check(&parsed, palisade_clock::unix_seconds())?;
+    shared.nonces.lock().check(&parsed, palisade_clock::unix_seconds())?;
     Ok(Some(RequestSignature { parsed, digest }))
 }
 
@@ -112,7 +107,7 @@ impl RequestSignature<'_> {
         }
         // The nonce is recorded only now, so that forged signatures and unknown keys cannot fill
         // the nonce table.
-        nonces(shared).take(&self.parsed, palisade_clock::unix_seconds())?;
+        shared.nonces.lock().take(&self.parsed, palisade_clock::unix_seconds())?;
         Ok(Caller::new(roles, Some(key)))
     }
 

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::stream;
@@ -22,6 +22,7 @@ use palisade_protocol::digest::Address;
 use palisade_protocol::events::{Domain, Event};
 use palisade_protocol::units::Height;
 use palisade_storage::chain_index::EventId;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -61,7 +62,7 @@ impl FrameCache {
     /// The frames of a block. Those of an older block than the cached ones are not kept, so a slow
     /// reader displaces nothing.
     fn frames_for(&self, block: &HeightEvents) -> BlockFrames {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         if let Some((_, frames)) = cached.iter().find(|(height, _)| *height == block.height) {
             return frames.clone();
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use palisade_api::models::{ModelDetails, ModelInfo, ModelList, ModelListSchema};
 use palisade_api::{ErrorCode, Problem};
@@ -10,6 +10,7 @@ use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::manifest::ModelManifest;
 use palisade_storage::blobs::{BlobClass, BlobStore};
+use parking_lot::Mutex;
 
 use crate::panic::run_blocking;
 use crate::server::api_state::ApiState;
@@ -27,7 +28,7 @@ pub(crate) struct ModelSummaries(Mutex<BTreeMap<Digest, ModelInfo>>);
 
 impl ModelSummaries {
     fn get(&self, root: Digest, blobs: &BlobStore) -> Option<ModelInfo> {
-        let lock_cache = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock_cache = || self.0.lock();
         if let Some(cached) = lock_cache().get(&root) {
             return Some(cached.clone());
         }

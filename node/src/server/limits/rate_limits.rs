@@ -14,7 +14,6 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;
 use std::num::NonZeroU32;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use governor::clock::{Clock, DefaultClock};
@@ -23,6 +22,7 @@ use governor::state::keyed::DefaultKeyedStateStore;
 use governor::{Quota, RateLimiter};
 use palisade_http::network_of;
 use palisade_protocol::digest::Address;
+use parking_lot::Mutex;
 
 /// Factor for the limits on local (development) chains, where all clients share one IP address.
 pub(crate) const LOCAL_FACTOR: u32 = 8;
@@ -174,12 +174,8 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
         }
     }
 
-    fn credits(&self) -> MutexGuard<'_, HashMap<K, u32>> {
-        self.credits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn credit(&self, key: K, requests: u32) {
-        let mut credits = self.credits();
+        let mut credits = self.credits.lock();
         // Halving drops the keys with the fewest credits first, and so keeps those that have paid
         // most.
         while credits.len() > CREDITED_KEYS_MAX {
@@ -201,7 +197,7 @@ impl<K: Clone + Eq + Hash, C: Clock> ClassLimiters<K, C> {
             ) {
                 return Err(seconds);
             }
-            let mut credits = self.credits();
+            let mut credits = self.credits.lock();
             let left = credits.get_mut(key).filter(|left| **left > 0).ok_or(seconds)?;
             *left -= 1;
             Ok(())

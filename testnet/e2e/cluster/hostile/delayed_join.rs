@@ -22,7 +22,7 @@ use palisade_net::{
 };
 use palisade_net_fixtures::raw::{RawPeer, frame, protocol_name, record};
 use palisade_net_fixtures::support::{TestPeer, TestTransport, chain, next, unstaked};
-use palisade_net_fixtures::world::{FakeBackend, lock};
+use palisade_net_fixtures::world::FakeBackend;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::digest::{Digest, ValidatorId, sha256};
 use palisade_protocol::keys::SecretKey;
@@ -138,7 +138,7 @@ fn offering_peer(
     let blobs = Arc::new(SlowChunks { chunks, delay, requests: AtomicUsize::new(0) });
     let world = Arc::new(FakeBackend::default());
     let registry = Registry::new();
-    *lock(&world.snapshot) = SnapshotResponse::Offer(Box::new(offer));
+    *world.snapshot.lock() = SnapshotResponse::Offer(Box::new(offer));
     let interface = NodeInterface {
         blobs: blobs.clone(),
         chain: world.clone(),
@@ -257,7 +257,7 @@ fn join_under_attack() -> Duration {
             seed.handle.view().peers.iter().any(|row| row.peer == validator)
         });
         let peers = hostile.iter().map(|(node, _)| node).chain([&seed]).map(TestPeer::address);
-        (join(&net, &peers.collect::<Vec<_>>()), lock(&seed.stop().known).len())
+        (join(&net, &peers.collect::<Vec<_>>()), seed.stop().known.lock().len())
     };
     let (took, known) = settle_during(&net, || {
         std::thread::scope(|scope| {

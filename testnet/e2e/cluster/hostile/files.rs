@@ -149,10 +149,10 @@ fn manifests_publish_no_input_and_harm_only_their_senders() {
         assert_eq!(list(&post(&thief, input)["missing"]).len(), 1);
         let claimed = digits.with_model_file(digits.bundle.clone());
         let peer = net.connect_peer(90, "127.4.12.2");
-        *peer.world.blob.lock().unwrap() = encode(&claimed.model);
+        *peer.world.blob.lock() = encode(&claimed.model);
         assert_eq!(thief.register(&claimed.model, &claimed.file).status, 202);
         cluster.wait_until("alice has the manifest, and asks for its file", || {
-            peer.world.accesses.lock().unwrap().len() >= 2
+            peer.world.accesses.lock().len() >= 2
         });
 
         // Seven accounts claim that one chunk is another file, and then a file of 2,048 copies.
