@@ -39,15 +39,6 @@ pub enum RunSpecError {
     /// The runner profile allows no writable directory.
     #[error("the runner profile has no scratch directory")]
     ScratchInRunner,
-    /// The size of the scratch directory or a name to collect is invalid.
-    #[error("scratch: {0}")]
-    Scratch(&'static str),
-    /// More files to collect than [`COLLECT_FILES_MAX`](crate::COLLECT_FILES_MAX).
-    #[error("scratch: {count} files to collect, at most {max}")]
-    TooManyCollectedFiles { count: usize, max: usize },
-    /// The byte limit for collected files exceeds the size of the scratch directory.
-    #[error("scratch: collect_bytes is {bytes}, but the directory holds only {max} bytes")]
-    CollectBytes { bytes: u64, max: u64 },
     /// The isolation [`Tier`](crate::Tier) of this host does not allow the profile.
     #[error("profile {profile} is not allowed on tier {tier}")]
     Tier { profile: &'static str, tier: String },

@@ -226,30 +226,6 @@ pub(crate) fn duplicate_above(fd: BorrowedFd<'_>, first: i32) -> SysResult<Owned
     check_result(libc::c_long::from(result)).map(|_| own_fd(result))
 }
 
-/// Opens a file below `directory` for reading. Does not follow symbolic links or leave the directory, and
-/// does not block on a FIFO.
-pub(crate) fn open_beneath(directory: BorrowedFd<'_>, name: &str) -> SysResult<OwnedFd> {
-    let name = CString::new(name).map_err(|_| libc::EINVAL)?;
-    let flags = libc::O_RDONLY | libc::O_NONBLOCK | libc::O_CLOEXEC | libc::O_NOCTTY;
-    // The fields are `flags`, `mode` and `resolve`.
-    let how: [u64; 3] = [
-        u64::from(flags.unsigned_abs()),
-        0,
-        libc::RESOLVE_BENEATH | libc::RESOLVE_NO_SYMLINKS | libc::RESOLVE_NO_MAGICLINKS,
-    ];
-    // SAFETY: `how` has the layout of `struct open_how` (three u64) and its exact size is passed.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_openat2,
-            directory.as_raw_fd(),
-            name.as_ptr(),
-            how.as_ptr(),
-            size_of_val(&how),
-        )
-    };
-    Ok(own_fd(to_i32(check_result(result)?)?))
-}
-
 /// Changes the working directory, which the next child inherits.
 pub(crate) fn change_directory(fd: BorrowedFd<'_>) -> SysResult<()> {
     // SAFETY: the descriptor is borrowed, so it is open.

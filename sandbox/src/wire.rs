@@ -10,7 +10,6 @@
 //!  | -- Prepare [cgroup] ---------------> |   creates a spare, which reads the next message
 //!  | -- Start [program, stdio, inputs] -> |   per job; read by the spare, else by the launcher
 //!  | <- Started [pidfd] ----------------- |
-//!  | <- Scratch [directory] ------------- |   only if the job has a scratch directory
 //!  | <- Ended --------------------------- |
 //! ```
 //! A *spare* is a process that is set up before its job arrives. `Discard` ends a spare that is not
@@ -89,8 +88,7 @@ pub(crate) struct StartJob {
     /// Path of the program on the host; empty if unknown. Used to mount the program at `/program` in a
     /// root with a scratch directory.
     pub(crate) program_path: Vec<u8>,
-    /// Size in bytes and number of inodes of the scratch directory.
-    pub(crate) scratch: Option<(u64, u64)>,
+    pub(crate) has_scratch: bool,
     pub(crate) limited_by: LimitedBy,
 }
 
@@ -118,8 +116,6 @@ pub(crate) enum LauncherReply {
     Started {
         pid: i32,
     },
-    /// Carries the job's scratch directory.
-    Scratch,
     Ended(Box<JobEnd>),
     /// The spare was killed. If the slot has sent a `Start`, the spare may have received it. The
     /// slot then gives up that run and replaces the launcher.

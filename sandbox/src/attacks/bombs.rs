@@ -228,7 +228,7 @@ fn fill_scratch(_: &str) -> AttackOutcome {
     }
 }
 
-/// Fills the scratch directory with empty files, far more than the inodes that `run.rs` gives it.
+/// Fills the scratch directory with empty files, far more than it has inodes.
 fn fill_inodes(_: &str) -> AttackOutcome {
     for number in 0..100_000u32 {
         if let Err(error) = std::fs::File::create(format!("/scratch/{number}")) {

@@ -7,7 +7,7 @@ use super::{Attack, AttackKind, PROBE_MODE};
 use crate::job::outcome::RunOutcome;
 use crate::job::report::RunReport;
 use crate::job::shared::SharedFile;
-use crate::job::spec::{Profile, RunSpec, Scratch};
+use crate::job::spec::{Profile, RunSpec};
 use crate::supervisor::cancel::CancelToken;
 use crate::supervisor::slot::Slot;
 
@@ -110,10 +110,7 @@ fn probe_spec(slot: &Slot, profile: Profile, arguments: &[&str]) -> io::Result<R
     args.extend(arguments);
     let mut spec = RunSpec::new(slot.own_program()?, profile, &args);
     // Several attacks need `/scratch`, or the devices that only a job with scratch has.
-    if profile == Profile::Native {
-        spec.scratch =
-            Some(Scratch { bytes: 4 << 20, inodes: 256, collect: Vec::new(), collect_bytes: 0 });
-    }
+    spec.has_scratch = profile == Profile::Native;
     Ok(spec)
 }
 

@@ -70,7 +70,7 @@ fn run_command(words: &[&str]) -> i32 {
         }
         ["read-one-byte"] => exit_code(io::stdin().read_exact(&mut [0u8; 1])),
         ["write-scratch", name, bytes] => write_scratch(name, bytes.parse().unwrap_or(0)),
-        ["tricks"] => exit_code(create_special_files()),
+        ["count-scratch"] => count_scratch_files(),
         ["attempts"] => print_attack_names(),
         ["attack", name, target] => match palisade_sandbox::attacks::perform(name, target) {
             Some(attempt) => {
@@ -341,17 +341,10 @@ fn write_scratch(name: &str, bytes: usize) -> i32 {
     exit_code(std::fs::write(format!("/scratch/{name}"), vec![b'x'; bytes]))
 }
 
-/// Creates links, a FIFO and directories in the scratch directory, and moves a file to another directory.
-fn create_special_files() -> io::Result<()> {
-    std::env::set_current_dir("/scratch")?;
-    std::fs::write("plain", "plain")?;
-    std::os::unix::fs::symlink("plain", "symlink")?;
-    std::os::unix::fs::symlink("/proc/self/exe", "outward")?;
-    std::fs::hard_link("plain", "hardlink")?;
-    nix::unistd::mkfifo("fifo", nix::sys::stat::Mode::S_IRWXU)?;
-    std::fs::create_dir_all("a/b")?;
-    std::fs::write("a/moved", "moved")?;
-    std::fs::rename("a/moved", "a/b/moved")
+/// Exits with the number of files in the scratch directory.
+fn count_scratch_files() -> i32 {
+    let files = std::fs::read_dir("/scratch").expect("a scratch directory");
+    files.count().try_into().unwrap_or(i32::MAX)
 }
 
 /// Counts open descriptors, children, mounts below the work directory, and control groups of this process.

@@ -34,11 +34,9 @@ use crate::wire::StageTimes;
 pub(crate) const STATUS_FAILED: u8 = 1;
 /// Tag: init (the job's pid 1) has reaped the program, and the value is the program's wait status.
 pub(crate) const STATUS_INIT: u8 = 2;
-/// Tag: the message carries the descriptor of the scratch directory.
-pub(crate) const STATUS_SCRATCH: u8 = 3;
 /// Tag: a process that was prepared in advance has received its job, and the value is the job's
 /// wall-clock limit in milliseconds.
-pub(crate) const STATUS_TAKEN: u8 = 4;
+pub(crate) const STATUS_TAKEN: u8 = 3;
 /// Size of a status message: tag, stage, two zero bytes, and the value in native byte order.
 pub(crate) const STATUS_BYTES: usize = 8;
 
@@ -260,11 +258,9 @@ pub(crate) fn prepare(context: &ChildContext<'_>) {
 /// Performs the remaining steps and executes the program. Does not return.
 pub(crate) fn become_job(context: &ChildContext<'_>, plan: &ExecPlan<'_>) -> ! {
     // Mounting needs the capabilities of the user namespace, which are dropped below.
-    if context.layers.namespaces
-        && let Some(options) = plan.scratch
-    {
+    if context.layers.namespaces && plan.has_scratch {
         root::detach_old_root(context, plan);
-        root::mount_scratch(context, plan, options);
+        root::mount_scratch(context, plan);
         record_stage(context, SetupStage::Scratch);
     }
     set_rlimits(context, plan);

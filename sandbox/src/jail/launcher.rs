@@ -4,7 +4,7 @@
 //! its launcher (see `wire.rs`):
 //!
 //! ```text
-//! Setup -> Ready -> ( [Prepare ->] Start -> Started [-> Scratch] -> Ended )*  until end of file
+//! Setup -> Ready -> ( [Prepare ->] Start -> Started -> Ended )*  until end of file
 //! ```
 //! Most of the setup does not depend on the job and is done in advance: `Prepare` creates a *spare*, a
 //! process that waits inside its namespaces and receives the next `Start` itself. If the spare is
@@ -169,7 +169,7 @@ impl Launcher {
 
     /// Runs one job to its end. A failed setup of the job is not an error: `Ended` reports it.
     fn run_job(&mut self, (start, mut fds): ReceivedJob) -> Result<(), WireError> {
-        let config = SpareConfig::of(start.profile, start.scratch.is_some());
+        let config = SpareConfig::of(start.profile, start.has_scratch);
         // If the message carries no control group, the job uses the group that came with `Prepare`.
         let has_cgroup = fds.len() == JOB_FDS + usize::from(start.inputs) + 1;
         if start.limited_by == LimitedBy::JobCgroup && has_cgroup {

@@ -1,4 +1,4 @@
-//! Defines the [`ExecPlan`] of a job: its arguments, rlimits, descriptor numbers and mount options.
+//! Defines the [`ExecPlan`] of a job: its arguments, rlimits and descriptor numbers.
 //!
 //! The last setup steps before `execveat` (`child::become_job`) must not allocate, so `request.rs`
 //! prepares all their data with the functions of this module.
@@ -26,8 +26,7 @@ const RUNNER_CPU_FACTOR: u64 = 2;
 pub(crate) struct ExecPlan<'a> {
     pub(crate) argv: &'a [*const c_char],
     pub(crate) envp: &'a [*const c_char],
-    /// Mount options of the scratch directory, if the job has one.
-    pub(crate) scratch: Option<&'a CStr>,
+    pub(crate) has_scratch: bool,
     /// Landlock access rights on the scratch directory.
     pub(crate) scratch_rights: u64,
     /// Descriptor of the Landlock ruleset.
@@ -66,14 +65,6 @@ impl CStringArray {
 /// Assigns descriptors 0 to 2 to the streams and the following ones to the inputs.
 pub(crate) fn descriptor_moves(streams_and_inputs: &[OwnedFd]) -> Vec<(RawFd, RawFd)> {
     streams_and_inputs.iter().zip(0..).map(|(fd, to)| (fd.as_raw_fd(), to)).collect()
-}
-
-/// Mount options of a scratch directory with this size in bytes and number of inodes.
-pub(crate) fn scratch_options(scratch: (u64, u64)) -> Result<CString, i32> {
-    let (bytes, inodes) = scratch;
-    // The root directory itself counts as one inode.
-    let text = format!("mode=0700,size={bytes},nr_inodes={}", inodes.saturating_add(1));
-    CString::new(text).map_err(|_| libc::EINVAL)
 }
 
 /// Path of the program below `/old`, where the host's root is mounted during setup; `None` if the path is unknown.
@@ -148,7 +139,7 @@ mod tests {
             inputs: 0,
             limits: Limits::ceiling(profile),
             profile,
-            scratch: None,
+            has_scratch: false,
             program_path: Vec::new(),
             limited_by,
         }
@@ -202,11 +193,5 @@ mod tests {
         for resource in [libc::RLIMIT_CORE, libc::RLIMIT_MEMLOCK, libc::RLIMIT_MSGQUEUE] {
             assert_eq!(limit(&start, resource), Some((0, 0)));
         }
-    }
-
-    #[test]
-    fn scratch_gets_an_extra_inode_for_its_root() {
-        let options = scratch_options((4096, 2)).unwrap();
-        assert_eq!(options.to_str().unwrap(), "mode=0700,size=4096,nr_inodes=3");
     }
 }

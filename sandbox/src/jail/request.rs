@@ -110,7 +110,6 @@ fn prepare_and_execute(
     let program = fds.remove(0);
     let argv = CStringArray::new(&start.args).map_err(failed)?;
     let envp = CStringArray::new(&start.env).map_err(failed)?;
-    let scratch = start.scratch.map(plan::scratch_options).transpose().map_err(failed)?;
     let program_path = plan::program_path(&start.program_path).map_err(failed)?;
     let job_main = own.main_of(&start, &program);
     let arguments: Vec<_> = start.args.iter().cloned().map(OsString::from_vec).collect();
@@ -123,7 +122,7 @@ fn prepare_and_execute(
     let plan = ExecPlan {
         argv: &argv.pointers,
         envp: &envp.pointers,
-        scratch: scratch.as_deref(),
+        has_scratch: start.has_scratch,
         scratch_rights: landlock::scratch_rights(),
         ruleset: ruleset.as_raw_fd(),
         rlimits: &plan::rlimits(&start),

@@ -16,9 +16,12 @@ use std::ffi::{CStr, c_int, c_long};
 use std::os::fd::RawFd;
 use std::ptr;
 
-use super::child::{ChildContext, STATUS_BYTES, STATUS_SCRATCH, fail, record_stage, require};
+use super::child::{ChildContext, fail, record_stage, require};
 use super::plan::ExecPlan;
 use super::stage::SetupStage;
+
+/// Mount options of the scratch directory. Its root takes one of the inodes.
+const SCRATCH_OPTIONS: &CStr = c"mode=0700,size=4m,nr_inodes=257";
 
 const OPEN_TREE_CLONE: c_long = 1;
 const MOVE_MOUNT_F_EMPTY_PATH: c_long = 4;
@@ -197,9 +200,9 @@ fn mount_program(program: RawFd, path: &CStr) {
     }
 }
 
-/// For a job with scratch: mounts a tmpfs, makes it the working directory, sends its descriptor to the
-/// launcher, and adds Landlock rules for it and the devices.
-pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, options: &CStr) {
+/// For a job with scratch: mounts a tmpfs, makes it the working directory, and adds Landlock rules for it
+/// and the devices.
+pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>) {
     let status = context.status;
     let path = c"/scratch".as_ptr();
     // SAFETY: all strings are NUL-terminated and outlive the calls.
@@ -210,7 +213,7 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
             path,
             c"tmpfs".as_ptr(),
             libc::MS_NOSUID | libc::MS_NODEV | libc::MS_NOEXEC,
-            options.as_ptr().cast(),
+            SCRATCH_OPTIONS.as_ptr().cast(),
         );
         require(status, SetupStage::Scratch, c_long::from(mounted));
         let entered = libc::chdir(path);
@@ -229,9 +232,6 @@ pub(crate) fn mount_scratch(context: &ChildContext<'_>, plan: &ExecPlan<'_>, opt
             }
         }
     }
-    // The descriptor keeps the file system alive after the job, so that the slot can collect its
-    // files.
-    require(status, SetupStage::Scratch, send_directory(status, directory));
 }
 
 fn add_landlock_rule(status: RawFd, ruleset: RawFd, rights: u64, beneath: RawFd) {
@@ -253,29 +253,4 @@ fn add_landlock_rule(status: RawFd, ruleset: RawFd, rights: u64, beneath: RawFd)
         )
     };
     require(status, SetupStage::Landlock, added);
-}
-
-/// Sends the descriptor of the scratch directory to the launcher over the status socket. All
-/// buffers are on the stack.
-fn send_directory(status: RawFd, directory: RawFd) -> c_long {
-    #[repr(C, align(8))]
-    struct Control([u8; 32]);
-    let mut control = Control([0; 32]);
-    let mut body: [u8; STATUS_BYTES] = [STATUS_SCRATCH, 0, 0, 0, 0, 0, 0, 0];
-    // SAFETY: all buffers live on this frame; `control` is aligned for cmsghdr and larger than
-    // CMSG_SPACE(4), so the first header and its data lie within it.
-    unsafe {
-        let mut slice = libc::iovec { iov_base: body.as_mut_ptr().cast(), iov_len: body.len() };
-        let mut message: libc::msghdr = std::mem::zeroed();
-        message.msg_iov = &raw mut slice;
-        message.msg_iovlen = 1;
-        message.msg_control = control.0.as_mut_ptr().cast();
-        message.msg_controllen = libc::CMSG_SPACE(4) as usize;
-        let header = libc::CMSG_FIRSTHDR(&raw const message);
-        (*header).cmsg_level = libc::SOL_SOCKET;
-        (*header).cmsg_type = libc::SCM_RIGHTS;
-        (*header).cmsg_len = libc::CMSG_LEN(4) as usize;
-        libc::CMSG_DATA(header).cast::<RawFd>().write_unaligned(directory);
-        libc::syscall(libc::SYS_sendmsg, status, &raw const message, libc::MSG_NOSIGNAL)
-    }
 }

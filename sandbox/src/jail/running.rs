@@ -120,15 +120,15 @@ impl RunningProcess {
     fn handle_status(&mut self, slot: &OwnedFd) -> Result<bool, WireError> {
         let mut bytes = [0u8; STATUS_BYTES];
         let flags = MsgFlags::MSG_DONTWAIT;
-        let (tag, stage, value, mut fds) =
-            match wire::receive_bytes(self.status.as_fd(), &mut bytes, flags) {
-                Ok((STATUS_BYTES, fds)) => {
-                    let [tag, stage, _, _, value @ ..] = bytes;
-                    (tag, stage, i32::from_ne_bytes(value), fds)
-                }
-                Ok(_) | Err(WireError::Closed | WireError::WouldBlock) => return Ok(false),
-                Err(error) => return Err(error),
-            };
+        let (tag, stage, value) = match wire::receive_bytes(self.status.as_fd(), &mut bytes, flags)
+        {
+            Ok((STATUS_BYTES, _)) => {
+                let [tag, stage, _, _, value @ ..] = bytes;
+                (tag, stage, i32::from_ne_bytes(value))
+            }
+            Ok(_) | Err(WireError::Closed | WireError::WouldBlock) => return Ok(false),
+            Err(error) => return Err(error),
+        };
         match tag {
             child::STATUS_TAKEN => {
                 let wall = Duration::from_millis(u64::try_from(value).unwrap_or(0));
@@ -139,11 +139,6 @@ impl RunningProcess {
                 self.setup_error = SetupStage::from_code(stage).map(|stage| (stage, value));
             }
             child::STATUS_INIT => self.init_status = Some(value),
-            child::STATUS_SCRATCH => {
-                if let Some(directory) = fds.pop() {
-                    wire::send(slot.as_fd(), &LauncherReply::Scratch, &[directory.as_fd()])?;
-                }
-            }
             _ => return Ok(false),
         }
         Ok(true)

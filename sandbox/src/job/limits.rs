@@ -17,8 +17,6 @@ const FIXED_DESCRIPTORS: u64 = 5;
 const _: () = assert!(INPUTS_MAX as u64 + FIXED_DESCRIPTORS <= RUNNER_OPEN_FILES);
 /// Maximum total size of arguments and environment, which are sent to the launcher in one message.
 pub const ARGUMENT_BYTES_MAX: usize = 160 << 10;
-/// Maximum number of scratch files that a job can return.
-pub const COLLECT_FILES_MAX: usize = 64;
 /// Stack size of a job.
 pub(crate) const STACK_BYTES: u64 = 8 << 20;
 /// Maximum number of pending signals of a job.

@@ -36,15 +36,6 @@ pub struct ResourceUsage {
     pub output_bytes: u64,
 }
 
-/// A scratch file that was requested in [`Scratch::collect`](crate::Scratch::collect).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CollectedFile {
-    /// Path relative to the scratch directory, as requested.
-    pub name: String,
-    /// Content of the file, or the errno that explains why there is none.
-    pub content: Result<Vec<u8>, i32>,
-}
-
 /// The result of one run.
 #[derive(Debug, Clone)]
 pub struct RunReport {
@@ -54,7 +45,6 @@ pub struct RunReport {
     pub stdout: Vec<u8>,
     /// Standard error up to its limit.
     pub stderr: Vec<u8>,
-    pub files: Vec<CollectedFile>,
     /// Isolation tier of this host.
     pub tier: Tier,
     /// Time from the request until the launcher reported that a process had received the job.

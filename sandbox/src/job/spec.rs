@@ -2,14 +2,13 @@
 
 use std::fs::File;
 use std::io;
-use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use super::input::SealedInput;
-use super::limits::{ARGUMENT_BYTES_MAX, COLLECT_FILES_MAX, INPUTS_MAX, Limits};
+use super::limits::{ARGUMENT_BYTES_MAX, INPUTS_MAX, Limits};
 use crate::error::RunSpecError;
 use crate::wire::{Decode, Encode};
 
@@ -20,12 +19,6 @@ pub const ENVIRONMENT_ALLOWED: &[&str] = &["RUST_BACKTRACE", "LANG"];
 /// Bytes added to the size of each argument and environment entry: an upper bound on its length
 /// prefix in the message to the launcher.
 const ARGUMENT_OVERHEAD_BYTES: usize = 16;
-/// The allowed sizes of a scratch directory. For tmpfs, a size of 0 would mean no limit.
-const SCRATCH_BYTES: RangeInclusive<u64> = 4 << 10..=16 << 20;
-/// The allowed numbers of its files and directories.
-const SCRATCH_INODES: RangeInclusive<u64> = 2..=1024;
-/// The longest name of a file to collect, as `NAME_MAX` of Linux.
-const COLLECT_NAME_BYTES_MAX: usize = 255;
 
 /// The kind of a job, which selects its seccomp filter and its maximum limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
@@ -52,7 +45,7 @@ impl Profile {
 pub struct Program {
     file: Arc<OwnedFd>,
     /// Absolute path without symbolic links; empty if unknown. The job executes `file`; the path is
-    /// used only to provide `/proc/self/exe` to a job with [`Scratch`].
+    /// used only to provide `/proc/self/exe` to a job with a scratch directory.
     path: Arc<[u8]>,
 }
 
@@ -86,21 +79,6 @@ impl AsFd for Program {
     }
 }
 
-/// A writable directory `/scratch` in memory, which exists only during the job and is its working
-/// directory. The job also gets what shells and other tools need: `/tmp` (a link to `/scratch`), the
-/// devices null, zero, full, random and urandom, and `/proc/self/exe`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Scratch {
-    /// Size of the file system, from 4 KiB to 16 MiB.
-    pub bytes: u64,
-    /// Maximum number of files and directories, from 2 to 1024.
-    pub inodes: u64,
-    /// Files to return after the job, as paths relative to `/scratch`.
-    pub collect: Vec<String>,
-    /// Maximum total size of the returned files.
-    pub collect_bytes: u64,
-}
-
 /// What to run, and within which limits.
 #[derive(Debug)]
 pub struct RunSpec {
@@ -115,8 +93,10 @@ pub struct RunSpec {
     pub stdin: Vec<u8>,
     pub limits: Limits,
     pub profile: Profile,
-    /// Writable directory, only for [`Profile::Native`].
-    pub scratch: Option<Scratch>,
+    /// Whether the job's working directory is `/scratch`, with 4 MiB and 256 files in memory that end with
+    /// the job. It then also has `/tmp` (a link to that), the devices null, zero, full, random and urandom,
+    /// and `/proc/self/exe`. Only for [`Profile::Native`].
+    pub has_scratch: bool,
 }
 
 impl RunSpec {
@@ -131,7 +111,7 @@ impl RunSpec {
             stdin: Vec::new(),
             limits: Limits::ceiling(profile),
             profile,
-            scratch: None,
+            has_scratch: false,
         }
     }
 
@@ -147,11 +127,10 @@ impl RunSpec {
         if bytes > self.limits.stdin_bytes {
             return Err(RunSpecError::Stdin { bytes, max: self.limits.stdin_bytes });
         }
-        match &self.scratch {
-            None => Ok(()),
-            Some(_) if self.profile == Profile::Runner => Err(RunSpecError::ScratchInRunner),
-            Some(scratch) => scratch.check(),
+        if self.has_scratch && self.profile == Profile::Runner {
+            return Err(RunSpecError::ScratchInRunner);
         }
+        Ok(())
     }
 
     fn check_arguments(&self) -> Result<(), RunSpecError> {
@@ -185,34 +164,6 @@ impl RunSpec {
         // mode, times and locks.
         if self.profile == Profile::Native && self.inputs.iter().any(|input| input.is_shared) {
             return Err(RunSpecError::SharedFileInNative);
-        }
-        Ok(())
-    }
-}
-
-impl Scratch {
-    fn check(&self) -> Result<(), RunSpecError> {
-        if !SCRATCH_BYTES.contains(&self.bytes) {
-            return Err(RunSpecError::Scratch("bytes must be 4096..=16777216"));
-        }
-        if !SCRATCH_INODES.contains(&self.inodes) {
-            return Err(RunSpecError::Scratch("inodes must be 2..=1024"));
-        }
-        if self.collect.len() > COLLECT_FILES_MAX {
-            return Err(RunSpecError::TooManyCollectedFiles {
-                count: self.collect.len(),
-                max: COLLECT_FILES_MAX,
-            });
-        }
-        if self.collect_bytes > self.bytes {
-            return Err(RunSpecError::CollectBytes { bytes: self.collect_bytes, max: self.bytes });
-        }
-        let invalid = |name: &String| {
-            name.is_empty() || name.contains('\0') || name.len() > COLLECT_NAME_BYTES_MAX
-        };
-        if self.collect.iter().any(invalid) {
-            let reason = "names to collect must have 1 to 255 bytes and no NUL";
-            return Err(RunSpecError::Scratch(reason));
         }
         Ok(())
     }

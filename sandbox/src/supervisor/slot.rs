@@ -340,7 +340,6 @@ impl Slot {
             usage: ResourceUsage::default(),
             stdout: Vec::new(),
             stderr: Vec::new(),
-            files: Vec::new(),
             tier: self.config.tier.clone(),
             setup: Duration::ZERO,
             stage_times: Vec::new(),

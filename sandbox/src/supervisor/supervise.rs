@@ -17,7 +17,6 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::MsgFlags;
 
 use super::cancel::CancelToken;
-use super::collect::collect;
 use super::output::{OutputCapture, ReadStatus, Sink, StdinFeed, drain};
 use super::slot::kill;
 use crate::cgroup::{CgroupUsage, SlotCgroup};
@@ -56,8 +55,6 @@ pub(crate) struct SupervisedRun<'a> {
     /// The job's process, once the launcher has replied `Started`.
     pidfd: Option<OwnedFd>,
     pid: Option<i32>,
-    /// The job's scratch directory, from which files are collected after its end.
-    scratch: Option<OwnedFd>,
     job_end: Option<JobEnd>,
     /// Why the supervisor killed the job, recorded before the kill.
     stop_cause: Option<RunOutcome>,
@@ -107,7 +104,6 @@ impl<'a> SupervisedRun<'a> {
             job_stream_ends: vec![stdin_end, stdout_end, stderr_end],
             pidfd: None,
             pid: None,
-            scratch: None,
             job_end: None,
             stop_cause: None,
             launcher_deadline: None,
@@ -119,7 +115,7 @@ impl<'a> SupervisedRun<'a> {
 
     /// Configuration that a spare must have to run this job.
     pub(crate) fn spare_config(&self) -> SpareConfig {
-        SpareConfig::of(self.spec.profile, self.spec.scratch.is_some())
+        SpareConfig::of(self.spec.profile, self.spec.has_scratch)
     }
 
     /// Records that a spare will receive the job.
@@ -192,7 +188,7 @@ impl<'a> SupervisedRun<'a> {
             limits: self.spec.limits.clone(),
             profile: self.spec.profile,
             program_path: self.spec.program.path().to_vec(),
-            scratch: self.spec.scratch.as_ref().map(|scratch| (scratch.bytes, scratch.inodes)),
+            has_scratch: self.spec.has_scratch,
             limited_by,
         })
     }
@@ -312,7 +308,6 @@ impl<'a> SupervisedRun<'a> {
                     self.kill_job();
                 }
             }
-            Ok((LauncherReply::Scratch, mut fds)) => self.scratch = fds.pop(),
             Ok((LauncherReply::Ended(job_end), _)) => self.job_end = Some(*job_end),
             Err(WireError::WouldBlock) => {}
             // The message concerns a discarded spare, which cannot have received this job.
@@ -391,10 +386,6 @@ impl<'a> SupervisedRun<'a> {
             pids_refused: cgroup.pids_refused,
         }
         .outcome();
-        let files = match &self.spec.scratch {
-            Some(scratch) => collect(self.scratch.as_ref(), scratch),
-            None => Vec::new(),
-        };
         let usage = ResourceUsage {
             wall,
             user: Duration::from_micros(rusage.user_us),
@@ -413,7 +404,6 @@ impl<'a> SupervisedRun<'a> {
             usage,
             stdout: self.stdout.take_bytes(),
             stderr: self.stderr.take_bytes(),
-            files,
             tier,
             setup: self.setup,
             stage_times: job_end.map_or_else(Vec::new, |end| stage_times(&end.stage_times)),

@@ -1,7 +1,7 @@
 //! Goal: `RunSpec::validate` rejects an invalid job, so that no process starts for it. Method: make
 //! one field invalid at a time and check the error; then try random limits.
 
-use palisade_sandbox::{Limits, Profile, RunSpec, RunSpecError, Scratch, SealedInput};
+use palisade_sandbox::{Limits, Profile, RunSpec, RunSpecError, SealedInput};
 use proptest::prelude::*;
 
 use crate::setup;
@@ -67,34 +67,8 @@ fn invalid_stdin_and_scratch_settings_are_rejected() {
         spec.stdin = vec![0; 4];
     });
     assert_eq!(error, RunSpecError::Stdin { bytes: 4, max: 3 });
-    let scratch = |bytes, inodes, name: &str| {
-        Some(Scratch { bytes, inodes, collect: vec![name.to_owned()], collect_bytes: 1 })
-    };
-    let error = validation_error(Profile::Runner, |spec| spec.scratch = scratch(4096, 2, "x"));
+    let error = validation_error(Profile::Runner, |spec| spec.has_scratch = true);
     assert_eq!(error, RunSpecError::ScratchInRunner);
-    for bad in [scratch(0, 2, "x"), scratch(17 << 20, 2, "x"), scratch(4096, 0, "x")] {
-        let error = validation_error(Profile::Native, |spec| spec.scratch = bad);
-        assert!(matches!(error, RunSpecError::Scratch(_)), "{error:?}");
-    }
-    let error = validation_error(Profile::Native, |spec| spec.scratch = scratch(4096, 2, ""));
-    assert!(matches!(error, RunSpecError::Scratch(_)), "{error:?}");
-    let collect_error = |files: usize, collect_bytes| {
-        validation_error(Profile::Native, |spec| {
-            spec.scratch = Some(Scratch {
-                bytes: 4096,
-                inodes: 2,
-                collect: vec!["x".to_owned(); files],
-                collect_bytes,
-            });
-        })
-    };
-    let count = 65;
-    let max = 64;
-    let too_many = RunSpecError::TooManyCollectedFiles { count, max };
-    assert_eq!(collect_error(65, 1), too_many);
-    let bytes = 4097;
-    let max = 4096;
-    assert_eq!(collect_error(1, 4097), RunSpecError::CollectBytes { bytes, max });
 }
 
 #[test]

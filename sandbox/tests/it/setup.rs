@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use palisade_sandbox::attacks::{self, AttackReport};
 use palisade_sandbox::{
-    CancelToken, Degradation, Profile, Program, RunReport, RunSpec, Sandbox, SandboxConfig,
-    Scratch, Slot,
+    CancelToken, Degradation, Profile, Program, RunReport, RunSpec, Sandbox, SandboxConfig, Slot,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -111,16 +110,9 @@ pub(crate) fn spec(profile: Profile, args: &[&str]) -> RunSpec {
     spec
 }
 
-/// A native job with a 1 MiB scratch directory, from which the files `collect` are collected.
-pub(crate) fn with_scratch(args: &[&str], collect: &[&str]) -> RunSpec {
-    let mut spec = spec(Profile::Native, args);
-    spec.scratch = Some(Scratch {
-        bytes: 1 << 20,
-        inodes: 16,
-        collect: collect.iter().map(|name| (*name).to_owned()).collect(),
-        collect_bytes: 1 << 20,
-    });
-    spec
+/// A native job with a scratch directory.
+pub(crate) fn with_scratch(args: &[&str]) -> RunSpec {
+    RunSpec { has_scratch: true, ..spec(Profile::Native, args) }
 }
 
 /// A job that runs one attack, without [`palisade_sandbox::seal`].

@@ -133,10 +133,8 @@ fn a_spare_with_another_configuration_is_discarded() {
     let mut slot = setup::slot();
     let launcher = slot.launcher_pid().unwrap();
     for _ in 0..2 {
-        let report =
-            setup::run(&mut slot, with_scratch(&["write-scratch", "made", "7"], &["made"]));
+        let report = setup::run(&mut slot, with_scratch(&["write-scratch", "made", "7"]));
         assert_eq!(report.outcome, RunOutcome::Exited(0), "{report:?}");
-        assert_eq!(report.files[0].content, Ok(vec![b'x'; 7]));
         let report =
             setup::run(&mut slot, setup::spec(Profile::Native, &["write-scratch", "made", "7"]));
         assert_eq!(report.outcome, RunOutcome::Exited(libc::ENOENT));
@@ -162,7 +160,7 @@ fn the_launcher_leaks_no_descriptors_over_many_jobs() {
     }
     for round in 0..60 {
         let spec = if round % 3 == 0 {
-            with_scratch(&["exit", "0"], &["made"])
+            with_scratch(&["exit", "0"])
         } else {
             setup::spec(Profile::Runner, &["exit", "0"])
         };

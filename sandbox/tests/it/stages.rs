@@ -96,7 +96,7 @@ impl FaultySlot {
 
     /// Runs a job that goes through every setup stage.
     fn run(&mut self) -> RunReport {
-        setup::run(&mut self.slot, setup::with_scratch(&["exit", "0"], &[]))
+        setup::run(&mut self.slot, setup::with_scratch(&["exit", "0"]))
     }
 }
 

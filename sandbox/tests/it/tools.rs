@@ -4,19 +4,16 @@
 use std::path::Path;
 use std::process::Command;
 
-use palisade_sandbox::{Profile, Program, RunOutcome, RunReport, RunSpec, Scratch};
+use palisade_sandbox::{Profile, Program, RunOutcome, RunReport, RunSpec};
 
 use crate::setup;
 
 fn run(path: &Path, args: &[&str], stdin: &[u8]) -> RunReport {
     let mut spec = RunSpec::new(Program::open(path).unwrap(), Profile::Native, args);
     spec.stdin = stdin.to_vec();
-    spec.scratch = Some(Scratch {
-        bytes: 16 << 20,
-        inodes: 1024,
-        collect: vec!["kept".to_owned()],
-        collect_bytes: 16 << 20,
-    });
+    spec.has_scratch = true;
+    // Below the size of the scratch directory, so that a large file meets this limit first.
+    spec.limits.file_bytes = 2 << 20;
     setup::run(&mut setup::slot(), spec)
 }
 

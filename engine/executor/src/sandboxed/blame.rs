@@ -82,7 +82,6 @@ mod tests {
             usage: ResourceUsage { cpu, wall, ..ResourceUsage::default() },
             stdout: Vec::new(),
             stderr: Vec::new(),
-            files: Vec::new(),
             tier: Tier::from_name("full"),
             setup: Duration::ZERO,
             stage_times: Vec::new(),
