@@ -76,7 +76,7 @@ impl EventFeed {
         self.newest.subscribe()
     }
 
-    /// Returns the events after this height, oldest first. Heights before [`Self::oldest`] are missing.
+    /// Returns the events after this height, oldest first. Heights that have left the memory are missing.
     #[must_use]
     pub fn after(&self, height: Height) -> Vec<HeightEvents> {
         let ring = self.ring.read();
@@ -90,13 +90,6 @@ impl EventFeed {
         let ring = self.ring.read();
         let at = ring.entries.binary_search_by_key(&height, |entry| entry.height).ok()?;
         ring.entries.get(at).cloned()
-    }
-
-    /// Returns the oldest height in memory.
-    #[must_use]
-    pub fn oldest(&self) -> Option<Height> {
-        let ring = self.ring.read();
-        ring.entries.front().map(|entry| entry.height)
     }
 
     pub(crate) fn push(&self, entry: HeightEvents) {
@@ -127,9 +120,13 @@ mod tests {
         for height in 1..=10 {
             feed.push(full(height, EVENTS_MAX / 4));
         }
-        assert_eq!(feed.oldest(), Some(Height(7)));
+        assert_eq!(oldest(&feed), Some(Height(7)));
         feed.push(full(11, EVENTS_MAX + 1));
-        assert_eq!(feed.oldest(), Some(Height(11)));
+        assert_eq!(oldest(&feed), Some(Height(11)));
+    }
+
+    fn oldest(feed: &EventFeed) -> Option<Height> {
+        feed.after(Height(0)).first().map(|entry| entry.height)
     }
 
     fn burned() -> Event {
@@ -142,7 +139,7 @@ mod tests {
         for height in 3..=EVENT_HEIGHTS + 2 {
             feed.push(entry(height));
         }
-        assert_eq!(feed.oldest(), Some(Height(3)));
+        assert_eq!(oldest(&feed), Some(Height(3)));
         assert_eq!(*feed.watch().borrow(), Height(EVENT_HEIGHTS + 2));
         let last: Vec<u64> =
             feed.after(Height(EVENT_HEIGHTS)).iter().map(|entry| entry.height.0).collect();

@@ -67,7 +67,6 @@ pub struct PeerInfo {
     pub agent: String,
     /// The last block that it claims to have.
     pub tip: PeerTip,
-    pub connected_seconds: u64,
     /// Peer score: 0, or less after offences.
     pub score: f64,
     /// Number of messages and requests above a rate limit.

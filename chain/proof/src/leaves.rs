@@ -131,14 +131,6 @@ impl JobLeaves {
         self.add_disclosure(proof.disclosure().ok_or(ALTERED)?)
     }
 
-    /// As [`Self::add`] for a [`Proof::request_part`], whose index and halves it returns. Only a
-    /// [`ProofBuilder`] checks that the leaf is the job's.
-    pub fn add_part(&mut self, request_part: &[u8]) -> Option<(u32, Halves)> {
-        let disclosure = Disclosure::parse(request_part)?;
-        self.add_disclosure(&disclosure).ok()?;
-        Some((disclosure.leaf.index, disclosure.into_halves()))
-    }
-
     fn add_disclosure(&mut self, disclosure: &Disclosure) -> Result<(), Failure> {
         let RequestLeaf { index, count, ref siblings, .. } = disclosure.leaf;
         let fits = index < count && count <= REQUESTS_MAX && [0, count].contains(&self.count);

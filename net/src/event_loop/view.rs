@@ -60,7 +60,6 @@ fn peer_info(
         is_own_sentry: env.config.sentries.contains(&id),
         agent: handshake.agent.clone(),
         tip: handshake.tip,
-        connected_seconds: now.saturating_sub(peer.since).as_secs(),
         score: penalties.score(&id, now),
         rate_limited: peer.rate_limited,
         topics: peer.topics.len(),

@@ -256,12 +256,6 @@ impl SignState {
         self.slot_seq_at_open
     }
 
-    /// Sequence number of the last WAL record that was durable when the newest slot was written.
-    #[must_use]
-    pub const fn wal_seq(&self) -> u64 {
-        self.wal_seq
-    }
-
     /// Moves the watermark in memory past all of `marks`. The signed messages must not be
     /// broadcast until [`SignState::store`] has made the watermark durable.
     ///

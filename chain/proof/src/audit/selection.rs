@@ -126,12 +126,6 @@ impl JobSelection {
         });
     }
 
-    /// The number of jobs so far.
-    #[must_use]
-    pub const fn job_count(&self) -> usize {
-        self.jobs.len()
-    }
-
     fn note_chain(&mut self, statement: &Statement) {
         let previous: Option<ChainId> = self.chains.last().map(|chain| chain.id);
         if previous != Some(statement.chain) {

@@ -198,7 +198,6 @@ mod tests {
             validator: None,
             agent: String::new(),
             tip: palisade_net::PeerTip::default(),
-            connected_seconds: 0,
             score: 0.0,
             rate_limited: 0,
             topics: 4,

@@ -376,7 +376,6 @@ mod tests {
                 is_own_sentry: false,
                 agent: String::new(),
                 tip: PeerTip { height: Height(5_000), ..PeerTip::default() },
-                connected_seconds: 0,
                 score: 0.0,
                 rate_limited: 0,
                 topics: 0,
