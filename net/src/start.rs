@@ -1,8 +1,10 @@
 //! Entry point of the crate: [`start`] builds the libp2p swarm, binds its listeners and spawns the
 //! event loop on a tokio runtime of its own.
 
+use std::error::Error as _;
 use std::future::poll_fn;
 use std::io;
+use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,18 +116,15 @@ pub fn start(
     Ok((handle, queues))
 }
 
-/// Recovers the OS error that libp2p has wrapped, so that callers can match on its kind. The error
-/// number is parsed from the end of the message: `... (os error 98)`.
+/// Recovers the OS error that libp2p has wrapped, so that callers can match on its kind.
 fn os_error(error: TransportError<io::Error>) -> io::Error {
     let error = match error {
         TransportError::Other(error) => error,
         other => return io::Error::new(io::ErrorKind::Unsupported, other.to_string()),
     };
-    let text = error.to_string();
-    text.strip_suffix(')')
-        .and_then(|text| text.rsplit_once("(os error "))
-        .and_then(|(_, number)| number.parse().ok())
-        .map_or(error, io::Error::from_raw_os_error)
+    let number = successors(error.source(), |&cause| cause.source())
+        .find_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
+    number.map_or(error, io::Error::from_raw_os_error)
 }
 
 /// Half of the cores, up to [`WORKERS_MAX`]. A host with two cores gets a single worker, because a

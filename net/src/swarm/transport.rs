@@ -1,6 +1,7 @@
 //! Builds the libp2p swarm with its two transports: QUIC, and TCP with yamux, secured by Noise or
 //! TLS 1.3.
 
+use std::io;
 use std::time::Duration;
 
 use futures::future::{self, BoxFuture};
@@ -39,6 +40,21 @@ const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(3_600);
 #[derive(Debug, Error)]
 #[error("invalid Noise or TLS configuration: {0}")]
 pub(crate) struct TransportError(String);
+
+/// An error of TCP or QUIC. The wrappers of libp2p hide the error that they hold, but pass on its
+/// source, so this makes the operating system's error one.
+#[derive(Debug, Error)]
+#[error("{0}")]
+struct SocketError(#[source] io::Error);
+
+impl From<quic::Error> for SocketError {
+    fn from(error: quic::Error) -> Self {
+        match error {
+            quic::Error::Io(error) => Self(error),
+            other => Self(io::Error::other(other)),
+        }
+    }
+}
 
 /// The Noise prologue. A handshake fails unless both sides use the same prologue, so a prologue
 /// with the chain id keeps out the nodes of other chains. Over TLS and QUIC they fail only later,
@@ -128,12 +144,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> OutboundConnectionUpgra
 macro_rules! tcp_or_quic {
     ($keypair:expr, $security:expr) => {
         tcp::tokio::Transport::new(tcp_config())
+            .map_err(SocketError)
             .upgrade(Version::V1Lazy)
             .authenticate($security)
             .multiplex(yamux_config())
             .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)))
             .or_transport(
                 quic::tokio::Transport::new(quic_config(quic::Config::new($keypair)))
+                    .map_err(SocketError::from)
                     .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer))),
             )
             .map(|either, _| either.into_inner())
@@ -169,7 +187,7 @@ pub(crate) fn swarm(
         if endpoint.is_listener() {
             muxer.wait_until_used().await?;
         }
-        std::io::Result::Ok((peer, StreamMuxerBox::new(muxer)))
+        io::Result::Ok((peer, StreamMuxerBox::new(muxer)))
     });
     let inner = TransportTimeout::new(transport, CONNECTION_TIMEOUT).boxed();
     let transport = AbortableTransport { inner, latest_upgrade }.boxed();
