@@ -1,12 +1,11 @@
 //! The keys of a testnet's nodes, and the home directories of its nodes and clients.
 
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use nix::errno::Errno;
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Problem, StorageFault};
 use palisade_home::Home;
 use palisade_keystore::format::KeyLabel;
 use palisade_keystore::{KeyRole, file, format};
@@ -121,13 +120,10 @@ pub(crate) fn write_error(error: anyhow::Error, dir: &Path) -> anyhow::Error {
 
 /// The kind of the I/O error that a problem describes; `None` if it describes another error.
 fn io_error_kind(problem: &Problem) -> Option<ErrorKind> {
-    // The detail ends with the operating system's text, which contains the number of the error.
-    let has_text = |errno: Errno| problem.detail.contains(&io::Error::from(errno).to_string());
+    let is_full = StorageFault::quoted_in(&problem.detail) == Some(StorageFault::NoSpace);
     match problem.code {
         ErrorCode::StorageDenied => Some(ErrorKind::PermissionDenied),
-        ErrorCode::StorageFailed if has_text(Errno::ENOSPC) || has_text(Errno::EDQUOT) => {
-            Some(ErrorKind::StorageFull)
-        }
+        ErrorCode::StorageFailed if is_full => Some(ErrorKind::StorageFull),
         ErrorCode::StorageFailed => Some(ErrorKind::Other),
         _ => None,
     }
@@ -251,7 +247,7 @@ mod tests {
         let parent = tempfile::NamedTempFile::new().unwrap();
         let blocked = file::private_dir(&parent.path().join("home")).unwrap_err();
         assert!(!hint(blocked.into()).contains("disk space"));
-        let full = io::Error::from(Errno::ENOSPC);
+        let full = std::io::Error::from(nix::errno::Errno::ENOSPC);
         let full = Problem::new(ErrorCode::StorageFailed, format!("cannot write x: {full}"));
         assert!(hint(full.into()).contains("disk space"));
         let denied = Problem::new(ErrorCode::StorageDenied, "cannot write x");

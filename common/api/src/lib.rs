@@ -61,4 +61,4 @@ mod wire;
 pub use error_code::{ErrorCode, ErrorInfo, UnknownCode};
 pub use exit::Exit;
 pub use printable::printable;
-pub use problem::{Problem, ProblemResponse};
+pub use problem::{Problem, ProblemResponse, StorageFault};

@@ -52,14 +52,14 @@ impl Problem {
         let lines: Vec<String> = detail.to_string().lines().map(printable).collect();
         let detail = lines.join("\n");
         let info = code.info();
-        let hint = (code == ErrorCode::StorageFailed).then(|| storage_hint(&detail)).flatten();
+        let fault = (code == ErrorCode::StorageFailed).then(|| StorageFault::quoted_in(&detail));
         Self {
             kind: format!("/v1/problems/{code}"),
             title: info.title.to_owned(),
             status: info.status,
             code,
             detail,
-            hint: hint.unwrap_or(info.hint).to_owned(),
+            hint: fault.flatten().map_or(info.hint, StorageFault::hint).to_owned(),
             exit_code: info.exit.code(),
         }
     }
@@ -96,22 +96,48 @@ impl Problem {
     }
 }
 
-/// The hint for the error of the operating system that `detail` quotes. Such errors arrive as text,
-/// from sled and across threads.
-fn storage_hint(detail: &str) -> Option<&'static str> {
-    const HINTS: [(&[&str], &str); 3] = [
-        (
-            &["No space left", "quota exceeded", "File too large", "of disk space are free"],
-            "Free space on the volume, then repeat the command; nothing was lost. palisade node check shows the free space.",
-        ),
-        (
-            &["Input/output error", "Read-only file system", "Structure needs cleaning"],
-            "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/recovery.md#my-host-died.",
-        ),
-        (&["Too many open files"], "Raise the limit of open files; palisade node check shows it."),
-    ];
-    let found = HINTS.iter().find(|(causes, _)| causes.iter().any(|cause| detail.contains(cause)));
-    found.map(|(_, hint)| *hint)
+/// A cause of `storage.failed` that has a remedy of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StorageFault {
+    NoSpace,
+    FailingDisk,
+    TooManyOpenFiles,
+}
+
+impl StorageFault {
+    /// The fault that an error's text quotes. Such errors arrive only as text from sled, across threads
+    /// and from other processes, so this is the one place that knows their wording.
+    pub fn quoted_in(text: &str) -> Option<Self> {
+        const PHRASES: [(StorageFault, &[&str]); 3] = [
+            (
+                StorageFault::NoSpace,
+                &["No space left", "quota exceeded", "File too large", "of disk space are free"],
+            ),
+            (
+                StorageFault::FailingDisk,
+                &["Input/output error", "Read-only file system", "Structure needs cleaning"],
+            ),
+            (StorageFault::TooManyOpenFiles, &["Too many open files"]),
+        ];
+        let is_quoted = |phrase: &&str| text.contains(phrase);
+        PHRASES
+            .into_iter()
+            .find_map(|(fault, phrases)| phrases.iter().any(is_quoted).then_some(fault))
+    }
+
+    fn hint(self) -> &'static str {
+        match self {
+            Self::NoSpace => {
+                "Free space on the volume, then repeat the command; nothing was lost. palisade node check shows the free space."
+            }
+            Self::FailingDisk => {
+                "The disk or its file system is failing: read the kernel's log (dmesg). To replace it, follow docs/operations/recovery.md#my-host-died."
+            }
+            Self::TooManyOpenFiles => {
+                "Raise the limit of open files; palisade node check shows it."
+            }
+        }
+    }
 }
 
 impl fmt::Display for Problem {

@@ -4,15 +4,13 @@ use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
-use palisade_api::{ErrorCode, Problem};
+use palisade_api::{ErrorCode, Problem, StorageFault};
 
 use crate::error;
 use crate::files::NetDir;
 
 /// Number of bytes that are read from the end of a log to find its last line.
 const LOG_END_BYTES: u64 = 64 << 10;
-/// The operating system's text for a full disk.
-const NO_SPACE: &str = "No space left on device";
 /// What precedes a fatal error in the log of `nats-server`.
 const BROKER_FATAL: &str = " [FTL] ";
 /// Free space below which a disk counts as full.
@@ -27,7 +25,8 @@ pub(super) fn startup_failure(dir: &NetDir, node: &str, exit_code: Option<i32>) 
     };
     let mut causes: Vec<String> = last_problem(&dir.log(node)).into_iter().collect();
     // Check the log too: after a large write fails, `is_full` can still see free space.
-    let write_failed = causes.iter().any(|cause| cause.contains(NO_SPACE));
+    let write_failed =
+        causes.iter().any(|cause| StorageFault::quoted_in(cause) == Some(StorageFault::NoSpace));
     let full = write_failed || is_full(&home);
     if full && !write_failed {
         causes.push(no_space_message(&home));
