@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use procfs::net::{TcpState, UdpState, tcp, tcp6, udp, udp6};
+use procfs::process::{FDTarget, Process, all_processes};
+
 /// Maximum length of a command line in messages.
 const COMMAND_CHARS_MAX: usize = 120;
 
@@ -14,20 +17,23 @@ pub enum PortProtocol {
 }
 
 impl PortProtocol {
-    /// The files in which the kernel lists sockets.
-    const fn tables(self) -> [&'static str; 2] {
+    /// The inode of the socket that occupies a port. IP addresses are not compared: if several sockets
+    /// have this port, the first one listed is taken.
+    fn socket_inode(self, port: u16) -> Option<u64> {
         match self {
-            Self::Tcp => ["/proc/net/tcp", "/proc/net/tcp6"],
-            Self::Udp => ["/proc/net/udp", "/proc/net/udp6"],
-        }
-    }
-
-    /// State of a socket that occupies its port: TCP_LISTEN for TCP, TCP_CLOSE for UDP, which has no
-    /// connections (include/net/tcp_states.h).
-    const fn listening_state(self) -> &'static str {
-        match self {
-            Self::Tcp => "0A",
-            Self::Udp => "07",
+            Self::Tcp => [tcp(), tcp6()]
+                .into_iter()
+                .flatten()
+                .flatten()
+                .find(|it| it.local_address.port() == port && it.state == TcpState::Listen)
+                .map(|socket| socket.inode),
+            // The kernel lists a UDP socket without a peer as closed.
+            Self::Udp => [udp(), udp6()]
+                .into_iter()
+                .flatten()
+                .flatten()
+                .find(|it| it.local_address.port() == port && it.state == UdpState::Close)
+                .map(|socket| socket.inode),
         }
     }
 }
@@ -42,31 +48,15 @@ pub fn describe_taken(transport: PortProtocol, port: u16) -> String {
     }
 }
 
-/// Finds the process that uses a port, by the inode of the socket among all open descriptors. IP
-/// addresses are not compared: if several sockets have this port, the first one listed is taken.
-fn holder(transport: PortProtocol, port: u16) -> Option<(u32, String)> {
-    let tables = transport.tables();
-    let inode = tables
-        .iter()
-        .filter_map(|table| fs::read_to_string(table).ok())
-        .find_map(|table| listening_inode(&table, transport.listening_state(), port))?;
-    let wanted = format!("socket:[{inode}]");
-    for entry in fs::read_dir("/proc").ok()?.flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        let Ok(descriptors) = fs::read_dir(entry.path().join("fd")) else {
-            continue;
-        };
-        let is_holder = descriptors
-            .flatten()
-            .filter_map(|fd| fs::read_link(fd.path()).ok())
-            .any(|target| target.as_os_str() == wanted.as_str());
-        if is_holder {
-            return Some((pid, command_line(&entry.path())));
-        }
-    }
-    None
+/// Finds the process that uses a port, by the inode of the socket among all open descriptors.
+fn holder(transport: PortProtocol, port: u16) -> Option<(i32, String)> {
+    let inode = transport.socket_inode(port)?;
+    let has_socket = |process: &Process| {
+        let mut descriptors = process.fd().into_iter().flatten().flatten();
+        descriptors.any(|fd| matches!(fd.target, FDTarget::Socket(found) if found == inode))
+    };
+    let pid = all_processes().ok()?.flatten().find(has_socket)?.pid;
+    Some((pid, command_line(&Path::new("/proc").join(pid.to_string()))))
 }
 
 /// The command line of a process as a user would type it, or its short name if there is none.
@@ -102,19 +92,6 @@ fn to_printable(text: &str) -> String {
         printable.push('…');
     }
     printable
-}
-
-/// Finds the inode of a socket by port and state. Counted from 0, field 1 is `address:port` in
-/// hexadecimal, field 3 the state, and field 9 the inode (proc(5), /proc/net/tcp).
-fn listening_inode(table: &str, state: &str, port: u16) -> Option<u64> {
-    table.lines().skip(1).find_map(|line| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let (_, local_port) = fields.get(1)?.rsplit_once(':')?;
-        let listens = *fields.get(3)? == state;
-        (listens && u16::from_str_radix(local_port, 16) == Ok(port))
-            .then(|| fields.get(9)?.parse().ok())
-            .flatten()
-    })
 }
 
 #[cfg(test)]

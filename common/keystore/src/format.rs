@@ -9,6 +9,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 use serde::{Deserialize, Serialize};
 use sha3::{Digest as _, Keccak256};
+use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 use super::KeyRole;
@@ -117,7 +118,7 @@ impl Keystore {
                 kdf,
                 mac: hex::encode(mac),
             }),
-            id: uuid(random()?),
+            id: random_id()?,
             version: VERSION,
             palisade: Some(label),
         })
@@ -126,7 +127,7 @@ impl Keystore {
     /// The file that stands for a consensus key at a remote signer. It has only a label.
     pub fn remote(key: &PublicKey) -> Result<Self, Problem> {
         let label = KeyLabel::of_public(KeyRole::Consensus, key.to_string());
-        Ok(Self { crypto: None, id: uuid(random()?), version: VERSION, palisade: Some(label) })
+        Ok(Self { crypto: None, id: random_id()?, version: VERSION, palisade: Some(label) })
     }
 
     pub const fn is_remote(&self) -> bool {
@@ -172,7 +173,7 @@ impl Keystore {
         let derived = crypto.kdf.derive(password)?;
         let expected =
             hex::decode(&crypto.mac).map_err(|_| malformed("the mac is not hexadecimal"))?;
-        if !constant_time_eq(&mac(&derived, secret.as_ref()), &expected) {
+        if !bool::from(mac(&derived, secret.as_ref()).as_slice().ct_eq(&expected)) {
             return Err(Problem::new(ErrorCode::KeyPassword, "the MAC does not match"));
         }
         apply_keystream(&derived, &iv, secret.as_mut());
@@ -215,18 +216,9 @@ fn mac(derived: &[u8; 32], ciphertext: &[u8]) -> [u8; 32] {
     hasher.finalize().into()
 }
 
-/// Compares without an early exit, so that the time does not reveal how many bytes are equal.
-fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |difference, (x, y)| difference | (x ^ y)) == 0
-}
-
 /// A random UUID (version 4) in its text form.
-fn uuid(mut bytes: [u8; 16]) -> String {
-    // The bits for version and variant, as in RFC 9562.
-    bytes[6] = (bytes[6] & 0x0f) | 0x40;
-    bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    let text = hex::encode(bytes);
-    [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
+fn random_id() -> Result<String, Problem> {
+    Ok(uuid::Builder::from_random_bytes(random()?).into_uuid().to_string())
 }
 
 /// Generates a secret key with the operating system's random number generator.

@@ -1,9 +1,10 @@
 //! Addresses that nodes announce to each other: IP address, transport and port. DNS names are allowed only
 //! in the operator's configuration, so that no peer can make others resolve names.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
 use bincode::{Decode, Encode};
+use ipnet::IpNet;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 
@@ -169,11 +170,8 @@ pub(crate) fn ip_address(address: &Multiaddr) -> Option<IpAddr> {
 }
 
 /// The first address of the range around `ip` whose prefix has so many bits.
-pub(crate) fn prefix(ip: IpAddr, v4_bits: u32, v6_bits: u32) -> IpAddr {
-    match ip {
-        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - v4_bits))).into(),
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << (128 - v6_bits))).into(),
-    }
+pub(crate) fn prefix(ip: IpAddr, v4_bits: u8, v6_bits: u8) -> IpAddr {
+    IpNet::new_assert(ip, if ip.is_ipv4() { v4_bits } else { v6_bits }).network()
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use crate::identity::node_address::prefix;
 /// A size of address ranges, with the limits that apply to each such range.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RangeLimits {
-    v4_prefix: u32,
-    v6_prefix: u32,
+    v4_prefix: u8,
+    v6_prefix: u8,
     /// Maximum number of peers in the address book whose sources are in one range.
     pub(super) stored_max: usize,
     /// Maximum number of their records in one response.

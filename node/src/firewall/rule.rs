@@ -7,6 +7,7 @@ use std::fmt::{self, Display};
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use serde_json::{Value, json};
 
 /// A transport protocol with a port, written `tcp/22`.
@@ -31,23 +32,16 @@ impl FromStr for ServicePort {
 
 /// An IP address, or a range of them in CIDR notation such as `10.0.1.0/24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Subnet {
-    address: IpAddr,
-    prefix_bits: u8,
-}
+pub struct Subnet(IpNet);
 
 impl FromStr for Subnet {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parse = || {
-            let (address, prefix) = text.split_once('/').unzip();
-            let address: IpAddr = address.unwrap_or(text).parse().ok()?;
-            let bits = if address.is_ipv4() { 32 } else { 128 };
-            let prefix_bits = prefix.map_or(Ok(bits), str::parse::<u8>).ok()?;
-            (prefix_bits <= bits).then_some(Self { address, prefix_bits })
-        };
-        parse().ok_or_else(|| format!("{text:?} is not a subnet: write 10.0.1.7 or 10.0.1.0/24"))
+        let subnet = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+        subnet
+            .map(Self)
+            .map_err(|_| format!("{text:?} is not a subnet: write 10.0.1.7 or 10.0.1.0/24"))
     }
 }
 
@@ -177,13 +171,10 @@ impl RuleExpression {
     }
 
     /// Matches packets whose source address is in a subnet.
-    pub(super) fn from_subnet(Subnet { address, prefix_bits }: Subnet) -> Self {
-        let header = if address.is_ipv4() { "ip" } else { "ip6" };
-        let json = json!({"prefix": {"addr": address, "len": prefix_bits}});
-        Self::equals(
-            &Self::field(header, "saddr"),
-            &Self::new(format!("{address}/{prefix_bits}"), json),
-        )
+    pub(super) fn from_subnet(Subnet(subnet): Subnet) -> Self {
+        let header = if subnet.addr().is_ipv4() { "ip" } else { "ip6" };
+        let json = json!({"prefix": {"addr": subnet.addr(), "len": subnet.prefix_len()}});
+        Self::equals(&Self::field(header, "saddr"), &Self::new(subnet.to_string(), json))
     }
 
     /// Matches packets of `family`. It must precede a statement that uses a dynamic set, because

@@ -90,16 +90,9 @@ fn check_nobody_punished(demo: &DemoNet) -> Result<()> {
 }
 
 /// IDs of all runner processes on this host. A runner has `__runner` in its command line.
-fn runner_pids() -> Result<BTreeSet<u32>> {
-    let mut pids = BTreeSet::new();
-    for entry in std::fs::read_dir("/proc")?.flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        let command = std::fs::read(entry.path().join("cmdline")).unwrap_or_default();
-        if command.split(|byte| *byte == 0).any(|argument| argument == b"__runner") {
-            pids.insert(pid);
-        }
-    }
-    Ok(pids)
+fn runner_pids() -> Result<BTreeSet<i32>> {
+    let runners = procfs::process::all_processes()?.flatten().filter(|process| {
+        process.cmdline().is_ok_and(|words| words.iter().any(|word| word == "__runner"))
+    });
+    Ok(runners.map(|process| process.pid).collect())
 }
