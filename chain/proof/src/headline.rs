@@ -4,6 +4,7 @@
 //! `bert reranking (f32)`. So neither can pose as the rest of the sentence.
 
 use palisade_primitives::names::MemberName;
+use time::{Date, UtcDateTime};
 
 use crate::content::{ReportedModel, Warning};
 use crate::decision::ReportedDecision;
@@ -17,21 +18,6 @@ const REFERENCE_CHARACTERS_MAX: usize = 48;
 /// The longest name of a model that a headline repeats.
 const NAME_WORDS_MAX: usize = 3;
 const NAME_BYTES_MAX: usize = 64;
-const MS_PER_DAY: u64 = 86_400_000;
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
 
 /// The start of the reference's first line. The whole of it is among the settings.
 pub(crate) fn reference(exchange: &DisclosedExchange<'_>) -> Vec<TextPiece> {
@@ -168,18 +154,9 @@ fn generation<'a>(exchange: &DisclosedExchange<'a>) -> (String, RawJson<'a>) {
     (event, quote)
 }
 
-/// The day in UTC, as in `31 January 2027`.
+/// The day in UTC, as in `31 January 2027`, and at most the last of the year 9999.
 pub(crate) fn date(time_ms: u64) -> String {
-    let mut day = time_ms / MS_PER_DAY;
-    for year in 1970..=9999_u32 {
-        let is_leap = year.is_multiple_of(if year.is_multiple_of(100) { 400 } else { 4 });
-        let lengths = [31, if is_leap { 29 } else { 28 }, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-        for (month, length) in MONTHS.into_iter().zip(lengths) {
-            match day.checked_sub(length) {
-                Some(rest) => day = rest,
-                None => return format!("{} {month} {year}", day.saturating_add(1)),
-            }
-        }
-    }
-    "31 December 9999".to_owned()
+    let seconds = i64::try_from(time_ms / 1_000).unwrap_or(i64::MAX);
+    let date = UtcDateTime::from_unix_timestamp(seconds).map_or(Date::MAX, UtcDateTime::date);
+    format!("{} {} {}", date.day(), date.month(), date.year())
 }
