@@ -38,7 +38,7 @@ const RULES: [(&str, Check); 12] = [
     ("every seccomp entry has its reason", promises::syscalls_have_comments),
     ("documented installs are pinned", installs::pip_installs_are_pinned),
     ("only tests use hooks", hooks::only_tests_use_hooks),
-    ("the modules of net are layers", layers::net_imports_lower_layers),
+    ("modules are layers", layers::imports_run_downward),
     ("one binding a statement", bindings::one_binding_a_statement),
 ];
 
@@ -60,7 +60,7 @@ fn the_tree_is_tidy() {
 #[test]
 fn each_fixture_violates_exactly_one_rule() {
     let fixtures: [(&str, &str, &str); 14] = [
-        ("the modules of net are layers", "net/src/wire/x.rs", "use crate::gossip::Gossip;\n"),
+        ("modules are layers", "net/src/wire/x.rs", "use crate::gossip::Gossip;\n"),
         ("actix stays in actors and node", "net/src/x.rs", "use actix::prelude::*;\n"),
         (
             "actix's send family stays in the mailbox",
