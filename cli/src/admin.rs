@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::global_options::Global;
 use crate::shared_options::SharedOption;
 

@@ -1,8 +1,6 @@
 //! The command line of `palisade`. The commands are implemented in `cmd/`, except for `testnet` and
 //! `demo`, which the `testnet` crate provides.
 
-use std::ffi::OsString;
-
 use clap::{Parser, Subcommand};
 
 use crate::client::checkpoint::WithCheckpoint;
@@ -70,7 +68,7 @@ pub(crate) enum Command {
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
     #[command(flatten)]
-    Operator(cmd::operator::OperatorCommand),
+    Operator(OperatorCommand),
     /// Explain an error code and what to do about it.
     Explain(cmd::explain::ExplainArgs),
     /// Print a completion script for a shell.
@@ -80,11 +78,40 @@ pub(crate) enum Command {
     Man(cmd::man::ManArgs),
 }
 
-/// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
-/// returning the other options, so `--output` is searched in the raw arguments.
-pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
-    let wants_json = crate::usage::raw_value(args, "--output") == Some("json");
-    error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
+/// The commands that run or administer a node, and therefore need Linux.
+#[cfg(node)]
+#[derive(Subcommand, Debug)]
+pub(crate) enum OperatorCommand {
+    /// Start a new chain, with this host as its first validator.
+    ///
+    /// Creates the keys and the genesis, starts the node, and prints an invitation. It can be interrupted and
+    /// repeated.
+    Found(cmd::found::FoundArgs),
+    /// Make this host a validator of the chain to which you are invited.
+    ///
+    /// Creates the keys, starts the node, and prints your application. It bonds the stake once the members
+    /// have voted and the money is there, which on a members' chain comes with the vote. The node then fetches the
+    /// models, and gets voting power. The command can be interrupted and repeated.
+    ///
+    /// Without an invitation, it only registers a node that you have set up by hand, which also works with an
+    /// operator key that is offline. If this home lacks the node's keys, it registers the node that it reaches
+    /// through the admin socket or --admin-api.
+    Join(cmd::join::JoinArgs),
+    /// Run, check and maintain a node and its workers.
+    #[command(subcommand)]
+    Node(cmd::node::NodeCommand),
+    /// Show whether the node is in sync and able to earn.
+    ///
+    /// The options also show a validator as the chain has it, the node's peers, and its remote signer.
+    Status(cmd::status::StatusArgs),
+    /// Manage a validator's stake, keys and earnings.
+    Validator(WithCheckpoint<cmd::validator::ValidatorCommand>),
+    /// Start and manage a test network on this machine.
+    #[command(subcommand)]
+    Testnet(palisade_testnet::cli::TestnetCommand),
+    /// Watch a testnet handle jobs, faults and cheating validators.
+    #[command(hide = !cfg!(feature = "byzantine"))]
+    Demo(palisade_testnet::cli::DemoCommand),
 }
 
 #[cfg(test)]

@@ -14,19 +14,27 @@
 
 #[cfg(node)]
 mod admin;
+mod answers;
 mod cli;
 mod client;
 mod cmd;
-mod estimate;
+mod context;
+mod dispatch;
 mod global_options;
 mod help;
+mod jobs;
 mod lifetime;
 mod local;
 #[cfg(all(test, node))]
 mod mentions;
+mod models;
 #[cfg(node)]
 mod modes;
+#[cfg(node)]
+mod operator;
 mod output;
+mod page;
+mod proofs;
 #[cfg(all(test, node))]
 mod reference;
 mod release;
@@ -35,15 +43,18 @@ mod shared_options;
 mod suggestions;
 #[cfg(node)]
 mod temp_dir;
+mod text;
+mod transactions;
 mod usage;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-// Linking it is all that it needs.
 use palisade_no_nss as _;
 
-use crate::cmd::Context;
+use crate::context::Context;
+
+// Linking it is all that it needs.
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
@@ -53,12 +64,12 @@ fn main() -> ExitCode {
             return code;
         }
         // Inherited sockets are found by their descriptors, so take them before any file is opened.
-        cmd::node::take_sockets();
+        operator::sockets::take_sockets();
         modes::set_process_name(&args);
     }
     let cli = match usage::parse(&args) {
         Ok(cli) => cli,
-        Err(error) if cli::asks_for_json_version(&error, &args) => {
+        Err(error) if usage::asks_for_json_version(&error, &args) => {
             release::print_version();
             return ExitCode::SUCCESS;
         }
@@ -82,7 +93,7 @@ fn main() -> ExitCode {
         palisade_terminal::show_progress();
     }
     let context = Context::new(cli.global);
-    let exit = match cmd::run(cli.command, &context) {
+    let exit = match dispatch::run(cli.command, &context) {
         Ok(exit) => exit,
         Err(error) => {
             let problem = context.home.explain_denial(crate::output::from_error(&error));

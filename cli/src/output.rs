@@ -1,9 +1,12 @@
 //! Output of commands: data on stdout, everything else on stderr.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _};
+use std::fs::OpenOptions;
+use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
+use std::path::Path;
 
-use palisade_api::{ErrorCode, Exit, Problem};
+use anyhow::Result;
+use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_terminal::{ColorChoice, Task, Text, note, notice};
 use serde::{Serialize, Serializer};
 
@@ -158,4 +161,18 @@ pub(crate) fn set_color(choice: clap::ColorChoice) {
         clap::ColorChoice::Always => ColorChoice::Always,
         clap::ColorChoice::Never => ColorChoice::Never,
     });
+}
+
+/// Creates a file with default permissions. Fails if the file exists.
+pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    match file.and_then(|mut file| file.write_all(bytes)) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            refuse!(ErrorCode::FileExists, "{}", path.display())
+        }
+        Err(error) => {
+            refuse!(ErrorCode::FileUnreadable, "cannot write {}: {error}", path.display())
+        }
+    }
 }

@@ -98,7 +98,7 @@ pub(crate) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
 }
 
 /// The value of an option in a command line that clap has not parsed to its end.
-pub(crate) fn raw_value<'a>(args: &'a [OsString], option: &str) -> Option<&'a str> {
+fn raw_value<'a>(args: &'a [OsString], option: &str) -> Option<&'a str> {
     args.iter().enumerate().find_map(|(index, arg)| match arg.to_str()?.strip_prefix(option)? {
         "" => args.get(index + 1)?.to_str(),
         rest => rest.strip_prefix('='),
@@ -156,6 +156,13 @@ fn takes_value(command: &Command, option: &str) -> bool {
         None => arg.get_short() == option.chars().nth(1) && option.chars().count() == 2,
     });
     found.is_some_and(|arg| arg.get_action().takes_values())
+}
+
+/// Whether the arguments ask for `--version` as JSON. clap reports `--version` as an error without
+/// returning the other options, so `--output` is searched in the raw arguments.
+pub(crate) fn asks_for_json_version(error: &clap::Error, args: &[OsString]) -> bool {
+    let wants_json = raw_value(args, "--output") == Some("json");
+    error.kind() == clap::error::ErrorKind::DisplayVersion && wants_json
 }
 
 #[cfg(test)]

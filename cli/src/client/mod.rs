@@ -9,3 +9,4 @@ pub(crate) mod records;
 mod settings;
 #[cfg(test)]
 mod tests;
+pub(crate) mod user;

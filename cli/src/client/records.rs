@@ -14,7 +14,7 @@ use palisade_sdk::testnet::DATABASE_FILE;
 use palisade_sdk::{Client, Wallet, user_state_dir};
 use palisade_terminal::notice;
 
-use crate::cmd::decisions::actor;
+use super::user::actor;
 use crate::global_options::Global;
 use crate::shared_options::SharedOption;
 

@@ -9,12 +9,18 @@ use palisade_keystore::format::KeyLabel;
 use palisade_keystore::{KeyRole, dev, file};
 use palisade_protocol::keys::{PublicKey, SecretKey};
 
-use crate::cli::Cli;
-use crate::client::discovery::default_source;
-use crate::client::node_client::NodeClient;
+use super::discovery::default_source;
+use super::node_client::NodeClient;
+use crate::global_options::Global;
 use crate::output::from_error;
 
 const GENESIS: &[u8] = include_bytes!("../../../clients/rust/tests/data/genesis.toml");
+
+#[derive(clap::Parser)]
+struct CommandLine {
+    #[command(flatten)]
+    global: Global,
+}
 
 /// Adds a key named `main` with an empty password. Its secret is `byte`, repeated.
 fn add_key(home: &Home, role: KeyRole, byte: u8) -> PublicKey {
@@ -30,8 +36,7 @@ fn client(home: &Home, key: Option<&str>) -> NodeClient {
     if let Some(name) = key {
         args.extend(["--key", name]);
     }
-    args.push("status");
-    NodeClient::new(&Cli::parse_from(args).global, home).unwrap()
+    NodeClient::new(&CommandLine::parse_from(args).global, home).unwrap()
 }
 
 #[test]
@@ -76,7 +81,7 @@ fn missing_operator_key_hint_points_to_another_home() {
 fn a_home_trusts_its_own_node_or_else_its_configured_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::at(dir.path());
-    let global = Cli::parse_from(["palisade", "status"]).global;
+    let global = CommandLine::parse_from(["palisade"]).global;
     let trusted = || default_source(&global, &home).map(|source| source.to_string());
     std::fs::write(home.genesis_file(), GENESIS).unwrap();
     assert_eq!(trusted(), None);

@@ -6,21 +6,20 @@ use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::accounts::{AccountTransaction, Payment};
 use palisade_api::amount::{format_pal, parse_amount};
-use palisade_api::txs::TransactionResult;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit};
 use palisade_keystore::dev;
 use palisade_protocol::digest::{Address, TxId};
-use palisade_protocol::text::TextError;
 use palisade_protocol::tx::{Transfer, TxBody};
 use palisade_protocol::units::Amount;
-use palisade_sdk::{Inclusion, SignedTx};
 use serde::Serialize;
 
-use super::chain::list_lines;
-use super::sender::{SenderArgs, SendingAccount};
-use super::{Context, unsigned};
 use crate::client::node_client::NodeClient;
-use crate::output::as_text;
+use crate::context::Context;
+use crate::text::list_lines;
+use crate::transactions::address::address_of;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
+use crate::transactions::unsigned;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AccountCommand {
@@ -89,31 +88,6 @@ pub(crate) fn run(context: &Context, command: &AccountCommand) -> Result<Exit> {
     }
 }
 
-/// Parses an address or the name of a development account (a publicly known key of local test
-/// chains, such as `client-0`). `None` selects the user's own account.
-pub(crate) fn address_of(node: &NodeClient, account: Option<&str>) -> Result<Address> {
-    let Some(account) = account else {
-        return node.account_address(&node.chain()?);
-    };
-    if let Some(index) = dev::wallet_index(account) {
-        if !node.chain()?.genesis.is_local() {
-            refuse!(ErrorCode::KeyDev, "{account} on a chain that is not local");
-        }
-        return Ok(dev::wallet(index)?.public().address());
-    }
-    account.parse().map_err(|error| {
-        let why = match error {
-            TextError::Prefix { .. } => format!("is not the address of an account: {error}"),
-            _ if account.starts_with("pal1") => "is mistyped or incomplete".to_owned(),
-            _ if parse_amount(account).is_ok() => {
-                "is an amount, but an account belongs here".to_owned()
-            }
-            _ => "is neither an address nor a development account such as client-1".to_owned(),
-        };
-        Problem::new(ErrorCode::AccountMalformed, format!("{account} {why}")).into()
-    })
-}
-
 fn show(context: &Context, node: &NodeClient, account: Option<&str>) -> Result<Exit> {
     let address = address_of(node, account)?;
     let account = node.transport.account(&address)?;
@@ -171,28 +145,6 @@ fn transfer(
             format!("{} to {to}, included at height {}", format_pal(amount), included.height)
         });
     })
-}
-
-/// The document that commands print about an included transaction. Id, nonce and fee are those
-/// that the command has signed; height and result are what the node reports.
-#[derive(Serialize)]
-pub(crate) struct IncludedTx {
-    schema: &'static str,
-    #[serde(serialize_with = "as_text")]
-    tx: TxId,
-    nonce: u64,
-    #[serde(serialize_with = "as_text")]
-    fee: Amount,
-    height: u64,
-    result: Option<TransactionResult>,
-}
-
-impl IncludedTx {
-    pub(crate) fn new(schema: &'static str, tx: &SignedTx, included: &Inclusion) -> Self {
-        let height = included.height.0;
-        let result = included.result.clone();
-        Self { schema, tx: tx.id, nonce: tx.nonce, fee: tx.fee, height, result }
-    }
 }
 
 #[derive(Serialize)]

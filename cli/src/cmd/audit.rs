@@ -35,12 +35,12 @@ use self::conclusion::AuditConclusion;
 use self::exports::Exports;
 use self::files::ReportFiles;
 use self::models::{AuditModels, NamedModel};
-use super::Context;
-use super::verify::page::TextPage;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::{NodeClient, tls};
+use crate::context::Context;
 use crate::lifetime::on_end_of_stdin;
 use crate::output::from_error;
+use crate::page::TextPage;
 
 #[derive(clap::Args, Debug)]
 #[command(

@@ -1,5 +1,4 @@
-//! `palisade chain …`: shows the chain, publishes its history, and creates its genesis. Other commands also
-//! use [`labelled_lines`] and [`list_lines`] to print API responses as text.
+//! `palisade chain …`: shows the chain, publishes its history, and creates its genesis.
 
 #[cfg(node)]
 pub(crate) mod genesis;
@@ -16,8 +15,9 @@ use palisade_protocol::history::Checkpoint;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Context;
 use crate::client::node_client::NodeClient;
+use crate::context::Context;
+use crate::text::list_lines;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ChainCommand {
@@ -160,19 +160,6 @@ fn key_value_lines(document: &impl Serialize) -> String {
         Ok(value) => lines(&value).join("\n"),
         Err(error) => format!("cannot print: {error}"),
     }
-}
-
-/// Formats a list as text, a line for each item; `none` if it is empty.
-pub(crate) fn list_lines<T>(items: &[T], line: impl Fn(&T) -> String) -> String {
-    if items.is_empty() {
-        return "none".to_owned();
-    }
-    items.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
-/// Formats lines of `label value`, with control characters escaped.
-pub(crate) fn labelled_lines(lines: &[(&str, String)]) -> String {
-    list_lines(lines, |(label, value)| format!("{label:<16} {}", printable(value)))
 }
 
 /// Lists the validators, and ends with the node's warning about those that are missing. Their last votes do

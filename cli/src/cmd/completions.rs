@@ -1,11 +1,12 @@
 //! `palisade completions`: prints a shell completion script.
 
 use anyhow::Result;
+use clap::Command;
 use clap_complete::Shell;
 use palisade_api::Exit;
 use serde::Serialize;
 
-use super::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CompletionsArgs {
@@ -21,9 +22,9 @@ struct Completions<'a> {
     script: &'a str,
 }
 
-pub(crate) fn run(context: &Context, args: &CompletionsArgs) -> Result<Exit> {
+pub(crate) fn run(context: &Context, args: &CompletionsArgs, mut command: Command) -> Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut crate::help::command(), "palisade", &mut script);
+    clap_complete::generate(args.shell, &mut command, "palisade", &mut script);
     let script = String::from_utf8(script)?;
     let document = Completions {
         schema: "palisade.completions/1",

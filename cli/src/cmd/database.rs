@@ -14,10 +14,10 @@ use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Retention};
 use serde::Serialize;
 
-use super::Context;
-use super::decisions::actor;
 use crate::client::discovery::genesis_file;
 use crate::client::records;
+use crate::client::user::actor;
+use crate::context::Context;
 
 const BYTES_PER_MIB: f64 = 1_048_576.0;
 

@@ -9,7 +9,6 @@ mod import;
 mod log;
 mod record;
 mod selection;
-mod user;
 
 use std::path::{Path, PathBuf};
 
@@ -22,15 +21,13 @@ use palisade_records::{Database, DecisionRecord, Filter, RecordId};
 use palisade_sdk::proof::Proof;
 use serde::Serialize;
 
-pub(crate) use self::record::answer_lines;
 use self::record::{ImportNames, ShownRecord};
 use self::selection::{CaseArg, FilterArgs};
-pub(crate) use self::user::actor;
-use super::Context;
-use super::proof::files;
-
-/// Spaces between the columns of a table.
-const COLUMN_GAP: usize = 2;
+use crate::client::user::actor;
+use crate::context::Context;
+use crate::jobs::recorded::close_before_erasure;
+use crate::proofs::files;
+use crate::text::columns;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum DecisionsCommand {
@@ -174,7 +171,7 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
     let nameless = palisade_models::ModelStore::of_user().nameless_roots();
     database.require_no_nameless_match(&filter, &nameless)?;
     let location = database.location();
-    super::job::recorded::close_before_erasure(context, database, &filter)?;
+    close_before_erasure(context, database, &filter)?;
     if !yes {
         let open =
             if filter.decision.is_none() { database.open_requests(&filter)?.len() } else { 0 };
@@ -225,22 +222,4 @@ fn short_id(id: RecordId) -> String {
 
 fn decisions(count: u64) -> String {
     format!("{count} decision{}", if count == 1 { "" } else { "s" })
-}
-
-/// Aligns the cells of all rows. The last column is not padded, so a long text belongs there.
-fn columns<R: AsRef<[String]>>(rows: &[R]) -> String {
-    let count = rows.first().map_or(0, |row| row.as_ref().len());
-    let width = |column: usize| rows.iter().map(|row| row.as_ref()[column].chars().count()).max();
-    let widths = Vec::from_iter((0..count).map(|column| width(column).unwrap_or(0)));
-    let line = |row: &R| {
-        let mut line = String::new();
-        for (column, cell) in row.as_ref().iter().enumerate() {
-            line += cell;
-            if column + 1 < count {
-                line += &" ".repeat(widths[column] - cell.chars().count() + COLUMN_GAP);
-            }
-        }
-        line
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
 }

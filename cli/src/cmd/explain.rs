@@ -5,7 +5,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, ErrorInfo, Exit, refuse};
 use serde::Serialize;
 
-use super::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExplainArgs {

@@ -11,10 +11,11 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 
-use super::chain::genesis::PaceArgs;
-use super::member::invite;
-use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
-use super::{Context, net_address, status};
+use crate::cmd::chain::genesis::PaceArgs;
+use crate::cmd::member::invite;
+use crate::cmd::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
+use crate::cmd::{net_address, status};
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct FoundArgs {

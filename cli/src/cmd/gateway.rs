@@ -23,12 +23,12 @@ use serde::Serialize;
 use tempfile::TempDir;
 
 use self::token::TokenCommand;
-use super::Context;
-use super::decisions::answer_lines;
+use crate::answers::answer::answer_lines;
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::discovery::genesis_file;
 use crate::client::node_client::NodeClient;
 use crate::client::records::KeepArg;
+use crate::context::Context;
 use crate::lifetime::{on_end_of_stdin, on_removal};
 use crate::local::LocalEngine;
 use crate::output::{Output, from_error};
@@ -153,7 +153,7 @@ fn serve(context: &Context, args: &GatewayArgs) -> Result<()> {
         options.log_format = palisade_gateway::LogFormat::Json;
     }
     #[cfg(node)]
-    let socket = super::node::inherited_sockets().api.filter(|_| !args.private);
+    let socket = crate::operator::sockets::inherited_sockets().api.filter(|_| !args.private);
     #[cfg(not(node))]
     let socket = None;
     match socket {

@@ -5,13 +5,10 @@ mod propose;
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::amount::format_pal;
-use palisade_api::governance::{
-    Action, Deadline, Governance, Proposal, ProposalDetails, ProposalList,
-};
+use palisade_api::governance::{Action, Governance, Proposal, ProposalDetails, ProposalList};
 use palisade_api::members::MemberList;
 use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, refuse};
-use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::KeyRole;
 use palisade_protocol::governance::ProposalState;
 use palisade_protocol::names::MemberName;
@@ -19,11 +16,11 @@ use palisade_protocol::tx::{Pause, TxBody, Vote};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-use super::Context;
-use super::chain::{labelled_lines, list_lines};
-use super::member::warnings;
-use super::sender::{SenderArgs, SendingAccount};
 use crate::client::node_client::NodeClient;
+use crate::cmd::member::warnings;
+use crate::context::Context;
+use crate::text::{describe_deadline, labelled_lines, list_lines};
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 const SCHEMA: &str = "palisade.gov-tx/1";
 
@@ -118,10 +115,6 @@ fn print_overview(context: &Context, node: &NodeClient) -> Result<()> {
         format!("{}\n\nproposals:\n{proposals}", status_lines(&document.governance))
     });
     Ok(())
-}
-
-pub(super) fn describe_deadline(deadline: &Deadline) -> String {
-    format!("height {} and {}", deadline.height, rfc3339(deadline.time_ms.0 / 1_000))
 }
 
 /// The member that an action admits, expels or pays.

@@ -23,8 +23,8 @@ use self::client::{RoleArgs, configure};
 use self::node::{RoleArgs, configure};
 #[cfg(node)]
 pub(super) use self::node::{download_genesis, identify_peer, parse_peer_argument};
-use super::Context;
 use crate::client::node_client::NodeClient;
+use crate::context::Context;
 use crate::global_options::Global;
 
 #[derive(clap::Args, Debug)]

@@ -1,18 +1,7 @@
-//! `palisade job …`: shows, follows and cancels the jobs that [`run`](mod@super::run) has paid for. Both print and
-//! save results with the modules here.
+//! `palisade job …`: shows, follows and cancels the jobs that `palisade run` has paid for.
 
-pub(crate) mod answer;
-mod decision;
 mod narration;
-pub(super) mod node_watch;
-pub(super) mod outputs;
-pub(super) mod recorded;
-pub(super) mod row_name;
-pub(super) mod save;
-pub(super) mod summary;
-pub(super) mod text;
-pub(super) mod warnings;
-pub(super) mod watch;
+mod watch;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -26,10 +15,10 @@ use palisade_protocol::tx::{CancelJob, TxBody};
 use palisade_sdk::Transport;
 use serde::Serialize;
 
-use self::text::{MemberNames, false_seals, format_job};
-use super::Context;
-use super::account::IncludedTx;
 use crate::client::node_client::NodeClient;
+use crate::context::Context;
+use crate::jobs::text::{MemberNames, false_seals, format_job};
+use crate::transactions::included::IncludedTx;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {

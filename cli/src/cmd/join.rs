@@ -40,12 +40,13 @@ use serde::Serialize;
 
 use self::obstacle::Obstacle;
 use self::register::RegisterArgs;
-use super::member::application::Application;
-use super::member::invite::{self, Invitation};
-use super::member::warnings;
-use super::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
-use super::{Context, member, net_address, node, registration, status};
 use crate::client::node_client::NodeClient;
+use crate::cmd::member::application::Application;
+use crate::cmd::member::invite::{self, Invitation};
+use crate::cmd::member::{self, warnings};
+use crate::cmd::setup::{self, HostArgs, ServiceManager, ValidatorSetup};
+use crate::cmd::{net_address, node, registration, status};
+use crate::context::Context;
 use crate::output::from_error;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use palisade_protocol::keys::SecretKey;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use super::Context;
+use crate::context::Context;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {

@@ -7,7 +7,7 @@ use clap::Command;
 use palisade_api::{ErrorCode, Exit, Problem};
 use serde::Serialize;
 
-use super::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ManArgs {
@@ -23,10 +23,9 @@ struct ManPages<'a> {
 }
 
 /// Writes a page for each command, such as `palisade-job-watch.1`.
-pub(crate) fn run(context: &Context, args: &ManArgs) -> Result<Exit> {
+pub(crate) fn run(context: &Context, args: &ManArgs, mut command: Command) -> Result<Exit> {
     let dir = &args.dir;
     std::fs::create_dir_all(dir).map_err(|error| write_problem(dir, &error))?;
-    let mut command = crate::help::command();
     command.build();
     let mut pages = Vec::new();
     write_pages(dir, command, &mut pages)?;

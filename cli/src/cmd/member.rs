@@ -22,13 +22,13 @@ use palisade_sdk::faulty_node;
 use serde::Serialize;
 
 use self::application::Application;
-use super::Context;
-use super::account::{IncludedTx, address_of};
-use super::chain::list_lines;
-use super::gov::describe_deadline;
-use super::sender::{SenderArgs, SendingAccount};
 use crate::client::node_client::NodeClient;
+use crate::context::Context;
 use crate::output::as_text;
+use crate::text::{describe_deadline, list_lines};
+use crate::transactions::address::address_of;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum MemberCommand {

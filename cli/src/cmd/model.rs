@@ -1,24 +1,22 @@
 //! `palisade model …`: imports, lists, pushes, publishes and removes models.
 
-mod card;
 mod import;
 pub(super) mod listings;
 mod registry;
 mod remove;
-mod source;
 
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_api::models::ModelDetails;
 use palisade_api::registry::RegistryEntry;
-use palisade_api::{ErrorCode, Exit, printable};
+use palisade_api::{Exit, printable};
 use palisade_models::ModelStore;
 use palisade_sdk::ModelHandle;
 use serde::Serialize;
 
-use self::card::CardDocument;
-pub(super) use self::source::{MODEL_HELP, open};
-use super::Context;
+use crate::context::Context;
+use crate::models::card::CardDocument;
+use crate::models::source::read_file;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ModelCommand {
@@ -83,21 +81,6 @@ pub(crate) fn run(context: &Context, command: &ModelCommand) -> Result<Exit> {
         ModelCommand::Show { model } => show(context, model)?,
     }
     Ok(Exit::Ok)
-}
-
-/// Reads and hashes an ONNX file.
-fn read_file(path: &str, name: Option<&str>, licence: &str) -> palisade_sdk::Result<ModelHandle> {
-    palisade_models::read_runnable(path.as_ref(), name, licence).map_err(|problem| {
-        if path.ends_with(".onnx") || problem.code != ErrorCode::ModelRefused {
-            return problem;
-        }
-        let hint = format!(
-            "{} was taken for the model, which comes before its input. {}",
-            printable(path),
-            problem.hint
-        );
-        problem.hint(hint)
-    })
 }
 
 fn show(context: &Context, name: &str) -> Result<()> {

@@ -6,16 +6,16 @@ mod certs;
 mod check;
 mod config;
 mod drain;
-pub(super) mod peers;
+mod peers;
 mod pool;
 mod print;
 mod restore;
-pub(super) mod sign_state;
-pub(super) mod signer;
+mod sign_state;
+mod signer;
 mod upgrade;
 mod worker;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -25,11 +25,12 @@ use palisade_home::ChainGenesis;
 use palisade_node::config::Config;
 use palisade_node::config::edit::edit_file;
 use palisade_node::config::load::LoadedConfig;
-use palisade_node::run::{self, InheritedSockets, RunOptions};
+use palisade_node::run::{self, RunOptions};
 use palisade_protocol::keys::PublicKey;
 use palisade_terminal::Task;
 
-use super::Context;
+use crate::context::Context;
+use crate::operator::sockets::inherited_sockets;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -104,22 +105,6 @@ pub(crate) enum NodeCommand {
     /// Shows the last height and round that were signed, and the number of recent attestations. The node must be
     /// stopped.
     SignState(sign_state::SignStateArgs),
-}
-
-/// Sockets inherited from the service manager, taken before any other file is opened.
-static INHERITED_SOCKETS: Mutex<Option<InheritedSockets>> = Mutex::new(None);
-
-/// Takes ownership of the inherited sockets (systemd socket activation). They are identified by
-/// descriptor number, so `main` calls this before the process opens any file.
-pub(crate) fn take_sockets() {
-    if let Ok(mut sockets) = INHERITED_SOCKETS.lock() {
-        *sockets = Some(run::inherited_sockets());
-    }
-}
-
-/// What [`take_sockets`] has found. A second call returns no sockets.
-pub(super) fn inherited_sockets() -> InheritedSockets {
-    INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default()
 }
 
 pub(crate) fn run(context: &Context, command: NodeCommand) -> Result<Exit> {

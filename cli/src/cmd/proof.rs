@@ -1,8 +1,6 @@
 //! `palisade proof …`: the commands for somebody who sends a proof. Its recipient runs
 //! [`verify`](super::verify).
 
-pub(super) mod files;
-
 use std::path::PathBuf;
 
 use anyhow::Result;
@@ -12,9 +10,9 @@ use palisade_protocol::digest::JobId;
 use palisade_sdk::not_proven;
 use serde::Serialize;
 
-use super::Context;
-use super::verify::{SourceArgs, read};
+use crate::context::Context;
 use crate::output::as_text;
+use crate::proofs::sources::{SourceArgs, read};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProofCommand {

@@ -17,10 +17,10 @@ use palisade_protocol::units::{Amount, Height};
 use palisade_terminal::Task;
 
 #[cfg(node)]
-use super::Context;
-#[cfg(node)]
 use crate::admin;
 use crate::client::node_client::NodeClient;
+#[cfg(node)]
+use crate::context::Context;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Number of blocks within which enough validators have to vote.

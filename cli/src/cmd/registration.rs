@@ -21,9 +21,9 @@ use palisade_protocol::units::Amount;
 use palisade_sdk::Wallet;
 use palisade_signer_link::ConsensusKey;
 
-use super::Context;
 use crate::admin;
 use crate::client::node_client::decrypt;
+use crate::context::Context;
 
 /// The decrypted hot keys of a validator, which are stored on the host of its node. Of the peer
 /// key, only the peer id is kept.

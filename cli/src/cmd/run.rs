@@ -10,6 +10,7 @@ mod answers;
 mod batch;
 mod budget;
 mod check;
+mod estimate;
 mod file_options;
 mod inputs;
 mod local;
@@ -27,13 +28,15 @@ mod stream;
 use std::path::Path;
 
 use anyhow::Result;
+use palisade_api::members::Listing;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_home::ChainGenesis;
 use palisade_inputs::References;
 use palisade_models::ModelStore;
+use palisade_protocol::digest::Digest;
 use palisade_protocol::names::ListingName;
-use palisade_sdk::ModelHandle;
 use palisade_sdk::requests::Tensor;
+use palisade_sdk::{ModelHandle, Transport};
 
 use self::answers::Layout;
 use self::check::CheckedInput;
@@ -41,13 +44,12 @@ use self::order::{CostArgs, Terms};
 use self::paid::Payer;
 use self::printer::Style;
 use self::requests::{RequestArgs, Requests};
-use super::Context;
-use super::job::save::SaveArgs;
-use super::model::listings::suggest_listing;
-use super::model::{self, MODEL_HELP};
+use crate::answers::save::SaveArgs;
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
 use crate::client::records::KeepArg;
+use crate::context::Context;
+use crate::models::source::{self, MODEL_HELP};
 use crate::output::{Format, from_error};
 
 #[cfg(node)]
@@ -213,7 +215,7 @@ fn open_local(context: &Context, name: &str) -> Result<ModelHandle> {
             "Leave out --local, or name a model of this machine: palisade model list --local";
         return Err(Problem::new(ErrorCode::Usage, text).hint(hint).into());
     }
-    model::open(context, name, None)
+    source::open(context, name, None)
 }
 
 /// Copies the inputs, and opens the model or downloads its manifest.
@@ -234,9 +236,22 @@ fn read_job<'a>(
     let inputs = args.requests.read()?;
     // A missing network is reported before a download that may take minutes.
     node.transport.wait_until_ready()?;
-    let model = model::open(context, &args.model, Some(&node.transport))?;
+    let model = source::open(context, &args.model, Some(&node.transport))?;
     let requests = args.requests.for_model(&model, inputs)?;
     let name = printable(&model.manifest.name);
     context.output.progress(&format!("model {name} ({} bytes)", model.manifest.file.size));
     Ok((model, requests))
+}
+
+/// Tells the user of a listing that the job could name. It is never chosen for the user, because any member
+/// can list any root, under any name.
+fn suggest_listing(context: &Context, transport: &Transport, root: &Digest) {
+    let mut all = transport.listings().into_iter().flatten();
+    if let Some(Listing { name, .. }) =
+        all.find(|it| it.model == *root && !it.suspended && !it.withdrawn)
+    {
+        context.output.progress(&format!(
+            "note: this model is listed. With {name} as MODEL, the proof would show that name."
+        ));
+    }
 }

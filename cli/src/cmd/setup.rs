@@ -29,8 +29,8 @@ use palisade_storage::disk;
 use zeroize::Zeroizing;
 
 pub(super) use self::service::{ServiceManager, systemctl};
-use super::Context;
-use super::net_address::{self, PublicAddress};
+use crate::cmd::net_address::{self, PublicAddress};
+use crate::context::Context;
 
 type Password = Zeroizing<Vec<u8>>;
 

@@ -2,7 +2,6 @@
 
 mod peers;
 mod probe;
-pub(super) mod validator;
 
 use std::time::Duration;
 
@@ -24,14 +23,15 @@ use palisade_terminal::{GOOD, Task, Text, WARNING};
 use serde::Serialize;
 
 use self::probe::HealthProbe;
-use super::gov::describe_deadline;
-use super::join::models::ModelProgress;
-use super::join::obstacle::{self, Obstacle};
-use super::{Context, member, setup};
 use crate::admin;
 use crate::client::node_client::NodeClient;
-
+use crate::cmd::join::models::ModelProgress;
+use crate::cmd::join::obstacle::{self, Obstacle};
+use crate::cmd::{member, setup};
+use crate::context::Context;
+use crate::operator::signer;
 use crate::output::Format;
+use crate::text::describe_deadline;
 
 /// Interval between status requests with `--watch` and `--until`.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -107,7 +107,7 @@ pub(crate) fn run(context: &Context, args: &StatusArgs) -> Result<Exit> {
         (Some(id), _) => validator::run(context, id.as_deref()),
         (None, Some(kind)) => probe::run(context, kind),
         (None, None) if args.peers => peers::run(context),
-        (None, None) if args.signer => super::node::signer::show_status(context),
+        (None, None) if args.signer => signer::show_status(context),
         (None, None) => show_node(context, args),
     }
 }

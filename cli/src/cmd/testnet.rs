@@ -4,7 +4,7 @@ use anyhow::Result;
 use palisade_api::Exit;
 use palisade_testnet::cli::{DemoCommand, TestnetCommand};
 
-use super::Context;
+use crate::context::Context;
 use crate::output::Format;
 
 /// Runs a `palisade testnet` command.

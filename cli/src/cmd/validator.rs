@@ -20,11 +20,12 @@ use palisade_protocol::tx::{Bond, ChangePeer, Registrant, SetPayout, TxBody, Unb
 use palisade_protocol::units::Amount;
 use palisade_sdk::faulty_node;
 
-use super::account::address_of;
-use super::sender::{SenderArgs, SendingAccount};
-use super::stake_preview::ForceArgs;
-use super::{Context, registration};
 use crate::client::node_client::NodeClient;
+use crate::cmd::registration;
+use crate::context::Context;
+use crate::transactions::address::address_of;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
+use crate::transactions::stake_preview::ForceArgs;
 
 const SCHEMA: &str = "palisade.validator/1";
 /// Bounds the time that a false nonce costs [`has_registered`], to seconds.

@@ -5,9 +5,6 @@
 //! text appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
 
 mod extract;
-pub(super) mod own_model;
-pub(super) mod page;
-pub(super) mod rerun;
 mod text;
 
 use std::fs::File;
@@ -21,18 +18,15 @@ use palisade_protocol::digest::JobId;
 use palisade_sdk::proof::report::ProofContent;
 use palisade_sdk::proof::{Expected, Failure, PROOF_BYTES_MAX, Proof, Report, Tensor, Verdict};
 use palisade_sdk::requests::JSON_BYTES_MAX;
-use palisade_sdk::{
-    CheckpointSource, HistorySource, Tls, Verification, Verifier, inconclusive, npy, read_array,
-    read_proof_file,
-};
+use palisade_sdk::{Verification, Verifier, inconclusive, npy, read_array};
 use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
 
-use self::own_model::OwnModel;
-use self::page::TextPage;
-use self::rerun::{NotReproduced, Rerun};
-use super::Context;
-use crate::lifetime::on_end_of_stdin;
+use crate::context::Context;
+use crate::models::own_model::OwnModel;
+use crate::page::{TextPage, warn};
+use crate::proofs::rerun::{NotReproduced, Rerun};
+use crate::proofs::sources::{SourceArgs, read};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -71,40 +65,6 @@ pub(crate) struct VerifyArgs {
     /// Also run your copy of the model on the request, and compare the response bit for bit.
     #[arg(long, requires = "model")]
     rerun: bool,
-}
-
-#[derive(clap::Args, Debug)]
-pub(super) struct SourceArgs {
-    /// Checkpoint from a source you trust, never from the sender, or the address of its site or node
-    /// (HTTPS, or loopback). If you repeat the option, all checkpoints must be consistent.
-    #[arg(long, value_name = "SIZE:ROOT|URL")]
-    checkpoint: Vec<String>,
-    /// Any node, site or folder of tiles that has the path from the job to your checkpoint. You need
-    /// not trust it. Can be repeated.
-    #[arg(long, value_name = "URL|DIR")]
-    history: Vec<String>,
-    /// Stop waiting for the sources when stdin ends. The Python package uses this.
-    #[arg(long, hide = true)]
-    exit_with_stdin: bool,
-}
-
-impl SourceArgs {
-    /// A verifier with these sources. Unlike a node's client, it ignores the authority of a home.
-    pub(super) fn verifier(&self, context: &Context) -> Result<Verifier, Problem> {
-        if self.exit_with_stdin {
-            on_end_of_stdin(|| std::process::exit(Exit::Unavailable.code().into()));
-        }
-        let authority = context.global.ca.clone();
-        let tls = Tls { system_roots: authority.is_none(), authority, client_certificate: None };
-        let mut verifier = Verifier::default();
-        for text in &self.checkpoint {
-            verifier.checkpoints.push(text.parse::<CheckpointSource>()?.with_tls(tls.clone()));
-        }
-        for text in &self.history {
-            verifier.histories.push(text.parse::<HistorySource>()?.with_tls(tls.clone()));
-        }
-        Ok(verifier)
-    }
 }
 
 /// What the checkpoints say about a file, and what a run on this machine says.
@@ -254,7 +214,7 @@ fn examine(
     let source_fault = SourceFault::of(&verification);
     // Another chain is no failure of the source, and the headline reports it.
     for problem in verification.source_errors.iter().filter(|it| it.code != ErrorCode::ChainOther) {
-        warn(context, "a source failed", &problem.detail);
+        warn("a source failed", &problem.detail);
     }
     let mut findings = VerifyFindings {
         report: verification.report,
@@ -333,15 +293,6 @@ impl VerifyFindings {
     }
 }
 
-/// Reads a proof. An error does not name the file.
-pub(super) fn read(path: &Path) -> Result<Result<Proof, Failure>, Problem> {
-    read_proof_file(path).map_err(|problem| {
-        let cause = path.metadata().err().map(|error| format!(": {error}")).unwrap_or_default();
-        Problem::new(problem.code, format!("cannot read the proof file{cause}"))
-            .hint("Check the path that you gave, and its permissions.")
-    })
-}
-
 /// Divides `JOB[-INDEX]`.
 fn split_id(id: &str) -> Result<(String, Option<u32>), String> {
     let Some((job, index)) = id.split_once('-') else { return Ok((id.to_owned(), None)) };
@@ -380,12 +331,4 @@ fn expected_input(text: &str, proof: &Proof) -> Result<Tensor, Problem> {
     };
     let npy::Array { dtype, dims, elements } = read_array(Path::new(path))?;
     Ok(Tensor { name: name.to_owned(), dtype, dims, elements })
-}
-
-/// Warns of an error whose text may come from the file or from a server.
-fn warn(context: &Context, what: &str, detail: &str) {
-    let mut page = TextPage::for_terminal();
-    page.line(&format!("warning: {what}"));
-    page.quote(&palisade_api::printable(detail));
-    context.output.notice(page.finish().trim_end());
 }

@@ -10,9 +10,10 @@ use palisade_protocol::signed::Signed;
 use palisade_protocol::tx::Tx;
 use palisade_sdk::Client;
 
-use crate::cmd::chain::show::print_tx;
-use crate::cmd::stake_preview::ForceArgs;
-use crate::cmd::{Context, unsigned};
+use crate::context::Context;
+use crate::transactions::included::print_tx;
+use crate::transactions::stake_preview::ForceArgs;
+use crate::transactions::unsigned;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct BroadcastArgs {

@@ -12,7 +12,7 @@ use palisade_sdk::proof::Failure;
 use palisade_sdk::proof::audit::{AuditTally, ExportRecord, LineLocation, RecordReader};
 use palisade_terminal::Task;
 
-use crate::cmd::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
+use crate::proofs::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
 
 /// Only one thread at a time holds a larger batch, so long lines do not take their memory on every core.
 const SHARED_BATCH_BYTES_MAX: usize = 8 * BATCH_BYTES;

@@ -11,8 +11,8 @@ use palisade_sdk::proof::audit::{ApprovedPeriod, ModelName, ModelTerms};
 use palisade_sdk::proof::report::Warning;
 
 use super::AuditArgs;
-use crate::cmd::Context;
-use crate::cmd::verify::own_model::OwnModel;
+use crate::context::Context;
+use crate::models::own_model::OwnModel;
 
 const DAYS_HINT: &str = "Write MODEL@FIRST..LAST, such as credit@2027-03-01..2027-03-15. Both days \
                          are included, and either may be left out.";

@@ -14,9 +14,9 @@ use serde::Serialize;
 
 use super::exports::Exports;
 use super::models::NamedModel;
-use crate::cmd::Context;
-use crate::cmd::verify::rerun::{self, NotReproduced};
+use crate::context::Context;
 use crate::local::LocalEngine;
+use crate::proofs::rerun::{self, NotReproduced};
 
 #[derive(Default, Serialize)]
 pub(super) struct RerunSample {
@@ -60,7 +60,7 @@ pub(super) fn run(
         let chosen = (0..).zip(shown()).filter(|(position, _)| positions.contains(position));
         for (done, (_, entry)) in (0..).zip(chosen) {
             task.set(done);
-            let outcome = run_again(context, &engine, &model, audit, exports, &entry)?;
+            let outcome = run_again(&engine, &model, audit, exports, &entry)?;
             sample.add(&entry, &named.name, outcome);
         }
     }
@@ -68,7 +68,6 @@ pub(super) fn run(
 }
 
 fn run_again(
-    context: &Context,
     engine: &LocalEngine,
     model: &ModelHandle,
     audit: &Audit,
@@ -80,7 +79,7 @@ fn run_again(
         Problem::new(ErrorCode::FileUnreadable, "an export has changed during the audit")
             .hint("Copy the exports to a folder of your own, and repeat palisade audit.")
     })?;
-    Ok(rerun::compare(context, engine, &proof, model))
+    Ok(rerun::compare(engine, &proof, model))
 }
 
 impl RerunSample {

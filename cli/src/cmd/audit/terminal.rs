@@ -10,7 +10,7 @@ use super::conclusion::{
 };
 use super::job_findings::JobFinding;
 use super::terms;
-use crate::cmd::verify::page::TextPage;
+use crate::page::TextPage;
 
 /// Number of items that are shown of each kind of finding, and of the parts of one item.
 const ITEMS_MAX: usize = 3;

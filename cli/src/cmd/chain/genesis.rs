@@ -27,11 +27,11 @@ use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-use self::summary::print_summary;
-use crate::cmd::{Context, write_new};
-
 pub(crate) use self::entry::Founder;
 pub(crate) use self::pace::PaceArgs;
+use self::summary::print_summary;
+use crate::context::Context;
+use crate::output::write_new;
 
 /// Parameters that a new rules file starts with.
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -14,10 +14,12 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::Height;
 use serde::Serialize;
 
-use super::{key_value_lines, labelled_lines};
+use super::key_value_lines;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::output::from_error;
+use crate::text::labelled_lines;
+use crate::transactions::included::print_tx;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ShowArgs {
@@ -126,21 +128,6 @@ fn look_up(node: &NodeClient, id: &str) -> Result<Transaction, Problem> {
     })
 }
 
-pub(in crate::cmd) fn print_tx(context: &Context, tx: &Transaction) {
-    context.output.document(tx, || format_tx(tx));
-}
-
-/// Formats the status of a transaction as text. If the transaction has submitted a job, a second
-/// line suggests `palisade job watch`.
-fn format_tx(tx: &Transaction) -> String {
-    let status = format!("{} {}", tx.id, tx.status);
-    let Some(height) = tx.height else {
-        return status;
-    };
-    let next = tx.job.map(|job| format!("\nnext: palisade job watch {job}"));
-    format!("{status} at height {height}{}", next.unwrap_or_default())
-}
-
 /// The ids of the block are computed from its encoding, and with a local genesis its commit certificate is
 /// verified. A node that is syncing or has pruned blocks may lack the proof; that is reported on stderr. `round`
 /// and `signers` are the node's word.
@@ -226,31 +213,4 @@ fn chain_lines(chain: &palisade_api::chain::Chain) -> String {
     let amounts = chain.compartments.entries().into_iter().chain(totals);
     lines.extend(amounts.map(|(name, amount)| (name, format_pal(amount.0))));
     labelled_lines(&lines)
-}
-
-#[cfg(test)]
-mod tests {
-    use palisade_api::txs::TransactionSchema;
-    use palisade_protocol::digest::{JobId, TxId};
-    use palisade_protocol::units::Height;
-
-    use super::*;
-
-    #[test]
-    fn after_an_included_job_the_next_command_is_named() {
-        let id = TxId::ZERO;
-        let job = JobId::ZERO;
-        let next = format!("included at height 7\nnext: palisade job watch {job}");
-        for (status, height, job, expected) in [
-            (TransactionStatus::Included, Some(Height(7)), Some(job), next.as_str()),
-            (TransactionStatus::Included, Some(Height(7)), None, "included at height 7"),
-            (TransactionStatus::Pending, None, Some(job), "pending"),
-        ] {
-            let schema = TransactionSchema;
-            let index = None;
-            let result = None;
-            let tx = Transaction { schema, id, status, height, index, result, job, covers: None };
-            assert_eq!(format_tx(&tx), format!("{id} {expected}"));
-        }
-    }
 }

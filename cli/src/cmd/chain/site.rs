@@ -26,7 +26,7 @@ use palisade_sdk::{Client, Mirror};
 use serde::Serialize;
 
 use self::key::{SiteKey, parse_origin};
-use crate::cmd::Context;
+use crate::context::Context;
 
 const PAGE: &str = include_str!("../../../../clients/web/verify.html");
 const NO_SOURCE: &str = r#"<meta name="palisade-source" content="">"#;

@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use crate::client::migration::show_progress;
 use crate::client::records;
-use crate::cmd::Context;
-use crate::cmd::decisions::actor;
+use crate::client::user::actor;
+use crate::context::Context;
 
 #[derive(Args, Debug)]
 pub(crate) struct CopyArgs {

@@ -7,8 +7,8 @@ use palisade_protocol::units::TimeMs;
 use palisade_records::{Database, ExpiryCounts, Overdue};
 use serde::Serialize;
 
-use crate::cmd::Context;
-use crate::cmd::decisions::actor;
+use crate::client::user::actor;
+use crate::context::Context;
 
 #[derive(Serialize)]
 struct ExpiredDocument {

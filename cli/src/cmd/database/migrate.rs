@@ -6,7 +6,7 @@ use palisade_records::Database;
 use serde::Serialize;
 
 use crate::client::migration::migrate;
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(Serialize)]
 struct MigrationDocument {

@@ -6,7 +6,7 @@ use palisade_records::Database;
 use serde::Serialize;
 
 use super::BYTES_PER_MIB;
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(Serialize)]
 struct VacuumDocument {

@@ -9,10 +9,11 @@ use palisade_fs::NewFile;
 use palisade_records::{Database, ExportFile, ExportFormat, ExportOptions, Filter};
 use serde::Serialize;
 
-use super::record::answer_lines;
+use super::decisions;
 use super::selection::{self, FilterArgs};
-use super::{actor, decisions};
-use crate::cmd::Context;
+use crate::answers::answer::answer_lines;
+use crate::client::user::actor;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArgs {

@@ -7,8 +7,9 @@ use serde::Serialize;
 
 use super::record::{self, ImportNames, RecordDocument};
 use super::selection::{self, FilterArgs};
-use super::{actor, ids, short_id};
-use crate::cmd::Context;
+use super::{ids, short_id};
+use crate::client::user::actor;
+use crate::context::Context;
 
 /// The most lines that are listed at once.
 pub(super) const PAGE_MAX: i64 = 10_000;

@@ -20,13 +20,14 @@ use palisade_terminal::Task;
 use self::entries::{Entries, Entry};
 use self::files::{FileList, ImportFile};
 use self::report::ImportReport;
+use super::decisions;
 use super::record::{self, ImportNames};
-use super::{actor, decisions};
 use crate::client::discovery::genesis_file;
 use crate::client::records::KeepArg;
-use crate::cmd::Context;
-use crate::cmd::verify::SourceArgs;
+use crate::client::user::actor;
+use crate::context::Context;
 use crate::output::from_error;
+use crate::proofs::sources::SourceArgs;
 
 /// A file that begins with so many lines that are no proofs is not read further.
 const OTHER_LINES_MAX: usize = 1_000;

@@ -11,8 +11,9 @@ use serde::Serialize;
 use super::find::PAGE_MAX;
 use super::record::{NONE, clock, timestamp};
 use super::selection::records_of_case;
-use super::{columns, decisions, ids, short_id};
-use crate::cmd::Context;
+use super::{decisions, ids, short_id};
+use crate::context::Context;
+use crate::text::columns;
 
 /// Entries that are read at once. Each names up to a thousand records.
 const READ_ENTRIES: usize = 200;

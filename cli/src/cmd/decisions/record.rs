@@ -16,8 +16,9 @@ use palisade_sdk::requests::{Json, RequestBody};
 use palisade_sdk::{Request, Response};
 use serde::Serialize;
 
-use super::{columns, short_id};
-use crate::cmd::job::{answer, outputs};
+use super::short_id;
+use crate::answers::answer::answer_lines;
+use crate::text::columns;
 
 /// What a table shows for a missing value.
 pub(super) const NONE: &str = "-";
@@ -113,14 +114,6 @@ impl<'a> ShownRecord<'a> {
                 .extend(request_lines(request).iter().map(|line| format!("  {}", printable(line))));
         }
         lines.join("\n")
-    }
-}
-
-/// The answer as `palisade run` has printed it.
-pub(crate) fn answer_lines(request: Option<&Request>, response: &Response) -> Vec<String> {
-    match request {
-        Some(request) => answer::brief(request, response, outputs::to_text),
-        None => answer::words(response),
     }
 }
 

@@ -8,7 +8,7 @@ use palisade_records::Database;
 use palisade_records::tokens::{NamedToken, OWNER_NAME, TokenRole};
 use serde::Serialize;
 
-use crate::cmd::decisions::actor;
+use crate::client::user::actor;
 use crate::output::Output;
 
 const TOKEN_SCHEMA: &str = "palisade.gateway-token/1";

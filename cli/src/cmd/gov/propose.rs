@@ -17,10 +17,11 @@ use palisade_protocol::units::{Height, TimeMs};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::{IncludedTx, address_of};
-use crate::cmd::sender::{SenderArgs, SendingAccount};
+use crate::context::Context;
 use crate::release::{self, Release};
+use crate::transactions::address::address_of;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 const TEXT_BYTES_MAX: u64 = 16 << 20;
 

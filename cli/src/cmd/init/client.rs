@@ -4,7 +4,7 @@ use anyhow::Result;
 use palisade_home::ChainGenesis;
 use palisade_protocol::history::Checkpoint;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct RoleArgs {

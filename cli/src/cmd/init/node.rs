@@ -15,8 +15,9 @@ use palisade_protocol::history::Checkpoint;
 use super::{ChainSource, check_hash, parse_genesis, required_hash};
 use crate::cmd::chain::genesis::Founder;
 use crate::cmd::member::invite::{self, Invitation};
+use crate::cmd::net_address;
 use crate::cmd::node::peers::without_own;
-use crate::cmd::{Context, net_address};
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct RoleArgs {

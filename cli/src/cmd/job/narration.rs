@@ -10,7 +10,7 @@ use palisade_api::phases::{Phases, format_seconds};
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::job::Outcome;
 
-use super::text::{describe_sides, name_of, names_of};
+use crate::jobs::text::{describe_sides, name_of, names_of};
 
 /// One line for each event, with its height.
 pub(super) fn narrate(job: &Job, events: &[Event]) -> String {
@@ -195,7 +195,7 @@ mod tests {
     use palisade_protocol::units::Height;
 
     use super::*;
-    use crate::cmd::job::text::tests::{ANSWER, running_job};
+    use crate::jobs::text::tests::{ANSWER, running_job};
 
     #[test]
     fn a_disagreement_names_both_sides() {

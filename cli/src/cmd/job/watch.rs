@@ -1,35 +1,21 @@
-//! `palisade job watch`, and the progress of every command that waits for a job. Progress is the node's word.
-//! When the job is decided, its statement and outputs are verified, and only then is a summary printed or a
-//! file written.
-
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+//! `palisade job watch`. When the job is decided, its statement and outputs are verified, and only then is a
+//! summary printed or a file written.
 
 use anyhow::Result;
 use palisade_api::jobs::Job;
-use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_home::ChainGenesis;
 use palisade_protocol::digest::JobId;
-use palisade_sdk::{
-    Client, JobResult, ProvenJob, Transport, VerifiedAnswer, is_withheld, optional,
-};
-use palisade_terminal::Task;
-use signal_hook::consts::SIGINT;
-use signal_hook::iterator::Signals;
-use signal_hook::low_level::emulate_default_handler;
+use palisade_sdk::{Client, JobResult, ProvenJob, VerifiedAnswer, is_withheld, optional};
 
 use super::JobArg;
-use super::node_watch::NodeWatch;
-use super::recorded::RecordedJob;
-use super::save::SaveArgs;
-use super::summary::JobSummary;
-use super::text::status_line;
+use crate::answers::save::SaveArgs;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::output::Output;
-
-/// How often a waiting command asks whether the chain has stopped.
-const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+use crate::context::Context;
+use crate::jobs::node_watch::NodeWatch;
+use crate::jobs::progress::{JobProgress, warn_if_chain_stops};
+use crate::jobs::recorded::RecordedJob;
+use crate::jobs::summary::JobSummary;
 
 #[derive(clap::Args, Debug)]
 #[command(mut_arg("job", |arg| arg.value_name("JOB[-INDEX]").help(JOB_HELP)))]
@@ -151,80 +137,10 @@ fn select(result: &JobResult, index: Option<u32>) -> Result<Vec<VerifiedAnswer<'
     Ok(vec![answer])
 }
 
-/// Shows what a node reports about the job that a command waits for.
-pub(in crate::cmd) struct JobProgress {
-    output: Output,
-    task: Task,
-    last_line: String,
-}
-
-impl JobProgress {
-    pub(in crate::cmd) fn start(context: &Context, job: JobId) -> Self {
-        hand_over_on_interrupt(context.output, job);
-        Self {
-            output: context.output,
-            task: Task::new("waiting for the job"),
-            last_line: String::new(),
-        }
-    }
-
-    /// `on_status` gets each change, with a line that describes it.
-    pub(in crate::cmd) fn show(&mut self, report: &Job, on_status: impl Fn(&Job, &str)) {
-        // The SDK replaces a job whose transaction has expired.
-        hand_over_on_interrupt(self.output, report.id);
-        let line = status_line(report);
-        if line != self.last_line {
-            self.task.detail(&line);
-            on_status(report, &line);
-            self.last_line = line;
-        }
-    }
-}
-
 /// The error for a user who needs the outputs of a job, but lacks the key of its client.
 fn not_the_client(proven: &ProvenJob) -> Problem {
     let job = proven.job();
     let client = proven.statement().client;
     Problem::new(ErrorCode::AuthRole, format!("only {client} gets the outputs of job {job}"))
         .hint("Run the command in the home that has this wallet: palisade --home HOME --key NAME")
-}
-
-/// Warns once if the chain stops before this process ends. A job makes no progress then, and does not expire.
-pub(in crate::cmd) fn warn_if_chain_stops(context: &Context, transport: &Transport) {
-    let output = context.output;
-    let transport = transport.clone();
-    std::thread::spawn(move || {
-        loop {
-            std::thread::sleep(STALL_CHECK_INTERVAL);
-            if let Err(problem) = transport.check_not_stalled() {
-                let detail = printable(&problem.detail);
-                return output.progress(&format!("warning: {detail}\nnext: {}", problem.hint));
-            }
-        }
-    });
-}
-
-fn hand_over_on_interrupt(output: Output, job: JobId) {
-    advise_on_interrupt(output, format!("palisade job watch {job}"));
-}
-
-/// Makes Ctrl-C print how to resume, before it ends this process. Later advice replaces earlier.
-pub(in crate::cmd) fn advise_on_interrupt(output: Output, advice: String) {
-    static ADVICE: Mutex<Option<String>> = Mutex::new(None);
-    let current = || ADVICE.lock().unwrap_or_else(PoisonError::into_inner);
-    if current().replace(advice).is_some() {
-        return;
-    }
-    let Ok(mut signals) = Signals::new([SIGINT]) else {
-        return;
-    };
-    std::thread::spawn(move || {
-        if let Some(signal) = signals.forever().next() {
-            let advice = current().clone();
-            if let Some(advice) = advice {
-                output.notice(&format!("\nnext: {advice}"));
-            }
-            drop(emulate_default_handler(signal));
-        }
-    });
 }

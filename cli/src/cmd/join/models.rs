@@ -16,8 +16,9 @@ use palisade_sdk::ModelHandle;
 use palisade_terminal::Task;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::status::validator::describe_models;
-use crate::cmd::{Context, member};
+use crate::cmd::member;
+use crate::context::Context;
+use crate::operator::validator::describe_models;
 
 /// Names the models that this host would stop. The chain can tell only after the registration, when little
 /// time is left, so this goes by the node's configuration, or by the memory of its workers.

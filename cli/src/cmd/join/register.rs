@@ -15,11 +15,13 @@ use serde::Serialize;
 use super::{initial_bond, warn_of_unused_bond};
 use crate::client::checkpoint::CheckpointArg;
 use crate::client::node_client::NodeClient;
-use crate::cmd::account::IncludedTx;
 use crate::cmd::registration::KeyHost;
-use crate::cmd::sender::{SenderArgs, SendingAccount};
+use crate::cmd::status;
 use crate::cmd::validator::check_synced;
-use crate::cmd::{Context, stake_preview, status};
+use crate::context::Context;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
+use crate::transactions::stake_preview;
 
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Without an invitation")]

@@ -9,7 +9,7 @@ use palisade_keystore::{KeyRole, dev, file, mnemonic, password};
 use palisade_protocol::keys::SecretKey;
 use zeroize::Zeroizing;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 /// Derives the key of a role from the words in a file.
 pub(super) fn from_mnemonic(path: &Path, role: KeyRole, index: u32) -> Result<SecretKey> {

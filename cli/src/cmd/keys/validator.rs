@@ -8,17 +8,17 @@ use palisade_keystore::file::{self, KeyFile};
 use palisade_keystore::format::{KeyLabel, Keystore};
 use palisade_keystore::{KeyRole, password};
 use palisade_node::home::NodeHome as _;
+use palisade_node::keys::remote;
 use palisade_node::keys::sign_state_file::{self, SignStateFile};
-use palisade_node::keys::transfer::ImportedKey;
-use palisade_node::keys::{remote, transfer};
+use palisade_node::keys::transfer::{self, ImportedKey};
 use palisade_protocol::keys::PublicKey;
 use palisade_protocol::units::Height;
 use palisade_signer_link::SignerEndpoint;
 use serde::Serialize;
 
 use super::list;
-use crate::cmd::Context;
-use crate::cmd::node::sign_state::describe;
+use crate::context::Context;
+use crate::operator::signer::describe_sign_state;
 
 pub(super) fn create_node_keys(context: &Context) -> Result<Exit> {
     let dir = context.home.keys_dir();
@@ -100,7 +100,7 @@ pub(super) fn export_consensus_key(context: &Context, key: &KeyFile, to: &Path) 
         format!(
             "written to {file}; the key signs nothing here any more\n{}\nnext, on the new host: \
              palisade keys import --role consensus --keystore {file}",
-            describe(&sign_state)
+            describe_sign_state(&sign_state)
         )
     });
     Ok(Exit::Ok)
@@ -147,6 +147,6 @@ fn print_imported(context: &Context, ImportedKey { merged, raised, sign_state }:
             0 => String::new(),
             count => format!("\n{count} jobs have a different attestation here, which was kept"),
         };
-        format!("{public_key} signs here from now on; {}{kept}", describe(sign_state))
+        format!("{public_key} signs here from now on; {}{kept}", describe_sign_state(sign_state))
     });
 }

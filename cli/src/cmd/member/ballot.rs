@@ -17,7 +17,7 @@ use palisade_protocol::tx::{Propose, TxBody, Vote};
 
 use crate::client::node_client::NodeClient;
 use crate::cmd::gov::{describe_end, member_of};
-use crate::cmd::sender::{BodyFn, SendingAccount};
+use crate::transactions::sender::{BodyFn, SendingAccount};
 
 /// What to do about an action on which the members have decided already.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -29,7 +29,8 @@ use palisade_protocol::history::Checkpoint;
 use palisade_sdk::admin_socket;
 use serde::Serialize;
 
-use crate::cmd::{Context, init, net_address, node};
+use crate::cmd::{init, net_address, node};
+use crate::context::Context;
 
 pub(in crate::cmd) const PREFIX: &str = "palisade-invite:";
 /// Four nodes, each with QUIC and TCP. Release 0.3 refuses an invitation with more.

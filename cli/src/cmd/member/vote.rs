@@ -2,9 +2,8 @@
 
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
-use palisade_api::governance;
 use palisade_api::members::MemberList;
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{ErrorCode, Exit, Problem, governance};
 use palisade_keystore::KeyRole;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::governance::{Action, MEMBER_FUNDS, ProposalState};
@@ -17,9 +16,11 @@ use super::application::Application;
 use super::ballot::{IfDecided, MemberBallot, is_same_matter};
 use super::warnings;
 use crate::client::node_client::NodeClient;
-use crate::cmd::gov::{describe_deadline, describe_end, member_of};
-use crate::cmd::sender::{SenderArgs, SendingAccount};
-use crate::cmd::{Context, quorum};
+use crate::cmd::gov::{describe_end, member_of};
+use crate::cmd::quorum;
+use crate::context::Context;
+use crate::text::describe_deadline;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 /// The fewest equal validators that make blocks while one of them is off.
 const FAULT_TOLERANT_VALIDATORS: usize = 4;

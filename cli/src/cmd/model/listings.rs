@@ -15,15 +15,16 @@ use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::{Access, ModelPrice};
 use palisade_protocol::tx::{LISTING_FEE, ListModel, TxBody};
-use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle, Transport, Wallet};
+use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle, Wallet};
 use serde::Serialize;
 
-use super::card::CardDocument;
 use super::registry::PriceArgs;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{SenderArgs, SendingAccount};
+use crate::context::Context;
+use crate::models::card::CardDocument;
+use crate::models::source;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 const SCHEMA: &str = "palisade.model-publish/1";
 
@@ -157,7 +158,7 @@ fn find_manifest(node: &NodeClient, model: &str, root: &Digest) -> Result<Option
     Ok(if store.contains(root) {
         Some(store.manifest(root)?)
     } else if Path::new(model).is_file() {
-        Some(super::read_file(model, None, LICENCE_UNKNOWN)?.manifest)
+        Some(source::read_file(model, None, LICENCE_UNKNOWN)?.manifest)
     } else {
         ModelHandle::find(&node.transport, root).ok()
     })
@@ -184,7 +185,7 @@ fn model_to_push(context: &Context, model: &str, root: &Digest) -> Result<ModelH
             .hint("Name the model by its file, or import it: palisade model import SOURCE")
             .into());
     }
-    super::open(context, model, None)
+    source::open(context, model, None)
 }
 
 /// Returns what was paid, once the deposit counts.
@@ -226,7 +227,7 @@ fn push_first(member: &MemberName, model: &str, state: Option<DepositState>) -> 
 /// A name stays bound to its model, so its root never comes from a node.
 fn own_root(context: &Context, model: &str) -> Result<Digest> {
     if model.ends_with(".onnx") {
-        return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
+        return Ok(source::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if model.parse::<ListingName>().is_ok() {
         let text = format!("{model} is a listing, and only a node would say which model that is");
@@ -235,7 +236,7 @@ fn own_root(context: &Context, model: &str) -> Result<Digest> {
             .into());
     }
     match ModelStore::of_user().root_of(model) {
-        Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),
+        Err(_) if Path::new(model).is_dir() => Ok(source::open(context, model, None)?.root()),
         root => Ok(root?),
     }
 }
@@ -275,17 +276,4 @@ pub(super) fn list(context: &Context) -> Result<()> {
         all => all.iter().map(line).collect::<Vec<_>>().join("\n"),
     });
     Ok(())
-}
-
-/// Tells the user of a listing that the job could name. It is never chosen for the user, because any member
-/// can list any root, under any name.
-pub(in crate::cmd) fn suggest_listing(context: &Context, transport: &Transport, root: &Digest) {
-    let mut all = transport.listings().into_iter().flatten();
-    if let Some(Listing { name, .. }) =
-        all.find(|it| it.model == *root && !it.suspended && !it.withdrawn)
-    {
-        context.output.progress(&format!(
-            "note: this model is listed. With {name} as MODEL, the proof would show that name."
-        ));
-    }
 }

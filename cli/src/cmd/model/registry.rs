@@ -14,9 +14,10 @@ use palisade_protocol::units::{Amount, TimeMs};
 use palisade_sdk::{LICENCE_UNKNOWN, PushOrder, Registration};
 use serde::Serialize;
 
-use super::card::CardDocument;
 use super::listings::describe_bar;
-use crate::cmd::Context;
+use crate::context::Context;
+use crate::models::card::CardDocument;
+use crate::models::source;
 
 const MINUTE_MS: u64 = 60_000;
 const MINUTES_PER_HOUR: u64 = 60;
@@ -83,9 +84,9 @@ pub(super) fn push(context: &Context, args: &PushArgs) -> Result<()> {
     let model = if std::path::Path::new(&args.file).is_file()
         && ModelStore::of_user().root_of(&args.file).is_err()
     {
-        super::read_file(&args.file, args.name.as_deref(), &args.licence)?
+        source::read_file(&args.file, args.name.as_deref(), &args.licence)?
     } else {
-        super::open(context, &args.file, None)?
+        source::open(context, &args.file, None)?
     };
     let chain = node.chain()?;
     let wallet = node.account_key(&chain)?;

@@ -15,9 +15,10 @@ use palisade_sdk::{LICENCE_UNKNOWN, ModelHandle};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{SenderArgs, SendingAccount};
+use crate::context::Context;
+use crate::models::source;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RemoveArgs {
@@ -98,13 +99,13 @@ pub(super) fn run(context: &Context, args: &RemoveArgs) -> Result<Exit> {
 /// force: after the theft of a key it is suspended.
 fn find_root(context: &Context, node: &NodeClient, model: &str) -> Result<Digest> {
     if model.ends_with(".onnx") {
-        return Ok(super::read_file(model, None, LICENCE_UNKNOWN)?.root());
+        return Ok(source::read_file(model, None, LICENCE_UNKNOWN)?.root());
     }
     if let Ok(listing) = model.parse() {
         return Ok(ModelHandle::root_bound_to(&node.transport, &listing)?);
     }
     match ModelStore::of_user().root_of(model) {
-        Err(_) if Path::new(model).is_dir() => Ok(super::open(context, model, None)?.root()),
+        Err(_) if Path::new(model).is_dir() => Ok(source::open(context, model, None)?.root()),
         root => Ok(root?),
     }
 }

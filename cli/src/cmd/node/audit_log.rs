@@ -19,7 +19,7 @@ use palisade_protocol::keys::PublicKey;
 use palisade_storage::audit::verify::{AuditFault, AuditVerdict, ExpectedLog, verify_dir};
 use serde::Serialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::output::from_error;
 
 /// Number of attempts to verify the log. While a node is writing, its log can briefly end with an

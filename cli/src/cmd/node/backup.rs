@@ -11,7 +11,7 @@ use palisade_node::backup::{self, Backup, NewBackup};
 use serde::Serialize;
 
 use super::progress;
-use crate::cmd::Context;
+use crate::context::Context;
 
 /// Keys in a home that no rotation replaces, besides those of accounts.
 const LASTING_KEYS: [&str; 2] = ["keys/site.key", "tls/ca.key"];

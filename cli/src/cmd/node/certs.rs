@@ -11,7 +11,7 @@ use palisade_node::home::NodeHome as _;
 use palisade_node::tls::ClientRole;
 use serde::Serialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct CertsArgs {

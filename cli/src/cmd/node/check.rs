@@ -20,7 +20,7 @@ use serde::Serialize;
 
 use self::attacks::JobProfile;
 use super::config::ConfigDocument;
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::output::from_error;
 use crate::temp_dir::TempDir;
 

@@ -4,7 +4,7 @@ use palisade_node::config::Config;
 use palisade_node::config::load::{LoadedConfig, ValueOrigin};
 use serde::Serialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 pub(super) const CONFIG_SCHEMA: &str = "palisade.config/1";
 

@@ -9,7 +9,8 @@ use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_terminal::Task;
 
 use crate::admin;
-use crate::cmd::{Context, quorum};
+use crate::cmd::quorum;
+use crate::context::Context;
 
 /// Interval between requests while the command waits.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(500);

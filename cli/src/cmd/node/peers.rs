@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use super::edit_config;
 use crate::cmd::init::{identify_peer, parse_peer_argument};
-use crate::cmd::{Context, net_address};
+use crate::cmd::net_address;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PeersArgs {

@@ -15,8 +15,8 @@ use palisade_pool::access::{
 };
 use serde::Serialize;
 
-use crate::cmd::Context;
 use crate::cmd::setup::ServiceManager;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("change"))]

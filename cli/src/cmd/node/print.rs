@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use self::firewall::FirewallArgs;
 use super::config::{CONFIG_SCHEMA, ConfigDocument};
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PrintArgs {

@@ -20,9 +20,9 @@ use palisade_storage::paths::SIGN_STATE;
 use serde::Serialize;
 
 use super::{edit_config, progress};
-use crate::cmd::Context;
 use crate::cmd::init::fetch_checkpoint;
 use crate::cmd::net_address::{self, PublicAddress};
+use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("source").required(true))]

@@ -14,13 +14,14 @@ use palisade_keystore::{KeyRole, file};
 use palisade_node::home::NodeHome as _;
 use palisade_node::keys::sign_state_file::SignStateFile;
 use palisade_node::problem::from_sign_state_error;
-use palisade_protocol::signing::{FLOOR_MAX, SignPoint};
+use palisade_protocol::signing::FLOOR_MAX;
 use palisade_protocol::units::Height;
 use palisade_storage::file_system::OsFileSystem;
-use palisade_storage::sign::export::{SignStateExport, StoppedSignState};
+use palisade_storage::sign::export::StoppedSignState;
 use palisade_storage::sign::slot::SignerIdentity;
 
-use crate::cmd::Context;
+use crate::context::Context;
+use crate::operator::signer::describe_sign_state;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct SignStateArgs {
@@ -44,20 +45,6 @@ pub(super) fn run(context: &Context, args: &SignStateArgs) -> Result<Exit> {
         state.init(Height(floor)).map_err(from_sign_state_error)?;
     }
     let export = state.export().map_err(from_sign_state_error)?;
-    context.output.document(&SignStateFile::summarize(&export), || describe(&export));
+    context.output.document(&SignStateFile::summarize(&export), || describe_sign_state(&export));
     Ok(Exit::Ok)
-}
-
-/// Describes the last-signed watermark, including the round if the height is not finished.
-pub(crate) fn describe(export: &SignStateExport) -> String {
-    let point = export.point;
-    let round = match point == SignPoint::end_of(point.height) {
-        true => String::new(),
-        false => format!(" round {}", point.round),
-    };
-    format!(
-        "nothing up to height {}{round} may be signed; {} recent attestations",
-        point.height,
-        export.attestations.len()
-    )
 }

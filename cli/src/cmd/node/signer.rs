@@ -3,16 +3,14 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, Exit, Problem};
-use palisade_keystore::{KeyRole, file};
+use palisade_api::Exit;
 use palisade_node::keys::remote;
-use palisade_node::keys::rotation::find_next;
 use palisade_signer_link::SignerEndpoint;
 use palisade_signer_link::tls::Identity;
-use palisade_signer_link::wire::SignerInfo;
 use serde::Serialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
+use crate::operator::signer::print;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct SignerArgs {
@@ -28,17 +26,6 @@ pub(crate) struct SignerArgs {
 struct OwnIdentity {
     schema: &'static str,
     identity: Identity,
-}
-
-#[derive(Serialize)]
-struct SignerStatus {
-    schema: &'static str,
-    address: SocketAddr,
-    chain_id: Option<String>,
-    height: u64,
-    keys: Vec<String>,
-    /// Whether the node's current consensus key is among `keys`.
-    in_use: bool,
 }
 
 pub(super) fn run(context: &Context, args: &SignerArgs) -> Result<Exit> {
@@ -61,59 +48,5 @@ fn connect(context: &Context, endpoint: SignerEndpoint) -> Result<()> {
     if home.api_file().exists() {
         context.output.progress("note: the running node uses this signer only after a restart");
     }
-    Ok(())
-}
-
-/// Shows the keys of the connected signer, and the last height that it has signed.
-pub(crate) fn show_status(context: &Context) -> Result<Exit> {
-    let keys = context.home.keys_dir();
-    let endpoint = remote::endpoint(&keys)?.ok_or_else(|| {
-        Problem::new(ErrorCode::SignerUnreachable, "no signer is connected")
-            .hint("palisade node signer IP:PORT --identity HEX")
-    })?;
-    let status = remote::status(&context.home, endpoint)?;
-    if let Err(problem) = remote::check(&keys, &status) {
-        let next = find_next(&keys, KeyRole::Consensus)?.map(|it| it.public()).transpose()?;
-        let has_next_key = next.is_some_and(|key| status.keys.contains(&key));
-        if problem.code != ErrorCode::KeyUnknown || !has_next_key {
-            return Err(problem.into());
-        }
-        context.output.progress("warning: the signer lacks the current key, so the validator does not vote until the rotation takes effect");
-    }
-    print(context, endpoint.address, &status)?;
-    Ok(Exit::Ok)
-}
-
-fn print(context: &Context, address: SocketAddr, status: &SignerInfo) -> Result<()> {
-    let folder = context.home.keys_dir();
-    let current = file::list(&folder)?.into_iter().find(|key| key.label.role == KeyRole::Consensus);
-    let next = find_next(&folder, KeyRole::Consensus)?;
-    let current = current.map(|file| file.label.public_key);
-    let next = next.map(|file| file.label.public_key);
-    let keys: Vec<String> = status.keys.iter().map(ToString::to_string).collect();
-    let mut text = format!("signer {address}, watermark at height {}", status.height);
-    for key in &keys {
-        let role = [(&current, " current"), (&next, " next")]
-            .into_iter()
-            .find(|(it, _)| it.as_ref() == Some(key));
-        text += &format!("\nkey {key}{}", role.map_or("", |(_, name)| name));
-    }
-    let in_use = current.as_ref().is_some_and(|key| keys.contains(key));
-    if current.is_none() {
-        text += "\nnext: palisade keys new --node";
-    } else if !in_use && next.is_none() {
-        text += "\nnext: after a restart of the node, palisade validator rotate --role consensus moves the validator to a key of this signer";
-    }
-    let chain_id = status.chain.map(|chain| chain.to_string());
-    let height = status.height.0;
-    let document = SignerStatus {
-        schema: "palisade.signer-status/1",
-        address,
-        chain_id,
-        height,
-        keys,
-        in_use,
-    };
-    context.output.document(&document, || text);
     Ok(())
 }

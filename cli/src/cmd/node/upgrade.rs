@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::progress;
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::release::{self, Release};
 
 #[derive(clap::Args, Debug)]

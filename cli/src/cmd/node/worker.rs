@@ -12,7 +12,7 @@ use palisade_node::config::{LogFormat, LogSection, SandboxSection, StorageSectio
 use palisade_node::run::{WorkerOptions, default_worker_slots, run_worker};
 use palisade_pool::access::BrokerAddress;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 /// Stands for `--log-format`, which is an option of every command.
 const LOG_FORMAT_VARIABLE: &str = "PALISADE_WORKER_LOG_FORMAT";

@@ -17,10 +17,10 @@ use serde_json::json;
 use super::batch::Batch;
 use super::check::BadRow;
 use super::printer::{Page, Style};
-use crate::cmd::job::answer::{self, AnswerDocument, Position};
-use crate::cmd::job::row_name::RowName;
-use crate::cmd::job::save::SaveArgs;
-use crate::cmd::job::{outputs, warnings};
+use crate::answers::answer::{self, AnswerDocument, Position};
+use crate::answers::row_name::RowName;
+use crate::answers::save::SaveArgs;
+use crate::answers::{outputs, warnings};
 
 pub(super) const CSV_HEADER: [&str; 8] =
     ["reference", "answer", "score", "reasons", "error", "id", "earlier", "warnings"];

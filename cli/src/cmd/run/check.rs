@@ -15,7 +15,7 @@ use super::file_options::advice;
 use super::inputs::{InputFile, damaged};
 use super::references;
 use super::requests::{Part, Requests};
-use crate::cmd::job::row_name::RowName;
+use crate::answers::row_name::RowName;
 use crate::output::Output;
 
 const PROGRESS_STEP_ROWS: usize = 10_000;

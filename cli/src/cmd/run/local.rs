@@ -16,11 +16,11 @@ use super::RunArgs;
 use super::answers::{Answer, Layout};
 use super::batch::Batch;
 use super::check::CheckedInput;
+use super::estimate::{self, Estimate};
 use super::pipeline::in_order;
 use super::printer::{Page, Printer};
-use crate::cmd::Context;
-use crate::cmd::job::answer;
-use crate::estimate::{self, Estimate};
+use crate::answers::answer;
+use crate::context::Context;
 use crate::local::LocalModel;
 use crate::output::as_text;
 

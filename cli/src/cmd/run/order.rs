@@ -21,12 +21,12 @@ use palisade_sdk::{
 use serde::Serialize;
 
 use super::check::CheckedInput;
+use super::estimate::{self, Estimate};
+use crate::answers::answer;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::IncludedTx;
-use crate::cmd::job::answer;
-use crate::estimate::{self, Estimate};
+use crate::context::Context;
 use crate::local::{self, LocalModel};
+use crate::transactions::included::IncludedTx;
 
 pub(super) const SUBMIT_SCHEMA: &str = "palisade.job-submit/1";
 

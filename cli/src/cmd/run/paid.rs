@@ -25,13 +25,13 @@ use super::batch::Batch;
 use super::budget::Budget;
 use super::order::{DescribedJob, Terms};
 use super::printer::Page;
+use crate::answers::answer;
+use crate::answers::row_name::RowName;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::decisions::actor;
-use crate::cmd::job::answer;
-use crate::cmd::job::node_watch::NodeWatch;
-use crate::cmd::job::row_name::RowName;
-use crate::cmd::job::watch::{JobProgress, warn_if_chain_stops};
+use crate::client::user::actor;
+use crate::context::Context;
+use crate::jobs::node_watch::NodeWatch;
+use crate::jobs::progress::{JobProgress, warn_if_chain_stops};
 use crate::output::{Format, from_error};
 
 /// Differing decisions are looked for in commands of up to this many rows, because each takes a query.

@@ -7,7 +7,7 @@ use palisade_terminal::{DIM, Task, Text};
 use serde::Serialize;
 
 use super::answers::{Answer, CSV_HEADER};
-use crate::cmd::job::warnings::WarningCounts;
+use crate::answers::warnings::WarningCounts;
 use crate::output::Output;
 
 /// A JSON document is one line. It is printed in parts only if it is long, because a progress bar would erase

@@ -21,9 +21,9 @@ use super::check::CheckedInput;
 use super::paid::{BatchEnd, Payer, SavedProofs, Sharing};
 use super::pipeline::in_order;
 use super::printer::{Printer, Tally};
-use crate::cmd::job::summary::JobDocument;
-use crate::cmd::job::text;
-use crate::cmd::job::watch::advise_on_interrupt;
+use crate::jobs::progress::advise_on_interrupt;
+use crate::jobs::summary::JobDocument;
+use crate::jobs::text;
 use crate::output::{Format, from_error};
 
 /// A job takes a few blocks however small it is, so validators need many at once to stay busy. Each takes up

@@ -19,7 +19,7 @@ use palisade_storage::HomeLock;
 use zeroize::Zeroizing;
 
 use super::{Password, check_disk};
-use crate::cmd::Context;
+use crate::context::Context;
 use crate::output::from_error;
 
 /// The home and the credential of `deploy/systemd/palisade.service`. The second path is a link to the first.

@@ -11,9 +11,9 @@ use palisade_protocol::units::Amount;
 
 use crate::admin;
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::chain::list_lines;
+use crate::context::Context;
 use crate::output::from_error;
+use crate::text::list_lines;
 
 fn peer_table(peers: &[Peer]) -> String {
     let rows = list_lines(peers, peer_line);

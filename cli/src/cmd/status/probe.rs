@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::check_has_started;
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(super) enum HealthProbe {

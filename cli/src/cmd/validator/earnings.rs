@@ -11,9 +11,9 @@ use palisade_sdk::{Transport, faulty_node};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::address_of;
-use crate::cmd::sender::own_operator;
+use crate::context::Context;
+use crate::transactions::address::address_of;
+use crate::transactions::sender::own_operator;
 
 const DAY_MS: u64 = 86_400_000;
 const CSV_HEADER: [&str; 8] =

@@ -8,10 +8,10 @@ use palisade_protocol::tx::{Registrant, ReplaceOperator, TxBody};
 
 use super::{SCHEMA, operated_validator};
 use crate::client::node_client::NodeClient;
-use crate::cmd::Context;
-use crate::cmd::account::IncludedTx;
-use crate::cmd::sender::{SenderArgs, SendingAccount};
-use crate::cmd::unsigned::{key_of, replacement_in_words};
+use crate::context::Context;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::{SenderArgs, SendingAccount};
+use crate::transactions::unsigned::{key_of, replacement_in_words};
 
 pub(super) fn run(
     context: &Context,

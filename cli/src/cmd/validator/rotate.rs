@@ -15,10 +15,11 @@ use serde::Serialize;
 
 use crate::admin;
 use crate::client::node_client::NodeClient;
-use crate::cmd::account::IncludedTx;
+use crate::cmd::quorum;
 use crate::cmd::registration::KeyHost;
-use crate::cmd::sender::SendingAccount;
-use crate::cmd::{Context, quorum};
+use crate::context::Context;
+use crate::transactions::included::IncludedTx;
+use crate::transactions::sender::SendingAccount;
 
 const ROLES: [KeyRole; 2] = [KeyRole::Consensus, KeyRole::Session];
 

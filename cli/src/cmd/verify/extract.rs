@@ -7,7 +7,7 @@ use palisade_keystore::file::{private_dir, write_private};
 use palisade_sdk::proof::Proof;
 use palisade_sdk::{Request, npy};
 
-use crate::cmd::job::outputs::file_names;
+use crate::answers::outputs::file_names;
 
 /// Refuses a folder with files, which could be overwritten or be mistaken for proven ones.
 pub(super) fn check_empty(dir: &Path) -> Result<(), Problem> {

@@ -11,9 +11,9 @@ use palisade_sdk::proof::report::{
 use palisade_sdk::proof::{Failure, Report};
 use palisade_terminal::Text;
 
-use super::page::{TextPage, padded};
-use super::rerun::{REPRODUCED, Rerun};
 use super::{VerifyFindings, verdict_style};
+use crate::page::{TextPage, padded};
+use crate::proofs::rerun::{REPRODUCED, Rerun};
 
 const LEGEND: &str = "Text after | is quoted from the file.";
 

@@ -28,7 +28,7 @@ use super::{Context, invalid_rules, write_new};
 use crate::cmd::entry_file::{EntryFile, SCHEMA, entry_text};
 use crate::cmd::net_address;
 use crate::cmd::registration::{RegistrationKeys, check_self_bond, open_key};
-use crate::cmd::unsigned::UnsignedFile;
+use crate::transactions::unsigned::UnsignedFile;
 
 /// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
 const ENTRY_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64 + 4_096;

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use palisade_sdk::proof::{Failure, PROOF_BYTES_MAX, Proof};
 
-use crate::cmd::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
+use crate::proofs::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// Enough to tell what kind of file it is.

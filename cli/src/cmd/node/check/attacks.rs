@@ -9,7 +9,7 @@ use palisade_sandbox::{Sandbox, SandboxConfig, Slot};
 use serde::Serialize;
 
 use super::sandbox_config;
-use crate::cmd::Context;
+use crate::context::Context;
 
 /// The sandbox profile that confines the attacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

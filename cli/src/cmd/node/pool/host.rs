@@ -12,9 +12,9 @@ use palisade_node::config::load::CONFIG_BYTES_MAX;
 use palisade_pool::access::{BrokerAddress, PoolAuthority, PoolMember, probe};
 
 use crate::admin;
-use crate::cmd::Context;
 use crate::cmd::node::drain;
 use crate::cmd::setup::{ServiceManager, systemctl};
+use crate::context::Context;
 
 const BROKER_UNIT: &str = "palisade-broker";
 const BROKER_START_TIMEOUT: Duration = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use palisade_net::{JsonPeerStore, PeerStore as _};
 use palisade_node::firewall::{self, Firewall, ServicePort, Subnet};
 use serde::Serialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 #[derive(clap::Args, Debug, Default, PartialEq)]
 #[command(next_help_heading = "Options for `firewall`")]

@@ -4,7 +4,7 @@ use anyhow::Result;
 use palisade_sandbox::{Limits, Profile};
 use serde::Deserialize;
 
-use crate::cmd::Context;
+use crate::context::Context;
 
 /// The profile from `deploy/`, included so that users of the container image can print it.
 const CONTAINER_PROFILE: &str = include_str!("../../../../../deploy/seccomp-palisade.json");
