@@ -1,6 +1,9 @@
 //! [`Context`]: what every command gets from the options that all of them accept.
 
-use std::io::{IsTerminal as _, Write as _};
+#[cfg(node)]
+mod node;
+
+use std::io::IsTerminal as _;
 use std::path::Path;
 
 use anyhow::Result;
@@ -25,7 +28,7 @@ pub(crate) struct Context {
     pub(crate) home: Home,
     pub(crate) output: Output,
     /// Whom a client asks when it cannot follow the validators.
-    checkpoint: Option<CheckpointSource>,
+    pub(crate) checkpoint: Option<CheckpointSource>,
 }
 
 impl Context {

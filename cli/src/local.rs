@@ -20,6 +20,7 @@ use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
 use palisade_sdk::{ModelHandle, Result};
+use palisade_terminal::while_busy;
 
 use crate::output::Output;
 
@@ -81,14 +82,14 @@ impl LocalModel {
         if missing.is_none() {
             ANNOUNCED.call_once(|| sandboxed::announce(output));
             let load = || sandboxed::LoadedImage::load(model).map(Self::Sandboxed);
-            return output.while_busy("loading the model", load);
+            return while_busy("loading the model", load);
         }
         ANNOUNCED.call_once(|| {
             let why = missing.unwrap_or_default();
             output.notice(&format!("running the model on this machine without a sandbox: {why}"));
         });
         let load = || Trial::load(model.manifest.clone(), model.file.reader());
-        match output.while_busy("loading the model", load) {
+        match while_busy("loading the model", load) {
             Ok(trial) => Ok(Self::InProcess(Box::new(trial))),
             Err(error) => refuse!(ErrorCode::ModelRefused, "{error}"),
         }

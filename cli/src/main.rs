@@ -12,8 +12,6 @@
 // The doc comments of options are the text of `--help`, which is not Markdown.
 #![allow(rustdoc::bare_urls, rustdoc::invalid_html_tags)]
 
-#[cfg(node)]
-mod admin;
 mod answers;
 mod cli;
 mod client;
@@ -41,8 +39,6 @@ mod release;
 mod scratch;
 mod shared_options;
 mod suggestions;
-#[cfg(node)]
-mod temp_dir;
 mod text;
 mod transactions;
 mod usage;

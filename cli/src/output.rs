@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_terminal::{ColorChoice, Task, Text, note, notice};
+use palisade_terminal::{ColorChoice, Text, note, notice};
 use serde::{Serialize, Serializer};
 
 /// Output format of a command.
@@ -69,12 +69,6 @@ impl Output {
         if !self.quiet {
             note(text);
         }
-    }
-
-    /// Does work whose progress cannot be measured, and shows that it continues.
-    pub(crate) fn while_busy<T>(&self, activity: &str, work: impl FnOnce() -> T) -> T {
-        let _task = Task::new(activity);
-        work()
     }
 
     /// Prints on stderr what the user has to read before confirming, even with `--quiet`.

@@ -3,7 +3,14 @@
 //! It is not an option of every command: `verify` and `init` have their own, which never come from
 //! the environment.
 
+use anyhow::Result;
 use clap::{Args, Subcommand};
+use palisade_home::Home;
+use palisade_protocol::history::Checkpoint;
+use palisade_sdk::CheckpointSource;
+
+use super::node_client::tls;
+use crate::global_options::Global;
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckpointArg {
@@ -26,4 +33,14 @@ pub(crate) struct WithCheckpoint<C: Subcommand> {
     pub(crate) checkpoint: CheckpointArg,
     #[command(subcommand)]
     pub(crate) command: C,
+}
+
+/// A URL is asked only once, and the configuration gets its answer.
+pub(crate) fn fetch_checkpoint(
+    global: &Global,
+    home: &Home,
+    source: Option<&CheckpointSource>,
+) -> Result<Option<Checkpoint>> {
+    let tls = tls(global, home);
+    source.map(|source| Ok(source.clone().with_tls(tls).fetch()?)).transpose()
 }

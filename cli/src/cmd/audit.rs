@@ -30,6 +30,7 @@ use palisade_protocol::names::MemberName;
 use palisade_records::Filter;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::audit::{AuditScope, AuditTally, JobSelection, Period};
+use palisade_terminal::while_busy;
 
 use self::conclusion::AuditConclusion;
 use self::exports::Exports;
@@ -141,9 +142,7 @@ pub(crate) fn run(context: &Context, args: &AuditArgs) -> Result<Exit> {
         .map_err(|problem| problems::of_period(problem, period, palisade_clock::wall()))?;
 
     let tally = exports.read_into(AuditTally::new(selection, proven))?;
-    let audit = context
-        .output
-        .while_busy("comparing the cases", || tally.finish(|place| exports.line_at(place)));
+    let audit = while_busy("comparing the cases", || tally.finish(|place| exports.line_at(place)));
     let sample = sample::run(context, &audit, &exports, &models.approved, args.sample)?;
 
     let names = models.own_names();
@@ -199,7 +198,7 @@ fn trusted_checkpoint(
         );
         let source = source.with_tls(tls(&context.global, &context.home));
         let activity = format!("asking {source} for the checkpoint");
-        let checkpoint = context.output.while_busy(&activity, || source.fetch())?;
+        let checkpoint = while_busy(&activity, || source.fetch())?;
         return Ok((checkpoint, trust));
     }
     let checkpoint = nodes.client(&nodes.chain()?).checkpoint(None)?;

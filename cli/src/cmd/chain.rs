@@ -1,8 +1,8 @@
 //! `palisade chain …`: shows the chain, publishes its history, and creates its genesis.
 
 #[cfg(node)]
-pub(crate) mod genesis;
-pub(super) mod show;
+mod genesis;
+mod show;
 mod site;
 
 use anyhow::Result;

@@ -12,6 +12,7 @@ use clap::Subcommand;
 use palisade_api::{ErrorCode, Exit, printable};
 use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, Retention};
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use crate::client::discovery::genesis_file;
@@ -186,7 +187,7 @@ fn backup(context: &Context, database: &Database, file: &Path) -> Result<()> {
         }
         logged => logged?,
     }
-    context.output.while_busy("copying the database", || database.backup(file))?;
+    while_busy("copying the database", || database.backup(file))?;
     let document = BackupDocument {
         schema: "palisade.database-backup/1",
         database: database.location().to_string(),

@@ -19,6 +19,7 @@ use palisade_keystore::file::{as_file_problem, private_dir};
 use palisade_records::access_log::AccessAction;
 use palisade_records::{Database, DecisionRecord, Filter, RecordId};
 use palisade_sdk::proof::Proof;
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use self::record::{ImportNames, ShownRecord};
@@ -179,7 +180,7 @@ fn erase(context: &Context, database: &Database, args: &FilterArgs, yes: bool) -
         context.output.notice(&format!("This erases {count} in {location}. It cannot be undone."));
     }
     context.confirm(yes)?;
-    let erased = context.output.while_busy("erasing", || database.erase(&filter, &actor()))?;
+    let erased = while_busy("erasing", || database.erase(&filter, &actor()))?;
     // After a typing error, nobody must tell a customer that the data is gone.
     if erased == 0 && !is_blank_already(database, &filter)? {
         let mut text = format!("no decision in {location} matches, so none was erased");

@@ -10,14 +10,13 @@ use palisade_api::members::MemberList;
 use palisade_api::validators::Validator;
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_keystore::KeyRole;
-use palisade_protocol::governance::ProposalState;
-use palisade_protocol::names::MemberName;
+use palisade_membership::proposals::{describe_end, reason_of};
+use palisade_membership::warnings;
 use palisade_protocol::tx::{Pause, TxBody, Vote};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::member::warnings;
 use crate::context::Context;
 use crate::text::{describe_deadline, labelled_lines, list_lines};
 use crate::transactions::sender::{SenderArgs, SendingAccount};
@@ -117,40 +116,6 @@ fn print_overview(context: &Context, node: &NodeClient) -> Result<()> {
     Ok(())
 }
 
-/// The member that an action admits, expels or pays.
-pub(super) const fn member_of(action: &Action) -> Option<&MemberName> {
-    match action {
-        Action::Admit { name, .. } | Action::Expel { name } | Action::Grant { name, .. } => {
-            Some(name)
-        }
-        _ => None,
-    }
-}
-
-/// How a closed proposal has ended. `all` are the proposals that the chain has.
-pub(super) fn describe_end(row: &Proposal, all: &[Proposal]) -> String {
-    let reason = reason_of(row, all).map(|text| format!(": {text}")).unwrap_or_default();
-    format!("proposal {} is {}{reason}", row.id, row.state.name())
-}
-
-/// Why a proposal has failed or was superseded.
-fn reason_of(row: &Proposal, all: &[Proposal]) -> Option<String> {
-    if row.state != ProposalState::Superseded {
-        return row.failure_text().map(str::to_owned);
-    }
-    let is_cause = |other: &&Proposal| {
-        other.state == ProposalState::Executed
-            && other.due.height == row.due.height
-            && member_of(&other.action) == member_of(&row.action)
-    };
-    Some(match all.iter().find(is_cause) {
-        Some(cause) => {
-            format!("proposal {} passed first, to {}", cause.id, cause.action.in_words(None))
-        }
-        None => "another proposal about the same member passed first".to_owned(),
-    })
-}
-
 fn percent(part: Amount, proposal: &Proposal) -> String {
     let per_mille = part.share(1_000, proposal.total.0).0;
     format!("{}.{} %", per_mille / 10, per_mille % 10)
@@ -161,7 +126,11 @@ fn in_words(node: &NodeClient, action: &Action) -> String {
 }
 
 fn warnings_about(node: &NodeClient, proposal: &Proposal) -> Result<Vec<String>> {
-    if proposal.state.is_open() { warnings::about(node, &proposal.action) } else { Ok(Vec::new()) }
+    if proposal.state.is_open() {
+        Ok(warnings::about(&node.transport, &proposal.action)?)
+    } else {
+        Ok(Vec::new())
+    }
 }
 
 fn proposal_line(

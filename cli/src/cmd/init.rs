@@ -5,24 +5,24 @@ mod client;
 #[cfg(node)]
 mod node;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Result;
-use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
+use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::ChainGenesis;
 use palisade_keystore::file;
+use palisade_membership::genesis::{check_hash, parse_genesis, read_genesis};
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::Genesis;
 use palisade_protocol::history::Checkpoint;
 use palisade_sdk::CheckpointSource;
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 #[cfg(not(node))]
 use self::client::{RoleArgs, configure};
 #[cfg(node)]
 use self::node::{RoleArgs, configure};
-#[cfg(node)]
-pub(super) use self::node::{download_genesis, identify_peer, parse_peer_argument};
+use crate::client::checkpoint::fetch_checkpoint;
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
 use crate::global_options::Global;
@@ -72,11 +72,12 @@ pub(crate) fn run(context: &Context, args: &InitArgs) -> Result<Exit> {
     if home.genesis_file().exists() || home.config_file().exists() {
         refuse!(ErrorCode::HomeExists, "{}", home.root().display());
     }
-    let checkpoint = fetch_checkpoint(context, args.checkpoint.as_ref())?.or(checkpoint);
+    let checkpoint =
+        fetch_checkpoint(&context.global, home, args.checkpoint.as_ref())?.or(checkpoint);
     let (config, next) = configure(context, &args.role, &chain, checkpoint, peers)?;
     home.create(&chain.bytes)?;
     #[cfg(node)]
-    super::member::invite::store_key(home, start.key.as_ref())?;
+    palisade_operating::invitation::store_key(home, start.key.as_ref())?;
     file::write_private(&home.config_file(), config.as_bytes())?;
     let document = NewHome {
         schema: "palisade.init/1",
@@ -95,7 +96,7 @@ fn find_start(context: &Context, args: &InitArgs) -> Result<ChainSource> {
     let address = args.chain.to_str().filter(|_| !args.chain.exists());
     #[cfg(node)]
     if let Some(text) = address
-        && let Some(start) = node::start_from_peer(context, text, args.genesis_hash)?
+        && let Some(start) = node::start_from_peer(text, args.genesis_hash)?
     {
         return Ok(start);
     }
@@ -105,7 +106,7 @@ fn find_start(context: &Context, args: &InitArgs) -> Result<ChainSource> {
             let global = Global { api: Some(url.to_owned()), ..context.global.clone() };
             let node = NodeClient::new(&global, &context.home)?;
             let download = || node.transport.get_bytes("/v1/genesis");
-            let bytes = context.output.while_busy("downloading the genesis", download)?;
+            let bytes = while_busy("downloading the genesis", download)?;
             check_hash(parse_genesis(bytes)?, &hash)?
         }
         None => read_genesis(&args.chain, &hash)?,
@@ -126,34 +127,4 @@ fn required_hash(hash: Option<ChainId>) -> Result<ChainId, Problem> {
             "Ask an operator that you trust for it: palisade chain show prints the chain's id.",
         )
     })
-}
-
-fn parse_genesis(bytes: Vec<u8>) -> Result<ChainGenesis, Problem> {
-    let genesis = Genesis::parse(&bytes)
-        .map_err(|error| Problem::new(ErrorCode::ConfigChain, printable(&error.to_string())))?;
-    Ok(ChainGenesis { id: genesis.chain_id, genesis, bytes })
-}
-
-/// Reads a genesis file, which must have this hash.
-pub(super) fn read_genesis(file: &Path, hash: &ChainId) -> Result<ChainGenesis> {
-    check_hash(ChainGenesis::from_user_file(file)?, hash)
-}
-
-fn check_hash(chain: ChainGenesis, hash: &ChainId) -> Result<ChainGenesis> {
-    if chain.id != *hash {
-        let text = format!("--genesis-hash is {hash}, but the file has the hash {}", chain.id);
-        let hint =
-            "Get the file and its hash again; palisade chain genesis check FILE shows its content.";
-        return Err(Problem::new(ErrorCode::ConfigChain, text).hint(hint).into());
-    }
-    Ok(chain)
-}
-
-/// A URL is asked only once, and the configuration gets its answer.
-pub(super) fn fetch_checkpoint(
-    context: &Context,
-    source: Option<&CheckpointSource>,
-) -> Result<Option<Checkpoint>> {
-    let tls = crate::client::node_client::tls(&context.global, &context.home);
-    source.map(|source| Ok(source.clone().with_tls(tls).fetch()?)).transpose()
 }

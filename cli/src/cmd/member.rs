@@ -1,11 +1,8 @@
 //! `palisade member …`: invites, admits and expels members, grants them money, and manages their wallets.
 
-pub(crate) mod application;
-mod ballot;
 #[cfg(node)]
-pub(super) mod invite;
+mod invite;
 mod vote;
-pub(super) mod warnings;
 
 use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
@@ -13,15 +10,13 @@ use palisade_api::amount::format_pal;
 use palisade_api::members::{Member, MemberList};
 use palisade_api::{ErrorCode, Exit, refuse};
 use palisade_keystore::KeyRole;
+use palisade_membership::application::Application;
 use palisade_protocol::digest::Address;
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::{AcceptWallet, AddWallet, RemoveWallet, TxBody};
-use palisade_protocol::units::Amount;
-use palisade_sdk::faulty_node;
 use serde::Serialize;
 
-use self::application::Application;
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
 use crate::output::as_text;
@@ -112,12 +107,6 @@ pub(crate) fn run(context: &Context, command: &MemberCommand) -> Result<Exit> {
         }
         MemberCommand::Wallet(args) => change_wallet(context, &node()?, args),
     }
-}
-
-/// The minimum bond as it is now. A proposal may have changed that of the genesis.
-pub(super) fn minimum_bond(node: &NodeClient) -> Result<Amount> {
-    let minimum = node.transport.params()?.params.get("self_bond_min").copied();
-    Ok(Amount(minimum.ok_or_else(|| faulty_node("the parameters lack self_bond_min"))?))
 }
 
 fn list_text(list: &MemberList) -> String {

@@ -7,7 +7,6 @@ pub(crate) mod chain;
 pub(crate) mod completions;
 pub(crate) mod database;
 pub(crate) mod decisions;
-mod entry_file;
 pub(crate) mod explain;
 #[cfg(node)]
 pub(crate) mod found;
@@ -22,16 +21,9 @@ pub(crate) mod man;
 pub(crate) mod member;
 pub(crate) mod model;
 #[cfg(node)]
-mod net_address;
-#[cfg(node)]
 pub(crate) mod node;
 pub(crate) mod proof;
-mod quorum;
-#[cfg(node)]
-mod registration;
 pub(crate) mod run;
-#[cfg(node)]
-mod setup;
 #[cfg(node)]
 pub(crate) mod status;
 #[cfg(node)]
@@ -39,5 +31,3 @@ pub(crate) mod testnet;
 #[cfg(node)]
 pub(crate) mod validator;
 pub(crate) mod verify;
-
-use std::io::{IsTerminal as _, Write as _};

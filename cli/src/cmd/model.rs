@@ -1,7 +1,7 @@
 //! `palisade model …`: imports, lists, pushes, publishes and removes models.
 
 mod import;
-pub(super) mod listings;
+mod listings;
 mod registry;
 mod remove;
 

@@ -20,14 +20,10 @@ use std::sync::Arc;
 use anyhow::Result;
 use clap::Subcommand;
 use palisade_actors::byzantine::{NoProfiles, Profiles};
-use palisade_api::{Exit, Problem};
+use palisade_api::Exit;
 use palisade_home::ChainGenesis;
-use palisade_node::config::Config;
-use palisade_node::config::edit::edit_file;
-use palisade_node::config::load::LoadedConfig;
 use palisade_node::run::{self, RunOptions};
 use palisade_protocol::keys::PublicKey;
-use palisade_terminal::Task;
 
 use crate::context::Context;
 use crate::operator::sockets::inherited_sockets;
@@ -141,21 +137,6 @@ fn run_node(context: &Context, die_with: Option<u32>) -> Result<Exit> {
         profiles: byzantine_profiles,
     };
     run::run(&context.home, options)
-}
-
-/// Shows how many bytes have been copied or checked, until the function is dropped.
-pub(super) fn progress() -> impl FnMut(u64) {
-    let task = Task::new("working on the chain's data");
-    move |bytes| task.detail(format!("{} MiB", bytes >> 20))
-}
-
-/// Applies `change` to the file from which the configuration was loaded, or to a new one in the home.
-pub(super) fn edit_config(
-    context: &Context,
-    loaded: &LoadedConfig,
-    change: impl FnOnce(&mut Config),
-) -> Result<(), Problem> {
-    edit_file(&loaded.file.clone().unwrap_or_else(|| context.home.config_file()), change)
 }
 
 /// Returns no profiles: without the feature `byzantine`, a node cannot simulate faulty behaviour.

@@ -9,19 +9,19 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{ArgGroup, Subcommand};
 use palisade_api::amount::parse_amount;
-use palisade_api::status::{Status, SyncStatus};
 use palisade_api::validators::{Validator, ValidatorState};
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_clock::Deadline;
-use palisade_keystore::{KeyRole, file};
-use palisade_node::keys::rotation;
+use palisade_keystore::KeyRole;
+use palisade_operating::Frontend as _;
+use palisade_operating::registration::{self, check_synced, not_operator};
+use palisade_operating::rotation::OldHost;
 use palisade_protocol::digest::{Address, ValidatorId};
 use palisade_protocol::tx::{Bond, ChangePeer, Registrant, SetPayout, TxBody, Unbond};
 use palisade_protocol::units::Amount;
 use palisade_sdk::faulty_node;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::registration;
 use crate::context::Context;
 use crate::transactions::address::address_of;
 use crate::transactions::sender::{SenderArgs, SendingAccount};
@@ -112,8 +112,9 @@ pub(crate) fn run(context: &Context, command: &ValidatorCommand) -> Result<Exit>
     let operator = |args| SendingAccount::with_role(context, node, args, KeyRole::Operator);
     match command {
         ValidatorCommand::Rotate(args) if args.takeover => {
-            check_synced(node)?;
-            rotate::take_over(context, node, &operator(&args.sender)?, args.force)
+            check_synced(&node.transport)?;
+            let old_host = if args.force { OldHost::Replace } else { OldHost::KeepIfNeeded };
+            rotate::take_over(context, node, &operator(&args.sender)?, old_host)
         }
         ValidatorCommand::Rotate(args) if args.role.as_deref() == Some("peer") => {
             let operator = operator(&args.sender)?;
@@ -174,13 +175,6 @@ fn has_registered(id: ValidatorId, Registrant { chain, operator, nonce }: &Regis
         .any(|earlier| ValidatorId::derive(chain, operator, earlier) == id)
 }
 
-fn not_operator(account: Address) -> Problem {
-    Problem::new(ErrorCode::StakingNotOperator, format!("{account} operates no validator")).hint(
-        "If the operator key was replaced, use the new one: palisade status --validator ID shows its address. \
-         palisade join registers another validator.",
-    )
-}
-
 /// Has the node prove that the sender has replaced the key that registered a validator.
 fn check_operator(node: &NodeClient, sender: &SendingAccount<'_>, id: ValidatorId) -> Result<()> {
     let client = node.client(&sender.chain);
@@ -197,14 +191,6 @@ fn check_operator(node: &NodeClient, sender: &SendingAccount<'_>, id: ValidatorI
     Ok(())
 }
 
-pub(super) fn check_synced(node: &NodeClient) -> Result<()> {
-    let sync = node.status()?.sync;
-    if !matches!(sync, SyncStatus::Synced { .. }) {
-        refuse!(ErrorCode::CheckSync, "the node is {}", sync.name());
-    }
-    Ok(())
-}
-
 /// The transaction that gives the operator's validator the peer id of the running node.
 fn change_peer(
     context: &Context,
@@ -215,7 +201,8 @@ fn change_peer(
     // the nonce does not matter.
     let registrant =
         Registrant { chain: operator.chain.id, operator: operator.address(), nonce: 0 };
-    let peer_id = registration::fetch(context, operator.wallet(), &registrant)?.peer_id;
+    let peer_id =
+        registration::fetch(&context.signed_admin_api(operator.wallet())?, &registrant)?.peer_id;
     let validators = node.transport.validators()?.validators;
     if validators.iter().any(|row| row.operator == registrant.operator && row.peer_id == peer_id) {
         let text = format!("the chain has the node's peer id already: {peer_id}");
@@ -225,28 +212,4 @@ fn change_peer(
     }
     context.output.progress(&format!("new peer id: {peer_id}"));
     Ok(TxBody::ChangePeer(ChangePeer { peer_id }))
-}
-
-/// The id of this home's validator, or of the queried node's if the home has no consensus key.
-pub(super) fn own_id(
-    context: &Context,
-    node: &NodeClient,
-    status: &Status,
-) -> Result<Option<ValidatorId>> {
-    let dir = context.home.keys_dir();
-    let keys = file::list(&dir)?;
-    let Some(current) = keys.iter().find(|key| key.label.role == KeyRole::Consensus) else {
-        return Ok(status.validator);
-    };
-    // During a key rotation, the chain lists the new key shortly before the node replaces the old
-    // key file, so look for both keys.
-    let next = rotation::find_next(&dir, KeyRole::Consensus)?;
-    let is_own = |row: &&Validator| {
-        let listed = row.consensus_pk.to_string();
-        std::iter::once(current).chain(&next).any(|key| key.label.public_key == listed)
-    };
-    let listed = node.transport.validators()?.validators.iter().find(is_own).map(|row| row.id);
-    // The keys of a takeover are not listed before they take effect, but the home's node knows them.
-    let is_own_node = context.home.peer_id()?.is_some_and(|peer_id| peer_id == status.peer_id);
-    Ok(listed.or(status.validator.filter(|_| is_own_node)))
 }

@@ -12,10 +12,10 @@ use palisade_sandbox::{
     SandboxConfig, SandboxError, SealedInput, SharedFile, Slot,
 };
 use palisade_sdk::{ModelHandle, Result};
+use tempfile::TempDir;
 
 use super::MeasuredUsage;
 use crate::output::Output;
-use crate::temp_dir::TempDir;
 
 /// The limits for trying a tokenizer and its chat template at an import. They allow for an emulator.
 const INSPECTION_CPU_MS: u64 = 60_000;
@@ -142,7 +142,7 @@ fn with_slot<T>(work: impl FnOnce(&mut Slot) -> anyhow::Result<T>) -> Result<T> 
 }
 
 fn temporary_dir() -> Result<TempDir> {
-    TempDir::new().map_err(|error| {
+    TempDir::with_prefix("palisade-").map_err(|error| {
         let text = format!("the sandbox needs a temporary folder: {error}");
         Problem::new(ErrorCode::StorageFailed, text).hint("Set TMPDIR to a writable folder.")
     })

@@ -4,19 +4,18 @@ use anyhow::Result;
 use palisade_api::amount::format_pal;
 use palisade_api::duration::format_blocks;
 use palisade_api::validators::{
-    AvailabilityState, Joining, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
+    AvailabilityState, Unbonding, Validator, ValidatorState, ValidatorStateDetail,
 };
 use palisade_api::{ErrorCode, Exit, Problem, governance};
+use palisade_operating::models::describe_models;
+use palisade_operating::registration::own_id;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Height};
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
-use crate::cmd::validator::own_id;
 use crate::context::Context;
 use crate::text::{describe_deadline, labelled_lines};
-
-const MIB: u64 = 1 << 20;
 
 #[derive(Serialize)]
 struct ValidatorStatusDocument<'a> {
@@ -39,7 +38,7 @@ pub(crate) fn run(context: &Context, id: Option<&str>) -> Result<Exit> {
     let status = node.status()?;
     let id = match id {
         Some(text) => Some(id_of_member(node, text)?.unwrap_or_else(|| text.to_owned())),
-        None => own_id(context, node, &status)?.map(|id| id.to_text()),
+        None => own_id(&context.home, &node.transport, &status)?.map(|id| id.to_text()),
     };
     let Some(id) = id else {
         let text = "this node's keys belong to no validator";
@@ -105,17 +104,6 @@ fn status_lines(
     lines.extend(row.next_keys_from.map(|from| ("new keys from", height(from))));
     lines.push(("next", next.clone()));
     labelled_lines(&lines)
-}
-
-/// How far a newcomer is with the models that it must hold before it gets voting power.
-pub(crate) fn describe_models(joining: &Joining) -> String {
-    format!(
-        "{} of {} fetched, {} of {} MiB",
-        joining.models_held,
-        joining.models_needed,
-        joining.bytes_held.div_ceil(MIB),
-        joining.bytes_needed.div_ceil(MIB)
-    )
 }
 
 fn describe_unbonding(entry: &Unbonding) -> String {
@@ -200,12 +188,14 @@ fn step_to_get_seats(validator: &Validator) -> String {
 #[cfg(test)]
 mod tests {
     use ValidatorStateDetail::{Activating, Active, BondTooLow, Gone, Jailed};
-    use palisade_api::validators::{Availability, HeldSlash};
+    use palisade_api::validators::{Availability, HeldSlash, Joining};
     use palisade_protocol::digest::{Address, Digest, JobId, ValidatorId};
     use palisade_protocol::keys::SecretKey;
     use palisade_protocol::units::Fuel;
 
     use super::*;
+
+    const MIB: u64 = 1 << 20;
 
     fn row(operator: u8, detail: ValidatorStateDetail, stake: u64, active: u64) -> Validator {
         let key = SecretKey::from_bytes(&[1; 32]).unwrap().public();

@@ -16,6 +16,7 @@ use palisade_runner::RunnerResult;
 use palisade_sdk::ModelHandle;
 use palisade_sdk::proof::report::ProofContent;
 use palisade_sdk::proof::{Proof, Report, Verdict, escape};
+use palisade_terminal::while_busy;
 use serde::{Serialize, Serializer};
 
 use crate::context::Context;
@@ -53,7 +54,7 @@ pub(crate) fn run(
     report: &Report,
 ) -> Rerun {
     let engine = LocalEngine::new(context.output);
-    match (compare(context, &engine, proof, model), report) {
+    match (compare(&engine, proof, model), report) {
         (Err(NotReproduced::Different), Report::Proven(_)) => {
             Rerun::NotReproduced(NotReproduced::DifferentFromChain)
         }
@@ -71,7 +72,6 @@ pub(crate) fn run(
 
 /// A response does not depend on the secret or the other requests of its job, so the request runs alone.
 pub(crate) fn compare(
-    context: &Context,
     engine: &LocalEngine,
     proof: &Proof,
     model: &ModelHandle,
@@ -86,9 +86,7 @@ pub(crate) fn compare(
     };
     let input = encode_input(&JobSecret([0; JobSecret::LEN]), &[request])
         .map_err(|error| unfinished(&error.to_string()))?;
-    let run = context
-        .output
-        .while_busy("running the model", || engine.run_loaded(model, &input, limits))
+    let run = while_busy("running the model", || engine.run_loaded(model, &input, limits))
         .map_err(|problem| unfinished(&problem.detail))?;
     let is_equal = match run.result {
         RunnerResult::Completed { blob, .. } => {

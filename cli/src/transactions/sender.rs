@@ -187,7 +187,8 @@ impl<'a> SendingAccount<'a> {
 #[cfg_attr(not(node), expect(unused_variables, reason = "only a node has a consensus key"))]
 pub(crate) fn own_operator(context: &Context, node: &NodeClient) -> Result<Address> {
     #[cfg(node)]
-    let own = super::validator::own_id(context, node, &node.status()?)?;
+    let own =
+        palisade_operating::registration::own_id(&context.home, &node.transport, &node.status()?)?;
     #[cfg(not(node))]
     let own = node.status()?.validator;
     let Some(id) = own else {

@@ -11,6 +11,7 @@ use palisade_api::amount::format_pal;
 use palisade_api::governance::Action;
 use palisade_api::{ErrorCode, Exit, Problem, printable, refuse};
 use palisade_keystore::file::{self, read_user_file};
+use palisade_membership::genesis::entry_text;
 use palisade_protocol::codec::{decode_canonical, encode};
 use palisade_protocol::digest::{Address, ChainId};
 use palisade_protocol::genesis::founding;
@@ -23,7 +24,6 @@ use palisade_protocol::units::Height;
 use serde::{Deserialize, Serialize};
 
 use crate::client::node_client::decrypt;
-use crate::cmd::entry_file::entry_text;
 use crate::context::Context;
 use crate::output::{from_error, write_new};
 

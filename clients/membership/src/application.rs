@@ -12,6 +12,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{ChainId, Digest, Tag, tagged_hash};
 use palisade_protocol::keys::{PublicKey, SecretKey, Signature};
 use palisade_protocol::names::MemberName;
+use palisade_sdk::Result;
 
 const PREFIX: &str = "palisade-apply";
 /// The longest application has 286 bytes. The rest is for white space.
@@ -21,23 +22,18 @@ const FINGERPRINT_BYTES: usize = 12;
 
 /// An application whose signature is valid for its chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Application {
-    pub(crate) name: MemberName,
+pub struct Application {
+    pub name: MemberName,
     /// The key of the member's account.
-    pub(crate) key: PublicKey,
-    pub(crate) may_validate: bool,
+    pub key: PublicKey,
+    pub may_validate: bool,
     chain: ChainId,
     signature: Signature,
 }
 
 impl Application {
     /// The same arguments always give the same line.
-    pub(crate) fn sign(
-        chain: &ChainId,
-        name: MemberName,
-        may_validate: bool,
-        key: &SecretKey,
-    ) -> Self {
+    pub fn sign(chain: &ChainId, name: MemberName, may_validate: bool, key: &SecretKey) -> Self {
         let signature = Signature([0; Signature::LEN]);
         let unsigned = Self { name, key: key.public(), may_validate, chain: *chain, signature };
         Self { signature: key.sign(&unsigned.digest()), ..unsigned }
@@ -45,7 +41,7 @@ impl Application {
 
     /// Reads a line, and checks that it was signed for `chain`. White space is ignored, because mail
     /// programs wrap long lines.
-    pub(crate) fn verify(line: &str, chain: &ChainId) -> Result<Self, Problem> {
+    pub fn verify(line: &str, chain: &ChainId) -> Result<Self> {
         let application = Self::parse(line, *chain).ok_or_else(|| {
             Problem::new(ErrorCode::ApiBadRequest, "this is not an application, or only part of one")
                 .hint(format!(
@@ -80,7 +76,7 @@ impl Application {
     }
 
     /// Six groups of four digits that depend on the chain, the name, the key and the right to validate.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let digest = self.digest();
         let groups = digest.as_bytes()[..FINGERPRINT_BYTES].chunks(2).map(hex::encode);
         groups.collect::<Vec<_>>().join("-")

@@ -1,32 +1,30 @@
-//! [`MemberBallot`]: finds the proposal that a `member` command means, opens it if there is none, and votes on it.
+//! [`MemberBallot`]: finds the proposal with an action, opens it if there is none, and votes on it.
 //!
-//! These commands name an action and no proposal, so that each member runs the same one, whoever comes first.
+//! A ballot names an action and no proposal, so that each member does the same, whoever comes first.
 //! The member who comes last may find the matter decided, and must not open it again by mistake.
 //!
 //! Proposing an action that is already open is a yes vote on it, so two members who begin at once still vote on
 //! one proposal. An offline key signs only `Propose`, because a `Vote` would show it nothing but a number.
 
-use anyhow::Result;
 use palisade_api::governance::{self, Proposal, ProposalDetails};
 use palisade_api::members::MemberList;
 use palisade_api::validators::Validator;
-use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::governance::{Action, ProposalState};
 use palisade_protocol::tx::{Propose, TxBody, Vote};
+use palisade_sdk::{Result, Transport};
 
-use crate::client::node_client::NodeClient;
-use crate::cmd::gov::{describe_end, member_of};
-use crate::transactions::sender::{BodyFn, SendingAccount};
+use crate::proposals::{describe_end, is_same_matter, member_of};
 
 /// What to do about an action on which the members have decided already.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum IfDecided {
+pub enum IfDecided {
     Accept,
     ProposeAgain,
 }
 
-/// The proposal that a command votes on, or reports.
+/// The proposal that a ballot is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum TargetProposal {
     Known(u64),
@@ -35,20 +33,21 @@ enum TargetProposal {
 }
 
 /// The vote on one action about a member, as the node sees it at each call.
-pub(super) struct MemberBallot<'a> {
-    node: &'a NodeClient,
+#[derive(Debug)]
+pub struct MemberBallot<'a> {
+    node: &'a Transport,
     action: Action,
     /// The same action in the form of the API.
-    pub(super) shown: governance::Action,
-    pub(super) if_decided: IfDecided,
+    pub shown: governance::Action,
+    pub if_decided: IfDecided,
     target: TargetProposal,
 }
 
 impl<'a> MemberBallot<'a> {
-    pub(super) fn new(node: &'a NodeClient, action: Action, if_decided: IfDecided) -> Result<Self> {
+    pub fn new(node: &'a Transport, action: Action, if_decided: IfDecided) -> Result<Self> {
         let shown = action.clone().into();
-        let proposals = node.transport.proposals()?.proposals;
-        let target = if is_in_effect(&action, &node.transport.members()?) {
+        let proposals = node.proposals()?.proposals;
+        let target = if is_in_effect(&action, &node.members()?) {
             let last = last_closed(&shown, &proposals);
             let executed = last.filter(|row| row.state == ProposalState::Executed);
             executed.map_or_else(|| after_all(&proposals), |row| TargetProposal::Known(row.id))
@@ -59,29 +58,29 @@ impl<'a> MemberBallot<'a> {
     }
 
     /// `None` until it is proposed. Also if it is in effect, and the chain has no proposal about that.
-    pub(super) fn proposal(&self) -> Result<Option<ProposalDetails>> {
+    pub fn proposal(&self) -> Result<Option<ProposalDetails>> {
         let id = match self.target {
             TargetProposal::Known(id) => Some(id),
             TargetProposal::After(last) => {
-                let rows = self.node.transport.proposals()?.proposals;
+                let rows = self.node.proposals()?.proposals;
                 let later = rows.iter().filter(|row| row.id > last && row.action == self.shown);
                 later.map(|row| row.id).min()
             }
         };
-        Ok(id.map(|id| self.node.transport.proposal(id)).transpose()?)
+        id.map(|id| self.node.proposal(id)).transpose()
     }
 
-    pub(super) fn has_passed(&self) -> Result<bool> {
+    pub fn has_passed(&self) -> Result<bool> {
         Ok(match self.action {
             Action::Grant { .. } => {
                 self.proposal()?.is_some_and(|it| it.proposal.state == ProposalState::Executed)
             }
-            _ => is_in_effect(&self.action, &self.node.transport.members()?),
+            _ => is_in_effect(&self.action, &self.node.members()?),
         })
     }
 
     /// Whether the action is undecided, and lacks the yes vote of this operator.
-    pub(super) fn awaits(&self, operator: Address) -> Result<bool> {
+    pub fn awaits(&self, operator: Address) -> Result<bool> {
         let needs_vote = match self.proposal()? {
             Some(details) => {
                 details.proposal.state.is_open() && !has_voted_yes(self.node, &details, operator)?
@@ -95,10 +94,11 @@ impl<'a> MemberBallot<'a> {
         TxBody::Propose(Propose { action: self.action.clone(), text_hash: Digest::ZERO })
     }
 
-    /// The first transaction opens the proposal, unless another member has. The second is then the vote.
-    pub(super) fn cast(&self, sender: &SendingAccount<'_>) -> Result<()> {
+    /// Votes yes with the transactions that `send` sends for `operator`. The first opens the proposal, unless
+    /// another member has. The second is then the vote.
+    pub fn cast(&self, operator: Address, send: impl Fn(TxBody) -> Result<()>) -> Result<()> {
         for _ in 0..2 {
-            if !self.awaits(sender.address())? {
+            if !self.awaits(operator)? {
                 break;
             }
             let body = match self.proposal()? {
@@ -106,8 +106,8 @@ impl<'a> MemberBallot<'a> {
                 None => self.propose(),
             };
             // The chain refuses it if the votes of others have decided the matter meanwhile.
-            if let Err(error) = sender.send(&[&|_| Ok(body.clone())], |_, _| {})
-                && self.awaits(sender.address()).unwrap_or(true)
+            if let Err(error) = send(body)
+                && self.awaits(operator).unwrap_or(true)
             {
                 return Err(error);
             }
@@ -115,26 +115,26 @@ impl<'a> MemberBallot<'a> {
         Ok(())
     }
 
-    pub(super) fn write_unsigned(&self, sender: &SendingAccount<'_>) -> Result<Exit> {
-        let body: BodyFn<'_> = &|_| Ok(self.propose());
+    /// The transactions with which an offline key votes yes.
+    pub fn offline_votes(&self) -> Result<Vec<TxBody>> {
         let count = if self.proposal()?.is_some() { 1 } else { 2 };
-        sender.send(&[body; 2][..count], |_, _| {})
+        Ok(vec![self.propose(); count])
     }
 
     /// The names of the validators that have not voted yes.
-    pub(super) fn missing_votes(&self, details: &ProposalDetails) -> Result<String> {
+    pub fn missing_votes(&self, details: &ProposalDetails) -> Result<String> {
         let is_missing = |row: &&Validator| {
             details.voters.iter().any(|voter| voter.validator == row.id && voter.yes != Some(true))
         };
-        let rows = self.node.transport.validators()?.validators;
+        let rows = self.node.validators()?.validators;
         let mut names: Vec<String> = rows.iter().filter(is_missing).map(Validator::label).collect();
         names.sort_unstable();
         Ok(names.join(", "))
     }
 }
 
-fn has_voted_yes(node: &NodeClient, details: &ProposalDetails, operator: Address) -> Result<bool> {
-    let rows = node.transport.validators()?.validators;
+fn has_voted_yes(node: &Transport, details: &ProposalDetails, operator: Address) -> Result<bool> {
+    let rows = node.validators()?.validators;
     Ok(rows.iter().filter(|row| row.operator == operator).any(|row| {
         details.voters.iter().any(|voter| voter.validator == row.id && voter.yes == Some(true))
     }))
@@ -151,17 +151,6 @@ fn is_in_effect(action: &Action, members: &MemberList) -> bool {
         Action::Expel { name } => members.named(name).is_none(),
         _ => false,
     }
-}
-
-/// Whether two actions are equal, or admit the same application with different grants.
-pub(super) fn is_same_matter(one: &governance::Action, other: &governance::Action) -> bool {
-    let application = |action: &governance::Action| match action {
-        governance::Action::Admit { name, account, may_validate, .. } => {
-            Some((name.clone(), *account, *may_validate))
-        }
-        _ => None,
-    };
-    one == other || application(one).is_some_and(|own| application(other) == Some(own))
 }
 
 fn after_all(proposals: &[Proposal]) -> TargetProposal {
@@ -183,7 +172,7 @@ fn find_target(
     action: &governance::Action,
     all: &[Proposal],
     if_decided: IfDecided,
-) -> Result<TargetProposal, Problem> {
+) -> Result<TargetProposal> {
     let open = all.iter().find(|row| row.state.is_open() && row.action == *action);
     let undecided = open.map_or_else(|| after_all(all), |row| TargetProposal::Known(row.id));
     let Some(last) = last_closed(action, all).filter(|_| if_decided == IfDecided::Accept) else {

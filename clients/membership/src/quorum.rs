@@ -1,26 +1,18 @@
-//! Keeps a command that takes a validator offline from stopping the chain. Blocks need the votes of more
+//! Keeps a step that takes a validator offline from stopping the chain. Blocks need the votes of more
 //! than two thirds of the power, so one operator's step can stop the chain while another's validator is off.
 //!
-//! A validator counts as online if the node sees a vote of it at a height that begins after the command.
+//! A validator counts as online if the node sees a vote of it at a height that begins after the check.
 
 use std::time::Duration;
 
-use anyhow::Result;
 use palisade_api::status::{Status, SyncStatus};
-#[cfg(node)]
-use palisade_api::validators::AvailabilityState;
-use palisade_api::validators::{Validator, ValidatorList};
+use palisade_api::validators::{AvailabilityState, Validator, ValidatorList};
 use palisade_api::{ErrorCode, printable, refuse};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::{Amount, Height};
-use palisade_terminal::Task;
-
-#[cfg(node)]
-use crate::admin;
-use crate::client::node_client::NodeClient;
-#[cfg(node)]
-use crate::context::Context;
+use palisade_sdk::{Result, Transport};
+use palisade_terminal::{Task, note, notice};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// Number of blocks within which enough validators have to vote.
@@ -57,27 +49,23 @@ impl OnlinePower {
     }
 }
 
-/// Fails if the chain would stop without the node that is administered, because others are off. If it
+/// Fails if the chain would stop without the node that `fetch` asks, because others are off. If it
 /// cannot do without that validator anyway, there is only a warning. A node that is not in sync may stop.
-#[cfg(node)]
-pub(super) fn check_stop(context: &Context) -> Result<()> {
-    let fetch = || -> Result<(Status, ValidatorList)> {
-        Ok((admin::get(context, "/v1/admin/status")?, admin::get(context, "/v1/admin/validators")?))
-    };
+pub fn check_stop(fetch: impl Fn() -> Result<(Status, ValidatorList)>) -> Result<()> {
     let (status, list) = fetch()?;
     let Some(own) = status.validator.filter(|_| matches!(status.sync, SyncStatus::Synced { .. }))
     else {
         return Ok(());
     };
     if !has_quorum_with(&list.validators, |row| row.id != own) {
-        context.output.progress("warning: the chain makes no blocks while this validator is off");
+        note("warning: the chain makes no blocks while this validator is off");
         return Ok(());
     }
     // A drained validator still votes, but its operator has been told that it can be stopped.
     let stays =
         |row: &Validator| row.id != own && row.availability.state != AvailabilityState::Drained;
     if !has_quorum_with(&list.validators, stays) {
-        context.output.notice(
+        notice(
             "warning: other validators are drained too, and the chain stops if all of them are off",
         );
     }
@@ -85,24 +73,22 @@ pub(super) fn check_stop(context: &Context) -> Result<()> {
 }
 
 /// Fails if the chain would stop without the votes of this validator.
-#[cfg(node)]
-pub(super) fn check_without(node: &NodeClient, id: ValidatorId) -> Result<()> {
-    let fetch = || Ok((node.status()?, node.transport.validators()?));
+pub fn check_without(node: &Transport, id: ValidatorId) -> Result<()> {
+    let fetch = || Ok((node.status()?, node.validators()?));
     observe(fetch, |row| row.id != id)
 }
 
 /// Fails if the chain would stop once this validator has left the set, so that its power no longer counts.
-pub(super) fn check_removal(node: &NodeClient, id: ValidatorId) -> Result<()> {
+pub fn check_removal(node: &Transport, id: ValidatorId) -> Result<()> {
     let fetch = || {
         let status = node.status()?;
-        let mut list = node.transport.validators()?;
+        let mut list = node.validators()?;
         list.validators.retain(|row| row.id != id);
         Ok((status, list))
     };
     observe(fetch, |_| true)
 }
 
-#[cfg(node)]
 fn has_quorum_with(rows: &[Validator], runs: impl Fn(&Validator) -> bool) -> bool {
     let all_online: Vec<Validator> =
         rows.iter().map(|row| Validator { last_vote: Some(Height::ZERO), ..row.clone() }).collect();
@@ -135,4 +121,10 @@ fn observe(
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// The number of validators with voting power, without this one.
+pub fn voting_besides(node: &Transport, id: Option<ValidatorId>) -> Result<usize> {
+    let rows = node.validators()?.validators;
+    Ok(rows.iter().filter(|row| row.power > Amount::ZERO && Some(row.id) != id).count())
 }

@@ -1,21 +1,21 @@
-//! What voters and the applicant must know about an admission. Anybody can apply under any name, also under
+//! What voters and the applicant must know before a vote. Anybody can apply under any name, also under
 //! one that is or was somebody else's.
 
-use anyhow::Result;
 use palisade_api::amount::format_pal;
-use palisade_api::governance::{Action, Proposal};
+use palisade_api::governance::{self, Action, Proposal};
 use palisade_protocol::governance::ProposalState;
+use palisade_sdk::{Result, Transport};
 
-use crate::client::node_client::NodeClient;
+use crate::proposals::member_of;
 
 const LISTINGS_SHOWN: usize = 5;
 
 /// The warnings about an action, if it were to pass now. Only an admission has any.
-pub(crate) fn about(node: &NodeClient, action: &Action) -> Result<Vec<String>> {
+pub fn about(node: &Transport, action: &Action) -> Result<Vec<String>> {
     let Action::Admit { name, account, grant, .. } = action else {
         return Ok(Vec::new());
     };
-    let members = node.transport.members()?;
+    let members = node.members()?;
     let mut warnings = Vec::from_iter(members.warning_about(action));
     if *grant > members.treasury {
         warnings.push(format!(
@@ -25,10 +25,10 @@ pub(crate) fn about(node: &NodeClient, action: &Action) -> Result<Vec<String>> {
         ));
     }
     let present = members.named(name);
-    let proposals = node.transport.proposals()?.proposals;
+    let proposals = node.proposals()?.proposals;
 
     if present.is_none_or(|member| member.account != *account) {
-        let listings = node.transport.listings_of(name, LISTINGS_SHOWN + 1)?;
+        let listings = node.listings_of(name, LISTINGS_SHOWN + 1)?;
         let expel = Action::Expel { name: name.clone() };
         let expulsion = proposals
             .iter()
@@ -64,4 +64,28 @@ pub(crate) fn about(node: &NodeClient, action: &Action) -> Result<Vec<String>> {
         )
     }));
     Ok(warnings)
+}
+
+/// The fewest equal validators that make blocks while one of them is off.
+const FAULT_TOLERANT_VALIDATORS: usize = 4;
+
+/// Names the open proposals about the same member, which an action supersedes if it passes first.
+pub fn closing_warnings(node: &Transport, action: &governance::Action) -> Result<Vec<String>> {
+    let mut rows = node.proposals()?.proposals;
+    rows.retain(|row| {
+        row.state.is_open() && row.action != *action && member_of(&row.action) == member_of(action)
+    });
+    let warnings = rows.iter().map(|row| {
+        format!("if this passes, it closes proposal {}, to {}", row.id, row.action.in_words(None))
+    });
+    Ok(warnings.collect())
+}
+
+pub fn small_set_warning(validators: usize) -> Option<String> {
+    (2..FAULT_TOLERANT_VALIDATORS).contains(&validators).then(|| {
+        format!(
+            "with {validators} validators, each can stop the chain by going offline; it takes \
+             {FAULT_TOLERANT_VALIDATORS} to go on without one"
+        )
+    })
 }

@@ -26,7 +26,7 @@ pub use anstream::ColorChoice;
 use anstyle::AnsiColor;
 pub use anstyle::Style;
 
-pub use self::task::{Task, show_progress};
+pub use self::task::{Task, show_progress, while_busy};
 
 pub const GOOD: Style = AnsiColor::Green.on_default().bold();
 pub const BAD: Style = AnsiColor::Red.on_default().bold();

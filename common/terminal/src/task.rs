@@ -64,6 +64,12 @@ pub(crate) fn above_bars<T>(write: impl FnOnce() -> T) -> T {
     }
 }
 
+/// Does work whose progress cannot be measured, and shows that it continues.
+pub fn while_busy<T>(activity: &str, work: impl FnOnce() -> T) -> T {
+    let _task = Task::new(activity);
+    work()
+}
+
 /// Work that may take seconds. It is shown until it is dropped, which must happen before any prompt.
 #[derive(Debug)]
 #[must_use = "a task ends when it is dropped"]

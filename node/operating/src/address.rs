@@ -8,19 +8,19 @@ use palisade_node::bootstrap::resolve;
 use palisade_node::config::values::parse_multiaddr;
 
 /// The port for peers.
-pub(super) const PORT: u16 = 8640;
+pub const PORT: u16 = 8640;
 
 /// Where other nodes reach this one: `HOST` or `HOST:PORT`, with an IP address or a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct PublicAddress {
+pub struct PublicAddress {
     quic: String,
     /// `None` for a name.
-    pub(super) ip: Option<IpAddr>,
-    pub(super) port: u16,
+    pub ip: Option<IpAddr>,
+    pub port: u16,
 }
 
 impl PublicAddress {
-    pub(super) fn multiaddrs(&self) -> Vec<String> {
+    pub(crate) fn multiaddrs(&self) -> Vec<String> {
         with_tcp(&self.quic)
     }
 }
@@ -45,12 +45,12 @@ impl FromStr for PublicAddress {
 }
 
 /// The multiaddresses for QUIC and TCP at this address.
-pub(super) fn of_socket(socket: SocketAddr) -> Vec<String> {
+pub(crate) fn of_socket(socket: SocketAddr) -> Vec<String> {
     with_tcp(&quic_at(socket))
 }
 
 /// A multiaddress, and if it is for QUIC also that for TCP with the same host, port and peer id.
-pub(super) fn with_tcp(address: &str) -> Vec<String> {
+pub(crate) fn with_tcp(address: &str) -> Vec<String> {
     let tcp = address
         .rsplit_once("/udp/")
         .map(|(host, rest)| format!("{host}/tcp/{}", rest.replacen("/quic-v1", "", 1)));
@@ -63,7 +63,7 @@ fn quic_at(socket: SocketAddr) -> String {
 }
 
 /// The multiaddress for QUIC at `HOST:PORT` or `PEER_ID@HOST:PORT`; `None` for any other text.
-pub(super) fn of_host_and_port(text: &str) -> Option<String> {
+pub(crate) fn of_host_and_port(text: &str) -> Option<String> {
     if let Some((id, address)) = text.split_once('@') {
         let address = of_host_and_port(address).filter(|_| !address.contains('@'))?;
         return Some(format!("{address}/p2p/{id}"));
@@ -83,19 +83,19 @@ fn quic_at_name(name: &str, port: u16) -> Option<String> {
 }
 
 /// Whether a multiaddress ends in this peer id.
-pub(super) fn is_of_peer(address: &str, id: &str) -> bool {
+pub(crate) fn is_of_peer(address: &str, id: &str) -> bool {
     address.rsplit_once("/p2p/").is_some_and(|(_, found)| found == id)
 }
 
 /// The multiaddresses for QUIC and TCP at `[PEER_ID@]HOST:PORT`. Returns any other text as it is, for the
 /// caller to check as a multiaddress.
-pub(super) fn to_multiaddrs(text: &str) -> Vec<String> {
+pub fn to_multiaddrs(text: &str) -> Vec<String> {
     of_host_and_port(text).map_or_else(|| vec![text.to_owned()], |quic| with_tcp(&quic))
 }
 
 /// The distinct multiaddresses to listen on. Each one for QUIC comes with that for TCP, because an
 /// invitation names both.
-pub(super) fn to_listeners(texts: &[String]) -> Vec<String> {
+pub fn to_listeners(texts: &[String]) -> Vec<String> {
     let mut listeners = Vec::new();
     for text in texts {
         let address = of_host_and_port(text).unwrap_or_else(|| text.clone());
@@ -109,14 +109,14 @@ pub(super) fn to_listeners(texts: &[String]) -> Vec<String> {
 }
 
 /// Parses `IP` or `IP:PORT`.
-pub(super) fn parse_socket(text: &str) -> Result<SocketAddr, String> {
+pub fn parse_socket(text: &str) -> Result<SocketAddr, String> {
     let with_default_port = |_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, PORT));
     let socket = text.parse().or_else(with_default_port);
     socket.map_err(|_| format!("{text:?}: write an IP address, such as 203.0.113.7:{PORT}"))
 }
 
 /// Whether hosts of other networks cannot reach this address.
-pub(super) const fn is_private(ip: IpAddr) -> bool {
+pub(crate) const fn is_private(ip: IpAddr) -> bool {
     match ip {
         // 100.64.0.0/10 is used behind a provider's NAT, and by some VPNs.
         IpAddr::V4(ip) => {
@@ -127,18 +127,18 @@ pub(super) const fn is_private(ip: IpAddr) -> bool {
 }
 
 /// Whether these multiaddresses lead only into a private network. Their names are resolved.
-pub(super) fn are_private(addresses: &[String]) -> Result<bool> {
+pub fn are_private(addresses: &[String]) -> Result<bool> {
     let ips = resolve(addresses)?;
     Ok(!ips.is_empty() && ips.into_iter().all(is_private))
 }
 
 /// Whether a multiaddress has an IP address that no interface of this host has.
-pub(super) fn is_foreign(address: &str) -> bool {
+pub(crate) fn is_foreign(address: &str) -> bool {
     parse_multiaddr(address).is_some_and(|(socket, _)| UdpSocket::bind((socket.ip(), 0)).is_err())
 }
 
 /// The address of this host's default route, or else its first one that is not loopback.
-pub(super) fn own_ip() -> Option<IpAddr> {
+pub(crate) fn own_ip() -> Option<IpAddr> {
     // Connecting a UDP socket chooses a route, and sends nothing.
     let routed = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|socket| {
         socket.connect((Ipv4Addr::new(192, 0, 2, 1), PORT))?;

@@ -1,68 +1,47 @@
-//! Client of the admin API, for CLI commands.
-//!
-//! By default it uses the unix socket in the node's home directory. With `--admin-api` it connects
-//! to a node on another host over TLS, with the client certificate from `--cert`.
+//! [`AdminApi`]: the listener through which an operator administers a running node.
 
-use anyhow::Result;
-use palisade_api::admin::CHANGE_RESPONSE_TIMEOUT;
+use std::path::PathBuf;
+
 use palisade_api::{ErrorCode, Problem};
-use palisade_sdk::{Timeouts, Wallet, admin_socket};
+use palisade_sdk::{Transport, admin_socket};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::node_client::NodeClient;
-use crate::context::Context;
-use crate::global_options::Global;
-use crate::shared_options::SharedOption;
-
-/// Sends a `POST` request with a JSON body. A request over TLS is signed by `signer`, or by the
-/// user's wallet if `signer` is `None`.
-pub(crate) fn post<T: DeserializeOwned>(
-    context: &Context,
-    signer: Option<&Wallet>,
-    path: &str,
-    body: &impl Serialize,
-) -> Result<T> {
-    let Some(node) = remote_node(context)? else {
-        return Ok(admin_socket::post(&context.home.admin_socket(), path, body)?);
-    };
-    let chain = node.chain()?;
-    let signer = match signer {
-        Some(signer) => signer.clone(),
-        None => node.wallet(&chain)?,
-    };
-    Ok(node.transport.signed_by(&signer, chain.id).post(path, body).map_err(with_remote_hint)?)
+/// A client of a node's admin listener.
+#[derive(Debug)]
+pub enum AdminApi {
+    /// The unix socket in the node's home.
+    Socket(PathBuf),
+    /// A node on another host, over TLS with a client certificate. It takes only changes that are signed.
+    Remote(Box<Transport>),
 }
 
-/// Sends a `GET` request and parses the JSON response.
-pub(crate) fn get<T: DeserializeOwned>(context: &Context, path: &str) -> Result<T> {
-    match remote_node(context)? {
-        Some(node) => Ok(node.transport.get(path).map_err(with_remote_hint)?),
-        None => Ok(admin_socket::get(&context.home.admin_socket(), path)?),
+impl AdminApi {
+    /// Sends a `GET` request and parses the JSON response.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
+        match self {
+            Self::Socket(socket) => admin_socket::get(socket, path),
+            Self::Remote(node) => node.get(path).map_err(with_remote_hint),
+        }
+    }
+
+    /// Sends a `POST` request with a JSON body.
+    pub fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Problem> {
+        match self {
+            Self::Socket(socket) => admin_socket::post(socket, path, body),
+            Self::Remote(node) => node.post(path, body).map_err(with_remote_hint),
+        }
     }
 }
 
 /// The error for a response of the admin API that no correct node sends.
-pub(crate) fn false_response(detail: impl std::fmt::Display) -> Problem {
+pub fn false_response(detail: impl std::fmt::Display) -> Problem {
     Problem::new(ErrorCode::ApiBadRequest, detail)
         .hint("The node is faulty or runs another release. Check its host before you try again.")
-}
-
-/// A client for the admin listener that `--admin-api` names; `None` without that option.
-fn remote_node(context: &Context) -> Result<Option<NodeClient>> {
-    let global = &context.global;
-    global.check_help_lists(SharedOption::AdminApi);
-    if global.admin_api.is_none() {
-        return Ok(None);
-    }
-    if global.cert.is_none() {
-        let problem = Problem::new(ErrorCode::Usage, "--admin-api needs --cert");
-        let hint = "Create a certificate on the node's host: palisade node certs --client operator";
-        return Err(problem.hint(hint).into());
-    }
-    let global = Global { api: global.admin_api.clone(), ..global.clone() };
-    let timeouts = Timeouts { answer: CHANGE_RESPONSE_TIMEOUT, ..Timeouts::default() };
-    NodeClient::with_timeouts(&global, &context.home, timeouts).map(Some)
 }
 
 /// Replaces the default hint of an error, which is written for the public API, with advice for the

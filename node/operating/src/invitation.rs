@@ -1,4 +1,4 @@
-//! `palisade member invite`, and the invitation that it prints: one line with all that a new node needs.
+//! [`Invitation`]: one line with all that a new node needs.
 //!
 //! ```text
 //! palisade-invite:CHECKSUM:GENESIS HASH:SIZE:ROOT:KEY:MULTIADDR,MULTIADDR
@@ -15,8 +15,7 @@ use std::str::FromStr;
 use anyhow::Result;
 use palisade_api::admin::InvitationKey;
 use palisade_api::status::Status;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
-use palisade_clock::timestamp::rfc3339;
+use palisade_api::{ErrorCode, Problem};
 use palisade_home::{ChainGenesis, Home};
 use palisade_net::{PassKey, PassRefusal};
 use palisade_node::bootstrap::BootstrapConnection;
@@ -27,90 +26,54 @@ use palisade_node::keys::invitations::{self, Inviter};
 use palisade_protocol::digest::{ChainId, sha256};
 use palisade_protocol::history::Checkpoint;
 use palisade_sdk::admin_socket;
-use serde::Serialize;
+use palisade_terminal::note;
 
-use crate::cmd::{init, net_address, node};
-use crate::context::Context;
+use crate::host::Host;
+use crate::{address, peers};
 
-pub(in crate::cmd) const PREFIX: &str = "palisade-invite:";
+pub const PREFIX: &str = "palisade-invite:";
 /// Four nodes, each with QUIC and TCP. Release 0.3 refuses an invitation with more.
 const PEERS_MAX: usize = 8;
 const LINE_BYTES_MAX: usize = 4_096;
 
-#[derive(clap::Args, Debug)]
-pub(crate) struct InviteArgs {
-    /// Address at which the newcomer reaches this node; can be repeated. By default its sentries, or the
-    /// addresses that it announces or listens on.
-    #[arg(long, value_name = "HOST:PORT")]
-    address: Vec<String>,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cmd) struct Invitation {
-    pub(in crate::cmd) chain: ChainId,
-    pub(in crate::cmd) checkpoint: Checkpoint,
+pub struct Invitation {
+    pub chain: ChainId,
+    pub checkpoint: Checkpoint,
     /// `None` on an open chain.
-    pub(in crate::cmd) key: Option<PassKey>,
+    pub key: Option<PassKey>,
     /// Multiaddresses with peer ids, that of the sender first.
-    pub(in crate::cmd) peers: Vec<String>,
+    pub peers: Vec<String>,
 }
 
-#[derive(Serialize)]
-struct Invited {
-    schema: &'static str,
-    invitation: String,
-}
-
-pub(crate) fn run(context: &Context, args: &InviteArgs) -> Result<Exit> {
-    if context.global.api.is_some() {
-        refuse!(ErrorCode::Usage, "an invitation is made on the node's host: leave out --api");
-    }
-    // A firm that has lost its host needs an invitation most while the chain has stopped without it.
-    let status = context.node_client()?.transport.wait_until_caught_up()?;
-    print(context, &status, &args.address)
-}
-
-/// Prints an invitation to the chain of this home's node, which has this status.
-pub(in crate::cmd) fn print(
-    context: &Context,
-    status: &Status,
-    addresses: &[String],
-) -> Result<Exit> {
-    let config = context.checked_config()?.config;
-    let others = other_peers::addresses(&context.home, &config)?;
+/// An invitation to the chain of this home's node, which has this status. Without `addresses`, it names the
+/// node's sentries, or the addresses that it announces or listens on.
+pub fn issue(host: Host<'_>, status: &Status, addresses: &[String]) -> Result<Invitation> {
+    let config = host.config()?.config;
+    let others = other_peers::addresses(host.home, &config)?;
     let net = config.net;
     let with_id = |address: String| format!("{address}/p2p/{}", status.peer_id);
     let mut peers: Vec<String> = match addresses {
         [] if !net.sentries.is_empty() => net.sentries.clone(),
         [] => own_addresses(&net).into_iter().map(with_id).collect(),
         addresses => {
-            addresses.iter().flat_map(|it| net_address::to_multiaddrs(it)).map(with_id).collect()
+            addresses.iter().flat_map(|it| address::to_multiaddrs(it)).map(with_id).collect()
         }
     };
     let hint = "Name the address at which others reach this node: palisade member invite --address HOST:PORT";
     let Some(first) = peers.first() else {
         return Err(Problem::new(ErrorCode::Usage, "this node has no address").hint(hint).into());
     };
-    if is_private(first) && !net.allow_private && !context.home.chain()?.genesis.is_local() {
-        context.output.progress(&format!("warning: {first} is a private address. {hint}"));
+    if is_private(first) && !net.allow_private && !host.home.chain()?.genesis.is_local() {
+        note(&format!("warning: {first} is a private address. {hint}"));
     }
     peers.extend(others);
     let peers = with_both_transports(&peers);
     for peer in &peers {
         parse_peer(peer).map_err(|error| Problem::new(ErrorCode::Usage, error).hint(hint))?;
     }
-    let key = new_key(&context.home)?;
-    let invitation =
-        Invitation { chain: status.chain_id, checkpoint: status.checkpoint, key, peers };
-    let document = Invited { schema: "palisade.invitation/1", invitation: invitation.to_string() };
-    context.output.document(&document, || invitation.to_string());
-    if invitation.key.is_some() {
-        context.output.notice(
-            "Keep this line secret: whoever has it can read the chain's blocks for three weeks.",
-        );
-    }
-    context.output.progress("next: send this line to the newcomer, who runs palisade join LINE");
-    Ok(Exit::Ok)
+    let key = new_key(host.home)?;
+    Ok(Invitation { chain: status.chain_id, checkpoint: status.checkpoint, key, peers })
 }
 
 /// Has the running node issue the key of an invitation; `None` on an open chain.
@@ -122,39 +85,23 @@ fn new_key(home: &Home) -> Result<Option<PassKey>> {
 }
 
 /// Gives the key of an invitation to the node of a home.
-pub(in crate::cmd) fn store_key(home: &Home, key: Option<&PassKey>) -> Result<(), Problem> {
+pub fn store_key(home: &Home, key: Option<&PassKey>) -> Result<(), Problem> {
     key.map_or(Ok(()), |key| invitations::store(home, Inviter::Member, key))
 }
 
-#[derive(Serialize)]
-struct StoredKey {
-    schema: &'static str,
-    /// Unix time in milliseconds; `None` on an open chain, which has no passes.
-    until: Option<u64>,
-}
-
-/// Runs `palisade join --pass-only`.
-pub(in crate::cmd) fn use_for_passes(context: &Context, line: &str) -> Result<Exit> {
-    let invitation: Invitation = line.parse()?;
-    if invitation.chain != context.home.chain()?.id {
+/// Gives a home that is set up the key and the peers of an invitation. Returns the Unix time in milliseconds at
+/// which the key ends; `None` on an open chain.
+pub fn use_for_passes(host: Host<'_>, invitation: &Invitation) -> Result<Option<u64>> {
+    if invitation.chain != host.home.chain()?.id {
         return Err(unusable("the invitation is for another chain than this home").into());
     }
     let until = invitation.key.as_ref().and_then(PassKey::expires_ms);
     if until.is_some_and(|until| until < palisade_clock::wall().0) {
         return Err(unusable("the invitation has expired").into());
     }
-    store_key(&context.home, invitation.key.as_ref())?;
-    node::peers::add_invited(context, &invitation.peers)?;
-    context.output.document(&StoredKey { schema: "palisade.pass/1", until }, || {
-        let stored = match until {
-            Some(until) => format!("stored the invitation, which ends by {}", rfc3339(until / 1_000)),
-            None => "an open chain needs no pass".to_owned(),
-        };
-        format!(
-            "{stored}; the node needs no restart\nnext: palisade status, which says whether its peers accept it"
-        )
-    });
-    Ok(Exit::Ok)
+    store_key(host.home, invitation.key.as_ref())?;
+    peers::add_invited(host, &invitation.peers)?;
+    Ok(until)
 }
 
 fn unusable(text: &str) -> Problem {
@@ -164,7 +111,7 @@ fn unusable(text: &str) -> Problem {
 /// The first distinct addresses, each also for TCP, because the newcomer's firewall may block UDP.
 fn with_both_transports(addresses: &[String]) -> Vec<String> {
     let mut all = Vec::new();
-    for address in addresses.iter().flat_map(|address| net_address::with_tcp(address)) {
+    for address in addresses.iter().flat_map(|address| address::with_tcp(address)) {
         if all.len() < PEERS_MAX && !all.contains(&address) {
             all.push(address);
         }
@@ -178,7 +125,7 @@ fn own_addresses(net: &NetSection) -> Vec<String> {
         if !socket.ip().is_unspecified() {
             return Some(vec![address.clone()]);
         }
-        Some(net_address::of_socket(SocketAddr::new(net_address::own_ip()?, socket.port())))
+        Some(address::of_socket(SocketAddr::new(address::own_ip()?, socket.port())))
     };
     net.announce
         .clone()
@@ -186,14 +133,13 @@ fn own_addresses(net: &NetSection) -> Vec<String> {
 }
 
 fn is_private(address: &str) -> bool {
-    parse_multiaddr(address).is_some_and(|(socket, _)| net_address::is_private(socket.ip()))
+    parse_multiaddr(address).is_some_and(|(socket, _)| address::is_private(socket.ip()))
 }
 
 impl Invitation {
     /// Downloads the genesis from one of the peers.
-    pub(in crate::cmd) fn fetch_chain(&self, context: &Context) -> Result<ChainGenesis> {
-        let (contact, chain) =
-            init::download_genesis(context, self.chain, &self.peers, self.key.as_ref())?;
+    pub fn fetch_chain(&self) -> Result<ChainGenesis> {
+        let (contact, chain) = peers::download_genesis(self.chain, &self.peers, self.key.as_ref())?;
         self.check_key(&contact)?;
         self.check_age(&contact, &chain)?;
         Ok(chain)

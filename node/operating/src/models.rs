@@ -8,23 +8,22 @@ use palisade_api::pool::WorkerPool;
 use palisade_api::printable;
 use palisade_api::registry::{ModelState, RegistryEntry};
 use palisade_api::status::Status;
+use palisade_api::validators::Joining;
 use palisade_home::ChainGenesis;
+use palisade_membership::grants::minimum_bond;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
-use palisade_sdk::ModelHandle;
-use palisade_terminal::Task;
+use palisade_sdk::{ModelHandle, Transport};
+use palisade_terminal::{Task, note, notice};
 
-use crate::client::node_client::NodeClient;
-use crate::cmd::member;
-use crate::context::Context;
-use crate::operator::validator::describe_models;
+use crate::host::Host;
 
 /// Names the models that this host would stop. The chain can tell only after the registration, when little
 /// time is left, so this goes by the node's configuration, or by the memory of its workers.
-pub(super) fn warn_before_bonding(
-    context: &Context,
-    node: &NodeClient,
+pub(crate) fn warn_before_bonding(
+    host: Host<'_>,
+    node: &Transport,
     chain: &ChainGenesis,
     status: &Status,
 ) -> Result<()> {
@@ -32,20 +31,20 @@ pub(super) fn warn_before_bonding(
     if params.access == Access::Open {
         return Ok(());
     }
-    let mut capacity = context.checked_config()?.config.sandbox.resources().capacity;
+    let mut capacity = host.config()?.config.sandbox.resources().capacity;
     let Some(memory_bytes) = memory_for_models(status.pool.as_ref(), capacity.memory_bytes) else {
         return Ok(());
     };
     capacity.memory_bytes = memory_bytes;
     let bytes_max = capacity.model_bytes_max(params);
-    let own_power = member::minimum_bond(node)?;
+    let own_power = minimum_bond(node)?;
     let is_stopped = |entry: &&RegistryEntry| {
         entry.state == ModelState::Ready
             && entry.size.is_some_and(|size| size > bytes_max)
             && !stays_ready(entry.held_power, entry.total_power, own_power)
     };
-    for entry in node.transport.registry(None)?.models.iter().filter(is_stopped) {
-        warn_of_stop(context, node, &entry.root);
+    for entry in node.registry(None)?.models.iter().filter(is_stopped) {
+        warn_of_stop(node, &entry.root);
     }
     Ok(())
 }
@@ -60,10 +59,10 @@ fn stays_ready(held: Amount, total: Amount, newcomer: Amount) -> bool {
     held > Access::Members.contested_threshold().of(total.saturating_add(newcomer))
 }
 
-fn warn_of_stop(context: &Context, node: &NodeClient, root: &Digest) {
-    let manifest = ModelHandle::find(&node.transport, root).ok();
+fn warn_of_stop(node: &Transport, root: &Digest) {
+    let manifest = ModelHandle::find(node, root).ok();
     let name = manifest.map(|it| format!(" ({})", printable(&it.name))).unwrap_or_default();
-    context.output.notice(&format!(
+    notice(&format!(
         "warning: the model {root}{name} would STOP for all members once this validator is active, because \
          this host lacks the memory for it\n\
          next: to prevent that, interrupt this command, stop the node, give it more memory (palisade node check \
@@ -73,7 +72,7 @@ fn warn_of_stop(context: &Context, node: &NodeClient, root: &Digest) {
 
 /// Shows how far the node of a registered newcomer is with the models.
 #[derive(Default)]
-pub(in crate::cmd) struct ModelProgress {
+pub(crate) struct ModelProgress {
     /// With the number of bytes that it counts to.
     task: Option<(u64, Task)>,
     last_line: String,
@@ -82,25 +81,20 @@ pub(in crate::cmd) struct ModelProgress {
 
 impl ModelProgress {
     /// Shows what has changed, and returns whether the node is fetching models.
-    pub(in crate::cmd) fn show(
-        &mut self,
-        context: &Context,
-        node: &NodeClient,
-        status: &Status,
-    ) -> Result<bool> {
-        let own = status.validator.map(|id| node.transport.validator(&id.to_text())).transpose()?;
+    pub(crate) fn show(&mut self, node: &Transport, status: &Status) -> Result<bool> {
+        let own = status.validator.map(|id| node.validator(&id.to_text())).transpose()?;
         let Some(joining) = own.and_then(|details| details.validator.joining) else {
             self.task = None;
             return Ok(false);
         };
         for root in &joining.models_stopped {
             if self.warned_of.insert(*root) {
-                warn_of_stop(context, node, root);
+                warn_of_stop(node, root);
             }
         }
         let line = format!("models: {}", describe_models(&joining));
         if joining.models_needed > 0 && line != self.last_line {
-            context.output.progress(&line);
+            note(&line);
             self.last_line = line;
         }
         let is_fetching = joining.models_held < joining.models_needed;
@@ -112,6 +106,19 @@ impl ModelProgress {
         }
         Ok(is_fetching)
     }
+}
+
+const MIB: u64 = 1 << 20;
+
+/// How far a newcomer is with the models that it must hold before it gets voting power.
+pub fn describe_models(joining: &Joining) -> String {
+    format!(
+        "{} of {} fetched, {} of {} MiB",
+        joining.models_held,
+        joining.models_needed,
+        joining.bytes_held.div_ceil(MIB),
+        joining.bytes_needed.div_ceil(MIB)
+    )
 }
 
 #[cfg(test)]

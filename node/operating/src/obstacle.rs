@@ -12,8 +12,7 @@ use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::VALIDATOR_FEE;
 use palisade_protocol::units::Amount;
-
-use crate::client::node_client::NodeClient;
+use palisade_sdk::Transport;
 
 /// More than the storage fee of a registration and the fee of its transaction.
 const FEES: Amount = Amount(2 * VALIDATOR_FEE.0);
@@ -59,12 +58,12 @@ pub(crate) fn after_removal(list: &MemberList, account: Option<Address>) -> Prob
 impl Obstacle {
     /// The first obstacle for the node with this status.
     pub(crate) fn find(
-        node: &NodeClient,
+        node: &Transport,
         status: &Status,
         account: Address,
         bond: Amount,
     ) -> Result<Option<Self>> {
-        let has_other_host = node.transport.validators()?.validators.iter().any(|row| {
+        let has_other_host = node.validators()?.validators.iter().any(|row| {
             let has_left =
                 matches!(row.state, ValidatorState::Unbonding | ValidatorState::Tombstoned);
             row.operator == account && row.peer_id != status.peer_id && !has_left
@@ -72,20 +71,20 @@ impl Obstacle {
         if has_other_host {
             return Ok(Some(Self::OtherHost));
         }
-        let list = node.transport.members()?;
+        let list = node.members()?;
         let member = match list.members.into_iter().find(|member| member.account == account) {
             _ if list.access == Access::Open => None,
             None => return Ok(Some(Self::NotAdmitted(account))),
             Some(member) if !member.may_validate => return Ok(Some(Self::NoRight(member.name))),
             Some(member) => Some(member.name),
         };
-        let balance = node.transport.account(&account)?.balance;
+        let balance = node.account(&account)?.balance;
         let needed = bond.saturating_add(FEES);
         let member = member.filter(|_| list.treasury >= needed.saturating_sub(balance));
         Ok((balance < needed).then_some(Self::Money { account, balance, needed, member }))
     }
 
-    pub(super) const fn needs_vote(&self) -> bool {
+    pub(crate) const fn needs_vote(&self) -> bool {
         matches!(self, Self::NotAdmitted(_) | Self::NoRight(_))
     }
 

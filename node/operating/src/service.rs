@@ -16,38 +16,38 @@ use palisade_node::home::NodeHome as _;
 use palisade_node::run::HaltFile;
 use palisade_sdk::admin_socket;
 use palisade_storage::HomeLock;
+use palisade_terminal::{note, while_busy};
 use zeroize::Zeroizing;
 
-use super::{Password, check_disk};
-use crate::context::Context;
-use crate::output::from_error;
+use crate::host::{Host, check_disk};
 
 /// The home and the credential of `deploy/systemd/palisade.service`. The second path is a link to the first.
 const SERVICE_HOMES: [&str; 2] = ["/var/lib/private/palisade", "/var/lib/palisade"];
 const CREDENTIAL: &str = "/etc/credstore.encrypted/keystore-password";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Whether the user has named the home. Whoever names another than that of the service does not mean the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServiceManager {
+pub enum HomeChoice {
+    Default,
+    Named,
+}
+
+/// What keeps a node running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceManager {
     Systemd,
     Detached,
 }
 
 impl ServiceManager {
     /// The service is used if its unit is installed, and the home is its own.
-    pub(crate) fn find(context: &Context) -> Result<Self> {
-        let global = &context.global;
-        let root = context.home.root();
-        if global.api.is_some() || global.admin_api.is_some() || global.config.is_some() {
-            let text = "this command sets up the node of its home, and uses no other";
-            let hint = "Leave out --api, --admin-api and --config.";
-            return Err(Problem::new(ErrorCode::Usage, text).hint(hint).into());
-        }
+    pub fn find(home: &Home, choice: HomeChoice) -> Result<Self, Problem> {
+        let root = home.root();
         let is_home_of_service = SERVICE_HOMES.iter().any(|home| root == Path::new(home));
-        let is_home_chosen = global.home.is_some() || std::env::var_os("PALISADE_HOME").is_some();
         let state = || call("systemctl", &["show", "--value", "-p", "LoadState", "palisade"], b"");
         let is_installed = || state().is_ok_and(|state| state.trim_ascii() == b"loaded");
-        if (is_home_chosen && !is_home_of_service) || !is_installed() {
+        if (choice == HomeChoice::Named && !is_home_of_service) || !is_installed() {
             return Ok(Self::Detached);
         }
         if root != Path::new(SERVICE_HOMES[0]) || !nix::unistd::geteuid().is_root() {
@@ -57,7 +57,7 @@ impl ServiceManager {
                  --home DIR.",
                 SERVICE_HOMES[0]
             );
-            return Err(Problem::new(ErrorCode::Usage, text).hint(hint).into());
+            return Err(Problem::new(ErrorCode::Usage, text).hint(hint));
         }
         Ok(Self::Systemd)
     }
@@ -66,7 +66,7 @@ impl ServiceManager {
     ///
     /// The service has its password on the host, so that it can start by itself. Unless one is stored already,
     /// it gets a random one: whoever breaks into the node must not be able to open the operator's key with it.
-    pub(super) fn node_password(
+    pub(crate) fn node_password(
         self,
         of_user: &Password,
         existing: Option<&KeyFile>,
@@ -96,30 +96,30 @@ impl ServiceManager {
     }
 
     /// Stops the service. A detached node is left to the user.
-    pub(crate) fn stop(self) -> Result<()> {
+    pub fn stop(self) -> Result<()> {
         if self == Self::Systemd {
             call("systemctl", &["stop", "palisade"], b"")?;
         }
         Ok(())
     }
 
-    pub(crate) fn is_running(home: &Home) -> bool {
+    pub fn is_running(home: &Home) -> bool {
         home.api_file().exists() && admin_socket::connect(&home.admin_socket()).is_ok()
     }
 
     /// A node that has halted stays for a while to serve its metrics, and would count as running.
-    fn wait_for_halted_node(self, context: &Context) -> Result<()> {
-        let home = &context.home;
+    fn wait_for_halted_node(self, host: Host<'_>) -> Result<()> {
+        let home = host.home;
         if !Self::is_running(home) {
             return Ok(());
         }
         // A full disk may have left no space for the halt file.
         let is_stopping = || {
-            let status = context.node_client().and_then(|node| node.status());
-            status.is_err_and(|error| from_error(&error).code == ErrorCode::NodeStopping)
+            let status = host.frontend.public_api().map(|node| node.status());
+            matches!(status, Ok(Err(problem)) if problem.code == ErrorCode::NodeStopping)
         };
         if HaltFile::read(home).is_some() || is_stopping() {
-            context.output.progress("the node has halted; waiting up to a minute for it to end");
+            note("the node has halted; waiting up to a minute for it to end");
             self.stop()?;
             while Self::is_running(home) {
                 std::thread::sleep(POLL_INTERVAL);
@@ -129,23 +129,22 @@ impl ServiceManager {
     }
 
     /// Starts the node unless it runs, and waits until its API answers.
-    pub(super) fn start(self, context: &Context, password: &Password) -> Result<()> {
-        self.wait_for_halted_node(context)?;
-        let home = &context.home;
-        let output = context.output;
+    pub fn start(self, host: Host<'_>, password: &Password) -> Result<()> {
+        self.wait_for_halted_node(host)?;
+        let home = host.home;
         let log = home.root().join("node.log");
         let activity = "the node starts and fetches the state";
         match self {
             Self::Systemd => {
-                output.progress("starting the service; its log: journalctl -u palisade");
+                note("starting the service; its log: journalctl -u palisade");
                 let start = || call("systemctl", &["enable", "--now", "palisade"], b"");
-                output.while_busy(activity, start)?;
+                while_busy(activity, start)?;
             }
             Self::Detached => {
-                output.progress(&format!("starting the node; its log: {}", log.display()));
-                output.while_busy(activity, || start_detached(home, &log, password))?;
+                note(&format!("starting the node; its log: {}", log.display()));
+                while_busy(activity, || start_detached(home, &log, password))?;
                 let lock = home.run_dir().join("lock");
-                output.progress(&format!(
+                note(&format!(
                     "the node runs without systemd, so repeat this command after a crash or a reboot; \
                      to stop it, kill the process that {} names",
                     lock.display()
@@ -156,7 +155,7 @@ impl ServiceManager {
     }
 }
 
-pub(crate) fn systemctl(args: &[&str]) -> Result<(), Problem> {
+pub fn systemctl(args: &[&str]) -> Result<(), Problem> {
     call("systemctl", args, b"").map(drop)
 }
 
@@ -228,6 +227,8 @@ fn failure_of(home: &Home, log: &Path) -> Problem {
         Problem::new(ErrorCode::ApiUnreachable, "the node has ended").hint(hint)
     })
 }
+
+pub(crate) type Password = Zeroizing<Vec<u8>>;
 
 #[cfg(test)]
 mod tests {

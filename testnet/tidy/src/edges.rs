@@ -69,7 +69,12 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "cli",
-        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk inputs records constraint models gateway heap no-nss signer-link node testnet",
+        "protocol proof fs clock ledger net storage sandbox runner executor actors pool api terminal keystore home sdk inputs records constraint models gateway heap no-nss signer-link membership node operating testnet",
+    ),
+    ("membership", "protocol clock home api terminal sdk"),
+    (
+        "operating",
+        "protocol fs clock ledger net storage api terminal keystore home sdk membership signer-link node",
     ),
     ("fixtures", "protocol proof clock ledger storage sandbox actors api keystore sdk testnet"),
     ("onnx-fixtures", "onnx onnx-format"),
@@ -255,7 +260,7 @@ fn node_only_dependencies_are_reported() {
 
 #[test]
 fn dependencies_in_a_folder_and_in_its_subfolders_are_reported() {
-    assert_eq!(dependencies_in_folder("cli", "node").len(), 1);
+    assert_eq!(dependencies_in_folder("cli", "node").len(), 2, "node and operating");
     assert_eq!(dependencies_in_folder("clock", "chain").len(), 2, "protocol and primitives");
 }
 

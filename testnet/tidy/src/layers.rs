@@ -10,29 +10,62 @@ use crate::tree::{Tree, Violation, violation};
 /// separated by spaces, and may not import each other. `*` stands for all that no layer names.
 type LayeredFolder = (&'static str, &'static [&'static str]);
 
-const FOLDERS: &[LayeredFolder] = &[(
-    "net/src",
-    &[
-        "clock",
-        "identity",
-        "wire",
-        "rate_limits",
-        "peers",
-        "metrics",
-        "config",
-        "interface",
-        "environment",
-        "swarm",
-        "connections",
-        "penalties",
-        "requests",
-        "handshake",
-        "discovery",
-        "gossip",
-        "event_loop",
-        "start",
-    ],
-)];
+const FOLDERS: &[LayeredFolder] = &[
+    (
+        "net/src",
+        &[
+            "clock",
+            "identity",
+            "wire",
+            "rate_limits",
+            "peers",
+            "metrics",
+            "config",
+            "interface",
+            "environment",
+            "swarm",
+            "connections",
+            "penalties",
+            "requests",
+            "handshake",
+            "discovery",
+            "gossip",
+            "event_loop",
+            "start",
+        ],
+    ),
+    (
+        "node/operating/src",
+        &[
+            "address admin checks obstacle",
+            "host",
+            "backup models peers registration service",
+            "invitation setup",
+            "health",
+            "founding joining recovery rotation",
+        ],
+    ),
+    ("clients/membership/src", &["application genesis proposals quorum", "ballot grants warnings"]),
+    (
+        "cli/src",
+        &[
+            "lifetime output page scratch shared_options text",
+            "global_options local release",
+            "client",
+            "context",
+            "models proofs transactions",
+            "answers operator",
+            "jobs",
+            "cmd",
+            "cli",
+            "help suggestions",
+            "dispatch modes usage",
+            "mentions reference",
+        ],
+    ),
+    // No command imports another.
+    ("cli/src/cmd", &["*"]),
+];
 
 pub(crate) fn imports_run_downward(tree: &Tree) -> Vec<Violation> {
     FOLDERS.iter().flat_map(|folder| check_folder(tree, folder)).collect()

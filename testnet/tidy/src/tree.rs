@@ -81,8 +81,8 @@ pub(crate) fn folder(name: &str) -> String {
         | "signer-link" => {
             format!("common/{name}")
         }
-        "signer" => format!("node/{name}"),
-        "gateway" | "inputs" | "models" | "records" => format!("clients/{name}"),
+        "operating" | "signer" => format!("node/{name}"),
+        "gateway" | "inputs" | "membership" | "models" | "records" => format!("clients/{name}"),
         "fixtures" => "testnet/e2e/fixtures".to_owned(),
         "net-fixtures" => "net/fixtures".to_owned(),
         "sdk-fixtures" => "clients/rust/fixtures".to_owned(),

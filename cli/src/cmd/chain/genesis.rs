@@ -8,29 +8,27 @@
 //! `export` and `adopt` continue a chain that has stopped for good.
 
 mod entry;
-mod pace;
 mod successor;
 mod summary;
-mod takeover;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Subcommand, ValueEnum};
+use palisade_api::Exit;
 use palisade_api::amount::parse_amount;
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_home::ChainGenesis;
-use palisade_keystore::file::read_genesis_file;
+use palisade_operating::founding::entry::{build, invalid_rules};
+use palisade_operating::founding::{rules, takeover};
 use palisade_protocol::digest::ChainId;
-use palisade_protocol::genesis::{Genesis, GenesisAccount, GenesisValidator, founding};
+use palisade_protocol::genesis::{GenesisAccount, founding};
 use palisade_protocol::params::{Access, Params};
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-pub(crate) use self::entry::Founder;
-pub(crate) use self::pace::PaceArgs;
 use self::summary::print_summary;
 use crate::context::Context;
+use crate::operator::options::PaceArgs;
 use crate::output::write_new;
 
 /// Parameters that a new rules file starts with.
@@ -135,7 +133,7 @@ pub(crate) fn run(context: &Context, command: &GenesisCommand) -> Result<Exit> {
         GenesisCommand::New { name, preset, access, pace, fund, reward_pool, to } => write_rules(
             context,
             name,
-            &pace.apply(params_of(*preset, *access))?,
+            &rules::with_interval(params_of(*preset, *access), pace.block_interval)?,
             fund,
             reward_pool.map(Amount),
             to,
@@ -198,14 +196,7 @@ fn write_rules(
     reward_pool: Option<Amount>,
     to: &Path,
 ) -> Result<Exit> {
-    let mut text = founding::RulesTemplate {
-        chain_name: name,
-        time: palisade_clock::wall(),
-        protocol: palisade_ledger::PROTOCOL_VERSION,
-        reward_pool: reward_pool.unwrap_or(params.self_bond_min.share(10, 1)),
-        params,
-    }
-    .to_string();
+    let mut text = rules::template(name, params, reward_pool);
     for GenesisAccount { address, balance } in accounts {
         text += &format!("\n[[account]]\naddress = \"{address}\"\nbalance = {}\n", balance.0);
     }
@@ -221,31 +212,4 @@ fn write_rules(
         )
     });
     Ok(Exit::Ok)
-}
-
-fn build(rules: &Path, entries: &[PathBuf]) -> Result<Genesis> {
-    let text = read_genesis_file(rules)?;
-    let name =
-        founding::read_rules(&text).map_err(|error| invalid_rules(rules, &error))?.chain_name;
-    let mut founders: Vec<GenesisValidator> = Vec::new();
-    for path in entries {
-        let founder = Founder::read(path, &name)?.validator;
-        let duplicate = founders.iter().position(|other| other.operator == founder.operator);
-        if let Some(index) = duplicate {
-            refuse!(
-                ErrorCode::GenesisEntry,
-                "{} and {} are both from {}: leave one out",
-                entries[index].display(),
-                path.display(),
-                founder.moniker
-            );
-        }
-        founders.push(founder);
-    }
-    Ok(founding::build_genesis(&text, founders).map_err(|error| invalid_rules(rules, &error))?)
-}
-
-fn invalid_rules(path: &Path, error: &dyn std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::ConfigInvalid, format!("{}: {error}", path.display()))
-        .hint("correct it, then palisade chain genesis build; palisade chain genesis new writes valid rules")
 }

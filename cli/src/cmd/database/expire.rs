@@ -5,6 +5,7 @@ use palisade_api::printable;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::units::TimeMs;
 use palisade_records::{Database, ExpiryCounts, Overdue};
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use crate::client::user::actor;
@@ -48,7 +49,7 @@ pub(super) fn run(context: &Context, database: &Database, yes: bool) -> Result<(
     let now = palisade_clock::wall();
     let overdue = database.overdue(now)?;
     let expired = if overdue.counts.is_zero() {
-        context.output.while_busy("expiring", || database.expire(now))?
+        while_busy("expiring", || database.expire(now))?
     } else {
         if !yes {
             context.output.notice(&format!(
@@ -59,7 +60,7 @@ pub(super) fn run(context: &Context, database: &Database, yes: bool) -> Result<(
             ));
         }
         context.confirm(yes)?;
-        context.output.while_busy("expiring", || database.expire_overdue(now, &actor()))?
+        while_busy("expiring", || database.expire_overdue(now, &actor()))?
     };
     let document = ExpiredDocument {
         schema: "palisade.database-expire/1",

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_records::Database;
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use super::BYTES_PER_MIB;
@@ -21,7 +22,7 @@ struct VacuumDocument {
 }
 
 pub(super) fn run(context: &Context, database: &Database) -> Result<()> {
-    let vacuum = context.output.while_busy("rewriting the database", || database.vacuum())?;
+    let vacuum = while_busy("rewriting the database", || database.vacuum())?;
     let document = VacuumDocument {
         schema: "palisade.database-vacuum/1",
         database: database.location().to_string(),

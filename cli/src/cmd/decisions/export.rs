@@ -7,6 +7,7 @@ use anyhow::Result;
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_fs::NewFile;
 use palisade_records::{Database, ExportFile, ExportFormat, ExportOptions, Filter};
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use super::decisions;
@@ -66,8 +67,7 @@ pub(super) fn run(context: &Context, database: &Database, args: &ExportArgs) -> 
         return to_stdout(context, database, &filter, args);
     };
     let mut file = NewFile::create(path).map_err(|error| file_problem(path, &error))?;
-    let written =
-        context.output.while_busy("exporting", || write(database, &filter, args, &mut file));
+    let written = while_busy("exporting", || write(database, &filter, args, &mut file));
     let exported = written.map_err(|error| match error.downcast_ref::<io::Error>() {
         Some(error) => file_problem(path, error).into(),
         None => error,

@@ -15,7 +15,7 @@ use palisade_api::{ErrorCode, Problem, printable};
 use palisade_records::{Database, FileErasures, Import};
 use palisade_sdk::proof::Failure;
 use palisade_sdk::{TrustedHistory, not_proven};
-use palisade_terminal::Task;
+use palisade_terminal::{Task, while_busy};
 
 use self::entries::{Entries, Entry};
 use self::files::{FileList, ImportFile};
@@ -71,7 +71,7 @@ pub(super) fn run(context: &Context, database: &Database, args: &ImportArgs) -> 
     let unreachable = importer.read_all(&files)?;
 
     let Importer { mut import, mut report, .. } = importer;
-    let erasures = context.output.while_busy("importing", || import.erasures())?;
+    let erasures = while_busy("importing", || import.erasures())?;
     let mut unconfirmed = None;
     if erasures.count() > 0 && !args.skip_erasures {
         context.output.notice(&describe(&erasures));
@@ -80,9 +80,9 @@ pub(super) fn run(context: &Context, database: &Database, args: &ImportArgs) -> 
     if unconfirmed.is_some() || args.skip_erasures {
         report.erasures_left = erasures.count();
     } else {
-        context.output.while_busy("erasing", || import.repeat_erasures())?;
+        while_busy("erasing", || import.repeat_erasures())?;
     }
-    report.counts = context.output.while_busy("importing", || import.finish())?;
+    report.counts = while_busy("importing", || import.finish())?;
 
     let has_no_proofs = report.other_files == files.len() as u64;
     report.other_files += passed_over;
@@ -104,7 +104,7 @@ fn trusted_history(
         // Nodes only supply paths, and the checkpoints may need none.
         let nodes = context.node_client().ok().map(|nodes| nodes.transport);
         let fetch = || TrustedHistory::fetch(verifier, nodes);
-        return Ok(context.output.while_busy("asking for the checkpoint", fetch)?);
+        return Ok(while_busy("asking for the checkpoint", fetch)?);
     }
     genesis_file(&context.global, &context.home)
         .map_err(|error| from_error(&error).hint(NO_CHAIN))?;

@@ -5,18 +5,19 @@ use std::path::PathBuf;
 use anyhow::Result;
 use palisade_api::Problem;
 use palisade_home::ChainGenesis;
-use palisade_net::PassKey;
-use palisade_node::bootstrap::BootstrapConnection;
-use palisade_node::config::check::{parse_moniker, parse_peer};
+use palisade_membership::genesis::check_hash;
+use palisade_node::config::check::parse_moniker;
 use palisade_node::config::{Config, NodeRole};
+use palisade_operating::address;
+use palisade_operating::founding::entry::Founder;
+use palisade_operating::invitation::{self, Invitation};
+use palisade_operating::peers::{
+    download_genesis, identify_peer, parse_peer_argument, with_peer_id, without_own,
+};
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::history::Checkpoint;
 
-use super::{ChainSource, check_hash, parse_genesis, required_hash};
-use crate::cmd::chain::genesis::Founder;
-use crate::cmd::member::invite::{self, Invitation};
-use crate::cmd::net_address;
-use crate::cmd::node::peers::without_own;
+use super::{ChainSource, required_hash};
 use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
@@ -55,10 +56,10 @@ pub(super) fn configure(
         known_peers.clear();
     }
     // As for `join`: if the chain was found at private addresses, its other nodes have such addresses too.
-    config.net.allow_private = net_address::are_private(&known_peers)?;
+    config.net.allow_private = address::are_private(&known_peers)?;
     config.net.persistent = peers(context, args, chain, known_peers)?;
     if !args.listen.is_empty() {
-        config.net.listen = net_address::to_listeners(&args.listen);
+        config.net.listen = address::to_listeners(&args.listen);
     }
     config.check(Some(&chain.genesis.chain_name)).map_err(Problem::from)?;
     for warning in config.warnings(Some(&chain.genesis)) {
@@ -81,78 +82,23 @@ pub(super) fn configure(
     Ok((toml::to_string(&config)?, next))
 }
 
-/// Checks `[ID@]HOST:PORT` or a multiaddress, and returns it as it is.
-pub(crate) fn parse_peer_argument(text: &str) -> Result<String, String> {
-    if text.contains('@') || net_address::of_host_and_port(text).is_none() {
-        for address in net_address::to_multiaddrs(text) {
-            parse_peer(&address).map_err(|error| format!("{error}, or HOST:PORT"))?;
-        }
-    }
-    Ok(text.to_owned())
-}
-
 /// Gets the genesis from a node's port for peers. `None` if `text` is no invitation and no such address.
-pub(super) fn start_from_peer(
-    context: &Context,
-    text: &str,
-    hash: Option<ChainId>,
-) -> Result<Option<ChainSource>> {
-    if text.trim_start().starts_with(invite::PREFIX) {
+pub(super) fn start_from_peer(text: &str, hash: Option<ChainId>) -> Result<Option<ChainSource>> {
+    if text.trim_start().starts_with(invitation::PREFIX) {
         let invitation: Invitation = text.parse()?;
-        let chain =
-            check_hash(invitation.fetch_chain(context)?, &hash.unwrap_or(invitation.chain))?;
+        let chain = check_hash(invitation.fetch_chain()?, &hash.unwrap_or(invitation.chain))?;
         let Invitation { checkpoint, peers, key, .. } = invitation;
         return Ok(Some(ChainSource { chain, checkpoint: Some(checkpoint), peers, key }));
     }
     let Ok(address) = parse_peer_argument(text) else { return Ok(None) };
-    let addresses = net_address::to_multiaddrs(&address);
-    let (contact, chain) = download_genesis(context, required_hash(hash)?, &addresses, None)?;
+    let addresses = address::to_multiaddrs(&address);
+    let (contact, chain) = download_genesis(required_hash(hash)?, &addresses, None)?;
     Ok(Some(ChainSource {
         chain,
         checkpoint: None,
         peers: with_peer_id(addresses, &contact),
         key: None,
     }))
-}
-
-pub(crate) fn download_genesis(
-    context: &Context,
-    chain: ChainId,
-    addresses: &[String],
-    key: Option<&PassKey>,
-) -> Result<(BootstrapConnection, ChainGenesis)> {
-    let mut contact = connect(context, chain, addresses, key)?;
-    let bytes = context.output.while_busy("downloading the genesis", || contact.genesis())?;
-    Ok((contact, parse_genesis(bytes)?))
-}
-
-fn connect(
-    context: &Context,
-    chain: ChainId,
-    addresses: &[String],
-    key: Option<&PassKey>,
-) -> Result<BootstrapConnection> {
-    context
-        .output
-        .while_busy("connecting to a node", || BootstrapConnection::open(chain, addresses, key))
-}
-
-/// The id that has answered is kept, so that later nobody else can pose as that peer.
-fn with_peer_id(mut addresses: Vec<String>, contact: &BootstrapConnection) -> Vec<String> {
-    for address in addresses.iter_mut().filter(|address| !address.contains("/p2p/")) {
-        *address = format!("{address}/p2p/{}", contact.peer_id());
-    }
-    addresses
-}
-
-/// The multiaddresses of `[ID@]HOST:PORT`, each with the peer's id. The node is asked for that if it is missing.
-pub(crate) fn identify_peer(context: &Context, chain: ChainId, text: &str) -> Result<Vec<String>> {
-    let addresses = net_address::to_multiaddrs(text);
-    if addresses.iter().all(|address| address.contains("/p2p/")) {
-        return Ok(addresses);
-    }
-    let contact = connect(context, chain, &addresses, None)?;
-    Ok(with_peer_id(addresses, &contact))
 }
 
 /// Adds the peers from `--peer` and the entry files, except this home's own node.
@@ -163,10 +109,10 @@ fn peers(
     mut peers: Vec<String>,
 ) -> Result<Vec<String>> {
     for text in &args.peer {
-        peers.extend(identify_peer(context, chain.id, text)?);
+        peers.extend(identify_peer(chain.id, text)?);
     }
     for path in &args.entries {
         peers.extend(Founder::read(path, &chain.genesis.chain_name)?.peers);
     }
-    without_own(context, &peers)
+    without_own(&context.home, &peers)
 }

@@ -2,28 +2,29 @@
 
 use anyhow::Result;
 use palisade_api::amount::{format_pal, parse_amount};
-use palisade_api::members::MemberList;
 use palisade_api::{ErrorCode, Exit, Problem, governance};
 use palisade_keystore::KeyRole;
+use palisade_membership::application::Application;
+use palisade_membership::ballot::{IfDecided, MemberBallot};
+use palisade_membership::grants::{
+    choose_grant, grant_of, grant_warning, proposed_grants, usual_grant,
+};
+use palisade_membership::proposals::describe_end;
+use palisade_membership::quorum::{self, voting_besides};
+use palisade_membership::warnings::{self, closing_warnings, small_set_warning};
 use palisade_protocol::digest::ValidatorId;
-use palisade_protocol::governance::{Action, MEMBER_FUNDS, ProposalState};
+use palisade_protocol::governance::{Action, ProposalState};
 use palisade_protocol::names::MemberName;
 use palisade_protocol::params::Access;
+use palisade_protocol::tx::Registrant;
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-use super::application::Application;
-use super::ballot::{IfDecided, MemberBallot, is_same_matter};
-use super::warnings;
 use crate::client::node_client::NodeClient;
-use crate::cmd::gov::{describe_end, member_of};
-use crate::cmd::quorum;
 use crate::context::Context;
+use crate::output::from_error;
 use crate::text::describe_deadline;
-use crate::transactions::sender::{SenderArgs, SendingAccount};
-
-/// The fewest equal validators that make blocks while one of them is off.
-const FAULT_TOLERANT_VALIDATORS: usize = 4;
+use crate::transactions::sender::{BodyFn, SenderArgs, SendingAccount};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AdmitArgs {
@@ -84,7 +85,7 @@ struct VoteArgs {
 impl VoteArgs {
     fn ballot<'a>(&self, node: &'a NodeClient, action: Action) -> Result<MemberBallot<'a>> {
         let if_decided = if self.again { IfDecided::ProposeAgain } else { IfDecided::Accept };
-        MemberBallot::new(node, action, if_decided)
+        Ok(MemberBallot::new(&node.transport, action, if_decided)?)
     }
 }
 
@@ -108,8 +109,8 @@ pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> R
     let admission = |grant| Action::Admit { name: name.clone(), account, may_validate, grant };
     node.transport.wait_until_ready()?;
     let members = node.transport.members()?;
-    let usual = usual_grant(node, &members, &application)?;
-    let proposed = proposed_grants(node, &admission(usual).into())?;
+    let usual = usual_grant(&node.transport, &members, &application)?;
+    let proposed = proposed_grants(&node.transport, &admission(usual).into())?;
     let grant = choose_grant(args.grant.map(Amount), &proposed, usual)?;
     let ballot = args.vote.ballot(node, admission(grant))?;
     if ballot.has_passed()? {
@@ -126,12 +127,12 @@ pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> R
     let sender = SendingAccount::with_role(context, node, &args.vote.sender, KeyRole::Operator)?;
 
     // Whoever has voted already sees them too: the name may have been taken since.
-    warn(context, warnings::about(node, &ballot.shown)?);
+    warn(context, warnings::about(&node.transport, &ballot.shown)?);
     if ballot.awaits(sender.address())? {
         let present = members.named(name).and_then(|member| member.validator);
         let leaving = present.filter(|_| members.warning_about(&ballot.shown).is_some());
         if members.access == Access::Members && (may_validate || leaving.is_some()) {
-            let others = voting_besides(node, present)?;
+            let others = voting_besides(&node.transport, present)?;
             warn(context, small_set_warning(others + usize::from(may_validate)));
         }
         warn(context, grant_warning(grant, &proposed, usual));
@@ -145,87 +146,11 @@ pub(super) fn admit(context: &Context, node: &NodeClient, args: &AdmitArgs) -> R
         context.confirm(args.vote.yes)?;
         check_quorum(node, leaving, &args.removal)?;
         if sender.wallet().is_none() {
-            return ballot.write_unsigned(&sender);
+            return write_unsigned(&ballot, &sender);
         }
-        ballot.cast(&sender)?;
+        cast(&ballot, &sender)?;
     }
     report(context, node, &ballot, name)
-}
-
-/// What a newcomer needs to take part for years without anybody's help. An open chain has no treasury.
-fn usual_grant(node: &NodeClient, members: &MemberList, applied: &Application) -> Result<Amount> {
-    if members.access == Access::Open || members.named(&applied.name).is_some() {
-        return Ok(Amount::ZERO);
-    }
-    let bond = if applied.may_validate { super::minimum_bond(node)? } else { Amount::ZERO };
-    Ok(bond.saturating_add(MEMBER_FUNDS))
-}
-
-/// An open proposal for the application that the command has got.
-struct ProposedGrant {
-    proposal: u64,
-    grant: Amount,
-}
-
-fn proposed_grants(
-    node: &NodeClient,
-    admission: &governance::Action,
-) -> Result<Vec<ProposedGrant>> {
-    let mut rows = node.transport.proposals()?.proposals;
-    rows.retain(|row| row.state.is_open() && is_same_matter(&row.action, admission));
-    let proposed = rows
-        .iter()
-        .filter_map(|row| Some(ProposedGrant { proposal: row.id, grant: grant_of(&row.action)? }));
-    Ok(proposed.collect())
-}
-
-const fn grant_of(action: &governance::Action) -> Option<Amount> {
-    match *action {
-        governance::Action::Admit { grant, .. } => Some(grant),
-        governance::Action::Grant { amount, .. } => Some(amount),
-        _ => None,
-    }
-}
-
-/// Another grant would be another proposal, and split the votes. So a later voter follows the open proposal.
-fn choose_grant(
-    given: Option<Amount>,
-    proposed: &[ProposedGrant],
-    usual: Amount,
-) -> Result<Amount, Problem> {
-    match (given, proposed) {
-        (Some(grant), _) | (None, &[ProposedGrant { grant, .. }]) => Ok(grant),
-        (None, []) => Ok(usual),
-        (None, several) => {
-            let text =
-                format!("this application is proposed more than once: {}", list_grants(several));
-            Err(Problem::new(ErrorCode::Usage, text)
-                .hint("Choose the proposal that gets your vote with --grant AMOUNT."))
-        }
-    }
-}
-
-fn list_grants(proposed: &[ProposedGrant]) -> String {
-    let describe =
-        |it: &ProposedGrant| format!("proposal {} grants {}", it.proposal, format_pal(it.grant.0));
-    proposed.iter().map(describe).collect::<Vec<_>>().join(", ")
-}
-
-fn grant_warning(grant: Amount, proposed: &[ProposedGrant], usual: Amount) -> Option<String> {
-    if proposed.is_empty() {
-        return None;
-    }
-    if proposed.iter().all(|it| it.grant != grant) {
-        let others = list_grants(proposed);
-        return Some(format!("this opens ANOTHER proposal for the same application; {others}"));
-    }
-    (grant != usual).then(|| {
-        format!(
-            "the proposer has chosen a grant of {}, not the usual {}",
-            format_pal(grant.0),
-            format_pal(usual.0)
-        )
-    })
 }
 
 pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> Result<Exit> {
@@ -248,14 +173,14 @@ pub(super) fn expel(context: &Context, node: &NodeClient, args: &ExpelArgs) -> R
             member.account
         ));
         if member.validator.is_some() {
-            warn(context, small_set_warning(voting_besides(node, member.validator)?));
+            warn(context, small_set_warning(voting_besides(&node.transport, member.validator)?));
         }
         context.confirm(args.vote.yes)?;
         check_quorum(node, member.validator, &args.removal)?;
         if sender.wallet().is_none() {
-            return ballot.write_unsigned(&sender);
+            return write_unsigned(&ballot, &sender);
         }
-        ballot.cast(&sender)?;
+        cast(&ballot, &sender)?;
     }
     report(context, node, &ballot, name)
 }
@@ -284,26 +209,29 @@ pub(super) fn grant(context: &Context, node: &NodeClient, args: &GrantArgs) -> R
             member.account,
             format_pal(node.transport.account(&member.account)?.balance.0)
         ));
-        warn(context, closing_warnings(node, &ballot.shown)?);
+        warn(context, closing_warnings(&node.transport, &ballot.shown)?);
         context.confirm(args.vote.yes)?;
         if sender.wallet().is_none() {
-            return ballot.write_unsigned(&sender);
+            return write_unsigned(&ballot, &sender);
         }
-        ballot.cast(&sender)?;
+        cast(&ballot, &sender)?;
     }
     report(context, node, &ballot, name)
 }
 
-/// Names the open proposals about the same member, which an action supersedes if it passes first.
-fn closing_warnings(node: &NodeClient, action: &governance::Action) -> Result<Vec<String>> {
-    let mut rows = node.transport.proposals()?.proposals;
-    rows.retain(|row| {
-        row.state.is_open() && row.action != *action && member_of(&row.action) == member_of(action)
-    });
-    let warnings = rows.iter().map(|row| {
-        format!("if this passes, it closes proposal {}, to {}", row.id, row.action.in_words(None))
-    });
-    Ok(warnings.collect())
+fn cast(ballot: &MemberBallot<'_>, sender: &SendingAccount<'_>) -> Result<(), Problem> {
+    ballot.cast(sender.address(), |body| {
+        sender
+            .send(&[&|_| Ok(body.clone())], |_, _| {})
+            .map(drop)
+            .map_err(|error| from_error(&error))
+    })
+}
+
+fn write_unsigned(ballot: &MemberBallot<'_>, sender: &SendingAccount<'_>) -> Result<Exit> {
+    let votes = ballot.offline_votes()?;
+    let votes = Vec::from_iter(votes.iter().map(|body| |_: &Registrant| Ok(body.clone())));
+    sender.send(&Vec::from_iter(votes.iter().map(|vote| vote as BodyFn<'_>)), |_, _| {})
 }
 
 fn not_a_member(name: &MemberName) -> Problem {
@@ -321,26 +249,11 @@ fn check_quorum(node: &NodeClient, leaving: Option<ValidatorId>, args: &RemovalA
     let Some(id) = leaving else {
         return Ok(());
     };
-    if voting_besides(node, leaving)? == 0 {
+    if voting_besides(&node.transport, leaving)? == 0 {
         let problem = Problem::new(ErrorCode::GovBadAction, "it would remove the only validator");
         return Err(problem.hint("Admit another one first: palisade member invite.").into());
     }
-    if args.force { Ok(()) } else { quorum::check_removal(node, id) }
-}
-
-/// The number of validators with voting power, without this one.
-fn voting_besides(node: &NodeClient, id: Option<ValidatorId>) -> Result<usize> {
-    let rows = node.transport.validators()?.validators;
-    Ok(rows.iter().filter(|row| row.power > Amount::ZERO && Some(row.id) != id).count())
-}
-
-fn small_set_warning(validators: usize) -> Option<String> {
-    (2..FAULT_TOLERANT_VALIDATORS).contains(&validators).then(|| {
-        format!(
-            "with {validators} validators, each can stop the chain by going offline; it takes \
-             {FAULT_TOLERANT_VALIDATORS} to go on without one"
-        )
-    })
+    if args.force { Ok(()) } else { Ok(quorum::check_removal(&node.transport, id)?) }
 }
 
 /// Prints that the action has passed, or whose votes it waits for. Fails if it has closed without effect.
@@ -403,37 +316,4 @@ fn report(
     };
     context.output.document(&document, || text);
     Ok(Exit::Ok)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const USUAL: Amount = Amount::pal(30);
-
-    fn proposed(pal: &[u64]) -> Vec<ProposedGrant> {
-        let row =
-            |(proposal, pal): (u64, &u64)| ProposedGrant { proposal, grant: Amount::pal(*pal) };
-        (1..).zip(pal).map(row).collect()
-    }
-
-    #[test]
-    fn a_later_voter_follows_the_open_proposal_and_is_warned_of_an_unusual_grant() {
-        assert_eq!(choose_grant(None, &[], USUAL), Ok(USUAL));
-        assert_eq!(choose_grant(None, &proposed(&[900]), USUAL), Ok(Amount::pal(900)));
-        let warning = grant_warning(Amount::pal(900), &proposed(&[900]), USUAL).unwrap();
-        assert!(warning.ends_with("900 PAL, not the usual 30 PAL"), "{warning}");
-        assert_eq!(grant_warning(USUAL, &proposed(&[30]), USUAL), None);
-    }
-
-    #[test]
-    fn among_rival_grants_the_voter_chooses() {
-        let rivals = proposed(&[30, 900]);
-        let refused = choose_grant(None, &rivals, USUAL).unwrap_err();
-        assert!(refused.detail.ends_with("proposal 1 grants 30 PAL, proposal 2 grants 900 PAL"));
-        assert_eq!(choose_grant(Some(USUAL), &rivals, USUAL), Ok(USUAL));
-        assert!(
-            grant_warning(Amount::pal(5), &rivals, USUAL).unwrap().contains("ANOTHER proposal")
-        );
-    }
 }

@@ -17,6 +17,7 @@ use palisade_protocol::audit::Anchor;
 use palisade_protocol::digest::ChainId;
 use palisade_protocol::keys::PublicKey;
 use palisade_storage::audit::verify::{AuditFault, AuditVerdict, ExpectedLog, verify_dir};
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use crate::context::Context;
@@ -113,8 +114,7 @@ pub(super) fn run(context: &Context, args: &AuditLogArgs) -> Result<Exit> {
         Err(error) => Err(format!("{}; name a node with --api", from_error(&error).detail)),
     };
     expected.anchor = on_chain.as_ref().ok().and_then(|found| found.anchor);
-    let verdict =
-        context.output.while_busy("checking the log", || verify_with_retries(&dir, &expected))?;
+    let verdict = while_busy("checking the log", || verify_with_retries(&dir, &expected))?;
     let signer = verdict.signer.or(owner.signer);
     let finding = verdict.fault.map(broken).or_else(|| {
         let found = on_chain.as_ref().ok()?;

@@ -1,4 +1,4 @@
-//! `palisade node backup`: makes or checks a backup ([`palisade_node::backup`]).
+//! `palisade node backup`: makes or checks a backup ([`palisade_operating::backup`]).
 
 use std::path::{Path, PathBuf};
 
@@ -6,15 +6,11 @@ use anyhow::Result;
 use palisade_api::Exit;
 use palisade_clock::timestamp::rfc3339;
 use palisade_home::Home;
-use palisade_keystore::{KeyRole, file};
-use palisade_node::backup::{self, Backup, NewBackup};
+use palisade_node::backup::Backup;
+use palisade_operating::backup::{self, BackupSummary, progress};
 use serde::Serialize;
 
-use super::progress;
 use crate::context::Context;
-
-/// Keys in a home that no rotation replaces, besides those of accounts.
-const LASTING_KEYS: [&str; 2] = ["keys/site.key", "tls/ca.key"];
 
 #[derive(clap::Args, Debug)]
 #[group(required = true, multiple = false)]
@@ -44,21 +40,9 @@ struct Copied {
 }
 
 fn create(context: &Context, dir: &Path) -> Result<()> {
-    let home = &context.home;
-    let output = context.output;
-    let NewBackup { bytes, blocks, created } =
-        backup::create(home, &context.checked_config()?, &Home::at(dir), &mut progress())?;
-    for gap in &blocks.gaps {
-        output.notice(&format!("warning: the node lacks the blocks {} to {}", gap.first, gap.last));
-    }
-    // A full or read-only disk is a reason for a backup, and must not fail it.
-    if let Err(problem) = backup::record(home, created) {
-        output
-            .notice(&format!("warning: the metrics will not show this backup: {}", problem.detail));
-    }
+    let BackupSummary { bytes, height, keys_left_out } = backup::create(context.host(), dir)?;
     let dir = dir.display().to_string();
-    let height = blocks.height.0;
-    let keys_left_out = lasting_keys(home);
+    let height = height.0;
     let mut text = format!(
         "{} MiB with the blocks up to height {height} written to {dir}, without keys and sign-state",
         bytes >> 20
@@ -67,18 +51,8 @@ fn create(context: &Context, dir: &Path) -> Result<()> {
         text += &format!("\nkeep your own copy of: {}", keys_left_out.join(", "));
     }
     let document = Copied { schema: "palisade.backup/1", dir, bytes, height, keys_left_out };
-    output.document(&document, || text);
+    context.output.document(&document, || text);
     Ok(())
-}
-
-/// The keys that are lost with the host, and that the operator's key cannot replace.
-fn lasting_keys(home: &Home) -> Vec<String> {
-    let keys = file::list(&home.keys_dir()).unwrap_or_default().into_iter();
-    let of_accounts = keys.filter(|key| {
-        matches!(key.label.role, KeyRole::Operator | KeyRole::Wallet) && !key.label.dev
-    });
-    let others = LASTING_KEYS.iter().map(|name| home.root().join(name)).filter(|it| it.exists());
-    of_accounts.map(|key| key.path).chain(others).map(|path| path.display().to_string()).collect()
 }
 
 #[derive(Serialize)]

@@ -14,15 +14,16 @@ use palisade_node::config::load::LoadedConfig;
 use palisade_node::doctor::{CheckRow, DoctorVerdict, deployment, host, pool, production, signer};
 use palisade_node::home::NodeHome as _;
 use palisade_node::tls::ApiCertificate;
+use palisade_operating::health;
 use palisade_sandbox::SandboxConfig;
 use palisade_terminal::{BAD, GOOD, Task, Text, WARNING};
 use serde::Serialize;
+use tempfile::TempDir;
 
 use self::attacks::JobProfile;
 use super::config::ConfigDocument;
 use crate::context::Context;
 use crate::output::from_error;
-use crate::temp_dir::TempDir;
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("only").conflicts_with_all(["profile", "genesis_hash"]))]
@@ -153,7 +154,7 @@ fn config_row(context: &Context) -> CheckRow {
 /// files. The [`TempDir`] must outlive the sandbox, because dropping it removes the directory.
 fn sandbox_config(context: &Context) -> Result<(SandboxConfig, TempDir)> {
     let config = context.home.load_config(context.global.config.as_deref())?.config.sandbox;
-    let dir = TempDir::new()?;
+    let dir = TempDir::with_prefix("palisade-")?;
     let mut sandbox = SandboxConfig::new(dir.path());
     sandbox.uid_base = config.uid_base;
     sandbox.allow_degraded = palisade_node::run::parse_degradations(&config.allow_degraded)?;
@@ -183,7 +184,7 @@ fn check_host(context: &Context, args: &CheckArgs) -> Result<Exit> {
             running.as_ref().and_then(|node| Some(node.transport.governance().ok()?.conformance));
         rows.extend(sandbox_config.clone().and_then(host::speed));
         rows.extend(sandbox_config.map(|it| host::conformance(&context.home, required, it)));
-        let status = running.and_then(|node| crate::cmd::status::fetch(context, &node).ok());
+        let status = running.and_then(|node| health::fetch(context.host(), &node.transport).ok());
         if let Some(workers) = &config.workers {
             rows.extend(pool::rows(&context.home, workers, status.as_ref()));
         }

@@ -6,10 +6,10 @@ use anyhow::Result;
 use palisade_api::admin::{Drain, DrainRequest};
 use palisade_api::status::{Status, SyncStatus};
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_membership::quorum;
+use palisade_operating::{Frontend as _, admin};
 use palisade_terminal::Task;
 
-use crate::admin;
-use crate::cmd::quorum;
 use crate::context::Context;
 
 /// Interval between requests while the command waits.
@@ -45,7 +45,7 @@ pub(super) fn run(context: &Context, args: &DrainArgs) -> Result<Exit> {
 
 /// Drains the node, calls `restart`, and lets the node take jobs again.
 pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<()>) -> Result<()> {
-    quorum::check_stop(context)?;
+    check_quorum(context)?;
     // The restart is short, and a chain of up to three validators could otherwise never have one.
     context.output.progress("jobs that need this validator wait until it has restarted");
     let args = |off: bool| DrainArgs { off, force: !off, no_wait: false };
@@ -54,17 +54,25 @@ pub(super) fn while_drained(context: &Context, restart: impl FnOnce() -> Result<
     restarted.and(change_drain(context, &args(true)).map(drop))
 }
 
+fn check_quorum(context: &Context) -> Result<()> {
+    let admin = context.admin_api()?;
+    Ok(quorum::check_stop(|| {
+        Ok((admin.get("/v1/admin/status")?, admin.get("/v1/admin/validators")?))
+    })?)
+}
+
 fn change_drain(context: &Context, args: &DrainArgs) -> Result<Drain> {
     if !args.off && !args.force {
-        quorum::check_stop(context)?;
+        check_quorum(context)?;
     }
     let request = DrainRequest { on: !args.off, force: args.force };
-    let ask = || admin::post::<Drain>(context, None, "/v1/admin/quiesce", &request);
+    let signed = context.signed_admin_api(None)?;
+    let ask = || signed.post::<Drain>("/v1/admin/quiesce", &request);
     let mut state = ask()?;
     let must_wait = |state: &Drain| request.on && !args.no_wait && state.quiet && !state.drained;
     let _task = Task::new("waiting for the node to finish its jobs");
     while must_wait(&state) {
-        let status: Status = admin::get(context, "/v1/admin/status")?;
+        let status: Status = context.admin_api()?.get("/v1/admin/status")?;
         if let SyncStatus::Stalled { reason, .. } = status.sync {
             let hint =
                 "No seat is missed while the chain stands still, so the node can be stopped.";

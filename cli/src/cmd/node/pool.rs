@@ -9,13 +9,13 @@ use anyhow::Result;
 use clap::ArgGroup;
 use palisade_api::Exit;
 use palisade_node::certificates::parse_host;
+use palisade_operating::service::ServiceManager;
 use palisade_pool::access::x509::date;
 use palisade_pool::access::{
     BROKER_CONFIG_FILE, BrokerAddress, BrokerSettings, PoolAuthority, WorkerName,
 };
 use serde::Serialize;
 
-use crate::cmd::setup::ServiceManager;
 use crate::context::Context;
 
 #[derive(clap::Args, Debug)]
@@ -102,7 +102,7 @@ pub(super) fn run(context: &Context, args: &PoolArgs) -> Result<Exit> {
     let dir = std::path::absolute(dir)?;
     // Only the pool in the home of the service belongs to this host's broker.
     let has_systemd =
-        args.dir.is_none() && matches!(ServiceManager::find(context), Ok(ServiceManager::Systemd));
+        args.dir.is_none() && matches!(context.service_manager(), Ok(ServiceManager::Systemd));
     let action = args.action();
     let mut authority = match (action, &args.broker) {
         (PoolAction::Add(_), Some(address)) => {
@@ -148,7 +148,7 @@ fn create_in_home(
     broker: BrokerSettings,
     confirm: impl FnOnce() -> Result<()>,
 ) -> Result<PoolAuthority> {
-    let service = ServiceManager::find(context)?;
+    let service = context.service_manager()?;
     let config = host::new_config(context, &broker.address)?;
     if service == ServiceManager::Systemd && host::node_needs_restart(context)? {
         context

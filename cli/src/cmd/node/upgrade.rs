@@ -11,13 +11,13 @@ use palisade_api::governance::Upgrade;
 use palisade_api::{ErrorCode, Exit, Problem, refuse};
 use palisade_node::run::HaltFile;
 use palisade_node::upgrade::{Installation, own_hash, trial};
+use palisade_operating::backup::progress;
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::engine::CONFORMANCE_DIGEST;
 use palisade_terminal::Task;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::progress;
 use crate::context::Context;
 use crate::release::{self, Release};
 

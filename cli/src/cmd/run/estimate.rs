@@ -14,6 +14,7 @@ use palisade_protocol::units::Fuel;
 use palisade_runner::RunnerResult;
 use palisade_sdk::requests::RequestError;
 use palisade_sdk::{JobInput, ModelHandle, Request, Response, Result};
+use palisade_terminal::while_busy;
 
 use crate::answers::answer;
 use crate::context::Context;
@@ -69,8 +70,7 @@ pub(crate) fn run(
         memory_bytes: params.job_mem_bytes_max,
     };
     let JobInput { bundle, .. } = JobInput::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
-    let (report, usage) =
-        context.output.while_busy("running the model", || loaded.run(model, &bundle, limits))?;
+    let (report, usage) = while_busy("running the model", || loaded.run(model, &bundle, limits))?;
     let (outcome, fuel, output_bytes, responses) = match (&report.result, report.responses()) {
         (RunnerResult::Completed { fuel, blob }, Some(all)) if all.len() == requests.len() => {
             (Outcome::Ok, *fuel, blob.len(), all)

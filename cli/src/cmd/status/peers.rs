@@ -6,10 +6,11 @@ use palisade_api::status::Status;
 use palisade_api::validators::ValidatorList;
 use palisade_api::{Exit, printable};
 use palisade_clock::timestamp::rfc3339;
+use palisade_operating::Frontend as _;
 use palisade_protocol::digest::ValidatorId;
 use palisade_protocol::units::Amount;
+use serde::de::DeserializeOwned;
 
-use crate::admin;
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
 use crate::output::from_error;
@@ -62,7 +63,7 @@ pub(super) fn run(context: &Context) -> Result<Exit> {
     let is_remote = context.global.admin_api.is_some();
     let has_socket = context.global.api.is_none() && context.home.admin_socket().exists();
     let mut public_node = None;
-    let list: PeerList = match (is_remote || has_socket).then(|| admin::get(context, "/v1/peers")) {
+    let list: PeerList = match (is_remote || has_socket).then(|| admin_get(context, "/v1/peers")) {
         Some(peers) if is_remote || peers.is_ok() => peers?,
         _ => {
             let node = public_node.insert(context.node_client()?);
@@ -91,15 +92,19 @@ fn fetch_unconnected_line(
 ) -> Result<String> {
     let status: Status = match public_node {
         Some(node) => node.status()?,
-        None => admin::get(context, "/v1/admin/status")?,
+        None => admin_get(context, "/v1/admin/status")?,
     };
     let list: ValidatorList = match public_node {
         Some(node) => node.transport.validators()?,
-        None => admin::get(context, "/v1/admin/validators")?,
+        None => admin_get(context, "/v1/admin/validators")?,
     };
     let in_set = list.validators.iter().filter(|row| row.power > Amount::ZERO);
     let set: Vec<_> = in_set.map(|row| (row.id, row.label())).collect();
     Ok(unconnected_line(&set, status.validator, peers))
+}
+
+fn admin_get<T: DeserializeOwned>(context: &Context, path: &str) -> Result<T> {
+    Ok(context.admin_api()?.get(path)?)
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 use anyhow::Result;
 use palisade_api::status::{Liveness, Readiness};
 use palisade_api::{ErrorCode, Exit, Problem, printable};
+use palisade_operating::health::check_has_started;
 use palisade_sdk::parse_response;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::check_has_started;
 use crate::context::Context;
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -46,7 +46,7 @@ fn probe<T: Serialize + DeserializeOwned>(
     let (status, body) = node.transport.get_any_status(path)?;
     // This call fails if the node at the address belongs to another home.
     node.status()?;
-    check_has_started(context)?;
+    check_has_started(context.host())?;
     // These routes send the same document with every status.
     let first_failing = match parse_response::<T>(200, &body, node.transport.url()) {
         Ok(answer) if status == 200 && verdict(&answer).0 => {

@@ -8,6 +8,7 @@ use palisade_protocol::digest::Address;
 use palisade_protocol::units::{TimeMs, UPAL_PER_PAL};
 use palisade_records::csv;
 use palisade_sdk::{Transport, faulty_node};
+use palisade_terminal::while_busy;
 use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
@@ -74,7 +75,7 @@ pub(super) fn run(context: &Context, node: &NodeClient, args: &EarningsArgs) -> 
         return Err(problem.hint("Swap the two dates.").into());
     }
     let read = || read_rows(&node.transport, &account, args);
-    let (rows, end) = context.output.while_busy("reading the earnings", read)?;
+    let (rows, end) = while_busy("reading the earnings", read)?;
     let through = rfc3339(end.0 / 1_000);
     context.output.progress(&format!("{account} through {through}"));
     let schema = "palisade.account-earnings/1";

@@ -10,7 +10,7 @@ use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
 
 /// Fails if an account could bond a third of the voting power.
-pub(super) fn check(genesis: &Genesis) -> Result<(), Problem> {
+pub fn check(genesis: &Genesis) -> Result<(), Problem> {
     risk(genesis).map_or(Ok(()), |detail| {
         Err(Problem::new(ErrorCode::ConfigInvalid, detail).hint(
             "Set access = \"members\" in the rules, so that money buys no vote. Or give the account \
@@ -20,7 +20,7 @@ pub(super) fn check(genesis: &Genesis) -> Result<(), Problem> {
 }
 
 /// Describes the account that could get the largest share of the power, if that is a third or more.
-pub(super) fn risk(genesis: &Genesis) -> Option<String> {
+pub fn risk(genesis: &Genesis) -> Option<String> {
     if genesis.params.access == Access::Members {
         return None;
     }

@@ -7,7 +7,7 @@ use palisade_node::config::Config;
 use palisade_node::known_peers;
 use palisade_sdk::admin_socket;
 
-use crate::cmd::net_address::is_of_peer;
+use crate::address::is_of_peer;
 
 /// Multiaddresses with peer ids, the most useful first: the connected nodes of validators, and then the node's
 /// persistent peers, which may be gone.

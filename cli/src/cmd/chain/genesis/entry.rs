@@ -1,37 +1,27 @@
-//! `palisade chain genesis entry` and the entry file that it writes.
-//!
-//! An entry holds the signed registration of a founder (a genesis validator) and the addresses of
-//! its node. `palisade chain genesis build` reads the registration, and `palisade init` the addresses.
-//! The signature covers the chain's name, but not the rest of the rules file (start time and
-//! parameters), so an entry stays valid if those change. A founder approves them by comparing the
-//! hash of the genesis.
+//! `palisade chain genesis entry`: writes the [entry](palisade_operating::founding::entry) of this home's validator.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use palisade_api::amount::{format_pal, parse_amount};
-use palisade_api::{ErrorCode, Exit, Problem, refuse};
+use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_keystore::KeyRole;
-use palisade_keystore::file::read_user_file;
-use palisade_node::config::check::{parse_moniker, parse_peer};
-use palisade_node::config::values::parse_multiaddr;
+use palisade_membership::genesis::{SCHEMA, entry_text};
+use palisade_node::config::check::parse_moniker;
+use palisade_operating::founding::entry::{invalid_rules, peer_addresses};
+use palisade_operating::registration::{RegistrationKeys, check_self_bond, open_key};
 use palisade_protocol::digest::Address;
-use palisade_protocol::genesis::{GenesisValidator, founding};
-use palisade_protocol::limits::{MONIKER_BYTES_MAX, SIGNED_TX_BYTES_MAX};
+use palisade_protocol::genesis::founding;
+use palisade_protocol::limits::MONIKER_BYTES_MAX;
 use palisade_protocol::names::{MemberName, NameError};
 use palisade_protocol::params::Access;
 use palisade_protocol::tx::TxBody;
 use palisade_protocol::units::Height;
 use serde::Serialize;
 
-use super::{Context, invalid_rules, write_new};
-use crate::cmd::entry_file::{EntryFile, SCHEMA, entry_text};
-use crate::cmd::net_address;
-use crate::cmd::registration::{RegistrationKeys, check_self_bond, open_key};
+use crate::context::Context;
+use crate::output::write_new;
 use crate::transactions::unsigned::UnsignedFile;
-
-/// Maximum size of an entry file: a transaction in hexadecimal digits and some addresses.
-const ENTRY_BYTES_MAX: u64 = 2 * SIGNED_TX_BYTES_MAX as u64 + 4_096;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct EntryArgs {
@@ -59,42 +49,6 @@ pub(crate) struct EntryArgs {
     from: Option<Address>,
 }
 
-/// An entry file whose signature was verified.
-#[derive(Debug)]
-pub(crate) struct Founder {
-    pub(crate) validator: GenesisValidator,
-    /// Addresses of its node, each ending in `/p2p/<peer id>`.
-    pub(crate) peers: Vec<String>,
-}
-
-impl Founder {
-    /// Reads an entry file and verifies that it was signed for the chain `chain_name`.
-    pub(crate) fn read(path: &Path, chain_name: &str) -> Result<Self, Problem> {
-        let refused = |error: &dyn std::fmt::Display| {
-            Problem::new(ErrorCode::GenesisEntry, format!("{}: {error}", path.display()))
-        };
-        let bytes = read_user_file(path, ENTRY_BYTES_MAX, ErrorCode::GenesisEntry)?;
-        let mut entry: EntryFile =
-            serde_json::from_slice(&bytes).map_err(|error| refused(&error))?;
-        if entry.schema != SCHEMA {
-            return Err(refused(&format!("schema {:?}, expected {SCHEMA}", entry.schema)));
-        }
-        let bytes = hex::decode(&entry.registration).map_err(|error| refused(&error))?;
-        let validator =
-            founding::verify_entry(chain_name, &bytes).map_err(|error| refused(&error))?;
-        let id_suffix = format!("/p2p/{}", validator.peer_id);
-        for peer in &entry.peers {
-            parse_peer(peer).map_err(|error| refused(&error))?;
-            if !peer.ends_with(&id_suffix) {
-                return Err(refused(&format!("{peer} does not end in {id_suffix}")));
-            }
-        }
-        entry.peers.sort_unstable();
-        entry.peers.dedup();
-        Ok(Self { validator, peers: entry.peers })
-    }
-}
-
 #[derive(Serialize)]
 struct EntryWritten<'a> {
     schema: &'static str,
@@ -114,7 +68,7 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
     let command = format!("palisade chain genesis entry {}", args.rules.display());
     check_self_bond(args.self_bond, &rules.params, &command)?;
     let operator =
-        args.unsigned.is_none().then(|| open_key(context, KeyRole::Operator)).transpose()?;
+        args.unsigned.is_none().then(|| open_key(context.host(), KeyRole::Operator)).transpose()?;
     let address = operator.as_ref().map(|key| key.public().address()).or(args.from);
     let registrant = founding::registrant(name, address.context("no operator")?);
     let is_named = rules.member_with_account(&registrant.operator).is_some()
@@ -127,22 +81,8 @@ pub(super) fn run(context: &Context, args: &EntryArgs) -> Result<Exit> {
         );
         return Err(Problem::new(ErrorCode::Usage, detail).hint(hint).into());
     }
-    let keys = RegistrationKeys::open(context, registrant.chain)?;
-    let mut peers = Vec::new();
-    for address in args.address.iter().flat_map(|it| net_address::to_multiaddrs(it)) {
-        let peer = format!("{address}/p2p/{}", keys.peer_id);
-        let socket = parse_multiaddr(&address).map(|(socket, _)| socket);
-        match parse_peer(&peer) {
-            Ok(_) if socket.is_some_and(|socket| socket.ip().is_unspecified()) => {
-                refuse!(
-                    ErrorCode::ApiBadRequest,
-                    "--address {address}: peers cannot connect to an unspecified address"
-                )
-            }
-            Ok(peer) => peers.push(peer),
-            Err(error) => refuse!(ErrorCode::ApiBadRequest, "--address {error}"),
-        }
-    }
+    let keys = RegistrationKeys::open(context.host(), registrant.chain)?;
+    let peers = peer_addresses(&args.address, &keys.peer_id)?;
     let body = keys.register(&registrant, &args.moniker, args.self_bond)?;
     let Some(operator) = operator else {
         let unsigned =

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use palisade_api::{ErrorCode, Exit, Problem};
+use palisade_membership::genesis::read_genesis;
 use palisade_node::successor::{Adoption, StoppedChain};
+use palisade_operating::backup::progress;
 use palisade_protocol::digest::ChainId;
 use serde::Serialize;
 
 use super::summary::print_summary;
-use super::{Context, write_new};
-use crate::cmd::init::read_genesis;
-use crate::cmd::node::progress;
+use crate::context::Context;
+use crate::output::write_new;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ExportArgs {

@@ -9,13 +9,14 @@ use palisade_api::amount::format_pal;
 use palisade_api::{Exit, printable};
 use palisade_clock::timestamp::rfc3339;
 use palisade_keystore::{KeyRole, file};
+use palisade_operating::founding::takeover;
 use palisade_protocol::digest::Address;
 use palisade_protocol::genesis::{Genesis, GenesisAccount, founding};
 use palisade_protocol::params::Access;
 use palisade_protocol::units::Amount;
 use serde::Serialize;
 
-use super::{Context, takeover};
+use crate::context::Context;
 use crate::output::as_text;
 
 /// Maximum number of accounts in the text output.

@@ -9,11 +9,11 @@ use palisade_keystore::file::{read_private, write_private};
 use palisade_node::config::WorkersSection;
 use palisade_node::config::edit::edit;
 use palisade_node::config::load::CONFIG_BYTES_MAX;
+use palisade_operating::Frontend as _;
+use palisade_operating::service::{ServiceManager, systemctl};
 use palisade_pool::access::{BrokerAddress, PoolAuthority, PoolMember, probe};
 
-use crate::admin;
 use crate::cmd::node::drain;
-use crate::cmd::setup::{ServiceManager, systemctl};
 use crate::context::Context;
 
 const BROKER_UNIT: &str = "palisade-broker";
@@ -46,7 +46,7 @@ pub(super) fn new_config(context: &Context, broker: &BrokerAddress) -> Result<Op
 /// Whether the node is running, and was started without a pool.
 pub(super) fn node_needs_restart(context: &Context) -> Result<bool> {
     Ok(ServiceManager::is_running(&context.home)
-        && admin::get::<Status>(context, "/v1/admin/status")?.pool.is_none())
+        && context.admin_api()?.get::<Status>("/v1/admin/status")?.pool.is_none())
 }
 
 /// Makes the node use the pool. Under systemd, the node is left as it is unless the broker accepts it.
