@@ -6,6 +6,13 @@ use clap::{Parser, Subcommand};
 use crate::client::checkpoint::WithCheckpoint;
 use crate::cmd;
 use crate::global_options::Global;
+#[cfg(node)]
+use crate::shared_options::SharedOption::{AdminApi, Api, Config};
+use crate::shared_options::{
+    ACCOUNT, CHAIN, DATABASE, DeclareOptions as _, HOME, HTTPS, LOG_FORMAT, NODE, PASSWORD, PAYMENT,
+};
+#[cfg(node)]
+use crate::shared_options::{ADMIN, CONFIG, KEY};
 
 /// The parser. Its help texts are shown through [`crate::help`].
 #[derive(Parser, Debug)]
@@ -25,17 +32,22 @@ pub(crate) enum Command {
     /// with its proof in the database. Only the nodes that handle the job see requests and answers. On an open
     /// chain, the model becomes public. A file is checked whole before anything is paid. If its rows have references,
     /// running it again resumes it after an interruption.
+    #[command(uses = &[PAYMENT])]
     Run(Box<cmd::run::RunArgs>),
     /// Create the home directory of a client or a node.
+    #[command(uses = &[HOME, HTTPS])]
     Init(cmd::init::InitArgs),
     /// Create, import and export keys.
-    #[command(subcommand)]
+    #[command(subcommand, uses = &[HOME, PASSWORD])]
     Keys(cmd::keys::KeysCommand),
     /// Propose changes to the chain, vote on them, or pause jobs.
+    #[command(uses = &[PAYMENT])]
     Gov(WithCheckpoint<cmd::gov::GovCommand>),
     /// Invite, admit, fund and expel members, and manage their wallets.
+    #[command(uses = &[PAYMENT])]
     Member(WithCheckpoint<cmd::member::MemberCommand>),
     /// Show, follow and cancel jobs, and save their proofs.
+    #[command(uses = &[PAYMENT])]
     Job(WithCheckpoint<cmd::job::JobCommand>),
     /// Import, list, publish and remove models.
     Model(WithCheckpoint<cmd::model::ModelCommand>),
@@ -44,27 +56,32 @@ pub(crate) enum Command {
     /// Serves imported models through the APIs of OpenAI, Hugging Face and Cohere, and the Open Inference
     /// Protocol. Every answer is a paid job, and is verified before it is returned. Without a home, this
     /// uses the testnet in the working directory and its development account.
+    #[command(uses = &[PAYMENT, LOG_FORMAT])]
     Gateway(Box<cmd::gateway::GatewayArgs>),
     /// Show balances, send PAL, and sign transactions offline.
+    #[command(uses = &[NODE, ACCOUNT])]
     Account(WithCheckpoint<cmd::account::AccountCommand>),
     /// Find, show, save, export, import and erase recorded decisions.
-    #[command(subcommand)]
+    #[command(subcommand, uses = &[CHAIN, DATABASE])]
     Decisions(cmd::decisions::DecisionsCommand),
     /// Inspect, migrate and back up the database of decisions.
-    #[command(subcommand)]
+    #[command(subcommand, uses = &[CHAIN, DATABASE])]
     Database(cmd::database::DatabaseCommand),
     /// Prepare a proof for its recipient.
     #[command(subcommand)]
     Proof(cmd::proof::ProofCommand),
     /// Verify a proof, and show which model gave which answer.
+    #[command(uses = &[HTTPS])]
     Verify(Box<cmd::verify::VerifyArgs>),
     /// Check that an export has every decision of a period.
     ///
     /// The chain records every job of a member, so an audit finds what an export leaves out, jobs with other
     /// models, and cases that got differing decisions. The records of the period come from any node: that of
     /// --api, else of your home, else of --checkpoint. They are verified against the checkpoint.
+    #[command(uses = &[NODE])]
     Audit(Box<cmd::audit::AuditArgs>),
     /// Inspect the chain, publish its history, or create a genesis.
+    #[command(uses = &[NODE])]
     Chain(WithCheckpoint<cmd::chain::ChainCommand>),
     #[cfg(node)]
     #[command(flatten)]
@@ -86,6 +103,7 @@ pub(crate) enum OperatorCommand {
     ///
     /// Creates the keys and the genesis, starts the node, and prints an invitation. It can be interrupted and
     /// repeated.
+    #[command(uses = &[HOME, KEY, DATABASE], reads_unlisted = &[Config, Api, AdminApi])]
     Found(cmd::found::FoundArgs),
     /// Make this host a validator of the chain to which you are invited.
     ///
@@ -96,15 +114,18 @@ pub(crate) enum OperatorCommand {
     /// Without an invitation, it only registers a node that you have set up by hand, which also works with an
     /// operator key that is offline. If this home lacks the node's keys, it registers the node that it reaches
     /// through the admin socket or --admin-api.
+    #[command(uses = &[PAYMENT, ADMIN])]
     Join(cmd::join::JoinArgs),
     /// Run, check and maintain a node and its workers.
-    #[command(subcommand)]
+    #[command(subcommand, uses = &[CONFIG])]
     Node(cmd::node::NodeCommand),
     /// Show whether the node is in sync and able to earn.
     ///
     /// The options also show a validator as the chain has it, the node's peers, and its remote signer.
+    #[command(uses = &[NODE, ADMIN, ACCOUNT])]
     Status(cmd::status::StatusArgs),
     /// Manage a validator's stake, keys and earnings.
+    #[command(uses = &[PAYMENT])]
     Validator(WithCheckpoint<cmd::validator::ValidatorCommand>),
     /// Start and manage a test network on this machine.
     #[command(subcommand)]

@@ -1,12 +1,12 @@
 //! Command-line options that every `palisade` command accepts. Commands read them from
-//! `Context::global`, and [`crate::shared_options`] says which command uses which.
+//! `Context::global`, and [`crate::shared_options`] says how a command declares those that it uses.
 
 use std::path::PathBuf;
 
 use clap::Args;
 
 use crate::output::Format;
-use crate::shared_options::{self, SharedOption};
+use crate::shared_options::{DeclaredOptions, SharedOption};
 
 /// Options of every command.
 #[derive(Args, Clone, Debug)]
@@ -67,9 +67,9 @@ pub(crate) struct Global {
     /// Do not show progress.
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
-    /// The words of the running command, such as `job` and `show`.
+    /// Those of these options that the running command has declared.
     #[arg(skip)]
-    pub(crate) command: Vec<String>,
+    pub(crate) declared: DeclaredOptions,
 }
 
 impl Global {
@@ -77,11 +77,9 @@ impl Global {
     /// Only they set the variable: a gap in the help must not stop a user's command.
     pub(crate) fn check_help_lists(&self, option: SharedOption) {
         if std::env::var_os("PALISADE_TEST_HELP").is_some() {
-            let command: Vec<&str> = self.command.iter().map(String::as_str).collect();
             debug_assert!(
-                shared_options::is_expected(&command, option),
-                "palisade {} uses --{}: add it to USES in shared_options.rs",
-                command.join(" "),
+                self.declared.contains(option),
+                "this command uses --{}: add it to its #[command(uses)]",
                 option.name()
             );
         }

@@ -8,7 +8,7 @@ use palisade_terminal::{COMMAND, GOOD};
 
 use crate::client::checkpoint::CheckpointArg;
 use crate::global_options::Global;
-use crate::shared_options::{self, OUTPUT, SharedOption};
+use crate::shared_options::{DeclaredOptions, OUTPUT, SharedOption};
 
 const ABOUT: &str = "Run ONNX models on a network of validators, and get a proof of each answer.";
 
@@ -35,10 +35,9 @@ pub(crate) fn command() -> Command {
         .max_term_width(100)
         .styles(Styles::plain().header(GOOD).usage(GOOD).literal(COMMAND))
         .mut_subcommands(|command| {
-            let name = command.get_name().to_owned();
             let mut order = GROUPS.iter().flat_map(|(_, names)| *names);
-            let position = order.position(|it| *it == name);
-            with_options(command, &[&name], &shared).display_order(position)
+            let position = order.position(|it| *it == command.get_name());
+            with_options(command, &DeclaredOptions::default(), &shared).display_order(position)
         });
     // Shells complete hidden options, and have to know them to find the command that follows.
     let global = shared.iter().filter(|arg| arg.get_id() != "checkpoint");
@@ -61,22 +60,20 @@ pub(crate) fn is_among(arg: &Arg, options: &[SharedOption]) -> bool {
     options.iter().any(|option| arg.get_long() == Some(option.name()))
 }
 
-/// Adds their shared options to a command and its subcommands. `words` name the command.
-fn with_options(command: Command, words: &[&str], shared: &[Arg]) -> Command {
+/// Adds their shared options to a command and its subcommands.
+fn with_options(command: Command, parent: &DeclaredOptions, shared: &[Arg]) -> Command {
+    let declared = parent.of_subcommand(&command);
     let is_group = command.is_subcommand_required_set();
     let command = command
         .mut_args(|arg| match arg.get_id() == "checkpoint" && arg.is_global_set() {
             true => arg.global(false).hide(is_group).help_heading(SHARED_HEADING),
             false => arg,
         })
-        .mut_subcommands(|sub| {
-            let name = sub.get_name().to_owned();
-            with_options(sub, &[words, &[&name]].concat(), shared)
-        });
+        .mut_subcommands(|sub| with_options(sub, &declared, shared));
     if is_group {
         return command;
     }
-    let mut options = shared_options::listed(words);
+    let mut options = declared.listed;
     options.retain(|option| !command.get_arguments().any(|own| is_among(own, &[*option])));
     let used = shared.iter().filter(|arg| is_among(arg, &options));
     command.args(used.map(|arg| arg.clone().help_heading(SHARED_HEADING)))
@@ -137,6 +134,22 @@ fn section(title: &str, commands: &[&Command]) -> String {
 #[cfg(all(test, node))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_declares_only_options_that_the_parser_accepts() {
+        fn check(command: &Command, declared: &DeclaredOptions) {
+            for option in &declared.listed {
+                let is_accepted = command.get_arguments().any(|arg| is_among(arg, &[*option]));
+                assert!(is_accepted, "{} lacks {option:?}", command.get_name());
+            }
+            for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
+                check(inner, &declared.of_subcommand(inner));
+            }
+        }
+        let mut root = <crate::cli::Cli as clap::CommandFactory>::command();
+        root.build();
+        check(&root, &DeclaredOptions::default());
+    }
 
     #[test]
     fn every_visible_command_is_in_one_group() {

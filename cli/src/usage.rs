@@ -26,7 +26,8 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
             "a file in this folder is named like an option; check the file in another folder\n";
         return Err(clap::Error::raw(ErrorKind::InvalidValue, text));
     }
-    let matches = Cli::command().try_get_matches_from(args).map_err(|error| {
+    let mut root = Cli::command();
+    let matches = root.try_get_matches_from_mut(args).map_err(|error| {
         let is_word = |arg: &OsString| arg.as_encoded_bytes().iter().all(u8::is_ascii_graphic);
         let may_quote =
             !error.use_stderr() || args.iter().skip(1).all(is_word) || !checks_foreign_files();
@@ -34,7 +35,12 @@ pub(crate) fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-    cli.global.command = path.clone().map(|(name, _)| name.to_owned()).collect();
+    let mut command = &root;
+    for (name, _) in path.clone() {
+        let Some(inner) = command.find_subcommand(name) else { break };
+        cli.global.declared = cli.global.declared.of_subcommand(inner);
+        command = inner;
+    }
     if let Some((_, command)) = path.last() {
         references::check_quoted(command)?;
     }

@@ -4,9 +4,9 @@ mod broadcast;
 
 use anyhow::Result;
 use clap::Subcommand;
+use palisade_api::Exit;
 use palisade_api::accounts::{AccountTransaction, Payment};
 use palisade_api::amount::{format_pal, parse_amount};
-use palisade_api::{ErrorCode, Exit};
 use palisade_keystore::dev;
 use palisade_protocol::digest::{Address, TxId};
 use palisade_protocol::tx::{Transfer, TxBody};
@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
+use crate::shared_options::{CHECKPOINT, CONFIG, DeclareOptions as _, NODE, PASSWORD, PAYMENT};
 use crate::text::list_lines;
 use crate::transactions::address::address_of;
 use crate::transactions::included::IncludedTx;
@@ -38,6 +39,7 @@ pub(crate) enum AccountCommand {
         after: Option<TxId>,
     },
     /// Send PAL to another account.
+    #[command(uses = &[PAYMENT])]
     Transfer {
         /// Address of the recipient, or a development account such as client-1.
         to: String,
@@ -53,8 +55,10 @@ pub(crate) enum AccountCommand {
         account: Option<String>,
     },
     /// Show a transaction that was written with --unsigned, and sign it. Needs no network.
+    #[command(uses = &[CONFIG, PASSWORD])]
     Sign(unsigned::SignArgs),
     /// Send a transaction that `account sign` has signed. Needs no key.
+    #[command(uses = &[NODE, CHECKPOINT])]
     Broadcast(broadcast::BroadcastArgs),
 }
 
@@ -167,6 +171,7 @@ fn faucet(context: &Context, node: &NodeClient, account: Option<&str>) -> Result
 
 #[cfg(test)]
 mod tests {
+    use palisade_api::ErrorCode;
     use palisade_protocol::tx::TxKind;
     use palisade_protocol::units::Height;
 

@@ -17,6 +17,9 @@ use serde_json::Value;
 
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
+#[cfg(node)]
+use crate::shared_options::CONFIG;
+use crate::shared_options::{CHECKPOINT, DATABASE, DeclareOptions as _, NODE};
 use crate::text::list_lines;
 
 #[derive(Subcommand, Debug)]
@@ -25,8 +28,10 @@ pub(crate) enum ChainCommand {
     ///
     /// Without arguments it shows height, state root and the distribution of the money supply. The status of a
     /// transaction is what the node reports.
+    #[command(uses = &[NODE, DATABASE, CHECKPOINT])]
     Show(show::ShowArgs),
     /// Print a checkpoint for verifying proofs or starting a node. It is checked against the validators' signatures.
+    #[command(uses = &[NODE, CHECKPOINT])]
     Checkpoint {
         /// Number of blocks that it covers; by default all that the newest header covers.
         #[arg(long, value_name = "N")]
@@ -48,10 +53,11 @@ pub(crate) enum ChainCommand {
     ///
     /// The folder gets the verifier page, the verified hashes of the history, and a signed checkpoint. It has
     /// no data of clients. It also keeps proofs verifiable when no node is left: see `verify --history`.
+    #[command(uses = &[NODE, CHECKPOINT])]
     Site(site::SiteArgs),
     /// Create the genesis file of a new or a restarted chain.
     #[cfg(node)]
-    #[command(subcommand)]
+    #[command(subcommand, uses = &[CONFIG])]
     Genesis(genesis::GenesisCommand),
 }
 

@@ -28,6 +28,7 @@ use crate::client::user::actor;
 use crate::context::Context;
 use crate::jobs::recorded::close_before_erasure;
 use crate::proofs::files;
+use crate::shared_options::{DATABASE, DeclareOptions as _, KEY, NODE};
 use crate::text::columns;
 
 #[derive(Subcommand, Debug)]
@@ -53,11 +54,13 @@ pub(crate) enum DecisionsCommand {
     ///
     /// They are verified against the chain of your home or testnet, or against --checkpoint. No erased record
     /// is refilled, and no retention is extended. Erasures in the files are repeated after a confirmation.
+    #[command(uses = &[NODE, DATABASE])]
     Import(import::ImportArgs),
     /// Erase the requests, answers and references of decisions, for ever.
     ///
     /// What stays is a proof that the job had a request. Files that were saved or exported, and backups,
     /// are not changed.
+    #[command(uses = &[NODE, KEY, DATABASE])]
     Erase {
         #[command(flatten)]
         filter: FilterArgs,

@@ -32,6 +32,7 @@ use crate::context::Context;
 use crate::lifetime::{on_end_of_stdin, on_removal};
 use crate::local::LocalEngine;
 use crate::output::{Output, from_error};
+use crate::shared_options::{CHAIN, DeclareOptions as _};
 
 const RETENTION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -68,6 +69,7 @@ pub(crate) struct GatewayArgs {
 #[derive(clap::Subcommand, Debug)]
 enum GatewayCommand {
     /// Print the owner's bearer token, or manage named tokens.
+    #[command(uses = &[CHAIN])]
     Token {
         #[command(subcommand)]
         command: Option<TokenCommand>,

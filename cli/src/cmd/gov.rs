@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
+use crate::shared_options::{DeclareOptions as _, NODE};
 use crate::text::{describe_deadline, labelled_lines, list_lines};
 use crate::transactions::sender::{SenderArgs, SendingAccount};
 
@@ -45,6 +46,7 @@ pub(crate) enum GovCommand {
         sender: SenderArgs,
     },
     /// Show the protocol version, a coming upgrade, the pause, the guardian, and the proposals, newest first.
+    #[command(uses = &[NODE])]
     Show {
         /// Number of a proposal: show what it changes, who has voted, and when it is decided.
         #[arg(value_name = "PROPOSAL")]

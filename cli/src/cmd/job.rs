@@ -17,12 +17,14 @@ use serde::Serialize;
 
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
-use crate::jobs::text::{MemberNames, false_seals, format_job};
+use crate::jobs::text::{self, MemberNames, false_seals, format_job};
+use crate::shared_options::{CHECKPOINT, DeclareOptions as _, NODE};
 use crate::transactions::included::IncludedTx;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum JobCommand {
     /// Show a job's status and timeline: who ran it, their answers and payments, and what it waits for.
+    #[command(uses = &[NODE, CHECKPOINT])]
     Show(JobArg),
     /// Wait for a job, print and record its verified answers, and save its proof.
     ///
@@ -30,6 +32,7 @@ pub(crate) enum JobCommand {
     /// answers, and the proof has the request only if your database has recorded it.
     Watch(watch::WatchArgs),
     /// List jobs, newest first, as the node reports them.
+    #[command(uses = &[NODE])]
     List {
         /// Maximum number of jobs, up to 100.
         #[arg(long, default_value_t = 20)]

@@ -21,6 +21,7 @@ use serde::Serialize;
 use zeroize::Zeroizing;
 
 use crate::context::Context;
+use crate::shared_options::{DeclareOptions as _, HOME};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum KeysCommand {
@@ -70,6 +71,7 @@ pub(crate) enum KeysCommand {
         unused: bool,
     },
     /// List the home's keys with their addresses or public keys.
+    #[command(uses = &[HOME])]
     List,
     /// Change the password of one key. The keys that a node signs with must share one password.
     Passwd {
@@ -87,6 +89,7 @@ pub(crate) enum KeysCommand {
     /// A consensus key is exported with its sign-state (double-signing protection), and is disabled
     /// on this host. The node must be stopped. To move the node's other keys, copy their files from
     /// the folder `keys` of its home.
+    #[command(uses = &[HOME])]
     Export {
         /// Name of the key, as `keys list` prints it.
         name: String,

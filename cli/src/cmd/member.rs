@@ -20,6 +20,8 @@ use serde::Serialize;
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
 use crate::output::as_text;
+use crate::shared_options::SharedOption::Api;
+use crate::shared_options::{CHAIN, CONFIG, DeclareOptions as _, KEY, NODE};
 use crate::text::{describe_deadline, list_lines};
 use crate::transactions::address::address_of;
 use crate::transactions::included::IncludedTx;
@@ -29,11 +31,13 @@ use crate::transactions::sender::{SenderArgs, SendingAccount};
 pub(crate) enum MemberCommand {
     /// Print an invitation with which others can join this chain.
     #[cfg(node)]
+    #[command(uses = &[CONFIG], reads_unlisted = &[Api])]
     Invite(invite::InviteArgs),
     /// Print an application for membership, signed with a key of this home. It needs no node.
     ///
     /// Use it for a member without a node, or to give a member a new account after its key was lost or stolen.
     /// `palisade join` prints the application of a new validator.
+    #[command(uses = &[CONFIG, CHAIN, KEY], reads_unlisted = &[Api])]
     Apply {
         /// The member's name, such as audit.example.
         name: MemberName,
@@ -58,6 +62,7 @@ pub(crate) enum MemberCommand {
     /// do so, with the same amount. Repeating it pays nothing more.
     Grant(vote::GrantArgs),
     /// List the members with their accounts, validators and wallets, and show the treasury.
+    #[command(uses = &[NODE])]
     List,
     /// Let further accounts submit jobs under a member's name.
     ///

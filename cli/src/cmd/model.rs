@@ -17,6 +17,7 @@ use serde::Serialize;
 use crate::context::Context;
 use crate::models::card::CardDocument;
 use crate::models::source::read_file;
+use crate::shared_options::{DeclareOptions as _, NODE, PAYMENT};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ModelCommand {
@@ -25,6 +26,7 @@ pub(crate) enum ModelCommand {
     /// List the models of the network, those that members have listed, or your imports.
     ///
     /// By default it lists the models that are registered or that the node stores, with their deposits and last use.
+    #[command(uses = &[NODE])]
     List {
         /// List the names of the models that are imported on this machine. Needs no node.
         #[arg(long, conflicts_with = "listed")]
@@ -34,6 +36,7 @@ pub(crate) enum ModelCommand {
         listed: bool,
     },
     /// Show task, inputs, outputs, licence, origin, deposits and holders of a model.
+    #[command(uses = &[NODE])]
     Show {
         /// An .onnx file, the name of an imported model, a member's listing, or the root of a model that the node stores.
         model: String,
@@ -42,16 +45,19 @@ pub(crate) enum ModelCommand {
     ///
     /// A job does this by itself if necessary. Validators store the model for as long as somebody has a deposit on
     /// it. A model that is not listed is dropped after a long time without a job, and its deposits are returned.
+    #[command(uses = &[PAYMENT])]
     Push(registry::PushArgs),
     /// Bind a name of your member to a model for ever, and so vouch for it. Jobs and proofs can then name it.
     ///
     /// It pushes the model first, unless your member has a deposit on it. It also restores a listing that was
     /// withdrawn or suspended. If the member's account is offline, push the model with one of its wallets first.
+    #[command(uses = &[PAYMENT])]
     Publish(listings::PublishArgs),
     /// Take back your deposit on a model and withdraw its listings, or delete an import.
     ///
     /// The deposit returns once the model's open jobs have ended. Unless somebody else has a deposit on the model,
     /// new jobs are refused at once. Only the member's account can remove a model that it has listed.
+    #[command(uses = &[PAYMENT])]
     Remove(remove::RemoveArgs),
 }
 

@@ -27,10 +27,15 @@ use palisade_protocol::keys::PublicKey;
 
 use crate::context::Context;
 use crate::operator::sockets::inherited_sockets;
+use crate::shared_options::SharedOption::{AdminApi, Config};
+use crate::shared_options::{
+    ADMIN, CONFIG, DeclareOptions as _, HOME, HTTPS, KEY, LOG, NODE, PASSWORD,
+};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
     /// Run the node in the foreground until SIGTERM or SIGINT.
+    #[command(uses = &[CONFIG, LOG, PASSWORD])]
     Run {
         /// Id of the parent process; the node exits when that process exits.
         #[arg(long, value_name = "PID", hide = true)]
@@ -40,12 +45,14 @@ pub(crate) enum NodeCommand {
     ///
     /// Each check that fails says what is needed, and how to get there. The host can be checked before it
     /// has a home.
+    #[command(uses = &[NODE, ADMIN])]
     Check(check::CheckArgs),
     /// Print the configuration, firewall rules or a seccomp profile.
     Print(print::PrintArgs),
     /// Take no new jobs, and wait until the node can be stopped.
     ///
     /// The node keeps voting meanwhile.
+    #[command(uses = &[CONFIG, ADMIN, KEY])]
     Drain(drain::DrainArgs),
     /// List, add or remove the peers that the node stays connected to.
     ///
@@ -59,6 +66,7 @@ pub(crate) enum NodeCommand {
     ///
     /// In the trial, the release reads the configuration, loads a snapshot and executes the blocks after it. It
     /// then executes empty blocks by its own protocol. The copy is made in TMPDIR or /var/tmp, and deleted afterwards.
+    #[command(uses = &[NODE])]
     Upgrade(upgrade::UpgradeArgs),
     /// Copy the node's data and configuration while it runs, or check such a copy.
     ///
@@ -69,20 +77,24 @@ pub(crate) enum NodeCommand {
     ///
     /// A backup is checked before anything changes. State, blocks and snapshots are replaced. Keys and
     /// sign-state stay as they are. The former blocks are kept as a backup in data/former.
+    #[command(uses = &[CONFIG, HTTPS])]
     Restore(restore::RestoreArgs),
     /// Check that the node's audit log was not changed.
     ///
     /// Checks every record, checkpoint and signature, and compares the log with the chain. Files are only
     /// read. The validator's anchor comes from the home's node, or from the node that --api names.
+    #[command(uses = &[NODE])]
     Audit(audit_log::AuditLogArgs),
     /// List, add and revoke a validator's workers, or renew their credentials.
     ///
     /// Without options, lists the node, the broker and the workers, and when their certificates expire.
+    #[command(uses = &[HOME], reads_unlisted = &[Config, AdminApi])]
     Pool(pool::PoolArgs),
     /// Run a validator's jobs on this host, as one of its workers.
     ///
     /// A worker needs no home directory and cannot sign transactions. After SIGTERM or SIGINT it finishes its jobs
     /// and exits. A second signal stops it at once, and other workers take over.
+    #[command(uses = &[LOG])]
     Worker(worker::WorkerArgs),
     /// Issue a TLS certificate for the node's API or an administrator.
     ///
@@ -95,11 +107,13 @@ pub(crate) enum NodeCommand {
     /// Without an address, prints this node's identity, which the signer must list. It is created at the first
     /// use. With an address, checks that the signer accepts this node, and uses it from the node's next start
     /// on. `palisade keys new --node` and `palisade validator rotate` then take the consensus key from the signer.
+    #[command(uses = &[HOME])]
     Signer(signer::SignerArgs),
     /// Show or create the record that prevents double signing.
     ///
     /// Shows the last height and round that were signed, and the number of recent attestations. The node must be
     /// stopped.
+    #[command(uses = &[HOME])]
     SignState(sign_state::SignStateArgs),
 }
 

@@ -12,12 +12,15 @@ use serde::Serialize;
 
 use crate::context::Context;
 use crate::output::as_text;
+use crate::proofs::files;
 use crate::proofs::sources::{SourceArgs, read};
+use crate::shared_options::{DeclareOptions as _, HTTPS};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ProofCommand {
     /// Move a proof to another checkpoint, so that whoever trusts that one can verify it offline.
     #[command(mut_arg("checkpoint", |arg| arg.required(true)))]
+    #[command(uses = &[HTTPS])]
     Update(UpdateArgs),
     /// Write a copy of a proof without its request, or without its response.
     Redact {

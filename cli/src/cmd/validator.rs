@@ -23,6 +23,7 @@ use palisade_sdk::faulty_node;
 
 use crate::client::node_client::NodeClient;
 use crate::context::Context;
+use crate::shared_options::{ACCOUNT, ADMIN, DeclareOptions as _, NODE, PAYMENT};
 use crate::transactions::address::address_of;
 use crate::transactions::sender::{SenderArgs, SendingAccount};
 use crate::transactions::stake_preview::ForceArgs;
@@ -48,10 +49,12 @@ pub(crate) enum ValidatorCommand {
     /// What remains must be at least the minimum bond, or nothing.
     Unbond(UnbondArgs),
     /// Replace the consensus and session keys with new ones from the running node or its signer.
+    #[command(uses = &[PAYMENT, ADMIN])]
     Rotate(RotateArgs),
     /// Change the account that gets the earnings, or the operator key.
     Update(UpdateArgs),
     /// Export the earnings and slashes of an operator as CSV, summed by day.
+    #[command(uses = &[NODE, ACCOUNT])]
     Earnings(earnings::EarningsArgs),
 }
 

@@ -30,6 +30,7 @@ use self::summary::print_summary;
 use crate::context::Context;
 use crate::operator::options::PaceArgs;
 use crate::output::write_new;
+use crate::shared_options::{CONFIG, DeclareOptions as _, HOME, KEY};
 
 /// Parameters that a new rules file starts with.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -52,6 +53,7 @@ pub(crate) enum AccessArg {
 #[derive(Subcommand, Debug)]
 pub(crate) enum GenesisCommand {
     /// Write a commented file of rules on which the founders have to agree.
+    #[command(uses = &[])]
     New {
         /// Name of the chain: a-z, 0-9 and -.
         #[arg(long)]
@@ -75,8 +77,10 @@ pub(crate) enum GenesisCommand {
         to: PathBuf,
     },
     /// Write a signed entry that makes this home's validator a founder of the chain.
+    #[command(uses = &[CONFIG, KEY])]
     Entry(entry::EntryArgs),
     /// Combine rules and entries into a genesis file. Every founder gets the same file.
+    #[command(uses = &[HOME])]
     Build {
         /// File with the rules, from `palisade chain genesis new`.
         rules: PathBuf,
@@ -91,6 +95,7 @@ pub(crate) enum GenesisCommand {
         force: bool,
     },
     /// Summarise a genesis, and show whether this home's validator is one of its founders.
+    #[command(uses = &[HOME])]
     Check {
         /// Genesis file to check.
         file: PathBuf,

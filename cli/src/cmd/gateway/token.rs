@@ -10,12 +10,14 @@ use serde::Serialize;
 
 use crate::client::user::actor;
 use crate::output::Output;
+use crate::shared_options::{CHAIN, DATABASE, DeclareOptions as _};
 
 const TOKEN_SCHEMA: &str = "palisade.gateway-token/1";
 
 #[derive(clap::Subcommand, Debug)]
 pub(super) enum TokenCommand {
     /// Create a token for a person or a program, and print it. It is shown only this once.
+    #[command(uses = &[CHAIN, DATABASE])]
     Create {
         /// Who holds it. The access log shows this name, and it is never used again.
         name: String,
@@ -25,8 +27,10 @@ pub(super) enum TokenCommand {
         role: TokenRole,
     },
     /// List the named tokens, without their secrets.
+    #[command(uses = &[CHAIN, DATABASE])]
     List,
     /// Revoke a token. All gateways of the database refuse it within a second.
+    #[command(uses = &[CHAIN, DATABASE])]
     Revoke {
         /// The name of the token.
         name: String,
