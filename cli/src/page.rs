@@ -1,19 +1,24 @@
 //! [`TextPage`]: terminal text in which a quotation cannot be mistaken for the verifier's own words.
 //!
-//! Every line of a quotation begins with a gutter. It is wrapped here, because a line that the
+//! A few plain words can stand in quotation marks. Every line of any other quotation begins with a gutter. It is
+//! wrapped here, because a line that the
 //! terminal wraps would continue without one, at a place that the sender can choose.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::os::fd::AsFd as _;
 use std::process::Command;
 
-use palisade_sdk::proof::report::{Mark, TextPiece};
+use palisade_sdk::proof::report::{Mark, Phrase, TextPiece};
 
 /// The width of a page, unless the terminal is narrower.
 const COLUMNS_MAX: usize = 80;
 /// The width of the labels of fields, with their indentation.
 const LABEL_COLUMNS: usize = 14;
 const GUTTER: &str = "| ";
+/// The most words of a stranger within a sentence.
+const PLAIN_WORDS_MAX: usize = 4;
+/// The end of Latin Extended-A. Some later letters look like quotation marks.
+const LATIN_LETTER_LAST: char = '\u{17f}';
 /// Has no width, and counts as a Latin letter where a terminal reorders Hebrew or Arabic.
 const LEFT_TO_RIGHT_MARK: char = '\u{200e}';
 
@@ -79,6 +84,51 @@ impl TextPage {
         self.behind_gutter(lead, &pieces.iter().map(show).collect::<String>());
     }
 
+    /// A sentence on one line, with a stranger's words in quotation marks. If those are not plain, or the terminal
+    /// could wrap the line within them, each of them is behind a gutter instead.
+    pub(crate) fn sentence(&mut self, phrases: &[Phrase]) {
+        if let Some(line) = self.on_one_line(phrases) {
+            return self.line(&line);
+        }
+        let mut own = String::new();
+        for phrase in phrases {
+            match phrase {
+                Phrase::Own(text) => own += text,
+                Phrase::Column(name) => {
+                    self.behind_gutter(&continuation(&std::mem::take(&mut own)), name)
+                }
+                Phrase::Quoted(pieces) => {
+                    self.pieces(&continuation(&std::mem::take(&mut own)), pieces)
+                }
+            }
+        }
+        if !own.is_empty() {
+            self.line(&continuation(&own));
+        }
+    }
+
+    fn on_one_line(&self, phrases: &[Phrase]) -> Option<String> {
+        let mut line = String::new();
+        for phrase in phrases {
+            let words = match phrase {
+                Phrase::Own(text) => {
+                    line += text;
+                    continue;
+                }
+                Phrase::Column(name) => name,
+                Phrase::Quoted(pieces) => match &pieces[..] {
+                    [only] if only.marks.is_empty() => &only.text,
+                    _ => return None,
+                },
+            };
+            line += &format!("“{words}”");
+            if !is_plain(words) || line.chars().count() > self.columns {
+                return None;
+            }
+        }
+        Some(line)
+    }
+
     /// The text so far, after which the page is empty.
     pub(crate) fn take(&mut self) -> String {
         std::mem::take(&mut self.text)
@@ -102,6 +152,24 @@ impl TextPage {
                 rest = after;
             }
         }
+    }
+}
+
+/// Whether a few words can neither end their quotation, nor change how a terminal shows the line.
+fn is_plain(words: &str) -> bool {
+    let is_latin = |character: char| character.is_alphabetic() && character <= LATIN_LETTER_LAST;
+    let is_harmless = |character: char| {
+        is_latin(character) || character.is_ascii_digit() || " _-./%+".contains(character)
+    };
+    words.split(' ').count() <= PLAIN_WORDS_MAX && words.chars().all(is_harmless)
+}
+
+/// Our own words at the start of a line. Those that followed a quotation are indented.
+fn continuation(own: &str) -> String {
+    match (own.strip_prefix(": "), own.strip_prefix([',', ' '])) {
+        (Some(value), _) => format!("   was {value}"),
+        (None, Some(rest)) => format!("   {}", rest.trim_start()),
+        (None, None) => own.to_owned(),
     }
 }
 
@@ -213,6 +281,29 @@ mod tests {
             ("900, 52000", "900, 52000"),
         ] {
             assert_eq!(in_order(row), ordered);
+        }
+    }
+
+    #[test]
+    fn only_plain_words_that_fit_stand_within_a_sentence() {
+        let sentence = |columns, words: &str| {
+            let mut page = page(columns);
+            let own = |text: &str| Phrase::Own(text.to_owned());
+            page.sentence(&[
+                own("1. "),
+                Phrase::Column(words.to_owned()),
+                own(", compared with 2"),
+            ]);
+            page.finish()
+        };
+        assert_eq!(sentence(80, "fällig seit"), "1. “fällig seit”, compared with 2\n");
+        for (columns, words) in
+            [(80, "a”, and"), (80, "aʺ"), (80, "a b c d e"), (80, "שקל"), (11, "income2")]
+        {
+            assert_eq!(
+                sentence(columns, words).replace(LEFT_TO_RIGHT_MARK, "").replace("\n   | ", ""),
+                format!("1. | {words}\n   compared with 2\n")
+            );
         }
     }
 

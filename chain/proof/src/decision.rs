@@ -1,14 +1,14 @@
 //! [`ReportedDecision`]: the band that a model's policy gave to a score, with its limits and reasons.
 //!
-//! The names of bands, labels and columns are a stranger's words. They are members of their own, and never
-//! part of a sentence, so that a verifier can set them apart.
+//! The names of bands, labels and columns are a stranger's words. They are members of their own, and in a
+//! sentence [phrases](Phrase) of their own, so that a verifier can set them apart.
 
 use serde::Serialize;
 
 use crate::exchange::DisclosedExchange;
 use crate::json::RawJson;
 use crate::marks::{Marker, TextPiece, escape};
-use crate::rows::{MISSING_VALUE, ScoreScale, cell};
+use crate::rows::{MISSING_VALUE, NUMBER, ScoreScale, cell};
 
 /// No runner gives more.
 const REASONS_MAX: usize = 4;
@@ -51,12 +51,6 @@ pub struct ReportedCell {
 }
 
 impl ReportedCell {
-    /// Whether the row has no value there, which an empty text would not tell.
-    #[must_use]
-    pub fn is_missing(&self) -> bool {
-        self.label == MISSING_VALUE
-    }
-
     fn of(value: RawJson<'_>) -> Self {
         let (label, text) = cell(value);
         Self { label, text: pieces(&text) }
@@ -67,15 +61,80 @@ fn pieces(text: &str) -> Vec<TextPiece> {
     Marker::default().pieces(text, &[])
 }
 
+/// A part of a sentence about a decision. Whoever shows it decides how to set a stranger's words apart.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Phrase {
+    /// Our own words, and numbers.
+    Own(String),
+    /// The name of a column.
+    Column(String),
+    /// A label, or a text in a row.
+    Quoted(Vec<TextPiece>),
+}
+
+impl Phrase {
+    fn own(text: &str) -> Self {
+        Self::Own(text.to_owned())
+    }
+
+    fn of_cell(cell: &ReportedCell) -> Self {
+        match cell.label {
+            MISSING_VALUE => Self::own("(missing)"),
+            NUMBER => Self::Own(cell.text.iter().map(|piece| piece.text.as_str()).collect()),
+            _ => Self::Quoted(cell.text.clone()),
+        }
+    }
+}
+
+impl DecisionReason {
+    fn sentence(&self, rank: u32) -> Vec<Phrase> {
+        let mut phrases =
+            vec![Phrase::Own(format!("{rank}. ")), Phrase::Column(self.column.clone())];
+        if let Some(value) = &self.value {
+            phrases.extend([Phrase::own(": "), Phrase::of_cell(value)]);
+        }
+        phrases.extend([Phrase::own(", compared with "), Phrase::of_cell(&self.baseline)]);
+        phrases
+    }
+}
+
 /// The score of an encoded response's decision as a report would show it, such as `31 %`. This verifies
 /// nothing.
 #[must_use]
 pub fn score_text(response: &[u8]) -> Option<String> {
-    let exchange = DisclosedExchange::without_tensors(None, response);
-    ReportedDecision::of(&exchange).map(|decision| decision.score)
+    ReportedDecision::unverified(None, response).map(|decision| decision.score)
 }
 
 impl ReportedDecision {
+    /// The decision in an encoded response, if it has one. Without the request, its reasons lack the row's
+    /// values. This verifies nothing.
+    #[must_use]
+    pub fn unverified(request: Option<&[u8]>, response: &[u8]) -> Option<Self> {
+        Self::of(&DisclosedExchange::without_tensors(request, response))
+    }
+
+    /// What has led to the band, a line for each sentence: the score with its limits, and then the reasons.
+    #[must_use]
+    pub fn grounds(&self) -> Vec<Vec<Phrase>> {
+        let mut score = match &self.label {
+            Some(label) => vec![Phrase::own("The score for "), Phrase::Quoted(label.clone())],
+            None => vec![Phrase::own("The value")],
+        };
+        score.push(Phrase::Own(format!(" {}", self.explanation)));
+        let mut lines = vec![score];
+        match self.reasons.as_deref() {
+            None => {}
+            Some([]) => {
+                lines.push(vec![Phrase::own("The model gives no reasons for this decision.")])
+            }
+            Some(reasons) => {
+                lines.push(vec![Phrase::own("What counted most against it:")]);
+                lines.extend(reasons.iter().zip(1..).map(|(reason, rank)| reason.sentence(rank)));
+            }
+        }
+        lines
+    }
+
     /// `None` unless the answer has a decision in the known form.
     pub(crate) fn of(
         &DisclosedExchange { request, answer, .. }: &DisclosedExchange<'_>,

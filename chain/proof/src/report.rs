@@ -7,7 +7,7 @@ use palisade_primitives::statement::Statement;
 use serde::{Serialize, Serializer};
 
 pub use crate::content::{Comparison, ProofContent, ReportedListing, ReportedModel, Warning};
-pub use crate::decision::{DecisionReason, ReportedCell, ReportedDecision};
+pub use crate::decision::{DecisionReason, Phrase, ReportedCell, ReportedDecision};
 use crate::failure::{Failure, Verdict};
 use crate::headline::date;
 use crate::marks::escape;

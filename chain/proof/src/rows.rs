@@ -23,6 +23,7 @@ use crate::verify::Expected;
 const RAW_BYTES_MAX: usize = 65_536;
 /// A choice with more values has one row for all of them.
 const ALLOWED_ROWS_MAX: usize = 16;
+pub(crate) const NUMBER: &str = "Number";
 pub(crate) const MISSING_VALUE: &str = "Missing value";
 
 /// Only the details may be folded away.
@@ -418,7 +419,7 @@ impl<'a> LayoutBuilder<'a> {
 pub(crate) fn cell(value: RawJson<'_>) -> (&'static str, String) {
     match (value.0, ScoreScale::Raw.show(value)) {
         ("" | "null", _) => (MISSING_VALUE, String::new()),
-        (_, Some(number)) => ("Number", number),
+        (_, Some(number)) => (NUMBER, number),
         (_, None) => ("Value", value.text()),
     }
 }

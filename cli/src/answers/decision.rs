@@ -1,63 +1,47 @@
-//! Shows the decision of a model with a policy, and its reasons.
-//!
-//! A number has the fewest digits that tell it from every other `f32`. So a score and a limit look
-//! equal only if they are.
+//! Shows the decision of a model with a policy, in the words that the verifier of its proof uses.
 
 use palisade_api::printable;
-use palisade_sdk::requests::{Decision, Direction, Reason, RequestBody, Row};
+use palisade_sdk::proof::report::{Phrase, ReportedDecision};
 use palisade_sdk::{Request, Response};
 
 /// Empty unless the response has a decision. Without the request, reasons lack the row's values.
 pub(crate) fn lines(request: Option<&Request>, response: &Response) -> Vec<String> {
-    let (decision, reasons) = match response {
-        Response::Classification { decision: Some(decision), .. } => (decision, None),
-        Response::Table { decision: Some(decision), reasons, .. } => (decision, reasons.as_deref()),
-        _ => return Vec::new(),
+    let (Response::Classification { decision: Some(decision), .. }
+    | Response::Table { decision: Some(decision), .. }) = response
+    else {
+        return Vec::new();
     };
-    let row = match request.map(|request| &request.body) {
-        Some(RequestBody::Table { row }) => Some(row),
-        _ => None,
-    };
-    let mut lines = vec![headline(decision)];
-    match reasons {
-        None => {}
-        Some([]) => lines.push("the model can give no reasons for this row".to_owned()),
-        Some(reasons) => {
-            lines.push("what counted most against it:".to_owned());
-            lines.extend(reasons.iter().enumerate().map(|(at, one)| reason(at + 1, one, row)));
+    let request = request.map(Request::to_bytes);
+    let reported = ReportedDecision::unverified(request.as_deref(), &response.to_bytes());
+    let grounds = reported.iter().flat_map(ReportedDecision::grounds);
+    let mut grounds = grounds.map(|sentence| sentence.iter().map(show).collect::<String>());
+    let band = capitalized(&printable(&decision.band));
+    let headline =
+        grounds.next().map_or_else(|| format!("{band}."), |score| format!("{band}. {score}"));
+    std::iter::once(headline).chain(grounds).collect()
+}
+
+/// A report has escaped every control character but the line feed.
+fn show(phrase: &Phrase) -> String {
+    let text = match phrase {
+        Phrase::Own(text) | Phrase::Column(text) => text.clone(),
+        Phrase::Quoted(pieces) => {
+            let text: String = pieces.iter().map(|piece| piece.text.as_str()).collect();
+            format!("\"{}\"", text.replace('"', "\\\""))
         }
-    }
-    lines.iter().map(|line| printable(line)).collect()
-}
-
-fn headline(decision: &Decision) -> String {
-    let Decision { band, label, score, .. } = decision;
-    let subject = label
-        .as_ref()
-        .map_or_else(|| "the value".to_owned(), |label| format!("the score for \"{label}\""));
-    let limit = limit(decision).map(|limit| format!(", and the limit is {limit}"));
-    format!("{band}: {subject} is {score}{}", limit.unwrap_or_default())
-}
-
-/// The limit to the next more favourable band. For the most favourable band it is its only limit.
-fn limit(decision: &Decision) -> Option<f32> {
-    let worse = decision.bands.iter().position(|band| band.name == decision.band)?.max(1);
-    // Of two neighbours, the band with the higher scores has the limit between them.
-    let higher = match decision.favourable {
-        Direction::Low => worse,
-        Direction::High => worse - 1,
     };
-    decision.bands.get(higher)?.from
+    text.replace('\n', "\\n")
 }
 
-fn reason(rank: usize, Reason { column, baseline }: &Reason, row: Option<&Row>) -> String {
-    let value = row.and_then(|row| row.get(column)).map(|value| format!(": {value}"));
-    format!("{rank}. {column}{}, compared with {baseline}", value.unwrap_or_default())
+fn capitalized(text: &str) -> String {
+    let mut characters = text.chars();
+    characters.next().into_iter().flat_map(char::to_uppercase).chain(characters).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{from_value, json};
+    use palisade_sdk::requests::Decision;
+    use serde_json::{Value, from_value, json};
 
     use super::*;
 
@@ -73,8 +57,13 @@ mod tests {
         }
     }
 
+    fn response(decision: Decision, reasons: Value) -> Response {
+        let reasons = from_value(reasons).unwrap();
+        Response::Table { decision: Some(decision), reasons, labels: Vec::new(), value: None }
+    }
+
     #[test]
-    fn the_limit_is_the_one_that_the_score_has_missed() {
+    fn a_score_and_a_limit_look_equal_only_if_they_are() {
         let low = "bad:a=0,b=0.15,c=0.3";
         let high = "a=600,b=500,c=0";
         for (policy, band, score, expected) in [
@@ -82,32 +71,42 @@ mod tests {
                 low,
                 "a",
                 0.149_999_99,
-                r#"a: the score for "bad" is 0.14999999, and the limit is 0.15"#,
+                r#"A. The score for "bad" was 14.999999 %, and the limit is 15 %. Lower"#,
             ),
-            (low, "b", 0.15, r#"b: the score for "bad" is 0.15, and the limit is 0.15"#),
-            (low, "c", 0.31, r#"c: the score for "bad" is 0.31, and the limit is 0.3"#),
-            (high, "a", 700.0, "a: the value is 700, and the limit is 600"),
-            (high, "b", 550.0, "b: the value is 550, and the limit is 600"),
-            (high, "c", 20.5, "c: the value is 20.5, and the limit is 500"),
+            (
+                low,
+                "b",
+                0.15,
+                r#"B. The score for "bad" was 15 %, and the limits are 15 % and 30 %."#,
+            ),
+            (
+                low,
+                "c",
+                0.437_327_92,
+                r#"C. The score for "bad" was 43.73 %, and the limit is 30 %."#,
+            ),
+            (high, "a", 700.0, "A. The value was 700, and the limit is 600. Higher"),
+            (high, "c", 20.5, "C. The value was 20.5, and the limit is 500."),
         ] {
-            assert_eq!(headline(&decision(policy, band, score)), expected);
+            let lines = lines(None, &response(decision(policy, band, score), Value::Null));
+            assert!(matches!(&lines[..], [only] if only.starts_with(expected)), "{lines:?}");
         }
     }
 
     #[test]
     fn a_reason_has_the_value_of_the_row_and_that_of_the_baseline() {
-        let request: Request = from_value(json!({"task": "table", "row": {"a\n": 48}})).unwrap();
-        let response = |reasons| Response::Table {
-            decision: Some(decision("yes=600,no=0", "no", 1.0)),
-            reasons: from_value(reasons).unwrap(),
-            labels: Vec::new(),
-            value: Some(1.0),
-        };
-        let explained = response(json!([{"column": "a\n", "baseline": 18}]));
-        assert_eq!(lines(Some(&request), &explained)[2], r"1. a\n: 48, compared with 18");
-        assert_eq!(lines(None, &explained)[2], r"1. a\n, compared with 18");
-        let unexplained = lines(None, &response(json!([])));
-        assert_eq!(unexplained[1], "the model can give no reasons for this row");
-        assert_eq!(lines(None, &response(json!(null))).len(), 1);
+        let request: Request =
+            from_value(json!({"task": "table", "row": {"a\n": 48, "b": "x\"\n"}})).unwrap();
+        let response = |reasons| response(decision("yes=600,no=0", "no", 1.0), reasons);
+        let explained =
+            response(json!([{"column": "a\n", "baseline": 18}, {"column": "b", "baseline": null}]));
+        let shown = lines(Some(&request), &explained);
+        assert_eq!(shown[2], r"1. a\u{a}: 48, compared with 18");
+        assert_eq!(shown[3], r#"2. b: "x\"\n", compared with (missing)"#);
+        assert_eq!(lines(None, &explained)[2], r"1. a\u{a}, compared with 18");
+        assert_eq!(
+            lines(None, &response(json!([])))[1],
+            "The model gives no reasons for this decision."
+        );
     }
 }

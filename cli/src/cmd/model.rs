@@ -7,10 +7,11 @@ mod remove;
 
 use anyhow::Result;
 use clap::Subcommand;
-use palisade_api::models::ModelDetails;
+use palisade_api::Exit;
+use palisade_api::models::{ModelDetails, ModelInput, ModelOutput};
 use palisade_api::registry::RegistryEntry;
-use palisade_api::{Exit, printable};
 use palisade_models::ModelStore;
+use palisade_protocol::tensor::Dtype;
 use palisade_sdk::ModelHandle;
 use serde::Serialize;
 
@@ -18,6 +19,7 @@ use crate::context::Context;
 use crate::models::card::CardDocument;
 use crate::models::source::read_file;
 use crate::shared_options::{DeclareOptions as _, NODE, PAYMENT};
+use crate::text::labelled_lines;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ModelCommand {
@@ -116,41 +118,53 @@ fn show(context: &Context, name: &str) -> Result<()> {
         Some(ModelHandle::find(&node?.transport, &root)?)
     };
     let details = manifest.as_ref().map(ModelDetails::from);
-    let described = details.as_ref().map(format_model).transpose()?;
-    let mut text =
-        described.unwrap_or_else(|| format!("this node has not got the manifest of {root} yet"));
     let card = manifest.as_ref().map(CardDocument::of);
-    for (key, value) in card.iter().flat_map(CardDocument::rows) {
-        text += &format!("\n{key:<16} {}", printable(&value));
-    }
+    let mut rows = details.as_ref().map(identity_rows).unwrap_or_default();
+    rows.extend(card.iter().flat_map(CardDocument::rows));
     if let Some(entry) = &entry {
-        text += &format!("\n{:<16} {}", "registry", registry::describe_state(entry));
-        for (key, value) in registry::details(entry, &listings.unwrap_or_default()) {
-            text += &format!("\n{key:<16} {value}");
-        }
-        for holder in &entry.holders {
-            text += &format!("\n{:<16} {}", "holder", printable(&holder.moniker));
-        }
+        rows.push(("registry", registry::describe_state(entry)));
+        rows.extend(registry::details(entry, &listings.unwrap_or_default()));
+        rows.extend(entry.holders.iter().map(|holder| ("holder", holder.moniker.clone())));
     }
+    rows.extend(details.iter().flat_map(file_rows));
+    let text = match details {
+        Some(_) => labelled_lines(&rows),
+        None => {
+            format!("this node has not got the manifest of {root} yet\n{}", labelled_lines(&rows))
+        }
+    };
     let document = ShowDocument { details, schema: "palisade.model/1", card, registry: entry };
     context.output.document(&document, || text);
     Ok(())
 }
 
-/// Formats a model as lines of `key value`, with its inputs and outputs as JSON.
-fn format_model(details: &ModelDetails) -> Result<String> {
-    let model = &details.model;
-    let members = [
-        ("inputs", serde_json::to_value(&details.inputs)?.to_string()),
-        ("kind", model.kind.to_string()),
-        ("licence", model.licence.clone()),
+fn identity_rows(ModelDetails { model, .. }: &ModelDetails) -> Vec<(&'static str, String)> {
+    vec![
         ("name", model.name.clone()),
-        ("outputs", serde_json::to_value(&details.outputs)?.to_string()),
         ("root", model.root.to_string()),
+        ("licence", model.licence.clone()),
+    ]
+}
+
+/// The file and its tensors. They come last, because a decoder has dozens.
+fn file_rows(
+    ModelDetails { model, inputs, outputs, .. }: &ModelDetails,
+) -> Vec<(&'static str, String)> {
+    let mut rows = vec![
+        ("kind", model.kind.to_string()),
+        ("size", format!("{} bytes", model.size)),
         ("sha256", model.sha256.to_string()),
-        ("size", model.size.to_string()),
     ];
-    Ok(members.map(|(key, value)| format!("{key:<16} {}", printable(&value))).join("\n"))
+    rows.extend(inputs.iter().map(|ModelInput { name, dtype, dims }| {
+        let dims = Vec::from_iter(dims.iter().map(ToString::to_string)).join(", ");
+        ("input", format!("{name}: {} [{dims}]", dtype.name()))
+    }));
+    rows.extend(outputs.iter().map(|ModelOutput { name, dtype, rank }| {
+        let dtype = dtype.map_or("of an undeclared type", Dtype::name);
+        let rank = rank.map(|rank| format!(", of rank {rank}")).unwrap_or_default();
+        ("output", format!("{name}: {dtype}{rank}"))
+    }));
+    rows
 }
 
 #[cfg(test)]
@@ -165,7 +179,8 @@ mod tests {
         manifest.inputs[0].name = "\u{9b}2J".to_owned();
         let shown = registry::format_models(&[(&manifest).into()], &[], &[]);
         assert!(shown.ends_with(" B  \\u{1b}[2J\\nx"), "{shown}");
-        let shown = format_model(&(&manifest).into()).unwrap();
+        let details = (&manifest).into();
+        let shown = labelled_lines(&[identity_rows(&details), file_rows(&details)].concat());
         assert_eq!(shown.lines().count(), 8, "{shown}");
         assert!(!shown.contains(['\x1b', '\u{202e}', '\u{9b}']), "{shown:?}");
     }

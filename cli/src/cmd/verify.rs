@@ -2,7 +2,7 @@
 //!
 //! The sender controls the file and its name, and perhaps the working directory, if the file came in
 //! an archive. So trust comes only from the options, the argument is never printed, and the sender's
-//! text appears only as a quotation ([`page`]). Nothing is stored except by `--extract`.
+//! text appears only as a quotation ([`crate::page`]). Nothing is stored except by `--extract`.
 
 mod extract;
 mod text;
@@ -22,10 +22,11 @@ use palisade_sdk::{Verification, Verifier, inconclusive, npy, read_array};
 use palisade_terminal::{BAD, GOOD, Style, WARNING};
 use serde::Serialize;
 
+use self::text::Details;
 use crate::context::Context;
 use crate::models::own_model::OwnModel;
 use crate::page::{TextPage, warn};
-use crate::proofs::rerun::{NotReproduced, Rerun};
+use crate::proofs::rerun::{self, NotReproduced, Rerun};
 use crate::proofs::sources::{SourceArgs, read};
 
 #[derive(clap::Args, Debug)]
@@ -65,6 +66,9 @@ pub(crate) struct VerifyArgs {
     /// Also run your copy of the model on the request, and compare the response bit for bit.
     #[arg(long, requires = "model")]
     rerun: bool,
+    /// Also show the technical parts of request and response, such as the exact scores, as the file has them.
+    #[arg(long)]
+    details: bool,
 }
 
 /// What the checkpoints say about a file, and what a run on this machine says.
@@ -174,7 +178,8 @@ pub(crate) fn run(context: &Context, args: &VerifyArgs) -> Result<Exit> {
         }
     };
     context.output.large_document(&findings.document(), || {
-        text::describe(TextPage::for_terminal(), &findings, &verifier.checkpoints)
+        let details = if args.details { Details::Shown } else { Details::Folded };
+        text::describe(TextPage::for_terminal(), &findings, &verifier.checkpoints, details)
     });
     // The text has given the reason and the next command.
     Ok(findings.problem().map_or(Exit::Ok, |problem| context.output.problem_code(&problem)))

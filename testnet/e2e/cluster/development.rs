@@ -147,8 +147,8 @@ fn the_example_decides_the_application_that_the_banner_suggests() {
     let suggested = banner.lines().find(|line| line.contains("palisade run ")).unwrap();
     let answer = cli.script(suggested).output().unwrap();
     let printed = String::from_utf8_lossy(&answer.stdout);
-    assert!(printed.starts_with("declined: "), "{answer:?}");
-    assert!(printed.contains("what counted most against it:\n1. "), "{printed}");
+    assert!(printed.starts_with("Declined. The score for \"bad\" was "), "{answer:?}");
+    assert!(printed.contains("What counted most against it:\n1. "), "{printed}");
 
     let stderr_of =
         |line: &str| String::from_utf8(cli.script(line).output().unwrap().stderr).unwrap();

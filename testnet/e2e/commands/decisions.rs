@@ -133,7 +133,7 @@ fn a_case_is_found_shown_saved_exported_and_erased() {
 
     let shown = office.text(&["decisions", "show", &short_id]);
     assert_eq!(shown, office.text(&["decisions", "show", "case-115"]));
-    for part in ["Case     case-115\n", "\n  approved: the score for ", "\n  text: \"pears\"\n"] {
+    for part in ["Case     case-115\n", "\n  Approved. The score for ", "\n  text: \"pears\"\n"] {
         assert_contains(&shown, part);
     }
     assert_contains(&shown, "\nModel    bank/screen\n");

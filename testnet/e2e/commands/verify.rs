@@ -129,7 +129,7 @@ fn all_vectors_get_their_report_in_any_order_and_nothing_is_written() {
 fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
     let dir = tempfile::tempdir().unwrap();
     for case in cases() {
-        let output = case.command(dir.path()).env_clear().output().unwrap();
+        let output = case.command(dir.path()).arg("--details").env_clear().output().unwrap();
         case.assert_exit(&output);
         let text = stdout(&output);
         let has_reference = case.report["reference"].as_array().is_some_and(|it| !it.is_empty());
@@ -180,6 +180,8 @@ fn the_text_has_the_headline_first_all_warnings_and_nothing_unproven() {
 fn the_text_shows_answers_scores_and_marks() {
     for (name, part) in [
         ("choices", "98.00 % | Yes\n  Also allowed\n    | No\n"),
+        ("decision", "The score for “bad” was 31 %, and the limit is 30 %. Lower is more"),
+        ("decision", "\n1. “checking”: “overdrawn”, compared with “none”\n"),
         ("decision-by-value", "The model gives no reasons for this decision.\n"),
         ("numbers-after-hebrew", "| \u{200e}Debt and income ״ \u{200e}900, 52000\n"),
         ("table-three-decimals", "| income: 52.1250\n"),
@@ -244,7 +246,12 @@ fn quotations_fit_a_narrow_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let size = nix::pty::Winsize { ws_row: 24, ws_col: 40, ws_xpixel: 0, ws_ypixel: 0 };
     let terminal = nix::pty::openpty(&size, None).unwrap();
-    let output = case("hostile-names").command(dir.path()).stderr(terminal.slave).output().unwrap();
+    let output = case("hostile-names")
+        .command(dir.path())
+        .arg("--details")
+        .stderr(terminal.slave)
+        .output()
+        .unwrap();
     let text = stdout(&output);
     let quotations = text.lines().filter(|line| line.starts_with(' ') && line.contains('|'));
     assert_eq!(quotations.map(|line| line.chars().count()).max(), Some(40), "{text}");

@@ -1,12 +1,12 @@
-//! The verdict as text for people. All words of the sender are behind a gutter.
+//! The verdict as text for people. All words of the sender are set apart as quotations.
 
 use palisade_api::amount::format_pal;
 use palisade_clock::timestamp::rfc3339;
 use palisade_protocol::statement::OUTCOME_OK;
 use palisade_sdk::CheckpointSource;
 use palisade_sdk::proof::report::{
-    ClaimedOrigin, Integer, ProofContent, Proven, ReportedCell, ReportedDecision, ReportedLimits,
-    ReportedModel, ShownRow, ShownTensor, TextPiece,
+    ClaimedOrigin, Integer, ProofContent, Proven, ReportedLimits, ReportedModel, ShownRow,
+    ShownTensor, TextPiece,
 };
 use palisade_sdk::proof::{Failure, Report};
 use palisade_terminal::Text;
@@ -17,10 +17,18 @@ use crate::proofs::rerun::{REPRODUCED, Rerun};
 
 const LEGEND: &str = "Text after | is quoted from the file.";
 
+/// Whether to show the rows that the web page folds away too. Many are JSON.
+#[derive(Clone, Copy)]
+pub(super) enum Details {
+    Folded,
+    Shown,
+}
+
 pub(super) fn describe(
     mut page: TextPage,
     findings: &VerifyFindings,
     sources: &[CheckpointSource],
+    details: Details,
 ) -> Text {
     if let (Report::Proven(proven), None) = (&findings.report, findings.not_reproduced()) {
         reference(&mut page, &proven.content);
@@ -33,7 +41,7 @@ pub(super) fn describe(
             page.line("This does not show that any chain ran the job, or when, or for whom.");
             page.line(&format!("Here, {}", reproduced.summary));
             quote(&mut page, reproduced);
-            content(&mut page, reproduced);
+            content(&mut page, reproduced, details);
             page.heading(&findings.headline());
         }
         (report @ Report::Proven(proven), rerun) => {
@@ -43,7 +51,7 @@ pub(super) fn describe(
             if rerun.is_some() {
                 page.line(REPRODUCED);
             }
-            content(&mut page, &proven.content);
+            content(&mut page, &proven.content, details);
             job(&mut page, proven);
             chain(&mut page, proven, sources);
         }
@@ -93,38 +101,7 @@ fn quote(page: &mut TextPage, content: &ProofContent) {
         page.pieces("  ", &content.quote);
     }
     if let Some(decision) = &content.decision {
-        grounds(page, decision);
-    }
-}
-
-/// Each name and value has a line of its own, so that none can pose as another.
-fn grounds(page: &mut TextPage, decision: &ReportedDecision) {
-    if let Some(label) = &decision.label {
-        page.pieces("The score for ", label);
-        page.paragraph("  ", &decision.explanation);
-    } else {
-        page.paragraph("The value ", &decision.explanation);
-    }
-    let Some(reasons) = &decision.reasons else { return };
-    page.line(if reasons.is_empty() {
-        "The model gives no reasons for this decision."
-    } else {
-        "What counted most against it:"
-    });
-    for (index, reason) in reasons.iter().enumerate() {
-        page.behind_gutter(&format!("  {}. ", index + 1), &reason.column);
-        if let Some(value) = &reason.value {
-            cell(page, "     was           ", value);
-        }
-        cell(page, "     compared with ", &reason.baseline);
-    }
-}
-
-fn cell(page: &mut TextPage, lead: &str, cell: &ReportedCell) {
-    if cell.is_missing() {
-        page.line(&format!("{lead}(missing)"));
-    } else {
-        page.pieces(lead, &cell.text);
+        decision.grounds().iter().for_each(|sentence| page.sentence(sentence));
     }
 }
 
@@ -145,7 +122,7 @@ fn notices(page: &mut TextPage, content: &ProofContent) {
     }
 }
 
-fn content(page: &mut TextPage, content: &ProofContent) {
+fn content(page: &mut TextPage, content: &ProofContent, details: Details) {
     for warning in &content.warnings {
         page.paragraph("Warning: ", warning.text());
     }
@@ -154,7 +131,13 @@ fn content(page: &mut TextPage, content: &ProofContent) {
     section(page, "Request", &content.rows.question);
     section(page, "Response", &content.rows.answer);
     section(page, "Also in the request", &content.rows.settings);
-    section(page, "Details", &content.rows.details);
+    match details {
+        Details::Shown => section(page, "Details", &content.rows.details),
+        Details::Folded if content.rows.details.is_empty() => {}
+        Details::Folded => {
+            page.heading("Add --details for the exact scores and the other technical parts.")
+        }
+    }
     model(page, &content.model);
 }
 
