@@ -9,7 +9,7 @@ mod sandboxed;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem, printable, refuse};
@@ -21,6 +21,7 @@ use palisade_protocol::units::Fuel;
 use palisade_runner::{RunRequest, RunnerReport, RunnerResult, RunnerTask, Trial};
 use palisade_sdk::{ModelHandle, Result};
 use palisade_terminal::while_busy;
+use parking_lot::Mutex;
 
 use crate::output::Output;
 
@@ -142,7 +143,7 @@ impl LocalEngine {
         bundle: &[u8],
         limits: JobLimits,
     ) -> Result<RunnerReport> {
-        let mut models = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut models = self.loaded.lock();
         let loaded = match models.entry(model.root()) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => entry.insert(LocalModel::new(self.output, model)?),

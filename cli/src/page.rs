@@ -4,11 +4,10 @@
 //! wrapped here, because a line that the
 //! terminal wraps would continue without one, at a place that the sender can choose.
 
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
-use std::os::fd::AsFd as _;
-use std::process::Command;
+use std::io;
 
 use palisade_sdk::proof::report::{Mark, Phrase, TextPiece};
+use terminal_size::{Width, terminal_size_of};
 
 /// The width of a page, unless the terminal is narrower.
 const COLUMNS_MAX: usize = 80;
@@ -16,7 +15,7 @@ const COLUMNS_MAX: usize = 80;
 const LABEL_COLUMNS: usize = 14;
 const GUTTER: &str = "| ";
 /// The most words of a stranger within a sentence.
-const PLAIN_WORDS_MAX: usize = 4;
+const PLAIN_WORDS_MAX: usize = 3;
 /// The end of Latin Extended-A. Some later letters look like quotation marks.
 const LATIN_LETTER_LAST: char = '\u{17f}';
 /// Has no width, and counts as a Latin letter where a terminal reorders Hebrew or Arabic.
@@ -226,24 +225,19 @@ fn row_len(text: &str, columns: usize) -> usize {
     text.len()
 }
 
-/// The width of the terminal, which only stderr leads to if stdout goes to a pager. `stty` is asked
-/// because the system call needs unsafe code.
-fn terminal_columns() -> Option<usize> {
-    let stdout = io::stdout();
-    let stderr = io::stderr();
-    let terminal = [stdout.as_fd(), stderr.as_fd()].into_iter().find(|fd| fd.is_terminal())?;
-    let size =
-        Command::new("/bin/stty").arg("size").stdin(terminal.try_clone_to_owned().ok()?).output();
-    let size = String::from_utf8(size.ok()?.stdout).ok()?;
-    size.split_whitespace().nth(1)?.parse().ok().filter(|columns| *columns > 0)
-}
-
 /// Warns of an error whose text may come from the file or from a server.
 pub(crate) fn warn(what: &str, detail: &str) {
     let mut page = TextPage::for_terminal();
     page.line(&format!("warning: {what}"));
     page.quote(&palisade_api::printable(detail));
     palisade_terminal::notice(page.finish().trim_end());
+}
+
+/// The width of the terminal, which only stderr leads to if stdout goes to a pager.
+fn terminal_columns() -> Option<usize> {
+    let (Width(columns), _) =
+        terminal_size_of(io::stdout()).or_else(|| terminal_size_of(io::stderr()))?;
+    Some(columns.into())
 }
 
 #[cfg(test)]

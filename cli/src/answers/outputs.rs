@@ -5,6 +5,7 @@ use std::path::Path;
 use std::{fmt, fs};
 
 use anyhow::Result;
+use half::{bf16, f16};
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_fs::Access;
 use palisade_protocol::digest::JobId;
@@ -94,9 +95,8 @@ fn decode_number(dtype: Dtype, bytes: &[u8]) -> OutputElement {
     match dtype {
         Dtype::F32 => OutputElement::F32(f32::from_bits(low_32)),
         Dtype::F64 => OutputElement::F64(f64::from_bits(bits)),
-        Dtype::F16 => OutputElement::F32(f16_to_f32(low_16)),
-        // A bfloat16 is the upper half of an f32.
-        Dtype::Bf16 => OutputElement::F32(f32::from_bits(low_32 << 16)),
+        Dtype::F16 => OutputElement::F32(f16::from_bits(low_16).to_f32()),
+        Dtype::Bf16 => OutputElement::F32(bf16::from_bits(low_16).to_f32()),
         Dtype::Bool => OutputElement::Bool(bits == 1),
         Dtype::I8 | Dtype::I16 | Dtype::I32 | Dtype::I64 => {
             // Shifting left and back extends the sign.
@@ -107,23 +107,6 @@ fn decode_number(dtype: Dtype, bytes: &[u8]) -> OutputElement {
             OutputElement::Unsigned(bits)
         }
     }
-}
-
-/// Converts an IEEE 754 binary16 number (1 bit sign, 5 exponent, 10 fraction) to binary32 (1, 8, 23).
-fn f16_to_f32(bits: u16) -> f32 {
-    const EXPONENT_BIAS_DIFFERENCE: u32 = 127 - 15;
-    let fraction = bits & 0x3ff;
-    let sign = u32::from(bits >> 15);
-    let exponent = u32::from(bits >> 10 & 0x1f);
-    let shifted_fraction = u32::from(fraction) << 13;
-    let magnitude = match exponent {
-        // Zero and subnormal numbers are multiples of 2^-24.
-        0 => (f32::from(fraction) / 16_777_216.0).to_bits(),
-        // Infinity and NaN have the highest exponent in both formats.
-        0x1f => 0xff << 23 | shifted_fraction,
-        _ => (exponent + EXPONENT_BIAS_DIFFERENCE) << 23 | shifted_fraction,
-    };
-    f32::from_bits(sign << 31 | magnitude)
 }
 
 /// Formats an output as one line of text.
@@ -316,8 +299,6 @@ mod tests {
             assert_eq!(to_text(&output), format!("a {dtype} [1] = {shown}"));
             assert_eq!(to_json(&output)["values"][0].to_string(), shown);
         }
-        assert_eq!(f16_to_f32(0x8200), -512.0 / 16_777_216.0, "a subnormal number");
-        assert!(f16_to_f32(0x7e00).is_nan() && f16_to_f32(0x7c00) == f32::INFINITY);
     }
 
     #[test]

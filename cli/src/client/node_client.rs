@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Once, OnceLock, PoisonError};
+use std::sync::{Arc, Once, OnceLock};
 
 use anyhow::Result;
 use palisade_api::members::MemberList;
@@ -23,6 +23,7 @@ use palisade_sdk::{
     CheckpointSource, Client, Inclusion, ModelHandle, SignedTx, Timeouts, Tls, Transport,
     TransportOptions, Wallet,
 };
+use parking_lot::Mutex;
 
 use super::discovery::{default_source, genesis_file, known_nodes, local_chain};
 use super::records;
@@ -317,12 +318,11 @@ impl NodeClient {
         if key_file.label.dev && !is_local {
             refuse!(ErrorCode::KeyDev, "{} on a chain that is not local", key_file.name);
         }
-        let cache = || self.signers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(signer) = cache().get(&key_file.path) {
+        if let Some(signer) = self.signers.lock().get(&key_file.path) {
             return Ok(signer.clone());
         }
         let signer = Wallet::new(decrypt(key_file, &self.global, &self.home)?);
-        cache().insert(key_file.path.clone(), signer.clone());
+        self.signers.lock().insert(key_file.path.clone(), signer.clone());
         Ok(signer)
     }
 }

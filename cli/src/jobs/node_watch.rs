@@ -3,11 +3,12 @@
 //! A frozen node accepts connections, so the command's own requests block until their timeout and are
 //! then repeated. Its last progress text would suggest all that time that the job advances.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use palisade_sdk::Transport;
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 
 /// Pause between two checks of the node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +46,7 @@ fn check_node(transport: &Transport, limit: Duration, waiting: &Weak<OutageIndic
     let Some(waiting) = waiting.upgrade() else {
         return;
     };
-    let mut task = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut task = waiting.lock();
     if has_answered {
         *task = None;
     } else {
@@ -69,7 +70,7 @@ mod tests {
         let is_reported = |url: &str, limit: Duration| {
             let transport = Transport::new(&[url], TransportOptions::default()).unwrap();
             check_node(&transport, limit, &Arc::downgrade(&waiting));
-            waiting.lock().unwrap().is_some()
+            waiting.lock().is_some()
         };
         // As for a stopped process, the kernel accepts connections that nobody reads.
         let frozen = TcpListener::bind("127.0.0.1:0").unwrap();

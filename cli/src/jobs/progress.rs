@@ -1,6 +1,5 @@
 //! Shows the progress of a job that a command waits for. It is only the node's word.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use palisade_api::jobs::Job;
@@ -8,6 +7,7 @@ use palisade_api::printable;
 use palisade_protocol::digest::JobId;
 use palisade_sdk::Transport;
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 use signal_hook::consts::SIGINT;
 use signal_hook::iterator::Signals;
 use signal_hook::low_level::emulate_default_handler;
@@ -71,8 +71,7 @@ fn hand_over_on_interrupt(output: Output, job: JobId) {
 /// Makes Ctrl-C print how to resume, before it ends this process. Later advice replaces earlier.
 pub(crate) fn advise_on_interrupt(output: Output, advice: String) {
     static ADVICE: Mutex<Option<String>> = Mutex::new(None);
-    let current = || ADVICE.lock().unwrap_or_else(PoisonError::into_inner);
-    if current().replace(advice).is_some() {
+    if ADVICE.lock().replace(advice).is_some() {
         return;
     }
     let Ok(mut signals) = Signals::new([SIGINT]) else {
@@ -80,7 +79,7 @@ pub(crate) fn advise_on_interrupt(output: Output, advice: String) {
     };
     std::thread::spawn(move || {
         if let Some(signal) = signals.forever().next() {
-            let advice = current().clone();
+            let advice = ADVICE.lock().clone();
             if let Some(advice) = advice {
                 output.notice(&format!("\nnext: {advice}"));
             }

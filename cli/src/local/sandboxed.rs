@@ -1,6 +1,6 @@
 //! Loads and runs a model as a validator does: this binary starts itself in the sandbox.
 
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_executor::{EXIT_HOST_FAILED, LOADER_MODE, RUNNER_MODE, fuel_limit_for, load_limits};
@@ -12,6 +12,7 @@ use palisade_sandbox::{
     SandboxConfig, SandboxError, SealedInput, SharedFile, Slot,
 };
 use palisade_sdk::{ModelHandle, Result};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::MeasuredUsage;
@@ -35,7 +36,7 @@ pub(crate) struct LoadedImage {
 
 /// Opens the sandbox at the first call. Returns what the kernel lacks for one, if anything.
 pub(super) fn missing() -> Result<Option<String>> {
-    let _busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
+    let _busy = BUSY.lock();
     if SANDBOX.get().is_some() {
         return Ok(None);
     }
@@ -132,7 +133,7 @@ impl LoadedImage {
 /// Each use gets a new slot. A launcher ends with the thread that started it, and an idle gateway that is
 /// killed should leave no folder behind.
 fn with_slot<T>(work: impl FnOnce(&mut Slot) -> anyhow::Result<T>) -> Result<T> {
-    let _busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
+    let _busy = BUSY.lock();
     let dir = temporary_dir()?;
     let attempt = || {
         let config = SANDBOX.get().ok_or(SandboxError::Untested)?.slot(0)?;

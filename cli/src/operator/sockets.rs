@@ -1,8 +1,7 @@
 //! The sockets that this process inherits from the service manager.
 
-use std::sync::Mutex;
-
 use palisade_node::run::{self, InheritedSockets};
+use parking_lot::Mutex;
 
 /// Sockets inherited from the service manager, taken before any other file is opened.
 static INHERITED_SOCKETS: Mutex<Option<InheritedSockets>> = Mutex::new(None);
@@ -10,12 +9,10 @@ static INHERITED_SOCKETS: Mutex<Option<InheritedSockets>> = Mutex::new(None);
 /// Takes ownership of the inherited sockets (systemd socket activation). They are identified by
 /// descriptor number, so `main` calls this before the process opens any file.
 pub(crate) fn take_sockets() {
-    if let Ok(mut sockets) = INHERITED_SOCKETS.lock() {
-        *sockets = Some(run::inherited_sockets());
-    }
+    *INHERITED_SOCKETS.lock() = Some(run::inherited_sockets());
 }
 
 /// What [`take_sockets`] has found. A second call returns no sockets.
 pub(crate) fn inherited_sockets() -> InheritedSockets {
-    INHERITED_SOCKETS.lock().ok().and_then(|mut sockets| sockets.take()).unwrap_or_default()
+    INHERITED_SOCKETS.lock().take().unwrap_or_default()
 }

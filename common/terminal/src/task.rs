@@ -3,10 +3,11 @@
 //! One thread shows all tasks, so that work which blocks still looks alive. It sleeps while there are none.
 
 use std::collections::BTreeMap;
-use std::sync::{Condvar, Mutex, MutexGuard, Once, OnceLock, PoisonError};
+use std::sync::{Once, OnceLock};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
+use parking_lot::{Condvar, Mutex};
 
 use crate::{Text, notice};
 
@@ -113,7 +114,7 @@ impl Task {
         }
         let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::hidden())
             .with_prefix(label(activity));
-        let mut tasks = lock_tasks();
+        let mut tasks = TASKS.lock();
         let id = tasks.last_key_value().map_or(0, |(id, _)| id + 1);
         tasks.insert(id, TaskEntry { bar: bar.clone(), unit, next_line: LINE_DELAY });
         TASK_STARTED.notify_one();
@@ -123,13 +124,9 @@ impl Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
-        lock_tasks().remove(&self.id);
+        TASKS.lock().remove(&self.id);
         self.bar.finish_and_clear();
     }
-}
-
-fn lock_tasks() -> MutexGuard<'static, BTreeMap<u64, TaskEntry>> {
-    TASKS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn label(text: &str) -> String {
@@ -141,8 +138,8 @@ fn label(text: &str) -> String {
 fn show_tasks(screen: &Screen) {
     loop {
         std::thread::sleep(REDRAW_INTERVAL);
-        let tasks = TASK_STARTED.wait_while(lock_tasks(), |tasks| tasks.is_empty());
-        let mut tasks = tasks.unwrap_or_else(PoisonError::into_inner);
+        let mut tasks = TASKS.lock();
+        TASK_STARTED.wait_while(&mut tasks, |tasks| tasks.is_empty());
         match screen {
             Screen::Bars(bars) => tasks.values().take(BARS_MAX).for_each(|task| task.draw(bars)),
             Screen::Lines => {
@@ -198,7 +195,7 @@ mod tests {
         let task = Task::bytes("sending \x1b", 4 << 20);
         task.set(1 << 20);
         task.detail("a\nb\r");
-        let mut entry = lock_tasks().remove(&task.id).unwrap();
+        let mut entry = TASKS.lock().remove(&task.id).unwrap();
         let lines: Vec<_> =
             (0..400).filter_map(|age| entry.due_line(Duration::from_secs(age))).collect();
         let expected = [2, 4, 8, 16, 32, 64, 128, 248, 368]

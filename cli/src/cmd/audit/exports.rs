@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _, Seek as _, SeekFrom};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use palisade_api::{ErrorCode, Problem, printable};
 use palisade_sdk::proof::Failure;
 use palisade_sdk::proof::audit::{AuditTally, ExportRecord, LineLocation, RecordReader};
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 
 use crate::proofs::export_lines::{BATCH_BYTES, ExportLine, ExportLines, START};
 
@@ -56,7 +56,7 @@ impl Exports {
             result.map_err(failed)?;
             bytes_before += export.bytes;
         }
-        Ok(tally.into_inner().unwrap_or_else(PoisonError::into_inner))
+        Ok(tally.into_inner())
     }
 
     /// Reads a line again. The file may have changed, so the caller verifies it again too.
@@ -116,7 +116,7 @@ fn verify_batches(
 ) -> io::Result<()> {
     let mut reader = RecordReader::default();
     loop {
-        let mut lines = lock(lines);
+        let mut lines = lines.lock();
         let batch = lines.next_batch()?;
         if batch.is_empty() {
             return Ok(());
@@ -128,16 +128,11 @@ fn verify_batches(
             Some(bytes) => (line.place, reader.read(&bytes)),
             None => (line.place, ExportRecord::from(Failure::NotAProof)),
         }));
-        let mut tally = lock(tally);
+        let mut tally = tally.lock();
         for (place, record) in records {
             tally.add(place, record);
         }
     }
-}
-
-/// A panic of another thread ends the command when that thread is joined.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> Problem {

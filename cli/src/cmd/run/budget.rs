@@ -1,8 +1,7 @@
 //! Divides `--max-price` among the jobs of one command, of which several run at once.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use palisade_protocol::units::Amount;
+use parking_lot::Mutex;
 
 /// What is left of the limit. Each job first takes its share out, so all together cannot exceed it.
 pub(super) struct Budget {
@@ -20,7 +19,7 @@ impl Budget {
 
     /// The limit for a job with this price. It is less than the price if too little is left.
     pub(super) fn take(&self, price: Amount) -> Amount {
-        let mut left = self.lock();
+        let mut left = self.left.lock();
         let share = price.saturating_add(self.margin).min(*left);
         *left = left.saturating_sub(share);
         share
@@ -28,12 +27,8 @@ impl Budget {
 
     /// Returns what a job is proven not to have spent of its share.
     pub(super) fn give_back(&self, unspent: Amount) {
-        let mut left = self.lock();
+        let mut left = self.left.lock();
         *left = left.saturating_add(unspent);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Amount> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
