@@ -20,46 +20,11 @@
 //! It is not a service for others: all callers spend one wallet, and share one database.
 #![forbid(unsafe_code)]
 
-mod access;
-mod blocking;
-mod cases;
-mod catalog;
-mod checks;
-mod client_api;
-mod cohere;
-mod decision;
-mod error;
-mod faults;
-mod fields;
-mod generation;
-mod health;
-mod huggingface;
-mod inference;
-mod json;
-mod memory;
-mod metadata;
-mod metrics;
-mod openai;
-mod openapi;
-mod options;
-mod payer;
-mod proofs;
-mod protocol;
-mod ranking;
-mod receipt;
-mod references;
-mod refused;
-mod register;
-mod request;
-mod request_id;
-mod response;
-mod routes;
+mod apis;
+mod calls;
+mod models;
 mod server;
-mod tables;
-mod texts;
-mod timing;
-mod trial;
-mod warning;
+mod shared;
 
 use std::io::IsTerminal as _;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -68,18 +33,18 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_records::{AnswerWords, Database};
 use palisade_sdk::{Client, Transport, Wallet};
 
-use crate::catalog::Catalog;
-use crate::checks::Checks;
-use crate::faults::Faults;
-use crate::metrics::Metrics;
-pub use crate::metrics::metric_families;
-use crate::options::Mode;
-pub use crate::options::{GatewayOptions, LogFormat};
-use crate::payer::Payer;
-pub use crate::register::page::REGISTER_PATH;
+pub use crate::apis::register::page::REGISTER_PATH;
+use crate::calls::Payer;
+use crate::calls::faults::Faults;
+use crate::models::catalog::Catalog;
+use crate::models::checks::Checks;
+pub use crate::models::trial::TrialEngine;
+use crate::models::trial::TrialRunner;
 pub use crate::server::Started;
-pub use crate::trial::TrialEngine;
-use crate::trial::TrialRunner;
+use crate::server::options::Mode;
+pub use crate::server::options::{GatewayOptions, LogFormat};
+use crate::shared::metrics::Metrics;
+pub use crate::shared::metrics::metric_families;
 
 /// What all requests share.
 struct Gateway {

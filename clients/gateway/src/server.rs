@@ -1,9 +1,14 @@
 //! The HTTP server: its limits, its start and its stop. [`dispatch`] takes a request to its handler.
 
+pub(crate) mod access;
 mod body;
 mod certificate;
 mod dispatch;
+pub(crate) mod health;
+pub(crate) mod openapi;
+pub(crate) mod options;
 mod router;
+pub(crate) mod routes;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -22,11 +27,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(crate) use self::certificate::Certificate;
 use self::dispatch::RequestDispatcher;
 use crate::Gateway;
-use crate::access::AccessControl;
-use crate::blocking::{self, on_database};
-use crate::memory::Memory;
-use crate::options::{GatewayOptions, Mode};
-use crate::payer::Payer;
+use crate::calls::Payer;
+use crate::server::access::AccessControl;
+use crate::server::options::{GatewayOptions, Mode};
+use crate::shared::blocking::{self, on_database};
+use crate::shared::memory::Memory;
 
 /// Two thirds of them may have a token, which is one for each request that is admitted.
 const CONNECTIONS_MAX: usize = 2_304;

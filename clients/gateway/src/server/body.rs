@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use palisade_http::IncomingBody;
 
-use crate::error::{HttpRefusal, RefusalCode, Result};
-use crate::memory::Reservation;
+use crate::shared::error::{HttpRefusal, RefusalCode, Result};
+use crate::shared::memory::Reservation;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// What is read before memory is reserved, so that merely announcing a large body takes none.

@@ -14,7 +14,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use crate::lock;
-use crate::options::invalid_file;
+use crate::server::options::invalid_file;
 
 pub(crate) struct Certificate {
     certificate_file: PathBuf,

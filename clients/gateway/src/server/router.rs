@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
-use crate::routes::Route;
+use crate::server::routes::Route;
 
 /// What a path leads to.
 pub(super) struct RouteMatch<'a> {
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn only_the_name_of_a_model_may_contain_slashes() {
-        let all = crate::routes::all();
+        let all = crate::server::routes::all();
         for (path, pattern, value) in [
             ("/v2/models/a/b/infer", "/v2/models/{model:.+}/infer", "a/b"),
             ("//v2/models/a%2Fb/infer/", "/v2/models/{model:.+}/infer", "a/b"),
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn only_probes_and_metrics_answer_head() {
-        let all = crate::routes::all();
+        let all = crate::server::routes::all();
         let with_head = all.iter().filter(|route| route.methods().any(|it| it == "HEAD"));
         let patterns: Vec<_> = with_head.map(|route| route.pattern).collect();
         assert_eq!(
