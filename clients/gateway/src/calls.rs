@@ -30,7 +30,7 @@ mod storing;
 mod unstored;
 mod upkeep;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use palisade_api::{ErrorCode, Problem};
@@ -39,6 +39,7 @@ use palisade_protocol::params::Params;
 use palisade_protocol::units::Amount;
 use palisade_records::Database;
 use palisade_sdk::{Client, PriorityFee, Wallet};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub(crate) use self::attempt::Attempt;

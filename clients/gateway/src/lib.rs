@@ -27,7 +27,7 @@ mod server;
 mod shared;
 
 use std::io::IsTerminal as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_records::{AnswerWords, Database};
@@ -121,9 +121,4 @@ fn start_log(format: LogFormat) {
             std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
         }
     }
-}
-
-/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::TimeMs;
+use parking_lot::Mutex;
 
 use crate::sql::{Sql, SqlRow};
 use crate::{Database, RecordId, Result, addresses, damaged, private};
@@ -175,7 +175,7 @@ impl Refusals {
 
     /// Writes what was counted to the log. If that fails, the next call tries again.
     pub fn flush(&self, database: &Database) -> Result<()> {
-        let counts = std::mem::take(&mut *self.counts());
+        let counts = std::mem::take(&mut *self.counts.lock());
         if counts.is_empty() {
             return Ok(());
         }
@@ -190,15 +190,11 @@ impl Refusals {
     }
 
     fn add(&self, caller: Principal, count: u64) {
-        let mut counts = self.counts();
+        let mut counts = self.counts.lock();
         // A caller can have any number of addresses, so further ones are counted without theirs.
         let has_room = counts.len() < REFUSED_CALLERS_MAX || counts.contains_key(&caller);
         let caller = if has_room { caller } else { caller.without_address() };
         *counts.entry(caller).or_default() += count;
-    }
-
-    fn counts(&self) -> MutexGuard<'_, BTreeMap<Principal, u64>> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

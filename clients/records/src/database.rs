@@ -3,18 +3,18 @@
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use palisade_api::{ErrorCode, Problem, refuse};
+use parking_lot::Mutex;
 
 use crate::fair_lock::FairLocks;
 use crate::open_references::OpenReferences;
 use crate::postgres::Pooling;
-use crate::schema;
 use crate::sql::{Durability, Sql, WRITE_LOCK};
 use crate::sqlite::{self, FileIdentity};
-use crate::{Location, Result, Retention, damaged, lock, retention, unavailable};
+use crate::{Location, Result, Retention, damaged, retention, schema, unavailable};
 
 /// The most connections that are kept for later. Each of SQLite's has a thread.
 const IDLE_CONNECTIONS_MAX: usize = 8;
@@ -203,7 +203,7 @@ impl Database {
 
     pub(crate) fn connection(&self) -> Result<Connection> {
         let file = self.location().path().map(|path| self.existing_file(path)).transpose()?;
-        let idle = lock(&self.0.idle).pop();
+        let idle = self.0.idle.lock().pop();
         let sql = match idle {
             // A connection to a file that was replaced, as by a restore, would go on writing to the old
             // one.
@@ -278,7 +278,7 @@ fn empty_log(sql: &mut Sql) -> Result<()> {
 impl Drop for DatabaseInner {
     /// Closing frees the space of SQLite's log, which may have come from the reserve.
     fn drop(&mut self) {
-        lock(&self.idle).clear();
+        self.idle.lock().clear();
         if let Some(path) = self.location.path()
             && self.has_existed.load(Ordering::Relaxed)
         {
@@ -312,7 +312,7 @@ impl Drop for Connection {
         let Some(mut sql) = self.sql.take() else { return };
         // A panic may have left a transaction open.
         if sql.mark_idle() && !std::thread::panicking() {
-            let mut idle = lock(&self.shared.idle);
+            let mut idle = self.shared.idle.lock();
             if idle.len() < IDLE_CONNECTIONS_MAX {
                 idle.push((sql, self.file));
             }

@@ -1,11 +1,13 @@
 //! [`FairLocks`]: lets the threads of a process wait for each other without a connection each.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Condvar, Mutex, PoisonError};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
+
+use crate::Result;
 use crate::postgres::no_answer;
-use crate::{Result, lock};
 
 /// If the database hangs, each thread in the queue would otherwise wait for the timeouts of all before it.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(45);
@@ -34,22 +36,23 @@ pub(crate) struct FairLockGuard<'a> {
 impl FairLocks {
     pub(crate) fn acquire(&self, number: i64) -> Result<FairLockGuard<'_>> {
         let ticket = LockTicket { number, serial: self.next_serial.fetch_add(1, Relaxed) };
-        lock(&self.line).push(ticket);
+        self.line.lock().push(ticket);
         // Dropping it leaves the line, also after a timeout.
         let guard = FairLockGuard { locks: self, ticket };
         let is_behind = |line: &mut Vec<LockTicket>| {
             line.iter().find(|it| it.number == number) != Some(&ticket)
         };
-        let waited = self.released.wait_timeout_while(lock(&self.line), WAIT_MAX, is_behind);
-        let (line, wait) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut line = self.line.lock();
+        self.released.wait_while_for(&mut line, is_behind, WAIT_MAX);
+        let is_late = is_behind(&mut line);
         drop(line);
-        if wait.timed_out() { Err(no_answer(WAIT_MAX)) } else { Ok(guard) }
+        if is_late { Err(no_answer(WAIT_MAX)) } else { Ok(guard) }
     }
 }
 
 impl Drop for FairLockGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.locks.line).retain(|ticket| *ticket != self.ticket);
+        self.locks.line.lock().retain(|ticket| *ticket != self.ticket);
         self.locks.released.notify_all();
     }
 }

@@ -1,20 +1,19 @@
 //! The database as a client's [`Journal`]: the lock of an account, and the commit of a payment.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::genesis::Genesis;
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
+use parking_lot::Mutex;
 
 use crate::calls::{self, CallPart, Claimant};
 use crate::private::{self, NewPrivateRows};
 use crate::sql::{Durability, Sql, SqlRow, WRITE_LOCK};
 use crate::wallet_lock::WalletLock;
-use crate::{
-    Database, NewCases, Result, closing, jobs, lock, random, retention, spending, unavailable,
-};
+use crate::{Database, NewCases, Result, closing, jobs, random, retention, spending, unavailable};
 
 /// Whether the requests and responses of an order are written to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,7 +129,7 @@ impl DatabaseJournal {
                 account,
                 nonce,
                 positions: job.positions,
-                own_jobs: &lock(&self.own_jobs),
+                own_jobs: &self.own_jobs.lock(),
             };
             calls::claim(sql, private, &self.parts, &claimant)?;
             // The job is settled with its proven cost, so repeating it is not charged again.
@@ -237,7 +236,7 @@ impl AccountLock for DatabaseLock<'_> {
         if let Some(job) = change.payment.and_then(|payment| payment.job)
             && !journal.parts.is_empty()
         {
-            lock(&journal.own_jobs).push(job.id);
+            journal.own_jobs.lock().push(job.id);
         }
         Ok(())
     }

@@ -78,10 +78,8 @@ mod wallet_lock;
 mod writer;
 
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
-pub use palisade_sdk::Result;
 
 pub use self::calls::{Call, CallEnd, CallPart, Claim, EndedCall, JobState, StoredCall};
 pub use self::case::Case;
@@ -109,6 +107,8 @@ pub use self::standing::{Lookup, NewCases, Scope, Standing, Watermark};
 pub use self::totals::{Counts, NamedModel, Overview, RankedDecision, Totals};
 pub use self::vacuum::Vacuum;
 
+pub use palisade_sdk::Result;
+
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 fn damaged(detail: impl Display) -> Problem {
@@ -124,9 +124,4 @@ fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     Ok(bytes)
-}
-
-/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

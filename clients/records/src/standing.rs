@@ -14,7 +14,7 @@ use palisade_sdk::NewJob;
 use crate::chain_time::Clocks;
 use crate::open_references::StoredJob;
 use crate::sql::{Sql, SqlRow, SqlValue};
-use crate::{Case, Database, RecordId, Result, body, lock};
+use crate::{Case, Database, RecordId, Result, body};
 
 /// How many of a reference's newest records are compared, and how many bytes of them. Without a limit, a label
 /// that all requests share would make each lookup read the whole database.
@@ -160,11 +160,11 @@ impl Database {
 
     /// Drops what this process remembers of jobs that are closed, or whose input was erased.
     pub(crate) fn forget_closed_jobs(&self) -> Result<()> {
-        self.read(|sql| lock(self.open_references()).refresh(sql).map(drop))
+        self.read(|sql| self.open_references().lock().refresh(sql).map(drop))
     }
 
     fn in_open_jobs(&self, sql: &mut Sql, wanted: &Wanted<'_>) -> Result<Vec<(Case, StoredJob)>> {
-        let mut known = lock(self.open_references());
+        let mut known = self.open_references().lock();
         let mut jobs = known.refresh(sql)?;
         jobs.retain(|job| job.account == wanted.account && job.model == wanted.model);
         for job in &jobs {

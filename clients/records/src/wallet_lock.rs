@@ -5,19 +5,20 @@
 //! is cut off, therefore loses the lock.
 
 use std::fs::File;
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, ChainId};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::database::Connection;
 use crate::fair_lock::{FairLockGuard, WAIT_MAX};
 use crate::sql::Sql;
-use crate::{Database, Result, lock, sqlite, unavailable};
+use crate::{Database, Result, sqlite, unavailable};
 
 /// Well below the ten seconds after which the server ends a session.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -66,7 +67,7 @@ impl<'a> WalletLock<'a> {
 
     /// The connection on which the holder must commit.
     pub(crate) fn sql(&self) -> MutexGuard<'_, Connection> {
-        lock(&self.sql)
+        self.sql.lock()
     }
 }
 
@@ -106,7 +107,7 @@ fn start_heartbeat(sql: Arc<Mutex<Connection>>) -> Result<(Sender<()>, JoinHandl
     let beat = move || {
         // After an error the session is gone, which the holder's next statement reports.
         while stopped.recv_timeout(HEARTBEAT_INTERVAL) == Err(RecvTimeoutError::Timeout)
-            && lock(&sql).script("SELECT 1").is_ok()
+            && sql.lock().script("SELECT 1").is_ok()
         {}
     };
     let thread = thread::Builder::new().name("wallet-lock".to_owned()).spawn(beat);

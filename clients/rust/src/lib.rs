@@ -25,14 +25,6 @@ mod upload;
 mod verifier;
 mod wallet;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-pub use palisade_api::{self as api, ErrorCode, Problem};
-pub use palisade_model_files::{ModelFile, ModelReader, npy};
-pub use palisade_proof as proof;
-pub use palisade_protocol as protocol;
-pub use palisade_requests::{self as requests, Request, Response};
-
 pub use self::client::{Client, forget_chain, user_state_dir};
 pub use self::history::{Mirror, Mirrored};
 pub use self::jobs::{
@@ -57,10 +49,11 @@ pub use self::verifier::{
 };
 pub use self::wallet::Wallet;
 
+pub use palisade_api::{self as api, ErrorCode, Problem};
+pub use palisade_model_files::{ModelFile, ModelReader, npy};
+pub use palisade_proof as proof;
+pub use palisade_protocol as protocol;
+pub use palisade_requests::{self as requests, Request, Response};
+
 /// The result of an operation of this crate. Every error has a stable code and a hint.
 pub type Result<T, E = Problem> = std::result::Result<T, E>;
-
-/// Locks a mutex. No value in this crate is left inconsistent by a panic, so poisoning is ignored.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

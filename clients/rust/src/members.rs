@@ -6,7 +6,6 @@
 //! a listing never pushes its model.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use palisade_api::registry::RegistryEntry;
 use palisade_api::{ErrorCode, refuse};
@@ -15,8 +14,9 @@ use palisade_protocol::digest::{Address, Digest};
 use palisade_protocol::names::{ListingName, MemberName};
 use palisade_protocol::params::Access;
 use palisade_protocol::statement::Statement;
+use parking_lot::Mutex;
 
-use crate::{Client, ModelHandle, Result, Transport, lock};
+use crate::{Client, ModelHandle, Result, Transport};
 
 /// What a client has learnt about members.
 #[derive(Debug, Default)]
@@ -98,13 +98,13 @@ impl Client {
     /// `member.required` if only members may use the chain, and no known node counts the account as one.
     pub fn check_access(&self, address: Address) -> Result<()> {
         let is_open = self.genesis.params.access == Access::Open;
-        if is_open || lock(&self.members.accounts).contains(&address) {
+        if is_open || self.members.accounts.lock().contains(&address) {
             return Ok(());
         }
         self.member_of(address)?;
         // Only success is cached, so an account that becomes a member is accepted at once. The chain
         // refuses one that has left.
-        lock(&self.members.accounts).insert(address);
+        self.members.accounts.lock().insert(address);
         Ok(())
     }
 

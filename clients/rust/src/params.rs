@@ -1,7 +1,7 @@
 //! The chain's current parameters. Proposals can change prices and limits, so the client asks a
 //! node, and requires a proof for values that differ from the genesis.
 
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use palisade_api::chain::ChainParams;
@@ -10,8 +10,9 @@ use palisade_clock::Deadline;
 use palisade_ledger::state_proof::verify_params;
 use palisade_protocol::codec::decode_canonical;
 use palisade_protocol::params::Params;
+use parking_lot::Mutex;
 
-use crate::{Client, Result, Transport, faulty_node, lock};
+use crate::{Client, Result, Transport, faulty_node};
 
 /// Time for which the parameters are used without asking again.
 const PARAMS_AGE_MAX: Duration = Duration::from_secs(10);
@@ -31,13 +32,13 @@ impl Client {
     /// # Errors
     /// As [`faulty_node`] if the node names values that it cannot prove.
     pub fn params(&self) -> Result<Params> {
-        let known = match &*lock(&self.params.last) {
+        let known = match &*self.params.last.lock() {
             Some((params, until)) if !until.passed() => return Ok(params.clone()),
             Some((params, _)) => params.clone(),
             None => self.genesis.params.clone(),
         };
         let answer = {
-            let mut asking = lock(&self.params.asking);
+            let mut asking = self.params.asking.lock();
             let answer = asking.upgrade().filter(|it| it.get().is_none()).unwrap_or_default();
             *asking = Arc::downgrade(&answer);
             answer
@@ -45,7 +46,7 @@ impl Client {
         let ask = || {
             let params =
                 self.transport.on_any_ready_node(|node| self.params_at(node, known.clone()))?;
-            *lock(&self.params.last) = Some((params.clone(), Deadline::after(PARAMS_AGE_MAX)));
+            *self.params.last.lock() = Some((params.clone(), Deadline::after(PARAMS_AGE_MAX)));
             Ok(params)
         };
         answer.get_or_init(ask).clone()

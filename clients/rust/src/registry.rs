@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::amount::format_pal;
@@ -25,10 +24,11 @@ use palisade_protocol::params::{Access, ModelPrice, Params, counted_bytes};
 use palisade_protocol::tx::{RegisterModel, RemoveModel, TxBody};
 use palisade_protocol::units::Amount;
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 
 use crate::payments::{NonceSlot, Payment};
 use crate::transport::POLL_INTERVAL;
-use crate::{Client, Inclusion, ModelHandle, Result, SignedTx, Transport, Wallet, lock};
+use crate::{Client, Inclusion, ModelHandle, Result, SignedTx, Transport, Wallet};
 
 /// Without a limit, a client pays at most this multiple of the price in an empty registry. A small model
 /// reaches it when the registry is three quarters full.
@@ -294,7 +294,7 @@ impl Client {
     }
 
     pub(crate) fn forget_readiness(&self, root: Digest) {
-        lock(&self.ready_models).retain(|(other, _), _| *other != root);
+        self.ready_models.lock().retain(|(other, _), _| *other != root);
     }
 
     /// Whether jobs that name this model need a deposit of their own member.
@@ -331,12 +331,12 @@ impl Client {
 
     fn is_known_ready(&self, account: Option<Address>, model: &ModelHandle) -> bool {
         let key = self.readiness_key(account, model);
-        lock(&self.ready_models).get(&key).is_some_and(|until| !until.passed())
+        self.ready_models.lock().get(&key).is_some_and(|until| !until.passed())
     }
 
     fn note_ready(&self, account: Option<Address>, model: &ModelHandle) {
         let key = self.readiness_key(account, model);
-        let mut ready = lock(&self.ready_models);
+        let mut ready = self.ready_models.lock();
         ready.retain(|_, until| !until.passed());
         ready.insert(key, Deadline::after(READY_AGE_MAX));
     }

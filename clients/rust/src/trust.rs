@@ -7,7 +7,6 @@
 mod cache;
 
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem, refuse};
@@ -17,10 +16,11 @@ use palisade_protocol::history::{Checkpoint, HistoryPath, results_root};
 use palisade_protocol::light_client::{CatchUp, LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::units::TimeMs;
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 
 pub(crate) use self::cache::TRUSTED_DIR;
 use crate::transport::POLL_INTERVAL;
-use crate::{CheckpointSource, Client, Result, Transport, lock, optional};
+use crate::{CheckpointSource, Client, Result, Transport, optional};
 
 /// A header of this age or less needs no catching up.
 const RECENT: Duration = Duration::from_secs(60);
@@ -144,7 +144,7 @@ impl Client {
 
     /// The trusted header, which has not expired.
     pub(crate) fn trusted(&self) -> Result<TrustedHeader> {
-        let mut held = lock(&self.trust.header);
+        let mut held = self.trust.header.lock();
         if held.as_ref().is_none_or(|header| age(header.time_ms()) > RECENT) {
             // Another process may have caught up.
             let genesis = self.trust.origin().is_none().then_some(self.genesis());
@@ -182,7 +182,7 @@ impl Client {
         if self.has_expired(&header) {
             return Err(failed("its last block is older than the unbonding period"));
         }
-        self.advance(&mut lock(&self.trust.header), header.clone());
+        self.advance(&mut self.trust.header.lock(), header.clone());
         Ok(header)
     }
 
@@ -202,7 +202,7 @@ impl Client {
         step: impl FnOnce(&mut TrustedHeader) -> Result<T, TrustError>,
     ) -> Result<T> {
         let loaded = self.trusted()?;
-        let mut held = lock(&self.trust.header);
+        let mut held = self.trust.header.lock();
         let mut header = held.clone().unwrap_or(loaded);
         let result = step(&mut header);
         // Also after an error: a step may have verified some headers before it failed.

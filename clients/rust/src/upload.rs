@@ -5,7 +5,6 @@
 //! resumes without any record at the client.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::models::MISSING_CHUNKS_MAX;
@@ -15,8 +14,9 @@ use palisade_protocol::deposit::{FileProofHasher, NameHash};
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_protocol::manifest::{CHUNK_BYTES, FileDigest};
 use palisade_terminal::Task;
+use parking_lot::Mutex;
 
-use crate::{ModelFile, Result, Transport, faulty_node, lock};
+use crate::{ModelFile, Result, Transport, faulty_node};
 
 /// How often a node can make the client send a whole file.
 const ATTEMPTS: usize = 3;
@@ -176,13 +176,13 @@ impl<'a> Upload<'a> {
         connections: usize,
     ) -> Result<()> {
         let shared = Mutex::new(&mut *sending);
-        let next = || Some(lock(&shared)).filter(|it| it.failure.is_none())?.queue.pop();
+        let next = || Some(shared.lock()).filter(|it| it.failure.is_none())?.queue.pop();
         let work = || {
             while let Some((offset, hash)) = next() {
                 let outcome = self
                     .read(offset, &hash)
                     .and_then(|chunk| node.put_chunk(&hash, &chunk, self.model));
-                let mut sending = lock(&shared);
+                let mut sending = shared.lock();
                 if let Err(problem) = outcome {
                     sending.queue.push((offset, hash));
                     sending.failure.get_or_insert(problem);

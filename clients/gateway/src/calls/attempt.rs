@@ -6,19 +6,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use palisade_clock::steady_wall;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::units::TimeMs;
 use palisade_records::CallEnd;
+use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::delivery::Delivery;
 use super::identity::RetryIdentity;
 use super::origin::CallOrigin;
 use super::stored_calls::StoredCalls;
-use crate::lock;
 use crate::shared::error::HttpRefusal;
 use crate::shared::timing::OrderTiming;
 
@@ -58,7 +58,7 @@ impl CallLocks {
     }
 
     fn lock_for(self: &Arc<Self>, name: Digest) -> Arc<CallLock> {
-        let mut by_name = lock(&self.0);
+        let mut by_name = self.0.lock();
         by_name.get(&name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let call_lock =
                 Arc::new(CallLock { call_locks: self.clone(), name, mutex: Arc::default() });
@@ -70,7 +70,7 @@ impl CallLocks {
 
 impl Drop for CallLock {
     fn drop(&mut self) {
-        let mut by_name = lock(&self.call_locks.0);
+        let mut by_name = self.call_locks.0.lock();
         // A new attempt may have taken the name already.
         if by_name.get(&self.name).is_some_and(|call_lock| call_lock.strong_count() == 0) {
             by_name.remove(&self.name);
@@ -101,7 +101,7 @@ impl Attempt {
 
     /// Says which call ends with this attempt.
     pub(super) fn set_origin(&self, origin: CallOrigin) {
-        *lock(&self.origin) = Some(origin);
+        *self.origin.lock() = Some(origin);
     }
 
     /// Keeps the call from ending with this attempt, whose answer does not have the outputs yet.
@@ -111,11 +111,11 @@ impl Attempt {
 
     /// The orders of a call run at once, so the caller has waited for the one that ends last.
     pub(super) fn set_timing(&self, timing: Option<OrderTiming>) {
-        *lock(&self.timing) = timing;
+        *self.timing.lock() = timing;
     }
 
     pub(crate) fn timing(&self) -> Option<OrderTiming> {
-        lock(&self.timing).clone()
+        self.timing.lock().clone()
     }
 
     pub(super) fn set_earlier_answers(&self, count: usize) {
@@ -129,7 +129,7 @@ impl Attempt {
 
     /// Ends the turn. `refusal` is the handler's error, which may be about the outputs of a paid job.
     pub(crate) fn finish(self, refusal: Option<&HttpRefusal>) -> Delivery {
-        let origin = lock(&self.origin).filter(|_| !self.stays_open.load(Ordering::Relaxed));
+        let origin = self.origin.lock().filter(|_| !self.stays_open.load(Ordering::Relaxed));
         let Some(origin) = origin else { return Delivery::default() };
         let calls = self.calls;
         let Some(refusal) = refusal else {
@@ -161,6 +161,6 @@ mod tests {
         assert!(try_turn(2).is_some());
         drop(first);
         assert!(try_turn(1).is_some());
-        assert!(lock(&call_locks.0).is_empty());
+        assert!(call_locks.0.lock().is_empty());
     }
 }

@@ -1,15 +1,14 @@
 //! [`CaseLookups`]: looks the cases of concurrent calls up together, because most calls have only one.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use palisade_api::ErrorCode;
 use palisade_records::{Case, Database, Lookup, Scope};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::stored_calls::LOOKUP_PAUSE;
 use super::task_ended;
-use crate::lock;
 use crate::shared::blocking;
 use crate::shared::error::Result;
 
@@ -37,7 +36,7 @@ impl CaseLookups {
             return Ok(blocking::on_database(move || database.look_up(&scope, &cases)).await??);
         }
         let (reply, found) = oneshot::channel();
-        lock(&self.waiting).entry(scope).or_default().push((cases, reply));
+        self.waiting.lock().entry(scope).or_default().push((cases, reply));
         self.has_waiting.notify_one();
         found.await.map_err(task_ended)?
     }
@@ -45,7 +44,7 @@ impl CaseLookups {
     pub(super) async fn look_up_for_ever(&self) {
         loop {
             self.has_waiting.notified().await;
-            let waiting = std::mem::take(&mut *lock(&self.waiting));
+            let waiting = std::mem::take(&mut *self.waiting.lock());
             for (scope, calls) in waiting {
                 let database = self.database.clone();
                 // After a panic the replies are dropped, which tells the calls.

@@ -4,7 +4,7 @@
 //! its claims are proven to have no answer. An open job is finished with the bytes that were signed for it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use palisade_api::{ErrorCode, Problem};
@@ -13,15 +13,16 @@ use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
 use palisade_records::{Case, Claim, JobState, Persistence, RecordId};
 use palisade_requests::RequestError;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::origin::{CallHistory, CallOrigin};
 use super::output_memory::OutputMemory;
+use crate::Gateway;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::receipt::FinishedRequest;
 use crate::shared::request_id::RequestId;
-use crate::{Gateway, lock};
 
 /// How often a job that another attempt has left open is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -201,7 +202,7 @@ fn download(
             let answer = answers.get(id.index as usize);
             *proof = answer.map(|answer| answer.proof_without_request()).transpose()?;
             if let Some(proof) = proof {
-                lock(&payer.unstored).add(proof);
+                payer.unstored.lock().add(proof);
             }
         }
     }
@@ -213,7 +214,7 @@ impl Recoveries {
     /// Returns whether it is closed.
     pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<bool> {
         let check = {
-            let mut checks = lock(&self.0);
+            let mut checks = self.0.lock();
             // A finished check is not shared, because the job may have ended since.
             checks.retain(|_, check| check.upgrade().is_some_and(|check| !check.initialized()));
             let check: Arc<_> = checks.get(&job).and_then(Weak::upgrade).unwrap_or_default();

@@ -5,17 +5,18 @@
 //! delays or drops their responses.
 
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_keystore::format::random;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
+use crate::Gateway;
 use crate::calls::request::HttpRequest;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::response::HttpResponse;
-use crate::{Gateway, lock};
 
 /// A way in which a request fails. The page "Test your application" of the book describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -95,7 +96,7 @@ impl Faults {
 
     /// A value that changes with each `forget_requests`.
     pub(crate) fn test_id(&self) -> Option<[u8; 8]> {
-        *lock(&self.test_id)
+        *self.test_id.lock()
     }
 }
 
@@ -116,7 +117,7 @@ pub(crate) async fn set_fault(
         return Err(HttpRefusal::new(RefusalCode::LocalOnly, text));
     }
     if wanted.forget_requests {
-        *lock(&gateway.faults.test_id) = Some(random()?);
+        *gateway.faults.test_id.lock() = Some(random()?);
     }
     let FaultState { failed_requests, .. } =
         gateway.faults.state.send_replace(FaultState { wanted, failed_requests: 0 });

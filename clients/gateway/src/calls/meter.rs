@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_api::amount::format_pal;
 use palisade_api::{ErrorCode, Problem};
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
 use palisade_protocol::units::Amount;
 use palisade_sdk::{AccountLock, Change, JobEnding, Journal, NewPayment, StoredTx};
+use parking_lot::Mutex;
 
-use crate::lock;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::metrics::Metrics;
 use crate::shared::timing::OrderClock;
@@ -67,18 +67,18 @@ struct MeteredLock<'a> {
 
 impl RunningMeters {
     pub(super) fn enter<'a>(&'a self, meter: &'a Arc<Meter>) -> RunningGuard<'a> {
-        lock(&self.0).push(meter.clone());
+        self.0.lock().push(meter.clone());
         RunningGuard { all: self, meter }
     }
 
     pub(super) fn has_large_job(&self, job: JobId) -> bool {
-        lock(&self.0).iter().any(|meter| lock(&meter.state).large_job == Some(job))
+        self.0.lock().iter().any(|meter| meter.state.lock().large_job == Some(job))
     }
 }
 
 impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.all.0).retain(|meter| !Arc::ptr_eq(meter, self.meter));
+        self.all.0.lock().retain(|meter| !Arc::ptr_eq(meter, self.meter));
     }
 }
 
@@ -89,7 +89,7 @@ impl CallBudget {
     }
 
     fn add(&self, amount: Amount) -> Result<()> {
-        let mut total = lock(&self.total);
+        let mut total = self.total.lock();
         check_request_limit(total.saturating_add(amount), self.limit)?;
         *total = total.saturating_add(amount);
         Ok(())
@@ -164,19 +164,19 @@ impl Meter {
 
     /// The last job that was committed. A node may have it.
     pub(super) fn last_job(&self) -> Option<JobId> {
-        lock(&self.state).last_job
+        self.state.lock().last_job
     }
 
     pub(super) fn take_refusal(&self) -> Option<HttpRefusal> {
-        lock(&self.state).refusal.take()
+        self.state.lock().refusal.take()
     }
 
     pub(super) fn with_clock<T>(&self, action: impl FnOnce(&mut OrderClock) -> T) -> T {
-        action(&mut lock(&self.state).clock)
+        action(&mut self.state.lock().clock)
     }
 
     fn allow(&self, payment: &NewPayment<'_>) -> Result<(), Problem> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(job) = payment.job {
             state.large_job = (job.input.len() > SMALL_INPUT_BYTES_MAX).then_some(job.id);
         }
@@ -193,7 +193,7 @@ impl Meter {
     }
 
     fn note_committed(&self, payment: &NewPayment<'_>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         // A rejected transaction is committed again when it is repeated, but was signed only once.
         if !state.committed.insert(payment.tx.id) {
             return;

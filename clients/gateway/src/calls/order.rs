@@ -24,11 +24,11 @@ use super::meter::{
 };
 use super::origin::CallOrigin;
 use super::output_memory::OutputMemory;
+use crate::Gateway;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::receipt::FinishedRequest;
 use crate::shared::timing::{OrderClock, OrderTiming};
-use crate::{Gateway, lock};
 
 /// An upper bound on the bytes of a job's transaction.
 const TX_BYTES: usize = 512;
@@ -362,7 +362,7 @@ impl RunningOrder<'_> {
         let finished = finished.collect::<Result<Vec<_>>>()?;
         // The database has neither half of these proofs, so they are kept in memory for a retry.
         if self.order.storage() == Persistence::Unstored {
-            let mut unstored = lock(&payer.unstored);
+            let mut unstored = payer.unstored.lock();
             for one in &finished {
                 unstored.add(&one.proof);
             }

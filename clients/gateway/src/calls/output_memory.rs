@@ -3,12 +3,12 @@
 //! The expected size is reserved before the job is paid, so a call that is too large costs nothing.
 //! If an output is larger than expected, the rest is reserved before it is read.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_requests::{Card, Request, RequestBody, Task};
+use parking_lot::Mutex;
 
 use crate::calls::request::HttpRequest;
-use crate::lock;
 use crate::shared::error::Result;
 use crate::shared::memory::Reservation;
 
@@ -55,7 +55,7 @@ impl OutputMemory {
     }
 
     fn beyond_expected(&self, bytes: usize) -> usize {
-        let mut expected = lock(&self.expected);
+        let mut expected = self.expected.lock();
         // The jobs of a call use up one estimate together, and only what exceeds it is reserved again.
         let unexpected = bytes.saturating_sub(*expected);
         *expected = expected.saturating_sub(bytes);

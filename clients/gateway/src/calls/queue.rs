@@ -6,23 +6,24 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
 use palisade_requests::{Card, Request, Task};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::order::{CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms};
 use super::{run_order, task_ended};
+use crate::Gateway;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::HttpRefusal;
 use crate::shared::receipt::FinishedRequest;
 use crate::shared::request_id::RequestId;
-use crate::{Gateway, lock};
 
 /// How many jobs of a model run before its calls wait for each other. A full job starts regardless, because
 /// waiting could not make it larger.
@@ -179,7 +180,7 @@ impl Queues {
         let call = QueuedCall { served: served.clone(), share, reply };
         gateway.metrics.calls_queued.inc();
         // The server admits a fixed number of requests, which bounds the queue.
-        drop(lock(&self.0).entry(served.key).or_insert_with(start_task).send((call, size)));
+        drop(self.0.lock().entry(served.key).or_insert_with(start_task).send((call, size)));
         outcome.await.unwrap_or_else(|error| task_ended(error).into())
     }
 }

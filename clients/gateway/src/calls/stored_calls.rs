@@ -3,17 +3,16 @@
 //! Every call needs both, so one task does each for all that are waiting, with one statement or transaction.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::ErrorCode;
 use palisade_protocol::units::TimeMs;
 use palisade_records::{CallEnd, Database, EndedCall, Persistence, StoredCall};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::origin::CallOrigin;
 use super::{task_ended, unstored};
-use crate::lock;
 use crate::shared::blocking;
 use crate::shared::error::Result;
 use crate::shared::timing::in_ms;
@@ -58,9 +57,9 @@ impl StoredCalls {
         // These are read first, because an end leaves the map only after the database has it.
         let of_key = (key, [0; 32])..=(key, [u8::MAX; 32]);
         let ends: Vec<_> =
-            lock(&self.unwritten_ends).range(of_key).map(|(id, it)| (id.1, it.end)).collect();
+            self.unwritten_ends.lock().range(of_key).map(|(id, it)| (id.1, it.end)).collect();
         let (reply, found) = oneshot::channel();
-        lock(&self.lookups).push((key, reply));
+        self.lookups.lock().push((key, reply));
         self.has_lookups.notify_one();
         let mut stored = found.await.map_err(task_ended)??;
         if let Some(StoredCall::Known { call, end: end @ None, .. }) = &mut stored {
@@ -81,14 +80,14 @@ impl StoredCalls {
         };
         let wipe_at = needed_for.map(|time| at.saturating_add(TimeMs(in_ms(time))));
         let ended = EndedCall { call: origin.call, end, wipe_at };
-        lock(&self.unwritten_ends).entry((origin.call.key, origin.call.salt)).or_insert(ended);
+        self.unwritten_ends.lock().entry((origin.call.key, origin.call.salt)).or_insert(ended);
         self.has_ends.notify_one();
     }
 
     pub(super) async fn look_up_for_ever(&self) {
         loop {
             self.has_lookups.notified().await;
-            let lookups = std::mem::take(&mut *lock(&self.lookups));
+            let lookups = std::mem::take(&mut *self.lookups.lock());
             let (keys, replies): (Vec<_>, Vec<_>) = lookups.into_iter().unzip();
             if keys.is_empty() {
                 continue;
@@ -136,13 +135,13 @@ impl StoredCalls {
     }
 
     pub(super) async fn write_ends(&self) -> Result<()> {
-        let (ids, ends): (Vec<_>, Vec<_>) = lock(&self.unwritten_ends).clone().into_iter().unzip();
+        let (ids, ends): (Vec<_>, Vec<_>) = self.unwritten_ends.lock().clone().into_iter().unzip();
         if ends.is_empty() {
             return Ok(());
         }
         let database = self.database.clone();
         blocking::on_database(move || database.end_calls(&ends)).await??;
-        let mut unwritten = lock(&self.unwritten_ends);
+        let mut unwritten = self.unwritten_ends.lock();
         // Only those that were written are removed, because others may have been added meanwhile.
         for id in &ids {
             unwritten.remove(id);

@@ -9,7 +9,6 @@ use palisade_proof::Proof;
 use palisade_records::{RecordId, UNSTORED_AGE_MAX};
 
 use super::Payer;
-use crate::lock;
 use crate::shared::request_id::RequestId;
 
 pub(super) const AGE_MAX: Duration = UNSTORED_AGE_MAX;
@@ -45,7 +44,7 @@ impl Payer {
     /// The proofs of recent requests with `store: false` that this process has answered, unless any process
     /// has erased them. This blocks.
     pub(crate) fn unstored_proofs(&self, ids: &[RequestId]) -> Result<Vec<Option<Proof>>, Problem> {
-        let held = Vec::from_iter(ids.iter().map(|id| lock(&self.unstored).get(id).cloned()));
+        let held = Vec::from_iter(ids.iter().map(|id| self.unstored.lock().get(id).cloned()));
         let erased = self.database.erased_among(held.iter().flatten().map(Arc::as_ref))?;
         let unless_erased = |proof: Option<Arc<Proof>>| {
             proof.filter(|proof| !erased.contains(&RecordId::of(proof))).map(Arc::unwrap_or_clone)
@@ -55,13 +54,13 @@ impl Payer {
 
     /// Drops those that are too old, or were erased. This blocks.
     pub(crate) fn forget_unstored(&self) -> Result<(), Problem> {
-        lock(&self.unstored).remove_expired(palisade_clock::now());
-        let held = Vec::from_iter(lock(&self.unstored).values.values().cloned());
+        self.unstored.lock().remove_expired(palisade_clock::now());
+        let held = Vec::from_iter(self.unstored.lock().values.values().cloned());
         let erased = self.database.erased_among(held.iter().map(Arc::as_ref))?;
         if erased.is_empty() {
             return Ok(());
         }
-        lock(&self.unstored).remove_if(|proof| erased.contains(&RecordId::of(proof)));
+        self.unstored.lock().remove_if(|proof| erased.contains(&RecordId::of(proof)));
         self.database.erase_unstored(&erased)
     }
 }

@@ -1,7 +1,7 @@
 //! [`Catalog`]: the models that may be used, each opened when it is first needed. Their weights stay on disk.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_models::ModelStore;
@@ -11,8 +11,8 @@ use palisade_protocol::names::ListingName;
 use palisade_records::Filter;
 use palisade_requests::{Card, Task};
 use palisade_sdk::{ModelHandle, Transport};
+use parking_lot::Mutex;
 
-use crate::lock;
 use crate::shared::blocking::on_nodes;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 
@@ -307,12 +307,12 @@ impl Catalog {
     /// fuel from its jobs.
     pub(crate) fn add(&self, model: ModelHandle) -> Arc<ServedModel> {
         let served = Arc::new(ServedModel { has_trials: false, ..ServedModel::new(model) });
-        lock(&self.added).insert(served.root, served.clone());
+        self.added.lock().insert(served.root, served.clone());
         served
     }
 
     pub(crate) fn added(&self, root: &Digest) -> Option<Arc<ServedModel>> {
-        lock(&self.added).get(root).cloned()
+        self.added.lock().get(root).cloned()
     }
 
     /// The named model, or else the only one for the task.
@@ -373,7 +373,7 @@ impl Catalog {
         let is_current = |served: &Arc<ServedModel>| {
             !served.model.file.is_empty() || !self.store.contains(&served.root)
         };
-        let known = lock(&self.listed).get(name).cloned();
+        let known = self.listed.lock().get(name).cloned();
         if let Some(served) = known.filter(is_current) {
             return Ok(served);
         }
@@ -386,7 +386,7 @@ impl Catalog {
 
     fn keep_listed(&self, name: &ListingName, model: ModelHandle) -> Arc<ServedModel> {
         let served = Arc::new(ServedModel::new(model));
-        let mut listed = lock(&self.listed);
+        let mut listed = self.listed.lock();
         if self.allowed.is_none() && listed.len() >= LISTINGS_MAX {
             listed.pop_last();
         }
@@ -395,11 +395,11 @@ impl Catalog {
     }
 
     fn load(&self, root: &Digest) -> Result<Arc<ServedModel>, Problem> {
-        if let Some(served) = self.added(root).or_else(|| lock(&self.imported).get(root).cloned()) {
+        if let Some(served) = self.added(root).or_else(|| self.imported.lock().get(root).cloned()) {
             return Ok(served);
         }
         let served = Arc::new(ServedModel::new(self.store.load(root)?));
-        lock(&self.imported).insert(*root, served.clone());
+        self.imported.lock().insert(*root, served.clone());
         Ok(served)
     }
 }

@@ -2,12 +2,11 @@
 //! paid for.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use palisade_protocol::digest::{Digest, sha256};
 use palisade_requests::{Card, Generation, JSON_BYTES_MAX, Prompt, Request, RequestBody, Task};
+use parking_lot::Mutex;
 
-use crate::lock;
 use crate::models::catalog::ServedModel;
 use crate::shared::blocking::on_cpu;
 use crate::shared::error::{HttpRefusal, Result};
@@ -55,7 +54,7 @@ impl Checks {
         let tools = if let Prompt::Chat(chat) = &generation.prompt { &chat.tools } else { &None };
         let constraint = serde_json::to_vec(&(&generation.format, tools));
         let key = sha256(&constraint.expect("all keys are strings"));
-        if lock(&self.supported).contains(&key) {
+        if self.supported.lock().contains(&key) {
             return Ok(());
         }
         let _turn = self.compiling.lock().await;
@@ -63,7 +62,7 @@ impl Checks {
         if let Err((member, error)) = on_cpu(move || compile(generation)).await? {
             return Err(HttpRefusal::unsupported(&(fields.name)(at, member), error));
         }
-        let mut supported = lock(&self.supported);
+        let mut supported = self.supported.lock();
         if supported.len() == CONSTRAINTS_MAX {
             supported.clear();
         }

@@ -1,7 +1,5 @@
 //! [`TrialRunner`]: runs a model on this machine, when the SDK has no other way to find a fuel limit.
 
-use std::sync::Mutex;
-
 use palisade_api::{ErrorCode, Problem, refuse};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::decode_output;
@@ -10,8 +8,7 @@ use palisade_protocol::statement::JobLimits;
 use palisade_protocol::units::Fuel;
 use palisade_requests::{Request, RequestError, Response};
 use palisade_sdk::{JobInput, ModelHandle, Result, TrialRun};
-
-use crate::lock;
+use parking_lot::Mutex;
 
 /// What the tensors of a run may take, besides a multiple of the model's size. A job may take gigabytes,
 /// and a few bytes of input can ask for them.
@@ -42,7 +39,7 @@ impl TrialRunner {
     }
 
     pub(crate) fn check(&self, model: &ModelHandle) -> Result<()> {
-        lock(&self.0).check(model)
+        self.0.lock().check(model)
     }
 }
 
@@ -54,7 +51,7 @@ impl TrialRun for TrialRunner {
             output_bytes: params.output_bytes_max,
             memory_bytes: params.job_mem_bytes_max.min(bytes_max),
         };
-        let engine = lock(&self.0);
+        let engine = self.0.lock();
         let input = JobInput::new(&JobSecret([0; JobSecret::LEN]), requests, limits)?;
         let (fuel, output) = engine.run(model, &input.bundle, limits)?;
         for record in

@@ -4,7 +4,7 @@
 //! in memory, so that no number of calls, with right or wrong tokens, causes more queries.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use palisade_api::{ErrorCode, Problem};
@@ -14,8 +14,8 @@ use palisade_protocol::digest::{Digest, sha256};
 use palisade_records::Database;
 use palisade_records::access_log::{Principal, Refusals};
 use palisade_records::tokens::{OWNER_NAME, TokenRole, ValidTokens};
+use parking_lot::Mutex;
 
-use crate::lock;
 use crate::server::routes::Route;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
@@ -71,7 +71,7 @@ impl AccessControl {
     /// Accepts the named tokens of the database from now on. Fails for a server that can never keep the
     /// records.
     pub(crate) fn follow_tokens(self: &Arc<Self>, database: Database) -> Result<(), Problem> {
-        *lock(&self.named) = NamedTokens::NotLoaded;
+        *self.named.lock() = NamedTokens::NotLoaded;
         let access = self.clone();
         let (first_load, first_load_ended) = mpsc::channel();
         blocking::spawn("tokens", move || {
@@ -102,7 +102,7 @@ impl AccessControl {
                 return Err(problem);
             }
         };
-        *lock(&self.named) = NamedTokens::Loaded { tokens, at };
+        *self.named.lock() = NamedTokens::Loaded { tokens, at };
         Ok(())
     }
 
@@ -151,7 +151,7 @@ impl AccessControl {
         if sha256(token) == self.owner {
             return Ok(Some((OWNER_NAME.to_owned(), TokenRole::Owner)));
         }
-        match &*lock(&self.named) {
+        match &*self.named.lock() {
             NamedTokens::Ignored => Ok(None),
             NamedTokens::Loaded { tokens, at } if at.elapsed() <= COPY_AGE_MAX => {
                 Ok(tokens.find(token).map(|token| (token.name.clone(), token.role)))

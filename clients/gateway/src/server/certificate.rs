@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_keystore::file::{self, as_file_problem};
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -13,7 +14,6 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::lock;
 use crate::server::options::invalid_file;
 
 pub(crate) struct Certificate {
@@ -34,7 +34,7 @@ impl Certificate {
     /// Reads the files again, for new connections. After an error, the previous certificate stays.
     pub(super) fn reload(&self) -> Result<(), Problem> {
         let renewed = read_files(&self.certificate_file, &self.key_file)?;
-        *lock(&self.current) = renewed;
+        *self.current.lock() = renewed;
         Ok(())
     }
 
@@ -57,7 +57,7 @@ fn read_files(certificate: &Path, key: &Path) -> Result<Arc<CertifiedKey>, Probl
 
 impl ResolvesServerCert for Certificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(lock(&self.current).clone())
+        Some(self.current.lock().clone())
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use palisade_api::{ErrorCode, Problem};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-use crate::lock;
 use crate::shared::error::{HttpRefusal, Result};
 
 /// One for each job in flight, and some for the questions of other calls.
@@ -89,7 +89,7 @@ impl ThreadPool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T> {
         let (sender, result) = oneshot::channel();
-        lock(&self.0.waiting).push_back(Box::new(move || drop(sender.send(work()))));
+        self.0.waiting.lock().push_back(Box::new(move || drop(sender.send(work()))));
         self.0.has_work.notify_one();
         result.await.map_err(|_| HttpRefusal::panicked())
     }
@@ -105,12 +105,12 @@ impl WorkQueue {
     }
 
     fn next(&self) -> BlockingWork {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         loop {
             if let Some(work) = waiting.pop_front() {
                 return work;
             }
-            waiting = self.has_work.wait(waiting).unwrap_or_else(PoisonError::into_inner);
+            self.has_work.wait(&mut waiting);
         }
     }
 }

@@ -1,12 +1,13 @@
 //! [`Memory`]: the budget that all requests share. A request reserves memory before it allocates it, and
 //! waits if there is none. Large requests leave a part of the budget to small ones.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::lock;
+use parking_lot::Mutex;
+
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 
 const BYTES_MAX: usize = 448 << 20;
@@ -48,12 +49,12 @@ impl Memory {
     }
 
     pub(crate) fn reserved(&self) -> usize {
-        lock(&self.0).reserved
+        self.0.lock().reserved
     }
 
     /// Whether a request has lacked memory within this time.
     pub(crate) fn was_short_within(&self, time: Duration) -> bool {
-        lock(&self.0).last_shortage.is_some_and(|at| at.elapsed() < time)
+        self.0.lock().last_shortage.is_some_and(|at| at.elapsed() < time)
     }
 }
 
@@ -106,7 +107,7 @@ impl Reservation {
         if self.try_add(bytes, level) {
             return Ok(None);
         }
-        let mut budget = lock(&self.memory.0);
+        let mut budget = self.memory.0.lock();
         // A handler never waits for what the earlier waiters hold, so they cannot deadlock.
         if budget.waiting >= WAITING_MAX || budget.waiting_bytes + held + bytes > level {
             return Err(exhausted());
@@ -123,7 +124,7 @@ impl Reservation {
     }
 
     fn try_add(&self, bytes: usize, level: usize) -> bool {
-        let mut budget = lock(&self.memory.0);
+        let mut budget = self.memory.0.lock();
         let fits = budget.reserved + bytes <= level;
         if fits {
             budget.reserved += bytes;
@@ -141,7 +142,7 @@ impl Reservation {
         if self.bytes.load(Relaxed) > bytes + SMALL_BYTES_MAX {
             palisade_heap::trim();
         }
-        let mut budget = lock(&self.memory.0);
+        let mut budget = self.memory.0.lock();
         budget.reserved = budget.reserved + bytes - self.bytes.swap(bytes, Relaxed);
     }
 }
@@ -172,7 +173,7 @@ impl MemoryWaiter<'_> {
 
 impl Drop for MemoryWaiter<'_> {
     fn drop(&mut self) {
-        let mut budget = lock(&self.reservation.memory.0);
+        let mut budget = self.reservation.memory.0.lock();
         budget.waiting -= 1;
         budget.waiting_bytes -= self.held;
     }

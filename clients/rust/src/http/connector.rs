@@ -194,13 +194,11 @@ impl Router {
             register_shutdown: Arc::clone(&target.register_shutdown),
         };
         let to_proxy = self.connect_directly(&DefaultConnector::default(), &first_hop)?;
-        let to_proxy = std::sync::Mutex::new(Some(to_proxy));
+        let to_proxy = parking_lot::Mutex::new(Some(to_proxy));
         let with_proxy = Agent::config_builder().proxy(Some(proxy.clone())).build();
         let tunnel = ConnectionDetails {
             config: &with_proxy,
-            run_connector: Arc::new(move |_| {
-                crate::lock(&to_proxy).take().ok_or(Error::ConnectionFailed)
-            }),
+            run_connector: Arc::new(move |_| to_proxy.lock().take().ok_or(Error::ConnectionFailed)),
             ..self.details(target)
         };
         let tunnel = ConnectProxyConnector::default().connect(&tunnel, None::<()>)?;

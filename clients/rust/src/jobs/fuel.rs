@@ -16,17 +16,17 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Mutex;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::FUEL_STEP;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::Fuel;
 use palisade_requests::{Card, Request, RequestBody, Response};
+use parking_lot::Mutex;
 
 use super::batch::Batch;
 use super::{JobOrder, JobResult};
-use crate::{ModelHandle, Result, lock};
+use crate::{ModelHandle, Result};
 
 /// The most models whose fuel is remembered, and the most shapes of each. The oldest is dropped first.
 const MODELS_MAX: usize = 64;
@@ -186,7 +186,7 @@ impl FuelPolicy {
             _ => Vec::new(),
         };
         let key = (batch.model.root(), outputs);
-        let mut models = lock(&self.0);
+        let mut models = self.0.lock();
         let position = models.iter().position(|(other, _)| *other == key).unwrap_or_else(|| {
             models.truncate(MODELS_MAX - 1);
             models.push_front((key, FuelHistory::default()));

@@ -6,16 +6,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use palisade_api::events::{Event, EventFields, JobEvent};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, JobId};
 use palisade_protocol::units::Height;
+use parking_lot::Mutex;
 
+use crate::Transport;
 use crate::transport::Watching;
-use crate::{Transport, lock};
 
 /// A stream is closed once nobody has waited on it for this time.
 const UNUSED_MAX: Duration = Duration::from_secs(30);
@@ -80,14 +81,14 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        lock(&self.notices.0).waiters.remove(&self.key);
+        self.notices.0.lock().waiters.remove(&self.key);
     }
 }
 
 impl Notices {
     /// Registers a waiter. `wake` gets a message with the job's notice.
     pub(super) fn subscribe(self: &Arc<Self>, job: JobId, wake: &Sender<()>) -> Subscription {
-        let mut tables = lock(&self.0);
+        let mut tables = self.0.lock();
         tables.last_serial += 1;
         let key = (job, tables.last_serial);
         let notice = Arc::new(OnceLock::new());
@@ -104,7 +105,7 @@ impl Notices {
         account: Address,
         height: Height,
     ) {
-        let mut tables = lock(&self.0);
+        let mut tables = self.0.lock();
         match tables.streams.get_mut(&account) {
             Some(stream) => {
                 stream.height = height;
@@ -116,18 +117,18 @@ impl Notices {
 
     /// Whether notices for the jobs of this account can be expected.
     pub(super) fn is_listening(&self, account: &Address) -> bool {
-        lock(&self.0).streams.get(account).is_some_and(|stream| !stream.has_failed)
+        self.0.lock().streams.get(account).is_some_and(|stream| !stream.has_failed)
     }
 
     /// Watches the node whose stream is read for this account. A frozen node's stream looks like an idle one.
     pub(super) fn watch_stream(&self, account: &Address) -> Option<Watching> {
-        lock(&self.0).streams.get(account).map(|stream| stream.node.watch())
+        self.0.lock().streams.get(account).map(|stream| stream.node.watch())
     }
 
     /// Records whether the stream has announced a job that is proven to be decided, and changes to
     /// the next node if it keeps failing to.
     pub(super) fn record_announcement(self: &Arc<Self>, account: Address, was_announced: bool) {
-        let mut tables = lock(&self.0);
+        let mut tables = self.0.lock();
         let Some(stream) = tables.streams.get_mut(&account).filter(|stream| !stream.has_failed)
         else {
             return;
@@ -193,7 +194,7 @@ impl StreamReader {
     /// Wakes the waiters of a job and changes the stream's row; `None` if this thread is to end.
     fn update(&self, notice: Option<Notice>, change: impl FnOnce(&mut NoticeStream)) -> Option<()> {
         let notices = self.notices.upgrade()?;
-        let mut tables = lock(&notices.0);
+        let mut tables = notices.0.lock();
         let stream = tables.streams.get_mut(&self.account)?;
         if stream.serial != self.serial {
             return None;

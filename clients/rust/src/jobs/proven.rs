@@ -1,7 +1,6 @@
 //! [`ProvenJob`], which only verification constructs.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
 use palisade_api::amount::format_pal;
 use palisade_api::jobs::{FailureReason, Job, JobStatus, PaymentState};
@@ -15,11 +14,12 @@ use palisade_protocol::light_client::{LightBlock, TrustError, TrustedHeader};
 use palisade_protocol::manifest::ModelManifest;
 use palisade_protocol::statement::{AttestedRun, Statement};
 use palisade_protocol::units::Amount;
+use parking_lot::Mutex;
 
 use super::attempts::PriorCosts;
 use crate::transport::{EncodedStatement, decode_hex};
 use crate::trust::false_proof;
-use crate::{Client, JobResult, Result, Transport, lock, not_proven};
+use crate::{Client, JobResult, Result, Transport, not_proven};
 
 /// Number of [`Certified`] checkpoints. A client's jobs end roughly in the order of their blocks.
 const CERTIFIED_KEPT: usize = 8;
@@ -47,7 +47,7 @@ impl Client {
             );
         }
         // The lock is held, so that threads with the same new header wait for the first.
-        let mut certified = lock(&self.certified);
+        let mut certified = self.certified.lock();
         if certified.contains(&proof.checkpoint()) {
             return Ok(accept(proof));
         }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use palisade_api::amount::{format_pal, parse_amount};
@@ -18,13 +17,14 @@ use palisade_protocol::limits::JOB_EXPIRY_BLOCKS_MAX;
 use palisade_protocol::manifest::{ManifestRef, ModelKind};
 use palisade_protocol::params::{Access, Lane, Params};
 use palisade_protocol::units::{Amount, Fuel, Height};
+use parking_lot::Mutex;
 
 use super::attempts::PriorCosts;
 use super::batch::Batch;
 use super::fuel::limit_max;
 use super::{EXPIRY_BLOCKS, JobOrder};
 use crate::registry::PushCost;
-use crate::{Client, Result, lock};
+use crate::{Client, Result};
 
 /// Time for which a node's price is used for further jobs of the same size.
 const PRICE_AGE_MAX: Duration = Duration::from_secs(10);
@@ -176,7 +176,7 @@ impl Client {
         let model_bytes = spec.model.file_bytes;
         let input_bytes = spec.input.file_bytes;
         let key = (spec.fuel_limit, spec.model_root(), input_bytes);
-        if let Some((price, _)) = lock(prices).get(&key).filter(|(_, until)| !until.passed()) {
+        if let Some((price, _)) = prices.lock().get(&key).filter(|(_, until)| !until.passed()) {
             return Ok(price.clone());
         }
         let output_bytes = Some(spec.params.out_bytes);
@@ -195,7 +195,7 @@ impl Client {
         }
         // With too high a price, one node could lock any amount in escrow.
         price.max_price = price.max_price.min(params.price_min(spec, seats_max(params)));
-        let mut prices = lock(prices);
+        let mut prices = prices.lock();
         prices.retain(|_, (_, until)| !until.passed());
         prices.insert(key, (price.clone(), Deadline::after(PRICE_AGE_MAX)));
         Ok(price)
@@ -203,8 +203,8 @@ impl Client {
 
     /// Makes the next job ask for its price again. A rejected job may have had an outdated one.
     pub(crate) fn forget_prices(&self) {
-        lock(&self.preparations.prices).clear();
-        *lock(&self.params.last) = None;
+        self.preparations.prices.lock().clear();
+        *self.params.last.lock() = None;
     }
 }
 

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use palisade_api::{ErrorCode, refuse};
 use palisade_protocol::digest::{Digest, JobId};
 use palisade_protocol::job::JobSecret;
 use palisade_protocol::job_files::{decode_input, decode_output, encode_output, root_of_output};
 use palisade_protocol::statement::{JobLimits, Statement};
+use parking_lot::Mutex;
 
-use crate::{Client, ModelHandle, Result, lock};
+use crate::{Client, ModelHandle, Result};
 
 /// The engine and the models of this machine. This crate has no engine; `palisade-models` implements this.
 pub trait LocalModels: Send + Sync {
@@ -41,7 +42,7 @@ impl fmt::Debug for Recomputer {
 
 impl Recomputer {
     fn model(&self, root: &Digest) -> Option<ModelHandle> {
-        let offered = lock(&self.offered).get(root).cloned();
+        let offered = self.offered.lock().get(root).cloned();
         offered.or_else(|| self.local.find(root))
     }
 
@@ -77,7 +78,7 @@ impl Client {
     /// or if the model has no file.
     pub fn add_local_model(&self, model: &ModelHandle) {
         if let Some(recomputer) = self.recomputer.as_ref().filter(|_| !model.file.is_empty()) {
-            lock(&recomputer.offered).insert(model.root(), model.clone());
+            recomputer.offered.lock().insert(model.root(), model.clone());
         }
     }
 
@@ -85,7 +86,7 @@ impl Client {
     #[must_use]
     pub fn can_recompute(&self, job: &JobId, model: &Digest) -> bool {
         let recomputer = self.recomputer.as_ref();
-        recomputer.is_some_and(|it| it.model(model).is_some() && !lock(&it.failed).contains(job))
+        recomputer.is_some_and(|it| it.model(model).is_some() && !it.failed.lock().contains(job))
     }
 
     /// Runs a job again, and returns the output that its statement commits to. `None` if the model is not
@@ -96,7 +97,7 @@ impl Client {
     pub fn recompute(&self, statement: &Statement, input: &[u8]) -> Result<Option<Vec<u8>>> {
         let Some(recomputer) = &self.recomputer else { return Ok(None) };
         let Some(model) = recomputer.model(&statement.model_root) else { return Ok(None) };
-        let mut failed = lock(&recomputer.failed);
+        let mut failed = recomputer.failed.lock();
         if failed.contains(&statement.job) {
             return Ok(None);
         }

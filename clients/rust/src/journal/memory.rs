@@ -1,13 +1,13 @@
 //! [`MemoryJournal`]: the journal of a client that was given none.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Condvar, Mutex, PoisonError};
 
 use palisade_keystore::format::random;
 use palisade_protocol::digest::{Address, ChainId, JobId, TxId};
+use parking_lot::{Condvar, Mutex};
 
 use super::{AccountLock, Change, JobEnding, Journal, StoredTx};
-use crate::{Result, lock};
+use crate::Result;
 
 type AccountKey = (ChainId, Address);
 
@@ -34,13 +34,14 @@ struct MemoryLock<'a> {
 impl Journal for MemoryJournal {
     fn lock(&self, chain: &ChainId, account: &Address) -> Result<Box<dyn AccountLock + '_>> {
         let key = (*chain, *account);
-        let locked = self.unlocked.wait_while(lock(&self.locked), |locked| locked.contains(&key));
-        locked.unwrap_or_else(PoisonError::into_inner).insert(key);
+        let mut locked = self.locked.lock();
+        self.unlocked.wait_while(&mut locked, |locked| locked.contains(&key));
+        locked.insert(key);
         Ok(Box::new(MemoryLock { journal: self, key }))
     }
 
     fn find_tx(&self, chain: &ChainId, id: &TxId) -> Result<Option<Vec<u8>>> {
-        let accounts = lock(&self.accounts);
+        let accounts = self.accounts.lock();
         let mut of_chain = accounts.iter().filter(|((other, _), _)| other == chain);
         let found = of_chain.find_map(|(_, account)| account.txs.get(id));
         Ok(found.filter(|tx| !tx.is_rejected).map(|tx| tx.bytes.clone()))
@@ -53,7 +54,7 @@ impl Journal for MemoryJournal {
 
 impl MemoryLock<'_> {
     fn with_account<T>(&self, action: impl FnOnce(&mut StoredAccount) -> T) -> T {
-        action(lock(&self.journal.accounts).entry(self.key).or_default())
+        action(self.journal.accounts.lock().entry(self.key).or_default())
     }
 }
 
@@ -81,7 +82,7 @@ impl AccountLock for MemoryLock<'_> {
 
 impl Drop for MemoryLock<'_> {
     fn drop(&mut self) {
-        lock(&self.journal.locked).remove(&self.key);
+        self.journal.locked.lock().remove(&self.key);
         self.journal.unlocked.notify_all();
     }
 }

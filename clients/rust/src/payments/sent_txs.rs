@@ -8,16 +8,16 @@
 //! the transactions nor asks a node for a nonce.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
 use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::{Address, ChainId, TxId};
 use palisade_protocol::job::JobSecret;
+use parking_lot::Mutex;
 
 use super::decisions::AccountView;
 use super::signed_tx::SignedTx;
-use crate::{AccountLock, Change, Client, JobEnding, NewPayment, Result, StoredTx, lock};
+use crate::{AccountLock, Change, Client, JobEnding, NewPayment, Result, StoredTx};
 
 /// The most rejected transactions of an account. The oldest is dropped first.
 const REJECTED_MAX: usize = 1_024;
@@ -64,7 +64,7 @@ pub(super) struct SentTxs<'a> {
 impl Accounts {
     /// Makes the next payment of an account ask a node for its nonce.
     pub(crate) fn forget_view(&self, account: &Address) {
-        lock(&self.views).remove(account);
+        self.views.lock().remove(account);
     }
 }
 
@@ -113,7 +113,7 @@ impl Client {
     pub(super) fn lock_account(&self, account: &Address) -> Result<SentTxs<'_>> {
         let chain = &self.genesis.chain_id;
         let mut journal = self.journal.lock(chain, account)?;
-        let known = lock(&self.accounts.copies).remove(account);
+        let known = self.accounts.copies.lock().remove(account);
         let copy = match known {
             Some(copy) if copy.revision == journal.revision() => copy,
             outdated => {
@@ -149,7 +149,7 @@ impl Client {
     /// `is_committed` proves that. By the time that a retry needs their outcome, nodes may have pruned
     /// the block. After a failure, a retry or [`Self::recover_job`] finds the same proof.
     pub(crate) fn drop_rivals(&self, tx: &SignedTx, is_committed: impl FnOnce() -> bool) {
-        let has_rivals = lock(&self.accounts.rivals).remove(&tx.id);
+        let has_rivals = self.accounts.rivals.lock().remove(&tx.id);
         if has_rivals && is_committed() {
             drop(self.void_rivals(tx));
         }
@@ -190,12 +190,12 @@ impl SentTxs<'_> {
 
     /// The view of [`Self::keep_view`], unless it is too old or another process has paid since.
     pub(super) fn view(&self) -> Option<AccountView> {
-        let views = lock(&self.accounts.views);
+        let views = self.accounts.views.lock();
         views.get(&self.account).filter(|(_, until)| !until.passed()).map(|(view, _)| *view)
     }
 
     pub(super) fn keep_view(&mut self, view: AccountView, until: Deadline) {
-        lock(&self.accounts.views).insert(self.account, (view, until));
+        self.accounts.views.lock().insert(self.account, (view, until));
         // Inputs take much more memory than their transactions, and included ones are not needed.
         let included = self.copy.txs.iter_mut().filter(|tx| tx.nonce < view.nonce);
         included.for_each(|tx| tx.input = None);
@@ -209,7 +209,7 @@ impl SentTxs<'_> {
         self.copy.remove(&tx.id);
         self.copy.txs.push(tx.clone());
         if self.rejected().iter().any(|earlier| earlier.tx.nonce == tx.nonce) {
-            lock(&self.accounts.rivals).insert(tx.id);
+            self.accounts.rivals.lock().insert(tx.id);
         }
         Ok(())
     }
@@ -221,7 +221,7 @@ impl SentTxs<'_> {
         self.copy.pruned.extend(oldest.map(|earlier| earlier.tx.id));
         let stored = StoredTx { is_rejected: true, secret: new.secret, ..to_stored(&new.tx) };
         self.commit(Change { stored: vec![stored], ..Change::default() })?;
-        lock(&self.accounts.rivals).remove(&new.tx.id);
+        self.accounts.rivals.lock().remove(&new.tx.id);
         self.copy.remove(&new.tx.id);
         self.copy.rejected.push(new);
         Ok(())
@@ -257,6 +257,6 @@ impl SentTxs<'_> {
 
 impl Drop for SentTxs<'_> {
     fn drop(&mut self) {
-        lock(&self.accounts.copies).insert(self.account, std::mem::take(&mut self.copy));
+        self.accounts.copies.lock().insert(self.account, std::mem::take(&mut self.copy));
     }
 }

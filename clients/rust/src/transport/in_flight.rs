@@ -1,10 +1,10 @@
 //! [`InFlight`]: makes many threads share a few connections to a node, which refuses a client's further ones.
 
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
+
 use super::IDLE_CONNECTIONS;
-use crate::lock;
 
 /// The requests that one node has not answered yet.
 #[derive(Debug, Default)]
@@ -27,11 +27,10 @@ impl InFlight {
     /// the timeouts of all requests to a node that hangs would add up.
     pub(super) fn admit(&self, patience: Duration) -> Permit<'_> {
         let is_full = |counts: &mut Counts| counts.open >= IDLE_CONNECTIONS;
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         loop {
             let before = counts.answered;
-            let waited = self.ended.wait_timeout_while(counts, patience, is_full);
-            counts = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.ended.wait_while_for(&mut counts, is_full, patience);
             if !is_full(&mut counts) || counts.answered == before {
                 counts.open += 1;
                 return Permit(self);
@@ -42,13 +41,13 @@ impl InFlight {
 
 impl Permit<'_> {
     pub(super) fn answered(self) {
-        lock(&self.0.counts).answered += 1;
+        self.0.counts.lock().answered += 1;
     }
 }
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        lock(&self.0.counts).open -= 1;
+        self.0.counts.lock().open -= 1;
         self.0.ended.notify_one();
     }
 }

@@ -1,12 +1,10 @@
 //! The list of nodes that a `Transport` may use, with round-robin failover.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
 use palisade_api::{ErrorCode, Problem};
+use parking_lot::Mutex;
 use ureq::http::Uri;
-
-use crate::lock;
 
 /// URLs of nodes. Requests go to the current node until a caller leaves it.
 #[derive(Debug)]
@@ -52,7 +50,7 @@ impl KnownNodes {
 
     /// Position of the current node in the list.
     pub(super) fn current(&self) -> usize {
-        lock(&self.choice).current
+        self.choice.lock().current
     }
 
     /// URL of the node at a position; the first node follows the last.
@@ -63,17 +61,17 @@ impl KnownNodes {
     /// The id of the node at `url`. Before its first response, this is a placeholder, which the node
     /// refuses with a response that has the id.
     pub(super) fn id(&self, url: &str) -> String {
-        let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let ids = self.ids.lock();
         ids.get(url).map_or("unknown", String::as_str).to_owned()
     }
 
     pub(super) fn set_id(&self, url: &str, id: &str) {
-        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ids = self.ids.lock();
         ids.insert(url.to_owned(), id.to_owned());
     }
 
     pub(super) fn select(&self, position: usize) {
-        let mut choice = lock(&self.choice);
+        let mut choice = self.choice.lock();
         if !choice.left.contains(&position) {
             choice.current = position;
         }
@@ -82,7 +80,7 @@ impl KnownNodes {
     /// Makes the next node the current one, if the node at `position` still is. So several threads
     /// that see the same node fail move on by one node, not by one each.
     pub(super) fn fail_over(&self, position: usize) {
-        let mut choice = lock(&self.choice);
+        let mut choice = self.choice.lock();
         if choice.current == position {
             let mut next = (1..self.count()).map(|steps| (position + steps) % self.count());
             choice.current = next.find(|next| !choice.left.contains(next)).unwrap_or(position);
@@ -92,7 +90,7 @@ impl KnownNodes {
     /// Passes over a node until it is readmitted. If it is the current one, `other` takes its place. Returns
     /// `false`, and changes nothing, if that one was left too.
     pub(super) fn leave(&self, position: usize, other: usize) -> bool {
-        let mut choice = lock(&self.choice);
+        let mut choice = self.choice.lock();
         if choice.left.contains(&other) {
             return false;
         }
@@ -104,11 +102,11 @@ impl KnownNodes {
     }
 
     pub(super) fn readmit(&self, position: usize) {
-        lock(&self.choice).left.remove(&position);
+        self.choice.lock().left.remove(&position);
     }
 
     pub(super) fn is_left(&self, position: usize) -> bool {
-        lock(&self.choice).left.contains(&position)
+        self.choice.lock().left.contains(&position)
     }
 }
 

@@ -12,16 +12,16 @@
 //! busy client changes nothing.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use palisade_api::endpoints::{Endpoint as _, GetStatus};
 use palisade_clock::Deadline;
+use parking_lot::{Mutex, MutexGuard};
 use ureq::Agent;
 
 use super::known_nodes::KnownNodes;
 use super::response::{RESPONSE_BYTES_MAX, read_body};
-use crate::lock;
 
 /// With [`PROBE_TIMEOUT`], this leaves a second to repeat a request, if a frozen node is to cost at most 2 s.
 const QUIET_MAX: Duration = Duration::from_millis(400);
@@ -93,7 +93,7 @@ impl NodeWatch {
     }
 
     fn state(&self, position: usize) -> MutexGuard<'_, LinkState> {
-        lock(&self.links[position].state)
+        self.links[position].state.lock()
     }
 
     /// For requests that end when their node is left.
