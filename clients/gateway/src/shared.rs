@@ -7,7 +7,6 @@ pub(crate) mod json;
 pub(crate) mod memory;
 pub(crate) mod metrics;
 pub(crate) mod receipt;
-pub(crate) mod request_id;
 pub(crate) mod response;
 pub(crate) mod timing;
 pub(crate) mod warning;

@@ -67,6 +67,18 @@ impl RecordId {
     pub fn of(proof: &Proof) -> Self {
         Self { job: proof.statement().job, index: proof.index().unwrap_or(0) }
     }
+
+    /// The form that leaves out an index of 0.
+    #[must_use]
+    pub fn short(self) -> String {
+        if self.index == 0 { self.job.to_string() } else { self.to_string() }
+    }
+}
+
+impl From<JobId> for RecordId {
+    fn from(job: JobId) -> Self {
+        Self { job, index: 0 }
+    }
 }
 
 impl fmt::Display for RecordId {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use palisade_protocol::digest::Digest;
 use palisade_protocol::limits::LONG_FUEL_MAX;
+use palisade_records::RecordId;
 use palisade_requests::{
     Card, Chat, End, Format, Generated, Generation, Json, Logprobs, Prompt, Request, RequestBody,
     Response, Sampling, Side, Task, ToolChoice, Truncate,
@@ -17,7 +18,6 @@ use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::fields::Fields;
 use crate::shared::json;
-use crate::shared::request_id::RequestId;
 use crate::shared::warning::ProofWarning;
 
 /// Default limits for the tokens of an answer. Completions have the same default as at OpenAI.
@@ -74,7 +74,7 @@ pub(crate) enum Truncation {
 
 /// The verified answer to one prompt.
 pub(crate) struct GeneratedReply {
-    pub(crate) id: RequestId,
+    pub(crate) id: RecordId,
     pub(crate) generated: Generated,
     pub(crate) warnings: Vec<ProofWarning>,
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use palisade_protocol::limits::INPUT_BYTES_MAX;
 use palisade_protocol::tensor::Tensor;
 use palisade_protocol::units::Fuel;
+use palisade_records::RecordId;
 use palisade_requests::{RequestBody, Response, Table};
 use palisade_sdk::npy::Array;
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,6 @@ use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::fields::Fields;
 use crate::shared::json;
-use crate::shared::request_id::RequestId;
 use crate::shared::response::HttpResponse;
 use crate::shared::warning::ProofWarning;
 
@@ -107,7 +107,7 @@ struct InferenceJob {
 
 /// The outputs of a call, with the ids of its requests and the warnings of their proofs.
 struct InferenceResult {
-    ids: Vec<RequestId>,
+    ids: Vec<RecordId>,
     tensors: Vec<Tensor>,
     warnings: BTreeSet<ProofWarning>,
 }

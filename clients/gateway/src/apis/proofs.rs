@@ -23,7 +23,6 @@ use crate::calls::request::HttpRequest;
 use crate::shared::blocking::{on_database, on_nodes};
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::memory::Reservation;
-use crate::shared::request_id::RequestId;
 use crate::shared::response::HttpResponse;
 
 /// Says whether a proof has its request and its response, or why not.
@@ -134,7 +133,7 @@ pub(crate) async fn list_proofs(
     let limit = page_limit(page.limit)?;
     let after = parse_cursor(page.after.as_deref())?;
     let wrong_call = || HttpRefusal::invalid("request", "must be a response's x-request-id");
-    let call = page.request.map(|id| parse_id(&id).ok_or_else(wrong_call)).transpose()?;
+    let call = page.request.map(|id| id.parse().map_err(|_| wrong_call())).transpose()?;
     let database = gateway.database.clone();
     let actor = http.actor();
     let role = http.role();
@@ -173,7 +172,7 @@ pub(crate) fn page_limit(asked: Option<usize>) -> Result<usize> {
 }
 
 pub(crate) fn parse_cursor(after: Option<&str>) -> Result<Option<RecordId>> {
-    after.map(|id| parse_id(id).ok_or_else(unknown_cursor)).transpose()
+    after.map(|id| id.parse().map_err(|_| unknown_cursor())).transpose()
 }
 
 /// For an error of a search, whose only unknown record can be its cursor.
@@ -226,10 +225,9 @@ pub(crate) async fn get_proof(gateway: &Arc<Gateway>, http: &HttpRequest) -> Res
     let actor = http.actor();
     let read = move || {
         let (record, stored) = gateway.database.proof(record.id)?.ok_or_else(no_statement)?;
-        let id = RequestId { job: record.id.job, index: record.id.index };
         let proof = match record.state {
             RecordState::Unstored => {
-                gateway.payer.unstored_proofs(&[id])?.pop().flatten().unwrap_or(stored)
+                gateway.payer.unstored_proofs(&[record.id])?.pop().flatten().unwrap_or(stored)
             }
             _ => stored,
         };
@@ -460,13 +458,9 @@ impl ProofEntry {
 }
 
 async fn record_in_path(gateway: &Gateway, http: &HttpRequest) -> Result<DecisionRecord> {
-    let id = parse_id(http.path("id")).ok_or_else(not_found)?;
+    let id = http.path("id").parse().map_err(|_| not_found())?;
     let database = gateway.database.clone();
     on_database(move || database.record(id)).await??.ok_or_else(not_found)
-}
-
-fn parse_id(text: &str) -> Option<RecordId> {
-    RequestId::parse(text).map(|RequestId { job, index }| RecordId { job, index })
 }
 
 fn unknown_cursor() -> HttpRefusal {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use palisade_records::RecordId;
 use palisade_requests::{
     JSON_BYTES_MAX, Rank, Request, RequestBody, Response, Task, Truncate, UnreadReason,
 };
@@ -18,7 +19,6 @@ use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::fields::Fields;
 use crate::shared::json::TEXT_COPIES;
-use crate::shared::request_id::RequestId;
 use crate::shared::warning::ProofWarning;
 
 pub(crate) struct RankingCall<'a> {
@@ -32,7 +32,7 @@ pub(crate) struct RankingCall<'a> {
 #[derive(Default)]
 pub(crate) struct Ranking {
     /// Never empty.
-    pub(crate) ids: Vec<RequestId>,
+    pub(crate) ids: Vec<RecordId>,
     /// The most relevant first, and in the caller's order if equal.
     pub(crate) documents: Vec<RankedDocument>,
     /// The caller's names for the texts that were truncated.
@@ -42,7 +42,7 @@ pub(crate) struct Ranking {
 }
 
 pub(crate) struct RankedDocument {
-    pub(crate) id: RequestId,
+    pub(crate) id: RecordId,
     pub(crate) index: usize,
     pub(crate) score: f32,
     pub(crate) logit: f32,

@@ -16,7 +16,7 @@ use palisade_clock::Deadline;
 use palisade_keystore::format::random;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
-use palisade_records::{self as records, Case, JobState, Persistence};
+use palisade_records::{self as records, Case, JobState, Persistence, RecordId};
 use palisade_requests::{Request, RequestBody, RequestError, Response, Task};
 
 use super::cases::{Remainder, cases_of};
@@ -39,7 +39,6 @@ use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::fields::Fields;
 use crate::shared::metrics::GaugeGuard;
 use crate::shared::receipt::FinishedRequest;
-use crate::shared::request_id::RequestId;
 use crate::shared::warning::{self, ProofWarning};
 
 /// The most jobs of one call that run at once.
@@ -70,7 +69,7 @@ pub(crate) struct Call<'a> {
 
 /// A verified response, which is not an error.
 pub(crate) struct CallAnswer {
-    pub(crate) id: RequestId,
+    pub(crate) id: RecordId,
     pub(crate) response: Response,
     pub(crate) warnings: Vec<ProofWarning>,
     /// Whether another call has recorded it.
@@ -166,7 +165,7 @@ impl<'a> Call<'a> {
         let read = |(at, finished): (usize, FinishedRequest)| {
             let response = finished.answer(at, self.fields)?;
             let warnings = ProofWarning::all_of(&finished.proof);
-            let id = RequestId::of(&finished.proof);
+            let id = RecordId::of(&finished.proof);
             Ok(CallAnswer { id, response, warnings, is_earlier: finished.is_earlier })
         };
         let answers =
@@ -375,7 +374,7 @@ impl<'a> Call<'a> {
             let paid = self.pay(work, &progress, &rest, payment).await;
             let paid = paid.map_err(|mut failure| {
                 // Even if this attempt has signed nothing, the caller learns of a job that was charged.
-                let earlier = progress.costs.keys().next().map(|job| RequestId::from(*job));
+                let earlier = progress.costs.keys().next().map(|job| RecordId::from(*job));
                 failure.refusal.id = failure.refusal.id.or(earlier);
                 failure
             })?;

@@ -22,7 +22,6 @@ use crate::Gateway;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::receipt::FinishedRequest;
-use crate::shared::request_id::RequestId;
 
 /// How often a job that another attempt has left open is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -79,7 +78,7 @@ impl CallProgress {
                 // Claims come oldest first, so a later answer clears an earlier failure.
                 progress.failures[at] = (claim.state == JobState::Failed).then(|| claim.clone());
                 if claim.state == JobState::Answered {
-                    answered.insert(at, (RequestId { job: claim.job, index }, claim.fee, spent));
+                    answered.insert(at, (RecordId { job: claim.job, index }, claim.fee, spent));
                 }
             }
         }
@@ -152,7 +151,7 @@ impl ProofSource {
     async fn proofs(
         self,
         gateway: &Arc<Gateway>,
-        ids: Vec<RequestId>,
+        ids: Vec<RecordId>,
         memory: Arc<OutputMemory>,
     ) -> Result<Vec<Option<Proof>>> {
         let gateway = gateway.clone();
@@ -160,8 +159,6 @@ impl ProofSource {
             return Ok(Vec::new());
         }
         let proofs = if self == Self::Database {
-            let ids: Vec<_> =
-                ids.iter().map(|id| RecordId { job: id.job, index: id.index }).collect();
             let found =
                 blocking::on_database(move || gateway.payer.database.proofs(&ids)).await??;
             found.into_iter().map(|(_, proof)| Some(proof)).collect()
@@ -184,7 +181,7 @@ impl ProofSource {
 /// These proofs lack their requests, because nodes do not keep those.
 fn download(
     gateway: &Gateway,
-    ids: &[RequestId],
+    ids: &[RecordId],
     memory: &OutputMemory,
 ) -> Result<Vec<Option<Proof>>> {
     let payer = &gateway.payer;

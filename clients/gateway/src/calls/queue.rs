@@ -12,6 +12,7 @@ use std::time::Duration;
 use palisade_protocol::digest::Digest;
 use palisade_protocol::params::Params;
 use palisade_protocol::units::{Amount, Fuel};
+use palisade_records::RecordId;
 use palisade_requests::{Card, Request, Task};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -23,7 +24,6 @@ use crate::Gateway;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::HttpRefusal;
 use crate::shared::receipt::FinishedRequest;
-use crate::shared::request_id::RequestId;
 
 /// How many jobs of a model run before its calls wait for each other. A full job starts regardless, because
 /// waiting could not make it larger.
@@ -310,7 +310,7 @@ fn share_of_answers(finished: Vec<FinishedRequest>) -> Result<PaidResponses, Ord
 fn share_of_failure(failure: &OrderFailure, first: usize) -> OrderFailure {
     let index = u32::try_from(first).unwrap_or(u32::MAX);
     let mut own = failure.clone();
-    own.refusal.id = own.refusal.id.map(|id| RequestId { index, ..id });
+    own.refusal.id = own.refusal.id.map(|id| RecordId { index, ..id });
     // Any call may have spoilt the job, and a limit that is too low for all may be enough for some.
     if own.remedy == Remedy::None && !own.refusal.is_temporary() {
         own.remedy = Remedy::RunAlone;

@@ -9,14 +9,13 @@ use palisade_proof::Proof;
 use palisade_records::{RecordId, UNSTORED_AGE_MAX};
 
 use super::Payer;
-use crate::shared::request_id::RequestId;
 
 pub(super) const AGE_MAX: Duration = UNSTORED_AGE_MAX;
 const BYTES_MAX: usize = 64 << 20;
 /// An upper bound on the memory of a proof, without its request and its response.
 const PROOF_BYTES: usize = 4 << 10;
 
-pub(super) type UnstoredProofs = RecentMap<RequestId, Arc<Proof>>;
+pub(super) type UnstoredProofs = RecentMap<RecordId, Arc<Proof>>;
 
 /// A map that drops its oldest entries when it is full.
 pub(super) struct RecentMap<K, V> {
@@ -36,14 +35,14 @@ impl UnstoredProofs {
     pub(super) fn add(&mut self, proof: &Proof) {
         let request_bytes = proof.request().map_or(0, |request| request.bytes.len());
         let bytes = PROOF_BYTES + request_bytes + proof.response().map_or(0, <[u8]>::len);
-        self.insert(RequestId::of(proof), || Arc::new(proof.clone()), bytes, palisade_clock::now());
+        self.insert(RecordId::of(proof), || Arc::new(proof.clone()), bytes, palisade_clock::now());
     }
 }
 
 impl Payer {
     /// The proofs of recent requests with `store: false` that this process has answered, unless any process
     /// has erased them. This blocks.
-    pub(crate) fn unstored_proofs(&self, ids: &[RequestId]) -> Result<Vec<Option<Proof>>, Problem> {
+    pub(crate) fn unstored_proofs(&self, ids: &[RecordId]) -> Result<Vec<Option<Proof>>, Problem> {
         let held = Vec::from_iter(ids.iter().map(|id| self.unstored.lock().get(id).cloned()));
         let erased = self.database.erased_among(held.iter().flatten().map(Arc::as_ref))?;
         let unless_erased = |proof: Option<Arc<Proof>>| {

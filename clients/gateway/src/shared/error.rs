@@ -7,10 +7,10 @@ use palisade_api::jobs::{FailureReason, JobStatus};
 use palisade_api::{ErrorCode, Exit, Problem};
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::Amount;
+use palisade_records::RecordId;
 use palisade_sdk::ProvenJob;
 
 use crate::shared::receipt::Receipt;
-use crate::shared::request_id::RequestId;
 
 /// The advice for a job that did not get through the queue.
 pub(crate) const OUTBID: &str = "; try again, or start the gateway with a higher --priority-fee";
@@ -123,7 +123,7 @@ pub(crate) struct HttpRefusal {
     /// The field of the request that is at fault.
     pub(crate) param: Option<String>,
     /// The request that was paid for, or may have been.
-    pub(crate) id: Option<RequestId>,
+    pub(crate) id: Option<RecordId>,
     /// The SDK's advice, which only Palisade's own clients get.
     pub(crate) hint: Option<String>,
     /// The receipt, if the job is proven to have ended without an answer.
@@ -175,7 +175,7 @@ impl HttpRefusal {
     }
 
     /// For a proven response that validators of this release do not give to such a request.
-    pub(crate) fn unexpected(id: RequestId) -> Self {
+    pub(crate) fn unexpected(id: RecordId) -> Self {
         let text = "the response is not of a kind that this gateway knows; upgrade the gateway";
         Self { id: Some(id), ..Self::new(RefusalCode::RequestFailed, text) }
     }

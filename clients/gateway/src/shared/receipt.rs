@@ -7,6 +7,7 @@ use palisade_proof::Proof;
 use palisade_protocol::params::ModelPrice;
 use palisade_protocol::statement;
 use palisade_protocol::units::Amount;
+use palisade_records::RecordId;
 use palisade_requests::{RequestError, Response};
 use palisade_sdk::ProvenJob;
 use serde::Serialize;
@@ -14,7 +15,6 @@ use utoipa::ToSchema;
 
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::fields::Fields;
-use crate::shared::request_id::RequestId;
 
 /// A request whose end is proven, with the costs that the statement of its job does not have.
 #[derive(Clone)]
@@ -92,7 +92,7 @@ impl FinishedRequest {
 
     /// The response, unless it is an error. `at` is the position of the request in its call.
     pub(crate) fn answer(&self, at: usize, fields: Fields<'_>) -> Result<Response> {
-        let id = RequestId::of(&self.proof);
+        let id = RecordId::of(&self.proof);
         let response = self.proof.response().and_then(|bytes| Response::from_bytes(bytes).ok());
         let error = match response.ok_or_else(|| HttpRefusal::unexpected(id))? {
             Response::Error(error) => error,

@@ -4,9 +4,8 @@ use futures::stream::BoxStream;
 use indexmap::IndexSet;
 use palisade_http::{Body, Bytes, StatusCode};
 use palisade_protocol::digest::JobId;
+use palisade_records::RecordId;
 use serde::Serialize;
-
-use crate::shared::request_id::RequestId;
 
 /// The first request of the answer, or the one that has failed. An index of 0 is left out.
 pub(crate) const REQUEST_ID: &str = "x-request-id";
@@ -64,7 +63,7 @@ impl HttpResponse {
         self.of_requests([job.into()])
     }
 
-    pub(crate) fn of_requests(self, ids: impl IntoIterator<Item = RequestId>) -> Self {
+    pub(crate) fn of_requests(self, ids: impl IntoIterator<Item = RecordId>) -> Self {
         let mut ids = ids.into_iter().peekable();
         let Some(first) = ids.peek() else { return self };
         let named = self.with_header(REQUEST_ID, first.short());

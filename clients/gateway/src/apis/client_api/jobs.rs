@@ -8,6 +8,7 @@ use palisade_api::{ErrorCode, Problem};
 use palisade_clock::Deadline;
 use palisade_protocol::digest::JobId;
 use palisade_protocol::units::{Amount, Fuel};
+use palisade_records::RecordId;
 use palisade_requests::{Request, RequestBody};
 use palisade_sdk::npy::Array;
 use palisade_sdk::{Client, PriorityFee, ProvenJob};
@@ -32,7 +33,6 @@ use crate::shared::fields::Fields;
 use crate::shared::json::{self, TextOr};
 use crate::shared::memory::Reservation;
 use crate::shared::receipt::{FinishedRequest, Receipt};
-use crate::shared::request_id::RequestId;
 use crate::shared::response::HttpResponse;
 use crate::shared::warning::ProofWarning;
 
@@ -267,13 +267,13 @@ pub(crate) async fn fetch_result(
     require_private(gateway, "fetch the results of other requests", "palisade job watch JOB")?;
     let wrong =
         || HttpRefusal::invalid("job", "must have 64 hexadecimal digits, and may end in -INDEX");
-    let id = RequestId::parse(&body.job).ok_or_else(wrong)?;
+    let id: RecordId = body.job.parse().map_err(|_| wrong())?;
     let gateway = gateway.clone();
     let memory = http.memory().clone();
     blocking::on_nodes(move || download_result(&gateway, &memory, id)).await?
 }
 
-fn download_result(gateway: &Gateway, memory: &Reservation, id: RequestId) -> Result<HttpResponse> {
+fn download_result(gateway: &Gateway, memory: &Reservation, id: RecordId) -> Result<HttpResponse> {
     let client = gateway.payer.client();
     let job = wait_for_end(client, &id.job)?;
     if !job.has_outputs() {
@@ -324,7 +324,7 @@ fn submitted(sent: &SentJob, max_price: Option<Amount>) -> HttpResponse {
 
 fn answer(finished: &FinishedRequest) -> HttpResponse {
     let proof = &finished.proof;
-    let id = RequestId::of(proof);
+    let id = RecordId::of(proof);
     let response = proof.response().unwrap_or_default().to_vec();
     let receipt = finished.job_receipt();
     let line = HttpResponse::json(&JobResponse {
@@ -340,7 +340,7 @@ fn answer(finished: &FinishedRequest) -> HttpResponse {
 }
 
 fn answers(all: Vec<FinishedRequest>, cost: u64, fields: Fields<'_>) -> HttpResponse {
-    let ids = all.iter().map(|it| RequestId::of(&it.proof));
+    let ids = all.iter().map(|it| RecordId::of(&it.proof));
     let ids = Vec::from_iter(ids);
     let mut receipts = BTreeMap::new();
     let mut parts = Vec::new();

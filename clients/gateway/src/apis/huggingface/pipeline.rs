@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
+use palisade_records::RecordId;
 use palisade_requests::{
     Activation, Aggregation, Card, Entity, RequestBody, Response, Side, Task, Truncate,
 };
@@ -20,7 +21,6 @@ use crate::calls::request::HttpRequest;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::json::TextOr;
-use crate::shared::request_id::RequestId;
 use crate::shared::response::HttpResponse;
 use crate::shared::warning::ProofWarning;
 
@@ -263,7 +263,7 @@ impl FoundEntity {
     fn new(
         entity: Entity,
         aggregation: Aggregation,
-        id: RequestId,
+        id: RecordId,
         warnings: &[ProofWarning],
     ) -> Self {
         let Entity { label: name, score, word, span: [start, end], token: index } = entity;
