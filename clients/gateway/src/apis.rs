@@ -4,6 +4,7 @@ pub(crate) mod cases;
 pub(crate) mod client_api;
 pub(crate) mod cohere;
 pub(crate) mod decision;
+pub(crate) mod gateway;
 pub(crate) mod generation;
 pub(crate) mod huggingface;
 pub(crate) mod inference;

@@ -15,9 +15,10 @@ mod case_lookups;
 mod cases;
 mod delivery;
 mod earlier;
-mod fault;
 pub(crate) mod faults;
+pub(crate) mod finished;
 mod identity;
+mod injection;
 mod meter;
 mod order;
 mod origin;
@@ -46,10 +47,10 @@ pub(crate) use self::attempt::Attempt;
 use self::attempt::CallLocks;
 pub(crate) use self::call::{Call, CallAnswer};
 use self::case_lookups::CaseLookups;
-pub(crate) use self::cases::AGAIN_HEADER;
 pub(crate) use self::delivery::Delivery;
 use self::earlier::Recoveries;
-pub(crate) use self::identity::RetryIdentity;
+use self::faults::Faults;
+pub(crate) use self::identity::{AGAIN_HEADER, REFERENCE_HEADER, RetryIdentity};
 use self::meter::RunningMeters;
 pub(crate) use self::order::Terms;
 use self::order::{Order, OrderOutcome, QuotedOrder, quote_all};
@@ -60,11 +61,12 @@ pub(crate) use self::sending::SentJob;
 use self::stored_calls::StoredCalls;
 pub(crate) use self::storing::{OVERRULED, STORE_HEADER, StoreFalse, StorePolicy};
 use self::unstored::UnstoredProofs;
-use crate::Gateway;
-use crate::server::options::Mode;
+use crate::models::checks::Checks;
+use crate::models::trial::{TrialEngine, TrialRunner};
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, OUTBID, Result};
 use crate::shared::metrics::{GaugeGuard, Metrics};
+use crate::shared::mode::Mode;
 
 pub(crate) const DAY_SECONDS: u64 = 24 * 60 * 60;
 
@@ -90,6 +92,9 @@ pub(crate) struct Payer {
     limits: PayerLimits,
     mode: Mode,
     metrics: Metrics,
+    pub(crate) checks: Checks,
+    pub(crate) trials: TrialRunner,
+    pub(crate) faults: Faults,
     call_locks: Arc<CallLocks>,
     calls: Arc<StoredCalls>,
     case_lookups: Arc<CaseLookups>,
@@ -110,6 +115,7 @@ impl Payer {
         limits: PayerLimits,
         mode: Mode,
         metrics: Metrics,
+        engine: Box<dyn TrialEngine>,
     ) -> Self {
         Self {
             client: client.with_journal(database.journal(client.genesis())),
@@ -120,6 +126,9 @@ impl Payer {
             limits,
             mode,
             metrics,
+            checks: Checks::default(),
+            trials: TrialRunner::new(engine),
+            faults: Faults::default(),
             call_locks: Arc::default(),
             queues: Queues::default(),
             recoveries: Recoveries::default(),
@@ -227,27 +236,27 @@ impl Payer {
 }
 
 /// Checks the limits for an order that is the only one of its calls, and runs it.
-async fn run_order(gateway: &Arc<Gateway>, order: Order) -> OrderOutcome {
-    with_order_permit(gateway, |gateway| match quote_all(gateway, vec![order]) {
-        Ok(mut quoted) => quoted.swap_remove(0).run(gateway),
+async fn run_order(payer: &Arc<Payer>, order: Order) -> OrderOutcome {
+    with_order_permit(payer, |payer| match quote_all(payer, vec![order]) {
+        Ok(mut quoted) => quoted.swap_remove(0).run(payer),
         Err(refusal) => refusal.into(),
     })
     .await
 }
 
-async fn run_quoted(gateway: &Arc<Gateway>, order: QuotedOrder) -> OrderOutcome {
-    with_order_permit(gateway, |gateway| order.run(gateway)).await
+async fn run_quoted(payer: &Arc<Payer>, order: QuotedOrder) -> OrderOutcome {
+    with_order_permit(payer, |payer| order.run(payer)).await
 }
 
 async fn with_order_permit(
-    gateway: &Arc<Gateway>,
-    run: impl FnOnce(&Gateway) -> OrderOutcome + Send + 'static,
+    payer: &Arc<Payer>,
+    run: impl FnOnce(&Payer) -> OrderOutcome + Send + 'static,
 ) -> OrderOutcome {
     // An order blocks its thread until its jobs end. There are fewer permits than threads for nodes, so
     // that other calls can still ask for a price or a model.
-    let _permit = gateway.payer.order_permits.acquire().await;
-    let gateway = gateway.clone();
-    blocking::on_nodes(move || run(&gateway)).await.unwrap_or_else(OrderOutcome::from)
+    let _permit = payer.order_permits.acquire().await;
+    let payer = payer.clone();
+    blocking::on_nodes(move || run(&payer)).await.unwrap_or_else(OrderOutcome::from)
 }
 
 /// For a task that has ended without a reply, which only a panic causes.

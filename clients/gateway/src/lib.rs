@@ -5,13 +5,13 @@
 //! and translates the responses back. Tokenizers and chat templates run on validators.
 //!
 //! ```text
-//! server -> routes -> a protocol's handler -> catalog: the model and its card
-//!                                          -> generation | texts | ranking: the requests
-//!                                          -> payer: limits, retries, jobs -> SDK -> nodes
-//!                  -> proofs: find, read, export, erase -> database
-//!                  -> register: the same for its page, with totals
+//! server   listener, routes, tokens and limits
+//! apis     a handler for each route: OpenAI, Hugging Face, Cohere, Open Inference, Python's, records
+//! calls    retries, cases, the queue of each model, and paying -> SDK -> nodes
+//! models   the models that are served, and the checks of a request
+//! shared   errors, responses, memory, metrics
 //! ```
-//! Reading order: `routes`, `server::dispatch`, `openai`, `payer`, `blocking`, `memory`.
+//! Each uses only those below it. Reading order: `server::routes`, `server::dispatch`, `apis::openai`, `calls`.
 //!
 //! Invariants: status 200 is sent only after all outputs are verified and recorded. A transaction is in the
 //! database, and counted against the limits, before any node sees it. A call that the gateway itself refuses
@@ -30,40 +30,20 @@ use std::io::IsTerminal as _;
 use std::sync::Arc;
 
 use palisade_api::{ErrorCode, Problem};
+use palisade_metrics::Family;
 use palisade_records::{AnswerWords, Database};
-use palisade_sdk::{Client, Transport, Wallet};
+use palisade_sdk::{Client, Wallet};
 
+use crate::apis::gateway::Gateway;
 pub use crate::apis::register::page::REGISTER_PATH;
 use crate::calls::Payer;
-use crate::calls::faults::Faults;
 use crate::models::catalog::Catalog;
-use crate::models::checks::Checks;
 pub use crate::models::trial::TrialEngine;
-use crate::models::trial::TrialRunner;
 pub use crate::server::Started;
-use crate::server::options::Mode;
 pub use crate::server::options::{GatewayOptions, LogFormat};
+use crate::server::routes;
+use crate::shared::blocking;
 use crate::shared::metrics::Metrics;
-pub use crate::shared::metrics::metric_families;
-
-/// What all requests share.
-struct Gateway {
-    database: Database,
-    catalog: Catalog,
-    checks: Checks,
-    trials: TrialRunner,
-    payer: Payer,
-    faults: Faults,
-    /// Held during an erasure.
-    erasing: tokio::sync::Mutex<()>,
-    /// Held while totals are counted.
-    counting: tokio::sync::Mutex<()>,
-    /// Each known node, which is locked while it is asked for the checkpoint of a proof.
-    checkpoint_nodes: Vec<Arc<tokio::sync::Mutex<Transport>>>,
-    answer_words: AnswerWords,
-    metrics: Metrics,
-    mode: Mode,
-}
 
 /// Runs the gateway until a signal stops it, and calls `announce` once it listens. It pays from `wallet`,
 /// through the nodes of `client`, and records into `database`. Neither has to answer yet. It also sets up
@@ -86,20 +66,25 @@ pub fn serve(
     let limits = options.limits(client.genesis())?;
     let models = options.models(client.genesis())?;
     let token = options.token()?;
-    let metrics = Metrics::new().map_err(|error| Problem::new(ErrorCode::Internal, error))?;
+    let metrics =
+        Metrics::new(routes::names()).map_err(|error| Problem::new(ErrorCode::Internal, error))?;
     blocking::start()?;
-    let payer =
-        Payer::new(&client, wallet, database.clone(), limits, options.mode, metrics.clone());
-    let nodes = payer.client().transport().each_node();
+    let payer = Payer::new(
+        &client,
+        wallet,
+        database.clone(),
+        limits,
+        options.mode,
+        metrics.clone(),
+        engine,
+    );
+    let nodes = payer.client().transport().each_node().map(|node| Arc::new(node.into())).collect();
     let gateway = Gateway {
         catalog: Catalog::open(models, client.transport())?,
-        checks: Checks::default(),
-        trials: TrialRunner::new(engine),
-        payer,
-        faults: Faults::default(),
+        payer: Arc::new(payer),
         erasing: tokio::sync::Mutex::default(),
         counting: tokio::sync::Mutex::default(),
-        checkpoint_nodes: nodes.map(|node| Arc::new(node.into())).collect(),
+        checkpoint_nodes: nodes,
         answer_words,
         database,
         metrics,
@@ -121,4 +106,14 @@ fn start_log(format: LogFormat) {
             std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
         }
     }
+}
+
+/// Describes the metrics that only a gateway has, in the order of their names.
+///
+/// # Errors
+/// If a metric has an invalid name, or two have the same name.
+pub fn metric_families() -> Result<Vec<Family>, palisade_metrics::Error> {
+    let mut families = Metrics::new(routes::names())?.families();
+    families.retain(|family| family.name.contains("_gateway_"));
+    Ok(families)
 }

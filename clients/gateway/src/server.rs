@@ -7,6 +7,7 @@ mod dispatch;
 pub(crate) mod health;
 pub(crate) mod openapi;
 pub(crate) mod options;
+mod route;
 mod router;
 pub(crate) mod routes;
 
@@ -24,14 +25,15 @@ use palisade_protocol::units::Amount;
 use tokio::runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-pub(crate) use self::certificate::Certificate;
+use self::certificate::Certificate;
 use self::dispatch::RequestDispatcher;
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::calls::Payer;
 use crate::server::access::AccessControl;
-use crate::server::options::{GatewayOptions, Mode};
+use crate::server::options::GatewayOptions;
 use crate::shared::blocking::{self, on_database};
 use crate::shared::memory::Memory;
+use crate::shared::mode::Mode;
 
 /// Two thirds of them may have a token, which is one for each request that is admitted.
 const CONNECTIONS_MAX: usize = 2_304;
@@ -108,7 +110,7 @@ pub(crate) fn run(
         // A SIGHUP during the start was ignored, and may have announced a new certificate.
         drop(certificate.as_deref().map(Certificate::reload));
         tokio::spawn(reload_on_hangup(hangup, certificate.clone()));
-        Payer::start(&gateway)?;
+        Payer::start(&gateway.payer)?;
         let scheme = if certificate.is_some() { "https" } else { "http" };
         let started = Started {
             url: format!("{scheme}://{}", socket.local_addr().map_err(internal)?),

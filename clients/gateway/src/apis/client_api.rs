@@ -5,6 +5,7 @@
 //! another request begins with [`require_private`].
 
 pub(crate) mod check;
+pub(crate) mod fault;
 pub(crate) mod jobs;
 pub(crate) mod models;
 
@@ -14,11 +15,11 @@ use palisade_sdk::Client;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::calls::request::HttpRequest;
-use crate::server::options::Mode;
 use crate::shared::blocking::on_nodes;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
+use crate::shared::mode::Mode;
 use crate::shared::response::HttpResponse;
 
 #[derive(Serialize, ToSchema)]

@@ -8,7 +8,7 @@ use palisade_requests::{Side, Task, Truncate};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::metadata::Metadata;
 use crate::apis::ranking::RankingCall;
 use crate::apis::references::References;

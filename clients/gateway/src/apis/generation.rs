@@ -10,7 +10,7 @@ use palisade_requests::{
     Response, Sampling, Side, Task, ToolChoice, Truncate,
 };
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::references::References;
 use crate::calls::request::HttpRequest;
 use crate::calls::{Call, CallAnswer, Salt};
@@ -146,7 +146,8 @@ impl<'a> Generator<'a> {
         let name = |_, member: &str| self.name_of(member, settings).to_owned();
         let fields = Fields { name: &name, truncation: self.names.truncation };
         let call =
-            Call::begin(self.gateway, self.http, &self.served, settings.store, fields).await?;
+            Call::begin(&self.gateway.payer, self.http, &self.served, settings.store, fields)
+                .await?;
         let fuel_max = self.gateway.payer.params().await?.job_fuel_max.0;
         let mut bodies = Vec::new();
         for (at, prompt) in prompts.into_iter().enumerate() {
@@ -254,18 +255,6 @@ impl<'a> Generator<'a> {
         ];
         let found = names.into_iter().find(|(prefix, _)| member.starts_with(prefix));
         found.map_or(self.names.prompt, |(_, name)| name)
-    }
-}
-
-/// Gives a chat the day of the call's first attempt, if its template needs a date and it has none.
-pub(crate) fn add_date(prompt: &mut Prompt, card: &Card, salt: &Salt) {
-    if let Prompt::Chat(chat) = prompt
-        && card.chat.is_some_and(|features| features.reads_date)
-    {
-        chat.date.get_or_insert(format!(
-            "{:.10}",
-            palisade_clock::timestamp::rfc3339(salt.unix_seconds)
-        ));
     }
 }
 

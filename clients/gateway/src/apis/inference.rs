@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 
 use self::elements::Elements;
 use self::tensors::{RequestInput, ResponseOutput};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::metadata::Metadata;
 use crate::apis::references::{Reference, References};
 use crate::apis::tables;
@@ -253,7 +253,8 @@ impl Inference<'_> {
         name: &'a (dyn Fn(usize, &str) -> String + Sync),
     ) -> Result<Call<'a>> {
         let fields = Fields { name, truncation: "" };
-        let call = Call::begin(self.gateway, self.http, self.served, self.parameters.store, fields);
+        let call =
+            Call::begin(&self.gateway.payer, self.http, self.served, self.parameters.store, fields);
         Ok(call.await?.with_terms(self.terms))
     }
 }

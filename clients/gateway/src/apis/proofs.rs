@@ -18,7 +18,7 @@ use palisade_records::{
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::calls::request::HttpRequest;
 use crate::shared::blocking::{on_database, on_nodes};
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};

@@ -11,7 +11,7 @@ use palisade_requests::{
     JSON_BYTES_MAX, Rank, Request, RequestBody, Response, Task, Truncate, UnreadReason,
 };
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::texts::Texts;
 use crate::calls::request::HttpRequest;
 use crate::calls::{Call, CallAnswer};
@@ -72,7 +72,8 @@ impl RankingCall<'_> {
                 _ => param.to_owned(),
             };
         let call =
-            Call::begin(gateway, http, served, store, Fields { name: &name, truncation }).await?;
+            Call::begin(&gateway.payer, http, served, store, Fields { name: &name, truncation })
+                .await?;
         let mut all = Ranking::default();
         for (at, answer) in call.run(requests).await?.into_iter().enumerate() {
             let CallAnswer { id, response, warnings, .. } = answer;

@@ -9,13 +9,12 @@ use utoipa::ToSchema;
 use crate::apis::cases::{CaseChecker, may_share_reference};
 use crate::apis::metadata::Metadata;
 use crate::apis::refused::refuse_any;
+use crate::calls::REFERENCE_HEADER;
 use crate::calls::request::HttpRequest;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::json::TEXT_COPIES;
 
-/// Sets the reference for a caller whose framework passes on headers, but not `metadata`.
-pub(crate) const REFERENCE_HEADER: &str = "Palisade-Reference";
 const LIST: &str = "references";
 
 /// Your own label for one text or row, such as a case number. A JSON number is taken as it is written.

@@ -17,12 +17,12 @@ use palisade_records::tokens::TokenRole;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::proofs::{self, ErasedProofs};
 use crate::calls::request::HttpRequest;
-use crate::server::access::{ERASERS, READERS, is_allowed};
 use crate::shared::error::Result;
 use crate::shared::response::HttpResponse;
+use crate::shared::roles::{ERASERS, READERS, is_allowed};
 
 #[derive(Serialize, ToSchema)]
 struct RegisterSession {

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::Gateway;
 use crate::apis::cases::CaseChecker;
 use crate::apis::decision::{PolicyDecision, RowReason};
+use crate::apis::gateway::Gateway;
 use crate::apis::metadata::Metadata;
 use crate::apis::references::{Reference, References};
 use crate::apis::refused::{RefusedItem, refuse_any};
@@ -90,7 +90,7 @@ pub(crate) async fn predict_rows(
     let requests = requests_of(http, &served, &references, rows, &place).await?;
     let name = |at, _: &str| place(at);
     let fields = Fields { name: &name, truncation: "" };
-    let answers = Call::begin(gateway, http, &served, body.store, fields)
+    let answers = Call::begin(&gateway.payer, http, &served, body.store, fields)
         .await?
         .run(requests.clone())
         .await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use palisade_requests::{Card, RequestBody, Side, Truncate};
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::references::References;
 use crate::calls::request::HttpRequest;
 use crate::calls::{Call, CallAnswer};
@@ -39,7 +39,7 @@ impl Texts {
         let requests = self.references.label(http, served, self.param, bodies).await?;
         let name = |at, _: &str| format!("{}[{at}]", self.param);
         let fields = Fields { name: &name, truncation: self.truncation };
-        Call::begin(gateway, http, served, self.store, fields).await?.run(requests).await
+        Call::begin(&gateway.payer, http, served, self.store, fields).await?.run(requests).await
     }
 
     pub(crate) fn check_count(&self, count: usize) -> Result<()> {

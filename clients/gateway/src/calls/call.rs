@@ -24,21 +24,19 @@ use super::earlier::{CallProgress, still_open};
 use super::order::{
     CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms, quote_all,
 };
-use super::origin::{Arrival, CallHistory, CallOrigin, Salt};
+use super::origin::{Arrival, CallHistory, CallOrigin, Salt, add_date};
 use super::output_memory::OutputMemory;
 use super::queue::BatchSize;
-use super::{run_order, run_quoted, storing};
-use crate::Gateway;
-use crate::apis::generation::add_date;
+use super::{Payer, run_order, run_quoted, storing};
 use crate::calls::faults::Fault;
+use crate::calls::finished::FinishedRequest;
 use crate::calls::request::{CallStorage, HttpRequest};
 use crate::models::catalog::ServedModel;
-use crate::server::access::{READERS, is_allowed};
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::fields::Fields;
 use crate::shared::metrics::GaugeGuard;
-use crate::shared::receipt::FinishedRequest;
+use crate::shared::roles::{READERS, is_allowed};
 use crate::shared::warning::{self, ProofWarning};
 
 /// The most jobs of one call that run at once.
@@ -56,7 +54,7 @@ const FORGOTTEN: &str =
 
 #[derive(Clone)]
 pub(crate) struct Call<'a> {
-    pub(super) gateway: &'a Arc<Gateway>,
+    pub(super) payer: &'a Arc<Payer>,
     pub(super) http: &'a HttpRequest,
     pub(super) served: &'a Arc<ServedModel>,
     fields: Fields<'a>,
@@ -112,7 +110,7 @@ impl CheckedRequests {
 impl<'a> Call<'a> {
     /// Begins a call, or joins it if this is a retry. `store` is the caller's field of that name.
     pub(crate) async fn begin(
-        gateway: &'a Arc<Gateway>,
+        payer: &'a Arc<Payer>,
         http: &'a HttpRequest,
         served: &'a Arc<ServedModel>,
         store: Option<bool>,
@@ -120,17 +118,17 @@ impl<'a> Call<'a> {
     ) -> Result<Self> {
         let identity = &http.attempt().identity;
         let record = records::Call {
-            key: identity.key(&gateway.payer.client.genesis().chain_id, served.key),
+            key: identity.key(&payer.client.genesis().chain_id, served.key),
             is_idempotent: identity.has_idempotency_key,
             fingerprint: identity.fingerprint(served.key),
             // If this is a retry, `reread` replaces the salt and the time by those of the first attempt.
             salt: random()?,
             created: palisade_clock::wall(),
         };
-        let chosen = gateway.payer.limits.store.storage(store, &gateway.payer.database).await?;
+        let chosen = payer.limits.store.storage(store, &payer.database).await?;
         let storage = chosen.unwrap_or(Persistence::Unstored);
         let mut call = Self {
-            gateway,
+            payer,
             http,
             served,
             fields,
@@ -216,7 +214,7 @@ impl<'a> Call<'a> {
                 add_date(&mut generation.prompt, card, &self.salt());
             }
         }
-        self.gateway.checks.check_all(self.served, &requests, self.fields).await?;
+        self.payer.checks.check_all(self.served, &requests, self.fields).await?;
         let memory = OutputMemory::expect(self.http, self.served.card.as_ref(), &requests).await?;
         let work = CheckedRequests {
             requests: Arc::new(requests),
@@ -224,7 +222,7 @@ impl<'a> Call<'a> {
             cases: Arc::new(cases),
             memory: Arc::new(memory),
         };
-        let fault = *self.http.fault.get_or_init(|| self.gateway.faults.take(applies));
+        let fault = *self.http.fault.get_or_init(|| self.payer.faults.take(applies));
         if let Some(fault) = fault.filter(|_| !work.requests.is_empty()) {
             Box::pin(self.inject(fault, &work)).await?;
         }
@@ -232,7 +230,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) async fn reread(&mut self) -> Result<()> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let attempt = self.http.attempt();
         let arrival =
             Arrival { time: attempt.arrived, is_marked_retry: attempt.identity.is_marked_retry };
@@ -257,11 +255,11 @@ impl<'a> Call<'a> {
             Box::pin(self.wait_for_jobs(JobState::Open, OPEN_JOB_WAIT)).await?;
             let count = work.requests.len();
             let read =
-                CallProgress::read(self.gateway, &self.origin, &self.history, count, &work.memory);
+                CallProgress::read(self.payer, &self.origin, &self.history, count, &work.memory);
             let mut progress = Box::pin(read).await?;
             // A reread finds the same jobs again, which must not be counted twice.
             if rereads == 0 {
-                self.gateway.metrics.joined.inc_by(progress.costs.len() as u64);
+                self.payer.metrics.joined.inc_by(progress.costs.len() as u64);
             }
             if self.repeats_a_call() {
                 progress.forget_answers(&work.cases);
@@ -316,8 +314,8 @@ impl<'a> Call<'a> {
             if deadline.passed() {
                 return Err(still_open(job));
             }
-            let _waiting = GaugeGuard::new(&self.gateway.metrics.waiting);
-            self.gateway.payer.recoveries.advance(self.gateway, job).await?;
+            let _waiting = GaugeGuard::new(&self.payer.metrics.waiting);
+            self.payer.recoveries.advance(self.payer, job).await?;
             self.reread().await?;
         }
     }
@@ -332,7 +330,7 @@ impl<'a> Call<'a> {
         // A call that has ended is answered in the same way again, which must cost nothing.
         let has_ended = self.history.end.is_some();
         if (has_ended || payment == PaymentMode::Collect)
-            && let Some(refusal) = progress.failure(self.gateway).await?
+            && let Some(refusal) = progress.failure(self.payer).await?
         {
             return Err(refusal);
         }
@@ -393,7 +391,7 @@ impl<'a> Call<'a> {
         }
         let finished: Vec<_> = all.into_iter().flatten().collect();
         let earlier = finished.iter().filter(|it| it.is_earlier).count();
-        self.gateway.metrics.earlier_answers.inc_by(earlier as u64);
+        self.payer.metrics.earlier_answers.inc_by(earlier as u64);
         self.http.attempt().set_earlier_answers(earlier);
         Ok(PaidResponses { finished, cost })
     }
@@ -406,7 +404,7 @@ impl<'a> Call<'a> {
         rest: &Remainder,
         payment: PaymentMode,
     ) -> Result<PaidResponses, OrderFailure> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let share = self.share(work, rest, progress.costs.keys().copied().collect());
         let params = payer.params().await?;
         // The input of a shared job is in the database while it runs.
@@ -417,7 +415,7 @@ impl<'a> Call<'a> {
         if let Some(card) = self.served.card.as_ref().filter(|_| may_share)
             && let Some(size) = BatchSize::if_small(card, &share.selected(), &params)
         {
-            let outcome = payer.queues.run(self.gateway, self.served, share, size).await;
+            let outcome = payer.queues.run(self.payer, self.served, share, size).await;
             return self.note_timing(outcome);
         }
         let mut terms = self.terms;
@@ -448,13 +446,13 @@ impl<'a> Call<'a> {
     /// Runs a few orders at a time. After a failure no further one begins, and those that run are waited for.
     async fn run_all(&self, mut orders: Vec<Order>) -> Result<PaidResponses, OrderFailure> {
         if orders.len() == 1 {
-            return self.note_timing(run_order(self.gateway, orders.remove(0)).await);
+            return self.note_timing(run_order(self.payer, orders.remove(0)).await);
         }
-        let gateway = self.gateway.clone();
+        let payer = self.payer.clone();
         // All orders are priced first, so that a call which exceeds a limit pays for none of them.
-        let quoted = blocking::on_nodes(move || quote_all(&gateway, orders)).await??;
+        let quoted = blocking::on_nodes(move || quote_all(&payer, orders)).await??;
         let mut waiting = quoted.into_iter().enumerate();
-        let start = |(at, order)| async move { (at, run_quoted(self.gateway, order).await) };
+        let start = |(at, order)| async move { (at, run_quoted(self.payer, order).await) };
         let mut running: FuturesUnordered<_> =
             waiting.by_ref().take(CALL_JOBS_MAX).map(start).collect();
         let mut results = BTreeMap::new();
@@ -512,13 +510,13 @@ impl<'a> Call<'a> {
         let lengths = if share.positions.len() == 1 || self.served.task() == Task::Generation {
             vec![1; share.positions.len()]
         } else {
-            let gateway = self.gateway.clone();
+            let payer = self.payer.clone();
             let served = self.served.clone();
             let share = share.clone();
             let split = move || {
                 let requests = share.selected();
-                let parts = gateway.payer.client.split(&served.model, &requests);
-                let parts = parts.map_err(|problem| gateway.payer.explain(problem))?;
+                let parts = payer.client.split(&served.model, &requests);
+                let parts = parts.map_err(|problem| payer.explain(problem))?;
                 Ok::<_, HttpRefusal>(parts.iter().map(|part| part.len()).collect())
             };
             blocking::on_nodes(split).await??

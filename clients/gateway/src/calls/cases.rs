@@ -13,15 +13,13 @@ use palisade_requests::Request;
 
 use super::call::{Call, CheckedRequests, OPEN_JOB_WAIT, REJECTED_JOB_WAIT};
 use super::earlier::still_open;
+use super::identity::AGAIN_HEADER;
 use super::order::check_price;
 use crate::calls::request::HttpRequest;
-use crate::server::access::{READERS, is_allowed};
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::metrics::GaugeGuard;
-
-/// `true` has a case decided again, and `false` takes its recorded answer.
-pub(crate) const AGAIN_HEADER: &str = "Palisade-Again";
+use crate::shared::roles::{READERS, is_allowed};
 
 /// The requests of a call that its own jobs have not answered.
 #[derive(Default)]
@@ -85,7 +83,7 @@ impl Call<'_> {
 
     /// The positions in the plan are indices of `positions`.
     async fn plan(&self, work: &CheckedRequests, positions: &[usize]) -> Result<(Plan, Watermark)> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let chain = payer.client.genesis().chain_id;
         let scope = Scope { chain, wallet: payer.account(), model: self.served.root };
         let cases: Vec<_> = positions.iter().map(|at| work.cases[*at].clone()).collect();
@@ -97,8 +95,8 @@ impl Call<'_> {
     /// try out guesses at a case for nothing, with a price limit that only a recorded answer meets.
     async fn require_price(&self, work: &CheckedRequests) -> Result<()> {
         let orders = self.orders_of_all(work).await?;
-        let gateway = self.gateway.clone();
-        blocking::on_nodes(move || check_price(&gateway, &orders)).await?
+        let payer = self.payer.clone();
+        blocking::on_nodes(move || check_price(&payer, &orders)).await?
     }
 
     /// As [`palisade_records::Database::earlier_proofs`]. If the caller's token may not read records, the
@@ -107,7 +105,7 @@ impl Call<'_> {
         if plan.earlier.is_empty() {
             return Ok(Some(BTreeMap::new()));
         }
-        let database = self.gateway.payer.database.clone();
+        let database = self.payer.database.clone();
         let logged = (!is_allowed(self.http.role(), READERS)).then(|| self.http.actor());
         blocking::on_database(move || {
             let proofs = database.earlier_proofs(&plan)?;
@@ -126,10 +124,10 @@ impl Call<'_> {
             if deadline.passed() {
                 return Err(still_open(job));
             }
-            let _waiting = GaugeGuard::new(&self.gateway.metrics.waiting);
+            let _waiting = GaugeGuard::new(&self.payer.metrics.waiting);
             // A job may wait for the nonce of another, which nodes lack until that is advanced.
             for job in jobs.clone() {
-                if self.gateway.payer.recoveries.advance(self.gateway, job).await? {
+                if self.payer.recoveries.advance(self.payer, job).await? {
                     jobs.remove(&job);
                 }
             }

@@ -16,12 +16,12 @@ use palisade_requests::RequestError;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+use super::Payer;
 use super::origin::{CallHistory, CallOrigin};
 use super::output_memory::OutputMemory;
-use crate::Gateway;
+use crate::calls::finished::FinishedRequest;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, Result};
-use crate::shared::receipt::FinishedRequest;
 
 /// How often a job that another attempt has left open is looked at.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -54,7 +54,7 @@ impl CallProgress {
 
     /// Reads the responses of a call with this many requests.
     pub(super) async fn read(
-        gateway: &Arc<Gateway>,
+        payer: &Arc<Payer>,
         origin: &CallOrigin,
         history: &CallHistory,
         requests: usize,
@@ -83,7 +83,7 @@ impl CallProgress {
             }
         }
         let ids = answered.values().map(|(id, ..)| *id).collect();
-        let proofs = ProofSource::of(origin, history).proofs(gateway, ids, memory.clone()).await?;
+        let proofs = ProofSource::of(origin, history).proofs(payer, ids, memory.clone()).await?;
         for ((at, (_, fee, earlier_cost)), proof) in answered.into_iter().zip(proofs) {
             // An erased or expired record still has a proof, without the response. That is an error, and no
             // reason to pay again.
@@ -108,15 +108,14 @@ impl CallProgress {
     }
 
     /// The error of the first request whose last job has failed.
-    pub(super) async fn failure(&self, gateway: &Arc<Gateway>) -> Result<Option<HttpRefusal>> {
+    pub(super) async fn failure(&self, payer: &Arc<Payer>) -> Result<Option<HttpRefusal>> {
         let failed = |(at, claim): (usize, &Option<Claim>)| Some((at, claim.clone()?));
         let Some((at, claim)) = self.failures.iter().enumerate().find_map(failed) else {
             return Ok(None);
         };
         let earlier_cost = self.spent[at].saturating_sub(claim.cost);
-        let gateway = gateway.clone();
+        let payer = payer.clone();
         blocking::on_nodes(move || {
-            let payer = &gateway.payer;
             let prove = || payer.client.proven_job(&claim.job).map_err(|it| payer.explain(it));
             let job = payer.on_any_node(prove)?;
             // The stored proof also names the model.
@@ -150,25 +149,23 @@ impl ProofSource {
 
     async fn proofs(
         self,
-        gateway: &Arc<Gateway>,
+        payer: &Arc<Payer>,
         ids: Vec<RecordId>,
         memory: Arc<OutputMemory>,
     ) -> Result<Vec<Option<Proof>>> {
-        let gateway = gateway.clone();
+        let payer = payer.clone();
         if ids.is_empty() {
             return Ok(Vec::new());
         }
         let proofs = if self == Self::Database {
-            let found =
-                blocking::on_database(move || gateway.payer.database.proofs(&ids)).await??;
+            let found = blocking::on_database(move || payer.database.proofs(&ids)).await??;
             found.into_iter().map(|(_, proof)| Some(proof)).collect()
         } else {
-            let held_by = gateway.clone();
+            let held_by = payer.clone();
             let wanted = ids.clone();
-            let proofs =
-                blocking::on_database(move || held_by.payer.unstored_proofs(&wanted)).await??;
+            let proofs = blocking::on_database(move || held_by.unstored_proofs(&wanted)).await??;
             if self == Self::MemoryOrNodes && proofs.contains(&None) {
-                return blocking::on_nodes(move || download(&gateway, &ids, &memory)).await?;
+                return blocking::on_nodes(move || download(&payer, &ids, &memory)).await?;
             }
             proofs
         };
@@ -179,12 +176,7 @@ impl ProofSource {
 }
 
 /// These proofs lack their requests, because nodes do not keep those.
-fn download(
-    gateway: &Gateway,
-    ids: &[RecordId],
-    memory: &OutputMemory,
-) -> Result<Vec<Option<Proof>>> {
-    let payer = &gateway.payer;
+fn download(payer: &Payer, ids: &[RecordId], memory: &OutputMemory) -> Result<Vec<Option<Proof>>> {
     let explain = |problem| payer.explain(problem);
     let mut proofs = vec![None; ids.len()];
     for job in ids.iter().map(|id| id.job).collect::<BTreeSet<_>>() {
@@ -209,7 +201,7 @@ fn download(
 impl Recoveries {
     /// Closes a job if it has ended. Otherwise it makes sure that a node has it, and waits for a moment.
     /// Returns whether it is closed.
-    pub(super) async fn advance(&self, gateway: &Arc<Gateway>, job: JobId) -> Result<bool> {
+    pub(super) async fn advance(&self, payer: &Arc<Payer>, job: JobId) -> Result<bool> {
         let check = {
             let mut checks = self.0.lock();
             // A finished check is not shared, because the job may have ended since.
@@ -219,8 +211,8 @@ impl Recoveries {
             check
         };
         let advance = || async {
-            let gateway = gateway.clone();
-            let is_closed = blocking::on_nodes(move || recover(&gateway, job)).await??;
+            let payer = payer.clone();
+            let is_closed = blocking::on_nodes(move || recover(&payer, job)).await??;
             if !is_closed {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -231,8 +223,7 @@ impl Recoveries {
 }
 
 /// Returns whether the job is closed.
-fn recover(gateway: &Gateway, job: JobId) -> Result<bool> {
-    let payer = &gateway.payer;
+fn recover(payer: &Payer, job: JobId) -> Result<bool> {
     let recover = || {
         let advanced = payer.database.advance_job(&payer.client, &payer.wallet, &job);
         advanced.map_err(|problem| payer.explain(problem))

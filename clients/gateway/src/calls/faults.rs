@@ -1,22 +1,17 @@
-//! [`Faults`]: lets the tests of an application make requests fail, on a local chain only. The pytest plugin
-//! of the Python package is built on this route.
+//! [`Faults`]: lets the tests of an application make requests fail, on a local chain only.
 //!
-//! This module chooses the requests that fail. `payer::fault` makes their errors, and `server::dispatch`
+//! This module chooses the requests that fail. `injection` makes their errors, and `server::dispatch`
 //! delays or drops their responses.
 
 use std::num::NonZeroU64;
-use std::sync::Arc;
 
 use palisade_keystore::format::random;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
-use crate::Gateway;
-use crate::calls::request::HttpRequest;
-use crate::shared::error::{HttpRefusal, RefusalCode, Result};
-use crate::shared::response::HttpResponse;
+use crate::shared::error::Result;
 
 /// A way in which a request fails. The page "Test your application" of the book describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -57,12 +52,6 @@ pub(crate) struct FaultRequest {
     forget_requests: bool,
 }
 
-#[derive(Serialize, ToSchema)]
-struct FaultResponse {
-    /// How many requests the previous fault has affected.
-    failed_requests: u64,
-}
-
 #[derive(Default)]
 struct FaultState {
     wanted: FaultRequest,
@@ -76,6 +65,14 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
+    /// Returns how many requests the previous fault has affected.
+    pub(crate) fn replace(&self, wanted: FaultRequest) -> Result<u64> {
+        if wanted.forget_requests {
+            *self.test_id.lock() = Some(random()?);
+        }
+        Ok(self.state.send_replace(FaultState { wanted, failed_requests: 0 }).failed_requests)
+    }
+
     /// Counts a request as failed, if a fault is due and `applies` to it.
     pub(crate) fn take(&self, applies: impl FnOnce(&Fault) -> bool) -> Option<Fault> {
         let mut taken = None;
@@ -98,28 +95,4 @@ impl Faults {
     pub(crate) fn test_id(&self) -> Option<[u8; 8]> {
         *self.test_id.lock()
     }
-}
-
-/// Make requests fail
-///
-/// This is for the tests of an application, and works only on a local chain. It replaces the previous fault,
-/// and affects the requests that run a model, on all routes.
-#[utoipa::path(post, path = "/client/fault", tag = "Python package", request_body = FaultRequest,
-    responses((status = 200, description = "The fault is in effect", body = FaultResponse)))]
-pub(crate) async fn set_fault(
-    gateway: &Arc<Gateway>,
-    _: &HttpRequest,
-    wanted: FaultRequest,
-) -> Result<HttpResponse> {
-    // The genesis is the owner's own file, so no node can make a real chain appear local.
-    if !gateway.payer.client().genesis().is_local() {
-        let text = "faults can be injected only on a local chain; palisade testnet up starts one";
-        return Err(HttpRefusal::new(RefusalCode::LocalOnly, text));
-    }
-    if wanted.forget_requests {
-        *gateway.faults.test_id.lock() = Some(random()?);
-    }
-    let FaultState { failed_requests, .. } =
-        gateway.faults.state.send_replace(FaultState { wanted, failed_requests: 0 });
-    Ok(HttpResponse::json(&FaultResponse { failed_requests }))
 }

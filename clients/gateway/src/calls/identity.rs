@@ -3,8 +3,10 @@
 use palisade_http::header::{HeaderMap, HeaderValue};
 use palisade_protocol::digest::{ChainId, Digest, sha256};
 
-use super::cases::AGAIN_HEADER;
-use crate::apis::references::REFERENCE_HEADER;
+/// Sets the reference for a caller whose framework passes on headers, but not `metadata`.
+pub(crate) const REFERENCE_HEADER: &str = "Palisade-Reference";
+/// `true` has a case decided again, and `false` takes its recorded answer.
+pub(crate) const AGAIN_HEADER: &str = "Palisade-Again";
 
 pub(crate) struct RetryIdentity {
     /// The same for all attempts at a call: the hash of its `Idempotency-Key`, or else its content.

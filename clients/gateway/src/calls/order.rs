@@ -19,15 +19,15 @@ use palisade_sdk::{
 };
 use tokio::sync::oneshot;
 
+use super::Payer;
 use super::meter::{
     CallBudget, Meter, check_daily_limit, check_request_limit, with_model_fee_note,
 };
 use super::origin::CallOrigin;
 use super::output_memory::OutputMemory;
-use crate::Gateway;
+use crate::calls::finished::FinishedRequest;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
-use crate::shared::receipt::FinishedRequest;
 use crate::shared::timing::{OrderClock, OrderTiming};
 
 /// An upper bound on the bytes of a job's transaction.
@@ -157,13 +157,12 @@ impl CallShare {
 }
 
 /// Prices the orders of a call, so that it is refused before its first job if it could not pay for its last.
-pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<QuotedOrder>> {
-    let payer = &gateway.payer;
+pub(super) fn quote_all(payer: &Payer, orders: Vec<Order>) -> Result<Vec<QuotedOrder>> {
     let mut priced = Vec::new();
     let mut total = Amount::ZERO;
     let mut model_fee = Amount::ZERO;
     for mut order in orders {
-        let quote = order.quote(gateway)?;
+        let quote = order.quote(payer)?;
         if order.shares.len() > 1 {
             // A fixed limit is never raised, so no call waits for the resubmission of another.
             order.terms.fuel_limit = Some(quote.fuel_limit);
@@ -193,12 +192,12 @@ pub(super) fn quote_all(gateway: &Gateway, orders: Vec<Order>) -> Result<Vec<Quo
 }
 
 /// Refuses orders that exceed their own price limit, or that of a request.
-pub(super) fn check_price(gateway: &Gateway, orders: &[Order]) -> Result<()> {
+pub(super) fn check_price(payer: &Payer, orders: &[Order]) -> Result<()> {
     let mut total = Amount::ZERO;
     for order in orders {
-        total = total.saturating_add(price_with_fee(&order.quote(gateway)?));
+        total = total.saturating_add(price_with_fee(&order.quote(payer)?));
     }
-    check_request_limit(total, gateway.payer.limits.request)
+    check_request_limit(total, payer.limits.request)
 }
 
 fn price_with_fee(quote: &Quote) -> Amount {
@@ -206,10 +205,9 @@ fn price_with_fee(quote: &Quote) -> Amount {
 }
 
 impl Order {
-    pub(super) fn quote(&self, gateway: &Gateway) -> Result<Quote> {
-        let payer = &gateway.payer;
+    pub(super) fn quote(&self, payer: &Payer) -> Result<Quote> {
         let requests = self.requests();
-        let order = self.for_sdk(gateway, &requests);
+        let order = self.for_sdk(payer, &requests);
         payer.client.quote_for(payer.account(), &order).map_err(|problem| payer.explain(problem))
     }
 
@@ -233,23 +231,22 @@ impl Order {
         }
     }
 
-    fn for_sdk<'a>(&'a self, gateway: &'a Gateway, requests: &'a [Request]) -> JobOrder<'a> {
+    fn for_sdk<'a>(&'a self, payer: &'a Payer, requests: &'a [Request]) -> JobOrder<'a> {
         let mut order = JobOrder::new(&self.served.model, requests);
         order.fuel_limit = self.terms.fuel_limit;
         // The gateway's own limits are enforced when it commits a payment. As `max_price`, a lying node could
         // claim all of them as the priority fee.
         order.max_price = self.terms.max_price;
-        order.priority_fee = self.terms.priority_fee.unwrap_or(gateway.payer.limits.priority_fee);
-        order.trial = self.served.has_trials.then_some(&gateway.trials as &dyn TrialRun);
+        order.priority_fee = self.terms.priority_fee.unwrap_or(payer.limits.priority_fee);
+        order.trial = self.served.has_trials.then_some(&payer.trials as &dyn TrialRun);
         order
     }
 }
 
 impl QuotedOrder {
     /// Pays for the order, and returns when its jobs have ended and are recorded.
-    pub(super) fn run(self, gateway: &Gateway) -> OrderOutcome {
+    pub(super) fn run(self, payer: &Payer) -> OrderOutcome {
         let Self { mut order, price, budget } = self;
-        let payer = &gateway.payer;
         let genesis = payer.client.genesis();
         let parts = order.shares.iter().flat_map(CallShare::parts).collect();
         let journal = payer.database.journal_for(
@@ -262,7 +259,7 @@ impl QuotedOrder {
         let meter = Arc::new(Meter::new(journal, budget, price, payer.metrics.clone()));
         let _running = payer.running.enter(&meter);
         let on_submitted = order.on_submitted.take();
-        let running = RunningOrder { gateway, order: &order, meter: &meter };
+        let running = RunningOrder { payer, order: &order, meter: &meter };
         let result = running.run(on_submitted).map_err(|mut failure| {
             // A committed job may be paid for whatever the error says, so the caller gets its id.
             failure.refusal.id = failure.refusal.id.or(meter.last_job().map(Into::into));
@@ -274,7 +271,7 @@ impl QuotedOrder {
 }
 
 struct RunningOrder<'a> {
-    gateway: &'a Gateway,
+    payer: &'a Payer,
     order: &'a Order,
     meter: &'a Arc<Meter>,
 }
@@ -284,10 +281,10 @@ impl RunningOrder<'_> {
         &self,
         on_submitted: Option<oneshot::Sender<SubmittedJob>>,
     ) -> Result<PaidResponses, OrderFailure> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let client = payer.client.with_journal(self.meter.clone());
         let requests = self.order.requests();
-        let order = self.order.for_sdk(self.gateway, &requests);
+        let order = self.order.for_sdk(self.payer, &requests);
         let submit = || client.submit(&payer.wallet, &order).map_err(|it| self.explain(it));
         let mut open = payer.on_any_node(submit)?;
         // The node is noted before the wait, so that a failure leaves that one, and not a node to which another
@@ -341,7 +338,7 @@ impl RunningOrder<'_> {
     }
 
     fn conclude(&self, result: &OrderResult, jobs: &[JobCost]) -> Result<PaidResponses> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let last = result.last_job();
         let costs = last.prior_costs();
         let model_price = ModelPrice {
@@ -371,7 +368,7 @@ impl RunningOrder<'_> {
     }
 
     fn explain(&self, problem: Problem) -> HttpRefusal {
-        self.meter.take_refusal().unwrap_or_else(|| self.gateway.payer.explain(problem))
+        self.meter.take_refusal().unwrap_or_else(|| self.payer.explain(problem))
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use palisade_protocol::digest::sha256;
 use palisade_protocol::units::TimeMs;
 use palisade_records::{self as records, CallEnd, Claim, Persistence, StoredCall};
+use palisade_requests::{Card, Prompt};
 
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::timing::in_ms;
@@ -111,6 +112,18 @@ impl Arrival {
             // An equal request that arrives after the answer asks for a new one.
             Some(CallEnd::Delivered(at)) => self.time < at,
         }
+    }
+}
+
+/// Gives a chat the day of the call's first attempt, if its template needs a date and it has none.
+pub(super) fn add_date(prompt: &mut Prompt, card: &Card, salt: &Salt) {
+    if let Prompt::Chat(chat) = prompt
+        && card.chat.is_some_and(|features| features.reads_date)
+    {
+        chat.date.get_or_insert(format!(
+            "{:.10}",
+            palisade_clock::timestamp::rfc3339(salt.unix_seconds)
+        ));
     }
 }
 

@@ -19,11 +19,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::order::{CallShare, Order, OrderFailure, OrderOutcome, PaidResponses, Remedy, Terms};
-use super::{run_order, task_ended};
-use crate::Gateway;
+use super::{Payer, run_order, task_ended};
+use crate::calls::finished::FinishedRequest;
 use crate::models::catalog::ServedModel;
 use crate::shared::error::HttpRefusal;
-use crate::shared::receipt::FinishedRequest;
 
 /// How many jobs of a model run before its calls wait for each other. A full job starts regardless, because
 /// waiting could not make it larger.
@@ -163,7 +162,7 @@ impl Queues {
     /// Waits until a job with these requests has ended. The job goes on if the future is dropped.
     pub(super) async fn run(
         &self,
-        gateway: &Arc<Gateway>,
+        payer: &Arc<Payer>,
         served: &Arc<ServedModel>,
         share: CallShare,
         size: BatchSize,
@@ -171,14 +170,14 @@ impl Queues {
         let (reply, outcome) = oneshot::channel();
         let start_task = || {
             let (sender, receiver) = mpsc::unbounded_channel();
-            let gateway = gateway.clone();
+            let payer = payer.clone();
             tokio::spawn(batch_calls(receiver, move |calls, permit| {
-                tokio::spawn(run_job(gateway.clone(), calls, permit));
+                tokio::spawn(run_job(payer.clone(), calls, permit));
             }));
             sender
         };
         let call = QueuedCall { served: served.clone(), share, reply };
-        gateway.metrics.calls_queued.inc();
+        payer.metrics.calls_queued.inc();
         // The server admits a fixed number of requests, which bounds the queue.
         drop(self.0.lock().entry(served.key).or_insert_with(start_task).send((call, size)));
         outcome.await.unwrap_or_else(|error| task_ended(error).into())
@@ -236,8 +235,8 @@ async fn batch_calls<T>(
 }
 
 /// A call that has a case of an earlier one stays out of the job, and afterwards finds its answer.
-async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermit) {
-    gateway.metrics.calls_queued.sub(calls.len().try_into().unwrap_or(i64::MAX));
+async fn run_job(payer: Arc<Payer>, calls: Vec<QueuedCall>, permit: JobPermit) {
+    payer.metrics.calls_queued.sub(calls.len().try_into().unwrap_or(i64::MAX));
     let mut taken = HashSet::new();
     let (distinct, repeating): (Vec<_>, Vec<_>) = calls.into_iter().partition(|call| {
         let cases = || call.share.selected_cases().flatten();
@@ -247,7 +246,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermi
         }
         is_distinct
     });
-    run_distinct(&gateway, distinct, permit).await;
+    run_distinct(&payer, distinct, permit).await;
     for call in repeating {
         let refusal = HttpRefusal::busy("another call has the same case");
         let result = Err(OrderFailure { refusal, remedy: Remedy::Reread });
@@ -255,7 +254,7 @@ async fn run_job(gateway: Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermi
     }
 }
 
-async fn run_distinct(gateway: &Arc<Gateway>, calls: Vec<QueuedCall>, permit: JobPermit) {
+async fn run_distinct(payer: &Arc<Payer>, calls: Vec<QueuedCall>, permit: JobPermit) {
     let Some(served) = calls.first().map(|call| call.served.clone()) else { return };
     let (shares, mut replies): (Vec<_>, Vec<_>) = calls
         .into_iter()
@@ -273,7 +272,7 @@ async fn run_distinct(gateway: &Arc<Gateway>, calls: Vec<QueuedCall>, permit: Jo
         drop(submitted.await);
         drop(submitting);
     };
-    let (outcome, ()) = tokio::join!(run_order(gateway, order), let_next_submit);
+    let (outcome, ()) = tokio::join!(run_order(payer, order), let_next_submit);
     drop(running);
     // A call that had the job to itself was run as an order of its own, so running it alone again would not
     // help.
@@ -286,7 +285,7 @@ async fn run_distinct(gateway: &Arc<Gateway>, calls: Vec<QueuedCall>, permit: Jo
     for (reply, count) in replies {
         let result = match &mut finished {
             Ok(finished) => {
-                gateway.metrics.gathered.inc();
+                payer.metrics.gathered.inc();
                 share_of_answers(finished.take(count).collect())
             }
             Err(failure) => Err(share_of_failure(failure, first)),

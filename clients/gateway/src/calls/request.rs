@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 
 use crate::calls::faults::Fault;
 use crate::calls::{Attempt, Delivery};
-use crate::server::access::Caller;
 use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::memory::Reservation;
+use crate::shared::roles::Caller;
 use crate::shared::timing::OrderTiming;
 
 /// A call's field `store`, and what the gateway has made of it.

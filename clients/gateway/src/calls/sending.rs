@@ -48,7 +48,7 @@ impl Call<'_> {
         };
         // An earlier attempt has paid for that order, so its job is reported instead of a second one.
         if let Some(claim) = self.history.claims.iter().rfind(may_run) {
-            self.gateway.payer.recoveries.advance(self.gateway, claim.job).await?;
+            self.payer.recoveries.advance(self.payer, claim.job).await?;
             return Ok(SentJob::Joined(claim.job));
         }
         let rest = self.remainder(work, work.distinct_positions()).await?;
@@ -61,16 +61,16 @@ impl Call<'_> {
         let mut order = orders.swap_remove(0);
         let (sender, submitted) = oneshot::channel();
         order.on_submitted = Some(sender);
-        let gateway = self.gateway.clone();
+        let payer = self.payer.clone();
         let origin = self.origin;
         // The order outlives this HTTP request. Its task holds the lock of the call, so that the attempt
         // which collects the result waits for it.
         let guard = self.http.attempt().guard.clone();
         let running = tokio::spawn(async move {
-            let result = run_order(&gateway, order).await.result;
+            let result = run_order(&payer, order).await.result;
             // The SDK has tried all that it could, so the next attempt must not raise any limit again.
             if result.is_ok() && is_only_order && origin.call.is_idempotent {
-                gateway.payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::steady_wall()));
+                payer.calls.end(&origin, CallEnd::Delivered(palisade_clock::steady_wall()));
             }
             drop(guard);
             result.err()

@@ -13,11 +13,10 @@ use palisade_protocol::units::{Amount, TimeMs};
 use palisade_records::ExpiryCounts;
 
 use super::Payer;
-use crate::Gateway;
-use crate::server::options::Mode;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::metrics::OVERDUE_KINDS;
+use crate::shared::mode::Mode;
 
 /// Short enough that the SDK finds its trusted header recent, and so asks nothing more before it pays.
 const CHAIN_INTERVAL: Duration = Duration::from_secs(20);
@@ -55,10 +54,10 @@ impl Duty {
 
 impl Payer {
     /// Starts the payer's tasks and threads. It must be called once, within the runtime.
-    pub(crate) fn start(gateway: &Arc<Gateway>) -> Result<(), Problem> {
-        gateway.metrics.daily_limit.set(gauge(gateway.payer.limits.daily.0));
-        let calls = gateway.payer.calls.clone();
-        let cases = gateway.payer.case_lookups.clone();
+    pub(crate) fn start(payer: &Arc<Payer>) -> Result<(), Problem> {
+        payer.metrics.daily_limit.set(gauge(payer.limits.daily.0));
+        let calls = payer.calls.clone();
+        let cases = payer.case_lookups.clone();
         tokio::spawn(async move {
             tokio::join!(
                 calls.look_up_for_ever(),
@@ -67,8 +66,8 @@ impl Payer {
             );
         });
         for duty in DUTIES {
-            let gateway = gateway.clone();
-            blocking::spawn("upkeep", move || duty.run_for_ever(&gateway.payer))?;
+            let payer = payer.clone();
+            blocking::spawn("upkeep", move || duty.run_for_ever(&payer))?;
         }
         Ok(())
     }

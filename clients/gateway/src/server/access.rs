@@ -16,9 +16,10 @@ use palisade_records::access_log::{Principal, Refusals};
 use palisade_records::tokens::{OWNER_NAME, TokenRole, ValidTokens};
 use parking_lot::Mutex;
 
-use crate::server::routes::Route;
+use crate::server::route::Route;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
+use crate::shared::roles::{Caller, ERASERS, READERS, is_allowed};
 
 /// How soon a new or revoked token takes effect.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
@@ -27,16 +28,6 @@ const COPY_AGE_MAX: Duration = Duration::from_secs(30);
 /// How long the start waits for the first copy.
 const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The roles that may read records, and those that may erase them. A refusal suggests the first.
-pub(crate) const READERS: &[TokenRole] = &[TokenRole::Read, TokenRole::Officer];
-pub(crate) const ERASERS: &[TokenRole] = &[TokenRole::Delete, TokenRole::Officer];
-
-/// The holder of a valid token.
-pub(crate) struct Caller {
-    pub(crate) actor: Principal,
-    pub(crate) role: TokenRole,
-}
 
 pub(crate) struct AccessControl {
     /// Hashes are compared, so that the time of a comparison says nothing about a token.
@@ -180,10 +171,6 @@ impl AccessControl {
         self.refused.inc();
         self.refusals.note(actor);
     }
-}
-
-pub(crate) fn is_allowed(role: TokenRole, allowed: &[TokenRole]) -> bool {
-    role == TokenRole::Owner || allowed.contains(&role)
 }
 
 /// The roles that may use a route, besides the owner.

@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::server::options::invalid_file;
+pub(super) const HELP: &str = "palisade gateway --help";
 
 pub(crate) struct Certificate {
     certificate_file: PathBuf,
@@ -66,4 +66,8 @@ impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificate").field("file", &self.certificate_file).finish_non_exhaustive()
     }
+}
+
+pub(super) fn invalid_file(path: &Path, why: &dyn std::fmt::Display) -> Problem {
+    Problem::new(ErrorCode::ConfigInvalid, format!("{}: {why}", path.display())).hint(HELP)
 }

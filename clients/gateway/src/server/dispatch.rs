@@ -17,19 +17,21 @@ use tokio::sync::Semaphore;
 
 use super::body;
 use super::router::{self, RouteMatch};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::protocol::Protocol;
 use crate::apis::register::page;
 use crate::calls::faults::Fault;
 use crate::calls::request::{HttpRequest, decode_form};
 use crate::calls::{Delivery, OVERRULED, RetryIdentity, STORE_HEADER};
-use crate::server::access::{AccessControl, Caller};
+use crate::server::access::AccessControl;
 use crate::server::health::{self, ReadinessProbe};
-use crate::server::routes::{self, Handler, HandlerFn, Route};
+use crate::server::route::{Handler, HandlerFn, Route};
+use crate::server::routes;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::memory::{Memory, Reservation};
 use crate::shared::metrics::OpenRequest;
 use crate::shared::response::HttpResponse;
+use crate::shared::roles::Caller;
 use crate::shared::timing::SERVER_TIMING;
 use crate::shared::warning::WARNINGS;
 
@@ -149,7 +151,7 @@ impl RequestDispatcher {
         let open = OpenRequest::new(&self.gateway.metrics, name, started);
         let answer = self.answer(&http, body, &target, &mut unsent).await;
         match unsent.fault {
-            Some(Fault::Timeout) => self.gateway.faults.end_of_timeout().await,
+            Some(Fault::Timeout) => self.gateway.payer.faults.end_of_timeout().await,
             Some(Fault::AnswerLost) => {
                 // When a proxy loses an answer, the gateway believes that it was delivered.
                 std::mem::take(&mut unsent.delivery).confirm();
@@ -286,7 +288,7 @@ impl RequestDispatcher {
             permit.map_err(|_| HttpRefusal::busy(format!("{REQUESTS_MAX} requests are open")))?;
         let attempt = if route.may_pay() {
             let identity = RetryIdentity::of(&target.path, &http.headers, &body);
-            Some(gateway.payer.attempt(identity.within_test(gateway.faults.test_id())).await)
+            Some(gateway.payer.attempt(identity.within_test(gateway.payer.faults.test_id())).await)
         } else {
             None
         };

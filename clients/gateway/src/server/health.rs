@@ -1,4 +1,4 @@
-//! The health probes. They need no token, because orchestrators send none. Anybody can therefore
+//! The metrics and the health probes. Probes need no token, because orchestrators send none. Anybody can therefore
 //! flood them, so probes share their checks, which use very little of a node or the database.
 
 use std::sync::Arc;
@@ -10,7 +10,8 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
+use crate::calls::request::HttpRequest;
 use crate::shared::blocking::ThreadPool;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
 use crate::shared::response::HttpResponse;
@@ -86,4 +87,12 @@ pub(crate) async fn ready(
             Err(HttpRefusal::new(RefusalCode::NotReady, "the database or the nodes do not answer"))
         }
     }
+}
+
+/// Read the metrics
+#[utoipa::path(get, path = "/metrics", tag = "Gateway",
+    responses((status = 200, description = "Prometheus' text format", body = String)))]
+pub(crate) async fn metrics(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    let text = gateway.metrics.text();
+    Ok(HttpResponse::new(palisade_http::metrics::CONTENT_TYPE, text.into_bytes()))
 }

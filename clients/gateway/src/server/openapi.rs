@@ -1,21 +1,16 @@
 //! The OpenAPI document, generated from the types that the handlers read and write.
 
-use std::sync::Arc;
-
 use palisade_http::Method;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{self, Content, HeaderBuilder, Ref, RefOr, Required, ResponseBuilder};
 use utoipa::{OpenApi, PartialSchema as _};
 
-use crate::Gateway;
 use crate::apis::protocol::{
     ClientError, CohereError, HuggingFaceError, InferenceError, OpenAiError, Protocol,
 };
-use crate::apis::references::REFERENCE_HEADER;
-use crate::calls::request::HttpRequest;
-use crate::calls::{AGAIN_HEADER, STORE_HEADER};
-use crate::server::routes::{self, Route};
+use crate::calls::{AGAIN_HEADER, REFERENCE_HEADER, STORE_HEADER};
+use crate::server::route::Route;
 use crate::shared::blocking::on_cpu;
 use crate::shared::error::Result;
 use crate::shared::response::{EARLIER, HttpResponse, JOBS, REQUEST_ID};
@@ -50,7 +45,7 @@ use crate::shared::warning::WARNINGS;
     crate::apis::client_api::jobs::submit_or_run,
     crate::apis::client_api::check::check_requests,
     crate::apis::client_api::jobs::fetch_result,
-    crate::calls::faults::set_fault,
+    crate::apis::client_api::fault::set_fault,
     crate::apis::proofs::list_proofs,
     crate::apis::proofs::get_proof,
     crate::apis::proofs::export_proofs,
@@ -66,7 +61,7 @@ use crate::shared::warning::WARNINGS;
     crate::apis::register::register_erase,
     crate::server::health::live,
     crate::server::health::ready,
-    crate::shared::metrics::metrics,
+    crate::server::health::metrics,
     openapi,
 ))]
 struct Handlers;
@@ -91,24 +86,24 @@ struct Common;
 /// Read this document
 #[utoipa::path(get, path = "/openapi.json", tag = "Gateway",
     responses((status = 200, description = "OpenAPI 3.1", body = Object)))]
-pub(crate) async fn openapi(_: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
-    on_cpu(|| HttpResponse::json(&document())).await
+pub(super) async fn openapi(routes: fn() -> Vec<Route>) -> Result<HttpResponse> {
+    on_cpu(move || HttpResponse::json(&document(&routes()))).await
 }
 
-fn document() -> openapi::OpenApi {
+pub(super) fn document(routes: &[Route]) -> openapi::OpenApi {
     let mut document = Common::openapi().merge_from(Handlers::openapi());
     let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
     document.components.get_or_insert_default().add_security_scheme("token", bearer);
-    for route in routes::all() {
-        if let Some(operation) = operation_of(&mut document, &route) {
-            complete(operation, &route);
+    for route in routes {
+        if let Some(operation) = operation_of(&mut document, route) {
+            complete(operation, route);
         }
     }
     palisade_api::openapi::add_examples(&mut document, include_str!("openapi/examples.json"));
     document
 }
 
-fn operation_of<'a>(
+pub(super) fn operation_of<'a>(
     document: &'a mut openapi::OpenApi,
     route: &Route,
 ) -> Option<&'a mut Operation> {
@@ -162,32 +157,5 @@ fn complete(operation: &mut Operation, route: &Route) {
                 HeaderBuilder::new().description(Some(text)).build().into(),
             );
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_document_has_exactly_the_routes() {
-        let mut document = document();
-        let routes = routes::all();
-        for route in &routes {
-            assert!(operation_of(&mut document, route).is_some(), "{}", route.pattern);
-        }
-        let all = document.paths.paths.values().flat_map(|it| [&it.get, &it.post, &it.delete]);
-        assert_eq!(all.flatten().count(), routes.len());
-    }
-
-    #[test]
-    fn the_book_has_the_current_document() {
-        let path = "../../docs/reference/gateway-openapi.json";
-        let current = document().to_pretty_json().unwrap() + "\n";
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(path, &current).unwrap();
-        }
-        let is_current = std::fs::read_to_string(path).unwrap() == current;
-        assert!(is_current, "run UPDATE_DOCS=1 cargo test --workspace --lib the_book");
     }
 }

@@ -13,26 +13,16 @@ use palisade_protocol::genesis::Genesis;
 use palisade_protocol::units::Amount;
 use palisade_sdk::{PriorityFee, Result, user_state_dir};
 
+use super::certificate::{Certificate, HELP, invalid_file};
 use crate::calls::{DAY_SECONDS, PayerLimits, StoreFalse, StorePolicy};
-use crate::server::Certificate;
+use crate::shared::mode::Mode;
 
 /// The daily limit on a local chain, in upal: the 100 PAL that the help of `--daily-limit` names.
 const LOCAL_DAILY_LIMIT: u64 = 100_000_000;
 const TOKEN_BYTES_MIN: usize = 16;
 const TOKEN_BYTES_MAX: u64 = 1024;
-const HELP: &str = "palisade gateway --help";
 /// The random bytes of a token that the gateway creates.
 const TOKEN_RANDOM_BYTES: usize = 24;
-
-/// Whom a gateway serves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Every caller with a token, within the owner's limits.
-    #[default]
-    Shared,
-    /// Only the program that has started it, which can use the user's files and wallet anyway.
-    Private,
-}
 
 /// How the log on stderr is written.
 #[derive(Clone, Copy, Debug, Default)]
@@ -217,8 +207,4 @@ fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
 /// The error for an option that has a default only on local chains.
 fn needed(option: &str) -> Problem {
     Problem::new(ErrorCode::Usage, format!("a chain that is not local needs {option}")).hint(HELP)
-}
-
-pub(crate) fn invalid_file(path: &Path, why: &dyn std::fmt::Display) -> Problem {
-    Problem::new(ErrorCode::ConfigInvalid, format!("{}: {why}", path.display())).hint(HELP)
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
 
-use crate::server::routes::Route;
+use crate::server::route::Route;
 
 /// What a path leads to.
 pub(super) struct RouteMatch<'a> {

@@ -2,19 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use palisade_http::Method;
-use serde::de::DeserializeOwned;
-
-use crate::Gateway;
-use crate::apis::protocol::Protocol::{self, Client, Cohere, HuggingFace, Inference, OpenAi};
+use crate::apis::gateway::Gateway;
+use crate::apis::protocol::Protocol::{Client, Cohere, HuggingFace, Inference, OpenAi};
 use crate::apis::{client_api, cohere, huggingface, inference, openai, proofs, register, tables};
-use crate::calls::faults;
 use crate::calls::request::HttpRequest;
-use crate::server::openapi;
+use crate::server::route::{Handler, Route};
+use crate::server::{health, openapi};
 use crate::shared::error::Result;
 use crate::shared::response::HttpResponse;
-use crate::shared::{json, metrics};
 
 /// The first route that matches is taken. The name of a model may contain slashes.
 #[rustfmt::skip]
@@ -48,7 +43,7 @@ pub(crate) fn all() -> Vec<Route> {
         Route::tensors("/client/jobs", "jobs", Client, client_api::jobs::submit_or_run),
         Route::post("/client/jobs/check", "client", Client, client_api::check::check_requests),
         Route::post("/client/results", "client", Client, client_api::jobs::fetch_result),
-        Route::post("/client/fault", "client", Client, faults::set_fault),
+        Route::post("/client/fault", "client", Client, client_api::fault::set_fault),
         Route::get("/v1/proofs", "proofs", OpenAi, proofs::list_proofs),
         Route::delete("/v1/proofs", "proofs", OpenAi, proofs::erase_proofs),
         Route::get("/v1/proofs/export", "proofs", OpenAi, proofs::export_proofs),
@@ -62,155 +57,44 @@ pub(crate) fn all() -> Vec<Route> {
         Route::post("/v1/register/table", "register", OpenAi, register::table::register_table),
         Route::form("/v1/register/download", "register", OpenAi, register::download::register_download),
         Route::post("/v1/register/erase", "register", OpenAi, register::register_erase),
-        Route::get("/metrics", "metrics", OpenAi, metrics::metrics),
-        Route::get("/openapi.json", "openapi", OpenAi, openapi::openapi),
+        Route::get("/metrics", "metrics", OpenAi, health::metrics),
+        Route::get("/openapi.json", "openapi", OpenAi, openapi_document),
     ]
 }
 
-/// A handler that takes the bytes of the request's body. It must not block: see [`crate::shared::blocking`].
-pub(crate) type HandlerFn =
-    dyn for<'a> Fn(&'a Arc<Gateway>, &'a HttpRequest, Vec<u8>) -> HandlerFuture<'a> + Send + Sync;
-
-pub(crate) enum Handler {
-    Live,
-    Ready,
-    Task {
-        run: Arc<HandlerFn>,
-        body_bytes_max: usize,
-    },
-    /// It takes an HTML form, whose field `token` replaces the header `Authorization`.
-    Form(Arc<HandlerFn>),
+/// The label of each route in metrics.
+pub(crate) fn names() -> Vec<&'static str> {
+    all().iter().map(|route| route.name).collect()
 }
 
-/// An `async fn(&Arc<Gateway>, &HttpRequest)`. Unlike `AsyncFn`, this can say that its future is `Send`.
-trait WithoutBody<'a>: Copy + Send + Sync + 'static {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> HandlerFuture<'a>;
+async fn openapi_document(_: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
+    openapi::openapi(all).await
 }
 
-/// An `async fn(&Arc<Gateway>, &HttpRequest, T)`.
-trait WithBody<'a, T>: Copy + Send + Sync + 'static {
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> HandlerFuture<'a>;
-}
+#[cfg(test)]
+mod tests {
+    use super::openapi::{document, operation_of};
+    use super::*;
 
-type HandlerFuture<'a> = BoxFuture<'a, Result<HttpResponse>>;
-
-impl<'a, F, A> WithoutBody<'a> for F
-where
-    F: Fn(&'a Arc<Gateway>, &'a HttpRequest) -> A + Copy + Send + Sync + 'static,
-    A: Future<Output = Result<HttpResponse>> + Send + 'a,
-{
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest) -> HandlerFuture<'a> {
-        Box::pin(self(gateway, http))
-    }
-}
-
-impl<'a, F, T, A> WithBody<'a, T> for F
-where
-    F: Fn(&'a Arc<Gateway>, &'a HttpRequest, T) -> A + Copy + Send + Sync + 'static,
-    A: Future<Output = Result<HttpResponse>> + Send + 'a,
-{
-    fn call(self, gateway: &'a Arc<Gateway>, http: &'a HttpRequest, body: T) -> HandlerFuture<'a> {
-        Box::pin(self(gateway, http, body))
-    }
-}
-
-pub(crate) struct Route {
-    pub(crate) method: Method,
-    /// `{name}` matches one segment of the path. One `{name:.+}` may match several.
-    pub(crate) pattern: &'static str,
-    /// The label in metrics.
-    pub(crate) name: &'static str,
-    /// Decides the form of errors.
-    pub(crate) protocol: Protocol,
-    pub(crate) handler: Handler,
-}
-
-impl Route {
-    /// Whether it needs no token.
-    pub(crate) fn is_public(&self) -> bool {
-        matches!(self.handler, Handler::Live | Handler::Ready)
+    #[test]
+    fn the_document_has_exactly_the_routes() {
+        let routes = all();
+        let mut document = document(&routes);
+        for route in &routes {
+            assert!(operation_of(&mut document, route).is_some(), "{}", route.pattern);
+        }
+        let all = document.paths.paths.values().flat_map(|it| [&it.get, &it.post, &it.delete]);
+        assert_eq!(all.flatten().count(), routes.len());
     }
 
-    /// Whether it reads or erases records. Such a route never pays.
-    pub(crate) fn is_about_records(&self) -> bool {
-        matches!(self.name, "proofs" | "register")
-    }
-
-    pub(crate) fn may_pay(&self) -> bool {
-        self.method == Method::POST && !self.is_about_records()
-    }
-
-    /// The methods that it answers. Load balancers probe with HEAD, for which the listener leaves the body out.
-    pub(crate) fn methods(&self) -> impl Iterator<Item = &str> {
-        let is_probed =
-            self.is_public() || self.pattern == "/metrics" || self.pattern.ends_with("/ready");
-        std::iter::once(self.method.as_str()).chain(is_probed.then_some("HEAD"))
-    }
-
-    fn probe(pattern: &'static str, handler: Handler) -> Self {
-        Self { method: Method::GET, pattern, name: "health", protocol: Inference, handler }
-    }
-
-    fn get(
-        pattern: &'static str,
-        name: &'static str,
-        protocol: Protocol,
-        run: impl for<'a> WithoutBody<'a>,
-    ) -> Self {
-        let run: Arc<HandlerFn> = Arc::new(move |gateway, http, _| run.call(gateway, http));
-        let handler = Handler::Task { run, body_bytes_max: 0 };
-        Self { method: Method::GET, pattern, name, protocol, handler }
-    }
-
-    fn delete(
-        pattern: &'static str,
-        name: &'static str,
-        protocol: Protocol,
-        run: impl for<'a> WithoutBody<'a>,
-    ) -> Self {
-        Self { method: Method::DELETE, ..Self::get(pattern, name, protocol, run) }
-    }
-
-    /// A route whose body is the JSON of a `T`.
-    fn post<T: DeserializeOwned + Send + 'static>(
-        pattern: &'static str,
-        name: &'static str,
-        protocol: Protocol,
-        run: impl for<'a> WithBody<'a, T>,
-    ) -> Self {
-        let run: Arc<HandlerFn> = Arc::new(move |gateway, http, bytes| {
-            Box::pin(async move {
-                http.reserve(json::decoded_bytes_max(&bytes, None)?).await?;
-                let body = json::decode(&bytes)?;
-                drop(bytes);
-                run.call(gateway, http, body).await
-            })
-        });
-        let handler = Handler::Task { run, body_bytes_max: json::BYTES_MAX };
-        Self { method: Method::POST, pattern, name, protocol, handler }
-    }
-
-    fn form(
-        pattern: &'static str,
-        name: &'static str,
-        protocol: Protocol,
-        run: impl for<'a> WithBody<'a, Vec<u8>>,
-    ) -> Self {
-        let run: Arc<HandlerFn> =
-            Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
-        Self { method: Method::POST, pattern, name, protocol, handler: Handler::Form(run) }
-    }
-
-    /// A route whose body may have binary tensors after its JSON.
-    fn tensors(
-        pattern: &'static str,
-        name: &'static str,
-        protocol: Protocol,
-        run: impl for<'a> WithBody<'a, Vec<u8>>,
-    ) -> Self {
-        let run: Arc<HandlerFn> =
-            Arc::new(move |gateway, http, bytes| run.call(gateway, http, bytes));
-        let handler = Handler::Task { run, body_bytes_max: inference::body_bytes_max() };
-        Self { method: Method::POST, pattern, name, protocol, handler }
+    #[test]
+    fn the_book_has_the_current_document() {
+        let path = "../../docs/reference/gateway-openapi.json";
+        let current = document(&all()).to_pretty_json().unwrap() + "\n";
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(path, &current).unwrap();
+        }
+        let is_current = std::fs::read_to_string(path).unwrap() == current;
+        assert!(is_current, "run UPDATE_DOCS=1 cargo test --workspace --lib the_book");
     }
 }

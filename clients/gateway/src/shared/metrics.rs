@@ -1,6 +1,5 @@
 //! What `GET /metrics` reports.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use palisade_api::ErrorCode;
@@ -12,10 +11,7 @@ use palisade_metrics::{
 use palisade_requests::{RequestError, Response};
 use palisade_sdk::OrderResult;
 
-use crate::Gateway;
-use crate::calls::request::HttpRequest;
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
-use crate::shared::response::HttpResponse;
 use crate::shared::timing::OrderTiming;
 
 /// One bound is the threshold of the alert `PalisadeGatewaySlow`, a minute.
@@ -101,16 +97,6 @@ impl Drop for OpenRequest<'_> {
     }
 }
 
-/// Describes the metrics that only a gateway has, in the order of their names.
-///
-/// # Errors
-/// If a metric has an invalid name, or two have the same name.
-pub fn metric_families() -> Result<Vec<Family>, Error> {
-    let mut families = Metrics::new()?.registry.families();
-    families.retain(|family| family.name.contains("_gateway_"));
-    Ok(families)
-}
-
 #[derive(Clone, Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
@@ -140,11 +126,11 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Result<Self, Error> {
+    /// `routes` has the labels of all routes.
+    pub(crate) fn new(mut routes: Vec<&str>) -> Result<Self, Error> {
         let registry = Registry::new();
         registry.add_program_metrics("gateway")?;
-        let routes = crate::server::routes::all().into_iter().map(|route| route.name);
-        let routes: Vec<&str> = routes.filter(|name| is_measured(name)).collect();
+        routes.retain(|name| is_measured(name));
         let balance = registry.float_gauge(
             "palisade_gateway_balance_upal",
             "Balance of the paying account as a node reports it, or NaN until one has.",
@@ -249,6 +235,10 @@ impl Metrics {
         })
     }
 
+    pub(crate) fn families(&self) -> Vec<Family> {
+        self.registry.families()
+    }
+
     /// Asks neither a node nor the database, so that a scrape succeeds when they are down.
     pub(crate) fn text(&self) -> String {
         self.registry.text()
@@ -264,14 +254,6 @@ impl Metrics {
             self.job_requests.with_label_values(&JobStatus::labels(error)).inc();
         }
     }
-}
-
-/// Read the metrics
-#[utoipa::path(get, path = "/metrics", tag = "Gateway",
-    responses((status = 200, description = "Prometheus' text format", body = String)))]
-pub(crate) async fn metrics(gateway: &Arc<Gateway>, _: &HttpRequest) -> Result<HttpResponse> {
-    let text = gateway.metrics.text();
-    Ok(HttpResponse::new(palisade_http::metrics::CONTENT_TYPE, text.into_bytes()))
 }
 
 /// Adds one to a gauge until it is dropped.

@@ -16,7 +16,7 @@ from harness import account, wait_for
 from paid import jobs_held
 from proxy import truth
 
-# `JOBS_IN_FLIGHT_MAX` in `payer/queue.rs`.
+# `JOBS_IN_FLIGHT_MAX` in `calls/queue.rs`.
 JOBS_IN_FLIGHT_MAX = 6
 
 

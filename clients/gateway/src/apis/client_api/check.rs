@@ -11,8 +11,8 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::jobs::FIELDS;
-use crate::Gateway;
 use crate::apis::cases::CaseChecker;
+use crate::apis::gateway::Gateway;
 use crate::apis::references::Reference;
 use crate::apis::refused::RefusedItem;
 use crate::calls::request::HttpRequest;
@@ -68,7 +68,8 @@ pub(crate) async fn check_requests(
     for (at, json) in (offset..).zip(&body.requests) {
         match read_item(&served, &mut checker, at, json) {
             Ok(request) => {
-                let checked = gateway.checks.check_all(&served, slice::from_ref(&request), FIELDS);
+                let checked =
+                    gateway.payer.checks.check_all(&served, slice::from_ref(&request), FIELDS);
                 if let Err(refusal) = checked.await {
                     refused.push(RefusedItem::new(
                         at,

@@ -18,12 +18,13 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::check::{item_name, read_item, read_only_item};
 use super::require_private;
-use crate::Gateway;
 use crate::apis::cases::CaseChecker;
+use crate::apis::gateway::Gateway;
 use crate::apis::generation::CHAT_TOKENS;
 use crate::apis::inference::reserve_inputs;
 use crate::apis::metadata::Metadata;
 use crate::apis::refused::refuse_any;
+use crate::calls::finished::FinishedRequest;
 use crate::calls::request::HttpRequest;
 use crate::calls::{Call, SentJob, TENSOR_COPIES, Terms};
 use crate::models::catalog::ServedModel;
@@ -32,7 +33,7 @@ use crate::shared::error::{HttpRefusal, Result};
 use crate::shared::fields::Fields;
 use crate::shared::json::{self, TextOr};
 use crate::shared::memory::Reservation;
-use crate::shared::receipt::{FinishedRequest, Receipt};
+use crate::shared::receipt::Receipt;
 use crate::shared::response::HttpResponse;
 use crate::shared::warning::ProofWarning;
 
@@ -189,7 +190,7 @@ pub(crate) async fn submit_or_run(
     let fields = if is_list { Fields { name: &name, ..FIELDS } } else { FIELDS };
     let priority_fee = priority_fee.map(|fee| fee.parse::<PriorityFee>()).transpose()?;
     let terms = Terms { fuel_limit, max_price: max_price.map(Amount), priority_fee };
-    let call = Call::begin(gateway, http, &served, None, fields).await?.with_terms(terms);
+    let call = Call::begin(&gateway.payer, http, &served, None, fields).await?.with_terms(terms);
     let (all, cost) = match step {
         JobAction::Submit => return Ok(submitted(&call.send(requests).await?, terms.max_price)),
         JobAction::Result => call.collect(requests).await?,

@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::require_private;
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::inference::datatype::name_of;
 use crate::calls::request::HttpRequest;
 use crate::models::catalog::ServedModel;
-use crate::server::options::Mode;
 use crate::shared::blocking::{on_cpu, on_nodes};
 use crate::shared::error::{HttpRefusal, RefusalCode, Result};
+use crate::shared::mode::Mode;
 use crate::shared::response::HttpResponse;
 
 #[derive(Deserialize, ToSchema)]
@@ -187,7 +187,7 @@ fn open_file(gateway: &Gateway, path: &Path) -> Result<Arc<ServedModel>> {
     require_private(gateway, "read files", "palisade model import FILE")?;
     let model = ModelHandle::read(path)?;
     if gateway.catalog.added(&model.root()).is_none() {
-        gateway.trials.check(&model)?;
+        gateway.payer.trials.check(&model)?;
         // The caller is about to send cases, which a job that nobody has collected may have paid for.
         gateway.payer.client().add_local_model(&model);
         // A model can be opened without the database, and the upkeep repeats this and logs its errors.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Prediction, TextInput, classification, classifier, predictions};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::metadata::Metadata;
 use crate::apis::references::{Reference, References};
 use crate::apis::texts::{Texts, truncate_to};

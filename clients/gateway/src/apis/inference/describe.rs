@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::datatype::name_of;
 use super::{VERSION, model_name, table};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::calls::request::HttpRequest;
 use crate::shared::error::Result;
 use crate::shared::response::HttpResponse;

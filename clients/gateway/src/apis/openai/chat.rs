@@ -14,7 +14,7 @@ use super::envelope::{Envelope, FinishReason};
 use super::logprobs::{self, TokenLogprob};
 use super::parameters::{CHAT_NAMES, ReasoningEffort, generation_request};
 use super::tools::{self, Tool, ToolCall, ToolCallDelta, ToolChoice};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::generation::{GenerationSettings, Generator};
 use crate::calls::request::HttpRequest;
 use crate::shared::error::{HttpRefusal, Result};

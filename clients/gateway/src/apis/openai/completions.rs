@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::envelope::{Envelope, FinishReason};
 use super::logprobs::{CompletionLogprobs, text_of};
 use super::parameters::{CHAT_NAMES, generation_request};
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::generation::{GeneratedReply, Generator, ParameterNames};
 use crate::apis::references::Reference;
 use crate::calls::request::HttpRequest;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::metadata::Metadata;
 use crate::apis::references::{Reference, References};
 use crate::apis::texts::{Texts, truncate_to};

@@ -6,7 +6,7 @@ use palisade_requests::{Card, Policy, Row};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::calls::request::HttpRequest;
 use crate::models::catalog::ModelAlias;
 use crate::shared::error::Result;

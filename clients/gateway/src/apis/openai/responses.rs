@@ -12,7 +12,7 @@ use palisade_requests::Chat;
 use self::events::ResponseEvent;
 use self::output::{ResponseObject, ResponseOutcome};
 use self::parameters::ResponsesRequest;
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::generation::{Generator, ParameterNames};
 use crate::calls::request::HttpRequest;
 use crate::shared::error::Result;

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::totals::day_of;
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::proofs::{self, RecordFilter};
 use crate::calls::request::{HttpRequest, decode_form};
 use crate::shared::error::{HttpRefusal, Result};

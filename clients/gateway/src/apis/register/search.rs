@@ -12,7 +12,7 @@ use palisade_records::{Database, DecisionRecord, Outcome, RecordContent, RecordI
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::proofs::{self, EXPORT_PAGE_BYTES, RecordFilter};
 use crate::calls::request::HttpRequest;
 use crate::shared::blocking::on_database;

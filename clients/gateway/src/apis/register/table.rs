@@ -7,7 +7,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::search::count_open_jobs;
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::proofs::{self, RecordFilter};
 use crate::calls::request::HttpRequest;
 use crate::shared::blocking::on_database;

@@ -11,7 +11,7 @@ use palisade_records::{Counts, NamedModel, RankedDecision, RecordId, Totals};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::Gateway;
+use crate::apis::gateway::Gateway;
 use crate::apis::proofs::{PAGE_MAX, RecordFilter};
 use crate::calls::request::HttpRequest;
 use crate::shared::blocking::on_database;

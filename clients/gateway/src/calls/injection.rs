@@ -9,9 +9,10 @@ use palisade_sdk::Quote;
 use super::call::{Call, CheckedRequests};
 use super::meter::{check_daily_limit, check_request_limit};
 use crate::calls::faults::Fault;
+use crate::calls::finished::FinishedRequest;
 use crate::shared::blocking;
 use crate::shared::error::{HttpRefusal, Result};
-use crate::shared::receipt::{FinishedRequest, Receipt};
+use crate::shared::receipt::Receipt;
 
 const CAUSE: &str = "a test has injected this failure";
 
@@ -19,7 +20,7 @@ impl Call<'_> {
     /// Fails a call with a fault, and pays for it if the real failure would come after the payment. Faults of the
     /// connection are left to the server, and return `Ok`.
     pub(super) async fn inject(&self, fault: Fault, work: &CheckedRequests) -> Result<()> {
-        let payer = &self.gateway.payer;
+        let payer = self.payer;
         let of_sdk = |code| payer.explain(Problem::new(code, CAUSE));
         let paid =
             |code, finished: FinishedRequest| of_sdk(code).of_job(finished.proof.statement().job);
@@ -54,8 +55,8 @@ impl Call<'_> {
     async fn quote(&self, work: &CheckedRequests, max_price: Option<Amount>) -> Result<Quote> {
         let mut order = self.orders_of_all(work).await?.swap_remove(0);
         order.terms.max_price = max_price.or(order.terms.max_price);
-        let gateway = self.gateway.clone();
-        blocking::on_nodes(move || order.quote(&gateway)).await?
+        let payer = self.payer.clone();
+        blocking::on_nodes(move || order.quote(&payer)).await?
     }
 }
 
